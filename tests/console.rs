@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
+use crate::damage::largest_file;
 use crate::harness::api::Api;
 use crate::harness::ports::free_port;
 use crate::harness::tier::Tier;
@@ -24,14 +25,6 @@ fn tokens(directory: &Path) -> [String; 2] {
         Command::new(binary()).args(["ctl", "secrets"]).arg(directory).output().expect("it starts"),
     );
     ["operator-token", "reader-token"].map(|name| std::fs::read_to_string(directory.join(name)).expect("a token"))
-}
-
-/// The size and path of the largest file below a path.
-fn largest_file(path: &Path) -> (u64, PathBuf) {
-    match std::fs::read_dir(path) {
-        Ok(entries) => entries.flatten().map(|entry| largest_file(&entry.path())).max().unwrap_or_default(),
-        Err(_) => (path.metadata().map_or(0, |found| found.len()), path.to_owned()),
-    }
 }
 
 /// Asks until the answer, as text, holds `text`.
@@ -166,25 +159,38 @@ async fn a_cluster_reports_failovers_and_missing_processes() {
     assert_eq!(api.call("POST", &cancel, &target).0, 200);
     assert_eq!(state(sleeping.await.unwrap()), "57014");
 
-    // Damage is a problem until a check finds none, also after the page server that found it has gone.
+    // Damage is a problem until it is repaired, also after the page server that found it has gone.
     let ctl = |command: &str, rest: &str| {
         let line = format!("ctl {command} --log {log} --cluster-token-file {root}/cluster-token {rest}");
         Command::new(binary()).args(line.split_whitespace()).output().expect("it starts")
     };
     let scrub = || ctl("shard", "scrub").status.success();
     pages.stop();
-    let pages = start_pages();
-    wait_for("a check of all shards", scrub);
-    let (layer, hidden) = (largest_file(&directory.path().join("objects")).1, directory.path().join("hidden"));
+    std::fs::remove_dir_all(directory.path().join("pages")).expect("its copies are a cache");
+    let layer = largest_file(&directory.path().join("objects/branches")).1;
+    let hidden = directory.path().join("hidden");
     std::fs::rename(&layer, &hidden).expect("the store is ours");
-    assert!(!scrub(), "{}", layer.display());
+    let pages = start_pages();
     answer_with(api, &health, "of branch main is damaged");
-    std::fs::rename(&hidden, &layer).expect("the store is ours");
+    assert!(!scrub(), "{}", layer.display());
     pages.stop();
     let _pages = start_pages();
     assert!(succeeded("ctl status", ctl("status", "")).contains("of branch main is damaged"));
-    wait_for("a check without damage", scrub);
+    std::fs::rename(&hidden, &layer).expect("the store is ours");
+    wait_for("a repair", || ctl("repair", "").status.success());
+    assert!(scrub());
     answer_with(api, &health, r#""state":"OK""#);
+
+    // A write address must lead to a compute.
+    let checking = |address: String| {
+        start(format!(
+            "control --log {log} --listen 127.0.0.1:0 --tokens {root}/tokens --check-write-address {address}"
+        ))
+    };
+    let (sound, broken) = (checking(first.address("psql").to_string()), checking(format!("127.0.0.1:{}", free_port())));
+    answer_with(Api { address: broken.address("watch"), ..api }, &health, "Check the load balancer");
+    answer_with(Api { address: sound.address("watch"), ..api }, &health, r#""state":"OK""#);
+    drop((sound, broken));
 
     // The spare takes the place of the primary, so every instance is complete, and a process is missing all the same.
     first.kill();

@@ -3,6 +3,8 @@
 
 use std::path::Path;
 use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::harness::log_nodes::{CLUSTER, LogNodes};
@@ -121,6 +123,37 @@ async fn every_node_serves_what_was_trimmed() {
         .expect("the program starts");
     let shown = String::from_utf8_lossy(&shown.stdout).into_owned();
     assert!(shown.starts_with("archive ") && shown.contains("0/0"), "{shown}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_alone_cannot_reach_the_store_hands_over() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let cut_off = Arc::new(AtomicU64::new(0));
+    let refused = cut_off.clone();
+    // Each node signs its requests for a region of its own.
+    let server = S3Server::start(Honesty::Honest, move |_, request| {
+        let region = format!("/node-{}/", refused.load(Ordering::SeqCst));
+        let is_refused = request.headers.get("authorization").is_some_and(|signature| signature.contains(&region));
+        if is_refused { Fault::Status(503) } else { Fault::None }
+    })
+    .await;
+    let mut nodes = LogNodes::new(directory.path(), 3);
+    for node in 1..=3 {
+        let own = options(directory.path(), &server)
+            .into_iter()
+            .map(|option| option.replace("us-east-1", &format!("node-{node}")));
+        nodes.options = own.chain(["--archive-within", "1s"].map(str::to_owned)).collect();
+        nodes.start_node(node);
+    }
+    nodes.wait_in_sync(&[1, 2, 3]).await;
+    let log = nodes.client();
+    let grant = log.acquire_epoch(BRANCH).await.expect("an epoch");
+    let mut end = grant.end_lsn;
+    append(&log, grant.epoch, &mut end, 1).await;
+    wait_archived(&log, end).await;
+    cut_off.store(nodes.wait_for("a leader", |_| true).await.leader, Ordering::SeqCst);
+    append(&log, grant.epoch, &mut end, 1).await;
+    wait_archived(&log, end).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -21,6 +21,7 @@ mod compactors;
 mod compose;
 mod console;
 mod crash;
+mod damage;
 mod differential;
 mod drivers;
 mod dump;

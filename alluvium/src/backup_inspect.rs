@@ -77,8 +77,8 @@ pub async fn inspect(backups: &BackupStore, id: u64, temporary: &Path) -> Result
     let log = block_in_place(|| LogStore::open(config)).map_err(text)?;
     archive::begin_alone(&log, Some(&objects)).await?;
     log.set_archive(objects.clone());
-    let (pages, placing) =
-        dev_pages::start(PageServerConfig::new(shell::MAIN_BRANCH, MEMORY_BYTES), &objects, &log).await?;
+    let config = PageServerConfig { repairs_damage: false, ..PageServerConfig::new(shell::MAIN_BRANCH, MEMORY_BYTES) };
+    let (pages, placing) = dev_pages::start(config, &objects, &log).await?;
     let clients = Clients { log: log.client(), metadata: log.metadata(), pages: pages.clone() };
     let checked = tokio::select! {
         checked = check_branches(&clients, &scratch.0) => checked,

@@ -56,6 +56,10 @@ pub struct ControlArguments {
     /// Without it, the address that the primary advertises.
     #[arg(long, env = "ALLUVIUM_WRITE_ADDRESS", value_parser = check_address)]
     write_address: Option<String>,
+
+    /// That address as this process reaches it. The cluster is healthy only while a connection there gets to a compute.
+    #[arg(long, env = "ALLUVIUM_CHECK_WRITE_ADDRESS", value_parser = check_address)]
+    check_write_address: Option<String>,
 }
 
 /// Interval at which unfinished operations are completed and read pools scaled.
@@ -89,7 +93,12 @@ async fn serve(arguments: ControlArguments) -> Result<(), String> {
         computes: Some((computes.clone(), remote.secret.clone())),
         ..Tiers::without_compute(log.clone())
     };
-    let tiers = ClusterTiers { tiers: Arc::new(tiers), metadata: log.clone(), remote: Some(remote.clone()) };
+    let tiers = ClusterTiers {
+        tiers: Arc::new(tiers),
+        metadata: log.clone(),
+        remote: Some(remote.clone()),
+        checked_address: arguments.check_write_address,
+    };
     let (tiers, console) = tiers.start(&api, arguments.read_address);
     let scheme = match arguments.tls.load()? {
         None => {

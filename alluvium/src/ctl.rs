@@ -58,6 +58,8 @@ enum CtlCommand {
     /// Rebuilds a cluster after the log's disks were lost: from its object store, a surviving log node, a backup, or the directory
     /// of `alluvium dev`. Says first what may be lost, and asks. To go back in time, use `ctl branch restore`.
     DisasterRecovery(Box<RecoveryArguments>),
+    /// Repairs damaged objects from sound copies, or says what is lost.
+    Repair(Box<crate::ctl_repair::RepairArguments>),
     /// Shards and the page servers that serve them.
     Shard(ShardArguments),
     /// Cache nodes: the memory that all computes share.
@@ -130,6 +132,7 @@ pub fn run(arguments: CtlArguments) -> Result<(), String> {
         // Verifying runs a whole database, which needs threads.
         CtlCommand::Backup(arguments) => crate::shell::run(64, crate::ctl_backup::run(*arguments)),
         CtlCommand::DisasterRecovery(arguments) => runtime.block_on(crate::ctl_disaster_recovery::run(*arguments)),
+        CtlCommand::Repair(arguments) => runtime.block_on(crate::ctl_repair::run(*arguments)),
         CtlCommand::Shard(arguments) => runtime.block_on(crate::ctl_pages::run(arguments)),
         CtlCommand::Cache(arguments) => runtime.block_on(crate::ctl_memory::cache(arguments)),
         CtlCommand::Node(arguments) => runtime.block_on(crate::ctl_memory::node(arguments)),

@@ -94,7 +94,7 @@ impl ApiArguments {
             let api = admin::api(shell::CLUSTER, (log.clone(), log.clone()), pages.clone(), Access::Open);
             let served = follow_main(Clients { log: log.clone(), metadata: log.clone(), pages: pages.clone() });
             let tiers = Arc::new(Tiers { served, pages: Some(pages), ..Tiers::without_compute(log.clone()) });
-            let console = ClusterTiers { tiers, metadata: log, remote: Some(cluster) }
+            let console = ClusterTiers { tiers, metadata: log, remote: Some(cluster), checked_address: None }
                 .console(&api, self.read_address.clone())
                 .router();
             let router = control::admin::router(Admin { write_address: self.write_address.clone(), ..api });

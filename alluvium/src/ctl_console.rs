@@ -10,6 +10,7 @@ use control::admin::percent_encoded;
 use pageserver::cluster::agent::DEAD_AFTER;
 use serde_json::{Value, json};
 
+pub use self::print::printable;
 use crate::ctl_api::{Api, ApiArguments, text};
 use crate::size;
 

@@ -40,7 +40,11 @@ pub async fn run(arguments: StatusArguments) -> Result<(), String> {
     let main = failover::Branch::find(MAIN_NAME, &clients).await.map_err(|error| error.to_string())?;
     let written = log_status(&*main.log, main.id).await.map_err(|error| error.to_string())?;
     let caches = computes.memory().cache_nodes().await.map_err(text)?;
-    let damage: Vec<_> = storage.damage().await.map_err(text)?.into_iter().map(|problem| problem.message).collect();
+    let damage = storage.damage().await.map_err(text)?.into_iter().map(|object| (object.branch, object.damage));
+    let damage: Vec<_> = damage
+        .filter(|(_, damage)| damage.remedy.is_none())
+        .map(|(branch, damage)| format!("{} of branch {branch} is damaged: {}", damage.what(), damage.fault))
+        .collect();
     if arguments.json {
         let mut all = as_json(&instances, &idle, &branches, &servers);
         all["cacheNodes"] = json!(caches.into_iter().map(|node| CacheNode::of(CLUSTER, node)).collect::<Vec<_>>());

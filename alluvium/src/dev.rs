@@ -175,6 +175,9 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
     let backups = arguments.backups.serve((log.client(), log.metadata()), source, &stores.s3)?;
 
     let mut page_config = PageServerConfig::new(shell::MAIN_BRANCH, arguments.memory / 4);
+    if let Some(backups) = backups.settings() {
+        page_config.copies.push(Arc::new(backups.store.objects().clone()));
+    }
     // Only a distant object store is worth a cache on disk.
     if url.starts_with("s3://") {
         page_config.cache_dir = Some(directory.sub("layers")?);
@@ -263,7 +266,7 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
     };
     crate::tokens::report(log.client(), "dev", "dev".to_owned(), Secret::default());
     let expiring = tokio::spawn(admin::expire(api.storage.clone()));
-    let tiers = ClusterTiers { tiers: Arc::new(tiers), metadata: log.metadata(), remote: None };
+    let tiers = ClusterTiers { tiers: Arc::new(tiers), metadata: log.metadata(), remote: None, checked_address: None };
     let (tiers, console) = tiers.start(&api, replicas.reserved.map(shell::reachable));
     admin::serve(admin_listener, metrics, tiers, api.access.clone(), console.merge(control::admin::router(api)));
     let started =

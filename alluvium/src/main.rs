@@ -26,6 +26,7 @@ mod ctl_local;
 mod ctl_memory;
 mod ctl_pages;
 mod ctl_processes;
+mod ctl_repair;
 mod ctl_restore_point;
 mod ctl_secrets;
 mod ctl_status;

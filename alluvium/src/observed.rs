@@ -3,9 +3,11 @@
 //! The list belongs to the process, like its metrics: computes come and go with roles, read pools and branches.
 
 use std::sync::{Arc, LazyLock, Once};
+use std::time::Duration;
 
 use axum::http::StatusCode;
-use compute::Compute;
+use cluster::damage::Affected;
+use compute::{Compute, Ownership};
 use control::admin::ErrorBody;
 use control::console::{History, Interval, Lock, Question, Session, Sessions, Signal, Table, Tables, time_text};
 use parking_lot::Mutex;
@@ -13,6 +15,8 @@ use serde_json::{Value, json};
 use sql::error::{SqlError, SqlState};
 use sql::interrupt::{InterruptReason, Wait};
 use sql::session::{ActivityState, Server, SessionActivity};
+use sql::store::Store;
+use storage::{PageNo, TreeId};
 use wire::{Hosted, OtherBranches};
 
 use crate::{sampler, shell};
@@ -24,6 +28,8 @@ const HISTORY_BYTES: usize = 8 << 20;
 const MAX_HISTORY_TIMES: usize = 30;
 const MAX_LOCKS: usize = 1000;
 const MAX_TABLES: usize = 2000;
+/// The search for the tables of damaged pages ends after this time. The next one finds more of its pages in the cache.
+const SEARCH_FOR: Duration = Duration::from_secs(2);
 
 static COMPUTES: Mutex<Vec<Arc<Observed>>> = Mutex::new(Vec::new());
 /// The recent activity of all computes of this process, former ones included.
@@ -125,6 +131,10 @@ fn answer_now(question: &Question) -> Result<Value, SqlError> {
             let newest = of(branch).into_iter().min_by_key(|observed| observed.compute.is_replica());
             json!(newest.map(|observed| observed.tables(database)).transpose()?)
         }
+        Question::Affected { branch, pages } => {
+            let newest = of(branch).into_iter().min_by_key(|observed| observed.compute.is_replica());
+            json!(newest.map(|observed| observed.affected(pages)))
+        }
         Question::History { after } => {
             let intervals: Vec<Interval> =
                 HISTORY.lock().after(*after).take(MAX_HISTORY_TIMES).flatten().cloned().collect();
@@ -184,6 +194,31 @@ impl Observed {
             self.server.activity.cancel(session.process, session.secret);
         }
         true
+    }
+
+    fn affected(&self, pages: &[(u64, u64)]) -> Affected {
+        let pages: Vec<_> = pages.iter().map(|(first, last)| PageNo(*first)..=PageNo(*last)).collect();
+        let until = tokio::time::Instant::now() + SEARCH_FOR;
+        let is_late = || tokio::time::Instant::now() > until;
+        let interrupted = || if is_late() { Err(SqlError::internal("the search takes too long")) } else { Ok(()) };
+        let mut trees = vec![
+            (self.compute.catalog_tree(), "the catalog".to_owned()),
+            (TreeId(storage::meta::META_PAGE), "the list of free pages".to_owned()),
+        ];
+        let is_complete = self.server.relation_trees().map(|relations| trees.extend(relations)).is_ok();
+        let mut affected = Affected { is_complete, ..Affected::default() };
+        for (tree, name) in trees {
+            match self.compute.ownership(tree, &pages, &interrupted) {
+                Ok(Ownership::None) => {}
+                Ok(Ownership::Readable) => affected.readable.push(name),
+                Ok(Ownership::Unreadable) => affected.unreadable.push(name),
+                Err(_) => affected.is_complete = false,
+            }
+        }
+        // A table has a second tree for its long values.
+        affected.readable.dedup();
+        affected.unreadable.dedup();
+        affected
     }
 
     fn tables(&self, database: &str) -> Result<Tables, SqlError> {

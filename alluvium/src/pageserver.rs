@@ -13,6 +13,7 @@ use pageserver::cluster::directory::Directory;
 use pageserver::cluster::record::MAX_TEXT_BYTES;
 use pageserver::compaction::CompactionSettings;
 use pageserver::compactors::JobQueue;
+use pageserver::damage::LayerCopies;
 use pageserver::grpc::{JobService, PageService};
 use pageserver::{PageHost, PageServerConfig};
 use storage::layout::{MAX_SHARDS, STRIPE_PAGES, ShardLayout};
@@ -21,6 +22,7 @@ use tonic::service::Routes;
 use tonic::transport::Server;
 use uuid::Uuid;
 
+use crate::backup_options::BackupS3Arguments;
 use crate::directory::DataDirectory;
 use crate::log_options::check_address;
 use crate::remote::ClusterArguments;
@@ -65,6 +67,13 @@ pub struct PageServerArguments {
 
     #[command(flatten)]
     pub store: StoreArguments,
+
+    /// The database's store of backups. It is only read, to repair damaged layers.
+    #[arg(long, env = "ALLUVIUM_BACKUP_TO")]
+    backup_to: Option<String>,
+
+    #[command(flatten)]
+    backup_s3: BackupS3Arguments,
 
     #[command(flatten)]
     zone: ZoneArguments,
@@ -137,7 +146,12 @@ async fn serve(arguments: PageServerArguments) -> Result<(), String> {
     let defaults = PageServerConfig::new(shell::MAIN_BRANCH, arguments.memory / 4 * 3);
     let retention = size::retention(arguments.retention, arguments.retention_time);
     let offers = Arc::new(JobQueue::default());
+    let mut copies: Vec<Arc<dyn LayerCopies>> = vec![Arc::new(cluster.pages(log.clone()))];
+    if let Some(url) = arguments.backup_to.as_deref().filter(|url| !url.is_empty()) {
+        copies.push(Arc::new(arguments.backup_s3.or(&arguments.store.s3).open(url)?));
+    }
     let config = PageServerConfig {
+        copies,
         offers: Some(offers.clone()),
         descendants: Some(Arc::new(descendants)),
         compaction: CompactionSettings { retention, ..defaults.compaction },

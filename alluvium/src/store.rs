@@ -21,7 +21,7 @@ pub struct StoreArguments {
     store: String,
 
     #[command(flatten)]
-    s3: S3Arguments,
+    pub s3: S3Arguments,
 }
 
 /// How a store on S3 is reached.

@@ -100,6 +100,8 @@ pub struct Health {
     pub problems: Vec<Problem>,
     /// The processes, by tier and name.
     pub processes: Vec<Process>,
+    /// The branch `main` has a primary that runs and is not suspended.
+    pub main_is_running: bool,
 }
 
 /// The processes that have run and have not been forgotten by an operator, by tier and name.
@@ -117,6 +119,9 @@ impl Health {
         let writes =
             |node: &NodeStatus| node.is_present && matches!(node.node.state, NodeState::Primary | NodeState::Suspended);
         let is_primary = |found: &InstanceStatus| found.instance.instance_type == InstanceType::Primary;
+        let of_main = instances.iter().filter(|found| is_primary(found) && found.branch_name == "main");
+        let mut nodes = of_main.flat_map(|found| &found.nodes).chain(unassigned);
+        self.main_is_running = nodes.any(|node| node.is_present && node.node.state == NodeState::Primary);
         let mut no_primary = Vec::new();
         // A compute with a fixed role belongs to no instance.
         if !instances.iter().any(|found| is_primary(found) && found.branch_name == "main")
@@ -217,7 +222,8 @@ impl Health {
         }
     }
 
-    pub(crate) fn sort(&mut self) {
+    /// Puts the most severe problems first, and the processes in order.
+    pub fn sort(&mut self) {
         self.problems.sort_by_key(|problem| std::cmp::Reverse(problem.severity));
         self.processes.sort_by(|one, other| (one.tier, &one.id).cmp(&(other.tier, &other.id)));
     }
@@ -235,7 +241,7 @@ mod tests {
             state: "READY".to_owned(),
             detail: String::new(),
         };
-        Health { problems: Vec::new(), processes: processes.iter().map(process).collect() }
+        Health { processes: processes.iter().map(process).collect(), ..Health::default() }
     }
 
     #[test]

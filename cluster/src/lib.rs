@@ -17,8 +17,10 @@
 //!
 //! None of this is needed for correctness: of two primaries of a branch, the log accepts one, by its epoch.
 
+mod advice;
 pub mod agent;
 mod computes;
+pub mod damage;
 pub mod events;
 mod expiry;
 pub mod health;
@@ -29,6 +31,7 @@ pub mod monitor;
 pub mod operation;
 pub mod plan;
 pub mod presence;
+mod probes;
 pub mod processes;
 pub mod record;
 mod restore;

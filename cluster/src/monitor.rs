@@ -13,10 +13,12 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout};
 
+use crate::damage::DAMAGED;
 use crate::events::{self, Event, Severity};
 use crate::health::{Health, Problem, Roster, Tier};
 use crate::metadata::{change, decode, encode};
 use crate::operation::{Operation, Refusal, RefusalKind, Verb};
+use crate::probes::ShardProbes;
 use crate::{Computes, NodeState, Storage};
 
 /// A restored cluster has other processes, so the state is not archived.
@@ -57,6 +59,7 @@ pub struct Monitor {
     /// All tiers run in this process, so none can be missing.
     is_one_process: bool,
     observations: Mutex<Observations>,
+    probes: ShardProbes,
 }
 
 async fn in_time<T>(step: impl Future<Output = Result<T, Refusal>>) -> Result<T, Refusal> {
@@ -73,7 +76,15 @@ impl Monitor {
         clock: WallClock,
         is_one_process: bool,
     ) -> Monitor {
-        Monitor { metadata, computes, storage, clock, is_one_process, observations: Mutex::default() }
+        Monitor {
+            metadata,
+            computes,
+            storage,
+            clock,
+            is_one_process,
+            observations: Mutex::default(),
+            probes: ShardProbes::default(),
+        }
     }
 
     /// The wall clock, in microseconds since 1970 UTC.
@@ -84,6 +95,15 @@ impl Monitor {
     /// All events that are kept, the newest first.
     pub async fn events(&self) -> Result<Vec<Event>, Refusal> {
         events::list(&*self.metadata).await
+    }
+
+    /// Records an event, unless one of this time, kind and subject is there already.
+    pub async fn record_once(&self, time_us: u64, event: Event) {
+        let is_same =
+            |known: &Event| (known.time_us, &known.kind, &known.subject) == (time_us, &event.kind, &event.subject);
+        if !in_time(self.events()).await.is_ok_and(|known| known.iter().any(is_same)) {
+            events::record(&*self.metadata, time_us, event).await;
+        }
     }
 
     async fn state(&self) -> Result<(State, Option<u64>), Refusal> {
@@ -98,11 +118,12 @@ impl Monitor {
     pub async fn inspect(&self, mut health: Health) -> Health {
         let loaded = async {
             let (computes, storage) = (&self.computes, &self.storage);
-            tokio::try_join!(computes.instances(), storage.load(), storage.processes(), storage.damage(), self.state())
+            tokio::try_join!(computes.instances(), storage.load(), storage.processes(), self.state())
         };
-        match in_time(loaded).await {
-            Ok(((instances, mut unassigned), (branches, servers), reports, damage, (state, _))) => {
-                health.problems.extend(damage);
+        let (loaded, of_shards) = tokio::join!(in_time(loaded), timeout(LOG_TIMEOUT, self.probes.round(&self.storage)));
+        match loaded {
+            Ok(((instances, mut unassigned), (branches, servers), reports, (state, _))) => {
+                health.problems.extend(of_shards.into_iter().flatten().flatten());
                 // Only branches with an instance are asked, so that idle ones cause no requests.
                 let is_served =
                     |name: &str| name == MAIN_NAME || instances.iter().any(|found| found.branch_name == name);
@@ -188,7 +209,9 @@ impl Monitor {
         for problem in differing {
             let known = observations.changing.iter().find(|(known, _)| known.is_same(problem));
             let since = known.map_or(now, |(_, since)| *since);
-            if now.duration_since(since) < SETTLES_AFTER {
+            // A page server has confirmed damage before it reports it.
+            let is_certain = problem.kind == DAMAGED && lacks(open, problem);
+            if now.duration_since(since) < SETTLES_AFTER && !is_certain {
                 changing.push((problem.clone(), since));
             } else if lacks(&settled, problem) {
                 settled.push(problem.clone());

@@ -84,7 +84,7 @@ pub struct Storage {
     pub(crate) directory: Directory,
     pub(crate) metadata: Arc<dyn MetadataClient>,
     pub(crate) log: Arc<dyn LogClient>,
-    pages: Arc<dyn PageClient>,
+    pub(crate) pages: Arc<dyn PageClient>,
     pub(crate) branches: Branches,
     /// Microseconds since 1970 UTC.
     clock: fn() -> u64,
@@ -173,17 +173,6 @@ impl Storage {
             is_present: self.is_one_process || self.is_present(id, server.beat),
         });
         Ok((found.branches.values().map(|record| shown(&found, &expiries, record)).collect(), servers.collect()))
-    }
-
-    /// One problem for each shard whose last check has found damage.
-    pub async fn damage(&self) -> Result<Vec<Problem>, Refusal> {
-        let found = self.directory.load().await?;
-        let problems = found.damage.iter().filter_map(|((branch, shard), damage)| {
-            let name = &found.branches.get(branch).filter(|record| !record.deleting)?.name;
-            let message = format!("shard {shard} of branch {name} is damaged: {damage}");
-            Some(Problem::new(Severity::Error, "storage.damaged", &format!("{name}/{shard}"), message))
-        });
-        Ok(problems.collect())
     }
 
     fn is_present(&self, id: &str, beat: u64) -> bool {

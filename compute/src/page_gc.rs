@@ -8,7 +8,7 @@ use std::ops::ControlFlow;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use base::error::{Result, SqlError};
+use base::error::{Result, SqlError, SqlState};
 use parking_lot::{Condvar, Mutex};
 use storage::btree;
 use storage::pending_frees::PendingFree;
@@ -31,6 +31,8 @@ pub(crate) struct ReclaimQueue {
 
 struct State {
     rows: VecDeque<PendingFree>,
+    /// Rows that need a damaged page. They are tried again after [`IDLE`] without other work.
+    blocked: Vec<PendingFree>,
     /// Also from the beginning: what earlier primaries have left over is not known yet.
     busy: bool,
     stop: bool,
@@ -38,7 +40,7 @@ struct State {
 
 impl Default for ReclaimQueue {
     fn default() -> Self {
-        let state = State { rows: VecDeque::new(), busy: true, stop: false };
+        let state = State { rows: VecDeque::new(), blocked: Vec::new(), busy: true, stop: false };
         Self { state: Mutex::new(state), wake: Condvar::new() }
     }
 }
@@ -71,6 +73,9 @@ impl ReclaimQueue {
                 return Some(row);
             }
             threads::wait_for(&self.wake, &mut state, IDLE);
+            if state.rows.is_empty() {
+                state.rows = std::mem::take(&mut state.blocked).into();
+            }
         }
     }
 
@@ -102,7 +107,7 @@ impl Reclaimer {
             if let ControlFlow::Continue(rows) = until_done(&for_thread, &weak, left_over) {
                 for_thread.push(rows);
                 while let Some(row) = for_thread.next() {
-                    if until_done(&for_thread, &weak, |engine| reclaim(engine, row)).is_break() {
+                    if until_done(&for_thread, &weak, |engine| reclaim_unless_damaged(engine, row)).is_break() {
                         return;
                     }
                 }
@@ -155,6 +160,18 @@ fn left_over(engine: &Arc<Engine>, at: storage::Lsn) -> Result<Vec<PendingFree>>
         on_row = cursor.next_row()?;
     }
     Ok(rows)
+}
+
+/// A damaged tree must not hold up the others.
+fn reclaim_unless_damaged(engine: &Arc<Engine>, row: PendingFree) -> Result<()> {
+    match reclaim(engine, row) {
+        Err(error) if error.state() == SqlState::DATA_CORRUPTED => {
+            tracing::warn!(%error, "the pages of a dropped tree are not given back until it is repaired");
+            engine.reclaim.state.lock().blocked.push(row);
+            Ok(())
+        }
+        outcome => outcome,
+    }
 }
 
 fn reclaim(engine: &Arc<Engine>, row: PendingFree) -> Result<()> {

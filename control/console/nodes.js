@@ -10,7 +10,7 @@ const state = name => badge(`${TONES[name] ?? "good"}.dot`, word(name));
 
 export function problems(health) {
   const tone = health.state === "ERROR" ? "bad" : "warn";
-  return health.problems.length > 0 && h(`ul.notice.${tone}`, { role: "alert" }, health.problems.map(problem => h("li", problem.message)));
+  return health.problems.length > 0 && h(`ul.notice.${tone}`, { role: "alert" }, health.problems.map(problem => h("li", problem.advice ? `${problem.message}. ${problem.advice}` : problem.message)));
 }
 
 function order(id, verb, title, text) {

@@ -29,6 +29,8 @@ x-alluvium: &alluvium
     ALLUVIUM_STORE_ENDPOINT: ${ALLUVIUM_STORE_ENDPOINT:-http://store:9000}
     ALLUVIUM_STORE_REGION: ${ALLUVIUM_STORE_REGION:-us-east-1}
     ALLUVIUM_STORE_CREDENTIALS: /secrets/store/s3-credentials
+    # Backups in a second store, if the shell names one: `control` makes them, and page servers repair from them.
+    ALLUVIUM_BACKUP_TO: ${ALLUVIUM_BACKUP_TO:-}
     ALLUVIUM_INITIAL_PASSWORD_FILE: /secrets/postgres/postgres-password
     # For the connection strings of branches.
     ALLUVIUM_WRITE_ADDRESS: 127.0.0.1:${ALLUVIUM_WRITE_PORT:-5432}
@@ -116,8 +118,7 @@ services:
     volumes: [*cluster, *store, "secrets-api:/secrets/api:ro"]
     environment:
       <<: *environment
-      # Backups in a second store, if the shell names one: see docs/operations.md.
-      ALLUVIUM_BACKUP_TO: ${ALLUVIUM_BACKUP_TO:-}
+      ALLUVIUM_CHECK_WRITE_ADDRESS: balancer:5432
       ALLUVIUM_BACKUP_CONTINUOUS: ${ALLUVIUM_BACKUP_CONTINUOUS:-false}
       ALLUVIUM_BACKUP_RETENTION: ${ALLUVIUM_BACKUP_RETENTION:-7d}
     ports: ["127.0.0.1:${ALLUVIUM_CONTROL_PORT:-8430}:8430"]

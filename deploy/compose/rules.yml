@@ -52,5 +52,5 @@ groups:
         annotations: {summary: "{{ $labels.instance }} answers with old rows"}
       # The series begins with the first damage. The alert lasts until the page server is restarted.
       - alert: DamageFound
-        expr: alluvium_pageserver_scrub_damages_total > 0
-        annotations: {summary: "The scrubber has found damage"}
+        expr: alluvium_pageserver_damaged_objects_total{outcome="found"} > 0
+        annotations: {summary: "A page server has found a damaged object"}

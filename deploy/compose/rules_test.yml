@@ -45,7 +45,7 @@ tests:
       - {series: 'alluvium_backpressure_delay_ns_per_byte{instance="compute1"}', values: 5x20}
       - {series: 'alluvium_pageserver_ingested_lsn{branch="1", shard="0"}', values: 3e9x20}
       - {series: 'alluvium_pageserver_durable_lsn{branch="1", shard="0"}', values: 1e9x20}
-      - {series: 'alluvium_pageserver_scrub_damages_total{instance="pages1"}', values: _ _ 1x18}
+      - {series: 'alluvium_pageserver_damaged_objects_total{instance="pages1",outcome="found"}', values: _ _ 1x18}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 10m

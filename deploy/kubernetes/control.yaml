@@ -24,6 +24,7 @@ spec:
             - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
             # For the connection strings of branches. Change it if clients reach the service `postgres` by another address.
             - {name: ALLUVIUM_WRITE_ADDRESS, value: "postgres.$(NAMESPACE).svc:5432"}
+            - {name: ALLUVIUM_CHECK_WRITE_ADDRESS, value: "postgres.$(NAMESPACE).svc:5432"}
             - {name: ALLUVIUM_READ_ADDRESS, value: "postgres-reads.$(NAMESPACE).svc:5432"}
           ports: [{name: http, containerPort: 8430}]
           resources: {requests: {cpu: 50m, memory: 128Mi}, limits: {memory: 256Mi}}

@@ -78,6 +78,7 @@ impl StepDriver {
                     node.propose(&command, reply);
                 }
                 Request::Read(read) => node.read(read),
+                Request::TakeOver => node.take_over(),
                 _ => unreachable!("clients propose and read"),
             }
         }

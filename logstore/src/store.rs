@@ -220,6 +220,8 @@ pub(crate) enum Request {
     Bootstrap(Members, Option<Box<LogState>>, oneshot::Sender<bool>),
     /// Answered with whether a transfer of leadership has begun.
     HandOver(oneshot::Sender<bool>),
+    /// A follower asks the leader for the leadership.
+    TakeOver,
     /// To be served by the thread.
     Connection(Connection),
     Shutdown,
@@ -686,6 +688,7 @@ fn serve_batch(
             Request::HandOver(reply) => {
                 let _ = reply.send(node.resign());
             }
+            Request::TakeOver => node.take_over(),
             Request::Unreachable(peer) => node.report_unreachable(peer),
             Request::Connection(_) => unreachable!("taken out before"),
             Request::Shutdown => running = false,

@@ -1,10 +1,13 @@
 //! [`PageClient`]: page servers as compute sees them, in process or over gRPC.
 
+use std::ops::Range;
+
 use async_trait::async_trait;
 use bytes::Bytes;
 use storage::commit::{Commit, Moment};
 use storage::{BranchId, Lsn, PageNo, ShardId};
 
+use crate::damage::Damage;
 use crate::scrub::ScrubReport;
 
 /// How urgent a request is. A page server that has much to do answers the urgent first, and turns the others away sooner.
@@ -170,6 +173,18 @@ pub trait PageClient: Send + Sync {
     /// Checks a whole shard, reading at most so many bytes a second.
     async fn scrub(&self, branch: BranchId, shard: ShardId, _pace: u64) -> Result<ScrubReport, PageError> {
         Err(PageError::NotServed { branch, shard })
+    }
+    /// Has the owner of a shard read one of its pages. Returns how far it has received its log, which may be within a batch.
+    async fn probe(&self, branch: BranchId, shard: ShardId) -> Result<Lsn, PageError> {
+        Err(PageError::NotServed { branch, shard })
+    }
+    /// Tries to repair all known damage of a shard, and returns what is left.
+    async fn repair(&self, branch: BranchId, shard: ShardId) -> Result<Vec<Damage>, PageError> {
+        Err(PageError::NotServed { branch, shard })
+    }
+    /// A range of a layer's object of so many bytes, if one server has it on its local disk. Unchecked.
+    async fn read_local_copy(&self, _key: &str, _object_bytes: u64, _range: Range<u64>) -> Option<Bytes> {
+        None
     }
     /// The commits around a moment. [`crate::cluster::times::find_commit`] waits until the log has been read far enough.
     async fn commit_at(&self, branch: BranchId, moment: Moment) -> Result<CommitAt, PageError> {

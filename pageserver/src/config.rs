@@ -12,6 +12,7 @@ use crate::branch_history::BranchHistory;
 use crate::cluster::descendants::Descendants;
 use crate::compaction::CompactionSettings;
 use crate::compactors::JobQueue;
+use crate::damage::LayerCopies;
 
 /// Settings of one page server serving one shard.
 #[derive(Clone, Debug)]
@@ -63,6 +64,10 @@ pub struct PageServerConfig {
     pub scrub_pause: Duration,
     /// Bytes that such a check reads in a second.
     pub scrub_bytes_per_second: u64,
+    /// Places besides the local disk that may have sound copies of damaged layers.
+    pub copies: Vec<Arc<dyn LayerCopies>>,
+    /// Whether damaged layers are repaired. A verification must leave them as they are.
+    pub repairs_damage: bool,
     /// Wall clock, in microseconds since 1970 UTC: how old history is.
     pub clock: WallClock,
     /// Wait between background retries after a failure.
@@ -103,6 +108,8 @@ impl PageServerConfig {
             compaction: CompactionSettings::default(),
             scrub_pause: Duration::from_secs(24 * 60 * 60),
             scrub_bytes_per_second: 8 << 20,
+            copies: Vec::new(),
+            repairs_damage: true,
             clock: WallClock::default(),
             retry_pause: Duration::from_millis(500),
             descendants: None,

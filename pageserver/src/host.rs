@@ -1,9 +1,11 @@
 //! The shards that one process serves: attached and detached while it runs, sharing its caches.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use futures::future::{join_all, try_join_all};
 use logstore::branch_offset::ShiftedLog;
 use logstore::client::{LogClient, LogError};
@@ -21,6 +23,7 @@ use crate::client::{CommitAt, GetPage, PageClient, PageError, PageImage, PageSer
 use crate::cluster::directory::DirectoryError;
 use crate::cluster::store_identity::check_log_end;
 use crate::config::PageServerConfig;
+use crate::damage::{Damage, ShardCheck};
 use crate::owner::{OwnerError, of_timeline};
 use crate::scrub::ScrubReport;
 use crate::secondary::Secondaries;
@@ -48,6 +51,8 @@ pub struct PageHost {
     log: Arc<dyn LogClient>,
     shards: RwLock<BTreeMap<(BranchId, ShardId), Served>>,
     secondaries: Secondaries,
+    /// The errors of the shards that the agent's last round could not attach.
+    attach_failures: RwLock<BTreeMap<(BranchId, ShardId), String>>,
 }
 
 impl PageHost {
@@ -63,6 +68,7 @@ impl PageHost {
             log,
             shards: RwLock::default(),
             secondaries: Secondaries::default(),
+            attach_failures: RwLock::default(),
         }
     }
 
@@ -113,6 +119,16 @@ impl PageHost {
         // It has lost its shard to the new one.
         drop(before);
         Ok(())
+    }
+
+    /// Keeps the reason why a shard could not be attached, for probes.
+    pub(crate) fn note_attach_failure(&self, key: (BranchId, ShardId), reason: String) {
+        self.attach_failures.write().insert(key, reason);
+    }
+
+    /// Forgets these reasons, but for the shards that are to be attached again.
+    pub(crate) fn keep_attach_failures(&self, is_wanted: impl Fn((BranchId, ShardId)) -> bool) {
+        self.attach_failures.write().retain(|key, _| is_wanted(*key));
     }
 
     /// Settings of one shard.
@@ -269,9 +285,10 @@ impl PageHost {
         self.shards.read().get(&(branch, shard)).map(|served| served.server.ingested())
     }
 
-    /// The result of the last check of a shard; `None` when it is not served here, or has not been checked here yet.
-    pub fn scrub_report(&self, branch: BranchId, shard: ShardId) -> Option<ScrubReport> {
-        self.served(branch, shard)?.server.scrub_report()
+    /// [`PageServer::check_record`] of a shard; `None` when it is not served here.
+    pub fn check_record(&self, branch: BranchId, shard: ShardId, stored: &str) -> Option<ShardCheck> {
+        let server = self.served(branch, shard)?.server;
+        (!server.is_lost()).then(|| server.check_record(stored))
     }
 
     /// Stops serving all shards, as [`PageHost::detach`] does.
@@ -379,6 +396,24 @@ impl PageClient for PageHost {
             Some(served) => served.server.scrub(pace).await,
             None => Err(PageError::NotServed { branch, shard }),
         }
+    }
+
+    async fn probe(&self, branch: BranchId, shard: ShardId) -> Result<Lsn, PageError> {
+        match self.served(branch, shard).filter(|served| !served.server.is_lost()) {
+            Some(served) => served.server.probe().await,
+            None => Err(match self.attach_failures.read().get(&(branch, shard)) {
+                Some(reason) => PageError::Unavailable { reason: reason.clone() },
+                None => PageError::NotServed { branch, shard },
+            }),
+        }
+    }
+
+    async fn repair(&self, branch: BranchId, shard: ShardId) -> Result<Vec<Damage>, PageError> {
+        self.served(branch, shard).ok_or(PageError::NotServed { branch, shard })?.server.repair().await
+    }
+
+    async fn read_local_copy(&self, key: &str, object_bytes: u64, range: Range<u64>) -> Option<Bytes> {
+        self.caches.disk.as_ref()?.peek(key, object_bytes, range).await
     }
 
     /// From the shard that has read furthest, of those that are served here and can answer.

@@ -23,6 +23,7 @@ pub mod cluster;
 pub mod compaction;
 pub mod compactors;
 pub mod config;
+pub mod damage;
 pub mod grpc;
 pub mod host;
 pub mod metrics;

@@ -52,6 +52,8 @@ pub const COMPACTOR_WRITTEN_BYTES: &str = "alluvium_compactor_written_bytes_tota
 pub const SCRUBBED_BYTES: &str = "alluvium_pageserver_scrubbed_bytes_total";
 /// Damages that the scrubber has found.
 pub const SCRUB_DAMAGES: &str = "alluvium_pageserver_scrub_damages_total";
+/// Damaged objects, by whether they were found or repaired.
+pub const DAMAGED_OBJECTS: &str = "alluvium_pageserver_damaged_objects_total";
 /// Damages of the cache on local disk that were mended from the object store.
 pub const CACHE_REPAIRS: &str = "alluvium_pageserver_cache_repairs_total";
 /// Background work that failed and is repeated, by kind.

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::try_join_all;
 use metrics::{Counter, Histogram};
-use storage::layer::{LayerDescriptor, LayerEntry, LayerError, LayerKind, Wanted};
+use storage::layer::{Hole, LayerDescriptor, LayerEntry, LayerError, LayerKind, Wanted};
 use storage::object::ObjectError;
 use storage::{BranchId, Lsn, PageNo};
 
@@ -74,6 +74,8 @@ struct Making {
     older: Vec<(Lsn, Bytes)>,
     /// Records of layers at or below this are in the base already.
     from: Option<Lsn>,
+    /// Where records that it may need are missing.
+    holes: Vec<Hole>,
     layers: usize,
 }
 
@@ -224,6 +226,7 @@ impl Shard {
             older: Vec::new(),
             // Nothing below is needed when the buffers hold a record that sets the page up.
             from: if from_buffers { Some(Lsn::MAX) } else { known },
+            holes: Vec::new(),
             layers: 0,
         })
     }
@@ -301,25 +304,50 @@ impl Shard {
         let reads = asked.values().map(|(layer, pages)| {
             let up_to = |page: &Making| if layer.kind == LayerKind::Image { Lsn::MAX } else { page.at };
             let wanted: Vec<Wanted> = pages.iter().map(|&page| (making[page].page, up_to(&making[page]))).collect();
-            async move { self.reader.pages(layer, &wanted, |entry| initializes_page(&entry.bytes)).await }
+            async move { self.read_layer(layer, &wanted).await }
         });
         let found = try_join_all(reads).await?;
-        for ((layer, pages), found) in asked.values().zip(found) {
+        for ((layer, pages), (found, holes)) in asked.values().zip(found) {
             for (&page, entries) in pages.iter().zip(found) {
-                making[page].take(layer, entries);
+                making[page].take(layer, entries, &holes);
             }
         }
         Ok(())
     }
 
+    async fn read_layer(
+        &self,
+        layer: &LayerDescriptor,
+        wanted: &[Wanted],
+    ) -> Result<(Vec<Vec<LayerEntry>>, Vec<Hole>), LayerError> {
+        let enough = |entry: &LayerEntry| initializes_page(&entry.bytes);
+        let found = self.reader.pages_and_holes(layer, wanted, enough).await;
+        if !matches!(found, Err(LayerError::Object(ObjectError::NotFound { .. }))) {
+            return found;
+        }
+        // Only the owner knows that a missing layer is lost, and was not replaced.
+        Box::pin(async {
+            if self.names(layer.id()).await && self.is_owner().await {
+                return self.reader.with_missing_as_lost().pages_and_holes(layer, wanted, enough).await;
+            }
+            found
+        })
+        .await
+    }
+
     fn finish_page(&self, making: Making) -> Answer {
-        let Making { page, at, known_until, mut base, cached, mut records, mut older, .. } = making;
+        let Making { page, at, known_until, mut base, cached, mut records, mut older, holes, .. } = making;
         // Layers come in no order, and merged ones may have records on both sides of another's.
         older.sort_by_key(|(lsn, _)| *lsn);
         older.append(&mut records);
         records = older;
-        if drop_before_initializing(&mut records) {
+        let initialized = drop_before_initializing(&mut records).then(|| records[0].0);
+        if initialized.is_some() {
             base = None;
+        }
+        if let Some(hole) = holes.iter().find(|hole| initialized.is_none_or(|lsn| lsn <= hole.end_lsn)) {
+            let reason = format!("object {} has no sound copy of it; run `alluvium ctl repair`", hole.source.key());
+            return Err(PageError::Damaged { page, reason });
         }
         let own = self.config.branch;
         // Bytes that nothing was applied to are checked by the receiver, and were when they were made.
@@ -357,7 +385,12 @@ impl Making {
     }
 
     /// Takes what a layer has of it.
-    fn take(&mut self, layer: &LayerDescriptor, entries: Vec<LayerEntry>) {
+    fn take(&mut self, layer: &LayerDescriptor, entries: Vec<LayerEntry>, holes: &[Hole]) {
+        let is_in_base =
+            |hole: &Hole| layer.kind == LayerKind::Delta && self.from.is_some_and(|from| hole.end_lsn <= from);
+        let matters = |hole: &&Hole| hole.pages().contains(&self.page) && hole.start_lsn < self.at && !is_in_base(hole);
+        let holes: Vec<Hole> = holes.iter().filter(matters).cloned().collect();
+        self.holes.extend(holes);
         match layer.kind {
             LayerKind::Image => self.base = entries.into_iter().next_back().map(|entry| (layer.branch, entry.bytes)),
             LayerKind::Times => unreachable!("the layer map has no time layers"),

@@ -4,8 +4,7 @@
 //!    range and number, images by their own checksum and structure, records by decoding them.
 //! 2. Each page is made of its image and records, as a rewrite would, and compared with what a reader is answered.
 //!
-//! Damage in a cache on local disk mends itself when it is met ([`storage::layer`]). Damage in the object store has no second
-//! copy here: it is told, with the object's name, and reads of what is damaged fail with XX001.
+//! A layer that fails is handed to the repair task, which records the damage ([`crate::damage`]).
 
 use std::time::Duration;
 
@@ -16,7 +15,8 @@ use storage::record::Record;
 use storage::{Lsn, PageNo};
 
 use crate::client::{GetPage, PageError, Priority};
-use crate::compaction::{ALL_PAGES, JobError, LayerId, MadePages, Tiling, image_job};
+use crate::compaction::{ALL_PAGES, JobError, MadePages, Tiling, image_job};
+use crate::damage::{Damage, ScrubPosition};
 use crate::metrics as names;
 use crate::shard::Shard;
 
@@ -48,12 +48,6 @@ impl ScrubReport {
         }
     }
 
-    /// The first damage and the number of others, for people; none if nothing is damaged.
-    pub fn summary(&self) -> Option<String> {
-        let first = self.damaged.first()?;
-        Some(if self.damages > 1 { format!("{first} (and {} more)", self.damages - 1) } else { first.clone() })
-    }
-
     /// Of this shard and another's together.
     pub fn add(&mut self, other: ScrubReport) {
         self.layers += other.layers;
@@ -69,7 +63,7 @@ impl ScrubReport {
 /// be finished, and had found no damage until then.
 pub(crate) async fn scrub(shard: &Shard, bytes_per_second: u64) -> Result<ScrubReport, PageError> {
     let mut report = ScrubReport::default();
-    match check_shard(shard, bytes_per_second, &mut report).await {
+    match check_shard(shard, bytes_per_second, (ScrubPosition::Wait(0), &drop), &mut report).await {
         Ok(()) => {}
         Err(error) if report.damages == 0 => return Err(error),
         // A missing layer, for example, also keeps its pages from being made.
@@ -78,31 +72,61 @@ pub(crate) async fn scrub(shard: &Shard, bytes_per_second: u64) -> Result<ScrubR
     Ok(report)
 }
 
-async fn check_shard(shard: &Shard, bytes_per_second: u64, report: &mut ScrubReport) -> Result<(), PageError> {
-    for layer in shard.manifest().await.layers {
+/// Checks the shard from a position on, and tells each position that it reaches.
+pub(crate) async fn check_shard(
+    shard: &Shard,
+    bytes_per_second: u64,
+    (from, reached): (ScrubPosition, &(dyn Fn(ScrubPosition) + Sync)),
+    report: &mut ScrubReport,
+) -> Result<(), PageError> {
+    let mut layers = shard.manifest().await.layers;
+    let mut next_page = Some(PageNo(0));
+    match from {
+        ScrubPosition::Wait(_) => reached(ScrubPosition::Layers(String::new())),
+        ScrubPosition::Layers(last) => layers.retain(|layer| layer.key() > last),
+        ScrubPosition::Pages(page) => (layers, next_page) = (Vec::new(), Some(page)),
+    }
+    layers.sort_by_cached_key(LayerDescriptor::key);
+    for layer in layers {
         let in_use = shard.use_layers([layer.id()].into_iter(), false);
         match check_layer(shard, &layer).await {
             Ok(()) => {}
             // Replaced and deleted since the manifest was read.
-            Err(LayerError::Object(ObjectError::NotFound { .. })) if !is_named(shard, layer.id()).await => {}
-            Err(LayerError::Object(error @ ObjectError::NotFound { .. })) => report.note(error.to_string()),
-            Err(LayerError::Object(error)) => return Err(PageError::Unavailable { reason: error.to_string() }),
-            Err(error) => report.note(error.to_string()),
+            Err(LayerError::Object(ObjectError::NotFound { .. })) if !shard.names(layer.id()).await => {}
+            Err(LayerError::Object(error))
+                if !matches!(error, ObjectError::NotFound { .. })
+                    && !shard.store.is_shorter_than(&layer.key(), layer.size_bytes).await =>
+            {
+                return Err(PageError::Unavailable { reason: error.to_string() });
+            }
+            Err(error) => {
+                report.note(error.to_string());
+                shard.findings.inspect_later([layer.key()]);
+            }
         }
         drop(in_use);
         report.layers += 1;
         report.bytes += layer.size_bytes;
+        reached(ScrubPosition::Layers(layer.key()));
         pace(shard, layer.size_bytes, bytes_per_second).await?;
     }
-    let mut next_page = Some(PageNo(0));
-    while let Some(first_page) = next_page {
-        next_page = check_tile(shard, first_page, bytes_per_second, report).await?;
+    let mut of_pages = ScrubReport::default();
+    let checked = async {
+        while let Some(first_page) = next_page {
+            reached(ScrubPosition::Pages(first_page));
+            next_page = check_tile(shard, first_page, bytes_per_second, &mut of_pages).await?;
+        }
+        Ok(())
+    };
+    let checked: Result<(), PageError> = checked.await;
+    if checked.is_ok() || of_pages.damages > 0 {
+        let found_us = shard.config.clock.now_us();
+        let first =
+            of_pages.damaged.first().map(|fault| Damage { found_us, fault: fault.clone(), ..Damage::default() });
+        shard.findings.set("", first.into_iter().collect(), "the last check has not found it", found_us);
     }
-    Ok(())
-}
-
-async fn is_named(shard: &Shard, layer: LayerId) -> bool {
-    shard.manifest().await.layers.iter().any(|named| named.id() == layer)
+    report.add(of_pages);
+    checked
 }
 
 /// Waits as long as reading so much may take.

@@ -1,6 +1,7 @@
 //! A running page server: its tasks, its clients, its end.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use async_trait::async_trait;
 use futures::future::BoxFuture;
@@ -10,13 +11,14 @@ use storage::commit::Moment;
 use storage::layer::DiskCache;
 use storage::manifest::Manifest;
 use storage::object::ObjectStore;
-use storage::{BranchId, Lsn};
+use storage::{BranchId, Lsn, PageNo};
 use tokio::task::JoinHandle;
 use uuid::Uuid;
 
 use crate::caches::Caches;
-use crate::client::{CommitAt, GetPage, PageClient, PageError, PageImage, PageServerStatus};
+use crate::client::{CommitAt, GetPage, PageClient, PageError, PageImage, PageServerStatus, Priority};
 use crate::config::PageServerConfig;
+use crate::damage::{Damage, ShardCheck};
 use crate::owner::OwnerError;
 use crate::scrub::{self, ScrubReport};
 use crate::shard::Shard;
@@ -77,6 +79,7 @@ impl PageServer {
                 tokio::spawn(tasks::merge_times(shard.clone())),
                 tokio::spawn(tasks::copy_all(shard.clone())),
                 tokio::spawn(tasks::delete_garbage(shard.clone())),
+                tokio::spawn(tasks::repair_when_due(shard.clone())),
                 tokio::spawn(tasks::scrub_again_and_again(shard.clone())),
             ];
             let compactors = Compactor::ALL.into_iter();
@@ -140,23 +143,46 @@ impl PageServer {
         self.shard.is_stranded()
     }
 
-    /// What is wrong, for people.
+    /// What keeps the shard from being served, for people. Damage does not: see [`PageServer::damage`].
     pub fn problems(&self) -> Vec<String> {
         let config = self.config();
         let shard = format!("shard {} of branch {}", config.shard, config.branch);
-        let mut problems = match (self.is_lost(), self.is_stranded()) {
+        match (self.is_lost(), self.is_stranded()) {
             (true, _) => vec![format!("another page server has taken {shard} over")],
             (_, true) => vec![format!("{shard}: the log from {} on has been trimmed", self.ingested())],
             _ => Vec::new(),
-        };
-        let damaged = self.scrub_report().into_iter().flat_map(|report| report.damaged);
-        problems.extend(damaged.map(|damage| format!("{shard}: {damage}")));
-        problems
+        }
     }
 
-    /// The result of the last check of the whole shard by this server; none before the first.
-    pub fn scrub_report(&self) -> Option<ScrubReport> {
-        self.shard.report()
+    /// Reads the shard's first page as a client would, and returns how far the log has been received. Damage has its own report.
+    pub async fn probe(&self) -> Result<Lsn, PageError> {
+        let (shard, at) = (&self.shard, self.ingested());
+        let mut stripes = (0..).map(|stripe| PageNo(stripe * u64::from(shard.config.layout.stripe_pages())));
+        let page = stripes.find(|page| shard.holds(*page)).expect("stripes are spread over all shards");
+        match shard.own_page(GetPage { page, at, not_modified_since: at, priority: Priority::Background }).await {
+            Err(error) if error.is_transient() => Err(error),
+            _ => Ok(Lsn(shard.received.load(Ordering::Relaxed)).max(at)),
+        }
+    }
+
+    /// The damage that is known, and not repaired.
+    pub fn damage(&self) -> Vec<Damage> {
+        self.shard.findings.lasting()
+    }
+
+    /// The shard's record in the directory as it is to be. The first call takes over `stored`, that of the owner before.
+    pub fn check_record(&self, stored: &str) -> ShardCheck {
+        self.shard.findings.record(stored, self.config().clock.now_us(), self.config().scrub_pause)
+    }
+
+    /// Tries to repair all known damage now, and returns what is left.
+    pub async fn repair(&self) -> Result<Vec<Damage>, PageError> {
+        // As a task: a caller that goes away must not interrupt a change of the manifest.
+        let shard = self.shard.clone();
+        let repaired =
+            tokio::spawn(async move { tasks::repair(&shard, true).await.map_err(|error| error.to_string()) });
+        let repaired = repaired.await.unwrap_or_else(|error| Err(error.to_string()));
+        repaired.map(|()| self.damage()).map_err(|reason| PageError::Unavailable { reason })
     }
 
     /// How often damage of the cache on local disk was mended, by all shards that share it.
@@ -166,9 +192,7 @@ impl PageServer {
 
     /// Checks the whole shard, past what the configuration says of its pace.
     pub async fn scrub(&self, bytes_per_second: u64) -> Result<ScrubReport, PageError> {
-        let report = scrub::scrub(&self.shard, bytes_per_second).await?;
-        self.shard.keep_report(report.clone());
-        Ok(report)
+        scrub::scrub(&self.shard, bytes_per_second).await
     }
 
     /// The manifest as last written.

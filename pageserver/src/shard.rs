@@ -20,12 +20,12 @@ use crate::caches::Caches;
 use crate::compaction::{Demand, Job, JobContext, LayerId, Throttle, ThrottleBudget};
 use crate::compactors::{Assignment, LeaseId, NAMES_OF_LEASE};
 use crate::config::PageServerConfig;
+use crate::damage::Findings;
 use crate::decode::LogDecoder;
 use crate::metrics as names;
 use crate::owner::{ManifestOwner, OwnerError};
 use crate::page_cache::PageCache;
 use crate::read::ReadMeters;
-use crate::scrub::ScrubReport;
 use crate::shard_version::ShardVersion;
 use crate::spill::{Spill, SpilledBuffer};
 
@@ -65,6 +65,8 @@ pub(crate) struct Shard {
     /// Held only to take or replace the `Arc`.
     view: RwLock<Arc<ShardVersion>>,
     ingested: watch::Sender<Lsn>,
+    /// The end of the log that has been decoded. It lies beyond `ingested` within a batch.
+    pub received: AtomicU64,
     /// Of the layers that this owner writes.
     next_sequence: AtomicU64,
     generation: Generation,
@@ -81,8 +83,7 @@ pub(crate) struct Shard {
     horizon_told: AtomicBool,
     /// Names that were given away for jobs whose results are not wanted any more.
     strays: Mutex<Strays>,
-    /// Of the last check of the whole shard.
-    report: Mutex<Option<ScrubReport>>,
+    pub findings: Arc<Findings>,
 }
 
 /// The source of a shard's manifest.
@@ -113,7 +114,8 @@ impl Shard {
     }
 
     fn new(config: PageServerConfig, caches: &Caches, store: ObjectStore, manifest: &Manifest, role: Role) -> Shard {
-        let mut reader = LayerReader::new(store.clone(), caches.layers.clone());
+        let findings = Arc::new(Findings::new(store.clone(), config.copies.clone()));
+        let mut reader = LayerReader::new(store.clone(), caches.layers.clone()).with_recovery(findings.clone());
         if let Some(disk) = &caches.disk {
             reader = reader.with_disk_cache(disk.clone());
         }
@@ -148,6 +150,7 @@ impl Shard {
             manifest_due: Notify::new(),
             view: RwLock::new(Arc::new(ShardVersion::new(manifest))),
             ingested: watch::Sender::new(manifest.durable_lsn),
+            received: AtomicU64::new(0),
             next_sequence: AtomicU64::new(0),
             generation: manifest.generation,
             frozen: Notify::new(),
@@ -157,7 +160,7 @@ impl Shard {
             stop: watch::Sender::new(false),
             horizon_told: AtomicBool::new(false),
             strays: Mutex::new(Strays { sweeps_due: SWEEPS, names: VecDeque::new() }),
-            report: Mutex::default(),
+            findings,
         }
     }
 
@@ -243,14 +246,9 @@ impl Shard {
         self.generation
     }
 
-    /// Keeps what a check of the whole shard has found, in place of the last one.
-    pub fn keep_report(&self, report: ScrubReport) {
-        *self.report.lock() = Some(report);
-    }
-
-    /// The result of the last check; none before the first.
-    pub fn report(&self) -> Option<ScrubReport> {
-        self.report.lock().clone()
+    /// Whether the manifest as last written has a layer.
+    pub async fn names(&self, layer: LayerId) -> bool {
+        self.manifest().await.layers.iter().any(|named| named.id() == layer)
     }
 
     /// Labels of the shard's metrics.
@@ -436,9 +434,10 @@ impl Shard {
         Some((job, LayersInUse { in_use: self.in_use.clone(), layers, merge: true }))
     }
 
-    /// Whether a running job reads a layer.
+    /// Whether a running job reads a layer, or a repair may still need it.
     pub fn is_in_use(&self, layer: LayerId) -> bool {
-        self.in_use.lock().readers.contains_key(&layer)
+        let is_read = self.in_use.lock().readers.contains_key(&layer);
+        is_read || self.findings.is_source(&storage::layer::layer_key(&shard_prefix(layer.0, layer.1), layer.2))
     }
 
     /// Whether a running merge will replace a layer.

@@ -304,23 +304,24 @@ async fn check_layer(file: &str, bytes: &[u8], expected: LayerDescriptor, entrie
     }
     let mut newer = bytes.to_vec();
     let footer = newer.len() - 76;
-    newer[footer + 4] = 4;
+    newer[footer + 4] = 5;
     let crc = crc32fast::hash(&newer[footer..newer.len() - 4]);
     let end = newer.len();
     newer[end - 4..].copy_from_slice(&crc.to_le_bytes());
     let refused = read(&newer).await;
-    assert!(matches!(refused, Err(LayerError::Version { version: 4, .. })), "{file}: {refused:?}");
+    assert!(matches!(refused, Err(LayerError::Version { version: 5, .. })), "{file}: {refused:?}");
 }
 
-/// Version 1 had entries with heads of fixed length, version 2 no form of its own for short ones. They are read, and never written again.
+/// Version 1 had entries with heads of fixed length, version 2 no form of its own for short ones, version 3 no holes and one copy of
+/// index and footer. They are read, and never written again.
 #[tokio::test]
 async fn layers_of_all_versions() {
     for (name, kind) in [("layer_delta", LayerKind::Delta), ("layer_image", LayerKind::Image)] {
         let (expected, entries) = layer(kind);
-        let current = format!("{name}_3");
+        let current = format!("{name}_4");
         let bytes = golden(&current, &written_layer(&expected, &entries).await);
         check_layer(&current, &bytes, expected.clone(), &entries).await;
-        for old in [format!("{name}_2"), name.to_owned()] {
+        for old in [format!("{name}_3"), format!("{name}_2"), name.to_owned()] {
             check_layer(&old, &stored(&old), expected.clone(), &entries).await;
         }
     }
@@ -351,8 +352,8 @@ fn manifests_of_all_versions() {
 #[tokio::test]
 async fn time_layers() {
     let (expected, entries) = layer(LayerKind::Times);
-    let bytes = golden("layer_times_3", &written_layer(&expected, &entries).await);
-    check_layer("layer_times_3", &bytes, expected, &entries).await;
+    let bytes = golden("layer_times_4", &written_layer(&expected, &entries).await);
+    check_layer("layer_times_4", &bytes, expected, &entries).await;
 }
 
 #[test]

@@ -63,6 +63,7 @@ pub fn health(found: &Value) {
     }
     for problem in list(&found["problems"]) {
         println!("{}: {}", text(problem, "severity"), printable(text(problem, "message")));
+        println!("  {}", text(problem, "advice"));
     }
     if found["state"] == "OK" {
         println!("All is well.");

@@ -1,15 +1,20 @@
 //! The cluster's health over HTTP and as metrics.
 
+use std::time::Duration;
+
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use cluster::events::Severity;
 use cluster::health::{self, MISSING, Tier};
 use serde::Serialize;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use utoipa::ToSchema;
 
 use super::{Answer, Console, MONITOR_EVERY, Shared, invalid};
 use crate::admin::{ErrorBody, Failures, Scope, json};
+
+/// A load balancer takes less to follow a failover.
+const UNREACHABLE_AFTER: Duration = Duration::from_secs(3);
 
 /// The health of the cluster.
 #[derive(Serialize, ToSchema)]
@@ -32,6 +37,8 @@ pub(super) struct Problem {
     kind: String,
     /// One sentence.
     message: String,
+    /// What to do about it.
+    advice: String,
 }
 
 /// The state of one process.
@@ -51,7 +58,9 @@ pub(super) struct ProcessHealth {
 
 impl Console {
     pub(super) async fn inspect(&self) -> health::Health {
-        let (mut known, archive) = tokio::join!(self.backend.inspect(), timeout(MONITOR_EVERY, self.backups.archive()));
+        let archive = timeout(MONITOR_EVERY, self.backups.archive());
+        let (mut known, archive, damage) = tokio::join!(self.backend.inspect(), archive, self.damage_problems());
+        known.problems.extend(damage);
         // An archive whose state cannot be read is part of the log service's outage.
         if let Ok(Ok(archive)) = archive
             && let Some(reason) = archive.problem
@@ -63,7 +72,19 @@ impl Console {
             let message = format!("the last backup or verification has failed: {error}");
             known.problems.push(health::Problem::new(Severity::Warning, "backup.failing", "backups", message));
         }
-        self.monitor.inspect(known).await
+        let mut health = self.monitor.inspect(known).await;
+        health.problems.extend(self.write_address_problem(health.main_is_running).await);
+        health.sort();
+        health
+    }
+
+    async fn write_address_problem(&self, main_is_running: bool) -> Option<health::Problem> {
+        // A connection would resume a suspended primary, and a missing one is a problem of its own.
+        let failure = if main_is_running { self.backend.check_write_address().await.err() } else { None };
+        let mut since = self.unreachable_since.lock();
+        *since = failure.as_ref().map(|_| since.unwrap_or_else(Instant::now));
+        let message = failure.filter(|_| since.is_some_and(|since| since.elapsed() >= UNREACHABLE_AFTER))?;
+        Some(health::Problem::new(Severity::Error, "address.unreachable", "write", message))
     }
 
     /// The problems of the last inspection that the status of a single process cannot show, as sentences.
@@ -105,6 +126,7 @@ pub(super) async fn get_health(State(console): Shared, Path(cluster): Path<Strin
     };
     let problems = health.problems.into_iter().map(|problem| Problem {
         severity: problem.severity,
+        advice: problem.advice().to_owned(),
         kind: problem.kind,
         message: problem.message,
     });

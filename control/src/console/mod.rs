@@ -5,6 +5,7 @@
 
 mod assets;
 mod charts;
+mod damage;
 mod drawing;
 mod events;
 mod health;
@@ -59,6 +60,9 @@ pub trait Backend: Send + Sync {
     /// The log nodes, and the problems of the storage tiers. Takes a few seconds at most.
     async fn inspect(&self) -> Health;
 
+    /// Connects to the address at which clients write, and waits for a compute's first answer. `Ok` if none is to be checked.
+    async fn check_write_address(&self) -> Result<(), String>;
+
     /// The answer of the compute process at an admin address, as [`Question`] describes it.
     async fn ask(&self, admin_address: &str, question: &Question) -> Result<Value, ErrorBody>;
 
@@ -78,6 +82,9 @@ pub struct Console {
     read_address: Option<String>,
     /// The last inspection of [`Console::run`], and its time.
     health: Mutex<Option<(Instant, Health)>>,
+    damage: Mutex<damage::Lookups>,
+    /// Since when the write address has taken no connection.
+    unreachable_since: Mutex<Option<Instant>>,
     history: Mutex<History>,
     /// For each admin address, the time of the last interval that was copied from there.
     copied_until: tokio::sync::Mutex<HashMap<String, u64>>,
@@ -105,6 +112,8 @@ impl Console {
             backend,
             read_address,
             health: Mutex::default(),
+            damage: Mutex::default(),
+            unreachable_since: Mutex::default(),
             history: Mutex::new(History::new(HISTORY_SECONDS, HISTORY_BYTES)),
             copied_until: tokio::sync::Mutex::default(),
             sql_requests: Semaphore::new(MAX_SQL_REQUESTS),
@@ -123,6 +132,7 @@ impl Console {
             .route(&branch("sessions:cancel"), post(sessions::cancel_statement))
             .route(&branch("sessions:terminate"), post(sessions::terminate_session))
             .route(&branch("tables"), get(tables::list_tables))
+            .route(&branch("damage:repair"), post(damage::repair_damage))
             .route(&branch("insights"), get(insights::get_insights))
             .route(&branch("charts"), get(charts::list_charts))
             .route(&branch("sql"), post(sql::run_sql))
@@ -138,6 +148,7 @@ impl Console {
                 *self.health.lock() = Some((Instant::now(), health.clone()));
                 health::publish_metrics(&health);
                 self.monitor.note(&health).await;
+                self.record_repairs().await;
                 tokio::time::sleep(MONITOR_EVERY).await;
             }
         };
@@ -197,6 +208,7 @@ pub fn time_text(time_us: u64) -> String {
     sessions::cancel_statement,
     sessions::terminate_session,
     tables::list_tables,
+    damage::repair_damage,
     insights::get_insights,
     charts::list_charts,
     sql::run_sql

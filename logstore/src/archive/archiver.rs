@@ -20,6 +20,7 @@ use tokio::time::Instant;
 use super::hedge::hedged;
 use super::reader::{ReadError, read_piece};
 use super::recorder::{Recorder, Sample, check_fence, measure_lag};
+use super::relief::relieve_leader;
 use super::retention::delete_old_pieces;
 use super::{
     ARCHIVE_CONSUMER, ARCHIVE_KEY, ArchiveConfig, ArchiveId, ArchivedRange, Piece, RANGE_PREFIX, archived_ranges,
@@ -52,12 +53,14 @@ impl Archiver {
         log.set_archive(config.store.clone());
         let work = Work::new(log.clone(), config.clone());
         let deleting = delete_old_pieces(log.clone(), config.clone(), work.metrics.failures.clone());
+        let relieving = relieve_leader(log.clone(), config.clone());
         let measuring = measure_lag(log, config, work.recorder.progress.clone());
         let task = tokio::spawn(async move {
             tokio::select! {
                 biased;
                 reason = work.run() => reason,
                 () = measuring => unreachable!("the lag is measured without end"),
+                () = relieving => unreachable!("the leader is watched without end"),
                 () = deleting => unreachable!("old pieces are deleted without end"),
             }
         });

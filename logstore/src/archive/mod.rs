@@ -28,6 +28,7 @@ mod range;
 mod reader;
 mod recorder;
 mod recovery_point;
+mod relief;
 mod retention;
 
 use std::time::Duration;

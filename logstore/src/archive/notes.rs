@@ -112,11 +112,12 @@ impl LateNote {
         if metadata.get(ARCHIVE_KEY).await?.is_none() {
             return Ok(None);
         }
-        read(metadata, LATE_KEY, |mut bytes| {
-            let since_us = first_number(&mut bytes)?;
-            Ok(LateNote { since_us, reason: String::from_utf8_lossy(&bytes).into_owned() })
-        })
-        .await
+        read(metadata, LATE_KEY, LateNote::decode).await
+    }
+
+    pub(super) fn decode(mut bytes: Bytes) -> Result<LateNote, Malformed> {
+        let since_us = first_number(&mut bytes)?;
+        Ok(LateNote { since_us, reason: String::from_utf8_lossy(&bytes).into_owned() })
     }
 
     pub(super) fn encode(&self) -> Bytes {

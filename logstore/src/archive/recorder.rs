@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use super::archiver::Trouble;
 use super::hedge::hedged;
 use super::notes::{LATE_KEY, POINT_KEY, decode_end, encode_end, end_key};
+use super::relief::{REACHED_WITHIN, UNREACHABLE, reaches_store};
 use super::{
     ArchiveConfig, ArchiveId, ArchivedRange, LINEAGE_KEY, LateNote, Lineage, LogState, PointNote, RECOVERY_OBJECT,
     RecoveryObject, RecoveryPoint, Stage,
@@ -204,13 +205,15 @@ pub(super) async fn measure_lag(log: LocalClient, config: ArchiveConfig, progres
     gauge!("alluvium_log_archive_max_lag_seconds").set(config.max_lag.as_secs_f64());
     // The reason that this leader has published; the outer `None`: not known.
     let mut published: Option<Option<String>> = None;
+    // The last trial of the store, and whether it was reached.
+    let mut tried: Option<(Instant, bool)> = None;
     loop {
         tokio::time::sleep(config.pause).await;
         let sample = match log.read(Read::View).await {
-            Ok(view) if view.is_leader => Sample::take(&log, &config).await.ok(),
+            Ok(view) if view.is_leader => Sample::take(&log, &config).await.ok().zip(Some(view.members.nodes().len())),
             _ => None,
         };
-        let Some(sample) = sample else {
+        let Some((sample, members)) = sample else {
             (progress.lock().covered_at, published) = (None, None);
             lag_seconds.set(0.0);
             continue;
@@ -226,8 +229,19 @@ pub(super) async fn measure_lag(log: LocalClient, config: ArchiveConfig, progres
             )
         };
         lag_seconds.set(lag.as_secs_f64());
-        let reason: Option<String> = (lag > config.max_lag)
-            .then(|| failure.as_deref().unwrap_or("the object store is slow").chars().take(MAX_REASON).collect());
+        let is_late = lag > config.max_lag;
+        if !is_late || members < 2 {
+            tried = None;
+        } else if tried.is_none_or(|(at, _)| at.elapsed() >= REACHED_WITHIN) {
+            let is_reached = reaches_store(&config).await;
+            tried = Some((Instant::now(), is_reached));
+        }
+        let reason = match (tried, failure) {
+            (Some((_, false)), Some(failure)) => format!("{UNREACHABLE}: {failure}"),
+            (Some((_, false)), None) => UNREACHABLE.to_owned(),
+            (_, failure) => failure.unwrap_or_else(|| "the object store is slow or does not answer".to_owned()),
+        };
+        let reason: Option<String> = is_late.then(|| reason.chars().take(MAX_REASON).collect());
         if published.as_ref() != Some(&reason) {
             let since_us = sample.time_us.saturating_sub(lag.as_micros() as u64);
             let note = reason.clone().map(|reason| LateNote { since_us, reason }.encode());

@@ -254,6 +254,14 @@ impl Node {
         successor.inspect(|to| tracing::info!(to = node_id(*to), "leadership is handed over before the stop")).is_some()
     }
 
+    /// Asks the leader to hand over to this follower, which then keeps the leadership for a while.
+    pub(crate) fn take_over(&mut self) {
+        if !self.core.is_leader() {
+            self.keeps_lead_ticks = KEEPS_LEAD_TIMEOUTS * self.config.core.election_ticks as u32;
+            self.core.transfer_leader(self.raft_id());
+        }
+    }
+
     /// Hands leadership to a follower that is up to date and has disk space, and not again for a while.
     pub(super) fn hand_over(&mut self, suits: impl Fn(u64) -> bool) -> Option<u64> {
         let committed = self.core.committed_index();

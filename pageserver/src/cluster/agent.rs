@@ -276,6 +276,9 @@ impl Agent {
                 taken.push(Step::Attach(*key));
             }
         }
+        self.host.keep_attach_failures(|key| {
+            taken.iter().any(|step| matches!(step, Step::Attach(wanted) if *wanted == key))
+        });
         // Detaching comes first: what is taken back must not be attached twice.
         for step in other {
             self.act(&step, &snapshot).await?;
@@ -296,16 +299,21 @@ impl Agent {
         self.publish_damage(&snapshot).await
     }
 
-    /// Records the results of the checks of this server's shards, where the directory has others.
+    /// Records the damage and the scrubber's position of this server's shards, where the directory has others.
     async fn publish_damage(&self, snapshot: &Snapshot) -> Result<(), DirectoryError> {
         for (branch, shard) in self.host.attached().into_keys() {
-            let placement = snapshot.branches.get(&branch).and_then(|record| record.placement(shard));
-            if placement.is_some_and(|placement| placement.owner == self.identity.id)
-                && let Some(damage) = self.host.scrub_report(branch, shard).map(|report| report.summary())
-                && damage.as_ref() != snapshot.damage.get(&(branch, shard))
+            let record = snapshot.branches.get(&branch).filter(|record| !record.deleting);
+            let stored = snapshot.damage.get(&(branch, shard)).map_or("", String::as_str);
+            if record.and_then(|record| record.placement(shard)).is_some_and(|place| place.owner == self.identity.id)
+                && let Some(check) = self.host.check_record(branch, shard, stored).map(|check| check.encode())
+                && check != stored
             {
-                self.directory.set_damage(branch, shard, damage).await?;
+                self.directory.set_damage(branch, shard, Some(check)).await?;
             }
+        }
+        // A server that was paused may have written one after its branch was deleted.
+        for (branch, shard) in snapshot.damage.keys().filter(|(branch, _)| snapshot.is_gone(*branch)) {
+            self.directory.set_damage(*branch, *shard, None).await?;
         }
         Ok(())
     }
@@ -532,7 +540,7 @@ impl Agent {
             Ok(()) => Some((key, target)),
             Err(error) => {
                 metrics::counter!(names::BACKGROUND_FAILURES, "work" => "attach").increment(1);
-
+                self.host.note_attach_failure(key, error.to_string());
                 tracing::warn!(branch = %key.0, shard = %key.1, %error, "a shard could not be attached; trying again");
                 None
             }

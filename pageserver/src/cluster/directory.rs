@@ -66,7 +66,7 @@ pub struct Snapshot {
     pub leases: BTreeMap<(BranchId, String), LeaseRecord>,
     /// By branch and shard.
     pub horizons: BTreeMap<(BranchId, ShardId), HorizonRecord>,
-    /// The damage that the last check of a shard has found, by branch and shard. It outlasts restarts and moves.
+    /// The text of each shard's [`crate::damage::ShardCheck`], by branch and shard.
     pub damage: BTreeMap<(BranchId, ShardId), String>,
     /// Branches with smaller numbers were made once; zero while none was made by [`Directory::new_number`].
     pub next_branch: BranchId,
@@ -284,7 +284,7 @@ impl Directory {
         self.change(&format!("{HORIZONS}{branch}/{shard}"), &decode, &|record| record.encode(), change).await
     }
 
-    /// Records the result of a shard's check: its damage, or none.
+    /// Writes or removes a shard's record of damage.
     pub(super) async fn set_damage(
         &self,
         branch: BranchId,

@@ -5,7 +5,7 @@
 //! pages/branches/<branch>  one for each branch: its layout, its parent, and the owner of each shard
 //! pages/names              the names that restores in place have given to branches
 //! pages/zones/<id>         one for each server with a zone: the zone, and the shards of which it has a secondary
-//! pages/damage/<branch>/<shard>  the damage that the last check of a shard has found
+//! pages/damage/<branch>/<shard>  a shard's damage, and the position of its scrubber
 //! pages/store              the identity of the object store that all of them use
 //! pages/refusal            why a server found that this log and its store do not belong together
 //! ```

@@ -1,20 +1,24 @@
 //! [`RoutedPages`]: page servers found through the directory, each asked for what it serves.
 
 use std::collections::HashMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use futures::future::join_all;
 use parking_lot::RwLock;
 use storage::commit::Moment;
+use storage::layer::LayerDescriptor;
 use storage::layout::ShardLayout;
-use storage::{BranchId, ShardId};
+use storage::{BranchId, Lsn, ShardId};
 use tokio::time::Instant;
 
 use super::directory::Directory;
 use super::hedging::{self, Connection};
 use crate::client::{CommitAt, GetPage, PageClient, PageError, PageImage, PageServerStatus};
+use crate::damage::{Damage, LayerCopies};
 use crate::host::scatter;
 use crate::scrub::ScrubReport;
 
@@ -24,6 +28,9 @@ const PATIENCE: Duration = Duration::from_secs(1);
 const REFRESH_DISTANCE: Duration = Duration::from_millis(50);
 /// Trials of a batch before its failure is told. The caller waits and asks again.
 const TRIALS: usize = 3;
+
+/// A server that takes longer to read from its disk is passed over.
+const LOCAL_COPY_WITHIN: Duration = Duration::from_secs(2);
 
 /// Makes a client of the page server at an address.
 pub type Connect = dyn Fn(&str) -> Arc<dyn PageClient> + Send + Sync;
@@ -153,6 +160,15 @@ impl RoutedPages {
         self.connection(address).client.clone()
     }
 
+    /// The server that owns a shard now.
+    async fn owner(&self, branch: BranchId, shard: ShardId) -> Result<Arc<dyn PageClient>, PageError> {
+        self.refresh().await?;
+        match self.route(branch).await?.address(shard) {
+            "" => Err(PageError::NotServed { branch, shard }),
+            address => Ok(self.client(address)),
+        }
+    }
+
     /// Asks each shard for its pages, as they are distributed now: a split may have changed that.
     async fn ask_all(&self, branch: BranchId, requests: &[GetPage]) -> Vec<Result<PageImage, PageError>> {
         let layout = match self.route(branch).await {
@@ -199,6 +215,19 @@ impl RoutedPages {
     }
 }
 
+/// The local disks of all page servers: a secondary or an earlier owner may have a layer.
+#[async_trait]
+impl LayerCopies for RoutedPages {
+    async fn ranges(&self, layer: &LayerDescriptor, range: Range<u64>) -> Vec<Bytes> {
+        let (Ok(snapshot), key) = (self.directory.load().await, layer.key()) else { return Vec::new() };
+        let clients: Vec<_> = snapshot.servers.values().map(|server| self.client(&server.address)).collect();
+        let asked = clients.iter().map(|client| {
+            tokio::time::timeout(LOCAL_COPY_WITHIN, client.read_local_copy(&key, layer.size_bytes, range.clone()))
+        });
+        join_all(asked).await.into_iter().flatten().flatten().collect()
+    }
+}
+
 #[async_trait]
 impl PageClient for RoutedPages {
     async fn get_pages(&self, branch: BranchId, requests: &[GetPage]) -> Vec<Result<PageImage, PageError>> {
@@ -231,13 +260,15 @@ impl PageClient for RoutedPages {
     }
 
     async fn scrub(&self, branch: BranchId, shard: ShardId, pace: u64) -> Result<ScrubReport, PageError> {
-        self.refresh().await?;
-        let route = self.route(branch).await?;
-        let address = route.address(shard);
-        if address.is_empty() {
-            return Err(PageError::NotServed { branch, shard });
-        }
-        self.client(address).scrub(branch, shard, pace).await
+        self.owner(branch, shard).await?.scrub(branch, shard, pace).await
+    }
+
+    async fn probe(&self, branch: BranchId, shard: ShardId) -> Result<Lsn, PageError> {
+        self.owner(branch, shard).await?.probe(branch, shard).await
+    }
+
+    async fn repair(&self, branch: BranchId, shard: ShardId) -> Result<Vec<Damage>, PageError> {
+        self.owner(branch, shard).await?.repair(branch, shard).await
     }
 
     async fn commit_at(&self, branch: BranchId, moment: Moment) -> Result<CommitAt, PageError> {

@@ -6,13 +6,15 @@ use bytes::Bytes;
 use storage::blocking::runs_alone;
 use storage::layer::format::LayerIdentity;
 use storage::layer::{
-    LayerDescriptor, LayerError, LayerKind, LayerName, LayerReader, LayerScan, PageEntries, RunSettings, RunWriter,
+    Hole, LayerDescriptor, LayerError, LayerKind, LayerName, LayerReader, LayerScan, PageEntries, RunSettings,
+    RunWriter,
 };
 use storage::object::ObjectStore;
 use storage::{BranchId, Lsn, PageNo, ShardId};
 
+use super::holes::{ImageHoles, needed};
 use super::{Job, JobKind, Throttle};
-use crate::replay::{Replay, ReplayError};
+use crate::replay::{Replay, ReplayError, initializes_page};
 
 /// What a job needs besides its layers.
 pub struct JobContext<'a> {
@@ -87,6 +89,8 @@ pub(super) struct RunScan<'a> {
     scan: Option<LayerScan>,
     /// The branch that wrote the layer being read.
     branch: BranchId,
+    /// The holes that were passed and not taken.
+    holes: Vec<Hole>,
 }
 
 impl<'a> RunScan<'a> {
@@ -96,7 +100,8 @@ impl<'a> RunScan<'a> {
         layers: impl Iterator<Item = (&'a LayerDescriptor, RangeInclusive<PageNo>)>,
     ) -> Result<RunScan<'a>, LayerError> {
         let layers: Vec<_> = layers.collect();
-        let mut run = RunScan { reader, layers: layers.into_iter(), scan: None, branch: BranchId::default() };
+        let mut run =
+            RunScan { reader, layers: layers.into_iter(), scan: None, branch: BranchId::default(), holes: Vec::new() };
         run.advance().await?;
         Ok(run)
     }
@@ -115,6 +120,7 @@ impl<'a> RunScan<'a> {
         loop {
             if let Some(scan) = &mut self.scan {
                 scan.advance().await?;
+                self.holes.extend(scan.take_holes());
                 if scan.head().is_some() {
                     return Ok(());
                 }
@@ -253,6 +259,11 @@ impl<'a> MergedScan<'a> {
         Some((page, self.runs[least].scan.as_mut()?.piece(up_to)?))
     }
 
+    /// The holes that were passed since the last call. These include all that begin below the page at hand.
+    fn take_holes(&mut self) -> Vec<Hole> {
+        needed(self.job, self.runs.iter_mut().flat_map(|run| run.holes.drain(..)).collect())
+    }
+
     fn head_page(&self) -> Option<PageNo> {
         self.head().map(|(page, ..)| page)
     }
@@ -289,15 +300,18 @@ async fn merge_runs(context: &JobContext<'_>, job: &Job) -> Result<Vec<LayerDesc
     let mut writer = context.writer(LayerKind::Delta, job.level, lsns, job.pages.clone(), context.layer_target_bytes);
     let mut merged = MergedScan::new(context.reader, job).await?;
     let mut last = None;
-    while let Some((page, entries)) = merged.piece() {
+    while let Some(page) = merged.head_page() {
         if last.replace(page) != Some(page) {
             context.between_pages().await?;
+            writer.add_holes(merged.take_holes());
         }
+        let (_, entries) = merged.piece().expect("there is an entry at hand");
         writer.push_entries(page, entries).await?;
         if !merged.try_advance()? {
             merged.advance_further().await?;
         }
     }
+    writer.add_holes(merged.take_holes());
     Ok(writer.finish().await?)
 }
 
@@ -307,6 +321,7 @@ pub struct MadePages<'a> {
     job: &'a Job,
     records: MergedScan<'a>,
     images: RunScan<'a>,
+    holes: ImageHoles,
 }
 
 impl<'a> MadePages<'a> {
@@ -314,44 +329,70 @@ impl<'a> MadePages<'a> {
     pub async fn new(reader: &'a LayerReader, branch: BranchId, job: &'a Job) -> Result<MadePages<'a>, LayerError> {
         let records = MergedScan::new(reader, job).await?;
         let tiles = job.base.iter().filter_map(|tile| Some((tile.image.as_ref()?, tile.first_page..=tile.last_page)));
-        Ok(MadePages { branch, job, records, images: RunScan::new(reader, tiles).await? })
+        Ok(MadePages { branch, job, records, images: RunScan::new(reader, tiles).await?, holes: ImageHoles::default() })
     }
 
-    /// The next page, sealed by the branch, with its LSN; none at the end.
+    /// The next page, sealed by the branch, with its LSN; none at the end. Pages in holes are left out.
     pub async fn next(&mut self) -> Result<Option<(PageNo, Lsn, Bytes)>, JobError> {
-        while self.images.head().is_some_and(|(page, ..)| !self.job.holds(page)) {
-            self.images.advance().await?;
+        loop {
+            while self.images.head().is_some_and(|(page, ..)| !self.job.holds(page)) {
+                self.images.advance().await?;
+            }
+            let old_page = self.images.head().map(|(page, ..)| page);
+            let Some(page) = old_page.into_iter().chain(self.records.head_page()).min() else {
+                self.collect_holes();
+                self.holes.finish();
+                return Ok(None);
+            };
+            let (made, initialized) = self.replay(page).await?;
+            if old_page == Some(page) {
+                self.images.advance().await?;
+            }
+            self.collect_holes();
+            // After a hole, records are not expected to fit.
+            if self.holes.settle(page, initialized) {
+                let (bytes, lsn) = made?;
+                return Ok(Some((page, lsn, bytes)));
+            }
         }
-        let old_page = self.images.head().map(|(page, ..)| page);
-        let page = match (old_page, self.records.head_page()) {
-            (None, None) => return Ok(None),
-            (Some(page), None) | (None, Some(page)) => page,
-            (Some(old), Some(new)) => old.min(new),
-        };
+    }
+
+    /// The holes before the last page that was given, and all of them after the end.
+    fn take_holes(&mut self) -> Vec<Hole> {
+        self.holes.take(self.job)
+    }
+
+    fn collect_holes(&mut self) {
+        self.holes.add(self.records.take_holes());
+        self.holes.add(std::mem::take(&mut self.images.holes));
+    }
+
+    /// Applies all records of the page at hand. Also gives the LSN of the last one that initializes it.
+    async fn replay(&mut self, page: PageNo) -> Result<(Result<(Bytes, Lsn), ReplayError>, Option<Lsn>), LayerError> {
         let base = self.images.head().filter(|(old, ..)| *old == page);
-        let (lsn, bytes) = match base {
-            // As it is, unless an ancestor sealed it.
-            Some((_, lsn, bytes)) if self.records.head_page() != Some(page) && self.images.branch == self.branch => {
-                (lsn, Bytes::copy_from_slice(bytes))
-            }
-            base => {
-                // One record at a time: a hot page may have more of them than fit memory.
-                let base = base.map(|(.., bytes)| (self.images.branch, bytes));
-                let mut replay = Replay::new(self.branch, page, base)?;
-                while let Some((_, lsn, record)) = self.records.head().filter(|(next, ..)| *next == page) {
-                    replay.apply(lsn, record)?;
-                    if !self.records.try_advance()? {
-                        self.records.advance_further().await?;
-                    }
-                }
-                let (bytes, lsn) = replay.finish();
-                (lsn, bytes)
-            }
-        };
-        if old_page == Some(page) {
-            self.images.advance().await?;
+        // As it is, unless an ancestor sealed it.
+        if let Some((_, lsn, bytes)) = base
+            && self.records.head_page() != Some(page)
+            && self.images.branch == self.branch
+        {
+            return Ok((Ok((Bytes::copy_from_slice(bytes), lsn)), None));
         }
-        Ok(Some((page, lsn, bytes)))
+        let mut replay = Replay::new(self.branch, page, base.map(|(.., bytes)| (self.images.branch, bytes)));
+        let mut initialized = None;
+        // One record at a time: a hot page may have more of them than fit memory.
+        while let Some((_, lsn, record)) = self.records.head().filter(|(next, ..)| *next == page) {
+            if initializes_page(record) {
+                initialized = Some(lsn);
+                replay = replay.or_else(|_| Replay::new(self.branch, page, None));
+            }
+            if let Ok(Err(error)) = replay.as_mut().map(|replay| replay.apply(lsn, record)) {
+                replay = Err(error);
+            }
+            if !self.records.try_advance()? {
+                self.records.advance_further().await?;
+            }
+        }
+        Ok((replay.map(Replay::finish), initialized))
     }
 }
 
@@ -361,7 +402,9 @@ async fn make_images(context: &JobContext<'_>, job: &Job) -> Result<Vec<LayerDes
     let mut pages = MadePages::new(context.reader, context.branch, job).await?;
     while let Some((page, lsn, bytes)) = pages.next().await? {
         context.between_pages().await?;
+        writer.add_holes(pages.take_holes());
         writer.push(page, lsn, &bytes).await?;
     }
+    writer.add_holes(pages.take_holes());
     Ok(writer.finish().await?)
 }

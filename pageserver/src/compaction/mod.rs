@@ -19,11 +19,14 @@
 //! What it costs: each byte of records is written once by its flush, at most `w` times by merges (see [`plan_merge`]), and
 //! causes at most `1 / image_ratio` bytes of images.
 //!
-//! Planning is pure; a job is a function from layers to layers, which any node can run.
+//! Planning is pure; a job is a function from layers to layers, which any node can run. Damage does not end a job on the
+//! shard's owner: the result has holes there ([`crate::damage`]).
 
+mod holes;
 mod job;
 mod loads;
 mod plan;
+mod remake;
 mod sample;
 mod throttle;
 mod tiling;
@@ -37,6 +40,7 @@ pub use plan::{
     ALL_PAGES, Floor, Garbage, Job, JobKind, TileLoad, depth, image_job, keep_from, live_runs, plan_garbage,
     plan_images, plan_merge,
 };
+pub use remake::{fill_holes, remake_image};
 pub use sample::compare_samples;
 pub use storage::layer::LayerId;
 pub use throttle::Throttle;

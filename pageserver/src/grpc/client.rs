@@ -1,17 +1,19 @@
 //! A [`PageClient`] over one gRPC stream, which is opened anew when it breaks.
 
 use std::collections::HashMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use logstore::secret::{Secret, ShowSecret};
 use parking_lot::Mutex;
 use proto::pageserver::page_service_client::PageServiceClient;
 use proto::pageserver::{
-    CommitAtRequest, CommitAtResponse, CommitTime, GetPagesRequest, GetPagesResponse, PageAnswer, ScrubRequest,
-    ScrubResponse, StatusRequest, commit_at_request,
+    CommitAtRequest, CommitAtResponse, CommitTime, GetPagesRequest, GetPagesResponse, PageAnswer, ProbeRequest,
+    ReadLocalCopyRequest, RepairRequest, ScrubRequest, ScrubResponse, StatusRequest, commit_at_request,
 };
 use storage::commit::{Commit, Moment};
 use storage::{BranchId, Lsn, ShardId};
@@ -23,6 +25,7 @@ use tonic::transport::Channel;
 
 use super::MAX_PAGES_PER_REQUEST;
 use crate::client::{CommitAt, GetPage, PageClient, PageError, PageImage, PageServerStatus};
+use crate::damage::{Damage, ShardCheck};
 use crate::scrub::ScrubReport;
 
 /// Requests handed to the stream and not yet sent. More wait at the caller.
@@ -153,6 +156,26 @@ impl PageClient for GrpcPageClient {
         let answer = self.client.clone().scrub(request).await.map_err(|status| unavailable(status.message()))?;
         let ScrubResponse { layers, bytes, pages, damages, damaged } = answer.into_inner();
         Ok(ScrubReport { layers, bytes, pages, damages, damaged })
+    }
+
+    /// Waits as long as it takes.
+    async fn repair(&self, branch: BranchId, shard: ShardId) -> Result<Vec<Damage>, PageError> {
+        let request = RepairRequest { branch: branch.0, shard: shard.0 };
+        let answer = self.client.clone().repair(request).await.map_err(|status| unavailable(status.message()))?;
+        Ok(ShardCheck::decode(&answer.into_inner().damage).damage)
+    }
+
+    async fn probe(&self, branch: BranchId, shard: ShardId) -> Result<Lsn, PageError> {
+        let call = async { self.client.clone().probe(ProbeRequest { branch: branch.0, shard: shard.0 }).await };
+        match tokio::time::timeout(self.timeout, call).await {
+            Ok(answer) => Ok(Lsn(answer.map_err(|status| unavailable(status.message()))?.into_inner().received_lsn)),
+            Err(_) => Err(unavailable(format!("no answer within {} ms", self.timeout.as_millis()))),
+        }
+    }
+
+    async fn read_local_copy(&self, key: &str, object_bytes: u64, range: Range<u64>) -> Option<Bytes> {
+        let request = ReadLocalCopyRequest { key: key.to_owned(), object_bytes, begin: range.start, end: range.end };
+        self.client.clone().read_local_copy(request).await.ok()?.into_inner().bytes
     }
 
     async fn commit_at(&self, branch: BranchId, moment: Moment) -> Result<CommitAt, PageError> {

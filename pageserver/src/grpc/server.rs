@@ -7,7 +7,8 @@ use futures::StreamExt;
 use futures::stream::BoxStream;
 use proto::pageserver::page_service_server::{self, PageServiceServer};
 use proto::pageserver::{
-    CommitAtRequest, CommitAtResponse, CommitTime, GetPagesRequest, GetPagesResponse, ScrubRequest, ScrubResponse,
+    CommitAtRequest, CommitAtResponse, CommitTime, GetPagesRequest, GetPagesResponse, ProbeRequest, ProbeResponse,
+    ReadLocalCopyRequest, ReadLocalCopyResponse, RepairRequest, RepairResponse, ScrubRequest, ScrubResponse,
     StatusRequest, StatusResponse, commit_at_request,
 };
 use storage::commit::{Commit, Moment};
@@ -17,6 +18,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::MAX_PAGES_PER_REQUEST;
 use crate::client::{CommitAt, GetPage, PageClient, PageError, Priority};
+use crate::damage::ShardCheck;
 use crate::scrub::ScrubReport;
 
 /// Pages of one stream taken on and not yet answered, by the message's most urgent priority: the answers of a client that
@@ -28,6 +30,9 @@ const MESSAGES_IN_FLIGHT: usize = PAGES_IN_FLIGHT[0] + PAGES_IN_FLIGHT[1] + PAGE
 
 /// A message with more pages gets a task of its own: it then neither delays single pages nor is limited to one core.
 const INLINE_PAGES: usize = 8;
+
+/// Longest range of a layer in one answer: below gRPC's limit of 4 MiB, and above a reader's requests.
+const MAX_COPY_BYTES: u64 = 3 << 20;
 
 /// Pages of a stream in flight, by priority.
 #[derive(Default)]
@@ -139,6 +144,35 @@ impl page_service_server::PageService for PageService {
         let report = report.map_err(|error| Status::unavailable(error.to_string()))?;
         let ScrubReport { layers, bytes, pages, damages, damaged } = report;
         Ok(Response::new(ScrubResponse { layers, bytes, pages, damages, damaged }))
+    }
+
+    async fn probe(&self, request: Request<ProbeRequest>) -> Result<Response<ProbeResponse>, Status> {
+        let ProbeRequest { branch, shard } = request.into_inner();
+        match self.pages.probe(BranchId(branch), ShardId(shard)).await {
+            Ok(received) => Ok(Response::new(ProbeResponse { received_lsn: received.0 })),
+            Err(PageError::Unavailable { reason }) => Err(Status::unavailable(reason)),
+            Err(error) => Err(Status::unavailable(error.to_string())),
+        }
+    }
+
+    async fn repair(&self, request: Request<RepairRequest>) -> Result<Response<RepairResponse>, Status> {
+        let RepairRequest { branch, shard } = request.into_inner();
+        let damage = self.pages.repair(BranchId(branch), ShardId(shard)).await;
+        let damage = damage.map_err(|error| Status::unavailable(error.to_string()))?;
+        Ok(Response::new(RepairResponse { damage: ShardCheck { scrub: None, damage }.encode() }))
+    }
+
+    async fn read_local_copy(
+        &self,
+        request: Request<ReadLocalCopyRequest>,
+    ) -> Result<Response<ReadLocalCopyResponse>, Status> {
+        let ReadLocalCopyRequest { key, object_bytes, begin, end } = request.into_inner();
+        if end.saturating_sub(begin) > MAX_COPY_BYTES {
+            return Err(Status::invalid_argument(format!("more than {MAX_COPY_BYTES} bytes of a layer")));
+        }
+        Ok(Response::new(ReadLocalCopyResponse {
+            bytes: self.pages.read_local_copy(&key, object_bytes, begin..end).await,
+        }))
     }
 
     async fn commit_at(&self, request: Request<CommitAtRequest>) -> Result<Response<CommitAtResponse>, Status> {

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use storage::layer::{LayerDescriptor, LayerError};
+use storage::layer::{LayerDescriptor, LayerError, LayerId};
 use storage::manifest::Manifest;
 
 use super::after_failure;
 use super::garbage::{discard, drop_due_history};
 use super::local_copies::copy_new;
+use super::repair::{holes_of, note_holes};
 use crate::compaction::{
     Job, JobContext, JobError, JobKind, apart, compare_samples, plan_images, plan_merge, run_job, tile_loads,
 };
@@ -85,7 +86,10 @@ async fn plan(shard: &Shard, compactor: Compactor) -> Result<Option<(Job, Layers
 }
 
 async fn compact_once(shard: &Arc<Shard>, job: &Job) -> Result<(), JobError> {
+    let suspicions = shard.findings.suspicions();
     let layers = rewrite(shard, job).await?;
+    let mut holes =
+        if shard.findings.suspicions() == suspicions { Vec::new() } else { holes_of(shard, &layers).await? };
     let work = match job.kind {
         JobKind::Merge => "merge",
         JobKind::Image => "image",
@@ -95,15 +99,22 @@ async fn compact_once(shard: &Arc<Shard>, job: &Job) -> Result<(), JobError> {
     let replaced = job.replaced();
     let change = |manifest: &mut Manifest| {
         let named = manifest.layers.iter().filter(|layer| replaced.contains(&layer.id())).count();
-        if named == replaced.len() {
+        // An input that was replaced since the plan may have been deleted: that is no loss.
+        let is_gone = |source: LayerId| {
+            job.reads().any(|read| read == source) && manifest.layers.iter().all(|layer| layer.id() != source)
+        };
+        if named == replaced.len() && !holes.iter().flat_map(|(_, holes)| holes).any(|hole| is_gone(hole.source.id())) {
             discard(manifest, &replaced);
             manifest.layers.extend(layers);
         } else {
             // Planned with a manifest that was changed meanwhile: these records are in other layers already.
             manifest.garbage.extend(layers.iter().map(|layer: &LayerDescriptor| layer.name));
+            holes.clear();
         }
     };
-    shard.update_manifest(change).await.map(|_| ()).map_err(|_| JobError::Stopped)
+    shard.update_manifest(change).await.map_err(|_| JobError::Stopped)?;
+    note_holes(shard, holes);
+    Ok(())
 }
 
 async fn rewrite(shard: &Arc<Shard>, job: &Job) -> Result<Vec<LayerDescriptor>, JobError> {

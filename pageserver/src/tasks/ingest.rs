@@ -1,6 +1,7 @@
 //! Reading the log.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -101,6 +102,7 @@ async fn ingest_stream(shard: &Shard, log: &dyn LogClient, stalls: &mut Stalls) 
                     }
                 }
                 shard.announce_log();
+                shard.received.fetch_max(piece_end.0.min(until.unwrap_or(Lsn::MAX).0), Ordering::Relaxed);
                 if let Some(until) = until.filter(|until| piece_end >= *until) {
                     shard.advance(until);
                     return Ok(());

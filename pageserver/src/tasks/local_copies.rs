@@ -7,8 +7,7 @@
 use std::sync::Arc;
 
 use futures::StreamExt;
-use storage::layer::{LayerDescriptor, LayerKind};
-use storage::object::ObjectError;
+use storage::layer::{LayerDescriptor, LayerError, LayerKind, Recovery};
 
 use super::after_failure;
 use crate::compaction::Throttle;
@@ -72,12 +71,16 @@ async fn preload_indexes(shard: &Shard, layers: &[LayerDescriptor]) {
     while !shard.stopping() && matches!(loads.next().await, Some(Ok(_))) {}
 }
 
-/// How many of the layers are on local disk now, from the first on.
-async fn copy_until_full(shard: &Shard, layers: &[LayerDescriptor]) -> Result<usize, ObjectError> {
-    for (number, layer) in layers.iter().enumerate() {
-        if shard.stopping() || shard.is_lost() || !shard.reader.keep(layer).await? {
-            return Ok(number);
+/// How many of the layers are on local disk now. The first are copied first.
+async fn copy_until_full(shard: &Shard, layers: &[LayerDescriptor]) -> Result<usize, LayerError> {
+    let mut copied = 0;
+    for layer in layers.iter().take_while(|_| !shard.stopping() && !shard.is_lost()) {
+        match shard.reader.keep(layer).await {
+            Ok(true) => copied += 1,
+            Ok(false) => break,
+            Err(error) if error.is_damage() => shard.findings.suspect(layer),
+            Err(error) => return Err(error),
         }
     }
-    Ok(layers.len())
+    Ok(copied)
 }

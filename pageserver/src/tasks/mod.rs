@@ -8,6 +8,7 @@ mod garbage;
 mod ingest;
 mod local_copies;
 mod merge_times;
+mod repair;
 mod scrub;
 mod spill;
 mod write_buffer;
@@ -23,6 +24,7 @@ pub(crate) use garbage::delete_garbage;
 pub(crate) use ingest::ingest;
 pub(crate) use local_copies::copy_all;
 pub(crate) use merge_times::merge_times;
+pub(crate) use repair::{repair, repair_when_due};
 pub(crate) use scrub::scrub_again_and_again;
 pub(crate) use spill::spill;
 

@@ -1,25 +1,44 @@
-//! Checking the whole shard every now and then.
+//! Checking the whole shard every now and then. The position is in the shard's record, so restarts and moves do not begin anew.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use crate::scrub::scrub;
+use crate::damage::ScrubPosition;
+use crate::scrub::{ScrubReport, check_shard};
 use crate::shard::Shard;
+
+/// Longest wait before a check that failed goes on.
+const AFTER_FAILURE: Duration = Duration::from_secs(60);
 
 /// Checks, waits, and begins anew.
 pub(crate) async fn scrub_again_and_again(shard: Arc<Shard>) {
+    let config = &shard.config;
+    // A shard without a directory has no record.
+    tokio::select! {
+        biased;
+        () = shard.findings.resumed.notified() => {}
+        () = shard.pause(config.scrub_pause) => {}
+    }
     loop {
-        // First: a shard that has just moved here was looked at where it was.
-        shard.pause(shard.config.scrub_pause).await;
+        let position = shard.findings.scrub_position().unwrap_or(ScrubPosition::Wait(0));
+        if let ScrubPosition::Wait(until_us) = position {
+            let wait = Duration::from_micros(until_us.saturating_sub(config.clock.now_us()));
+            shard.pause(wait.min(config.scrub_pause)).await;
+        }
         if shard.stopping() || shard.is_lost() {
             return;
         }
-        let (branch, id) = (shard.config.branch, shard.config.shard);
-        match scrub(&shard, shard.config.scrub_bytes_per_second).await {
-            Ok(report) => {
+        let (branch, id, mut report) = (config.branch, config.shard, ScrubReport::default());
+        let reached = |position| shard.findings.set_scrub_position(position);
+        match check_shard(&shard, config.scrub_bytes_per_second, (position, &reached), &mut report).await {
+            Ok(()) => {
                 tracing::info!(%branch, shard = %id, layers = report.layers, pages = report.pages, "scrubbed");
-                shard.keep_report(report);
+                reached(ScrubPosition::after(config.clock.now_us(), config.scrub_pause));
             }
-            Err(error) => tracing::warn!(%branch, shard = %id, %error, "scrubbing was not finished"),
+            Err(error) => {
+                tracing::warn!(%branch, shard = %id, %error, "scrubbing is interrupted");
+                shard.pause(AFTER_FAILURE.min(config.scrub_pause)).await;
+            }
         }
     }
 }

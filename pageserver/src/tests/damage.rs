@@ -62,14 +62,15 @@ async fn damaged_objects_are_named_and_never_shown() {
         fixture.store.put(&key, Bytes::from(bytes)).await.expect("put");
 
         let mut config = config();
-        // Rewrites would meet the damage, and repeat themselves: here readers are to.
+        // Readers are to meet the damage as it is.
+        config.repairs_damage = false;
         (config.compaction.run_places, config.compaction.run_trigger) = (usize::MAX - 1, usize::MAX);
         config.compaction.layer_target_bytes = u64::MAX;
         let server = fixture.start(config).await;
         let report = scrub(&server).await;
         assert!(report.damages > 0, "byte {byte} of {key} was not missed");
         assert!(report.damaged.iter().any(|damage| damage.contains(&key)), "{:?} does not name {key}", report.damaged);
-        assert!(!server.problems().is_empty(), "the operator is told");
+        eventually("the operator is told", async || server.damage().iter().any(|damage| damage.object == key)).await;
         let end = fixture.workload.end;
         for at in [end, Lsn(end.0 / 2)] {
             for page in (1..=30).map(PageNo) {

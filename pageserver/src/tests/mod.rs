@@ -6,6 +6,7 @@ mod damage;
 pub(crate) mod fake_log;
 mod filtered;
 mod over_s3;
+mod repair;
 mod spill;
 pub(crate) mod workload;
 

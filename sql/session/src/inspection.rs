@@ -4,6 +4,8 @@
 
 use std::sync::Arc;
 
+use storage::TreeId;
+
 use super::advisory::lock_entry;
 use super::{ActivityState, Server};
 use crate::catalog::{Catalog, POSTGRES_DATABASE_OID, Table};
@@ -94,6 +96,23 @@ impl Server {
             NamedLock { process, kind: entry.kind, object, mode: entry.mode, granted, blocked_by }
         });
         Ok(named.collect())
+    }
+
+    /// The trees of all tables and indexes of all databases, with names such as `table postgres.public.orders`.
+    pub fn relation_trees(&self) -> Result<Vec<(TreeId, String)>> {
+        let mut trees = Vec::new();
+        for (oid, database) in self.database_names()? {
+            let catalog = self.catalogs.committed(oid)?;
+            for table in catalog.tables().filter(|table| !table.is_partitioned()) {
+                let schema = catalog.schema_name(table.schema).unwrap_or_default();
+                let name = |kind: &str, name: &str| format!("{kind} {database}.{schema}.{name}");
+                let own = std::iter::once(table.tree).chain(table.long_values);
+                trees.extend(own.map(|tree| (tree, name("table", &table.name))));
+                trees.extend(table.indexes.iter().map(|index| (index.tree(), name("index", &index.name))));
+            }
+        }
+        trees.push((self.catalogs.committed(POSTGRES_DATABASE_OID)?.counters(), "the sequences".to_owned()));
+        Ok(trees)
     }
 
     /// The permanent tables of a database that hold rows. Takes no locks, and reads a few pages of each tree. 3D000 for an unknown

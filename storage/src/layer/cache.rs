@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use moka::sync::Cache;
 
-use super::format::{BlockHandle, LayerIndex};
+use super::format::LayerIndex;
 use super::single_flight::SingleFlight;
 use super::{LayerError, LayerId};
 
@@ -32,7 +32,9 @@ impl LayerCache {
             blocks: Cache::builder().max_capacity(block_bytes).weigher(|_, raw: &Bytes| weigh(raw.len())).build(),
             indexes: Cache::builder()
                 .max_capacity(index_bytes)
-                .weigher(|_, index: &Arc<LayerIndex>| weigh(index.blocks.len() * size_of::<BlockHandle>()))
+                .weigher(|_, index: &Arc<LayerIndex>| {
+                    weigh(size_of_val(&index.blocks[..]) + size_of_val(&index.holes[..]))
+                })
                 .build(),
             index_reads: Arc::default(),
         }

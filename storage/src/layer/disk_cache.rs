@@ -231,6 +231,24 @@ impl DiskCache {
         is_written
     }
 
+    /// Reads `range` of an object of `object_bytes` if all of it is here. The object store is not asked.
+    pub async fn peek(&self, key: &str, object_bytes: u64, range: Range<u64>) -> Option<Bytes> {
+        if range.start > range.end || range.end > object_bytes {
+            return None;
+        }
+        let mut found = BytesMut::new();
+        for number in range.start / PIECE_BYTES..range.end.div_ceil(PIECE_BYTES) {
+            let (begin, end) = (number * PIECE_BYTES, ((number + 1) * PIECE_BYTES).min(object_bytes));
+            let (directory, name) = (self.directory.clone(), piece_name(key, number));
+            let local = move |offset: u64| usize::try_from(offset.clamp(begin, end) - begin).expect("a piece is small");
+            let Piece::Sound(piece) = blocking(move || read_piece(&directory, &name, local(end))).await? else {
+                return None;
+            };
+            found.extend_from_slice(&piece[local(range.start)..local(range.end)]);
+        }
+        Some(found.freeze())
+    }
+
     /// Reads `range` of an immutable object of `object_bytes`, from here or from the store.
     pub async fn get_range(
         &self,

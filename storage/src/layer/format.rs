@@ -1,17 +1,20 @@
-//! The layer file, version 3. All numbers little-endian.
+//! The layer file, version 4. All numbers little-endian.
 //!
 //! ```text
 //! head      magic "ALLY" (4) · version (1) · kind (1) · zero (2)
 //! block*    crc32 (4) · raw length (31 bits) · form (1 bit) · lz4 block, or short entries as `xor` has them
 //!             raw: entry*   page (varint) · LSN (varint) · length (varint) · bytes
-//! index     entry for each block:   first page (8) · last page (8) · stored length (4)
+//! index     entry for each block:   first page (8) · last page (8) · stored length (4), then the holes (120 each)
+//! index     a second time
 //! footer    magic (4) · version (1) · kind (1) · zero (2) · branch (8) · first page (8) · last page (8) ·
 //!           start LSN (8) · end LSN (8) · entries (8) · index offset (8) · blocks (4) · index crc32 (4) · crc32 (4)
+//! footer    a second time
 //! ```
 //!
 //! An entry's page is told by its distance from the one before, in the first entry of a block from the block's first page.
 //! Its LSN is told by its distance, positive or negative (zigzag), from the entry before if that has the same page, else from
-//! the layer's start LSN. Older versions are still read: 2 has lz4 blocks only; in 1 an entry is: page (8) · LSN (8) · length (4) · bytes.
+//! the layer's start LSN. Older versions are still read: 3 has no holes, and index and footer once; 2 also has lz4 blocks only;
+//! in 1 an entry is: page (8) · LSN (8) · length (4) · bytes.
 //!
 //! A block's CRC covers its identity (branch, kind, LSN range, number, first page) besides its bytes, and the index's
 //! CRC covers the footer's identity, so that a block or file that turns up in the wrong place is found out.
@@ -21,12 +24,15 @@ use std::ops::Range;
 use bytes::{Buf, Bytes, BytesMut};
 use lz4_flex::block::CompressTable;
 
-use super::{LayerDescriptor, LayerEntry, LayerError, LayerKind, LayerName, PIECE_BYTES, PageEntries, xor};
+use super::hole::HOLE_BYTES;
+use super::{Hole, LayerDescriptor, LayerEntry, LayerError, LayerKind, LayerName, PIECE_BYTES, PageEntries, xor};
 use crate::varint::put_varint;
 use crate::{BranchId, Lsn, PageNo};
 
 /// Version written.
-pub const VERSION: u8 = 3;
+pub const VERSION: u8 = 4;
+/// First version that has index and footer twice: without them, all pages of a layer's range are lost.
+const TWO_COPIES_SINCE: u8 = 4;
 /// Oldest version read.
 pub const OLDEST_READABLE: u8 = 1;
 /// Bytes before the first block.
@@ -82,6 +88,13 @@ pub struct BlockHandle {
     pub stored_bytes: u32,
 }
 
+impl BlockHandle {
+    /// Its bytes in the file.
+    pub fn range(&self) -> Range<u64> {
+        self.offset..self.offset + u64::from(self.stored_bytes)
+    }
+}
+
 /// What leads into a layer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LayerIndex {
@@ -89,6 +102,8 @@ pub struct LayerIndex {
     pub version: u8,
     /// In the order of the file, which is that of the pages.
     pub blocks: Vec<BlockHandle>,
+    /// The parts that were missing from the layers that it was made of.
+    pub holes: Vec<Hole>,
 }
 
 /// The footer's own content.
@@ -121,9 +136,9 @@ fn kind_byte(kind: LayerKind) -> u8 {
 }
 
 /// Bytes before the first block.
-pub fn head(kind: LayerKind) -> [u8; HEAD_BYTES] {
+pub fn head(version: u8, kind: LayerKind) -> [u8; HEAD_BYTES] {
     let [a, b, c, d] = MAGIC;
-    [a, b, c, d, VERSION, kind_byte(kind), 0, 0]
+    [a, b, c, d, version, kind_byte(kind), 0, 0]
 }
 
 /// Small for small distances in either direction.
@@ -434,22 +449,66 @@ impl Iterator for Entries {
     }
 }
 
-/// The index as it is stored.
-pub fn encode_index(blocks: &[BlockHandle]) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(blocks.len() * INDEX_ENTRY_BYTES);
-    for block in blocks {
+fn copies(version: u8) -> usize {
+    if version >= TWO_COPIES_SINCE { 2 } else { 1 }
+}
+
+/// The bytes that follow the blocks of a layer: index and footer. The descriptor's size is not used.
+pub fn encode_tail(layer: &LayerDescriptor, index: &LayerIndex) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(index.blocks.len() * INDEX_ENTRY_BYTES);
+    for block in &index.blocks {
         bytes.extend_from_slice(&block.first_page.0.to_le_bytes());
         bytes.extend_from_slice(&block.last_page.0.to_le_bytes());
         bytes.extend_from_slice(&block.stored_bytes.to_le_bytes());
     }
-    bytes
+    index.holes.iter().for_each(|hole| hole.encode(&mut bytes));
+    let LayerDescriptor { branch, kind, start_lsn, end_lsn, first_page, last_page, entries, .. } = *layer;
+    let footer = encode_footer(&Footer {
+        version: index.version,
+        identity: LayerIdentity { branch, kind, start_lsn, end_lsn },
+        first_page,
+        last_page,
+        entries,
+        index_offset: index.blocks.last().map_or(HEAD_BYTES as u64, |block| block.range().end),
+        blocks: u32::try_from(index.blocks.len()).expect("an index is limited in length"),
+        index_crc: crc32fast::hash(&bytes),
+    });
+    [bytes.repeat(copies(index.version)), footer.repeat(copies(index.version))].concat()
 }
 
-/// Checks an index against its footer.
-pub fn decode_index(footer: &Footer, mut bytes: &[u8]) -> Result<LayerIndex, String> {
-    if bytes.len() != footer.blocks as usize * INDEX_ENTRY_BYTES {
-        return Err(format!("an index of {} blocks has {} bytes", footer.blocks, bytes.len()));
-    }
+/// The result of [`decode_tail`].
+#[derive(Debug)]
+pub enum Tail {
+    /// The index, and whether one of the two copies of index or footer is damaged.
+    Index(LayerIndex, bool),
+    /// The index begins at this offset, before the bytes that were given.
+    BeginsAt(u64),
+}
+
+/// Reads the index from the last bytes of a layer, which include its footers.
+pub fn decode_tail(layer: &LayerDescriptor, bytes: &[u8]) -> Result<Tail, LayerError> {
+    let mut footers = bytes.rchunks(FOOTER_BYTES);
+    let (last, before) = (footers.next().unwrap_or_default(), footers.next().unwrap_or_default());
+    let footer = match decode_footer(layer, layer.branch, last) {
+        Err(error @ LayerError::Damaged { .. }) => decode_footer(layer, layer.branch, before).map_err(|_| error)?,
+        footer => footer?,
+    };
+    let Some(from) = footer.index_offset.checked_sub(layer.size_bytes - bytes.len() as u64) else {
+        return Ok(Tail::BeginsAt(footer.index_offset));
+    };
+    let copies = copies(footer.version);
+    let indexes = &bytes[usize::try_from(from).expect("within what was read")..bytes.len() - copies * FOOTER_BYTES];
+    let (first, second) = indexes.split_at(indexes.len() / copies);
+    let index = match decode_index(&footer, first) {
+        Err(reason) if copies > 1 => decode_index(&footer, second).map_err(|_| reason),
+        index => index,
+    };
+    let index = index.map_err(|reason| LayerError::Damaged { name: layer.name, reason })?;
+    Ok(Tail::Index(index, copies > 1 && (first != second || last != before)))
+}
+
+/// Checks an index, of the length that [`decode_footer`] has checked, against its footer.
+fn decode_index(footer: &Footer, mut bytes: &[u8]) -> Result<LayerIndex, String> {
     if crc32fast::hash(bytes) != footer.index_crc {
         return Err("the index fails its checksum".to_owned());
     }
@@ -469,14 +528,14 @@ pub fn decode_index(footer: &Footer, mut bytes: &[u8]) -> Result<LayerIndex, Str
     if offset != footer.index_offset {
         return Err(format!("blocks end at {offset}, the index begins at {}", footer.index_offset));
     }
-    Ok(LayerIndex { version: footer.version, blocks })
+    let holes = bytes.as_chunks::<HOLE_BYTES>().0.iter().map(Hole::decode).collect();
+    Ok(LayerIndex { version: footer.version, blocks, holes })
 }
 
 /// The footer as it is stored.
-pub fn encode_footer(footer: &Footer) -> Vec<u8> {
+fn encode_footer(footer: &Footer) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(FOOTER_BYTES);
-    assert_eq!(footer.version, VERSION, "older versions are not written");
-    bytes.extend_from_slice(&head(footer.identity.kind));
+    bytes.extend_from_slice(&head(footer.version, footer.identity.kind));
     bytes.extend_from_slice(&footer.identity.branch.0.to_le_bytes());
     bytes.extend_from_slice(&footer.first_page.0.to_le_bytes());
     bytes.extend_from_slice(&footer.last_page.0.to_le_bytes());
@@ -492,7 +551,7 @@ pub fn encode_footer(footer: &Footer) -> Vec<u8> {
 }
 
 /// Checks a footer against what the manifest says of the layer.
-pub fn decode_footer(layer: &LayerDescriptor, branch: BranchId, bytes: &[u8]) -> Result<Footer, LayerError> {
+fn decode_footer(layer: &LayerDescriptor, branch: BranchId, bytes: &[u8]) -> Result<Footer, LayerError> {
     let name: LayerName = layer.name;
     let damaged = |reason: String| LayerError::Damaged { name, reason };
     if bytes.len() != FOOTER_BYTES || bytes[..4] != MAGIC {
@@ -525,9 +584,11 @@ pub fn decode_footer(layer: &LayerDescriptor, branch: BranchId, bytes: &[u8]) ->
     if identity != expected || (first_page, last_page, entries) != (layer.first_page, layer.last_page, layer.entries) {
         return Err(damaged(format!("the footer says {footer:?}, the manifest {layer:?} of branch {branch}")));
     }
-    let index_bytes = u64::from(blocks) * INDEX_ENTRY_BYTES as u64;
-    let length = index_offset.checked_add(index_bytes).and_then(|n| n.checked_add(FOOTER_BYTES as u64));
-    if blocks as usize > MAX_BLOCKS || length != Some(layer.size_bytes) {
+    let copies = copies(version) as u64;
+    let without_holes = copies * (u64::from(blocks) * INDEX_ENTRY_BYTES as u64 + FOOTER_BYTES as u64);
+    let rest = layer.size_bytes.checked_sub(index_offset).and_then(|tail| tail.checked_sub(without_holes));
+    let are_holes = |rest: u64| rest == 0 || (copies > 1 && rest.is_multiple_of(copies * HOLE_BYTES as u64));
+    if blocks as usize > MAX_BLOCKS || !rest.is_some_and(are_holes) {
         return Err(damaged(format!("{blocks} blocks, index at {index_offset}, {} bytes in all", layer.size_bytes)));
     }
     Ok(footer)

@@ -8,14 +8,16 @@
 //!
 //! All are files of compressed blocks ([`mod@format`]). A *run* is a set of layers of the same kind and LSN range whose
 //! page ranges do not overlap; it is what one flush or one compaction writes. An image run covers a range of pages
-//! without a gap, so that a page of the range that it does not hold did not exist.
+//! without a gap, so that a page of the range that it does not hold did not exist, unless it lies in a [`Hole`].
 
 pub mod format;
 
 mod cache;
 mod disk_cache;
+mod hole;
 mod page_entries;
 mod reader;
+mod recovery;
 mod scan;
 mod single_flight;
 mod times;
@@ -34,8 +36,10 @@ use crate::{BranchId, Generation, Lsn, PageNo, ShardId};
 
 pub use cache::LayerCache;
 pub use disk_cache::DiskCache;
+pub use hole::Hole;
 pub use page_entries::{PIECE_BYTES, PageEntries, PageEntriesBuffer};
 pub use reader::{LayerReader, Wanted};
+pub use recovery::{Inspection, Recovery};
 pub use scan::LayerScan;
 pub use writer::{RunSettings, RunWriter};
 
@@ -152,6 +156,13 @@ pub enum LayerError {
     /// Written by a newer program.
     #[error("layer {name} has format version {version}; this program knows {known}")]
     Version { name: LayerName, version: u8, known: u8 },
+}
+
+impl LayerError {
+    /// Whether the object is damaged or missing, so that only another copy can help.
+    pub fn is_damage(&self) -> bool {
+        matches!(self, LayerError::Damaged { .. } | LayerError::Object(ObjectError::NotFound { .. }))
+    }
 }
 
 /// Prefix of everything that belongs to a shard.

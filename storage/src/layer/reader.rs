@@ -6,9 +6,9 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use futures::{StreamExt, TryStreamExt};
 
-use super::format::{self, Entries, LayerIdentity, LayerIndex};
+use super::format::{self, Entries, LayerIdentity, LayerIndex, Tail};
 use super::scan::LayerScan;
-use super::{DiskCache, LayerCache, LayerDescriptor, LayerEntry, LayerError};
+use super::{DiskCache, Hole, LayerCache, LayerDescriptor, LayerEntry, LayerError, Recovery};
 use crate::object::{ObjectError, ObjectStore};
 use crate::{Lsn, PageNo};
 
@@ -26,12 +26,15 @@ const ROUND_GROWTH: usize = 8;
 /// Reads layers, of any branch and shard.
 #[derive(Clone, Debug)]
 pub struct LayerReader {
-    store: ObjectStore,
+    pub(super) store: ObjectStore,
     cache: LayerCache,
-    disk: Option<DiskCache>,
+    pub(super) disk: Option<DiskCache>,
+    pub(super) recovery: Option<Arc<dyn Recovery>>,
+    /// See [`LayerReader::with_missing_as_lost`].
+    pub(super) missing_is_lost: bool,
 }
 
-pub(super) fn identity_of(layer: &LayerDescriptor) -> LayerIdentity {
+fn identity_of(layer: &LayerDescriptor) -> LayerIdentity {
     LayerIdentity { branch: layer.branch, kind: layer.kind, start_lsn: layer.start_lsn, end_lsn: layer.end_lsn }
 }
 
@@ -41,13 +44,25 @@ pub type Wanted = (PageNo, Lsn);
 impl LayerReader {
     /// Over a store and a cache that may be shared with other shards.
     pub fn new(store: ObjectStore, cache: LayerCache) -> LayerReader {
-        LayerReader { store, cache, disk: None }
+        LayerReader { store, cache, disk: None, recovery: None, missing_is_lost: false }
     }
 
     /// With pieces of layers kept on local disk. Worth it where the object store is distant.
     #[must_use]
     pub fn with_disk_cache(self, disk: DiskCache) -> LayerReader {
         LayerReader { disk: Some(disk), ..self }
+    }
+
+    /// A reader that goes on at damage: with other copies, or else with holes.
+    #[must_use]
+    pub fn with_recovery(self, recovery: Arc<dyn Recovery>) -> LayerReader {
+        LayerReader { recovery: Some(recovery), ..self }
+    }
+
+    /// The same reader, for which a missing object is a hole, too. Otherwise it is an error: the layer may have been replaced.
+    #[must_use]
+    pub fn with_missing_as_lost(&self) -> LayerReader {
+        LayerReader { missing_is_lost: true, ..self.clone() }
     }
 
     async fn fetch(&self, layer: &LayerDescriptor, range: Range<u64>) -> Result<Bytes, ObjectError> {
@@ -60,22 +75,23 @@ impl LayerReader {
 
     /// Sees to it that a layer can be read while the object store is away. False: there is no room on local disk. Without a cache
     /// there, the store is as near as that would be.
-    pub async fn keep(&self, layer: &LayerDescriptor) -> Result<bool, ObjectError> {
+    pub async fn keep(&self, layer: &LayerDescriptor) -> Result<bool, LayerError> {
         self.keep_prefix(layer, layer.size_bytes).await
     }
 
     /// The same for a layer's first bytes.
-    pub async fn keep_prefix(&self, layer: &LayerDescriptor, prefix_bytes: u64) -> Result<bool, ObjectError> {
-        match &self.disk {
-            Some(disk) => disk.keep(&self.store, &layer.key(), layer.size_bytes, prefix_bytes).await,
-            None => Ok(true),
+    pub async fn keep_prefix(&self, layer: &LayerDescriptor, prefix_bytes: u64) -> Result<bool, LayerError> {
+        let Some(disk) = &self.disk else { return Ok(true) };
+        match disk.keep(&self.store, &layer.key(), layer.size_bytes, prefix_bytes).await {
+            Ok(is_kept) => Ok(is_kept),
+            Err(error) => Err(self.classified(layer, error).await),
         }
     }
 
-    /// The same reader without caches: what is read comes from the object store.
+    /// The same reader without caches and recovery: what is read comes from the object store, and any damage is an error.
     #[must_use]
     pub fn uncached(&self) -> LayerReader {
-        LayerReader { cache: LayerCache::new(0, 0), disk: None, ..self.clone() }
+        LayerReader::new(self.store.clone(), LayerCache::new(0, 0))
     }
 
     /// That a layer's object is not what was written.
@@ -83,36 +99,57 @@ impl LayerReader {
         LayerError::Damaged { name: layer.name, reason: format!("{reason}; it is object {}", layer.key()) }
     }
 
-    /// What `decode` makes of a range of a layer. If the bytes come from local disk and are damaged, they are fetched from the
-    /// object store, which has the last word.
+    /// What `decode` makes of a range of a layer. Bytes that are damaged on local disk are fetched from the object store, and those
+    /// that are damaged there from another copy.
     async fn fetch_decoded<T>(
         &self,
         layer: &LayerDescriptor,
         range: Range<u64>,
-        decode: impl Fn(&Bytes) -> Result<T, String>,
+        decode: impl Fn(&Bytes) -> Result<T, LayerError>,
     ) -> Result<T, LayerError> {
-        let decoded = decode(&self.fetch(layer, range.clone()).await?);
-        let (Err(_), Some(disk)) = (&decoded, &self.disk) else {
-            return decoded.map_err(|reason| self.damaged(layer, &reason));
+        let mut decoded = match self.fetch(layer, range.clone()).await {
+            Ok(bytes) => decode(&bytes),
+            Err(error) => Err(self.classified(layer, error).await),
         };
-        disk.forget(&layer.key(), range.clone());
-        let decoded =
-            decode(&self.fetch_uncached(layer, range).await?).map_err(|reason| self.damaged(layer, &reason))?;
-        disk.count_repair();
-        Ok(decoded)
+        if let Some(disk) = &self.disk
+            && matches!(decoded, Err(LayerError::Damaged { .. } | LayerError::Version { .. }))
+        {
+            let stored = self.stored(layer, range.clone()).await;
+            decoded = stored.and_then(|bytes| decode(&bytes));
+            if decoded.is_ok() {
+                disk.forget(&layer.key(), range.clone());
+                disk.count_repair();
+            }
+        }
+        match decoded {
+            Err(error) if error.is_damage() => self.spare(layer, range, decode).await.ok_or(error),
+            decoded => decoded,
+        }
     }
 
-    /// Past the cache on disk, which a rewrite would only wear out.
-    pub(super) async fn fetch_uncached(
-        &self,
-        layer: &LayerDescriptor,
-        range: Range<u64>,
-    ) -> Result<Bytes, ObjectError> {
-        self.store.get_range(&layer.key(), range).await
-    }
-
-    /// Where a layer's blocks lie and which pages they hold.
+    /// Where a layer's blocks lie and which pages they hold. With a recovery, a layer without a sound index is one hole.
     pub async fn index(&self, layer: &LayerDescriptor) -> Result<Arc<LayerIndex>, LayerError> {
+        let index = match self.stored_index(layer).await {
+            Err(error) if self.makes_hole(layer, &error) => {
+                let holes = vec![Hole::of(layer, layer.first_page..=layer.last_page)];
+                Arc::new(LayerIndex { version: format::VERSION, blocks: Vec::new(), holes })
+            }
+            index => index?,
+        };
+        match (index.holes.first(), &self.recovery) {
+            (None, _) => {}
+            (Some(_), Some(recovery)) => recovery.suspect(layer),
+            (Some(hole), None) => return Err(self.lacks(layer, hole)),
+        }
+        Ok(index)
+    }
+
+    fn lacks(&self, layer: &LayerDescriptor, hole: &Hole) -> LayerError {
+        let (first, last) = (hole.first_page, hole.last_page);
+        self.damaged(layer, &format!("pages {first} to {last} were lost with object {}", hole.source.key()))
+    }
+
+    pub(super) async fn stored_index(&self, layer: &LayerDescriptor) -> Result<Arc<LayerIndex>, LayerError> {
         match self.cache.index(layer.id()) {
             Some(index) => Ok(index),
             None => self.cache.index_reads.run(layer.id(), self.fetch_index(layer)).await,
@@ -124,52 +161,76 @@ impl LayerReader {
         if layer.size_bytes < least {
             return Err(self.damaged(layer, &format!("a layer of {} bytes", layer.size_bytes)));
         }
-        let footer_at = layer.size_bytes - format::FOOTER_BYTES as u64;
+        let decode = |bytes: &Bytes| match (format::decode_tail(layer, bytes), &self.recovery) {
+            (Err(LayerError::Damaged { reason, .. }), _) => Err(self.damaged(layer, &reason)),
+            (Ok(Tail::Index(_, true)), None) => Err(self.damaged(layer, "its index or footer fails its checksum")),
+            (tail, _) => tail,
+        };
         // One request suffices for most: the index lies before the footer.
-        let guess_at = footer_at.saturating_sub((layer.size_bytes / 256).clamp(64 << 10, 4 << 20));
-        let unknown_version = parking_lot::Mutex::new(None);
-        let decode_tail = |tail: &Bytes| {
-            let footer_bytes = &tail[tail.len() - format::FOOTER_BYTES..];
-            let footer = format::decode_footer(layer, layer.branch, footer_bytes).map_err(|error| {
-                let reason = error.to_string();
-                *unknown_version.lock() = matches!(error, LayerError::Version { .. }).then_some(error);
-                reason
-            })?;
-            if footer.index_offset < guess_at {
-                return Ok((footer, None));
+        let mut from = layer.size_bytes.saturating_sub((layer.size_bytes / 128).clamp(64 << 10, 2 << 20));
+        loop {
+            match self.fetch_decoded(layer, from..layer.size_bytes, decode).await? {
+                Tail::BeginsAt(earlier) => from = earlier,
+                Tail::Index(index, has_damaged_copy) => {
+                    self.recovery.iter().filter(|_| has_damaged_copy).for_each(|recovery| recovery.suspect(layer));
+                    let index = Arc::new(index);
+                    self.cache.keep_index(layer.id(), index.clone());
+                    return Ok(index);
+                }
             }
-            let from = usize::try_from(footer.index_offset - guess_at).expect("within what was read");
-            let index_bytes = tail.slice(from..tail.len() - format::FOOTER_BYTES);
-            Ok((footer, Some(format::decode_index(&footer, &index_bytes)?)))
-        };
-        let decoded = self.fetch_decoded(layer, guess_at..layer.size_bytes, decode_tail).await;
-        let (footer, index) = decoded.map_err(|error| unknown_version.lock().take().unwrap_or(error))?;
-        let index = match index {
-            Some(index) => index,
-            None => {
-                let range = footer.index_offset..footer_at;
-                self.fetch_decoded(layer, range, |bytes| format::decode_index(&footer, bytes)).await?
-            }
-        };
-        let index = Arc::new(index);
-        self.cache.keep_index(layer.id(), index.clone());
-        Ok(index)
+        }
     }
 
-    /// The blocks of these numbers (ascending), decoded. Those that are not in the cache are fetched at the same time.
+    /// Checks and decompresses a stored block into `memory`.
+    pub(super) fn decode_block(
+        &self,
+        layer: &LayerDescriptor,
+        index: &LayerIndex,
+        number: usize,
+        stored: &[u8],
+        memory: BytesMut,
+    ) -> Result<Bytes, LayerError> {
+        let (identity, first_page) = (identity_of(layer), index.blocks[number].first_page);
+        let raw = format::decode_block(index.version, &identity, block_number(number), first_page, stored, memory);
+        raw.map_err(|reason| self.damaged(layer, &reason))
+    }
+
+    /// The blocks of these numbers (ascending), decoded; `None` for a hole. Those that are not in the cache are fetched at the same time.
     pub(super) async fn blocks(
         &self,
         layer: &LayerDescriptor,
         index: &LayerIndex,
         numbers: &[usize],
-    ) -> Result<Vec<Bytes>, LayerError> {
+    ) -> Result<Vec<Option<Bytes>>, LayerError> {
         let cached: Vec<_> = numbers.iter().map(|number| self.cache.block(layer.id(), block_number(*number))).collect();
         let missing = numbers.iter().zip(&cached).filter(|(_, cached)| cached.is_none());
         let missing: Vec<usize> = missing.map(|(number, _)| *number).collect();
-        let fetches: Vec<_> = coalesce(index, &missing).map(|run| self.fetch_blocks(layer, index, run)).collect();
-        let fetched: Vec<Vec<Bytes>> = futures::stream::iter(fetches).buffered(FETCHES_AT_ONCE).try_collect().await?;
+        let fetches: Vec<_> = coalesce(index, &missing).map(|run| self.fetch_run(layer, index, run)).collect();
+        let fetched: Vec<Vec<_>> = futures::stream::iter(fetches).buffered(FETCHES_AT_ONCE).try_collect().await?;
         let mut fetched = fetched.into_iter().flatten();
-        Ok(cached.into_iter().map(|block| block.or_else(|| fetched.next()).expect("fetched above")).collect())
+        Ok(cached.into_iter().map(|block| block.or_else(|| fetched.next().expect("fetched above"))).collect())
+    }
+
+    /// Fetches blocks together or, if one of them is damaged, each by itself.
+    async fn fetch_run(
+        &self,
+        layer: &LayerDescriptor,
+        index: &LayerIndex,
+        numbers: &[usize],
+    ) -> Result<Vec<Option<Bytes>>, LayerError> {
+        match self.fetch_blocks(layer, index, numbers).await {
+            Err(error) if self.makes_hole(layer, &error) && numbers.len() == 1 => return Ok(vec![None]),
+            Err(error) if self.makes_hole(layer, &error) => {}
+            blocks => return Ok(blocks?.into_iter().map(Some).collect()),
+        }
+        let mut blocks = Vec::with_capacity(numbers.len());
+        for number in numbers.chunks(1) {
+            blocks.push(match Box::pin(self.fetch_blocks(layer, index, number)).await {
+                Err(error) if self.makes_hole(layer, &error) => None,
+                block => block?.pop(),
+            });
+        }
+        Ok(blocks)
     }
 
     /// Fetches blocks (ascending, at least one) with one request, and puts them into the cache.
@@ -182,11 +243,7 @@ impl LayerReader {
         let (begin, end) = (index.blocks[numbers[0]].offset, end_of(index, numbers[numbers.len() - 1]));
         let decode = |stored: &Bytes| {
             let block = |number: &usize| {
-                let block = &index.blocks[*number];
-                let from = usize::try_from(block.offset - begin).expect("within what was read");
-                let stored = &stored[from..from + block.stored_bytes as usize];
-                let (identity, number) = (identity_of(layer), block_number(*number));
-                format::decode_block(index.version, &identity, number, block.first_page, stored, BytesMut::new())
+                self.decode_block(layer, index, *number, &stored[block_range(index, *number, begin)], BytesMut::new())
             };
             numbers.iter().map(block).collect::<Result<Vec<_>, _>>()
         };
@@ -208,14 +265,28 @@ impl LayerReader {
         Ok(self.pages(layer, &[wanted], enough).await?.pop().expect("one answer for one page"))
     }
 
-    /// The same for many pages, in ascending order: each round of requests serves all of them.
+    /// The same for many pages, in ascending order: each round of requests serves all of them. A hole in one is an error.
     pub async fn pages(
         &self,
         layer: &LayerDescriptor,
         wanted: &[Wanted],
         enough: impl Fn(&LayerEntry) -> bool,
     ) -> Result<Vec<Vec<LayerEntry>>, LayerError> {
+        let (entries, holes) = self.pages_and_holes(layer, wanted, enough).await?;
+        holes.first().map_or(Ok(entries), |hole| Err(self.lacks(layer, hole)))
+    }
+
+    /// The same, with the holes in which wanted pages lie. The entries of such pages may be incomplete.
+    pub async fn pages_and_holes(
+        &self,
+        layer: &LayerDescriptor,
+        wanted: &[Wanted],
+        enough: impl Fn(&LayerEntry) -> bool,
+    ) -> Result<(Vec<Vec<LayerEntry>>, Vec<Hole>), LayerError> {
         let index = self.index(layer).await?;
+        let is_wanted = |hole: &&Hole| wanted.iter().any(|(page, _)| hole.pages().contains(page));
+        let mut holes: Vec<Hole> =
+            index.holes.iter().filter(is_wanted).filter_map(|hole| hole.seen_through(layer)).collect();
         let blocks_of = |page: PageNo| {
             let first = index.blocks.partition_point(|block| block.last_page < page);
             first..index.blocks.partition_point(|block| block.first_page <= page).max(first)
@@ -232,7 +303,11 @@ impl LayerReader {
             for (((page, up_to), unread), answer) in wanted.iter().zip(&mut unread).zip(&mut answers) {
                 let mut newest_first = vec![std::mem::take(answer)];
                 for number in newest(unread).rev() {
-                    let raw = blocks[numbers.binary_search(&number).expect("read above")].clone();
+                    let Some(raw) = blocks[numbers.binary_search(&number).expect("read above")].clone() else {
+                        holes.push(Hole::of(layer, *page..=*page));
+                        unread.end = unread.start;
+                        break;
+                    };
                     let entries = Entries::new(raw, layer.start_lsn, index.blocks[number].first_page);
                     let entries = entries_of_page(entries, *page, (*up_to).min(layer.visible_lsn));
                     let entries = entries.map_err(|reason| self.damaged(layer, &reason))?;
@@ -246,14 +321,28 @@ impl LayerReader {
             }
             most = most.saturating_mul(ROUND_GROWTH);
         }
-        Ok(answers)
+        Ok((answers, holes))
     }
 
-    /// All visible entries of a layer's `pages` in order, past the cache.
+    /// All visible entries of a layer's `pages` in order, past the cache. With a recovery, a missing object is a hole.
     pub async fn scan(&self, layer: &LayerDescriptor, pages: RangeInclusive<PageNo>) -> Result<LayerScan, LayerError> {
-        let index = self.index(layer).await?;
-        Ok(LayerScan::new(self.clone(), layer.clone(), index, pages))
+        let reader = self.with_missing_as_lost();
+        let index = reader.index(layer).await?;
+        Ok(LayerScan::new(reader, layer.clone(), index, pages))
     }
+}
+
+/// The first of some blocks (at least one) that a sequential read fetches with one request, and their bytes.
+pub(super) fn request_of(index: &LayerIndex, numbers: Range<usize>) -> (Range<usize>, Range<u64>) {
+    let begin = index.blocks[numbers.start].offset;
+    let end = numbers.start + index.blocks[numbers.clone()].partition_point(|block| block.offset - begin < FETCH_BYTES);
+    (numbers.start..end, begin..end_of(index, end - 1))
+}
+
+/// The place of a block within bytes that were read from the offset `begin` on.
+pub(super) fn block_range(index: &LayerIndex, number: usize, begin: u64) -> Range<usize> {
+    let from = usize::try_from(index.blocks[number].offset - begin).expect("within what was read");
+    from..from + index.blocks[number].stored_bytes as usize
 }
 
 fn block_number(number: usize) -> u32 {
@@ -262,7 +351,7 @@ fn block_number(number: usize) -> u32 {
 
 /// The offset behind a block.
 fn end_of(index: &LayerIndex, number: usize) -> u64 {
-    index.blocks[number].offset + u64::from(index.blocks[number].stored_bytes)
+    index.blocks[number].range().end
 }
 
 /// Splits blocks (ascending) into the runs that one request each fetches.

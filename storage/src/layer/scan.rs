@@ -4,15 +4,12 @@ use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 
-use super::format::{self, Entries, EntrySpan, LayerIndex};
-use super::reader::{LayerReader, identity_of};
-use super::{LayerDescriptor, LayerEntry, LayerError, PageEntries};
+use super::format::{Entries, EntrySpan, LayerIndex};
+use super::reader::{LayerReader, block_range, request_of};
+use super::{Hole, LayerDescriptor, LayerEntry, LayerError, PageEntries};
 use crate::{Lsn, PageNo};
-
-/// A scan reads about this much at a time.
-const SCAN_BYTES: u64 = 1 << 20;
 
 /// A layer being read; holds about 1 MiB of it, compressed, and one block, at a time.
 ///
@@ -30,6 +27,9 @@ pub struct LayerScan {
     fetched: VecDeque<(usize, Bytes)>,
     entries: Option<Entries>,
     head: Option<EntrySpan>,
+    /// The block that is next and has failed its checksum.
+    damaged: Option<(usize, LayerError)>,
+    holes: Vec<Hole>,
 }
 
 impl LayerScan {
@@ -42,7 +42,15 @@ impl LayerScan {
         let next_block = index.blocks.partition_point(|block| block.last_page < *pages.start());
         let end_block = index.blocks.partition_point(|block| block.first_page <= *pages.end()).max(next_block);
         let fetched = VecDeque::new();
-        LayerScan { reader, layer, index, pages, next_block, end_block, fetched, entries: None, head: None }
+        let holes = index.holes.iter().filter_map(|hole| hole.within(&pages)?.seen_through(&layer)).collect();
+        let (entries, head, damaged) = (None, None, None);
+        LayerScan { reader, layer, index, pages, next_block, end_block, fetched, entries, head, damaged, holes }
+    }
+
+    /// The holes that were met since the last call. These include all that begin below the page of the entry at hand, and all that
+    /// precede that entry. A reader without a recovery fails instead.
+    pub fn take_holes(&mut self) -> Vec<Hole> {
+        std::mem::take(&mut self.holes)
     }
 
     /// The entry at hand: none before the first [`LayerScan::advance`] and after the last.
@@ -60,10 +68,11 @@ impl LayerScan {
     /// Goes on to the next visible entry.
     pub async fn advance(&mut self) -> Result<(), LayerError> {
         while !self.step()? {
-            if self.next_block == self.end_block {
-                return Ok(());
+            match self.damaged.take() {
+                Some((number, error)) => Box::pin(self.recover(number, error)).await?,
+                None if self.next_block == self.end_block => return Ok(()),
+                None => self.fetch().await?,
             }
-            self.fetch().await?;
         }
         Ok(())
     }
@@ -82,14 +91,38 @@ impl LayerScan {
                 }
             }
             self.head = None;
+            if self.damaged.is_some() {
+                return Ok(false);
+            }
             let Some((number, stored)) = self.fetched.pop_front() else { return Ok(false) };
-            let (identity, first_page) = (identity_of(&self.layer), self.index.blocks[number].first_page);
-            let number = u32::try_from(number).expect("an index is limited in length");
             let memory = self.entries.take().map(Entries::into_memory).unwrap_or_default();
-            let raw = format::decode_block(self.index.version, &identity, number, first_page, &stored, memory);
-            let raw = raw.map_err(damaged)?;
-            self.entries = Some(Entries::new(raw, identity.start_lsn, first_page));
+            match self.reader.decode_block(&self.layer, &self.index, number, &stored, memory) {
+                Ok(raw) => {
+                    self.entries = Some(Entries::new(raw, self.layer.start_lsn, self.index.blocks[number].first_page))
+                }
+                Err(error) => self.damaged = Some((number, error)),
+            }
         }
+    }
+
+    /// Goes on with another copy of a damaged block, or past it.
+    async fn recover(&mut self, number: usize, error: LayerError) -> Result<(), LayerError> {
+        let block = self.index.blocks[number];
+        let decode =
+            |stored: &Bytes| self.reader.decode_block(&self.layer, &self.index, number, stored, BytesMut::new());
+        let Some(raw) = self.reader.spare(&self.layer, block.range(), decode).await else {
+            return self.skip(block.first_page..=block.last_page, error);
+        };
+        self.entries = Some(Entries::new(raw, self.layer.start_lsn, block.first_page));
+        Ok(())
+    }
+
+    fn skip(&mut self, pages: RangeInclusive<PageNo>, error: LayerError) -> Result<(), LayerError> {
+        if !self.reader.makes_hole(&self.layer, &error) {
+            return Err(error);
+        }
+        self.holes.extend(Hole::of(&self.layer, pages).within(&self.pages));
+        Ok(())
     }
 
     /// The next entry as one of its own; `None` at the end.
@@ -100,18 +133,18 @@ impl LayerScan {
     }
 
     async fn fetch(&mut self) -> Result<(), LayerError> {
-        let blocks = &self.index.blocks;
-        let (first, begin) = (self.next_block, blocks[self.next_block].offset);
-        let mut end = begin;
-        while self.next_block < self.end_block && end - begin < SCAN_BYTES {
-            end += u64::from(blocks[self.next_block].stored_bytes);
-            self.next_block += 1;
+        let index = self.index.clone();
+        let (numbers, range) = request_of(&index, self.next_block..self.end_block);
+        self.next_block = numbers.end;
+        match self.reader.stored_or_spare(&self.layer, range.clone()).await {
+            Ok(stored) => {
+                self.fetched
+                    .extend(numbers.map(|number| (number, stored.slice(block_range(&index, number, range.start)))));
+                Ok(())
+            }
+            Err(error) => {
+                self.skip(index.blocks[numbers.start].first_page..=index.blocks[numbers.end - 1].last_page, error)
+            }
         }
-        let stored = self.reader.fetch_uncached(&self.layer, begin..end).await?;
-        for (number, block) in blocks.iter().enumerate().take(self.next_block).skip(first) {
-            let from = usize::try_from(block.offset - begin).expect("within what was read");
-            self.fetched.push_back((number, stored.slice(from..from + block.stored_bytes as usize)));
-        }
-        Ok(())
     }
 }

@@ -49,7 +49,7 @@ impl LayerReader {
         index: &LayerIndex,
         block: usize,
     ) -> Result<Vec<Commit>, LayerError> {
-        let raw = self.blocks(layer, index, &[block]).await?.remove(0);
+        let raw = self.blocks(layer, index, &[block]).await?.remove(0).expect("a time layer has no holes");
         let mut entries = Entries::new(raw, layer.start_lsn, index.blocks[block].first_page);
         let mut commits = Vec::new();
         while let Some(entry) = entries.next_span() {

@@ -4,8 +4,8 @@ use std::ops::RangeInclusive;
 
 use lz4_flex::block::CompressTable;
 
-use super::format::{self, BlockBuilder, BlockHandle, Footer, LayerIdentity};
-use super::{LayerDescriptor, LayerError, LayerKind, LayerName, PageEntries, layer_key, shard_prefix};
+use super::format::{self, BlockBuilder, BlockHandle, LayerIdentity, LayerIndex};
+use super::{Hole, LayerDescriptor, LayerError, LayerKind, LayerName, PageEntries, layer_key, shard_prefix};
 use crate::object::{ObjectStore, Upload};
 use crate::{Lsn, PageNo, ShardId};
 
@@ -44,6 +44,8 @@ pub struct RunWriter<N> {
     /// First page that no finished image layer covers.
     uncovered: PageNo,
     layer_first: PageNo,
+    /// The holes that no finished layer has.
+    holes: Vec<Hole>,
     finished: Vec<LayerDescriptor>,
 }
 
@@ -60,6 +62,7 @@ impl<N: FnMut() -> LayerName> RunWriter<N> {
             open: None,
             last: None,
             layer_first: PageNo(0),
+            holes: Vec::new(),
             finished: Vec::new(),
         }
     }
@@ -70,6 +73,21 @@ impl<N: FnMut() -> LayerName> RunWriter<N> {
             assert!((last_page, last_lsn) <= (page, lsn), "{page}@{lsn} after {last_page}@{last_lsn}");
             let image = self.settings.identity.kind == LayerKind::Image;
             assert!(!image || last_page < page, "page {page} twice in an image layer");
+        }
+    }
+
+    /// Takes holes, in any order. Each must come before any entry of a page above its first.
+    pub fn add_holes(&mut self, holes: impl IntoIterator<Item = Hole>) {
+        let identity = self.settings.identity;
+        for hole in holes {
+            let (first_page, last_page) = (hole.first_page, hole.last_page);
+            let is_in_range = self.uncovered <= first_page && last_page <= *self.settings.pages.end();
+            assert!(is_in_range, "a hole of pages {first_page}..={last_page} after page {}", self.uncovered);
+            self.holes.push(match identity.kind {
+                LayerKind::Delta => hole,
+                LayerKind::Times => unreachable!("readers make no holes of time layers"),
+                LayerKind::Image => Hole { start_lsn: Lsn::ZERO, end_lsn: identity.end_lsn, ..hole },
+            });
         }
     }
 
@@ -115,7 +133,7 @@ impl<N: FnMut() -> LayerName> RunWriter<N> {
         let name = (self.next_name)();
         let mut upload =
             self.store.upload(&layer_key(&shard_prefix(self.settings.identity.branch, self.settings.shard), name));
-        upload.write(&format::head(self.settings.identity.kind)).await?;
+        upload.write(&format::head(format::VERSION, self.settings.identity.kind)).await?;
         self.layer_first = match self.settings.identity.kind {
             LayerKind::Delta | LayerKind::Times => page,
             LayerKind::Image => self.uncovered,
@@ -145,33 +163,25 @@ impl<N: FnMut() -> LayerName> RunWriter<N> {
     async fn finish_layer(&mut self, last_entry: PageNo, range_end: PageNo) -> Result<(), LayerError> {
         self.finish_block(last_entry).await?;
         let Some(mut open) = self.open.take() else { return Ok(()) };
-        let index = format::encode_index(&open.blocks);
-        let footer = Footer {
-            version: format::VERSION,
-            identity: self.settings.identity,
-            first_page: self.layer_first,
-            last_page: range_end,
-            entries: open.entries,
-            index_offset: open.upload.written_bytes(),
-            blocks: u32::try_from(open.blocks.len()).expect("limited by layer_is_full"),
-            index_crc: crc32fast::hash(&index),
-        };
-        open.upload.write(&index).await?;
-        open.upload.write(&format::encode_footer(&footer)).await?;
-        self.finished.push(LayerDescriptor {
+        let holes: Vec<Hole> = self.holes.iter().filter_map(|hole| hole.within(&(PageNo(0)..=range_end))).collect();
+        self.holes = self.holes.iter().filter_map(|hole| hole.after(range_end)).collect();
+        let layer = LayerDescriptor {
             branch: self.settings.identity.branch,
             shard: self.settings.shard,
             name: open.name,
             kind: self.settings.identity.kind,
             level: self.settings.level,
-            first_page: self.layer_first,
+            first_page: holes.iter().map(|hole| hole.first_page).fold(self.layer_first, PageNo::min),
             last_page: range_end,
             start_lsn: self.settings.identity.start_lsn,
             end_lsn: self.settings.identity.end_lsn,
             visible_lsn: self.settings.identity.end_lsn,
-            size_bytes: open.upload.written_bytes(),
+            size_bytes: 0,
             entries: open.entries,
-        });
+        };
+        let index = LayerIndex { version: format::VERSION, blocks: open.blocks, holes };
+        open.upload.write(&format::encode_tail(&layer, &index)).await?;
+        self.finished.push(LayerDescriptor { size_bytes: open.upload.written_bytes(), ..layer });
         self.uncovered = PageNo(range_end.0.saturating_add(1));
         open.upload.finish().await?;
         Ok(())
@@ -180,12 +190,18 @@ impl<N: FnMut() -> LayerName> RunWriter<N> {
     /// Ends the run. Its layers are durable and wait for a manifest to name them. An image run always covers all its pages,
     /// also when it holds none.
     pub async fn finish(mut self) -> Result<Vec<LayerDescriptor>, LayerError> {
-        if self.settings.identity.kind == LayerKind::Image && self.open.is_none() {
-            self.begin_layer(self.uncovered).await?;
+        let first_page = match self.settings.identity.kind {
+            LayerKind::Delta | LayerKind::Times => self.holes.first().map(|hole| hole.first_page),
+            LayerKind::Image => Some(self.uncovered),
+        };
+        if let Some(first_page) = first_page.filter(|_| self.open.is_none()) {
+            self.begin_layer(first_page).await?;
         }
         let last_page = self.last.map_or(PageNo(0), |(page, _)| page);
         let range_end = match self.settings.identity.kind {
-            LayerKind::Delta | LayerKind::Times => last_page,
+            LayerKind::Delta | LayerKind::Times => {
+                self.holes.iter().map(|hole| hole.last_page).fold(last_page, PageNo::max)
+            }
             LayerKind::Image => *self.settings.pages.end(),
         };
         self.finish_layer(last_page, range_end).await?;

@@ -32,11 +32,33 @@ impl ObjectError {
 
     pub(super) fn from_put(key: &str, error: object_store::Error) -> ObjectError {
         use object_store::Error;
-        let (key, reason) = (key.to_owned(), error.to_string());
+        let (key, reason) = (key.to_owned(), without_markup(error.to_string()));
         match error {
             Error::Generic { .. } | Error::JoinError { .. } => ObjectError::Transient { key, reason },
             // A missing bucket or directory, a refused permission, a condition that failed.
             _ => ObjectError::Permanent { key, reason },
         }
+    }
+}
+
+/// An error's text with the code and message of an S3 store in place of the XML or HTML document that it quotes.
+fn without_markup(text: String) -> String {
+    let Some(begin) = ["<?xml", "<Error", "<!DOCTYPE", "<html"].iter().filter_map(|start| text.find(start)).min()
+    else {
+        return text;
+    };
+    let element = |name: &str| Some(text[begin..].split_once(&format!("<{name}>"))?.1.split_once('<')?.0);
+    let told = ["Code", "Message"].into_iter().filter_map(element);
+    std::iter::once(text[..begin].trim_end_matches([' ', ':', '\n'])).chain(told).collect::<Vec<_>>().join(": ")
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn documents_of_the_store_are_left_out() {
+        let xml = "<?xml version=\"1.0\"?>\n<Error><Code>SlowDown</Code><Message>Wait.</Message><Key>k</Key></Error>";
+        assert_eq!(super::without_markup(format!("status 503: {xml}")), "status 503: SlowDown: Wait.");
+        assert_eq!(super::without_markup("status 502: <html><body>no</body></html>".to_owned()), "status 502");
+        assert_eq!(super::without_markup("1 < 2".to_owned()), "1 < 2");
     }
 }

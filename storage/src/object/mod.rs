@@ -175,6 +175,13 @@ impl ObjectStore {
         Ok(bytes)
     }
 
+    /// Whether an object is known to have fewer bytes. Asks once, and waits a second at most.
+    pub async fn is_shorter_than(&self, key: &str, bytes: u64) -> bool {
+        let Ok(path) = self.path(key) else { return false };
+        let found = tokio::time::timeout(std::time::Duration::from_secs(1), self.inner.head(&path)).await;
+        matches!(found, Ok(Ok(object)) if object.size < bytes)
+    }
+
     /// Deletes an object; one that is not there counts as deleted.
     pub async fn delete(&self, key: &str) -> Result<(), ObjectError> {
         let path = self.path(key)?;

@@ -1,0 +1,54 @@
+//! The action that each problem asks of an operator. docs/operations.md has the details.
+
+use crate::health::Problem;
+
+/// By the problem's kind.
+const OF_KINDS: &[(&str, &str)] = &[
+    ("primary.missing", "Start a compute. `alluvium ctl status` shows the instances and their nodes."),
+    ("instance.degraded", "Start another compute for the pool, or lower the instance's number of nodes."),
+    ("replica.behind", "Look at that compute's CPU and at its connection to the log."),
+    ("node.missing", "Start it again. If it was removed on purpose, run `alluvium ctl forget`."),
+    (
+        "archive.late",
+        "Check the object store, and the log nodes' credentials and route to it. Keep the log's disks meanwhile.",
+    ),
+    ("backup.failing", "Check the store of backups, then run `alluvium ctl backup create` or `verify` again."),
+    (
+        "storage.damaged",
+        "Run `alluvium ctl repair`, with --from if the page servers do not know the backups. It says what is lost.",
+    ),
+    ("shard.unserved", "Start the shard's page server, or read its log. `alluvium ctl shard list` names it."),
+    ("shard.stalled", "Read the log of the shard's page server, and check the object store and that server's disk."),
+    ("log.no_vote", "Stop no other log node until it votes. `alluvium ctl log status` shows its progress."),
+    (
+        "clock.ahead",
+        "Correct the clock of the primary's machine. Until that time has passed, restore by LSN or restore point.",
+    ),
+    ("address.unreachable", "Check the load balancer, and its route to the primary's ports."),
+];
+
+/// By a part of the message, for the reasons of a process's status. The first that fits counts.
+const OF_REASONS: &[(&str, &str)] = &[
+    (
+        "the log service",
+        "Start a majority of the log nodes, and check their disks. Only if those are lost, run `alluvium ctl disaster-recovery`.",
+    ),
+    ("is silent", "Start that log node, and stop no other meanwhile. `alluvium ctl log remove` removes one for good."),
+    ("has a full disk", "Enlarge that disk. The log is trimmed once the archive and the page servers have caught up."),
+    ("archive is late", "Check the object store. Keep the log's disks meanwhile."),
+    ("object store", "Check the object store, and the page servers' credentials and route to it."),
+    ("does not write any more", "Restart that compute."),
+    ("has not confirmed this primary", "Check the route from the primary to the log nodes."),
+    ("writers are slowed", "Give the named component more CPU or bandwidth, or write less."),
+    ("has been trimmed", "Restore a backup with `alluvium ctl disaster-recovery --from`."),
+    ("page server", "Start the page servers, or read their logs. Add one if they are busy."),
+];
+
+impl Problem {
+    /// What to do about it, in one or two sentences.
+    pub fn advice(&self) -> &'static str {
+        let of_kind = OF_KINDS.iter().find(|(kind, _)| *kind == self.kind);
+        let of_reason = || OF_REASONS.iter().find(|(part, _)| self.message.contains(part));
+        of_kind.or_else(of_reason).map_or("See \"What to do when\" in docs/operations.md.", |(_, advice)| advice)
+    }
+}

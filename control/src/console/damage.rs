@@ -1,0 +1,164 @@
+//! Damaged objects: the tables that they affect, the events of their repair, and the order to repair.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use axum::extract::{Path, RawQuery, State};
+use axum::http::HeaderMap;
+use cluster::damage::{Affected, DamagedObject};
+use cluster::health::Problem;
+use futures::future::join_all;
+use serde::Serialize;
+use tokio::time::{Instant, timeout};
+use utoipa::ToSchema;
+
+use super::parameters::Parameters;
+use super::{Answer, Console, MONITOR_EVERY, Question, Shared};
+use crate::admin::{Failures, Scope, json};
+
+/// Objects whose tables one round asks for.
+const LOOKUPS_IN_ROUND: usize = 4;
+/// The longest wait for them, of all computes together.
+const LOOKUP_WITHIN: Duration = Duration::from_secs(4);
+/// The tables are asked for again after a quarter of the damage's age, within these limits: a table may be dropped or rebuilt.
+const LOOK_AGAIN: (Duration, Duration) = (Duration::from_secs(3), Duration::from_secs(600));
+
+/// What is known of the objects that page servers report now, by subject and by whether they are repaired.
+pub(super) type Lookups = HashMap<(String, bool), Lookup>;
+
+pub(super) struct Lookup {
+    object: DamagedObject,
+    affected: Affected,
+    first: Instant,
+    /// `None` until its tables have been asked for.
+    next: Option<Instant>,
+    /// The event of its repair is stored.
+    is_recorded: bool,
+}
+
+/// The outcome of a repair.
+#[derive(Serialize, ToSchema)]
+pub(super) struct Repair {
+    /// The keys of the objects that were known as damaged before, and are not any more.
+    repaired: Vec<String>,
+    /// The damage that is left.
+    damaged: Vec<Damage>,
+}
+
+/// A damaged object without a sound copy.
+#[derive(Serialize, ToSchema)]
+pub(super) struct Damage {
+    /// Its key in the object store.
+    object: String,
+    /// One sentence.
+    message: String,
+    /// The tables and indexes with pages that cannot be read.
+    unreadable: Vec<String>,
+}
+
+fn key_of(object: &DamagedObject) -> (String, bool) {
+    (object.subject(), object.damage.remedy.is_some())
+}
+
+impl Console {
+    /// The answer of the first compute that serves the object's branch. No compute is started for it.
+    async fn affected(&self, object: &DamagedObject) -> Affected {
+        let pages = object.pages().iter().map(|pages| (pages.start().0, pages.end().0)).collect();
+        let question = Question::Affected { branch: object.branch.clone(), pages };
+        let asked = async {
+            for process in self.processes().await.ok()? {
+                if let Ok(Some(affected)) = self.ask::<Option<Affected>>(&process, &question).await {
+                    return Some(affected);
+                }
+            }
+            None
+        };
+        timeout(LOOKUP_WITHIN, asked).await.ok().flatten().unwrap_or_default()
+    }
+
+    /// One problem for each object whose damage lasts. While the directory cannot be read, those known before.
+    pub(super) async fn damage_problems(&self) -> Vec<Problem> {
+        if let Ok(Ok(objects)) = timeout(MONITOR_EVERY, self.storage.damage()).await {
+            let due = self.note_damage(objects);
+            let answers = join_all(due.iter().map(|object| self.affected(object))).await;
+            let mut lookups = self.damage.lock();
+            for (object, affected) in due.iter().zip(answers) {
+                if let Some(lookup) = lookups.get_mut(&key_of(object)) {
+                    lookup.next = Some(Instant::now() + (lookup.first.elapsed() / 4).clamp(LOOK_AGAIN.0, LOOK_AGAIN.1));
+                    if affected != Affected::default() {
+                        lookup.affected = affected;
+                    }
+                }
+            }
+        }
+        let lookups = self.damage.lock();
+        let lasting = lookups.values().filter(|lookup| lookup.object.damage.remedy.is_none());
+        let mut problems: Vec<_> = lasting.map(|lookup| lookup.object.problem(&lookup.affected)).collect();
+        problems.sort_by(|one, other| one.subject.cmp(&other.subject));
+        problems
+    }
+
+    /// Takes the objects that are reported now, and returns those whose tables are to be asked for.
+    fn note_damage(&self, objects: Vec<DamagedObject>) -> Vec<DamagedObject> {
+        let (mut lookups, now) = (self.damage.lock(), Instant::now());
+        let mut known = std::mem::take(&mut *lookups);
+        for object in objects {
+            let lookup = match known.remove(&key_of(&object)) {
+                Some(known) if known.object.damage.found_us == object.damage.found_us => Lookup { object, ..known },
+                _ => Lookup { object, affected: Affected::default(), first: now, next: None, is_recorded: false },
+            };
+            lookups.insert(key_of(&lookup.object), lookup);
+        }
+        let mut due: Vec<_> =
+            lookups.values().filter(|lookup| !lookup.is_recorded && lookup.next <= Some(now)).collect();
+        due.sort_by_key(|lookup| lookup.next);
+        due.into_iter().take(LOOKUPS_IN_ROUND).map(|lookup| lookup.object.clone()).collect()
+    }
+
+    /// Records an event for each repair. Most take less time than a round, and never show as a problem.
+    pub(super) async fn record_repairs(&self) {
+        let mut events = Vec::new();
+        for lookup in self.damage.lock().values_mut().filter(|lookup| !lookup.is_recorded && lookup.next.is_some()) {
+            if let Some(event) = lookup.object.repair_event(&lookup.affected) {
+                lookup.is_recorded = true;
+                events.push((lookup.object.damage.found_us, event));
+            }
+        }
+        for (time_us, event) in events {
+            self.monitor.record_once(time_us, event).await;
+        }
+    }
+}
+
+/// Repairs the known damage of a branch from sound copies, and tells what is left. Page servers also do this by themselves.
+#[utoipa::path(post, path = "/v1/clusters/{cluster}/branches/{branch}/damage:repair",
+    params(("cluster" = String, Path), ("branch" = String, Path),
+        ("scrub" = Option<u32>, Query, description = "1: read all layers first, to find damage that is not known yet")),
+    responses((status = 200, body = Repair), Failures))]
+pub(super) async fn repair_damage(
+    State(console): Shared,
+    Path(path): Path<(String, String)>,
+    RawQuery(query): RawQuery,
+    headers: HeaderMap,
+) -> Answer {
+    let branch = console.branch(&headers, Scope::Operate, &path).await?;
+    let scrubs = Parameters::parse(query.as_deref(), &["scrub"])?.number("scrub", 0..=1, 0)? == 1;
+    let before = console.storage.damage().await?;
+    let left = console.storage.repair(&branch, scrubs).await?;
+    let is_repaired = |object: &DamagedObject| {
+        object.branch == branch
+            && object.damage.remedy.is_none()
+            && left.iter().all(|left| left.subject() != object.subject())
+    };
+    let repaired = before.into_iter().filter(is_repaired).map(|object| object.damage.object).collect();
+    let mut damaged = Vec::new();
+    for objects in left.chunks(LOOKUPS_IN_ROUND) {
+        let answers = join_all(objects.iter().map(|object| console.affected(object))).await;
+        damaged.extend(objects.iter().zip(answers).map(|(object, affected)| Damage {
+            object: object.damage.object.clone(),
+            message: object.problem(&affected).message,
+            unreadable: affected.unreadable,
+        }));
+    }
+    Ok(json(&Repair { repaired, damaged }))
+}

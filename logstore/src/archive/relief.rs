@@ -1,0 +1,54 @@
+//! Relieving a leader that alone cannot reach the object store.
+//!
+//! A leader whose archive is late tries the store, and says in its [`super::LateNote`] if that fails. A follower that sees this note,
+//! and reaches the store itself, asks for the leadership. While no node reaches the store, the leader stays.
+
+use std::time::Duration;
+
+use storage::object::ObjectError;
+use tokio::time::{sleep, timeout};
+
+use super::notes::LATE_KEY;
+use super::{ArchiveConfig, LateNote, RECOVERY_OBJECT};
+use crate::identity::node_id;
+use crate::local::LocalClient;
+use crate::node::Read;
+use crate::store::Request;
+
+/// The beginning of the note of such a leader.
+pub(super) const UNREACHABLE: &str = "the log's leader cannot reach the object store";
+/// A store that takes longer for one byte is not reached. Also the distance of two trials.
+pub(super) const REACHED_WITHIN: Duration = Duration::from_secs(2);
+
+/// Whether the store answers a read.
+pub(super) async fn reaches_store(config: &ArchiveConfig) -> bool {
+    let read = timeout(REACHED_WITHIN, config.store.get_range(RECOVERY_OBJECT, 0..1)).await;
+    matches!(read, Ok(Ok(_) | Err(ObjectError::NotFound { .. })))
+}
+
+/// The term of a leader that says it cannot reach the store, and this follower's rank among the other members.
+async fn leader_in_need(log: &LocalClient) -> Option<(u64, u32)> {
+    let (_, noted) =
+        log.read(|reply| Read::Snapshot(LATE_KEY.to_owned(), reply)).await.ok()?.values.into_iter().next()?;
+    let view = log.read(Read::View).await.ok().filter(|view| !view.is_leader && !view.disk_is_full)?;
+    let (own, leader) = (node_id(view.raft_id), node_id(view.leader?));
+    let rank = view.members.nodes().keys().filter(|node| **node < own && **node != leader).count();
+    LateNote::decode(noted.bytes).ok()?.reason.starts_with(UNREACHABLE).then_some((view.term, rank as u32))
+}
+
+/// The follower's part, without end.
+pub(super) async fn relieve_leader(log: LocalClient, config: ArchiveConfig) {
+    loop {
+        sleep(REACHED_WITHIN).await;
+        let Some((term, rank)) = leader_in_need(&log).await else { continue };
+        if !reaches_store(&config).await {
+            continue;
+        }
+        // A store that is back for all gives the leader time to notice. Followers ask one after another.
+        sleep(REACHED_WITHIN * (2 + 2 * rank)).await;
+        if reaches_store(&config).await && leader_in_need(&log).await == Some((term, rank)) {
+            tracing::warn!("the leader cannot reach the object store, and this node can: it asks for the leadership");
+            log.inbox.push(Request::TakeOver);
+        }
+    }
+}

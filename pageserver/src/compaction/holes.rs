@@ -1,0 +1,68 @@
+//! Carrying holes through a rewrite. Pure.
+
+use storage::layer::Hole;
+use storage::{Lsn, PageNo};
+
+use super::Job;
+
+/// The parts of holes in a job's records that still matter: those above the floors, with a page of the shard.
+pub(super) fn needed(job: &Job, holes: Vec<Hole>) -> Vec<Hole> {
+    let mut parts = Vec::new();
+    for hole in holes {
+        let from = job.floors.partition_point(|floor| floor.last_page < hole.first_page);
+        let floors = job.floors[from..].iter().take_while(|floor| floor.first_page <= hole.last_page);
+        let mut rest = Some(hole.clone());
+        for floor in floors.filter(|floor| floor.lsn >= hole.end_lsn) {
+            parts.extend(rest.as_ref().and_then(|rest| rest.before(floor.first_page)));
+            rest = rest.and_then(|rest| rest.after(floor.last_page));
+        }
+        parts.extend(rest);
+    }
+    parts.retain(|hole| has_own_page(job, hole));
+    parts
+}
+
+fn has_own_page(job: &Job, hole: &Hole) -> bool {
+    // Stripes are spread evenly, so this ends after about as many as there are shards.
+    let stripe = u64::from(job.holds.1.stripe_pages());
+    (hole.first_page.0 / stripe..=hole.last_page.0 / stripe).any(|number| job.holds(PageNo(number * stripe)))
+}
+
+/// The holes of an image that is being made, page after page.
+#[derive(Debug, Default)]
+pub(super) struct ImageHoles {
+    /// Their pages are still to come, or lost so far.
+    open: Vec<Hole>,
+    /// They end before a page that was made.
+    closed: Vec<Hole>,
+}
+
+impl ImageHoles {
+    pub fn add(&mut self, holes: Vec<Hole>) {
+        self.open.extend(holes);
+    }
+
+    /// Whether a page is known, given the LSN of the last record that initializes it. If so, it is taken out of the holes.
+    pub fn settle(&mut self, page: PageNo, initialized: Option<Lsn>) -> bool {
+        let loses = |hole: &Hole| hole.pages().contains(&page) && initialized.is_none_or(|lsn| lsn <= hole.end_lsn);
+        if self.open.iter().any(loses) {
+            return false;
+        }
+        if self.open.iter().any(|hole| hole.first_page <= page) {
+            self.closed.extend(self.open.iter().filter_map(|hole| hole.before(page)));
+            self.open = self.open.iter().filter_map(|hole| hole.after(page)).collect();
+        }
+        true
+    }
+
+    /// After the last page.
+    pub fn finish(&mut self) {
+        self.closed.append(&mut self.open);
+    }
+
+    /// The holes that are final.
+    pub fn take(&mut self, job: &Job) -> Vec<Hole> {
+        self.closed.retain(|hole| has_own_page(job, hole));
+        std::mem::take(&mut self.closed)
+    }
+}

@@ -1,0 +1,97 @@
+//! Rewrites that repair: an image made again from the history below it, and a hole of records filled from its source.
+
+use std::collections::BTreeMap;
+
+use storage::Lsn;
+use storage::layer::{Hole, LayerDescriptor, LayerKind};
+use storage::manifest::Manifest;
+
+use super::{Floor, Job, JobContext, JobError, JobKind, Tile, Tiling};
+
+/// The job that makes an image again without reading it. None if the history below it may have been dropped.
+pub fn remake_image(manifest: &Manifest, image: &LayerDescriptor) -> Option<Job> {
+    let at = image.end_lsn;
+    if at <= manifest.horizon {
+        return None;
+    }
+    let clip = |tile: &Tile| Tile {
+        first_page: tile.first_page.max(image.first_page),
+        last_page: tile.last_page.min(image.last_page),
+        image: tile.image.clone(),
+    };
+    let tiling = Tiling::new(&manifest.layers, Lsn(at.0 - 1));
+    let base: Vec<Tile> = tiling.overlapping(image.first_page, image.last_page).iter().map(clip).collect();
+    let mut runs: BTreeMap<(Lsn, Lsn), Vec<LayerDescriptor>> = BTreeMap::new();
+    for layer in manifest.layers.iter().filter(|layer| layer.kind == LayerKind::Delta && layer.start_lsn < at) {
+        if base.iter().any(|tile| tile.needs(layer)) {
+            let seen = LayerDescriptor { visible_lsn: layer.visible_lsn.min(at), ..layer.clone() };
+            runs.entry((layer.start_lsn, layer.visible_lsn)).or_default().push(seen);
+        }
+    }
+    runs.values_mut().for_each(|run| run.sort_by_key(|layer| layer.first_page));
+    let floor = |tile: &Tile| Some(Floor { first_page: tile.first_page, last_page: tile.last_page, lsn: tile.lsn()? });
+    Some(Job {
+        kind: JobKind::Image,
+        pages: image.first_page..=image.last_page,
+        start_lsn: runs.keys().next().map_or(at, |(start_lsn, _)| *start_lsn),
+        runs: runs.into_values().collect(),
+        floors: base.iter().filter_map(floor).collect(),
+        base,
+        holds: (manifest.shard, manifest.layout),
+        end_lsn: at,
+        level: image.level,
+    })
+}
+
+/// Writes a layer of records again, with the records that one source's holes lack. `holes` are those, at least one. None, and
+/// nothing is written, while the source has no sound copy of them.
+pub async fn fill_holes(
+    context: &JobContext<'_>,
+    layer: &LayerDescriptor,
+    holes: &[Hole],
+) -> Result<Option<Vec<LayerDescriptor>>, JobError> {
+    let span = |span: Hole, hole: &Hole| Hole {
+        first_page: span.first_page.min(hole.first_page),
+        last_page: span.last_page.max(hole.last_page),
+        ..span
+    };
+    let span = holes.iter().fold(holes[0].clone(), span);
+    let source = LayerDescriptor { visible_lsn: span.end_lsn, ..span.source.clone() };
+    let is_filled = |hole: &Hole| hole.source.id() == source.id();
+    let mut lost = context.reader.scan(&source, span.pages()).await?;
+    while lost.next().await?.is_some() {}
+    if lost.take_holes().iter().any(is_filled) {
+        return Ok(None);
+    }
+
+    let pages = layer.first_page..=layer.last_page;
+    let lsns = (layer.start_lsn, layer.visible_lsn);
+    let mut writer = context.writer(LayerKind::Delta, layer.level, lsns, pages.clone(), u64::MAX);
+    let mut lost = context.reader.scan(&source, span.pages()).await?;
+    let mut kept = context.reader.scan(layer, pages).await?;
+    lost.advance().await?;
+    kept.advance().await?;
+    // The records of a page at one LSN are all in one layer. Where the source has some, it has all.
+    let mut filled = None;
+    loop {
+        context.check_stopped()?;
+        let of_kept = kept.head().map(|(page, lsn, _)| (page, lsn));
+        match (lost.head(), kept.head()) {
+            (Some((page, lsn, bytes)), _) if of_kept.is_none_or(|of_kept| (page, lsn) <= of_kept) => {
+                writer.push(page, lsn, bytes).await?;
+                filled = Some((page, lsn));
+                lost.advance().await?;
+            }
+            (_, Some((page, lsn, bytes))) => {
+                if filled != Some((page, lsn)) {
+                    writer.push(page, lsn, bytes).await?;
+                }
+                kept.advance().await?;
+            }
+            _ => break,
+        }
+        writer.add_holes(kept.take_holes().into_iter().filter(|hole| !is_filled(hole)).chain(lost.take_holes()));
+    }
+    writer.add_holes(kept.take_holes().into_iter().filter(|hole| !is_filled(hole)).chain(lost.take_holes()));
+    Ok(Some(writer.finish().await?))
+}

@@ -1,0 +1,203 @@
+//! [`Findings`]: the suspected and the confirmed damage of one shard, in memory.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures::future::join_all;
+use parking_lot::Mutex;
+use storage::layer::{LayerDescriptor, Recovery};
+use storage::object::ObjectStore;
+use tokio::sync::Notify;
+use tokio::time::timeout;
+
+use super::{Damage, LayerCopies, STAGED_PREFIX, ScrubPosition, ShardCheck};
+use crate::metrics as names;
+
+/// Layers that wait for an inspection. Further ones are reported again by their next read.
+const MAX_SUSPECTS: usize = 1024;
+/// Lasting findings in the shard's record. Further ones follow when these have ended.
+const MAX_PUBLISHED: usize = 16;
+/// Repairs in the record, and the time for which they stay there, so that a monitor can record their events.
+const MAX_REPAIRS: usize = 8;
+const REPAIRS_KEPT_US: u64 = 600_000_000;
+/// A place of copies that takes longer has none.
+const COPY_WITHIN: Duration = Duration::from_secs(5);
+
+/// Shared by the shard's reader, its repair task, its scrubber and the agent that publishes it.
+#[derive(Debug)]
+pub(crate) struct Findings {
+    store: ObjectStore,
+    copies: Vec<Arc<dyn LayerCopies>>,
+    state: Mutex<State>,
+    suspicions: AtomicU64,
+    /// The repair task has work.
+    pub due: Notify,
+    /// Held during a round of repairs.
+    pub repairing: tokio::sync::Mutex<()>,
+    /// The scrubber has got its position from the directory.
+    pub resumed: Notify,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// Keys of layers.
+    suspects: BTreeSet<String>,
+    /// By the key of their layer.
+    lasting: BTreeMap<String, Vec<Damage>>,
+    /// With the time of their repair, oldest first.
+    repaired: VecDeque<(u64, Damage)>,
+    scrub: Option<ScrubPosition>,
+    is_resumed: bool,
+}
+
+impl Findings {
+    pub fn new(store: ObjectStore, copies: Vec<Arc<dyn LayerCopies>>) -> Findings {
+        Findings {
+            store,
+            copies,
+            state: Mutex::default(),
+            suspicions: AtomicU64::new(0),
+            due: Notify::new(),
+            repairing: tokio::sync::Mutex::default(),
+            resumed: Notify::new(),
+        }
+    }
+
+    /// Counts the reads that have met damage. Work during which it stays the same has made no hole.
+    pub fn suspicions(&self) -> u64 {
+        self.suspicions.load(Ordering::Acquire)
+    }
+
+    /// Asks for the inspection of layers, by their keys.
+    pub fn inspect_later(&self, layers: impl IntoIterator<Item = String>) {
+        let mut state = self.state.lock();
+        let room = MAX_SUSPECTS.saturating_sub(state.suspects.len());
+        state.suspects.extend(layers.into_iter().take(room));
+        self.due.notify_one();
+    }
+
+    /// Takes the keys of the layers that wait for an inspection.
+    pub fn take_suspects(&self) -> BTreeSet<String> {
+        std::mem::take(&mut self.state.lock().suspects)
+    }
+
+    /// The keys of the layers with lasting damage.
+    pub fn damaged_layers(&self) -> BTreeSet<String> {
+        self.state.lock().lasting.keys().filter(|key| !key.is_empty()).cloned().collect()
+    }
+
+    /// All lasting damage.
+    pub fn lasting(&self) -> Vec<Damage> {
+        self.state.lock().lasting.values().flatten().cloned().collect()
+    }
+
+    /// Whether a layer has holes that this object left. It is then kept, for a repair by hand.
+    pub fn is_source(&self, object: &str) -> bool {
+        self.state.lock().lasting.values().flatten().any(|damage| damage.object == object)
+    }
+
+    /// Replaces the findings of a layer. The earlier ones that are not among them were repaired by `remedy`, at `now_us`.
+    pub fn set(&self, layer: &str, mut found: Vec<Damage>, remedy: &str, now_us: u64) {
+        let mut state = self.state.lock();
+        for damage in &mut found {
+            match state.lasting.values().flatten().find(|known| known.object == damage.object) {
+                Some(known) => damage.found_us = known.found_us,
+                None => {
+                    metrics::counter!(names::DAMAGED_OBJECTS, "outcome" => "found").increment(1);
+                    tracing::error!(object = damage.object, fault = damage.fault, "an object is damaged");
+                }
+            }
+        }
+        let before = match found.is_empty() {
+            true => state.lasting.remove(layer),
+            false => state.lasting.insert(layer.to_owned(), found),
+        };
+        for damage in before.into_iter().flatten() {
+            if state.lasting.values().flatten().all(|known| known.object != damage.object) {
+                metrics::counter!(names::DAMAGED_OBJECTS, "outcome" => "repaired").increment(1);
+                tracing::warn!(object = damage.object, remedy, "a damaged object is repaired");
+                if state.repaired.len() == MAX_REPAIRS {
+                    state.repaired.pop_front();
+                }
+                state.repaired.push_back((now_us, Damage { remedy: Some(remedy.to_owned()), ..damage }));
+            }
+        }
+        self.due.notify_one();
+    }
+
+    /// Forgets the findings of a layer that the manifest no longer names.
+    pub fn forget(&self, layer: &str) {
+        self.state.lock().lasting.remove(layer);
+    }
+
+    pub fn scrub_position(&self) -> Option<ScrubPosition> {
+        self.state.lock().scrub.clone()
+    }
+
+    pub fn set_scrub_position(&self, position: ScrubPosition) {
+        self.state.lock().scrub = Some(position);
+    }
+
+    /// The shard's record as it is to be. The first call takes over `stored`, the record of the owner before; without a position
+    /// there, the scrubber begins after `scrub_pause`.
+    pub fn record(&self, stored: &str, now_us: u64, scrub_pause: Duration) -> ShardCheck {
+        let mut state = self.state.lock();
+        if !std::mem::replace(&mut state.is_resumed, true) {
+            let ShardCheck { scrub, damage } = ShardCheck::decode(stored);
+            for damage in damage {
+                if damage.remedy.is_some() {
+                    state.repaired.push_back((now_us, damage));
+                } else if !state
+                    .lasting
+                    .get(&damage.layer)
+                    .into_iter()
+                    .flatten()
+                    .any(|known| known.object == damage.object)
+                {
+                    state.suspects.insert(damage.layer.clone());
+                    state.lasting.entry(damage.layer.clone()).or_default().push(damage);
+                    self.due.notify_one();
+                }
+            }
+            state.repaired.truncate(MAX_REPAIRS);
+            state.scrub = state.scrub.take().or(scrub).or_else(|| Some(ScrubPosition::after(now_us, scrub_pause)));
+            self.resumed.notify_one();
+        }
+        state.repaired.retain(|(repaired_us, _)| now_us.abs_diff(*repaired_us) < REPAIRS_KEPT_US);
+        let lasting = state.lasting.values().flatten().take(MAX_PUBLISHED);
+        let damage = lasting.chain(state.repaired.iter().map(|(_, damage)| damage)).cloned().collect();
+        ShardCheck { scrub: state.scrub.clone(), damage }
+    }
+}
+
+impl ScrubPosition {
+    /// The wait that begins now.
+    pub(crate) fn after(now_us: u64, pause: Duration) -> ScrubPosition {
+        ScrubPosition::Wait(now_us.saturating_add(u64::try_from(pause.as_micros()).unwrap_or(u64::MAX)))
+    }
+}
+
+#[async_trait]
+impl Recovery for Findings {
+    fn suspect(&self, layer: &LayerDescriptor) {
+        self.suspicions.fetch_add(1, Ordering::AcqRel);
+        let key = layer.key();
+        let is_known = self.state.lock().lasting.contains_key(&key);
+        if !is_known {
+            self.inspect_later([key]);
+        }
+    }
+
+    async fn copies(&self, layer: &LayerDescriptor, range: Range<u64>) -> Vec<Bytes> {
+        let staged_key = format!("{STAGED_PREFIX}{}", layer.key());
+        let staged = timeout(COPY_WITHIN, self.store.get_range(&staged_key, range.clone()));
+        let others = self.copies.iter().map(|place| timeout(COPY_WITHIN, place.ranges(layer, range.clone())));
+        let (staged, others) = tokio::join!(staged, join_all(others));
+        staged.into_iter().flatten().chain(others.into_iter().flatten().flatten()).collect()
+    }
+}

@@ -1,0 +1,47 @@
+//! Damage of a shard's layers: finding, recording and repairing it.
+//!
+//! ```text
+//! a read, a rewrite or the scrubber meets damage ─► suspect ─► inspected ─► finding ─► repaired, or tried again later
+//!        │                                                                     │
+//!        └ goes on with another copy, or with a hole                           └ published in the directory
+//! ```
+//!
+//! The other copies are the local disk, [`LayerCopies`], and objects that an operator has put below [`STAGED_PREFIX`].
+//! A hole ([`storage::layer::Hole`]) fails the reads of its pages and nothing else.
+
+mod findings;
+mod record;
+
+use std::ops::Range;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use storage::layer::LayerDescriptor;
+use storage::object::ObjectStore;
+
+pub(crate) use findings::Findings;
+pub use record::{Damage, ScrubPosition, ShardCheck};
+
+/// An object whose key is this prefix and a layer's key counts as a copy of that layer.
+pub const STAGED_PREFIX: &str = "repair/";
+
+/// A place that may have copies of layers.
+#[async_trait]
+pub trait LayerCopies: Send + Sync {
+    /// A range of a layer from each copy that has it. Unchecked.
+    async fn ranges(&self, layer: &LayerDescriptor, range: Range<u64>) -> Vec<Bytes>;
+}
+
+impl std::fmt::Debug for dyn LayerCopies {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("LayerCopies")
+    }
+}
+
+/// A store of backups has layers under their own keys.
+#[async_trait]
+impl LayerCopies for ObjectStore {
+    async fn ranges(&self, layer: &LayerDescriptor, range: Range<u64>) -> Vec<Bytes> {
+        self.get_range(&layer.key(), range).await.into_iter().collect()
+    }
+}

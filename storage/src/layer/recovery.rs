@@ -1,0 +1,174 @@
+//! Reading past damage, and rewriting a damaged object from other copies.
+//!
+//! A reader without a [`Recovery`] fails at any damage. One with it takes the bytes from another copy, and reports a [`Hole`] where
+//! no copy is sound. Every copy must pass the layer's own checksums.
+
+use std::ops::{Range, RangeInclusive};
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::{Bytes, BytesMut};
+
+use super::format::{self, LayerIndex};
+use super::reader::{block_range, request_of};
+use super::{Hole, LayerDescriptor, LayerError, LayerKind, LayerReader};
+use crate::PageNo;
+use crate::object::{ObjectError, Upload};
+
+/// The surroundings of a reader that goes on at damage.
+#[async_trait]
+pub trait Recovery: std::fmt::Debug + Send + Sync {
+    /// Notes that a layer seems to be damaged or missing, or has holes. Called at every read that meets it.
+    fn suspect(&self, layer: &LayerDescriptor);
+
+    /// A range of a layer from each place that has it, other than the object store and the reader's own disk. Unchecked.
+    async fn copies(&self, layer: &LayerDescriptor, range: Range<u64>) -> Vec<Bytes>;
+}
+
+/// The state of a layer's object in the object store.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Inspection {
+    /// The first fault of the object; none if it is as it was written.
+    pub fault: Option<String>,
+    /// The pages that the object alone no longer gives, in order.
+    pub damaged: Vec<RangeInclusive<PageNo>>,
+    /// The holes that it was written with.
+    pub holes: Vec<Hole>,
+}
+
+impl LayerReader {
+    /// Whether this reader goes on at an error, with a hole. Never in a time layer: a time would resolve to another commit.
+    pub(super) fn makes_hole(&self, layer: &LayerDescriptor, error: &LayerError) -> bool {
+        self.recovery.is_some()
+            && layer.kind != LayerKind::Times
+            && (matches!(error, LayerError::Damaged { .. }) || (self.missing_is_lost && error.is_damage()))
+    }
+
+    /// An object that is cut short fails requests as an outage does: its length tells the two apart.
+    pub(super) async fn classified(&self, layer: &LayerDescriptor, error: ObjectError) -> LayerError {
+        let may_be_short = self.recovery.is_some() && !matches!(error, ObjectError::NotFound { .. });
+        if may_be_short && self.store.is_shorter_than(&layer.key(), layer.size_bytes).await {
+            return self.damaged(layer, "it is cut short");
+        }
+        error.into()
+    }
+
+    /// A range from the object store, past the cache on disk.
+    pub(super) async fn stored(&self, layer: &LayerDescriptor, range: Range<u64>) -> Result<Bytes, LayerError> {
+        match self.store.get_range(&layer.key(), range).await {
+            Ok(bytes) => Ok(bytes),
+            Err(error) => Err(self.classified(layer, error).await),
+        }
+    }
+
+    /// Reports a layer, and decodes a range of it from the first other copy that is sound.
+    pub(super) async fn spare<T>(
+        &self,
+        layer: &LayerDescriptor,
+        range: Range<u64>,
+        decode: impl Fn(&Bytes) -> Result<T, LayerError>,
+    ) -> Option<T> {
+        let recovery = self.recovery.as_ref()?;
+        recovery.suspect(layer);
+        if let Some(disk) = &self.disk
+            && let Some(bytes) = disk.peek(&layer.key(), layer.size_bytes, range.clone()).await
+            && let Ok(decoded) = decode(&bytes)
+        {
+            return Some(decoded);
+        }
+        let length = range.end - range.start;
+        let copies = recovery.copies(layer, range).await;
+        copies.iter().filter(|bytes| bytes.len() as u64 == length).find_map(|bytes| decode(bytes).ok())
+    }
+
+    /// A range of blocks from the object store or, if the object is gone, from another copy. Unchecked.
+    pub(super) async fn stored_or_spare(
+        &self,
+        layer: &LayerDescriptor,
+        range: Range<u64>,
+    ) -> Result<Bytes, LayerError> {
+        match self.stored(layer, range.clone()).await {
+            Err(error) if error.is_damage() => self.spare(layer, range, |bytes| Ok(bytes.clone())).await.ok_or(error),
+            outcome => outcome,
+        }
+    }
+
+    /// Compares a layer's whole object with its checksums. An error means that this could not be done.
+    pub async fn inspect(&self, layer: &LayerDescriptor) -> Result<Inspection, LayerError> {
+        let mut found = Inspection::default();
+        let reason = |error: LayerError| match error {
+            LayerError::Damaged { reason, .. } => reason.split("; it is object").next().unwrap_or_default().to_owned(),
+            _ => "it is missing".to_owned(),
+        };
+        let index = match self.stored_index(layer).await {
+            Err(error) if error.is_damage() => {
+                let damaged = vec![layer.first_page..=layer.last_page];
+                return Ok(Inspection { fault: Some(reason(error)), damaged, holes: Vec::new() });
+            }
+            index => index?,
+        };
+        found.holes = index.holes.iter().filter_map(|hole| hole.seen_through(layer)).collect();
+        let mut next = 0;
+        while next < index.blocks.len() {
+            let (numbers, range) = request_of(&index, next..index.blocks.len());
+            next = numbers.end;
+            let stored = match self.stored(layer, range.clone()).await {
+                Err(error) if !error.is_damage() => return Err(error),
+                stored => stored,
+            };
+            for number in numbers {
+                let checked = stored.clone().and_then(|stored| {
+                    let stored = stored.slice(block_range(&index, number, range.start));
+                    self.decode_block(layer, &index, number, &stored, BytesMut::new())
+                });
+                if let Err(error) = checked {
+                    found.fault.get_or_insert_with(|| reason(error));
+                    found.damaged.push(index.blocks[number].first_page..=index.blocks[number].last_page);
+                }
+            }
+        }
+        let tail = format::encode_tail(layer, &index);
+        let fault = match self.stored(layer, layer.size_bytes - tail.len() as u64..layer.size_bytes).await {
+            Ok(stored) => (stored != tail).then(|| "its index or footer fails its checksum".to_owned()),
+            Err(error) if error.is_damage() => Some(reason(error)),
+            Err(error) => return Err(error),
+        };
+        found.fault = found.fault.or(fault);
+        Ok(found)
+    }
+
+    /// Writes a layer's object again as it was, each block from a copy in which it is sound. False, and nothing is written, if a
+    /// part is sound in none. Several servers may do this at once: they write the same bytes.
+    pub async fn mend(&self, layer: &LayerDescriptor) -> Result<bool, LayerError> {
+        let mut upload = self.store.upload(&layer.key());
+        match self.copy_sound_parts(layer, &mut upload).await {
+            Ok(()) => Ok(upload.finish().await.map(|()| true)?),
+            Err(error) => {
+                upload.abort().await;
+                if error.is_damage() { Ok(false) } else { Err(error) }
+            }
+        }
+    }
+
+    async fn copy_sound_parts(&self, layer: &LayerDescriptor, upload: &mut Upload) -> Result<(), LayerError> {
+        let index: Arc<LayerIndex> = self.stored_index(layer).await?;
+        upload.write(&format::head(index.version, layer.kind)).await?;
+        let mut next = 0;
+        while next < index.blocks.len() {
+            let (numbers, range) = request_of(&index, next..index.blocks.len());
+            next = numbers.end;
+            let stored = self.stored_or_spare(layer, range.clone()).await?;
+            for number in numbers {
+                let sound = |bytes: &Bytes| {
+                    self.decode_block(layer, &index, number, bytes, BytesMut::new()).map(|_| bytes.clone())
+                };
+                let block = match sound(&stored.slice(block_range(&index, number, range.start))) {
+                    Ok(block) => block,
+                    Err(error) => self.spare(layer, index.blocks[number].range(), sound).await.ok_or(error)?,
+                };
+                upload.write(&block).await?;
+            }
+        }
+        Ok(upload.write(&format::encode_tail(layer, &index)).await?)
+    }
+}
