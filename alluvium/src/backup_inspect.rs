@@ -103,7 +103,7 @@ async fn first_problem(pages: &pageserver::PageHost) -> String {
 async fn check_branches(clients: &Clients, scratch: &Path) -> Result<Inspection, String> {
     let snapshot = Directory::new(clients.metadata.clone()).load().await.map_err(text)?;
     let mut inspection = Inspection { branches: 0, pages: 0 };
-    for record in snapshot.branches.values().filter(|record| !record.deleting) {
+    for record in snapshot.branches.values().filter(|record| record.is_live()) {
         let of_branch = |reason: String| format!("branch {}: {reason}", record.name);
         for shard in record.layout.ids() {
             let deadline = Instant::now() + ATTACHED_WITHIN;

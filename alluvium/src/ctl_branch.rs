@@ -142,7 +142,7 @@ enum BranchCommand {
         #[arg(long, default_value = "main")]
         branch: String,
     },
-    /// Deletes a branch that no other comes from. It cannot be brought back.
+    /// Deletes a branch. It cannot be brought back. Its descendants keep the history that they have inherited.
     Delete {
         /// Its name or number.
         name: String,

@@ -109,7 +109,7 @@ fn list(snapshot: &Snapshot) {
         let zone = crate::zone::suffix(snapshot.zone_of(id).map_or("", |record| &record.zone));
         println!("page server {id:<24} at {}{zone}", server.address);
     }
-    for record in snapshot.branches.values() {
+    for record in snapshot.branches.values().filter(|record| !record.retired) {
         for (shard, placement) in record.shards() {
             let owner = if placement.owner.is_empty() { "nobody" } else { &placement.owner };
             let moving = if placement.moving_to.is_empty() { "" } else { ", moving to " };

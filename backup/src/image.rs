@@ -69,6 +69,11 @@ impl Image {
         let (mut layouts, mut manifests, mut ahead) = (BTreeMap::new(), Vec::new(), BTreeMap::new());
         // Parents have lower numbers than their children.
         for (&branch, record) in &snapshot.branches {
+            // It has neither manifests nor log of its own. Its layers are named by its descendants.
+            if record.retired && !record.deleting {
+                directory.change_branch(branch, &|found| Ok(found.map(|found| unplaced(found, record.layout)))).await?;
+                continue;
+            }
             let Some(history) = history_if_kept(&snapshot, record) else {
                 let swept = |found| BranchRecord { deleting: true, swept: true, ..unplaced(found, record.layout) };
                 directory.change_branch(branch, &|found| Ok(found.map(swept))).await?;
@@ -152,7 +157,7 @@ impl Image {
 fn history_if_kept(snapshot: &Snapshot, record: &BranchRecord) -> Option<BranchHistory> {
     let history = snapshot.branch_history(record.branch)?;
     let is_swept = |branch: &BranchId| snapshot.branches.get(branch).is_none_or(|record| record.swept);
-    let is_wanted = !record.deleting || !snapshot.descendants(record.branch).is_empty();
+    let is_wanted = !record.deleting || (!record.retired && !snapshot.descendants(record.branch).is_empty());
     (is_wanted && !history.begins().iter().any(|(branch, _)| is_swept(branch))).then_some(history)
 }
 

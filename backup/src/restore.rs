@@ -318,7 +318,7 @@ async fn check_covered(prepared: &RecoveryPoint, survivor: &Survivor) -> Result<
         let is_deleted = !prepared.state.streams.contains_key(stream)
             && match (surviving.branches.get(stream), restored.branches.get(stream)) {
                 (None, None) => found.end_lsn == committed.end(*stream),
-                (own, other) => own.into_iter().chain(other).any(|record| record.deleting),
+                (own, other) => own.into_iter().chain(other).any(|record| !record.is_served()),
             };
         if !is_deleted && found.end_lsn > prepared.state.end(*stream) {
             return refused(&format!(
@@ -444,8 +444,10 @@ async fn summarize(image: &Image, log: &LogSource, ahead: &BTreeMap<BranchId, Ls
         }
         let end_lsn = end.advance(begin);
         let discarded_bytes = ahead.get(&branch).map_or(0, |reached| reached.0.saturating_sub(end_lsn.0));
-        let name = record.name.clone();
-        summary.branches.push(BranchSummary { branch, name, end_lsn, last_commit_us, discarded_bytes });
+        if !record.hidden {
+            let name = record.name.clone();
+            summary.branches.push(BranchSummary { branch, name, end_lsn, last_commit_us, discarded_bytes });
+        }
     }
     Ok(summary)
 }

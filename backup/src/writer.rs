@@ -139,7 +139,7 @@ impl BackupWriter {
             image.point.ranges.insert(stream, copier.copy_pieces(stream, range, (from, end), &mut objects).await?);
         }
         objects.extend(copier.copy_layers(&image, progress).await?);
-        let branches = image.snapshot().await?.branches.into_values().filter(|record| !record.deleting);
+        let branches = image.snapshot().await?.branches.into_values().filter(|record| record.is_live());
         let record = BackupRecord {
             id: catalog.last_id,
             kind,

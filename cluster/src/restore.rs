@@ -7,6 +7,7 @@
 //! Only the swap has an effect on clients. A restore that ends before it leaves an ordinary branch, which can be deleted,
 //! and may have cleared the expiry of the branch that was to be restored.
 
+use pageserver::cluster::directory::DirectoryError;
 use pageserver::cluster::record::BranchRecord;
 use storage::Epoch;
 use tokio::time::{sleep, timeout};
@@ -37,14 +38,13 @@ impl Storage {
         let new = self.make(&saved_as, source).await?;
         let has_primary = match self.prepare(old, &new).await {
             Ok(has_primary) => has_primary,
-            Err(error) => {
-                if let Err(error) = self.remove(&new.branch.to_string()).await {
-                    tracing::warn!(%error, branch = saved_as, "the branch of a failed restore is left over");
-                }
-                return Err(error);
-            }
+            Err(error) => return Err(self.discard(&new, error).await),
         };
-        self.branches.replace(old, &new).await?;
+        match self.branches.replace(old, &new).await {
+            // Another restore has won. After any other error the swap may still take effect.
+            Err(lost @ DirectoryError::Refused(_)) => return Err(self.discard(&new, lost.into()).await),
+            replaced => replaced?,
+        }
         let restored = self.branch(&new.branch.to_string()).await?;
         if let Some((parent, lsn)) = &restored.parent {
             let message =
@@ -59,6 +59,20 @@ impl Storage {
         // The restore stands, whether or not a compute is there to serve it.
         let _ = timeout(FOLLOWED_WITHIN, opened).await;
         Ok((restored, self.branch(&old.branch.to_string()).await?))
+    }
+
+    /// Deletes the branch of a restore that has failed with `error`, unless it has taken the name after all. Returns `error`.
+    async fn discard(&self, new: &BranchRecord, error: Refusal) -> Refusal {
+        let discarded = async {
+            if !self.directory.is_renamed(new.branch, &new.name).await? {
+                self.remove(&new.branch.to_string()).await?;
+            }
+            Ok::<_, Refusal>(())
+        };
+        if let Err(error) = discarded.await {
+            tracing::warn!(%error, branch = new.name, "the branch of a failed restore is left over");
+        }
+        error
     }
 
     /// Gets `new` ready to take the place of `old`. Returns whether a primary instance will open it at once.

@@ -48,7 +48,7 @@ pub struct BranchStatus {
     pub number: u64,
     /// Its name.
     pub name: String,
-    /// The name of the branch that it comes from, and the LSN at which it leaves that.
+    /// The name of the branch that it comes from, and the LSN at which it leaves that; none also if that has been deleted.
     pub parent: Option<(String, Lsn)>,
     /// Wall clock when it was made, in microseconds since 1970 UTC; 0 of the first one.
     pub created_us: u64,
@@ -112,11 +112,11 @@ pub(crate) fn live<'a>(found: &'a Snapshot, name: &str) -> Result<&'a BranchReco
 }
 
 fn shown(found: &Snapshot, expiries: &BTreeMap<BranchId, u64>, record: &BranchRecord) -> BranchStatus {
-    let name_of = |branch| found.branches.get(&branch).map_or_else(String::new, |record| record.name.clone());
+    let name_of = |branch| found.branches.get(&branch).filter(|parent| !parent.hidden && !record.spliced);
     BranchStatus {
         number: record.branch.0,
         name: record.name.clone(),
-        parent: record.parent.map(|(parent, at)| (name_of(parent), at)),
+        parent: record.parent.and_then(|(parent, at)| Some((name_of(parent)?.name.clone(), at))),
         created_us: record.created_us,
         commit_us: record.commit_us,
         deleting: record.deleting,
@@ -163,7 +163,8 @@ impl Storage {
     /// All branches by number, and all page servers by id.
     pub async fn load(&self) -> Result<(Vec<BranchStatus>, Vec<PageServerStatus>), Refusal> {
         let (found, expiries) = (self.directory.load().await?, self.expiries().await?);
-        let owners = || found.branches.values().flat_map(BranchRecord::shards).map(|(_, placement)| &placement.owner);
+        let served = || found.branches.values().filter(|record| !record.retired);
+        let owners = || served().flat_map(BranchRecord::shards).map(|(_, placement)| &placement.owner);
         let servers = found.servers.iter().map(|(id, server)| PageServerStatus {
             id: id.clone(),
             address: server.address.clone(),
@@ -172,7 +173,8 @@ impl Storage {
             secondary_shards: found.zone_of(id).map_or(0, |record| record.secondaries.len()),
             is_present: self.is_one_process || self.is_present(id, server.beat),
         });
-        Ok((found.branches.values().map(|record| shown(&found, &expiries, record)).collect(), servers.collect()))
+        let listed = found.branches.values().filter(|record| !record.hidden);
+        Ok((listed.map(|record| shown(&found, &expiries, record)).collect(), servers.collect()))
     }
 
     fn is_present(&self, id: &str, beat: u64) -> bool {
@@ -188,7 +190,7 @@ impl Storage {
     /// One branch, by its name or number.
     pub async fn branch(&self, name: &str) -> Result<BranchStatus, Refusal> {
         let found = self.directory.load().await?;
-        let deleting = || found.branches.values().find(|record| record.name == name);
+        let deleting = || found.branches.values().find(|record| record.name == name && !record.hidden);
         match found.branch(name).or_else(deleting) {
             Some(record) => Ok(shown(&found, &self.expiries().await?, record)),
             None => Err(Refusal::new(RefusalKind::NotFound, format!("there is no branch {name:?}"))),
@@ -247,7 +249,7 @@ impl Storage {
         };
         let found = self.directory.load().await?;
         for record in found.branches.values().filter(|record| record.name == name) {
-            if !record.deleting {
+            if record.is_live() {
                 return Err(Refusal::new(RefusalKind::AlreadyExists, format!("there is a branch {name:?} already")));
             }
             self.directory.release_name(record.branch).await?;
@@ -279,7 +281,7 @@ impl Storage {
         Ok(instances)
     }
 
-    /// Deletes a branch that no other comes from, with its restore points.
+    /// Deletes a branch with its restore points. Its descendants keep the history that they have inherited.
     pub async fn delete(&self, name: &str) -> Result<(), Refusal> {
         let name = self.remove(name).await?;
         self.record(Event::info("branch.deleted", &name, format!("branch {name} was deleted"))).await;

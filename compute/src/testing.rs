@@ -177,6 +177,10 @@ impl LogClient for MemoryLog {
     async fn report_consumer(&self, _branch: BranchId, _consumer: &str, _durable: Lsn) -> Result<(), LogError> {
         Ok(())
     }
+
+    async fn drop_branch(&self, branch: BranchId) -> Result<(), LogError> {
+        Err(LogError::Invalid { reason: format!("this log has one stream, and cannot drop branch {branch}") })
+    }
 }
 
 /// A commit without a transaction around it: what the sequencer alone is measured with.

@@ -138,4 +138,8 @@ impl LogClient for ShiftedLog {
         let reported = self.inner.report_consumer(branch, consumer, position(begin, durable_lsn)).await;
         reported.map_err(|failed| error(begin, failed))
     }
+
+    async fn drop_branch(&self, branch: BranchId) -> Result<(), LogError> {
+        self.inner.drop_branch(branch).await
+    }
 }

@@ -216,4 +216,7 @@ pub trait LogClient: Send + Sync {
     /// log may be trimmed below the minimum over all consumers; a branch without consumers is never trimmed.
     /// [`Lsn::MAX`] forgets the consumer.
     async fn report_consumer(&self, branch: BranchId, consumer: &str, durable_lsn: Lsn) -> Result<(), LogError>;
+
+    /// Removes a deleted branch's stream, with its consumers and its archive. The number cannot be used again. May be repeated.
+    async fn drop_branch(&self, branch: BranchId) -> Result<(), LogError>;
 }

@@ -31,6 +31,8 @@ pub enum Command {
     SetMember { node_id: u64, expected: Option<u64>, member: Member },
     /// Removes a node from the cluster.
     RemoveMember { node_id: u64 },
+    /// Removes a branch's stream for good.
+    DropBranch { branch: BranchId },
 }
 
 impl Command {
@@ -77,6 +79,11 @@ impl Command {
             Command::RemoveMember { node_id } => {
                 context.push(6);
                 put_u64(&mut context, *node_id);
+                Bytes::new()
+            }
+            Command::DropBranch { branch } => {
+                context.push(7);
+                put_u64(&mut context, branch.0);
                 Bytes::new()
             }
         };
@@ -129,6 +136,7 @@ impl Command {
                 Command::SetMember { node_id, expected, member: Member { raft_id, address } }
             }
             6 => Command::RemoveMember { node_id: get_u64(&mut context, WHAT)? },
+            7 => Command::DropBranch { branch: BranchId(get_u64(&mut context, WHAT)?) },
             _ => return Err(Malformed("log command kind")),
         };
         if context.is_empty() { Ok(Some(command)) } else { Err(Malformed(WHAT)) }

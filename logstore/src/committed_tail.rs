@@ -121,6 +121,13 @@ impl CommittedTail {
         tail.durable.send_replace(end_lsn);
     }
 
+    /// Frees the tail of a branch whose stream was dropped. Its readers find nothing more.
+    pub(crate) fn remove(&self, branch: BranchId) {
+        self.reset(branch, Lsn::ZERO);
+        self.set_first_lsn(branch, Lsn::MAX);
+        self.branches.write().remove(&branch);
+    }
+
     /// The log of a branch now begins at `first_lsn`.
     pub(crate) fn set_first_lsn(&self, branch: BranchId, first_lsn: Lsn) {
         self.branch(branch).chunks.lock().first_lsn = first_lsn;

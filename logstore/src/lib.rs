@@ -19,6 +19,7 @@ pub mod command;
 mod committed_tail;
 pub mod core;
 pub mod disk;
+mod dropped;
 pub mod filter;
 pub mod grpc;
 pub mod identity;

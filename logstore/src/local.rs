@@ -196,6 +196,10 @@ impl LogClient for LocalClient {
         let consumer = consumer.to_owned();
         self.propose(Command::ReportConsumer { branch, consumer, durable_lsn }, 0).await.map(|_| ())
     }
+
+    async fn drop_branch(&self, branch: BranchId) -> Result<(), LogError> {
+        self.propose(Command::DropBranch { branch }, 0).await.map(|_| ())
+    }
 }
 
 #[async_trait]

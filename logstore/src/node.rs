@@ -454,6 +454,11 @@ impl Node {
                     self.metrics.durable(branch, *end_lsn);
                 }
                 (Ok(_), Some(Command::ReportConsumer { .. })) => may_trim = true,
+                (Ok(_), Some(Command::DropBranch { branch })) => {
+                    self.committed_tail.remove(branch);
+                    self.log.forget_branch(branch);
+                    may_trim = true;
+                }
                 (Ok(Outcome::Swapped { .. }), _) => self.committed_tail.metadata_changed(index),
                 (Ok(Outcome::MembersChanged), _) => {
                     self.published_leader = None;

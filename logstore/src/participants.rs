@@ -43,6 +43,10 @@ impl Participants {
     pub(crate) fn asked(&self, branch: BranchId, by: &Asker, arrived: Instant, status: &mut BranchStatus) {
         let now = Instant::now();
         let mut branches = self.0.lock();
+        if !branches.contains_key(&branch) {
+            // Those of deleted branches. After so long, an entry says no more than a new one.
+            branches.retain(|_, seen| now.duration_since(seen.asked) <= UNOBSERVED_AFTER.max(GONE_AFTER));
+        }
         let new = || Seen { epoch: status.epoch, heard: now, has_left: false, asked: now, replicas: BTreeMap::new() };
         let seen = branches.entry(branch).or_insert_with(new);
         let is_writer = matches!(by, Asker::Writer(epoch) if *epoch == status.epoch);

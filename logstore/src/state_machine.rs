@@ -11,18 +11,20 @@ use storage::{BranchId, Epoch, Lsn};
 use crate::archive::{ARCHIVE_CONSUMER, ARCHIVE_KEY};
 use crate::client::{EpochGrant, LogError, MetadataValue};
 use crate::command::{Command, MAX_CONSUMER_BYTES, MAX_KEY_BYTES, MAX_VALUE_BYTES};
+use crate::dropped::DroppedBranches;
 use crate::members::Members;
 use crate::wire::{Malformed, get_bytes, get_length, get_string, get_u8, get_u64, put_bytes, put_u64};
 
-/// Branches that one log cluster serves at most. Bounds a checkpoint's size.
+/// Branches that one log cluster serves at a time. Bounds a checkpoint's size.
 pub const MAX_BRANCHES: usize = 16_384;
-/// Consumers of one branch.
-pub const MAX_CONSUMERS: usize = 256;
+/// Consumers of one branch: its shards, the archive, and the shards of new descendants until their first flush.
+pub const MAX_CONSUMERS: usize = 16_384;
 /// Sum of key and value bytes in the metadata map.
 pub const MAX_METADATA_BYTES: usize = 4 << 20;
 
-/// 1 had no members.
-const VERSION: u8 = 2;
+/// 1 had no members, and 2 no dropped branches. 2 is written until a branch is dropped, so that the earlier release can still open
+/// a database that this one has refused.
+const VERSION: u8 = 3;
 
 /// One branch's stream.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -43,6 +45,7 @@ pub struct StateMachine {
     metadata: BTreeMap<String, MetadataValue>,
     metadata_bytes: usize,
     members: Members,
+    dropped: DroppedBranches,
 }
 
 /// What a command did.
@@ -76,7 +79,7 @@ impl StateMachine {
         metadata: BTreeMap<String, MetadataValue>,
     ) -> StateMachine {
         let metadata_bytes = metadata.iter().map(|(key, value)| key.len() + value.bytes.len()).sum();
-        StateMachine { applied_index: index, branches, metadata, metadata_bytes, members }
+        StateMachine { applied_index: index, branches, metadata, metadata_bytes, members, ..StateMachine::default() }
     }
 
     /// The nodes that the cluster is to consist of.
@@ -145,7 +148,17 @@ impl StateMachine {
                 self.members.set(*node_id, *expected, member).map(|()| Outcome::MembersChanged)
             }
             Some(Command::RemoveMember { node_id }) => self.members.remove(*node_id).map(|()| Outcome::MembersChanged),
+            Some(Command::DropBranch { branch }) => {
+                self.branches.remove(branch);
+                self.dropped.insert(*branch);
+                Ok(Outcome::Reported)
+            }
         }
+    }
+
+    /// Whether a branch's stream was dropped.
+    pub fn is_dropped(&self, branch: BranchId) -> bool {
+        self.dropped.contains(branch)
     }
 
     fn append(&mut self, branch: BranchId, epoch: Epoch, start: Lsn, bytes: usize) -> Result<Outcome, LogError> {
@@ -158,6 +171,9 @@ impl StateMachine {
     }
 
     fn acquire_epoch(&mut self, branch: BranchId) -> Result<Outcome, LogError> {
+        if self.is_dropped(branch) {
+            return Err(LogError::Invalid { reason: format!("branch {branch} was deleted") });
+        }
         if self.branches.len() >= MAX_BRANCHES && !self.branches.contains_key(&branch) {
             return Err(LogError::Invalid { reason: format!("more than {MAX_BRANCHES} branches") });
         }
@@ -168,7 +184,7 @@ impl StateMachine {
 
     fn report_consumer(&mut self, branch: BranchId, consumer: &str, durable_lsn: Lsn) -> Result<Outcome, LogError> {
         // A consumer may come before the first writer does. Forgotten, it would find the beginning trimmed.
-        if durable_lsn == Lsn::ZERO && self.branches.len() < MAX_BRANCHES {
+        if durable_lsn == Lsn::ZERO && self.branches.len() < MAX_BRANCHES && !self.is_dropped(branch) {
             self.branches.entry(branch).or_default();
         }
         let Some(state) = self.branches.get_mut(&branch) else {
@@ -227,7 +243,7 @@ impl StateMachine {
 
     /// The state as bytes, for checkpoints and Raft snapshots.
     pub fn encode(&self) -> Vec<u8> {
-        let mut buffer = vec![VERSION];
+        let mut buffer = vec![if self.dropped.is_empty() { 2 } else { VERSION }];
         put_u64(&mut buffer, self.applied_index);
         buffer.extend_from_slice(&(self.branches.len() as u32).to_le_bytes());
         for (id, state) in &self.branches {
@@ -247,6 +263,9 @@ impl StateMachine {
             put_bytes(&mut buffer, &value.bytes);
         }
         self.members.encode(&mut buffer);
+        if !self.dropped.is_empty() {
+            self.dropped.encode(&mut buffer);
+        }
         buffer
     }
 
@@ -281,6 +300,9 @@ impl StateMachine {
         }
         if version >= 2 {
             machine.members = Members::decode(bytes)?;
+        }
+        if version >= 3 {
+            machine.dropped = DroppedBranches::decode(bytes)?;
         }
         if bytes.is_empty() { Ok(machine) } else { Err(Malformed(WHAT)) }
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures::future::{join_all, try_join_all};
+use futures::future::join_all;
 use logstore::branch_offset::ShiftedLog;
 use logstore::client::{LogClient, LogError};
 use parking_lot::RwLock;
@@ -20,8 +20,6 @@ use storage::{BranchId, Generation, Lsn, ShardId};
 use crate::branch_history::BranchHistory;
 use crate::caches::Caches;
 use crate::client::{CommitAt, GetPage, PageClient, PageError, PageImage, PageServerStatus};
-use crate::cluster::directory::DirectoryError;
-use crate::cluster::store_identity::check_log_end;
 use crate::config::PageServerConfig;
 use crate::damage::{Damage, ShardCheck};
 use crate::owner::{OwnerError, of_timeline};
@@ -77,7 +75,7 @@ impl PageHost {
         *self.first_generation.write() = first;
     }
 
-    fn first_generation(&self) -> Generation {
+    pub(crate) fn first_generation(&self) -> Generation {
         *self.first_generation.read()
     }
 
@@ -91,15 +89,15 @@ impl PageHost {
         &self.log
     }
 
-    /// Refuses a log that ends before the position that a shard has reached.
-    pub(crate) async fn check_log_ends(&self) -> Result<(), DirectoryError> {
+    /// The branches that are served here, each with the furthest position that a shard of it has reached.
+    pub(crate) fn reached(&self) -> Vec<(BranchHistory, Lsn)> {
         let mut reached = BTreeMap::new();
         for ((branch, _), Served { server, .. }) in self.shards.read().iter() {
             let (_, lsn) =
                 reached.entry(*branch).or_insert_with(|| (server.config().branch_history.clone(), Lsn::ZERO));
             *lsn = server.ingested().max(*lsn);
         }
-        try_join_all(reached.values().map(|(history, lsn)| check_log_end(&self.log, history, *lsn))).await.map(drop)
+        reached.into_values().collect()
     }
 
     /// Takes a shard over and serves it from now on.
@@ -235,17 +233,32 @@ impl PageHost {
         Arc::new(ShiftedLog::new(self.log.clone(), branch_history.begins()))
     }
 
-    /// Deletes what a branch has of its own in the object store, and lets its logs be trimmed.
+    /// Deletes what a branch has of its own in the object store, and its stream in the log.
     pub(crate) async fn sweep(&self, branch_history: &BranchHistory, layout: ShardLayout) -> Result<(), String> {
-        let (branch, log) = (branch_history.branch(), self.log_of(branch_history));
-        self.remove_objects(branch).await?;
-        let end = log.status(branch).await.map_err(|error| error.to_string())?.durable_lsn;
+        self.remove_objects(branch_history.branch()).await?;
+        self.release_ancestors(branch_history, layout).await.map_err(|error| error.to_string())?;
+        self.log.drop_branch(branch_history.branch()).await.map_err(|error| error.to_string())
+    }
+
+    /// Lets the logs be trimmed that a branch's shards hold. Its own must have been fenced.
+    pub(crate) async fn release_logs(
+        &self,
+        branch_history: &BranchHistory,
+        layout: ShardLayout,
+    ) -> Result<(), LogError> {
+        let branch = branch_history.branch();
+        let end = self.log.status(branch).await?.durable_lsn;
         for shard in layout.ids() {
-            let own = consumer_name(branch, branch, shard);
-            log.report_consumer(branch, &own, end).await.map_err(|error| error.to_string())?;
+            self.log.report_consumer(branch, &consumer_name(branch, branch, shard), end).await?;
+        }
+        self.release_ancestors(branch_history, layout).await
+    }
+
+    async fn release_ancestors(&self, branch_history: &BranchHistory, layout: ShardLayout) -> Result<(), LogError> {
+        for shard in layout.ids() {
             for (ancestor, _) in branch_history.ancestors() {
-                let held = consumer_name(*ancestor, branch, shard);
-                log.report_consumer(*ancestor, &held, Lsn::MAX).await.map_err(|error| error.to_string())?;
+                let held = consumer_name(*ancestor, branch_history.branch(), shard);
+                self.log.report_consumer(*ancestor, &held, Lsn::MAX).await?;
             }
         }
         Ok(())

@@ -141,6 +141,7 @@ impl Shard {
     async fn wait_for_log(&self, requests: &[GetPage], part: &[usize]) {
         let held = part.iter().map(|&number| &requests[number]).filter(|request| self.holds(request.page));
         let Some(needed) = held.map(needed_log).max().filter(|needed| self.ingested() < *needed) else { return };
+        self.log_wanted.store(true, std::sync::atomic::Ordering::Relaxed);
         let mut ingested = self.watch_ingested();
         tokio::select! {
             _ = tokio::time::timeout(self.config.wait_timeout, ingested.wait_for(|reached| *reached >= needed)) => {}

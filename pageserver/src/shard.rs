@@ -57,6 +57,8 @@ pub(crate) struct Shard {
     labels: Vec<metrics::Label>,
     /// The log knows this shard and its siblings as consumers, and the ancestors' logs have been let go.
     pub registered: AtomicBool,
+    /// A request needs log that may not have been read: a silent stream is to be checked soon.
+    pub log_wanted: AtomicBool,
     /// The log no longer has what comes after the layers.
     stranded: AtomicBool,
     role: Role,
@@ -145,6 +147,7 @@ impl Shard {
             reader,
             labels,
             registered: AtomicBool::new(false),
+            log_wanted: AtomicBool::new(false),
             stranded: AtomicBool::new(false),
             role,
             manifest_due: Notify::new(),

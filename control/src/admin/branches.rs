@@ -258,7 +258,7 @@ pub(super) async fn restore_branch(
     Ok(json(&Restored { branch, saved: admin.show_branch(&saved, address.as_deref()).await }))
 }
 
-/// Deletes a branch that no other comes from, with its restore points. It cannot be brought back.
+/// Deletes a branch with its restore points. It cannot be brought back. Its descendants keep the history that they have inherited.
 #[utoipa::path(delete, path = "/v1/clusters/{cluster}/branches/{branch}",
     params(("cluster" = String, Path), ("branch" = String, Path)),
     responses((status = 200), openapi::Failures))]

@@ -17,6 +17,7 @@ use storage::{BranchId, Lsn};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
+use super::dropped::delete_dropped;
 use super::hedge::hedged;
 use super::reader::{ReadError, read_piece};
 use super::recorder::{Recorder, Sample, check_fence, measure_lag};
@@ -266,8 +267,15 @@ impl Work {
             self.metrics.lag_bytes.set(lag_bytes as f64);
         }
         drop(under_way);
+        // The ranges were listed first, so one without a stream is that of a dropped branch.
+        ranges.retain(|branch, _| !sample.state.streams.contains_key(branch));
+        self.reported.lock().retain(|branch, _| sample.state.streams.contains_key(branch));
         let due = (is_due && last.is_ok()).then_some((sample, archived));
-        self.recorder.record((&self.log, &self.config), archive, due).await.and(last)
+        self.recorder.record((&self.log, &self.config), archive, due).await.and(last)?;
+        let deletions = ranges.iter().take(BRANCHES_AT_ONCE).map(|(branch, known)| {
+            delete_dropped((&self.log, &self.config), (known.range.archive, *branch), known.version)
+        });
+        futures::future::try_join_all(deletions).await.map(drop)
     }
 
     /// Tries conditional PUT once: two nodes that both believe to lead must not both create a piece.

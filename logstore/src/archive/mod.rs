@@ -21,6 +21,7 @@
 //! Absent: a lease. Raft's leader archives; correctness does not rest on there being one.
 
 mod archiver;
+mod dropped;
 mod hedge;
 mod notes;
 mod piece;

@@ -181,18 +181,22 @@ async fn write_notes(log: &LocalClient, config: &ArchiveConfig, point: &Recovery
         let key = end_key(*branch);
         let before = noted.get(&key).map(|found| decode_end(found.bytes.clone())).transpose()?;
         if before.unwrap_or(Lsn::ZERO) < stream.end_lsn {
-            changes.push((key, encode_end(stream.end_lsn)));
+            changes.push((key, Some(encode_end(stream.end_lsn))));
         }
     }
     let before = noted.get(POINT_KEY).map(|found| PointNote::decode(found.bytes.clone())).transpose()?;
     let max_lag_us = config.max_lag.as_micros() as u64;
     let note = PointNote { index: point.state.index, time_us: point.time_us, max_lag_us };
     if before.is_none_or(|before| before.index <= note.index && before != note) {
-        changes.push((POINT_KEY.to_owned(), note.encode()));
+        changes.push((POINT_KEY.to_owned(), Some(note.encode())));
     }
+    // Those of dropped branches. A note that is newer than the point is of a stream that the point does not know yet.
+    let kept: std::collections::BTreeSet<_> = point.state.streams.keys().map(|branch| end_key(*branch)).collect();
+    let older = noted.iter().filter(|(key, found)| *key != POINT_KEY && found.version <= point.state.index);
+    changes.extend(older.filter(|(key, _)| !kept.contains(*key)).map(|(key, _)| (key.clone(), None)));
     for (key, value) in changes {
         let expected = noted.get(&key).map(|found| found.version);
-        if let SwapOutcome::Conflict { .. } = log.compare_and_swap(&key, expected, Some(value)).await? {
+        if let SwapOutcome::Conflict { .. } = log.compare_and_swap(&key, expected, value).await? {
             return Err(Trouble::Log(LogError::Unavailable { reason: "another node archives".to_owned() }));
         }
     }

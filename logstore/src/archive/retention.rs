@@ -62,6 +62,7 @@ impl Retention {
             return Ok(());
         }
         let ranges: Vec<_> = archived_ranges(&self.log.list(RANGE_PREFIX).await?).collect::<Result<_, _>>()?;
+        self.branches.retain(|known, _| ranges.binary_search_by_key(known, |(branch, ..)| *branch).is_ok());
         let mut last = Ok(());
         for (branch, range, _) in ranges {
             match self.delete_of(branch, range).await {

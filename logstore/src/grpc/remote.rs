@@ -291,6 +291,13 @@ impl LogClient for RemoteLog {
         })
         .await
     }
+
+    async fn drop_branch(&self, branch: BranchId) -> Result<(), LogError> {
+        self.call(Repeat::Always, |mut client| async move {
+            Ok(((), client.drop_branch(wire::DropBranchRequest { branch: branch.0 }).await?.into_inner().failure))
+        })
+        .await
+    }
 }
 
 #[async_trait]

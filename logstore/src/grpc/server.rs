@@ -120,6 +120,11 @@ impl LogService for LogServer {
         Ok(Response::new(wire::ReportConsumerResponse { failure: reported.err().map(to_failure) }))
     }
 
+    async fn drop_branch(&self, request: Request<wire::DropBranchRequest>) -> Answered<wire::DropBranchResponse> {
+        let dropped = self.log.drop_branch(BranchId(request.into_inner().branch)).await;
+        Ok(Response::new(wire::DropBranchResponse { failure: dropped.err().map(to_failure) }))
+    }
+
     async fn list(&self, request: Request<wire::ListRequest>) -> Answered<wire::ListResponse> {
         let wire::ListRequest { prefix, exact } = request.into_inner();
         let found = if exact {

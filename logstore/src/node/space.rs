@@ -155,7 +155,7 @@ impl Node {
             }
         }
         let headroom = match command {
-            Command::ReportConsumer { .. } => self.raft_reserve_bytes(),
+            Command::ReportConsumer { .. } | Command::DropBranch { .. } => self.raft_reserve_bytes(),
             // Without it the archive could not advance, and the log not be trimmed.
             Command::CompareAndSwap { key, .. } if key.starts_with(ARCHIVE_KEY) => self.raft_reserve_bytes(),
             _ => HEADROOM_BYTES.min(self.config.segment_bytes / 8),

@@ -105,7 +105,7 @@ fn state_machines_of_both_versions() {
     for length in 0..bytes.len() {
         assert!(StateMachine::decode(Bytes::copy_from_slice(&bytes[..length])).is_err(), "cut to {length} bytes");
     }
-    let newer = [&[3], &bytes[1..]].concat();
+    let newer = [&[4], &bytes[1..]].concat();
     assert!(StateMachine::decode(newer.into()).is_err(), "a newer version");
     // Version 1 ended before the members. It is read, and never written again.
     let mut first = bytes;

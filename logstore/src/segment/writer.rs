@@ -327,6 +327,11 @@ impl SegmentLog {
         }
     }
 
+    /// A branch's stream was dropped.
+    pub fn forget_branch(&mut self, branch: BranchId) {
+        self.marks.remove(&branch);
+    }
+
     fn put(&mut self, kind: RecordKind, position: (u64, u64), parts: &[&[u8]]) {
         put_record(&mut self.buffer, self.active.sequence(), kind, position, self.synced_bytes, parts);
     }

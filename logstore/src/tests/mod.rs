@@ -3,6 +3,7 @@
 mod archive_lag_tests;
 mod archive_tests;
 mod branch_offset_tests;
+mod drop_tests;
 mod fault_tests;
 mod filter_tests;
 mod grpc_tests;

@@ -105,4 +105,8 @@ impl LogClient for FileLog {
     async fn report_consumer(&self, _: BranchId, _: &str, _: Lsn) -> Result<(), LogError> {
         Ok(())
     }
+
+    async fn drop_branch(&self, branch: BranchId) -> Result<(), LogError> {
+        Err(LogError::Invalid { reason: format!("this log has one stream, and cannot drop branch {branch}") })
+    }
 }

@@ -1,6 +1,7 @@
 //! A server's part in the cluster: it sends heartbeats, reads those of others, and serves the shards assigned to it.
 
 mod alone;
+mod retire;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -8,13 +9,14 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::future::BoxFuture;
-use futures::future::join_all;
+use futures::future::{join_all, try_join_all};
 use storage::layout::ShardLayout;
 use storage::{BranchId, Lsn};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use uuid::Uuid;
 
+use self::retire::Retirements;
 use super::directory::{BRANCHES, Directory, DirectoryError, Snapshot};
 use super::names::WATCH_AGAIN;
 use super::plan::{ShardKey, Sight, Step, steps};
@@ -64,6 +66,11 @@ pub struct Agent {
     targets: BTreeMap<ShardKey, Lsn>,
     /// Branches that are being deleted, and since when that was seen.
     deleting: HashMap<BranchId, Instant>,
+    retirements: Retirements,
+    /// The version of this server's heartbeat at the last round, if that was completed.
+    last_round: Option<u64>,
+    /// For each attached branch, the LSN that the log was last seen to reach.
+    checked_ends: BTreeMap<BranchId, Lsn>,
     /// Begins the next round early.
     wake: Arc<Notify>,
 }
@@ -107,7 +114,20 @@ impl Agent {
     /// Of a server that is about to begin.
     pub fn new(identity: Identity, directory: Directory, host: Arc<PageHost>) -> Agent {
         let (seen, targets, deleting) = (HashMap::new(), BTreeMap::new(), HashMap::new());
-        Agent { identity, directory, host, zoning: None, seen, targets, deleting, wake: Arc::default() }
+        let (retirements, checked_ends, wake) = Default::default();
+        Agent {
+            identity,
+            directory,
+            host,
+            zoning: None,
+            seen,
+            targets,
+            deleting,
+            retirements,
+            last_round: None,
+            checked_ends,
+            wake,
+        }
     }
 
     /// Places the server in a zone. With `takes_secondaries` it keeps secondaries of shards that are owned in other zones.
@@ -166,7 +186,8 @@ impl Agent {
         tokio::select! {
             refused = beating => {
                 // An older copy of the log names an earlier process, too.
-                return Err(match self.host.check_log_ends().await {
+                self.checked_ends.clear();
+                return Err(match self.check_log_ends().await {
                     Err(mismatch @ DirectoryError::Mismatch(_)) => mismatch,
                     _ => refused,
                 });
@@ -243,12 +264,28 @@ impl Agent {
         }
     }
 
+    /// Refuses a log that ends before the position that a shard has reached. A branch that has not moved is not asked for again.
+    async fn check_log_ends(&mut self) -> Result<(), DirectoryError> {
+        let reached = self.host.reached();
+        let moved = reached.iter().filter(|(history, lsn)| self.checked_ends.get(&history.branch()) != Some(lsn));
+        try_join_all(moved.map(|(history, lsn)| self.directory.check_log_end(self.host.log(), history, *lsn))).await?;
+        self.checked_ends = reached.iter().map(|(history, lsn)| (history.branch(), *lsn)).collect();
+        Ok(())
+    }
+
     async fn round(&mut self, database: &str) -> Result<(), DirectoryError> {
+        let last_round = self.last_round.take();
         let snapshot = self.directory.load().await?;
         if snapshot.store.as_deref() != Some(database) {
             return Err(other_log(&format!("the store holds database {database}, of which the log has no record")));
         }
-        self.host.check_log_ends().await?;
+        // The log may have been replaced by an older copy if it was away, or if its versions have gone back.
+        let version = snapshot.heartbeat_versions.get(&self.identity.id).copied().unwrap_or(0);
+        if last_round.is_none_or(|last| version < last) {
+            self.checked_ends.clear();
+        }
+        self.check_log_ends().await?;
+        self.last_round = Some(version);
         if snapshot.refusal.is_some() {
             self.directory.set_refusal(None).await?;
         }
@@ -294,6 +331,7 @@ impl Agent {
         if alive.first().is_some_and(|first| *first == self.identity.id) {
             self.finish_splits(&snapshot).await?;
             self.sweep(&snapshot).await?;
+            self.retire(&snapshot).await;
         }
         metrics::gauge!(names::SHARDS).set(self.host.attached().len() as f64);
         self.publish_damage(&snapshot).await
@@ -321,7 +359,7 @@ impl Agent {
     /// Splits what comes from a branch that was split, should whoever ordered that have ended half way: a shard that has no manifest yet
     /// cannot begin with layers that its ancestor has spread over more shards, and would never be served.
     async fn finish_splits(&self, snapshot: &Snapshot) -> Result<(), DirectoryError> {
-        for record in snapshot.branches.values() {
+        for record in snapshot.branches.values().filter(|record| !record.retired) {
             let Some(branch_history) = snapshot.branch_history(record.branch) else { continue };
             let ancestors =
                 branch_history.ancestors().iter().filter_map(|(ancestor, _)| snapshot.branches.get(ancestor));
@@ -412,7 +450,10 @@ impl Agent {
             }),
         };
         match removed {
-            Ok(()) => self.directory.forget_branch(branch).await,
+            Ok(()) => {
+                self.host.log().drop_branch(branch).await?;
+                self.directory.forget_branch(branch).await
+            }
             Err(error) => {
                 tracing::error!(%branch, %error, "a branch that comes from none is not removed");
                 Ok(())
@@ -458,7 +499,7 @@ impl Agent {
                 tracing::info!(branch = %key.0, shard = %key.1, "detaching a shard");
                 self.targets.remove(&key);
                 // New branches wait for this step. If a deletion is taken back, the log still has what was not flushed.
-                let stays = snapshot.branches.get(&key.0).is_some_and(|record| !record.deleting);
+                let stays = snapshot.branches.get(&key.0).is_some_and(BranchRecord::is_served);
                 self.host.detach(key.0, key.1, stays).await;
                 // Its objects were removed without waiting for this server, which may have slept and written some since. Numbers
                 // are not used again.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use logstore::branch_offset::ShiftedLog;
 use logstore::client::LogClient;
+use logstore::state_machine::MAX_METADATA_BYTES;
 use storage::commit::Moment;
 use storage::layout::MAX_SHARDS;
 use storage::{BranchId, Lsn};
@@ -95,6 +96,10 @@ impl Branches {
         let Some(parent) = snapshot.branch(wanted.parent) else {
             return refused(format!("there is no branch {:?}", wanted.parent));
         };
+        if self.directory.used_bytes().await? > MAX_METADATA_BYTES / 4 * 3 {
+            // The rest is for heartbeats, failover and the records of the branches that exist.
+            return refused("the log service's metadata is three quarters full: delete some branches first".to_owned());
+        }
         let Located { lsn: branch_lsn, commit_us } =
             self.locate(&snapshot, parent, wanted.point, wanted.now_us).await?;
         let branch = self.directory.new_number(&snapshot).await?;
@@ -120,7 +125,7 @@ impl Branches {
         let split = now.branches.get(&parent.branch).is_some_and(|parent| {
             now.branches.get(&branch).is_none_or(|child| parent.layout.is_split_of(child.layout))
         });
-        let parent_stays = now.branches.get(&parent.branch).is_some_and(|parent| !parent.deleting);
+        let parent_stays = now.branches.get(&parent.branch).is_some_and(BranchRecord::is_live);
         if split {
             self.take_back(branch).await?;
             return refused(format!("branch {:?} was split meanwhile; try again", wanted.parent));
@@ -283,7 +288,7 @@ impl Branches {
         Ok(Located { lsn, commit_us: commit.map(|commit| commit.time_us) })
     }
 
-    /// Deletes a branch that no other comes from. What it has of its own is removed by the page servers.
+    /// Deletes a branch. Page servers remove what it has of its own, as far as no descendant needs it.
     pub async fn delete(&self, name: &str) -> Result<(), DirectoryError> {
         let snapshot = self.directory.load().await?;
         let Some(record) = snapshot.branch(name) else { return refused(format!("there is no branch {name:?}")) };
@@ -291,16 +296,17 @@ impl Branches {
         if record.name == MAIN_NAME {
             return refused(format!("branch {MAIN_NAME:?} cannot be deleted"));
         }
-        if record.parent.is_none() {
-            return refused(format!("branch {:?} is the one that the database began with", record.name));
-        }
-        if let Some(child) = snapshot.descendants(branch).first().and_then(|child| snapshot.branches.get(child)) {
-            return refused(format!("branch {:?} comes from {:?}", child.name, record.name));
-        }
-        let mark = |found: Option<BranchRecord>| Ok(found.map(|found| BranchRecord { deleting: true, ..found }));
+        let hidden = !snapshot.descendants(branch).is_empty();
+        let mark = |found: Option<BranchRecord>| {
+            let marked = |found: BranchRecord| match hidden {
+                true => BranchRecord { hidden, ..found },
+                false => BranchRecord { deleting: true, ..found },
+            };
+            Ok(found.map(marked))
+        };
         self.directory.change_branch(branch, &mark).await?;
         let now = self.directory.load().await?;
-        if !now.descendants(branch).is_empty() {
+        if !hidden && !now.descendants(branch).is_empty() {
             self.directory.keep_branch(branch).await?;
             return refused(format!("a branch was made from {:?} meanwhile", record.name));
         }

@@ -1,15 +1,17 @@
 //! What must be kept of a branch: layers that other branches still need, and history that its retention or a lease asks for.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::fmt;
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use storage::layer::{LayerName, shard_prefix};
 use storage::manifest::{Manifest, manifest_key};
 use storage::object::ObjectStore;
 use storage::{BranchId, Generation, Lsn, ShardId};
 
 use super::directory::{Directory, DirectoryError, Snapshot};
+use super::plan::ShardKey;
 use super::record::{BranchRecord, HorizonRecord};
 use crate::compaction::Retention;
 
@@ -24,6 +26,8 @@ pub trait Descendants: fmt::Debug + Send + Sync {
     /// Tells from where on the owner of a shard, of a generation, keeps history, where everybody who wants to hold an LSN looks.
     /// False if that could not be told, or a later owner has told something: nothing may be dropped then.
     async fn tell_horizon(&self, branch: BranchId, shard: ShardId, generation: Generation, horizon: Lsn) -> bool;
+    /// Publishes how many layers of other shards a shard's manifest names, after it has been written. False if that failed.
+    async fn tell_inherited(&self, branch: BranchId, shard: ShardId, layers: u64) -> bool;
 }
 
 /// How much of a branch's history is to be kept.
@@ -39,6 +43,22 @@ pub struct Kept {
 pub struct RegisteredDescendants {
     directory: Directory,
     store: ObjectStore,
+    /// The last answer of [`Descendants::named`] for each shard, and the heirs that it was read from.
+    named: Mutex<BTreeMap<ShardKey, (Heirs, HashSet<LayerName>)>>,
+}
+
+/// Shards that may name the layers of another, each with its entry of [`Snapshot::inherited`]. A manifest never gains layers of
+/// other shards. So names that were read from these stay sufficient, and are worth reading again only when this changes.
+pub(super) type Heirs = Vec<(ShardKey, Option<u64>)>;
+
+/// The manifests of heirs; `None` unless all can be read. A shard that has never been served may still need everything.
+pub(super) async fn manifests_of(store: &ObjectStore, heirs: &Heirs) -> Option<Vec<Manifest>> {
+    let mut manifests = Vec::new();
+    for ((branch, shard), _) in heirs {
+        let found = store.read_versioned(&manifest_key(&shard_prefix(*branch, *shard))).await.ok()??;
+        manifests.push(Manifest::decode(&found.bytes).ok()?);
+    }
+    Some(manifests)
 }
 
 impl fmt::Debug for RegisteredDescendants {
@@ -50,7 +70,7 @@ impl fmt::Debug for RegisteredDescendants {
 impl RegisteredDescendants {
     /// Of the branches in a directory, with their manifests in a store.
     pub fn new(directory: Directory, store: ObjectStore) -> RegisteredDescendants {
-        RegisteredDescendants { directory, store }
+        RegisteredDescendants { directory, store, named: Mutex::default() }
     }
 
     async fn load(&self) -> Option<Snapshot> {
@@ -61,13 +81,14 @@ impl RegisteredDescendants {
 
 /// Of a branch and those that come from it, the shards that begin with a shard's layers: the same one, and those that are split
 /// from it.
-fn shards_that_come_from(snapshot: &Snapshot, branch: BranchId, shard: ShardId) -> Vec<(BranchId, ShardId)> {
+fn shards_that_come_from(snapshot: &Snapshot, branch: BranchId, shard: ShardId) -> Heirs {
     let records = [branch].into_iter().chain(snapshot.heirs(branch)).filter_map(|heir| snapshot.branches.get(&heir));
     let of_branch = |record: &BranchRecord| {
         let branch = record.branch;
         record.layout.heirs(shard).into_iter().map(move |shard| (branch, shard)).collect::<Vec<_>>()
     };
-    records.flat_map(of_branch).collect()
+    let heirs = records.filter(|record| !record.retired).flat_map(of_branch).filter(|heir| *heir != (branch, shard));
+    heirs.map(|heir| (heir, snapshot.inherited.get(&heir).copied())).collect()
 }
 
 #[async_trait]
@@ -97,18 +118,32 @@ impl Descendants for RegisteredDescendants {
         told.inspect_err(|error| tracing::warn!(%error, "the horizon is not told; no history is dropped")).is_ok()
     }
 
+    async fn tell_inherited(&self, branch: BranchId, shard: ShardId, layers: u64) -> bool {
+        self.directory.set_inherited(branch, shard, Some(layers)).await.is_ok()
+    }
+
     async fn named(&self, branch: BranchId, shard: ShardId) -> Option<HashSet<LayerName>> {
-        let before = shards_that_come_from(&self.load().await?, branch, shard);
-        let mut names = HashSet::new();
-        for (heir, heir_shard) in before.iter().copied().filter(|heir| *heir != (branch, shard)) {
-            let key = manifest_key(&shard_prefix(heir, heir_shard));
-            // A shard that has never been served may still need everything.
-            let found = self.store.read_versioned(&key).await.ok()??;
-            let manifest = Manifest::decode(&found.bytes).ok()?;
-            let ours = manifest.layers.iter().filter(|layer| (layer.branch, layer.shard) == (branch, shard));
-            names.extend(ours.map(|layer| layer.name));
+        let snapshot = self.load().await?;
+        // A server that has slept through a retirement knows nothing of what became of the heirs.
+        if snapshot.branches.get(&branch).is_some_and(|record| record.retired) {
+            return None;
         }
+        let before = shards_that_come_from(&snapshot, branch, shard);
+        if let Some((_, names)) = self.named.lock().get(&(branch, shard)).filter(|(heirs, _)| *heirs == before) {
+            return Some(names.clone());
+        }
+        let manifests = manifests_of(&self.store, &before).await?;
+        let layers = manifests.iter().flat_map(|manifest| &manifest.layers);
+        let names: HashSet<_> =
+            layers.filter(|layer| (layer.branch, layer.shard) == (branch, shard)).map(|layer| layer.name).collect();
         // A branch or split made meanwhile may have taken over what one of these has let go since.
-        (shards_that_come_from(&self.load().await?, branch, shard) == before).then_some(names)
+        let after = shards_that_come_from(&self.load().await?, branch, shard);
+        if !after.iter().map(|(heir, _)| heir).eq(before.iter().map(|(heir, _)| heir)) {
+            return None;
+        }
+        let mut named = self.named.lock();
+        named.retain(|(branch, _), _| snapshot.branches.get(branch).is_some_and(BranchRecord::is_served));
+        named.insert((branch, shard), (before, names.clone()));
+        Some(names)
     }
 }

@@ -23,6 +23,7 @@ pub(super) const BRANCHES: &str = "pages/branches/";
 const ZONES: &str = "pages/zones/";
 const LEASES: &str = "pages/leases/";
 const HORIZONS: &str = "pages/horizons/";
+const INHERITED: &str = "pages/inherited/";
 const DAMAGE: &str = "pages/damage/";
 pub(super) const NEXT_BRANCH: &str = "pages/next-branch";
 /// Trials of a change that others make impossible meanwhile.
@@ -66,6 +67,9 @@ pub struct Snapshot {
     pub leases: BTreeMap<(BranchId, String), LeaseRecord>,
     /// By branch and shard.
     pub horizons: BTreeMap<(BranchId, ShardId), HorizonRecord>,
+    /// How many layers of other shards each shard's manifest names. The number only falls, and tells those shards when to look for
+    /// layers that they can delete.
+    pub inherited: BTreeMap<(BranchId, ShardId), u64>,
     /// The text of each shard's [`crate::damage::ShardCheck`], by branch and shard.
     pub damage: BTreeMap<(BranchId, ShardId), String>,
     /// Branches with smaller numbers were made once; zero while none was made by [`Directory::new_number`].
@@ -97,8 +101,8 @@ impl Snapshot {
 
     /// A branch by its name or number; not one that is being deleted.
     pub fn branch(&self, name: &str) -> Option<&BranchRecord> {
-        let by_name = self.branches.values().find(|record| record.name == name && !record.deleting);
-        let by_number = || self.branches.get(&BranchId(name.parse().ok()?)).filter(|record| !record.deleting);
+        let by_name = self.branches.values().find(|record| record.name == name && record.is_live());
+        let by_number = || self.branches.get(&BranchId(name.parse().ok()?)).filter(|record| record.is_live());
         by_name.or_else(by_number)
     }
 
@@ -181,6 +185,8 @@ impl Directory {
                 snapshot.leases.insert((BranchId(branch), name.to_owned()), LeaseRecord::decode(&value.bytes)?);
             } else if let Some(shard) = key.strip_prefix(HORIZONS).and_then(parse_shard) {
                 snapshot.horizons.insert(shard, HorizonRecord::decode(&value.bytes)?);
+            } else if let Some(shard) = key.strip_prefix(INHERITED).and_then(parse_shard) {
+                snapshot.inherited.insert(shard, decode_number(&value.bytes)?.0);
             } else if let Some(shard) = key.strip_prefix(DAMAGE).and_then(parse_shard) {
                 snapshot.damage.insert(shard, text(&value.bytes));
             } else if key == STORE {
@@ -199,6 +205,11 @@ impl Directory {
             }
         }
         Ok(snapshot)
+    }
+
+    /// Bytes of all keys and values of the metadata map.
+    pub(super) async fn used_bytes(&self) -> Result<usize, DirectoryError> {
+        Ok(self.metadata.list("").await?.iter().map(|(key, value)| key.len() + value.bytes.len()).sum())
     }
 
     /// Changes a server's record. The change may be asked for several times.
@@ -225,7 +236,9 @@ impl Directory {
 
     /// Takes a branch's deletion back, unless it has gone too far for that.
     pub async fn keep_branch(&self, branch: BranchId) -> Result<(), DirectoryError> {
-        let keep = |found: Option<BranchRecord>| Ok(found.map(|found| BranchRecord { deleting: found.swept, ..found }));
+        let keep = |found: Option<BranchRecord>| {
+            Ok(found.map(|found| BranchRecord { deleting: found.swept, hidden: found.retired, ..found }))
+        };
         self.change_branch(branch, &keep).await
     }
 
@@ -234,6 +247,9 @@ impl Directory {
         let snapshot = self.load().await?;
         for (of, shard) in snapshot.horizons.keys().filter(|(of, _)| *of == branch) {
             self.change_horizon(*of, *shard, &|_| Ok(None)).await?;
+        }
+        for (of, shard) in snapshot.inherited.keys().filter(|(of, _)| *of == branch) {
+            self.set_inherited(*of, *shard, None).await?;
         }
         for (of, shard) in snapshot.damage.keys().filter(|(of, _)| *of == branch) {
             self.set_damage(*of, *shard, None).await?;
@@ -259,7 +275,7 @@ impl Directory {
     pub async fn split_branch(&self, branch: BranchId, layout: ShardLayout) -> Result<(), DirectoryError> {
         let change = |found: Option<BranchRecord>| {
             Ok(found.map(|mut found| {
-                if layout.is_split_of(found.layout) {
+                if layout.is_split_of(found.layout) && !found.retired {
                     let before = found.layout.shards() as usize;
                     let owner = |shard: usize| found.placements[shard % before].owner.clone();
                     let placement = |shard| Placement { owner: owner(shard), moving_to: String::new() };
@@ -293,6 +309,17 @@ impl Directory {
     ) -> Result<(), DirectoryError> {
         let (decode, encode) = (|bytes: &Bytes| Ok(text(bytes)), |damage: &String| Bytes::from(damage.clone()));
         self.change(&format!("{DAMAGE}{branch}/{shard}"), &decode, &encode, &|_| Ok(damage.clone())).await
+    }
+
+    /// Records a shard's entry of [`Snapshot::inherited`], or removes it.
+    pub(super) async fn set_inherited(
+        &self,
+        branch: BranchId,
+        shard: ShardId,
+        layers: Option<u64>,
+    ) -> Result<(), DirectoryError> {
+        let (key, number) = (format!("{INHERITED}{branch}/{shard}"), layers.map(BranchId));
+        self.change(&key, &|bytes| decode_number(bytes), &|number| encode_number(*number), &|_| Ok(number)).await
     }
 
     /// A number that no branch had before and none will have.

@@ -60,9 +60,9 @@ impl Directory {
 
     /// Takes the name from a branch that is being deleted, so that a new one can have it.
     pub async fn release_name(&self, branch: BranchId) -> Result<(), DirectoryError> {
-        let release = |found: BranchRecord| match found.deleting {
-            true => BranchRecord { name: branch.to_string(), ..found },
-            false => found,
+        let release = |found: BranchRecord| match found.is_live() {
+            true => found,
+            false => BranchRecord { name: branch.to_string(), ..found },
         };
         self.change_branch(branch, &|found| Ok(found.map(release))).await
     }

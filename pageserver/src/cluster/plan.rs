@@ -50,7 +50,7 @@ pub fn steps(sight: Sight<'_>) -> Vec<Step> {
     let (mut orphans, mut moving) = (Vec::new(), false);
     let lives = |id: &str| alive.contains(id);
     // What is being deleted is not served.
-    let live = branches.iter().filter(|(_, record)| !record.deleting);
+    let live = branches.iter().filter(|(_, record)| record.is_served());
     let shards = live.flat_map(|(branch, record)| record.shards().map(|(shard, placed)| ((*branch, shard), placed)));
     let mut known = BTreeSet::new();
     for (key, Placement { owner, moving_to }) in shards {

@@ -16,6 +16,7 @@
 //!
 //! A retention of all ones in both numbers is that of the page servers' options. Earlier versions of a branch are still read:
 //! 2 has no commit time, and 1 no retention either. A branch's fate is 0: in use, 1: being deleted, 2: being deleted, and what it had may be gone already.
+//! To that are added 4: hidden, 8: retired, 16: an ancestor has been left out.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -88,6 +89,12 @@ pub struct BranchRecord {
     pub deleting: bool,
     /// Its objects may be gone already: a deletion that has come so far is not taken back. Only together with `deleting`.
     pub swept: bool,
+    /// Deleted as far as users can tell, and still an ancestor of other branches: see `agent/retire.rs`.
+    pub hidden: bool,
+    /// It is not served, and holds only the layers that descendants name. Not taken back. Only together with `hidden`.
+    pub retired: bool,
+    /// Its parent was removed, and `parent` names an earlier ancestor. The LSN is still that at which this branch begins.
+    pub spliced: bool,
     /// How much of its history is kept; `None`: what the page servers were told when they were started.
     pub retention: Option<Retention>,
     /// One for each shard.
@@ -319,10 +326,23 @@ impl BranchRecord {
             commit_us: None,
             deleting: false,
             swept: false,
+            hidden: false,
+            retired: false,
+            spliced: false,
             retention: None,
             layout,
             placements: layout.ids().map(|_| Placement::default()).collect(),
         }
+    }
+
+    /// Whether it exists for users.
+    pub fn is_live(&self) -> bool {
+        !self.deleting && !self.hidden
+    }
+
+    /// Whether page servers attach its shards.
+    pub fn is_served(&self) -> bool {
+        !self.deleting && !self.retired
     }
 
     /// Whether it has given up its name, which leaves it its number as one.
@@ -349,7 +369,9 @@ impl BranchRecord {
     pub fn encode(&self) -> Bytes {
         let mut bytes = BytesMut::new();
         assert!(self.deleting || !self.swept, "branch {} is swept and in use", self.branch);
-        bytes.put_slice(&[BRANCH_VERSION, b'B', u8::from(self.deleting) + u8::from(self.swept)]);
+        assert!(self.hidden || !self.retired, "branch {} is retired and in use", self.branch);
+        let flags = u8::from(self.hidden) << 2 | u8::from(self.retired) << 3 | u8::from(self.spliced) << 4;
+        bytes.put_slice(&[BRANCH_VERSION, b'B', flags | (u8::from(self.deleting) + u8::from(self.swept))]);
         let (parent, branch_lsn) = self.parent.unwrap_or_default();
         for number in [self.branch.0, parent.0, branch_lsn.0, self.created_us] {
             bytes.put_u64_le(number);
@@ -373,10 +395,12 @@ impl BranchRecord {
     /// Checks and reads what [`BranchRecord::encode`] gave.
     pub fn decode(bytes: &[u8]) -> Result<BranchRecord, RecordError> {
         let (version, mut input) = Input::versioned(bytes, b'B', BRANCH_VERSION)?;
-        let (deleting, swept) = match input.take(1)? {
-            [0] => (false, false),
-            [1] => (true, false),
-            [2] => (true, true),
+        let fate = input.take(1)?[0];
+        let [hidden, retired, spliced] = [4, 8, 16].map(|flag| fate & flag != 0);
+        let (deleting, swept) = match fate & !(4 | 8 | 16) {
+            0 => (false, false),
+            1 => (true, false),
+            2 => (true, true),
             _ => return Err(RecordError("neither live nor being deleted")),
         };
         let (branch, parent) = (BranchId(input.u64()?), BranchId(input.u64()?));
@@ -390,7 +414,18 @@ impl BranchRecord {
         let retention = retention.filter(|retention| (retention.bytes, retention.time_us) != (u64::MAX, u64::MAX));
         let commit_us = if version < 3 { None } else { Some(input.u64()?).filter(|time_us| *time_us > 0) };
         let named = BranchRecord::new(branch, &input.text()?, layout);
-        let mut record = BranchRecord { parent, created_us, commit_us, deleting, swept, retention, ..named };
+        let mut record = BranchRecord {
+            parent,
+            created_us,
+            commit_us,
+            deleting,
+            swept,
+            hidden,
+            retired,
+            spliced,
+            retention,
+            ..named
+        };
         for placement in &mut record.placements {
             *placement = Placement { owner: input.text()?, moving_to: input.text()? };
         }

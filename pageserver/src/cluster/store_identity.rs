@@ -19,7 +19,7 @@ use futures::future::try_join_all;
 use logstore::branch_offset::ShiftedLog;
 use logstore::client::{LogClient, SwapOutcome};
 use storage::layer::shard_prefix;
-use storage::manifest::{Manifest, manifest_key};
+use storage::manifest::{Manifest, ManifestError, manifest_key};
 use storage::object::{ObjectError, ObjectStore};
 use storage::{BranchId, Lsn, ShardId, stored_columns};
 use uuid::Uuid;
@@ -65,20 +65,6 @@ fn log_is_behind(reason: &str) -> DirectoryError {
     ))
 }
 
-/// Refuses a log that ends before `pages_lsn`, which must have been observed before the call.
-pub(crate) async fn check_log_end(
-    log: &Arc<dyn LogClient>,
-    history: &BranchHistory,
-    pages_lsn: Lsn,
-) -> Result<(), DirectoryError> {
-    let branch = history.branch();
-    let end = ShiftedLog::new(log.clone(), history.begins()).status(branch).await?.durable_lsn;
-    if end < pages_lsn {
-        return Err(log_is_behind(&format!("branch {branch} has data up to {pages_lsn}, but its log ends at {end}")));
-    }
-    Ok(())
-}
-
 async fn read_if_present(store: &ObjectStore, key: &str) -> Result<Option<Bytes>, DirectoryError> {
     match store.get(key).await {
         Ok(bytes) => Ok(Some(bytes)),
@@ -94,16 +80,18 @@ async fn stored_lsn(
     shard: ShardId,
 ) -> Result<Option<Lsn>, DirectoryError> {
     let found = read_if_present(store, &manifest_key(&shard_prefix(branch, shard))).await?;
-    Ok(found.and_then(|bytes| match Manifest::decode(&bytes) {
-        Ok(manifest) => (manifest.generation.timeline() >= timeline).then_some(manifest.durable_lsn),
+    match found.map(|bytes| Manifest::decode(&bytes)) {
+        None => Ok(None),
+        Some(Ok(manifest)) => Ok((manifest.generation.timeline() >= timeline).then_some(manifest.durable_lsn)),
+        Some(Err(outdated @ ManifestError::Outdated { .. })) => Err(DirectoryError::Mismatch(outdated.to_string())),
         // A damaged manifest is reported when its shard is attached, and must not keep other shards from being served.
-        Err(_) => Some(Lsn::ZERO),
-    }))
+        Some(Err(_)) => Ok(Some(Lsn::ZERO)),
+    }
 }
 
 async fn check_branch(
     (store, timeline): (&ObjectStore, u32),
-    log: &Arc<dyn LogClient>,
+    (log, directory): (&Arc<dyn LogClient>, &Directory),
     snapshot: &Snapshot,
     branch: BranchId,
 ) -> Result<(), DirectoryError> {
@@ -118,7 +106,7 @@ async fn check_branch(
     let Some(pages_lsn) = stored.into_iter().flatten().max() else { return Ok(()) };
     let key = format!("{}/{}", stored_columns::prefix(branch, timeline), stored_columns::MANIFEST);
     let columns_lsn = read_if_present(store, &key).await?.and_then(|bytes| stored_columns::newest_lsn(&key, &bytes));
-    check_log_end(log, &history, pages_lsn.max(columns_lsn.unwrap_or(Lsn::ZERO))).await
+    directory.check_log_end(log, &history, pages_lsn.max(columns_lsn.unwrap_or(Lsn::ZERO))).await
 }
 
 /// The lowest number that no branch of a directory has had.
@@ -127,6 +115,26 @@ pub fn first_unused_number(snapshot: &Snapshot) -> u64 {
 }
 
 impl Directory {
+    /// Refuses a log that ends before `pages_lsn`, which must have been observed before the call.
+    pub(super) async fn check_log_end(
+        &self,
+        log: &Arc<dyn LogClient>,
+        history: &BranchHistory,
+        pages_lsn: Lsn,
+    ) -> Result<(), DirectoryError> {
+        let branch = history.branch();
+        let end = ShiftedLog::new(log.clone(), history.begins()).status(branch).await?.durable_lsn;
+        if end >= pages_lsn {
+            return Ok(());
+        }
+        // The stream of a deleted branch is dropped, and a restore leaves out that of a retired one.
+        let now = self.load().await?;
+        if now.is_gone(branch) || now.branches.get(&branch).is_some_and(|record| record.swept || record.retired) {
+            return Ok(());
+        }
+        Err(log_is_behind(&format!("branch {branch} has data up to {pages_lsn}, but its log ends at {end}")))
+    }
+
     /// Checks that `store` and `log` belong together, and returns their identity; [`DirectoryError::Mismatch`] if they do not. The
     /// first server of a cluster pairs them under the identity `new`, which must be random.
     pub async fn join_store(
@@ -185,7 +193,7 @@ impl Directory {
             branches.push(MAIN_BRANCH);
         }
         for some in branches.chunks(BRANCHES_AT_ONCE) {
-            try_join_all(some.iter().map(|branch| check_branch(store, log, snapshot, *branch))).await?;
+            try_join_all(some.iter().map(|branch| check_branch(store, (log, self), snapshot, *branch))).await?;
         }
         let first = first_unused_number(snapshot);
         let unused = (first..first + UNUSED_NUMBERS).map(|number| stored_lsn(store, BranchId(number), ShardId(0)));

@@ -73,7 +73,9 @@ impl Zoning {
     ) -> Result<(), DirectoryError> {
         let running = host.secondaries().all();
         let mut wanted: BTreeMap<ShardKey, ShardLayout> = BTreeMap::new();
-        for record in snapshot.branches.values().filter(|record| !snapshot.is_doomed(record.branch)) {
+        for record in
+            snapshot.branches.values().filter(|record| record.is_served() && !snapshot.is_doomed(record.branch))
+        {
             for (shard, placement) in record.shards() {
                 let (key, owner) = ((record.branch, shard), &placement.owner);
                 // A secondary stays until another copy has replaced it: through a takeover, here or elsewhere.

@@ -82,6 +82,9 @@ impl Shard {
 
     /// The commits on either side of a moment.
     pub(crate) async fn commit_at(&self, moment: Moment) -> Result<CommitAt, LayerError> {
+        if matches!(moment, Moment::Time(_)) {
+            self.log_wanted.store(true, std::sync::atomic::Ordering::Relaxed);
+        }
         // Before the view is taken, which then has all commits up to here.
         let read_lsn = self.ingested();
         let view = self.view();

@@ -21,6 +21,8 @@ use crate::stream_filter::filter_of;
 
 /// After so long without log it is asked whether there is any, and after as long again it is looked for elsewhere.
 const SILENCE: Duration = Duration::from_secs(2);
+/// While the answer is that there is none and no request waits for log, the pause between two such questions doubles up to this.
+const IDLE_SILENCE: Duration = Duration::from_secs(32);
 
 /// Streams that were given up for their silence. A stream that comes from a slow archive is silent on every node, and each new one
 /// repeats the download. So the wait grows until the log that was owed has been read.
@@ -73,6 +75,7 @@ async fn ingest_stream(shard: &Shard, log: &dyn LogClient, stalls: &mut Stalls) 
     // Any node of the log serves a stream, also one that hears nothing of the others any more: whether there is more to
     // read, the leader knows.
     let (mut read_until, mut heard, mut owed) = (from_lsn, Instant::now(), None);
+    let mut silence = SILENCE;
     let mut age_check = tokio::time::interval(AGE_CHECK);
     let mut opened = Instant::now();
     let mut bursts = Bursts::new(shard.config.burst_bytes, opened);
@@ -84,6 +87,7 @@ async fn ingest_stream(shard: &Shard, log: &dyn LogClient, stalls: &mut Stalls) 
                 let piece_end = piece.end_lsn();
                 metrics::counter!(names::LOG_RECEIVED_BYTES).increment(piece.sent_bytes() as u64);
                 (read_until, heard, owed) = (read_until.max(piece_end), Instant::now(), None);
+                silence = SILENCE;
                 if read_until >= stalls.owed {
                     stalls.count = 0;
                 }
@@ -110,13 +114,17 @@ async fn ingest_stream(shard: &Shard, log: &dyn LogClient, stalls: &mut Stalls) 
                 metrics::gauge!(names::INGESTED_LSN, shard.labels()).set(shard.ingested().0 as f64);
             }
             _ = age_check.tick() => {
-                if heard.elapsed() >= owed.map_or(SILENCE, |_| stalls.patience()) {
+                if shard.log_wanted.swap(false, Ordering::Relaxed) {
+                    silence = SILENCE;
+                }
+                if heard.elapsed() >= owed.map_or(silence, |_| stalls.patience()) {
                     if let Some(end) = owed {
                         *stalls = Stalls { count: stalls.count.saturating_add(1), owed: end };
                         return Err(format!("the stream of log stands at {read_until}, and the log ends at {end}"));
                     }
-                    let end = log.status(stream).await.map_or(Lsn::ZERO, |status| status.durable_lsn);
-                    owed = (end > read_until).then_some(end);
+                    let end = log.status(stream).await.ok().map(|status| status.durable_lsn);
+                    owed = end.filter(|end| *end > read_until);
+                    silence = if end.is_some() { IDLE_SILENCE.min(silence * 2) } else { SILENCE };
                     heard = Instant::now();
                 }
                 let view = shard.view();

@@ -164,4 +164,9 @@ impl LogClient for FakeLog {
         }
         Ok(())
     }
+
+    async fn drop_branch(&self, branch: BranchId) -> Result<(), LogError> {
+        self.streams.lock().remove(&branch);
+        Ok(())
+    }
 }

@@ -108,7 +108,6 @@ async fn what_is_refused_and_what_goes() {
     let (grandchild, _) = create(&cluster, "grand", "timed", BranchPoint::Now).await.expect("made");
     wait_until_served(&client, grandchild).await;
     assert!(told(admin.delete("main").await).contains("cannot be deleted"));
-    assert!(told(admin.delete("timed").await).contains("comes from"));
     assert!(told(admin.delete("nothing").await).contains("there is no branch"));
     for name in ["grand", "timed"] {
         admin.delete(name).await.expect("deleted");
@@ -170,4 +169,64 @@ async fn of_two_restores_in_place_one_takes_the_name() {
     assert_eq!(after.main_branch(), first);
     cluster.directory.renamed(BRANCH, "main").await;
     assert_eq!(cluster.directory.is_renamed(first, "main").await, Ok(false));
+}
+
+/// Two restores in place, and the deletion of both former states.
+#[tokio::test(start_paused = true)]
+async fn a_branch_with_children_is_deleted() {
+    let mut cluster = Cluster::new(503, 2).await;
+    let (client, store) = (cluster.client(), cluster.fixture.store.clone());
+    cluster.start("a");
+    wait_until_served(&client, BRANCH).await;
+    let (admin, log) = (branches(&cluster), cluster.fixture.log.clone());
+    let load = async |cluster: &Cluster| cluster.directory.load().await.expect("it answers");
+    cluster.fixture.workload.run(&log, 100);
+    let point = cluster.fixture.workload.end;
+    let mut restored = Vec::new();
+    for saved in ["first", "second"] {
+        let (branch, _) = create(&cluster, saved, "main", BranchPoint::At(point)).await.expect("made");
+        wait_until_served(&client, branch).await;
+        // History that the restore leaves behind.
+        cluster.fixture.workload.run(&log, 100);
+        cluster.fixture.check(&client, 10).await;
+        let before = load(&cluster).await;
+        admin.replace(&before.branches[&before.main_branch()], &before.branches[&branch]).await.expect("in time");
+        cluster.fixture.workload = cluster.fixture.workload.branched(branch, point, branch.0);
+        restored.push(branch);
+    }
+    let objects = async |branch: BranchId| store.list(&format!("branches/{branch}")).await.expect("listed");
+    for saved in ["first", "second"] {
+        admin.delete(saved).await.expect("deleted");
+        assert!(load(&cluster).await.branch(saved).is_none());
+    }
+    assert!(create(&cluster, "late", &BRANCH.to_string(), BranchPoint::Now).await.is_err());
+    tokio::time::sleep(Duration::from_secs(100)).await;
+    // The middle one holds nothing that is needed. The first keeps its tombstones, and the layers that are inherited.
+    assert_eq!(load(&cluster).await.branches.into_keys().collect::<Vec<_>>(), [BRANCH, restored[1]]);
+    assert_eq!(objects(restored[0]).await, Vec::<String>::new());
+    assert!(cluster.host("a").attached().keys().all(|(branch, _)| *branch == restored[1]));
+    let heirs = (0..2).map(|shard| ((restored[1], storage::ShardId(shard)), None)).collect();
+    let manifests = crate::cluster::descendants::manifests_of(&store, &heirs).await.expect("they exist");
+    let layers = manifests.iter().flat_map(|manifest| &manifest.layers);
+    let inherited = layers.filter(|layer| layer.branch == BRANCH).count();
+    assert!(inherited > 0);
+    assert_eq!(objects(BRANCH).await.len(), inherited + 2);
+    cluster.stop("a").await;
+    log.trim();
+    cluster.start("b");
+    wait_until_served(&client, restored[1]).await;
+    cluster.fixture.workload.run(&log, 30);
+    cluster.fixture.check(&client, 200).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn branches_leave_room_in_the_metadata() {
+    let mut cluster = Cluster::new(504, 1).await;
+    cluster.start("a");
+    wait_until_served(&cluster.client(), BRANCH).await;
+    cluster.fixture.workload.run(&cluster.fixture.log, 5);
+    let filled = cluster.directory.metadata.compare_and_swap("filler", None, Some(vec![0; 3 << 20].into())).await;
+    filled.expect("there is room");
+    let refused = create(&cluster, "more", "main", BranchPoint::Now).await.expect_err("refused");
+    assert!(refused.contains("delete some branches"), "{refused}");
 }

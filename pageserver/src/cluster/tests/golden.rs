@@ -75,6 +75,8 @@ fn records_of_all_versions() {
     };
     let third = BranchRecord { commit_us: Some(1_699_999_999_000_000), ..second.clone() };
     check("branch_3", &third, Some(&third.encode()), BranchRecord::decode);
+    let retired = BranchRecord { hidden: true, retired: true, spliced: true, deleting: true, ..third };
+    assert_eq!(BranchRecord::decode(&retired.encode()), Ok(retired));
     check("branch_2", &second, None, BranchRecord::decode);
     let unset = BranchRecord { parent: None, deleting: true, retention: None, ..second.clone() };
     check("branch_2_unset", &unset, None, BranchRecord::decode);

@@ -193,6 +193,10 @@ struct Held {
 
 #[async_trait]
 impl Descendants for Held {
+    async fn tell_inherited(&self, branch: BranchId, shard: ShardId, layers: u64) -> bool {
+        self.inner.tell_inherited(branch, shard, layers).await
+    }
+
     async fn named(
         &self,
         branch: BranchId,

@@ -208,6 +208,10 @@ impl LogClient for SimLog {
         self.process.sim.with(|world| world.trimming.reported(branch, &consumer, durable_lsn));
         self.order(Command::ReportConsumer { branch, consumer, durable_lsn }, true).await.map(|_| ())
     }
+
+    async fn drop_branch(&self, branch: BranchId) -> Result<(), LogError> {
+        self.order(Command::DropBranch { branch }, true).await.map(|_| ())
+    }
 }
 
 /// A stream of chunks from one node, as long as that lives and can be reached.

@@ -1,0 +1,28 @@
+//! Deletion of the archive of branches whose streams were dropped.
+//!
+//! No restore needs it: page servers drop a stream only once the newest recovery point has the branch as deleted.
+
+use futures::future::try_join_all;
+use storage::BranchId;
+
+use super::archiver::Trouble;
+use super::{ArchiveConfig, ArchiveId, branch_folder, range_key};
+use crate::client::MetadataClient;
+use crate::local::LocalClient;
+
+/// Pieces that one call deletes, all at the same time. The archiver's next round waits for them.
+const PIECES_AT_ONCE: usize = 64;
+
+/// Deletes some pieces of a branch, and with the last of them its range, which has `version`.
+pub(super) async fn delete_dropped(
+    (log, config): (&LocalClient, &ArchiveConfig),
+    (archive, branch): (ArchiveId, BranchId),
+    version: u64,
+) -> Result<(), Trouble> {
+    let keys = config.store.list(&branch_folder(archive, branch)).await?;
+    try_join_all(keys.iter().take(PIECES_AT_ONCE).map(|key| config.store.delete(key))).await?;
+    if keys.len() <= PIECES_AT_ONCE {
+        log.compare_and_swap(&range_key(branch), Some(version), None).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,54 @@
+//! The numbers of branches whose streams were dropped. A writer or consumer that comes late must not bring such a stream back.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use storage::BranchId;
+
+use crate::state_machine::MAX_BRANCHES;
+use crate::wire::{Malformed, get_length, get_u64, put_u64};
+
+/// Ranges are separated by branches that exist, and by numbers that were never used. Beyond this many, the lowest is forgotten.
+const MAX_RANGES: usize = 2 * MAX_BRANCHES;
+
+/// A set of branch numbers, as ranges: the first of each, and its last.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct DroppedBranches(BTreeMap<u64, u64>);
+
+impl DroppedBranches {
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub fn contains(&self, BranchId(number): BranchId) -> bool {
+        self.0.range(..=number).next_back().is_some_and(|(_, last)| number <= *last)
+    }
+
+    pub fn insert(&mut self, branch: BranchId) {
+        if self.contains(branch) {
+            return;
+        }
+        let number = branch.0;
+        let last = number.checked_add(1).and_then(|next| self.0.remove(&next)).unwrap_or(number);
+        let before = self.0.range(..number).next_back().filter(|(_, last)| **last + 1 == number);
+        self.0.insert(before.map_or(number, |(first, _)| *first), last);
+        if self.0.len() > MAX_RANGES {
+            self.0.pop_first();
+        }
+    }
+
+    pub fn encode(&self, buffer: &mut Vec<u8>) {
+        buffer.extend_from_slice(&(self.0.len() as u32).to_le_bytes());
+        for (first, last) in &self.0 {
+            put_u64(buffer, *first);
+            put_u64(buffer, *last);
+        }
+    }
+
+    pub fn decode(bytes: &mut Bytes) -> Result<DroppedBranches, Malformed> {
+        const WHAT: &str = "dropped branches";
+        let ranges = 0..get_length(bytes, MAX_RANGES, WHAT)?;
+        let ranges = ranges.map(|_| Ok((get_u64(bytes, WHAT)?, get_u64(bytes, WHAT)?)));
+        ranges.collect::<Result<_, _>>().map(DroppedBranches)
+    }
+}

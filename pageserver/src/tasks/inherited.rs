@@ -1,0 +1,28 @@
+//! Telling the directory how many layers of other shards a shard names, so that those need not poll its manifest.
+
+use std::sync::Arc;
+
+use crate::shard::Shard;
+
+/// Publishes the number whenever it changes.
+pub(crate) async fn tell_inherited(shard: Arc<Shard>) {
+    let (config, mut changes, mut told) = (&shard.config, shard.watch_changes(), None);
+    let Some(descendants) = &config.descendants else { return };
+    while !shard.stopping() && !shard.is_lost() && told != Some(0) {
+        changes.borrow_and_update();
+        let layers = shard.manifest().await.layers;
+        let inherited = layers.iter().filter(|layer| (layer.branch, layer.shard) != (config.branch, config.shard));
+        let count = inherited.count() as u64;
+        drop(layers);
+        if told == Some(count) {
+            tokio::select! {
+                _ = changes.changed() => {}
+                () = shard.stopped() => {}
+            }
+        } else if descendants.tell_inherited(config.branch, config.shard, count).await {
+            told = Some(count);
+        } else {
+            shard.pause(config.retry_pause).await;
+        }
+    }
+}
