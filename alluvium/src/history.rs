@@ -59,8 +59,8 @@ impl History for BranchHistory {
     fn lsn_at(&self, time_us: i64) -> Result<Lsn> {
         let time_us = u64::try_from(time_us.saturating_add(POSTGRES_EPOCH_US)).unwrap_or(0);
         block_on(&self.runtime, async {
-            match self.storage.lsn_at(&self.branch, time_us).await {
-                Ok(lsn) => Ok(lsn),
+            match self.storage.state_at(&self.branch, time_us).await {
+                Ok(state) => Ok(state.lsn),
                 Err(refusal) => Err(self.explain(time_us, refusal).await),
             }
         })?

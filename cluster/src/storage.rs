@@ -10,7 +10,7 @@ use pageserver::cluster::agent::{DEAD_AFTER, MAIN_NAME};
 use pageserver::cluster::branches::{Branches, NewBranch};
 use pageserver::cluster::directory::{Directory, DirectoryError, Snapshot};
 use pageserver::cluster::record::BranchRecord;
-use pageserver::cluster::times::CLOCKS_DIFFER_US;
+use pageserver::cluster::times::{CLOCKS_DIFFER_US, Located};
 use parking_lot::Mutex;
 use storage::commit::Moment;
 use storage::{BranchId, Lsn};
@@ -217,10 +217,10 @@ impl Storage {
         (ahead_us > CLOCKS_DIFFER_US).then(|| Problem::new(Severity::Warning, "clock.ahead", name, message))
     }
 
-    /// The LSN of the last commit of a branch at or before a time, in microseconds since 1970 UTC.
-    pub async fn lsn_at(&self, branch: &str, time_us: u64) -> Result<Lsn, Refusal> {
+    /// The last commit of a branch at or before a time, in microseconds since 1970 UTC.
+    pub async fn state_at(&self, branch: &str, time_us: u64) -> Result<Located, Refusal> {
         let found = self.directory.load().await?;
-        Ok(self.branches.locate(&found, live(&found, branch)?, BranchPoint::Time(time_us), self.now_us()).await?.lsn)
+        Ok(self.branches.locate(&found, live(&found, branch)?, BranchPoint::Time(time_us), self.now_us()).await?)
     }
 
     /// Makes a branch, and waits some seconds at most until page servers serve it. Nothing is copied.

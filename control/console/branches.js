@@ -3,6 +3,7 @@
 import { call, context, link, post, remove } from "./api.js";
 import { showConnection } from "./connect.js";
 import { bytes, dateTime, duration, shortName, word } from "./format.js";
+import { preview } from "./preview.js";
 import { action, ask, badge, card, field, fill, h, refill, select, table } from "./widgets.js";
 
 const LIFETIMES = [["", "Never"], ["3600s", "After an hour"], ["86400s", "After a day"], ["604800s", "After a week"]];
@@ -26,10 +27,12 @@ function pointChoice(known, branchName, { isRestore, chosen }) {
   const element = h("div.stack");
   const time = h("input", { name: "time", type: "datetime-local", step: 1, required: true });
   const kind = h("select", { name: "point", onchange: () => showTime() });
+  const tables = isRestore && preview(path(branchName()), () => new Date(time.value).toISOString());
+  if (tables) time.oninput = tables.clear;
   const showTime = () => {
     const earliest = known.branches.find(branch => shortName(branch) === branchName())?.earliestRestoreTime;
     const help = `In your time zone.${earliest ? ` The window of restore begins at ${dateTime(earliest)}.` : ""}`;
-    fill(element, field("Data as of", kind), kind.value === "time" && field("Time", time, help));
+    fill(element, field("Data as of", kind), kind.value === "time" && [field("Time", time, help), tables && tables.element]);
   };
   const update = () => {
     const points = known.restorePoints.filter(point => isRestore || point.branch === branchName())

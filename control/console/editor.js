@@ -13,7 +13,7 @@ const TOKENS = /(--.*|\/\*[^]*?(?:\*\/|$))|('[^']*'?)|("[^"]*"?)|(\b\d[\d.]*)|(\
 const MAX_HIGHLIGHTED = 50000;
 const MAX_HISTORY = 20;
 
-const login = { user: "postgres", password: "", database: "postgres" };
+export const login = { user: "postgres", password: "", database: "postgres" };
 /** The last texts that were run, and the one in the editor. They may hold secrets, so they are not stored. */
 let history = [];
 let draft = "SELECT current_user, now(), version();";

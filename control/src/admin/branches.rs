@@ -46,6 +46,16 @@ pub(super) struct Restored {
     saved: Branch,
 }
 
+/// The commit that made the state of a time.
+#[derive(Debug, Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Commit {
+    /// Its position in the log, such as `0/16B3748`.
+    lsn: String,
+    /// Its time, as in RFC 3339.
+    commit_time: Option<String>,
+}
+
 /// A request's body; an empty one has the defaults.
 pub(super) fn body<T: DeserializeOwned + Default>(bytes: &Bytes) -> Result<T, ErrorBody> {
     if bytes.is_empty() {
@@ -180,6 +190,20 @@ pub(super) async fn get_branch(
 ) -> Answer {
     admin.check(&headers, Scope::Read, &cluster)?;
     admin.answer_branch(&admin.storage.branch(&branch).await?).await
+}
+
+/// The last commit at or before a time: the state that a branch or a restore of that time gets. Refused as they would be.
+#[utoipa::path(get, path = "/v1/clusters/{cluster}/branches/{branch}/commits/{time}",
+    params(("cluster" = String, Path), ("branch" = String, Path), ("time" = String, Path, description = "As in RFC 3339")),
+    responses((status = 200, body = Commit), openapi::Failures))]
+pub(super) async fn get_commit(
+    State(admin): State<Arc<Admin>>,
+    Path((cluster, branch, at)): Path<(String, String, String)>,
+    headers: HeaderMap,
+) -> Answer {
+    admin.check(&headers, Scope::Read, &cluster)?;
+    let state = admin.storage.state_at(&branch, microseconds("time", &at)?).await?;
+    Ok(json(&Commit { lsn: state.lsn.to_string(), commit_time: state.commit_us.map(time) }))
 }
 
 /// Makes a branch of any size in a moment: nothing is copied. Its connection string works as soon as the answer has come.

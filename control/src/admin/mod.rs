@@ -87,6 +87,7 @@ pub fn router(admin: Admin) -> Router {
                 .delete(branches::delete_branch)
                 .post(branches::restore_branch),
         )
+        .route("/v1/clusters/{cluster}/branches/{branch}/commits/{time}", get(branches::get_commit))
         .route("/v1/clusters/{cluster}/branches/{branch}/retention", put(retention::set_retention))
         .route("/v1/clusters/{cluster}/branches/{branch}/leases", get(retention::list_leases))
         .route(

@@ -85,6 +85,7 @@ impl Modify for Bearer {
         super::get_operation,
         super::branches::list_branches,
         super::branches::get_branch,
+        super::branches::get_commit,
         super::branches::create_branch,
         super::branches::update_branch,
         super::branches::restore_branch,

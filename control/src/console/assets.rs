@@ -29,6 +29,7 @@ const FILES: &[(&str, &str)] = &files![
     "nodes.js",
     "overview.js",
     "plan.js",
+    "preview.js",
     "sessions.js",
     "tables.js",
     "widgets.js"
