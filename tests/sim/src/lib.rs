@@ -21,6 +21,7 @@
 
 pub mod entropy;
 
+mod ageing;
 mod archive;
 mod checks;
 mod clients;
@@ -41,6 +42,7 @@ mod trimming;
 mod world;
 mod zones;
 
+pub use ageing::{Ageing, age};
 pub use options::Mixture;
 pub use outage::{Outage, away_for_an_hour};
 pub use restore::{Restores, lose_and_restore};

@@ -45,6 +45,11 @@ struct Arguments {
     #[arg(long, conflicts_with_all = ["outage", "failover", "zones"])]
     restore: bool,
 
+    /// Every seed ages a database by so many days, 400 by default: its times must resolve, and its size must stay flat.
+    #[arg(long, value_name = "DAYS", num_args = 0..=1, default_missing_value = "400")]
+    #[arg(conflicts_with_all = ["outage", "failover", "zones", "restore"], value_parser = clap::value_parser!(u64).range(28..))]
+    ageing: Option<u64>,
+
     /// With that seed: what its processes log; twice: also what happens in the world.
     #[arg(long, short, action = clap::ArgAction::Count)]
     verbose: u8,
@@ -64,14 +69,15 @@ fn main() -> ExitCode {
                 to_stderr.with_env_filter(levels).with_ansi(false).init();
             }
             let mixture = if arguments.failover { Mixture::Failover } else { Mixture::Any };
-            run_one(seed, mixture, arguments.outage, arguments.zones, arguments.restore)
+            run_one(seed, mixture, &arguments)
         }
         None => run_many(&arguments),
     }
 }
 
 /// In this process. Prints what it did.
-fn run_one(seed: u64, mixture: Mixture, outage: bool, zones: bool, restore: bool) -> ExitCode {
+fn run_one(seed: u64, mixture: Mixture, arguments: &Arguments) -> ExitCode {
+    let Arguments { outage, zones, restore, ageing, .. } = *arguments;
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         report(panic);
@@ -85,6 +91,7 @@ fn run_one(seed: u64, mixture: Mixture, outage: bool, zones: bool, restore: bool
         true => format!("{:?}", sim::away_for_an_hour(seed)),
         false if zones => format!("{:?}", sim::lose_a_zone(seed)),
         false if restore => format!("{:?}", sim::lose_and_restore(seed)),
+        false if let Some(days) = ageing => format!("{:?}", sim::age(seed, days)),
         false => format!("{:?}", sim::run(seed, mixture)),
     };
     let run = std::thread::Builder::new().name("simulation".into()).stack_size(16 << 20).spawn(simulate);
@@ -110,6 +117,7 @@ impl Running {
             .args(["--seed", &seed.to_string()])
             .args(arguments.failover.then_some("--failover"))
             .args(arguments.restore.then_some("--restore"))
+            .args(arguments.ageing.map(|days| format!("--ageing={days}")))
             // The message says what is wrong; a seed that failed can be run again for more.
             .env("RUST_BACKTRACE", "0")
             .stdout(Stdio::piped())
@@ -189,7 +197,21 @@ fn run_many(arguments: &Arguments) -> ExitCode {
         "disk_hits",
         "cache_node_hits",
     ];
-    let names: &[&str] = if arguments.restore { &of_restores } else { &of_faults };
+    let of_ageing = [
+        "commits",
+        "times_checked",
+        "times_refused",
+        "clock_jumps",
+        "tables_dropped",
+        "restarts",
+        "restores",
+        "bits_flipped",
+    ];
+    let names: &[&str] = match arguments {
+        Arguments { restore: true, .. } => &of_restores,
+        Arguments { ageing: Some(_), .. } => &of_ageing,
+        _ => &of_faults,
+    };
     let mut totals = vec![0; names.len()];
     let (mut running, mut failed, mut done) = (Vec::<Running>::new(), Vec::new(), 0);
     let mut seeds = arguments.from..arguments.from + arguments.seeds;

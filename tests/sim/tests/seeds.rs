@@ -74,3 +74,11 @@ fn restores_hold() {
         assert!(!report.contains(&format!(" 0 {done}")), "{report}");
     }
 }
+
+/// What must hold is checked in `ageing/mod.rs`. The two seeds differ in whether the cluster is restarted.
+#[test]
+fn an_ageing_database_resolves_times_and_stays_flat() {
+    let (holds, report, failures) = simulate(&["--ageing=40", "--seeds", "2", "--from", "3", "--jobs", "2"]);
+    assert!(holds, "{report}\n{failures}");
+    assert!(!report.contains(" 0 "), "{report}");
+}

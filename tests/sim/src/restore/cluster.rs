@@ -39,7 +39,7 @@ use crate::pages::oracle::Oracle;
 use crate::pages::workload::PageWorkload;
 use crate::random::Random;
 
-const SEGMENT_BYTES: u64 = 512 << 10;
+pub const SEGMENT_BYTES: u64 = 512 << 10;
 const TICK: Duration = Duration::from_millis(200);
 const MAX_BRANCHES: usize = 4;
 const MAX_SHARDS: u32 = 4;
@@ -97,7 +97,7 @@ pub struct Cluster {
     _running: watch::Sender<bool>,
 }
 
-fn node_config(raft_id: u64) -> NodeConfig {
+pub fn node_config(raft_id: u64) -> NodeConfig {
     NodeConfig {
         core: CoreConfig {
             node_id: raft_id,

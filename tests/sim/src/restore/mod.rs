@@ -10,8 +10,8 @@
 //! names, which is at most ten seconds before the disaster; so do the branches; the old log stops; and every page of every branch equals
 //! replay of the log, whatever the old cluster does meanwhile.
 
-mod cluster;
-mod store;
+pub(crate) mod cluster;
+pub(crate) mod store;
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
@@ -59,22 +59,26 @@ pub struct Restores {
 
 /// The seed's randomness.
 #[derive(Clone)]
-struct Dice(Arc<Mutex<Random>>);
+pub(crate) struct Dice(Arc<Mutex<Random>>);
 
 impl Dice {
-    fn next(&self) -> u64 {
+    pub fn new(seed: u64) -> Dice {
+        Dice(Arc::new(Mutex::new(Random::new(seed))))
+    }
+
+    pub fn next(&self) -> u64 {
         self.0.lock().next_u64()
     }
 
-    fn between(&self, low: u64, high: u64) -> u64 {
+    pub fn between(&self, low: u64, high: u64) -> u64 {
         self.0.lock().between(low, high)
     }
 
-    fn percent(&self, chance: u64) -> bool {
+    pub fn percent(&self, chance: u64) -> bool {
         self.0.lock().percent(chance)
     }
 
-    fn uuid(&self) -> Uuid {
+    pub fn uuid(&self) -> Uuid {
         Uuid::from_u64_pair(self.next(), self.next())
     }
 }
@@ -85,7 +89,7 @@ fn now_us() -> u64 {
     1_000_000 + BEGAN.get_or_init(Instant::now).elapsed().as_micros() as u64
 }
 
-async fn sleep(milliseconds: u64) {
+pub(crate) async fn sleep(milliseconds: u64) {
     tokio::time::sleep(Duration::from_millis(milliseconds)).await;
 }
 
@@ -100,7 +104,7 @@ enum Way {
 
 /// Runs one seed on this thread. Panics when a check fails.
 pub fn lose_and_restore(seed: u64) -> Restores {
-    block_on(simulate(Dice(Arc::new(Mutex::new(Random::new(seed))))))
+    block_on(simulate(Dice::new(seed)))
 }
 
 async fn simulate(dice: Dice) -> Restores {

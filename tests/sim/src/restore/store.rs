@@ -49,6 +49,20 @@ pub struct Bucket(Arc<InMemory>);
 pub type Budget = Arc<Mutex<Option<u64>>>;
 
 impl Bucket {
+    /// Keys and sizes of all objects, without a request.
+    pub async fn objects(&self) -> Vec<(String, u64)> {
+        let listed = self.0.list(None).map(|found| found.expect("memory does not fail"));
+        listed.map(|found| (found.location.to_string(), found.size)).collect().await
+    }
+
+    /// Flips a bit of an object, if that exists. A second call undoes it.
+    pub async fn flip(&self, key: &str, bit: u64) {
+        let Ok(found) = self.0.get_opts(&Path::from(key), GetOptions::default()).await else { return };
+        let mut bytes = found.bytes().await.expect("memory does not fail").to_vec();
+        bytes[bit as usize / 8] ^= 1 << (bit % 8);
+        self.0.put_opts(&Path::from(key), bytes.into(), PutOptions::default()).await.expect("memory does not fail");
+    }
+
     /// A client whose requests pass `gate`. Once `budget` is used up, no request has an effect.
     pub fn client(&self, dice: &Dice, gate: &Gate, budget: Budget) -> storage::object::ObjectStore {
         let handle = Handle { inner: self.0.clone(), dice: dice.clone(), gate: gate.clone(), budget };
