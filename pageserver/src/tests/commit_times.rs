@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use logstore::branch_offset::ShiftedLog;
 use storage::commit::{Commit, Moment};
 use storage::{BranchId, Lsn};
 
@@ -74,7 +75,9 @@ async fn a_branch_from_before_a_wrong_clock_has_no_doubt() {
 
     let (child, (branch_us, branch_lsn)) = (BranchId(99), commits[40]);
     let branch_history = BranchHistory::root(BRANCH).child(child, branch_lsn);
-    let child = fixture.start(PageServerConfig { branch: child, branch_history, ..config }).await;
+    let log = Arc::new(ShiftedLog::new(fixture.log.clone(), branch_history.begins()));
+    let config = PageServerConfig { branch: child, branch_history, ..config };
+    let child = PageServer::start(config, fixture.store.clone(), log).await.expect("the shard is free");
     check(&child, &commits[..=40]).await;
     assert_eq!(at(&child, u64::MAX).await, (Some(Commit { lsn: branch_lsn, time_us: branch_us }), false));
 }
