@@ -262,6 +262,8 @@ fn refused(sim: &Sim, branch: BranchId, position: Lsn, error: &LogError) {
     let (begin, is_kept) = sim.with(|world| (world.trimming.begin(branch), world.hosting.is_some()));
     match error {
         LogError::Unavailable { .. } => {}
+        // Its stream was dropped.
+        _ if begin == Lsn::MAX => {}
         LogError::Trimmed { .. } if !is_kept => {}
         LogError::Trimmed { .. } => {
             assert!(position < begin, "{branch} read at {position}, kept from {begin}: {error}");

@@ -53,6 +53,8 @@ pub struct Trimming {
     before: BTreeMap<BranchId, Lsn>,
     /// When a consumer was last seen to have let a log go: at which applied index. It may have come back since.
     let_go: BTreeMap<(BranchId, String), u64>,
+    /// Branches whose streams may have been dropped. Nothing of them needs to be kept.
+    dropped_streams: BTreeSet<BranchId>,
     /// By node.
     seen: BTreeMap<u64, Seen>,
 }
@@ -66,13 +68,21 @@ impl Trimming {
         }
     }
 
+    /// A page server is about to drop a branch's stream.
+    pub fn drop_stream(&mut self, branch: BranchId) {
+        self.dropped_streams.insert(branch);
+    }
+
     /// A piece has been written: what it holds.
     pub fn archived(&mut self, key: &PieceKey, bytes: Bytes) -> Piece {
         let PieceKey { archive, branch, start } = *key;
         let piece = Piece::decode(archive, branch, start, bytes);
         let piece = piece.unwrap_or_else(|error| panic!("the piece of {branch} at {start}: {error}"));
         let before = self.pieces.insert((branch, start), piece.end_lsn());
-        assert_eq!(before, None, "the piece of {branch} at {start} is written twice");
+        assert!(
+            before.is_none() || self.dropped_streams.contains(&branch),
+            "the piece of {branch} at {start} is written twice"
+        );
         piece
     }
 
@@ -80,18 +90,28 @@ impl Trimming {
     pub fn dropped(&mut self, key: &PieceKey) {
         let PieceKey { branch, start, .. } = *key;
         let begin = self.ranges.get(&branch).map_or(Lsn::ZERO, |(_, range)| range.begin);
-        assert!(start < begin, "the piece of {branch} at {start} is deleted, but the archive begins at {begin}");
+        let is_dropped = self.dropped_streams.contains(&branch);
+        assert!(
+            start < begin || is_dropped,
+            "the piece of {branch} at {start} is deleted, but the archive begins at {begin}"
+        );
         self.pieces.remove(&(branch, start));
     }
 
     /// Before this, a branch need not be readable.
     pub fn begin(&self, branch: BranchId) -> Lsn {
+        if self.dropped_streams.contains(&branch) {
+            return Lsn::MAX;
+        }
         let range = self.ranges.get(&branch).map_or(Lsn::ZERO, |(_, range)| range.begin);
         range.max(self.before.get(&branch).copied().unwrap_or_default())
     }
 
     /// Up to where the map says that a branch is archived.
     pub fn range_end(&self, branch: BranchId) -> Lsn {
+        if self.dropped_streams.contains(&branch) {
+            return Lsn::MAX;
+        }
         self.ranges.get(&branch).map_or(Lsn::ZERO, |(_, range)| range.end)
     }
 
@@ -121,7 +141,7 @@ impl Trimming {
                 *let_go = applied.max(*let_go);
             }
             let begun = before.as_ref().and_then(|seen| seen.first.get(&branch)).copied().unwrap_or_default();
-            if begin > begun {
+            if begin > begun && !self.dropped_streams.contains(&branch) {
                 let archived_before = before.as_ref().is_none_or(|seen| seen.archives);
                 self.trimmed(machine.id, branch, begin, archives && archived_before);
                 let readers = known.into_iter().flat_map(|known| known & &names);
@@ -164,7 +184,8 @@ impl Trimming {
             state.metadata_with_prefix(RANGE_PREFIX).map(|(key, value)| (key.clone(), value.clone())).collect();
         for found in archived_ranges(&listed) {
             let (branch, range, version) = found.expect("the archiver's own");
-            if self.ranges.get(&branch).is_some_and(|(known, _)| *known >= version) {
+            let is_known = self.ranges.get(&branch).is_some_and(|(known, _)| *known >= version);
+            if is_known || self.dropped_streams.contains(&branch) {
                 continue;
             }
             if let Some((_, known)) = self.ranges.get(&branch) {

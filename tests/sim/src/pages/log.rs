@@ -210,6 +210,7 @@ impl LogClient for SimLog {
     }
 
     async fn drop_branch(&self, branch: BranchId) -> Result<(), LogError> {
+        self.process.sim.with(|world| world.trimming.drop_stream(branch));
         self.order(Command::DropBranch { branch }, true).await.map(|_| ())
     }
 }
