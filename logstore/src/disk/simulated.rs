@@ -126,6 +126,11 @@ impl SimulatedDisk {
         self.state.lock().operations
     }
 
+    /// Memory that its files take. That of removed files is never freed.
+    pub fn memory_bytes(&self) -> usize {
+        self.state.lock().files.iter().map(|file| file.durable.capacity() + file.current.capacity()).sum()
+    }
+
     /// Syncs of files so far, over all lives.
     pub fn syncs(&self) -> u64 {
         self.state.lock().syncs

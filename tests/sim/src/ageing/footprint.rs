@@ -6,6 +6,9 @@ use super::cluster::{Cluster, Site};
 const TOLERANCE: f64 = 1.75;
 const NAMES: [&str; 6] =
     ["store bytes", "objects", "attached shards", "metadata bytes", "log disk files", "heap bytes"];
+/// Further growth that each may have. The records of a few deleted ancestors stay for the cold layers that are inherited from them, and
+/// the caches of layer indexes fill slowly.
+const ALLOWANCES: [f64; NAMES.len()] = [0.0, 0.0, 0.0, 1_500.0, 0.0, 1_000_000.0];
 
 /// One measurement for each day.
 #[derive(Default)]
@@ -30,7 +33,7 @@ impl Footprints {
             cluster.hosts.iter().map(|host| host.attached().len() as u64).sum(),
             metadata.map(|(key, value)| (key.len() + value.bytes.len()) as u64).sum(),
             logstore::disk::Disk::list(&site.disk).expect("a sound disk").len() as u64,
-            heap_bytes(),
+            heap_bytes() - site.disk.memory_bytes() as u64,
         ];
         tracing::info!(day = self.0.len(), ?sizes, "footprint");
         self.0.push(sizes);
@@ -45,7 +48,10 @@ impl Footprints {
                 days.iter().map(|day| day[number] as f64).sum::<f64>() / days.len() as f64
             };
             let (early, late) = (mean(early), mean(late));
-            assert!(late <= early * TOLERANCE, "{name} have grown from a mean of {early:.0} to {late:.0}");
+            assert!(
+                late <= early * TOLERANCE + ALLOWANCES[number],
+                "{name} have grown from a mean of {early:.0} to {late:.0}"
+            );
         }
     }
 }
