@@ -117,7 +117,7 @@ impl Storage {
     pub async fn damage(&self) -> Result<Vec<DamagedObject>, Refusal> {
         let (found, mut objects) = (self.directory.load().await?, Vec::new());
         for ((branch, _), text) in &found.damage {
-            if let Some(record) = found.branches.get(branch).filter(|record| !record.deleting) {
+            if let Some(record) = found.branches.get(branch).filter(|record| record.is_served()) {
                 ShardCheck::decode(text).damage.into_iter().for_each(|damage| add(&mut objects, &record.name, damage));
             }
         }

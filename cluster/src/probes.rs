@@ -50,8 +50,8 @@ pub(crate) struct ShardProbes(Mutex<State>);
 
 impl State {
     fn choose<'a>(&mut self, found: &'a Snapshot) -> Vec<&'a BranchRecord> {
-        self.doubts.retain(|(branch, _), _| found.branches.get(branch).is_some_and(|record| !record.deleting));
-        let all: Vec<_> = found.branches.values().filter(|record| !record.deleting).collect();
+        self.doubts.retain(|(branch, _), _| found.branches.get(branch).is_some_and(|record| record.is_live()));
+        let all: Vec<_> = found.branches.values().filter(|record| record.is_live()).collect();
         let (before, after) = all.split_at(all.partition_point(|record| record.branch <= self.turn));
         let in_turn = || after.iter().chain(before).copied();
         let mut chosen: Vec<_> = in_turn().take(BRANCHES_IN_ROUND).collect();

@@ -340,7 +340,7 @@ impl Agent {
     /// Records the damage and the scrubber's position of this server's shards, where the directory has others.
     async fn publish_damage(&self, snapshot: &Snapshot) -> Result<(), DirectoryError> {
         for (branch, shard) in self.host.attached().into_keys() {
-            let record = snapshot.branches.get(&branch).filter(|record| !record.deleting);
+            let record = snapshot.branches.get(&branch).filter(|record| record.is_served());
             let stored = snapshot.damage.get(&(branch, shard)).map_or("", String::as_str);
             if record.and_then(|record| record.placement(shard)).is_some_and(|place| place.owner == self.identity.id)
                 && let Some(check) = self.host.check_record(branch, shard, stored).map(|check| check.encode())
