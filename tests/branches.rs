@@ -233,6 +233,17 @@ async fn a_restore_in_place_keeps_the_address_and_the_former_state() {
     assert_eq!(query(program.address, &all_there), "t");
     ctl.run("restore-point delete clean");
     ctl.refuses("branch create late --restore-point clean", "no restore point");
+
+    // A restore to a time says which commit it has reached. The former states can go, although main comes from them.
+    query(program.address, "INSERT INTO t VALUES (-2)");
+    let time = query(program.address, "SELECT clock_timestamp()");
+    query(program.address, "DROP TABLE t");
+    let restored = ctl.output("branch restore main --save-as dropped --yes --time", Some(&time));
+    assert!(String::from_utf8_lossy(&restored.stderr).contains("(committed at 2"), "{restored:?}");
+    ctl.run("branch delete damaged --yes");
+    ctl.run("branch delete dropped --yes");
+    assert!(!ctl.run("branch list").contains("damaged"));
+    assert_eq!(query(program.address, "SELECT min(id) FROM t"), "-2");
     assert_eq!(program.check(), "");
     program.stop();
 }
