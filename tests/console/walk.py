@@ -70,7 +70,7 @@ def branches(browser):
     browser.click("Close", DIALOG)
     browser.click("Restore", "//tr[contains(., 'trial')]")
     browser.click("Show tables", DIALOG)
-    browser.wait_for("dialog .preview", "Rows then")
+    browser.wait_for("dialog .preview", f'public."{MARKUP}"\t1\t1')
     assert "The last commit by then" in browser.text("dialog .preview")
     browser.act("xpath", "//option[.='Present state of main']", "click", {})
     browser.type("dialog [name=confirm]", "trial")
