@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use crate::harness::cluster::{Cluster, query};
+use crate::harness::log_nodes::LogNodes;
 use crate::harness::{Program, binary, state, wait_for};
 
 const COLD: &str = "CREATE TABLE cold AS SELECT n, md5(n::text) AS v FROM generate_series(1, 8000) n";
@@ -108,7 +109,7 @@ async fn the_backup_repairs_by_itself_and_a_damaged_table_can_be_dropped() {
 async fn the_disk_of_another_page_server_repairs_and_an_unserved_shard_is_a_problem() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let objects = directory.path().join("objects");
-    let mut cluster = Cluster::start(directory.path(), &[]).await;
+    let mut cluster = Cluster::of_log(directory.path(), LogNodes::start(directory.path(), 1)).await;
     cluster.page_options = ["--shards", "1"].map(str::to_owned).into();
     cluster.start_pages("a");
     cluster.start_compute();
