@@ -23,8 +23,11 @@ pub fn hmac(key: &[u8], parts: &[&[u8]]) -> [u8; 32] {
     outer.finalize().into()
 }
 
-/// The salted password: `Hi` of RFC 5802.
+/// The salted password: `Hi` of RFC 5802, after SASLprep (RFC 4013). As in PostgreSQL and libpq, a password that SASLprep refuses
+/// or leaves empty is taken as it is.
 pub fn salted_password(password: &str, salt: &[u8], iterations: u32) -> [u8; 32] {
+    let prepared = stringprep::saslprep(password).ok().filter(|prepared| !prepared.is_empty());
+    let password = prepared.as_deref().unwrap_or(password);
     let mut block = hmac(password.as_bytes(), &[salt, &1u32.to_be_bytes()]);
     let mut result = block;
     for _ in 1..iterations {
@@ -74,4 +77,23 @@ pub fn base64(bytes: &[u8]) -> String {
         }
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn passwords_are_normalized_unless_saslprep_refuses_them() {
+        for (one, other, are_same) in [
+            ("cafe\u{301}\u{a0}noir", "caf\u{e9} noir", true),
+            ("I\u{ad}X", "\u{2168}", true),
+            ("secret", "SECRET", false),
+            ("bell\u{7}\u{a0}", "bell\u{7} ", false),
+            ("\u{ad}", "", false),
+        ] {
+            let salted = |password| salted_password(password, b"salt", 2);
+            assert_eq!(salted(one) == salted(other), are_same, "{one:?} and {other:?}");
+        }
+    }
 }
