@@ -7,6 +7,9 @@
 
 #![allow(clippy::disallowed_methods, reason = "the test waits to see that somebody else waits")]
 
+#[path = "sessions/frames.rs"]
+mod frames;
+
 use std::fmt::Write as _;
 use std::path::Path;
 use std::sync::Arc;

@@ -7,7 +7,6 @@ use storage::row::RowEncoder;
 
 use super::transaction::DdlTransaction;
 use crate::catalog::progress::Phase;
-use crate::catalog::stored::Definition;
 use crate::catalog::{Index, Table};
 use crate::entry_sorter::EntrySorter;
 use crate::error::{Result, SqlError, SqlState};
@@ -80,8 +79,8 @@ impl DdlTransaction<'_> {
     /// Runs something that evaluates an index. Its user-defined functions get the rights of the table's owner, and not those
     /// of the role that maintains the table.
     pub fn for_index(&self, table: &Table, index: &Index, run: &mut dyn FnMut() -> Result<()>) -> Result<()> {
-        let calls_routines = index.definitions().any(Definition::calls_routines);
-        if calls_routines { self.context.eval.session.as_owner(table.owner, run) } else { run() }
+        // Any expression may reach one, through the check of a domain for example.
+        if index.definitions().next().is_some() { self.context.eval.session.as_owner(table.owner, run) } else { run() }
     }
 
     /// Fills an index's tree, which this transaction has made, from the rows of the present step.

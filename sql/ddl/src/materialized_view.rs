@@ -48,7 +48,12 @@ pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTableAs) -
     work.inherit_collations(&mut table, &query)?;
     work.prepare_storage(&mut table)?;
     let table = Arc::new(table);
-    let rows = plan.map(|plan| work.fill(&table, plan)).transpose()?;
+    // Restricted as REFRESH is, so that a view which can be created can also be refreshed.
+    let (session, mut plan, mut rows) = (work.context.eval.session.clone(), plan, None);
+    session.as_owner(table.owner, &mut || {
+        rows = plan.take().map(|plan| work.fill(&table, plan)).transpose()?;
+        Ok(())
+    })?;
     work.put_table(Table::clone(&table))?;
     Ok(rows)
 }

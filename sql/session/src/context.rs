@@ -36,8 +36,8 @@ pub struct SessionContext {
     pub activity: Arc<SessionActivity>,
     /// The role that connected.
     pub(super) login_role: SettingRole,
-    /// The security-restricted operation in progress.
-    pub(super) restriction: Mutex<Option<super::identity::Restriction>>,
+    /// The routines, triggers and security-restricted operations that are running.
+    pub(super) frames: super::frames::Frames,
     /// OID of the database.
     pub database: Oid,
     /// Values that this session took from sequences.
@@ -80,8 +80,6 @@ pub struct SessionContext {
     pub(super) heavy: AtomicBool,
     /// Whether a statement is running on a socket thread.
     pub(super) is_quick: AtomicBool,
-    /// Whether a SECURITY DEFINER routine is running.
-    pub(super) in_security_definer: AtomicBool,
     /// Whether it has written or locked something: others may wait for its end.
     pub(super) holds_locks: AtomicBool,
     /// See [`crate::catalog::Database::lock_space`].
@@ -89,8 +87,6 @@ pub struct SessionContext {
     pub(super) generator: crate::functions::Generator,
     /// The tables of each query that stays open beside other statements.
     pub(super) tables_in_use: Mutex<Vec<Weak<[Oid]>>>,
-    /// The triggers that are running, innermost last.
-    pub(super) running_triggers: Mutex<Vec<super::triggers::RunningTrigger>>,
 }
 
 /// A plan environment, and the inputs that it was computed from.
@@ -140,12 +136,10 @@ impl SessionContext {
             own,
             heavy: AtomicBool::new(false),
             is_quick: AtomicBool::new(false),
-            in_security_definer: AtomicBool::new(false),
             holds_locks: AtomicBool::new(false),
             generator: Default::default(),
             lock_space,
             tables_in_use: Mutex::default(),
-            running_triggers: Mutex::default(),
             announcements: Mutex::default(),
             inbox: Arc::new(Inbox::new(activity.interrupt.clone())),
             interrupt: activity.interrupt.clone(),
@@ -155,7 +149,7 @@ impl SessionContext {
             settings: Mutex::new(settings),
             activity,
             login_role,
-            restriction: Mutex::default(),
+            frames: Default::default(),
             database,
             sequences: Mutex::default(),
             changes: Mutex::default(),
@@ -285,8 +279,9 @@ impl SessionContext {
     /// What planning reads of this session beside the catalog. The same `Arc` comes back as long as it is the same.
     pub(super) fn environment(&self) -> Arc<PlanEnvironment> {
         let (changes, is_superuser) = {
+            let frame_role = self.frames.role().map(|frame| frame.role);
             let settings = self.settings.lock();
-            (settings.changes(), settings.typed().role.superuser)
+            (settings.changes(), frame_role.unwrap_or(settings.typed().role).superuser)
         };
         let has_temporary = self.temporary.is_used();
         let at_hand = if is_superuser { None } else { self.catalog_at_hand() };

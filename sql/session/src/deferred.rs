@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 use syntax::ast::QualifiedName;
 
+use super::identity::restricted;
 use super::runner::Runner;
 use super::triggers::{DeferredTriggers, TriggerMark};
 use crate::catalog::{Deferral, ForeignKeyAction, Oid};
@@ -79,6 +80,8 @@ impl Runner {
 
     /// Adds to the keys that wait for their constraints to be checked.
     pub(super) fn defer(&self, add: impl FnOnce(&mut DeletedKeys) -> Result<()>) -> Result<()> {
+        // A check evaluates expressions of the table's owner.
+        self.context.require_unrestricted("fire deferred trigger")?;
         // The commit has work to do.
         self.context.note_work(true, false);
         let keys = self.context.deferred().keys.take();
@@ -90,17 +93,25 @@ impl Runner {
 
     /// Looks at the keys of deferrable unique constraints that a statement wrote, or keeps them.
     pub(super) fn settle_unique(&self, keys: &mut DeletedKeys) -> Result<()> {
-        let mut at_once = self.no_keys();
+        let (mut at_once, mut undeferrable) = (self.no_keys(), None);
         while let Some((index, key)) = keys.next_unique()? {
             let found = self.context.catalog()?.index_by_oid(index).and_then(|found| found.index);
             let Some(found) = found else { continue };
-            if self.context.deferred().defers(found.constraint_oid, found.deferral) {
-                self.defer(|deferred| deferred.push_unique(index, key))?;
-            } else {
+            if !self.context.deferred().defers(found.constraint_oid, found.deferral) {
                 at_once.push_unique(index, key)?;
+            } else if self.context.frames.is_confined() {
+                undeferrable.get_or_insert_with(|| self.no_keys()).push_unique(index, key)?;
+            } else {
+                self.defer(|deferred| deferred.push_unique(index, key))?;
             }
         }
-        self.check_unique(&mut at_once, None).map(drop)
+        self.check_unique(&mut at_once, None)?;
+        // A security-restricted operation cannot defer. As in PostgreSQL, only a key with a conflict needs to.
+        let Some(mut keys) = undeferrable else { return Ok(()) };
+        self.check_unique(&mut keys, None).map(drop).map_err(|error| match error.state() {
+            SqlState::UNIQUE_VIOLATION | SqlState::EXCLUSION_VIOLATION => restricted("fire deferred trigger"),
+            _ => error,
+        })
     }
 
     /// 23505 or 23P01 for the first key that two rows conflict on. Answers with the keys of other constraints than `only`.

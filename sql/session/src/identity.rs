@@ -3,24 +3,17 @@
 
 use syntax::ast::{OptionValue, SettingValue};
 
+use super::frames::{FrameKind, FrameRole};
 use super::settings::{AS_OF, Definition, SettingRole, assignment};
 use super::{Scope, SessionContext, SettingContext, Settings};
 use crate::catalog::{Catalog, Oid, Privilege};
 use crate::error::{Result, SqlError, SqlState};
 use crate::types::text_search::objects::DEFAULT_SETTING;
 
-/// A security-restricted operation in progress: expressions that another role has defined run with that role's rights.
-pub(super) struct Restriction {
-    /// Whether it must leave nothing behind that runs later. The triggers of a referential action may.
-    is_confined: bool,
-    /// The settings before the operation first changed one.
-    saved: Option<Settings>,
-}
-
 impl SessionContext {
     /// OID of the role whose rights count (`current_user`).
     pub fn role(&self) -> Oid {
-        self.settings.lock().typed().role.oid
+        self.frames.role().map_or_else(|| self.settings.lock().typed().role.oid, |frame| frame.role.oid)
     }
 
     /// OID of the role that the session belongs to (`session_user`).
@@ -50,17 +43,15 @@ impl SessionContext {
         let definition = Definition::find(name);
         let names_role = definition.is_some_and(|found| matches!(found.name, "role" | "session_authorization"));
         let mode = definition.filter(|found| found.is_transaction_mode());
-        if names_role && self.in_security_definer.load(std::sync::atomic::Ordering::Relaxed) {
+        if names_role && self.frames.in_definer() {
             let message = format!("cannot set parameter \"{name}\" within security-definer function");
             return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
         }
-        if let Some(restriction) = &mut *self.restriction.lock() {
-            if names_role || mode.is_some() {
-                let message = format!("cannot set parameter \"{name}\" within security-restricted operation");
-                return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
-            }
-            restriction.saved.get_or_insert_with(|| self.settings.lock().clone());
+        if (names_role || mode.is_some()) && self.frames.is_restricted() {
+            let message = format!("cannot set parameter \"{name}\" within security-restricted operation");
+            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
         }
+        self.before_changing_settings();
         if let Some(mode) = mode {
             return self.set_mode_in_query(mode, value.unwrap_or(mode.default));
         }
@@ -111,23 +102,6 @@ impl SessionContext {
         self.with_restriction(owner, true, run)
     }
 
-    /// 42501 in a security-restricted operation, for an action that would let its code run with the caller's rights later.
-    pub(super) fn require_unrestricted(&self, action: &str) -> Result<()> {
-        if self.restriction.lock().as_ref().is_some_and(|restriction| restriction.is_confined) {
-            let message = format!("cannot {action} within security-restricted operation");
-            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
-        }
-        Ok(())
-    }
-
-    /// RESET ALL.
-    pub(super) fn reset_all_settings(&self) {
-        if let Some(restriction) = &mut *self.restriction.lock() {
-            restriction.saved.get_or_insert_with(|| self.settings.lock().clone());
-        }
-        self.settings.lock().reset_all();
-    }
-
     /// As [`SessionContext::restricted`]. Unless `is_confined`, it may make temporary tables and defer triggers.
     pub(super) fn with_restriction<T>(
         &self,
@@ -135,18 +109,20 @@ impl SessionContext {
         is_confined: bool,
         run: impl FnOnce() -> Result<T>,
     ) -> Result<T> {
-        let is_confined = is_confined || self.restriction.lock().as_ref().is_some_and(|outer| outer.is_confined);
-        let owner = SettingRole { oid: owner, superuser: self.catalog()?.is_superuser(owner) };
-        let outer = self.restriction.lock().replace(Restriction { is_confined, saved: None });
-        let caller = self.settings.lock().replace_role(owner);
-        let result = run();
-        let ended = std::mem::replace(&mut *self.restriction.lock(), outer);
-        if let Some(saved) = ended.and_then(|ended| ended.saved) {
-            self.settings.lock().rollback_to(&saved);
-            self.settings_changed();
-        }
-        self.settings.lock().replace_role(caller);
-        result
+        let owner = FrameRole::of(owner, &*self.catalog()?);
+        let _frame = self.enter(FrameKind::Restricted { owner, is_confined });
+        run()
+    }
+
+    /// 42501 in a security-restricted operation, for an action that would let its code run with the caller's rights later.
+    pub(super) fn require_unrestricted(&self, action: &str) -> Result<()> {
+        if self.frames.is_confined() { Err(restricted(action)) } else { Ok(()) }
+    }
+
+    /// RESET ALL.
+    pub(super) fn reset_all_settings(&self) {
+        self.before_changing_settings();
+        self.settings.lock().reset_all();
     }
 
     /// Schemas that unqualified names are looked up in: that of the session's temporary objects, and those of `search_path`
@@ -157,17 +133,21 @@ impl SessionContext {
 
     /// Works the search path out. `rights`: the catalog that says what the role may look into; none: everything.
     pub(super) fn effective_search_path(&self, rights: Option<&Catalog>) -> Vec<String> {
-        let (role, written, own) = {
+        let frame_role = self.frames.role();
+        let (FrameRole { role, name }, written) = {
             let settings = self.settings.lock();
-            let own = match settings.raw("role") {
+            let name = match settings.raw("role") {
                 "none" => settings.raw("session_authorization"),
                 role => role,
             };
-            (settings.typed().role, settings.typed().search_path.clone(), own.to_owned())
+            let current = frame_role.unwrap_or_else(|| FrameRole { role: settings.typed().role, name: name.into() });
+            (current, settings.typed().search_path.clone())
         };
+        // The role may have been renamed, and its former name given to another.
+        let own = rights.and_then(|catalog| catalog.role(role.oid)).map_or(&*name, |role| role.name.as_str());
         let temporary = self.temporary.schema();
         let named = |name: &String| match name.as_str() {
-            "$user" => own.clone(),
+            "$user" => own.to_owned(),
             "pg_temp" => temporary.to_owned(),
             name => name.to_owned(),
         };
@@ -183,6 +163,11 @@ impl SessionContext {
         let implied = implied.then(|| temporary.to_owned());
         implied.into_iter().chain(written.iter().map(named).filter(is_usable)).collect()
     }
+}
+
+/// 42501 for an action that a security-restricted operation does not allow.
+pub(super) fn restricted(action: &str) -> SqlError {
+    SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("cannot {action} within security-restricted operation"))
 }
 
 /// Sets `role` or `session_authorization`. `login` is the role that connected.

@@ -51,6 +51,7 @@ mod first_password;
 mod foreign_keys;
 mod format;
 mod fragment;
+mod frames;
 mod history;
 mod identity;
 mod inspection;

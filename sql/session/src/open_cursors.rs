@@ -52,6 +52,9 @@ impl Cursor {
     }
 }
 
+/// The cursors that [`Cursors::hide`] has taken away.
+pub(super) struct HiddenCursors(HashMap<String, Arc<Cursor>>);
+
 /// See the module. The map is never locked while a query runs.
 #[derive(Default)]
 pub(super) struct Cursors {
@@ -111,6 +114,18 @@ impl Cursors {
             open.retain(|_, cursor| keep(cursor));
             self.is_used.store(!open.is_empty(), Ordering::Relaxed);
         }
+    }
+
+    /// Takes all cursors out of reach until [`Cursors::restore`].
+    pub fn hide(&self) -> HiddenCursors {
+        self.is_used.store(false, Ordering::Relaxed);
+        HiddenCursors(std::mem::take(&mut *self.open.lock()))
+    }
+
+    /// Brings hidden cursors back, and closes all that have been opened meanwhile.
+    pub fn restore(&self, HiddenCursors(hidden): HiddenCursors) {
+        self.is_used.store(!hidden.is_empty(), Ordering::Relaxed);
+        *self.open.lock() = hidden;
     }
 
     /// Closes the cursors opened since a mark.

@@ -385,7 +385,7 @@ impl SystemInformation for SessionContext {
     }
 
     fn trigger_depth(&self) -> i32 {
-        self.running_triggers.lock().len() as i32
+        self.frames.trigger_depth() as i32
     }
 
     fn transition_table(&self, name: &str) -> Option<crate::functions::information::TransitionTable> {

@@ -108,7 +108,7 @@ pub struct Typed {
     pub default_read_only: bool,
     /// The role that the session belongs to (`session_user`).
     pub session_role: SettingRole,
-    /// The role whose rights count (`current_user`).
+    /// The role of SET ROLE: `current_user`, unless a SECURITY DEFINER routine or a restricted operation is running.
     pub role: SettingRole,
     /// Notices below are not sent.
     pub client_min_messages: MessageLevel,
@@ -322,10 +322,9 @@ impl Settings {
         self.set(name, &self.reset_value(name), scope)
     }
 
-    /// Replaces the role whose rights count, leaving the setting `role` as it is. Returns the previous one.
-    pub fn replace_role(&mut self, role: SettingRole) -> SettingRole {
+    /// Raises [`Settings::changes`], for a change of something that is derived together with the settings.
+    pub fn note_change(&mut self) {
         self.changes += 1;
-        std::mem::replace(&mut self.current.typed.role, role)
     }
 
     /// RESET ALL.
@@ -395,8 +394,6 @@ impl Settings {
                 before.custom.entry_ref(name).or_default();
             }
             self.restore(*before);
-            // The first change may have been made while another role had replaced the session's.
-            self.choose_role();
         }
         true
     }

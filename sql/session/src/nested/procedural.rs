@@ -12,18 +12,23 @@ use crate::catalog::{self, Function, Oid};
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor::TriggerCall;
 use crate::functions::Volatility;
+use crate::plan_dependencies::PlanEnvironment;
 use crate::routines::Invocation;
 use crate::runner::Runner;
 use crate::types::{BaseType, DataType, Datum, Row};
 
 /// Routines whose plans a session keeps.
 const MAX_ROUTINES: usize = 4096;
-/// Sets of argument types for which it keeps those of one routine.
+/// Sets of argument types and search paths for which it keeps those of one routine.
 const MAX_INSTANCES: usize = 16;
+
+/// An instance, and the environment whose search path has resolved the types of its variables. It serves no other search path:
+/// the checks of a domain that one role has put there must not run for another.
+type KeptInstance = (Arc<PlanEnvironment>, Arc<Instance>);
 
 /// The instances that a session has called, by routine and result type.
 #[derive(Default)]
-pub(crate) struct Instances(Mutex<HashMap<(Oid, DataType), Vec<Arc<Instance>>>>);
+pub(crate) struct Instances(Mutex<HashMap<(Oid, DataType), Vec<KeptInstance>>>);
 
 impl Instances {
     pub fn clear(&self) {
@@ -99,8 +104,12 @@ impl Nested<'_> {
     ) -> Result<Arc<Instance>> {
         let (program, key, instances) =
             (program_of(function)?, (function.oid, result), &self.runner.context.instances.0);
-        let is_wanted = |known: &&Arc<Instance>| known.is_for(program, parameters, result, collation);
-        let known = instances.lock().get(&key).and_then(|known| known.iter().find(is_wanted).cloned());
+        let environment = self.runner.context.environment();
+        let is_wanted = |(made_in, known): &&KeptInstance| {
+            (Arc::ptr_eq(made_in, &environment) || made_in.search_path == environment.search_path)
+                && known.is_for(program, parameters, result, collation)
+        };
+        let known = instances.lock().get(&key).and_then(|known| Some(known.iter().find(is_wanted)?.1.clone()));
         if let Some(known) = known
             && known.is_current(&self.catalog()?, self)
         {
@@ -113,9 +122,9 @@ impl Nested<'_> {
             instances.clear();
         }
         let known = instances.entry(key).or_default();
-        known.retain(|known| known.is_of(program) && !is_wanted(&known));
+        known.retain(|known| known.1.is_of(program) && !is_wanted(&known));
         known.truncate(MAX_INSTANCES - 1);
-        known.insert(0, instance.clone());
+        known.insert(0, (Arc::clone(&environment), instance.clone()));
         Ok(instance)
     }
 

@@ -34,8 +34,8 @@ impl Nested<'_> {
         }
         let runner = self.runner.clone();
         let context = &runner.context;
-        if matches!(parsed.ast, Statement::Listen(_) | Statement::Unlisten(_) | Statement::Close(_)) {
-            context.require_unrestricted(&format!("execute {}", command_name(parsed)))?;
+        if context.frames.is_confined() && !is_allowed_when_restricted(&parsed.ast) {
+            return Err(crate::identity::restricted(&format!("execute {}", command_name(parsed))));
         }
         match &parsed.ast {
             Statement::Transaction(_) => {
@@ -177,6 +177,20 @@ impl Nested<'_> {
                 Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot COPY to/from client in PL/pgSQL"))
             }
         }
+    }
+}
+
+/// Whether a utility statement may run in a security-restricted operation. Every other kind, also a new one, is refused.
+fn is_allowed_when_restricted(statement: &Statement) -> bool {
+    match statement {
+        // They change only the database, with the rights of the restricted role. DDL refuses temporary objects.
+        Statement::Dml(_) | Statement::Ddl(_) | Statement::Lock(_) | Statement::Notify { .. } => true,
+        // The statements that they run are checked in turn.
+        Statement::Do(_) | Statement::Call(_) | Statement::Execute(_) | Statement::Explain(_) => true,
+        // The end of the frame restores the settings, and closes the cursors.
+        Statement::Set(_) | Statement::Reset(_) | Statement::Show(_) => true,
+        Statement::Declare(_) | Statement::Fetch(_) => true,
+        _ => false,
     }
 }
 

@@ -143,9 +143,8 @@ impl SessionContext {
             return Ok(());
         }
         let runner = Arc::clone(&self).routine_runner()?;
-        self.with_settings(&function.settings, || {
-            Nested::new(runner, &self.eval_context(), Snapshot::PerStatement).validate_routine(&function)
-        })
+        let _frame = self.enter_routine(None, &function.settings)?;
+        Nested::new(runner, &self.eval_context(), Snapshot::PerStatement).validate_routine(&function)
     }
 }
 

@@ -11,6 +11,7 @@ use crate::SessionContext;
 use crate::catalog::{BuiltinTrigger, Oid};
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor::{AfterTriggers, TransitionTables, TriggerCall};
+use crate::frames::FrameKind;
 use crate::functions::FunctionRows;
 use crate::functions::information::TransitionTable;
 use crate::runner::Runner;
@@ -23,8 +24,12 @@ pub(crate) struct RunningTrigger {
     /// The names of its transition tables.
     names: Vec<(String, TransitionTable)>,
     transition: Option<Arc<TransitionTables>>,
-    /// The number of routines that are running inside it. Only the first, its function, knows the names.
-    routines: usize,
+}
+
+impl RunningTrigger {
+    pub fn has_transition_tables(&self) -> bool {
+        !self.names.is_empty()
+    }
 }
 
 impl Runner {
@@ -36,29 +41,20 @@ impl Runner {
         let names = [(false, &trigger.old_table), (true, &trigger.new_table)]
             .into_iter()
             .filter_map(|(new, name)| Some((name.clone()?, TransitionTable { trigger: trigger.oid, table, new })));
-        let running = RunningTrigger {
-            oid: trigger.oid,
-            table,
-            names: names.collect(),
-            transition: call.transition.cloned(),
-            routines: 0,
-        };
-        self.context.change_running_triggers(|stack| stack.push(running));
-        let returned = match BuiltinTrigger::of(trigger.function) {
+        let running =
+            RunningTrigger { oid: trigger.oid, table, names: names.collect(), transition: call.transition.cloned() };
+        let _frame = self.context.enter(FrameKind::Trigger(running));
+        match BuiltinTrigger::of(trigger.function) {
             Some(function) => self.call_builtin_trigger(function, call),
             None => self.call_trigger_function(call),
-        };
-        self.context.change_running_triggers(|stack| _ = stack.pop());
-        returned
+        }
     }
 
     /// Runs a referential action on a table. In PostgreSQL that is a trigger, and applications tell it by `pg_trigger_depth`.
     pub(crate) fn as_internal_trigger<T>(&self, table: Oid, run: impl FnOnce() -> T) -> T {
-        let running = RunningTrigger { oid: 0, table, names: Vec::new(), transition: None, routines: 0 };
-        self.context.change_running_triggers(|stack| stack.push(running));
-        let result = run();
-        self.context.change_running_triggers(|stack| _ = stack.pop());
-        result
+        let running = RunningTrigger { oid: 0, table, names: Vec::new(), transition: None };
+        let _frame = self.context.enter(FrameKind::Trigger(running));
+        run()
     }
 
     /// Fires the AFTER triggers of a statement that has finished, or defers them.
@@ -75,46 +71,22 @@ impl Runner {
 }
 
 impl SessionContext {
-    /// Pushes or pops a trigger. The transition tables of the innermost one are part of the plan environment.
-    fn change_running_triggers(&self, change: impl FnOnce(&mut Vec<RunningTrigger>)) {
-        let has_names = |stack: &[RunningTrigger]| stack.last().is_some_and(|running| !running.names.is_empty());
-        let mut stack = self.running_triggers.lock();
-        let had_names = has_names(&stack);
-        change(&mut stack);
-        let changes_environment = had_names || has_names(&stack);
-        drop(stack);
-        if changes_environment {
-            self.forget_environment();
-        }
-    }
-
-    /// Runs a routine, which cannot name the transition tables of a trigger function that calls it.
-    pub(crate) fn in_transition_scope<T>(&self, run: impl FnOnce() -> T) -> T {
-        if self.running_triggers.lock().last().is_none_or(|running| running.names.is_empty()) {
-            return run();
-        }
-        self.change_running_triggers(|stack| stack.last_mut().into_iter().for_each(|running| running.routines += 1));
-        let result = run();
-        self.change_running_triggers(|stack| stack.last_mut().into_iter().for_each(|running| running.routines -= 1));
-        result
-    }
-
     /// The tables whose triggers are running.
     pub(crate) fn triggering_tables(&self) -> Vec<Oid> {
-        self.running_triggers.lock().iter().map(|running| running.table).collect()
+        self.frames.with_triggers(|triggers| triggers.map(|running| running.table).collect())
     }
 
     /// The transition tables that statements can name now.
     pub(crate) fn transition_names(&self) -> Vec<(String, TransitionTable)> {
-        let stack = self.running_triggers.lock();
-        stack.last().filter(|running| running.routines <= 1).map(|running| running.names.clone()).unwrap_or_default()
+        self.frames.with_transition(|running| running.names.clone()).unwrap_or_default()
     }
 
     /// The rows of a transition table, as the innermost call of its trigger has them.
     pub(crate) fn rows_of_transition(&self, trigger: Oid, new: bool) -> Result<FunctionRows> {
-        let stack = self.running_triggers.lock();
-        let tables =
-            stack.iter().rev().find(|running| running.oid == trigger).and_then(|running| running.transition.clone());
+        let tables = self.frames.with_triggers(|triggers| {
+            let mut of_trigger = triggers.filter(|running| running.oid == trigger);
+            of_trigger.next().and_then(|running| running.transition.clone())
+        });
         let ended = || {
             SqlError::new(
                 SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
