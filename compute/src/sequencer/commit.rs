@@ -1,6 +1,7 @@
 //! One commit through the sequencer.
 
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
 
 use base::error::{Result, SqlError, SqlState};
 use bytes::Bytes;
@@ -71,6 +72,8 @@ pub(crate) struct Commit {
     pub(crate) attached: Vec<TreeId>,
     /// The reads of a serializable transaction.
     pub(crate) validation: Option<Box<Validation>>,
+    /// Gets the commit's LSN inside the sequencer, and so before its batch is sealed.
+    pub(crate) lsn: Option<Arc<OnceLock<Lsn>>>,
 }
 
 /// What a commit has at hand when it enters.
@@ -259,6 +262,9 @@ impl Sequencer {
 
     /// What a commit changes besides pages. By the sequencer's holder.
     pub(super) fn committed(&self, inner: &mut Inner, commit: &Commit, lsn: Lsn) {
+        if let Some(cell) = &commit.lsn {
+            cell.get_or_init(|| lsn);
+        }
         inner.dropped.extend(&commit.dropped);
         self.attach(&commit.attached, lsn);
         self.changed_keys.note(commit, lsn);

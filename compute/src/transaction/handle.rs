@@ -5,8 +5,8 @@ mod row_locks;
 mod serializable;
 mod statement;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use base::error::{Result, SqlError, SqlState};
@@ -42,6 +42,8 @@ pub(crate) struct EngineTransaction {
     options: TransactionOptions,
     /// Since SET TRANSACTION READ ONLY.
     read_only: AtomicBool,
+    /// See [`Transaction::commit_lsn`]. Made when it is first asked for.
+    commit_lsn: OnceLock<Arc<OnceLock<Lsn>>>,
     temporary_writes: AtomicBool,
     reads_history: AtomicBool,
     owner: OwnerId,
@@ -151,6 +153,7 @@ impl EngineTransaction {
         Ok(Self {
             options,
             read_only: AtomicBool::new(false),
+            commit_lsn: OnceLock::new(),
             temporary_writes: AtomicBool::new(false),
             reads_history: AtomicBool::new(false),
             owner,
@@ -301,7 +304,8 @@ impl EngineTransaction {
             trees.push(CommitTree::new(Writes::of_memory(tree, rows)));
             trees.sort_unstable_by_key(|writes| writes.tree);
         }
-        (Commit { trees, dropped: gone, attached, validation: self.validation(state) }, reclaim)
+        let (validation, lsn) = (self.validation(state), self.commit_lsn.get().cloned());
+        (Commit { trees, dropped: gone, attached, validation, lsn }, reclaim)
     }
 }
 
@@ -367,8 +371,12 @@ impl Transaction for EngineTransaction {
         TransactionOptions { read_only, ..self.options }
     }
 
-    fn make_read_only(&self) {
-        self.read_only.store(true, Ordering::Release);
+    fn set_read_only(&self, read_only: bool) {
+        self.read_only.store(read_only || self.reads_history(), Ordering::Release);
+    }
+
+    fn commit_lsn(&self) -> Arc<OnceLock<Lsn>> {
+        Arc::clone(self.commit_lsn.get_or_init(Arc::default))
     }
 
     fn allow_temporary_writes(&self) {
@@ -386,7 +394,7 @@ impl Transaction for EngineTransaction {
     }
 
     fn read_history(&self, lsn: Lsn) -> Result<()> {
-        self.make_read_only();
+        self.set_read_only(true);
         self.reads_history.store(true, Ordering::Relaxed);
         self.read_at(lsn)
     }

@@ -285,8 +285,10 @@ pub trait Transaction: Statements + Send + Sync {
     fn retain_snapshot(&self) -> Result<Lsn>;
     /// Its options.
     fn options(&self) -> TransactionOptions;
-    /// Refuses writes from now on.
-    fn make_read_only(&self);
+    /// Refuses writes from now on, or accepts them again. A transaction that began read-only, or reads history, stays so.
+    fn set_read_only(&self, read_only: bool);
+    /// A cell that gets the LSN of the transaction's commit before any snapshot can see that commit.
+    fn commit_lsn(&self) -> Arc<std::sync::OnceLock<Lsn>>;
     /// Accepts writes on a primary although the transaction is read-only. The caller restricts them to temporary objects.
     fn allow_temporary_writes(&self);
     /// Makes a REPEATABLE READ transaction in which no statement has begun read at an older LSN. Whether history still

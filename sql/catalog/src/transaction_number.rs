@@ -3,14 +3,15 @@
 //! They come from blocks that are reserved in the counters tree before use. The outcomes of the latest transactions are kept in
 //! memory, so that a snapshot, which is an LSN, can be told in numbers.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use storage::{Lsn, TreeId};
 
 use crate::error::{Result, SqlError, SqlState};
-use crate::store::Store;
+use crate::store::{Store, Transaction};
 
 /// Key of the next number not yet reserved.
 const KEY: &[u8] = b"transaction";
@@ -31,7 +32,8 @@ pub struct TransactionNumbers {
 
 #[derive(Default)]
 struct States {
-    running: BTreeSet<u64>,
+    /// Each with the LSN of its commit, which snapshots may see before the transaction has ended.
+    running: BTreeMap<u64, Arc<OnceLock<Lsn>>>,
     /// Oldest first, each with its commit's LSN; `None` after a rollback.
     ended: VecDeque<(u64, Option<Lsn>)>,
     /// The newest commit that is no longer among them.
@@ -57,11 +59,11 @@ fn refill(block: &mut std::ops::Range<u64>, store: &dyn Store, counters: TreeId)
 
 impl TransactionNumbers {
     /// The next number, whose transaction counts as running until [`TransactionNumbers::end`]. It is never given out twice.
-    pub fn allocate(&self, store: &dyn Store, counters: TreeId) -> Result<u64> {
+    pub fn allocate(&self, transaction: &dyn Transaction, store: &dyn Store, counters: TreeId) -> Result<u64> {
         let mut block = self.block.lock();
         refill(&mut block, store, counters)?;
         let number = block.next().expect("the block was refilled");
-        self.states.lock().running.insert(number);
+        self.states.lock().running.insert(number, transaction.commit_lsn());
         Ok(number)
     }
 
@@ -85,7 +87,8 @@ impl TransactionNumbers {
         if states.forgotten > at.0 {
             return Err(SqlError::new(SqlState("72000"), "snapshot too old"));
         }
-        let mut unseen = states.running.clone();
+        let running = states.running.iter().filter(|(_, commit)| commit.get().is_none_or(|lsn| *lsn > at));
+        let mut unseen: BTreeSet<u64> = running.map(|(number, _)| *number).collect();
         unseen.extend(
             states.ended.iter().filter(|(_, commit)| commit.is_some_and(|lsn| lsn > at)).map(|(number, _)| *number),
         );
@@ -110,12 +113,38 @@ impl TransactionNumbers {
         }
         drop(block);
         let states = self.states.lock();
-        Ok(match states.ended.iter().rfind(|(ended, _)| *ended == number) {
+        let committing = states.running.get(&number).and_then(|commit| commit.get()).map(|lsn| (number, Some(*lsn)));
+        Ok(match committing.as_ref().or_else(|| states.ended.iter().rfind(|(ended, _)| *ended == number)) {
             // A commit that is not durable can still be lost.
             Some((_, Some(lsn))) if *lsn > store.durable_lsn() => Some("in progress"),
             Some((_, commit)) => Some(if commit.is_some() { "committed" } else { "aborted" }),
             None if (1..FIRST).contains(&number) => Some("committed"),
-            None => states.running.contains(&number).then_some("in progress"),
+            None => states.running.contains_key(&number).then_some("in progress"),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use base::store::{IsolationLevel, TransactionOptions};
+    use base::testing::MemoryStore;
+
+    use super::*;
+
+    #[test]
+    fn a_snapshot_sees_a_commit_before_its_transaction_has_ended() -> Result<()> {
+        let store = MemoryStore::new();
+        let options = TransactionOptions { isolation: IsolationLevel::ReadCommitted, read_only: false };
+        let setup = store.begin(options, Arc::default())?;
+        let counters = setup.create_tree()?;
+        let before = setup.commit()?.expect("it made a tree");
+
+        let (numbers, writer) = (TransactionNumbers::default(), store.begin(options, Arc::default())?);
+        let number = numbers.allocate(&*writer, &store, counters)?;
+        writer.create_tree()?;
+        let commit = writer.commit()?.expect("it made a tree");
+        assert_eq!(numbers.snapshot(before, None, &store, counters)?, [number, number]);
+        assert_eq!(numbers.snapshot(commit, None, &store, counters)?, [number + 1, number + 1]);
+        Ok(())
     }
 }

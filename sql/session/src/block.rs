@@ -222,7 +222,7 @@ impl Session {
         let open = self.block.open().expect("checked above");
         if wanted.isolation == options.isolation && wanted.read_only {
             // Giving rights up is possible at any time.
-            open.runner.transaction.make_read_only();
+            open.runner.transaction.set_read_only(true);
             self.context.settings.lock().overwrite("transaction_read_only", "on");
             return Ok(());
         }

@@ -198,7 +198,9 @@ impl SessionContext {
             return Ok(number);
         }
         let (server, counters) = (&self.server, self.catalog()?.counters());
-        let number = server.catalogs.transactions().allocate(&*server.store, counters)?;
+        let outside = || SqlError::unsupported("a transaction number outside of a transaction");
+        let transaction = self.transaction().ok_or_else(outside)?;
+        let number = server.catalogs.transactions().allocate(&*transaction, &*server.store, counters)?;
         self.state.lock().transaction_number = Some(number);
         Ok(number)
     }

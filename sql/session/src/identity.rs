@@ -86,7 +86,7 @@ impl SessionContext {
         }
         let message = match (mode.name, self.transaction()) {
             ("transaction_read_only", Some(transaction)) if value == "on" => {
-                transaction.make_read_only();
+                transaction.set_read_only(true);
                 self.settings.lock().overwrite(mode.name, &value);
                 return Ok(());
             }

@@ -42,6 +42,7 @@ pub(super) struct Frame<'a> {
 pub(super) struct Savepoint {
     pub id: SavepointId,
     settings: Settings,
+    is_read_only: bool,
     catalog_mark: usize,
     constraints_mark: DeferredMark,
     announcements_mark: usize,
@@ -184,7 +185,8 @@ impl Runner {
         let announcements_mark = context.announcements.lock().mark();
         let (catalog_mark, constraints_mark) = (context.catalog_mark(), context.deferred().savepoint());
         let (id, cursors_mark) = (self.transaction.savepoint(), context.cursors.mark());
-        Savepoint { id, settings, catalog_mark, constraints_mark, announcements_mark, cursors_mark }
+        let is_read_only = self.transaction.options().read_only;
+        Savepoint { id, settings, is_read_only, catalog_mark, constraints_mark, announcements_mark, cursors_mark }
     }
 
     /// Undoes everything since a savepoint, which stays. The statements begun since then end.
@@ -192,6 +194,7 @@ impl Runner {
         self.context.cursors.rollback_to(savepoint.cursors_mark);
         self.transaction.rollback_to(savepoint.id);
         self.context.settings.lock().rollback_to(&savepoint.settings);
+        self.restore_access_mode(savepoint);
         self.context.settings_changed();
         self.context.rollback_catalog_to(savepoint.catalog_mark);
         self.context.deferred().rollback_to(savepoint.constraints_mark);
@@ -202,6 +205,16 @@ impl Runner {
     pub fn release(&self, savepoint: &Savepoint) {
         self.transaction.release(savepoint.id);
         self.context.deferred().release(savepoint.constraints_mark);
+        self.restore_access_mode(savepoint);
+    }
+
+    /// Undoes a SET TRANSACTION READ ONLY since a savepoint. As in PostgreSQL, it lasts only as long as its subtransaction.
+    fn restore_access_mode(&self, savepoint: &Savepoint) {
+        if !savepoint.is_read_only && self.transaction.options().read_only {
+            self.transaction.set_read_only(false);
+            let shown = if self.transaction.options().read_only { "on" } else { "off" };
+            self.context.settings.lock().overwrite("transaction_read_only", shown);
+        }
     }
 }
 

@@ -512,3 +512,17 @@ fn limits_and_options() {
     world.put(world.compute.catalog_tree(), &[("x", "y")]);
     assert!(world.compute.catalog_version() > version);
 }
+
+#[test]
+fn a_commit_records_its_lsn_where_other_sessions_can_read_it() {
+    let world = World::new(256);
+    let tree = world.tree();
+    let transaction = world.begin();
+    let recorded = transaction.commit_lsn();
+    transaction.begin_statement().expect("statement");
+    put(&transaction, tree, "a", "1");
+    transaction.end_statement(StatementOutcome::Keep);
+    assert_eq!(recorded.get(), None);
+    let lsn = transaction.commit().expect("commit").expect("it wrote");
+    assert_eq!(recorded.get(), Some(&lsn));
+}

@@ -83,13 +83,14 @@ impl Shared {
         created: Vec<TreeId>,
         dropped: &[TreeId],
         (reads, snapshot): (&[(TreeId, KeyRange)], Lsn),
+        commit_lsn: &std::sync::OnceLock<Lsn>,
     ) -> Result<Lsn> {
         let mut committed = self.committed.write();
         if reads.iter().any(|(tree, range)| committed.has_changed(*tree, range, snapshot)) {
             let message = "could not serialize access due to read/write dependencies among transactions";
             return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, message));
         }
-        let lsn = committed.lsn.advance(COMMIT_BYTES);
+        let lsn = *commit_lsn.get_or_init(|| committed.lsn.advance(COMMIT_BYTES));
         for tree in created {
             committed.trees.entry(tree).or_default();
         }
@@ -205,7 +206,7 @@ impl Store for MemoryStore {
 
     fn put_immediate(&self, tree: TreeId, key: &[u8], value: Bytes) -> Result<Lsn> {
         let row = BTreeMap::from([(Bytes::copy_from_slice(key), Some(value))]);
-        self.shared.apply(HashMap::from([(tree, row)]), Vec::new(), &[], (&[], Lsn::MAX))
+        self.shared.apply(HashMap::from([(tree, row)]), Vec::new(), &[], (&[], Lsn::MAX), &Default::default())
     }
 
     fn get_newest(&self, tree: TreeId, key: &[u8]) -> Result<Option<Bytes>> {

@@ -105,6 +105,7 @@ pub(super) struct MemoryTransaction {
     options: TransactionOptions,
     /// Since SET TRANSACTION READ ONLY.
     read_only: AtomicBool,
+    commit_lsn: Arc<std::sync::OnceLock<Lsn>>,
     temporary_writes: AtomicBool,
     interrupt: Arc<Interrupt>,
     state: Arc<Mutex<State>>,
@@ -119,6 +120,7 @@ impl MemoryTransaction {
             shared,
             options,
             read_only: AtomicBool::new(false),
+            commit_lsn: Arc::default(),
             temporary_writes: AtomicBool::new(false),
             interrupt,
             state: Arc::new(Mutex::new(state)),
@@ -288,8 +290,12 @@ impl Transaction for MemoryTransaction {
         TransactionOptions { read_only, ..self.options }
     }
 
-    fn make_read_only(&self) {
-        self.read_only.store(true, Ordering::Release);
+    fn set_read_only(&self, read_only: bool) {
+        self.read_only.store(read_only, Ordering::Release);
+    }
+
+    fn commit_lsn(&self) -> Arc<std::sync::OnceLock<Lsn>> {
+        Arc::clone(&self.commit_lsn)
     }
 
     fn allow_temporary_writes(&self) {
@@ -423,8 +429,9 @@ impl Transaction for MemoryTransaction {
         let trees = |list: Vec<(u64, TreeId)>| list.into_iter().map(|(_, tree)| tree).collect::<Vec<_>>();
         let (created, dropped) = (trees(state.created), trees(state.dropped));
         let nothing = writes.is_empty() && created.is_empty() && dropped.is_empty();
-        let lsn =
-            (!nothing).then(|| self.shared.apply(writes, created, &dropped, (&state.reads, state.first_snapshot)));
+        let lsn = (!nothing).then(|| {
+            self.shared.apply(writes, created, &dropped, (&state.reads, state.first_snapshot), &self.commit_lsn)
+        });
         self.shared.locks.release_after(self.owner, 0);
         lsn.transpose()
     }
