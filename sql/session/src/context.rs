@@ -84,6 +84,8 @@ pub struct SessionContext {
     pub(super) holds_locks: AtomicBool,
     /// See [`crate::catalog::Database::lock_space`].
     pub(super) lock_space: u64,
+    /// Made when the first one is needed.
+    pub(super) tid_aliases: OnceLock<crate::types::TidAliases>,
     pub(super) generator: crate::functions::Generator,
     /// The tables of each query that stays open beside other statements.
     pub(super) tables_in_use: Mutex<Vec<Weak<[Oid]>>>,
@@ -137,6 +139,7 @@ impl SessionContext {
             heavy: AtomicBool::new(false),
             is_quick: AtomicBool::new(false),
             holds_locks: AtomicBool::new(false),
+            tid_aliases: OnceLock::new(),
             generator: Default::default(),
             lock_space,
             tables_in_use: Mutex::default(),

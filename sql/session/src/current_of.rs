@@ -12,7 +12,8 @@ use syntax::ast::{
 use super::Prepared;
 use super::nested::Parameters;
 use super::runner::Runner;
-use crate::catalog::{Oid, Relation, Table};
+use crate::binder::CURSOR_LOCATOR;
+use crate::catalog::{Oid, Privilege, Relation, Table};
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::{CursorMark, RowLockMode};
 use crate::table::TableAccess;
@@ -29,7 +30,7 @@ pub(super) struct CursorTable {
 }
 
 /// The columns that stand for the key of a table without one.
-const LOCATOR: [(&str, DataType); 2] = [("ctid", DataType::TID), ("tableoid", DataType::OID)];
+const LOCATOR: [(&str, DataType); 2] = [(CURSOR_LOCATOR[0], DataType::TID), (CURSOR_LOCATOR[1], DataType::OID)];
 
 impl CursorTable {
     /// The number of columns that the cursor reads along.
@@ -61,7 +62,10 @@ impl Runner {
             return None;
         }
         let table = self.table_named(&relation.name).ok()?;
-        let key = key_of(&table).to_vec();
+        let (key, catalog, role) = (key_of(&table).to_vec(), self.context.catalog().ok()?, self.context.role());
+        if !key.iter().all(|column| catalog.has_column_privilege(role, table.oid, *column, Privilege::Select)) {
+            return None;
+        }
         let alias = alias.as_ref().map_or(&table.name, |alias| &alias.name.name);
         let added = identifying_columns(&table)
             .into_iter()

@@ -207,6 +207,11 @@ impl SessionFunctions for SessionContext {
         Some(&self.generator)
     }
 
+    #[expect(clippy::disallowed_methods, reason = "the aliases of two sessions must differ, also in tests")]
+    fn tid_aliases(&self) -> Option<&crate::types::TidAliases> {
+        Some(self.tid_aliases.get_or_init(|| crate::types::TidAliases::new(rand::RngCore::next_u64(&mut rand::rng()))))
+    }
+
     fn clock_was_read(&self) {
         self.note_read(|reads| reads.clock = true);
     }

@@ -58,7 +58,7 @@ fn decode_bare(bytes: &[u8], data_type: DataType, context: &EvalContext) -> Resu
         Float8 => Datum::Float8(f64::from_be_bytes(fixed(bytes, data_type)?)),
         Numeric => Datum::Numeric(numeric::decode(bytes)?),
         Bytea => Datum::Bytea(Bytes::copy_from_slice(bytes)),
-        Tid => Datum::Bytea(super::tid::decode(bytes).ok_or_else(|| malformed(data_type))?),
+        Tid => Datum::Bytea(super::tid::decode(bytes, context)?.ok_or_else(|| malformed(data_type))?),
         Date => match i32::from_be_bytes(fixed(bytes, data_type)?) {
             days @ (i32::MIN | i32::MAX | MIN_DATE_DAYS..=MAX_DATE_DAYS) => Datum::Date(days),
             _ => return Err(SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, "date out of range")),
@@ -191,6 +191,7 @@ pub fn encode(value: &Datum, data_type: DataType, context: &EvalContext, out: &m
         Datum::Float4(value) => out.extend_from_slice(&value.to_be_bytes()),
         Datum::Float8(value) => out.extend_from_slice(&value.to_be_bytes()),
         Datum::Numeric(value) => numeric::encode(value, out),
+        Datum::Bytea(tid) if data_type.base == BaseType::Tid => super::tid::encode(tid, context, out),
         Datum::Bytea(bytes) => out.extend_from_slice(bytes),
         Datum::Interval(value) => {
             out.extend_from_slice(&value.microseconds.to_be_bytes());

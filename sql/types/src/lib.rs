@@ -55,4 +55,5 @@ pub use numeric::Numeric;
 pub use order::{compare_floats, without_blanks};
 pub use row_type::{Record, RowType, relation_of_type, row_array_oid, row_type_oid};
 pub use search_key::{Place, SearchEnd, SearchFit, keeps_order, place, search_fit};
+pub use tid::{INVALID_TID, TidAliases};
 pub use type_info::{Category, TYPES, TypeInfo};

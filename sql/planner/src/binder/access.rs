@@ -39,7 +39,8 @@ pub(super) struct Accesses {
 }
 
 impl Accesses {
-    /// A relation occurs, whose columns have these ids.
+    /// A relation occurs, whose columns have these ids. Reading an id behind them, such as the key that stands for the system
+    /// columns, takes the privilege on the whole relation.
     pub fn open(&mut self, relation: Oid, columns: Vec<ColumnId>, privileges: &[Privilege]) {
         let privileges = Privileges::of(privileges);
         self.caller.open.push(Open { relation, columns, privileges, inserted: Vec::new(), updated: Vec::new() });
@@ -55,7 +56,14 @@ impl Accesses {
 
     /// An expression names what may be columns.
     pub fn read(&mut self, scalar: &Scalar) {
-        scalar.for_each_column(&mut |id| self.read_column(id));
+        match scalar {
+            // The whole row of an outer join tests a marker for NULL, which reveals nothing of it.
+            Scalar::Case { otherwise: Some(row), .. } if matches!(&**row, Scalar::Record { names: Some(names), .. } if names.is_optional) =>
+            {
+                self.read(row);
+            }
+            _ => scalar.for_each_column(&mut |id| self.read_column(id)),
+        }
     }
 
     /// A column is read.

@@ -109,11 +109,23 @@ impl Binder<'_> {
         if let Some(value) = self.variable(column, scope)? {
             return Ok(value);
         }
-        match column.parts.as_slice() {
-            parts if column.star => self.starred_row(parts, scope),
-            [name] => self.identifier(name, scope),
-            parts => self.compound(parts, scope),
+        let reads = self.accesses.reads();
+        let (scalar, qualifier, name) = match column.parts.as_slice() {
+            parts if column.star => return self.starred_row(parts, scope),
+            [name] => (self.identifier(name, scope)?, None, name),
+            parts @ [relation, name] => (self.compound(parts, scope)?, Some((None, &*relation.name)), name),
+            parts @ [.., schema, relation, name] => {
+                (self.compound(parts, scope)?, Some((Some(&*schema.name), &*relation.name)), name)
+            }
+            [] => return Err(SqlError::internal("a column reference has no name")),
+        };
+        // A system column takes the privileges and policies of the whole row, also where its value is a constant.
+        if let Some(key) = scope.system_column_key(qualifier, &name.name) {
+            self.accesses.read_column(key);
+        } else if super::CURSOR_LOCATOR.contains(&&*name.name) {
+            self.accesses.forget_reads(reads);
         }
+        Ok(scalar)
     }
 
     fn identifier(&mut self, Ident { name, pos }: &Ident, scope: &Scope<'_>) -> Result<Scalar> {

@@ -249,7 +249,7 @@ impl Binder<'_> {
                 let first = self.columns.add_table(&table, &visible);
                 let inherit = !only && self.context.catalog.is_parent(&table);
                 let scan = Scan { table, first, alias: visible.clone(), inherit };
-                self.accesses.open(scan.table.oid, scan.columns().collect(), &[Privilege::Select]);
+                self.accesses.open(scan.table.oid, (first..=scan.key()).collect(), &[Privilege::Select]);
                 self.accesses.leads_to(scan.table.oid, first);
                 let rel = self.visible_rows(&scan)?;
                 let columns = ItemColumns::Table(scan.clone());

@@ -76,6 +76,7 @@ pub(crate) use comparison::same_type_operator;
 pub use conflict::deferrable_arbiter;
 pub use data_types::{built_in_type, data_type_of, existing_built_in_type};
 pub use definition::Definer;
+pub use names::CURSOR_LOCATOR;
 pub(crate) use resolve::{add_int8, equal_operator, unnest};
 pub use routine_call::{procedure_query, scalar_function};
 pub(crate) use scalar_entry::bind_over_row;

@@ -15,6 +15,10 @@ use crate::types::{DataType, Datum};
 /// The transaction id of PostgreSQL that is older than all others.
 const FROZEN_TRANSACTION: u32 = 2;
 
+/// Names for `ctid` and `tableoid` of a table without a primary key that take no privilege. No statement can spell them: they are for
+/// WHERE CURRENT OF, whose values the client never sees.
+pub const CURSOR_LOCATOR: [&str; 2] = ["\0ctid", "\0tableoid"];
+
 /// One entry of FROM.
 #[derive(Clone, Debug)]
 pub(super) struct Item {
@@ -203,10 +207,16 @@ impl Item {
         }
     }
 
+    /// The table that it reads directly.
+    fn scan(&self) -> Option<&Scan> {
+        if let ItemColumns::Table(scan) = &self.columns { Some(scan) } else { self.renamed.as_ref() }
+    }
+
     /// `tableoid` and `ctid`; the other system columns of Postgres tell of things that are not here.
     pub fn system_column(&self, name: &str) -> Result<Option<Scalar>> {
-        let scan = if let ItemColumns::Table(scan) = &self.columns { Some(scan) } else { self.renamed.as_ref() };
-        if let (Some(scan), Some(_), "tableoid" | "ctid") = (scan.filter(|scan| scan.inherit), self.oid, name) {
+        let has_row_ids = self.scan().is_some_and(|scan| scan.table.primary_key.is_none() && !scan.inherit);
+        let name = if has_row_ids && CURSOR_LOCATOR.contains(&name) { &name[1..] } else { name };
+        if let (Some(scan), Some(_), "tableoid" | "ctid") = (self.scan().filter(|scan| scan.inherit), self.oid, name) {
             let function = if name == "ctid" { &MEMBER_POSITION } else { &MEMBER_TABLE };
             let args = vec![Scalar::Column { id: scan.key(), data_type: DataType::BYTEA }];
             return Ok(Some(Scalar::Call {
@@ -216,8 +226,14 @@ impl Item {
             }));
         }
         match (self.oid, name) {
-            (Some(oid), "tableoid") => Ok(Some(Scalar::Literal { value: Datum::Oid(oid), data_type: DataType::OID })),
-            (Some(_), "ctid") if let ItemColumns::Table(scan) = &self.columns => {
+            (Some(oid), "tableoid") => {
+                let value = Scalar::Literal { value: Datum::Oid(oid), data_type: DataType::OID };
+                let Some(id) = self.marker else { return Ok(Some(value)) };
+                let marker = Box::new(Scalar::Column { id, data_type: DataType::BYTEA });
+                let branches = vec![(Scalar::IsNull { expr: marker, negated: true }, value)];
+                Ok(Some(Scalar::Case { branches, otherwise: None, data_type: DataType::OID }))
+            }
+            (Some(_), "ctid") if let Some(scan) = self.scan() => {
                 let args = scan.position_arguments();
                 Ok(Some(Scalar::Call { function: FunctionRef::builtin(&ROW_POSITION), args, data_type: DataType::TID }))
             }
@@ -361,6 +377,24 @@ impl Scope<'_> {
             }
         }
         Ok(None)
+    }
+
+    /// The key of the table whose system column a name may mean. `relation` is the name's qualifier, with its schema.
+    pub fn system_column_key(&self, relation: Option<(Option<&str>, &str)>, name: &str) -> Option<ColumnId> {
+        if !matches!(name, "tableoid" | "ctid" | "xmax") {
+            return None;
+        }
+        let item = match relation {
+            Some((schema, relation)) => self.item(schema, relation).filter(|item| item.find(name).0.is_none())?,
+            None => {
+                let mut levels = std::iter::successors(Some(self), |level| level.parent);
+                if levels.any(|level| !matches!(level.namespace.column(name), Ok(None))) {
+                    return None;
+                }
+                self.namespace.items.iter().find(|item| matches!(item.system_column(name), Ok(Some(_))))?
+            }
+        };
+        item.scan().map(Scan::key)
     }
 
     /// The FROM entry of a name.

@@ -13,6 +13,7 @@ use crate::catalog::stored::{Condition, Definition, has_subquery};
 use crate::catalog::{Oid, Policy, PolicyCommand as Command};
 use crate::error::{Result, SqlError, SqlState};
 use crate::plan::{PolicyCheck, RowCheck};
+use crate::types::{DataType, Datum};
 
 /// The binder's state for row-level security.
 #[derive(Default)]
@@ -59,6 +60,22 @@ pub(super) fn restrict(rel: &mut Rel, table: ColumnId, conditions: &[Scalar]) {
         }
         other => other.for_each_input_mut(&mut |input| restrict(input, table, conditions)),
     }
+}
+
+/// Takes the row's locator out of a check, which sees only the columns. As in PostgreSQL, a new row has the invalid `ctid`.
+fn without_locator(check: &mut Scalar, row: &Scan, is_new: bool) -> Result<()> {
+    let mut reads_locator = false;
+    check.rewrite(&mut |part| {
+        if is_new
+            && let Scalar::Call { args, data_type: DataType::TID, .. } = part
+            && matches!(args.first(), Some(Scalar::Column { id, .. }) if *id == row.key())
+        {
+            let value = Datum::Bytea(bytes::Bytes::from_static(&crate::types::INVALID_TID));
+            *part = Scalar::Literal { value, data_type: DataType::TID };
+        }
+    });
+    check.for_each_column(&mut |id| reads_locator |= id == row.key());
+    if reads_locator { Err(SqlError::unsupported("a system column in a policy for this statement")) } else { Ok(()) }
 }
 
 impl Binder<'_> {
@@ -174,6 +191,9 @@ impl Binder<'_> {
         let mut conditions = self.policy_conditions(row, subject, command, side)?;
         if selects {
             conditions.extend(self.policy_conditions(row, subject, Command::Select, Side::Using)?);
+        }
+        for (_, condition) in &mut conditions {
+            without_locator(condition, row, matches!(side, Side::Check))?;
         }
         // NULL does not meet a policy.
         let holds = |condition| Scalar::BooleanTest { expr: Box::new(condition), value: true, negated: false };

@@ -73,6 +73,12 @@ impl WriteTarget {
         self.layers.first().map_or(self.table.oid, |layer| layer.view.oid)
     }
 
+    /// The FROM entry for the table or one of the views. Only the table has system columns.
+    fn item(&self, alias: String, schema: Option<String>, columns: ItemColumns) -> Item {
+        let oid = matches!(columns, ItemColumns::Table(_)).then_some(self.table.oid);
+        Item::new(alias, schema, columns, oid)
+    }
+
     /// The owner of the view that reads the table, if its rights count.
     pub fn view_owner(&self) -> Option<Oid> {
         self.layers.last().filter(|layer| !layer.view.has_option("security_invoker")).map(|layer| layer.view.owner)
@@ -170,13 +176,12 @@ impl Binder<'_> {
     /// The rows of a scan of the target's table as the statement sees them, under this alias.
     pub(super) fn seen(&mut self, target: &WriteTarget, scan: &Scan, alias: &str, aliased: bool) -> Result<Seen> {
         let schema = if aliased { None } else { self.schema_of(target.schema()) };
-        let oid = Some(target.table.oid);
         let mut columns = ItemColumns::Table(scan.clone());
         let mut conditions: Vec<Vec<Scalar>> = Vec::new();
         for layer in target.layers.iter().rev() {
             let caller = self.accesses.enter_view(&layer.view);
             self.accesses.open(layer.below, ids(&columns, scan), &[]);
-            let bound = self.in_definition(|binder| binder.seen_through(target, layer, columns, oid));
+            let bound = self.in_definition(|binder| binder.seen_through(target, layer, columns));
             self.accesses.leave_view(caller);
             let (named, meets) = bound?;
             columns = ItemColumns::Listed(Arc::from(named));
@@ -197,7 +202,7 @@ impl Binder<'_> {
             cascades |= option == Some(true);
         }
         checks.reverse();
-        let item = Item::new(alias.to_owned(), schema, columns, oid);
+        let item = target.item(alias.to_owned(), schema, columns);
         let filters = target.layers.iter().zip(conditions).rev().map(|(layer, conditions)| ViewFilter {
             conditions,
             security_barrier: layer.view.has_option("security_barrier"),
@@ -212,7 +217,6 @@ impl Binder<'_> {
         target: &WriteTarget,
         layer: &Layer,
         below: ItemColumns,
-        oid: Option<Oid>,
     ) -> Result<(Vec<(String, Scalar)>, Vec<Scalar>)> {
         let (name, alias) = source(&layer.select)?;
         let visible = match alias {
@@ -220,7 +224,7 @@ impl Binder<'_> {
             None => name.name.clone(),
         };
         let schema = if alias.is_none() { name.schema().map(str::to_owned) } else { None };
-        let mut namespace = Namespace { items: vec![Item::new(visible.clone(), schema, below, oid)], merged: None };
+        let mut namespace = Namespace { items: vec![target.item(visible.clone(), schema, below)], merged: None };
         if alias.is_some_and(|alias| !alias.columns.is_empty()) {
             namespace = self.listed(visible, None, namespace.visible(), alias)?;
         }
@@ -289,16 +293,18 @@ impl Binder<'_> {
     }
 }
 
-/// Ids of the columns of a relation that is written to, by position. Columns of the table that a view shows only as part of an
-/// expression stand behind them: reading those takes the right to read the whole view.
+/// Ids of the columns of a relation that is written to, by position. Behind them stand the key, and the columns that a view shows
+/// only as part of an expression: reading those takes the right to read the whole relation.
 fn ids(columns: &ItemColumns, scan: &Scan) -> Vec<ColumnId> {
-    let ItemColumns::Listed(listed) = columns else { return scan.columns().collect() };
+    let ItemColumns::Listed(listed) = columns else { return (scan.first..=scan.key()).collect() };
     let id = |(_, scalar): &(String, Scalar)| match scalar {
         Scalar::Column { id, .. } => *id,
         _ => ColumnId::MAX,
     };
     let mut ids: Vec<ColumnId> = listed.iter().map(id).collect();
-    let others: Vec<ColumnId> = scan.columns().filter(|id| !ids.contains(id)).collect();
+    let mut others: Vec<ColumnId> = (scan.first..=scan.key()).collect();
+    listed.iter().for_each(|(_, scalar)| scalar.for_each_column(&mut |id| others.push(id)));
+    others.retain(|id| !ids.contains(id));
     ids.extend(others);
     ids
 }

@@ -211,6 +211,10 @@ pub trait SessionFunctions: Send + Sync {
     fn check_interrupt(&self) -> Result<()> {
         Ok(())
     }
+    /// The session's aliases of wide tids.
+    fn tid_aliases(&self) -> Option<&crate::types::TidAliases> {
+        None
+    }
     /// Sends a NOTICE to the client, if there is one.
     fn notice(&self, _notice: crate::error::SqlError) {}
     /// 42501 if a name is qualified by a schema that the current role may not use.

@@ -77,7 +77,7 @@ fn parse_bare(text: &str, data_type: DataType, context: &EvalContext) -> Result<
         Float8 => Datum::Float8(parse_float8(text)?),
         Float4 => Datum::Float4(parse_float4(text)?),
         Bytea => Datum::Bytea(parse_bytea(text)?),
-        Tid => Datum::Bytea(super::tid::parse(text)?),
+        Tid => Datum::Bytea(super::tid::parse(text, context)?),
         Date => Datum::Date(datetime::parse_date(text, context)?),
         Time => Datum::Time(datetime::parse_time(text, context)?),
         Timestamp => Datum::Timestamp(datetime::parse_timestamp(text, context)?),
