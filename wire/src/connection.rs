@@ -1,14 +1,16 @@
 //! One client's connection after authentication: reads messages, drives the session, writes answers.
 //!
-//! Answers are collected in one buffer and written when the client's messages have been worked off (or
-//! the buffer is full), so that a pipeline costs one read and one write. A commit is awaited before the
-//! message that tells of it enters the buffer.
+//! Answers are collected and written when the client's messages have been worked off (or the buffer is full), so that a pipeline
+//! costs one read and one write. A finished answer leaves earlier if a later statement waits or may run long ([`HeldAnswers`]).
+//! A commit is awaited before the message that tells of it enters the buffer.
 //!
 //! Statements run on the connection's task. Whatever may take more than a millisecond enters a blocking section, so that
 //! other connections go on: reading large values, parsing and planning (a short statement may fold long constants), and
 //! all but point work. What the plan cache knows, and short, stays on the task, which yields now and then.
 
 mod copy;
+#[cfg(test)]
+mod tests;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -27,6 +29,7 @@ use tokio::sync::Notify;
 
 use super::client_gone::{self, Watched};
 use super::frontend::{self, Bind, Frontend, Malformed, Target};
+use super::held_answers::HeldAnswers;
 use super::hooks::Hooks;
 use super::keepalive::Keepalive;
 use super::rows::Rows;
@@ -62,9 +65,11 @@ enum Mode {
 
 /// A connection with its session.
 pub struct Connection<S> {
-    stream: S,
+    stream: HeldAnswers<S>,
     input: BytesMut,
     output: Vec<u8>,
+    /// Whether `output` holds a ReadyForQuery.
+    has_answer: bool,
     session: Session,
     mode: Mode,
     /// Statements of the current Query message that have not run yet.
@@ -79,20 +84,23 @@ pub struct Connection<S> {
     encoding: Encoding,
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin + Send> Connection<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     /// A connection whose start-up is over; `output` holds what has not been written of it.
     pub fn new(stream: S, input: BytesMut, output: Vec<u8>, session: Session, watched: Option<Arc<Watched>>) -> Self {
         let interrupted = Arc::new(Notify::new());
         let notify = interrupted.clone();
         let interrupt = session.context().interrupt.clone();
         interrupt.set_idle_waker(Box::new(move || notify.notify_one()));
+        let stream = HeldAnswers::new(stream);
+        interrupt.set_wait_observer(stream.releaser());
         let (mode, script, unyielding) = (Mode::Ready, VecDeque::new(), 0);
-        let hooks = Hooks { interrupt, watched };
+        let hooks = Hooks::new(interrupt, watched);
         let encoding = session.context().settings.lock().typed().client_encoding;
         Self {
             stream,
             input,
             output,
+            has_answer: false,
             session,
             mode,
             script,
@@ -123,6 +131,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Connection<S> {
                     backend::error(&mut self.output, Severity::Fatal, &error, self.encoding);
                     let _ = self.flush().await;
                     return End::Fatal(error);
+                }
+                // The answers before a Terminate message are still due.
+                Err(End::Closed) if self.stream.is_holding() => {
+                    self.hooks.interrupt.announce_wait();
+                    return End::Closed;
                 }
                 Err(end) => return end,
             }
@@ -164,6 +177,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Connection<S> {
     async fn next_frame(&mut self) -> Result<(u8, usize), End> {
         loop {
             match arrived(&self.input)? {
+                Arrived::Whole(..) if self.has_answer => {
+                    self.has_answer = false;
+                    if !self.stream.hold(&mut self.output) {
+                        self.flush().await?;
+                    }
+                    continue;
+                }
                 Arrived::Whole(message_type, body_bytes) => return Ok((message_type, body_bytes)),
                 // A frame that is still arriving takes memory as it arrives, not as it is announced.
                 Arrived::Part { missing_bytes } => {
@@ -594,6 +614,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Connection<S> {
         crate::logins::count_error(error);
         match error.state() {
             _ if self.hooks.interrupt.reason() == Some(InterruptReason::ClientGone) => Err(End::Closed),
+            _ if self.hooks.has_panicked() => Err(End::Fatal(error.clone())),
             SqlState::ADMIN_SHUTDOWN
             | SqlState::TRANSACTION_TIMEOUT
             | SqlState::DATABASE_DROPPED
@@ -635,6 +656,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Connection<S> {
         }
         self.tell_notifications();
         backend::ready_for_query(&mut self.output, status);
+        self.has_answer = true;
     }
 
     fn begin_activity(&mut self, query: &str) {
@@ -680,7 +702,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Connection<S> {
     }
 
     async fn flush(&mut self) -> Result<(), End> {
-        if !self.output.is_empty() {
+        self.has_answer = false;
+        if !self.output.is_empty() || self.stream.is_holding() {
             self.stream.write_all(&self.output).await?;
             self.stream.flush().await?;
             self.output.clear();

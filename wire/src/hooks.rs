@@ -1,6 +1,7 @@
-//! The wrapper around a running statement: interrupts, detection of disconnects, and recovery from panics.
+//! The wrapper around a running statement: interrupts, detection of disconnects, and the catching of panics.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use sql::error::{Result, SqlError, SqlState};
 use sql::priority::lower_priority;
@@ -15,17 +16,30 @@ use compute::blocking::interruptible;
 pub struct Hooks {
     pub interrupt: Arc<Interrupt>,
     pub watched: Option<Arc<Watched>>,
+    has_panicked: AtomicBool,
 }
 
 impl Hooks {
+    pub fn new(interrupt: Arc<Interrupt>, watched: Option<Arc<Watched>>) -> Self {
+        Self { interrupt, watched, has_panicked: AtomicBool::new(false) }
+    }
+
+    /// Whether a statement has panicked. The session's state is then unknown, and the connection must be closed.
+    pub fn has_panicked(&self) -> bool {
+        self.has_panicked.load(Ordering::Relaxed)
+    }
+
     /// Runs on this thread, telling the runtime first when it may take long; or on one of low priority while this one waits. Until it is
     /// done, interrupts end its waits, and the client is watched.
     pub fn run<T: Send>(&self, class: SchedulingClass, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
         let _running = client_gone::running(self.watched.as_ref());
         let work = || {
             let _scope = interruptible(&self.interrupt);
-            guarded(work)
+            guarded(&self.has_panicked, work)
         };
+        if class != SchedulingClass::Point {
+            self.interrupt.announce_wait();
+        }
         match class {
             SchedulingClass::Point => work(),
             SchedulingClass::Normal => tokio::task::block_in_place(work),
@@ -52,9 +66,10 @@ fn behind_transactions<T: Send>(work: impl FnOnce() -> Result<T> + Send) -> Resu
     })
 }
 
-/// A panic costs its statement, not the server: the session rolls back and answers XX000.
-fn guarded<T>(work: impl FnOnce() -> Result<T>) -> Result<T> {
+/// A panic costs its connection, not the server: the client gets XX000 as a FATAL error.
+fn guarded<T>(has_panicked: &AtomicBool, work: impl FnOnce() -> Result<T>) -> Result<T> {
     std::panic::catch_unwind(std::panic::AssertUnwindSafe(work)).unwrap_or_else(|panic| {
+        has_panicked.store(true, Ordering::Relaxed);
         let reason = panic
             .downcast_ref::<String>()
             .map(String::as_str)
@@ -62,6 +77,6 @@ fn guarded<T>(work: impl FnOnce() -> Result<T>) -> Result<T> {
             .unwrap_or("unknown");
         tracing::error!(reason, "a statement panicked");
         Err(SqlError::internal(format!("statement failed on a broken invariant: {reason}"))
-            .with_hint("This is a defect of the server. The transaction has been rolled back."))
+            .with_hint("This is a defect of the server. The transaction is rolled back, and the connection closed."))
     })
 }

@@ -14,6 +14,7 @@ mod branches;
 mod client_gone;
 mod connection;
 mod frontend;
+mod held_answers;
 mod hooks;
 mod keepalive;
 mod limits;

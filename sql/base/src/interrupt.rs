@@ -39,6 +39,7 @@ pub struct Interrupt {
     waker: Mutex<Option<Box<dyn Fn() + Send>>>,
     /// Wakes the session while it waits for its client.
     idle_waker: OnceLock<Box<dyn Fn() + Send + Sync>>,
+    wait_observer: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
 
 impl Default for Interrupt {
@@ -52,6 +53,7 @@ impl Default for Interrupt {
             deadlock_timeout_ms: AtomicU64::new(20),
             waker: Mutex::new(None),
             idle_waker: OnceLock::new(),
+            wait_observer: OnceLock::new(),
         }
     }
 }
@@ -86,6 +88,21 @@ impl Interrupt {
     #[inline]
     pub fn set_wait(&self, wait: Option<Wait>) {
         self.wait.store(wait.map_or(0, |wait| wait as u8), Ordering::Relaxed);
+        if wait.is_some() {
+            self.announce_wait();
+        }
+    }
+
+    /// Tells the observer that the session is about to wait, or to run long.
+    pub fn announce_wait(&self) {
+        if let Some(observer) = self.wait_observer.get() {
+            observer();
+        }
+    }
+
+    /// Sets the function that [`Interrupt::announce_wait`] and every wait event call. It must not block. Later calls change nothing.
+    pub fn set_wait_observer(&self, observer: Box<dyn Fn() + Send + Sync>) {
+        let _ = self.wait_observer.set(observer);
     }
 
     /// Shows a wait event until the result is dropped.

@@ -9,7 +9,7 @@ use super::{Arrived, Connection, End, Mode, arrived, violation};
 use crate::frontend::Frontend;
 use crate::{backend, limits};
 
-impl<S: AsyncRead + AsyncWrite + Unpin + Send> Connection<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     /// Messages while COPY FROM STDIN takes data.
     pub(super) async fn handle_copy(&mut self, message: Frontend<'_>, simple: bool) -> Result<(), End> {
         let session = &mut self.session;

@@ -1,0 +1,165 @@
+//! [`HeldAnswers`]: a client's stream, with the finished answers of a pipeline that have not been written yet.
+//!
+//! Answers are held back while the next statements are point work, so that a pipeline of them costs one write. They are released,
+//! from whichever thread notices it, as soon as a statement waits or may run long.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker, ready};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+use super::limits::OUTPUT_FLUSH_BYTES;
+
+/// The interval at which a release is repeated while the socket is full.
+const RETRY_INTERVAL: Duration = Duration::from_millis(10);
+
+/// See the module. Writes follow the held answers.
+pub struct HeldAnswers<S>(Arc<Mutex<State<S>>>);
+
+struct State<S> {
+    stream: S,
+    held: Vec<u8>,
+    /// Whether answers have been held since the stream was last flushed.
+    is_holding: bool,
+    /// Whether a task repeats the release.
+    is_retrying: bool,
+    /// The waker of the connection's last write that had to wait. The stream keeps only one, so a release polls with this one.
+    waker: Waker,
+}
+
+impl<S: AsyncWrite + Unpin> State<S> {
+    fn poll_flush(&mut self, task: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while !self.held.is_empty() {
+            match ready!(Pin::new(&mut self.stream).poll_write(task, &self.held))? {
+                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                written => drop(self.held.drain(..written)),
+            }
+        }
+        ready!(Pin::new(&mut self.stream).poll_flush(task))?;
+        (self.held, self.is_holding) = (Vec::new(), false);
+        Poll::Ready(Ok(()))
+    }
+
+    /// Writes what the socket takes, and returns whether nothing is left to try. The connection's next write meets any error again.
+    fn try_release(&mut self) -> bool {
+        let waker = self.waker.clone();
+        !self.is_holding || self.poll_flush(&mut Context::from_waker(&waker)).is_ready()
+    }
+
+    /// Passes on the outcome of one of the connection's own writes.
+    fn polled<T>(&mut self, outcome: Poll<T>, task: &Context<'_>) -> Poll<T> {
+        if outcome.is_pending() {
+            self.waker.clone_from(task.waker());
+        }
+        outcome
+    }
+}
+
+impl<S: AsyncWrite + Unpin + Send + 'static> HeldAnswers<S> {
+    pub fn new(stream: S) -> Self {
+        let state =
+            State { stream, held: Vec::new(), is_holding: false, is_retrying: false, waker: Waker::noop().clone() };
+        Self(Arc::new(Mutex::new(state)))
+    }
+
+    /// Takes over finished answers, unless they would exceed the size of a write. Returns whether it has.
+    pub fn hold(&self, answers: &mut Vec<u8>) -> bool {
+        let mut state = self.0.lock();
+        let has_room = state.held.len() + answers.len() < OUTPUT_FLUSH_BYTES;
+        if has_room {
+            state.held.append(answers);
+            state.is_holding = true;
+        }
+        has_room
+    }
+
+    /// Whether answers wait for a flush or a release.
+    pub fn is_holding(&self) -> bool {
+        self.0.lock().is_holding
+    }
+
+    /// A function that releases the held answers. It never blocks, and does not keep the stream open.
+    pub fn releaser(&self) -> Box<dyn Fn() + Send + Sync> {
+        let (shared, runtime) = (Arc::downgrade(&self.0), tokio::runtime::Handle::current());
+        Box::new(move || {
+            let Some(stream) = shared.upgrade() else { return };
+            let mut state = stream.lock();
+            if state.is_retrying || state.try_release() {
+                return;
+            }
+            state.is_retrying = true;
+            let shared = shared.clone();
+            runtime.spawn(async move {
+                loop {
+                    tokio::time::sleep(RETRY_INTERVAL).await;
+                    let Some(stream) = shared.upgrade() else { return };
+                    let mut state = stream.lock();
+                    if state.try_release() {
+                        state.is_retrying = false;
+                        return state.waker.wake_by_ref();
+                    }
+                }
+            });
+        })
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for HeldAnswers<S> {
+    fn poll_read(self: Pin<&mut Self>, task: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0.lock().stream).poll_read(task, buffer)
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for HeldAnswers<S> {
+    fn poll_write(self: Pin<&mut Self>, task: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        let state = &mut *self.0.lock();
+        if state.is_holding {
+            // The flush that follows sends both in one write.
+            if state.held.len() + bytes.len() < OUTPUT_FLUSH_BYTES {
+                state.held.extend_from_slice(bytes);
+                return Poll::Ready(Ok(bytes.len()));
+            }
+            let flushed = state.poll_flush(task);
+            ready!(state.polled(flushed, task))?;
+        }
+        let written = Pin::new(&mut state.stream).poll_write(task, bytes);
+        state.polled(written, task)
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let state = &mut *self.0.lock();
+        let flushed = state.poll_flush(task);
+        state.polled(flushed, task)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<io::Result<()>> {
+        ready!(self.as_mut().poll_flush(task))?;
+        Pin::new(&mut self.0.lock().stream).poll_shutdown(task)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_release_goes_on_when_the_socket_is_full_and_keeps_the_order() {
+        let (mut client, served) = tokio::io::duplex(4);
+        let mut stream = HeldAnswers::new(served);
+        assert!(stream.hold(&mut b"first answer".to_vec()) && !stream.hold(&mut vec![0; OUTPUT_FLUSH_BYTES]));
+        stream.releaser()();
+        let mut first = [0; 10];
+        client.read_exact(&mut first).await.expect("it arrives without a flush");
+        let (written, rest) =
+            tokio::join!(async move { stream.write_all(b", second").await.and(stream.flush().await) }, async {
+                client.read_to_end(&mut Vec::new()).await
+            });
+        assert_eq!((&first, written.ok(), rest.ok()), (b"first answ", Some(()), Some("er, second".len())));
+    }
+}
