@@ -513,7 +513,7 @@ impl<'r> Reader<'r> {
 
     fn plan(&mut self) -> Result<Plan> {
         sql::stack::check()?;
-        let column = |data_type| OutputColumn { name: String::new(), data_type, origin: None };
+        let column = |data_type| OutputColumn::new("", data_type);
         let columns = self.list(|reader| reader.data_type().map(column))?;
         let (rows, total_cost) = (f64::from_bits(self.number()?), f64::from_bits(self.number()?));
         let node = match self.byte()? {

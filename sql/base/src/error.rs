@@ -252,9 +252,15 @@ impl SqlError {
     /// 0A000 for a prepared statement whose columns are others since. Drivers know it by its routine, and prepare again.
     #[cold]
     pub fn result_type_changed() -> Self {
-        let mut error = Self::new(SqlState::FEATURE_NOT_SUPPORTED, "cached plan must not change result type");
-        error.0.routine = Some("RevalidateCachedQuery");
-        error
+        Self::new(SqlState::FEATURE_NOT_SUPPORTED, "cached plan must not change result type")
+            .with_routine("RevalidateCachedQuery")
+    }
+
+    /// Names the function of PostgreSQL that raises the error, where drivers decide by it.
+    #[must_use]
+    pub fn with_routine(mut self, routine: &'static str) -> Self {
+        self.0.routine = Some(routine);
+        self
     }
 
     /// 0A000, naming the feature.

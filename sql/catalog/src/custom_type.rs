@@ -165,6 +165,12 @@ impl Catalog {
         Some(if is_array { found.array_type() } else { found })
     }
 
+    /// Whether the check of any domain calls a user-defined function.
+    pub fn has_domain_with_routines(&self) -> bool {
+        let mut checks = self.custom_types().filter_map(|found| found.domain()).flat_map(|domain| &domain.checks);
+        checks.any(|check| check.expression.calls_routines())
+    }
+
     /// A built-in or user-defined type by OID.
     pub fn type_of_oid(&self, oid: Oid) -> Option<DataType> {
         let defined = |oid: Oid| match relation_of_type(oid) {

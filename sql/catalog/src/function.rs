@@ -236,7 +236,7 @@ impl Function {
         };
         let columns: Vec<_> = outputs.enumerate().map(column).collect();
         let least = if self.kind == RoutineKind::Procedure { 1 } else { 2 };
-        (columns.len() >= least).then(|| Arc::new(RowType { relation: None, columns }))
+        (columns.len() >= least).then(|| Arc::new(RowType::new(None, columns)))
     }
 
     /// A call with the declared types. The columns of a composite result are not filled in.

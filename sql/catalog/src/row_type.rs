@@ -55,7 +55,7 @@ impl Table {
     /// The fields of its rows as values.
     pub fn row_type(&self) -> Arc<RowType> {
         let columns = self.live_columns().map(|(_, column)| (column.name.clone(), column.data_type));
-        Arc::new(RowType { relation: Some(self.oid), columns: columns.collect() })
+        Arc::new(RowType::new(Some(self.oid), columns.collect()))
     }
 
     /// A row of all its columns as a value of [`Table::row_type`].
@@ -100,7 +100,7 @@ impl Catalog {
     pub fn row_type(&self, data_type: DataType) -> Option<Arc<RowType>> {
         let object = DataType::composite(data_type.base_oid()).defining_object()?;
         let columns = self.attributes(object)?.into_iter().map(|(_, name, of)| (name.to_owned(), of));
-        Some(Arc::new(RowType { relation: Some(object), columns: columns.collect() }))
+        Some(Arc::new(RowType::new(Some(object), columns.collect())))
     }
 
     /// The composite type whose row in `pg_class` has an OID.

@@ -27,7 +27,7 @@ pub(super) fn scope(table: &Table) -> Vec<(String, DataType)> {
 
 /// A plan without estimates.
 fn node_plan(node: Node, types: impl Iterator<Item = DataType>) -> Arc<Plan> {
-    let columns = types.map(|data_type| OutputColumn { name: String::new(), data_type, origin: None });
+    let columns = types.map(|data_type| OutputColumn::new("", data_type));
     Arc::new(Plan { node, columns: columns.collect(), rows: 0.0, startup_cost: 0.0, total_cost: 0.0 })
 }
 

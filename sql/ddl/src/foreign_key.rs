@@ -316,7 +316,8 @@ impl DdlTransaction<'_> {
     /// Foreign keys of other tables that refer to a column, by table and constraint.
     pub fn references_to_column(&self, table: &Table, column: usize) -> Vec<(Oid, Oid)> {
         let keys = self.catalog.references_to(table.oid).into_iter();
-        keys.filter(|(child, key)| child.oid != table.oid && key.parent_columns.contains(&column))
+        let goes_with_column = |child: Oid, own: &[usize]| child == table.oid && own.contains(&column);
+        keys.filter(|(child, key)| key.parent_columns.contains(&column) && !goes_with_column(child.oid, &key.columns))
             .map(|(child, key)| (child.oid, key.oid))
             .collect()
     }

@@ -94,6 +94,8 @@ struct CteBinding {
     reruns: bool,
     /// Reading it has no side effects, and comes to an end.
     is_pure: bool,
+    /// A scan of it has been compiled.
+    is_read: bool,
 }
 
 struct Compiler {
@@ -431,8 +433,11 @@ impl Compiler {
                 })
             }
             plan::Node::With { ctes, input } => {
-                let ctes = ctes.iter().map(|cte| self.cte(cte)).collect::<Result<_>>()?;
-                Arc::new(WithCode { ctes, input: self.node(input, main)? })
+                let codes: Vec<_> = ctes.iter().map(|cte| self.cte(cte)).collect::<Result<_>>()?;
+                let input = self.node(input, main)?;
+                let unread = ctes.iter().zip(&codes).filter(|(cte, code)| code.modifies && !self.ctes[&cte.id].is_read);
+                let unread = unread.rev().map(|(_, code)| code.slot).collect();
+                Arc::new(WithCode { ctes: codes, input, unread })
             }
             plan::Node::Columnar { part, fallback, order, options } => {
                 let mut part =

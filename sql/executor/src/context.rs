@@ -32,6 +32,8 @@ pub(super) struct Shape {
     pub(super) writers: usize,
     /// The greatest volatility of the user-defined functions that it calls, if it calls any.
     pub(super) routines: Option<Volatility>,
+    /// A check that the plan does not show calls a user-defined function: that of a domain or of a partition.
+    pub(super) has_hidden_routines: bool,
     /// RETURNING reads the locators of written rows.
     pub(super) returns_locators: bool,
     /// It calls `set_config` or fires triggers.
@@ -41,6 +43,11 @@ pub(super) struct Shape {
 }
 
 impl Shape {
+    /// Whether a volatile routine may run, and so see and change the rows written so far. A STABLE one may call it.
+    fn may_call_volatile_routine(&self) -> bool {
+        self.has_hidden_routines || self.routines > Some(Volatility::Immutable)
+    }
+
     /// Whether rows may be computed before the earlier ones have been used, because using them changes nothing that the plan reads.
     fn allows_read_ahead(&self) -> bool {
         self.routines != Some(Volatility::Volatile) && !(self.may_change_settings && self.may_read_settings)
@@ -103,7 +110,7 @@ impl Context {
             references: References::default(),
             members: RefCell::default(),
             allowance: Cell::new(u32::MAX),
-            calls_volatile_routine: shape.routines == Some(Volatility::Volatile),
+            calls_volatile_routine: shape.may_call_volatile_routine(),
             allows_read_ahead: shape.allows_read_ahead(),
             has_several_writers: shape.writers > 1,
             written: shape.returns_locators.then(Box::default),
@@ -127,7 +134,7 @@ impl Context {
             references: References::default(),
             members: RefCell::default(),
             allowance: Cell::new(u32::MAX),
-            calls_volatile_routine: shape.routines == Some(Volatility::Volatile),
+            calls_volatile_routine: shape.may_call_volatile_routine(),
             allows_read_ahead: shape.allows_read_ahead(),
             has_several_writers: shape.writers > 1,
             written: shape.returns_locators.then(Box::default),

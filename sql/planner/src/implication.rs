@@ -3,7 +3,7 @@
 //! The test is conservative: an unrecognised form counts as not implied.
 
 use super::column_set::ColumnSet;
-use super::simplify::{comparison, rejects_null};
+use super::simplify::{rejects_null, searchable};
 use crate::binder::scalar::Scalar;
 use crate::functions::Comparison;
 use crate::types::{DataType, Datum};
@@ -88,6 +88,17 @@ fn one_implies(known: &Scalar, wanted: &Scalar) -> bool {
         Comparison::LessOrEqual if operator.is_upper_bound() => within(operator, value),
         Comparison::GreaterOrEqual if operator.is_lower_bound() => within(operator, value),
         _ => false,
+    }
+}
+
+/// Operator, operand and literal of a comparison, with the operand moved to the left. The operand may be any expression.
+fn comparison(predicate: &Scalar) -> Option<(Comparison, &Scalar, &Scalar)> {
+    let Scalar::Call { function, args, .. } = predicate else { return None };
+    let operator = searchable(function)?;
+    match args.as_slice() {
+        [operand, value @ Scalar::Literal { .. }] => Some((operator, operand, value)),
+        [value @ Scalar::Literal { .. }, operand] => Some((operator.commutator(), operand, value)),
+        _ => None,
     }
 }
 

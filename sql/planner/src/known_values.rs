@@ -1,12 +1,14 @@
 //! Custom plans: parameters become literals, and what follows from them is computed before the statement is planned.
 
+use crate::binder::logical::Rel;
 use crate::binder::scalar::Scalar;
 use crate::binder::{Bound, constant, fold_cast};
+use crate::error::Result;
 use crate::functions::EvalContext;
 use crate::types::Datum;
 
 /// Puts values in the places of the statement's parameters.
-pub(super) fn put(bound: &mut Bound, values: &[Datum], eval: &EvalContext) {
+pub(super) fn put(bound: &mut Bound, values: &[Datum], eval: &EvalContext) -> Result<()> {
     let types = &bound.parameters;
     let mut put = |part: &mut Scalar| match part {
         Scalar::Parameter { index, data_type } => {
@@ -24,6 +26,22 @@ pub(super) fn put(bound: &mut Bound, values: &[Datum], eval: &EvalContext) {
         _ => {}
     };
     bound.query.rel.for_each_scalar_deep_mut(&mut |scalar| scalar.rewrite(&mut put));
+    let mut decided = Ok(());
+    if bound.needs_values {
+        bound.query.rel.for_each_rel_mut(&mut |rel| {
+            if let Rel::Insert(insert) = rel
+                && let Some(conflict) = &mut insert.on_conflict
+                && let Some(mut choice) = conflict.choice.take()
+            {
+                choice.condition.rewrite(&mut put);
+                match choice.decide() {
+                    Ok(index) => conflict.arbiter = Some(Some(index)),
+                    Err(error) => decided = Err(error),
+                }
+            }
+        });
+    }
+    decided
 }
 
 fn is_literal(scalar: &Scalar) -> bool {

@@ -29,6 +29,7 @@ mod ctes;
 mod decorrelate;
 mod deparse;
 mod derived;
+mod equal_values;
 mod estimate;
 mod explain;
 mod explain_buffers;
@@ -151,13 +152,13 @@ pub fn bind_without_policies(ast: &Dml, context: &PlanContext<'_>) -> Result<Bou
 /// Plans a bound statement for these values of its parameters, as if they had been written as literals.
 pub fn plan_for_values(bound: &Bound, values: &[Datum], context: &PlanContext<'_>) -> Result<PlannedStatement> {
     let mut bound = bound.clone();
-    known_values::put(&mut bound, values, &context.eval);
+    known_values::put(&mut bound, values, &context.eval)?;
     plan_bound(bound, context)
 }
 
 /// Plans a bound statement.
 pub fn plan_bound(bound: Bound, context: &PlanContext<'_>) -> Result<PlannedStatement> {
-    let Bound { query, columns, parameters, tables, relations, access, kind, writes, ctes, collations: _ } = bound;
+    let Bound { query, columns, parameters, tables, relations, access, kind, writes, ctes, collations, .. } = bound;
     let mut output: Vec<ColumnId> = query.output.iter().map(|output| output.id).collect();
     let mut rel = query.rel;
     let mut planner = Planner::new(context, columns, parameters);
@@ -175,6 +176,9 @@ pub fn plan_bound(bound: Bound, context: &PlanContext<'_>) -> Result<PlannedStat
     };
     for (column, output) in plan.columns.iter_mut().zip(query.output) {
         column.name = output.name;
+    }
+    for (column, collation) in plan.columns.iter_mut().zip(collations) {
+        column.collation = if let crate::binder::OutputCollation::Derived(oid) = collation { Some(oid) } else { None };
     }
     let mut tables = tables;
     plan.for_each_node(&mut |node| {

@@ -78,7 +78,7 @@ impl Planner<'_> {
 
     pub(super) fn output_column(&self, id: ColumnId) -> OutputColumn {
         let origin = self.columns.table_column(id).map(|(table, position)| (table.oid, position as i16 + 1));
-        OutputColumn { name: self.columns.name(id), data_type: self.columns.infos[id].data_type, origin }
+        OutputColumn { origin, ..OutputColumn::new(self.columns.name(id), self.columns.infos[id].data_type) }
     }
 
     /// A plan that puts out exactly these columns.

@@ -3,12 +3,13 @@
 
 use super::Planner;
 use super::column_set::ColumnSet;
+use super::equal_values::tells_equal_values_apart;
 use super::lateral::{PulledUp, pull_up_lateral};
 use super::leakproof::{is_leakproof, leaky_columns};
 use super::simplify::{conjuncts, implied_by_or, rejects_null, substitute};
 use crate::binder::logical::Rel;
 use crate::binder::scalar::{ColumnId, Scalar};
-use crate::plan::JoinKind;
+use crate::plan::{JoinKind, SetOperation};
 
 impl Planner<'_> {
     /// Rewrites a tree.
@@ -68,6 +69,7 @@ impl Planner<'_> {
                         || !used.intersects(&grouped)
                         || p.is_volatile()
                         || p.has_subquery()
+                        || tells_equal_values_apart(p, &|id| grouped.contains(id))
                 });
                 go.iter_mut().for_each(|predicate| substitute(predicate, &keys));
                 let input = self.push(*input, go);
@@ -101,7 +103,10 @@ impl Planner<'_> {
                 Rel::With { ctes, input: Box::new(input) }
             }
             Rel::SetOp { operation, all, left, left_columns, right, right_columns, columns } => {
-                let (stay, go) = split(predicates, |p| p.is_volatile() || p.has_subquery());
+                let is_matched = |id| operation != SetOperation::Union && columns.contains(&id);
+                let (stay, go) = split(predicates, |p| {
+                    p.is_volatile() || p.has_subquery() || tells_equal_values_apart(p, &is_matched)
+                });
                 let renamed = |to: &[ColumnId]| -> Vec<Scalar> {
                     let map: Vec<(ColumnId, Scalar)> =
                         columns.iter().zip(to).map(|(from, to)| (*from, self.columns.scalar(*to))).collect();

@@ -145,18 +145,6 @@ pub(super) fn comparisons(predicate: &Scalar) -> impl Iterator<Item = (Compariso
     })
 }
 
-/// Operator, plain column, other side, with the column moved to the left.
-pub(super) fn comparison(predicate: &Scalar) -> Option<(Comparison, &Scalar, &Scalar)> {
-    let Scalar::Call { function, args, .. } = predicate else { return None };
-    let [left, right] = args.as_slice() else { return None };
-    let operator = searchable(function)?;
-    match (left, right) {
-        (Scalar::Column { .. }, other) => Some((operator, left, other)),
-        (other, Scalar::Column { .. }) => Some((operator.commutator(), right, other)),
-        _ => None,
-    }
-}
-
 /// The comparison that a function is, if it selects a range of values.
 pub(super) fn searchable(function: &FunctionRef) -> Option<Comparison> {
     function.comparison().filter(|comparison| *comparison != Comparison::NotEqual)

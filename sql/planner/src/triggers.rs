@@ -21,9 +21,16 @@ pub fn plan_triggers(
         return Ok(planned);
     }
     let in_replica = context.eval.session.system_information().is_replica_session();
+    // A BEFORE trigger may change any column, and so every generated one.
+    let may_change_any = table.triggers.iter().any(|trigger| {
+        trigger.for_each_row
+            && trigger.timing == TriggerTiming::Before
+            && trigger.events.contains(&TriggerEvent::Update)
+    });
     let is_updated = |column: &usize| {
         let generated = table.columns[*column].generated.as_ref();
-        assigned.contains(column) || generated.is_some_and(|from| from.columns().any(|at| assigned.contains(&at)))
+        assigned.contains(column)
+            || generated.is_some_and(|from| may_change_any || from.columns().any(|at| assigned.contains(&at)))
     };
     for &event in events {
         let fires = |trigger: &Trigger| {

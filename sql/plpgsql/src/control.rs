@@ -88,7 +88,7 @@ impl Interpreter<'_> {
                     Arc::make_mut(record).values[0] = value
                 }
                 other => {
-                    let column = OutputColumn { name: CASE_FIELD.to_owned(), data_type, origin: None };
+                    let column = OutputColumn::new(CASE_FIELD, data_type);
                     *other = Record::datum(&self.instance.shape_of(&[column]), vec![value]);
                 }
             }

@@ -11,7 +11,7 @@ use planner::binder::{Variable, Variables};
 use planner::plan::{Expr, Node};
 use syntax::ast::{PlQuery, PlQueryId, PlReference, PlVariableId};
 use types::functions::assign::MAX_ELEMENTS;
-use types::functions::field_function;
+use types::functions::{Volatility, field_function};
 use types::{DataType, Datum, Row, RowType};
 
 use crate::Handle;
@@ -124,7 +124,7 @@ impl Interpreter<'_> {
         };
         if may_be_simple {
             let (statement, plan) = self.host.plan(&planned.statement)?;
-            if let Some(mut expr) = only_expression(&statement).cloned() {
+            if let Some(mut expr) = only_expression(&statement).filter(|expr| !needs_snapshot(expr)).cloned() {
                 self.read_slots(&mut expr, &planned.sources);
                 let data_type = statement.plan.columns[0].data_type;
                 let compile = |expr: &Expr| SimpleExpr::new(expr, self.host.eval());
@@ -158,7 +158,8 @@ impl Interpreter<'_> {
             }
             let slot = &self.instance.slots[variable];
             let collation = match source.as_ref().ok().and_then(|source| source.field) {
-                Some(at) => slot.field_collations.get(at).copied().flatten(),
+                Some(at) if slot.row_type.is_some() => slot.field_collations.get(at).copied().flatten(),
+                Some(at) => shape.as_ref().and_then(|shape| *shape.collations.get(at)?),
                 None => slot.collation,
             };
             let parameter = source.map(|source| {
@@ -346,6 +347,17 @@ fn appended(expr: &Expr) -> Option<(PlVariableId, &Expr)> {
         [Expr::Column { index, .. }, element] if function.oid() == Some(ARRAY_APPEND) => Some((*index, element)),
         _ => None,
     }
+}
+
+/// Whether an expression needs a statement with a snapshot, so that a STABLE routine in it does not see what a volatile one writes.
+fn needs_snapshot(expr: &Expr) -> bool {
+    fn calls(expr: &Expr, volatility: Volatility) -> bool {
+        let mut found = matches!(expr, Expr::Call { function, .. }
+            if !function.is_builtin() && function.volatility() == volatility);
+        expr.for_each_child(&mut |child| found = found || calls(child, volatility));
+        found
+    }
+    calls(expr, Volatility::Volatile) && calls(expr, Volatility::Stable)
 }
 
 /// The expression of a query that has one column and reads nothing.

@@ -127,9 +127,14 @@ impl Instance {
     /// The shape of a record with these columns.
     pub(crate) fn shape_of(&self, columns: &[OutputColumn]) -> Arc<RowType> {
         let fields = || columns.iter().map(|column| (column.name.as_str(), column.data_type));
+        let collations = match columns.iter().any(|column| column.collation.is_some()) {
+            true => columns.iter().map(|column| column.collation).collect(),
+            false => Vec::new(),
+        };
         let mut shapes = self.shapes.lock();
         let is_same = |shape: &&Arc<RowType>| {
             shape.columns.len() == columns.len()
+                && shape.collations == collations
                 && shape
                     .columns
                     .iter()
@@ -140,7 +145,7 @@ impl Instance {
             return shape.clone();
         }
         let columns = fields().map(|(name, data_type)| (name.to_owned(), data_type)).collect();
-        let shape = Arc::new(RowType { columns, ..RowType::anonymous([]) });
+        let shape = Arc::new(RowType { relation: None, columns, collations });
         shapes.truncate(MAX_SHAPES - 1);
         shapes.push(shape.clone());
         shape

@@ -106,6 +106,8 @@ struct KnownEnvironment {
 struct State {
     transaction: Option<Arc<dyn Transaction>>,
     transaction_started_us: i64,
+    /// Whether the client's message that has begun the transaction is still running. The two then have one timestamp.
+    is_first_message: bool,
     /// What `txid_current()` has answered.
     transaction_number: Option<u64>,
     deferred: Deferred,
@@ -217,7 +219,9 @@ impl SessionContext {
 
     pub(super) fn begin_transaction(&self, transaction: Arc<dyn Transaction>) {
         let now = (self.server.clock)();
-        *self.state.lock() = State { transaction: Some(transaction), transaction_started_us: now, ..State::default() };
+        let transaction = Some(transaction);
+        *self.state.lock() =
+            State { transaction, transaction_started_us: now, is_first_message: true, ..State::default() };
         self.heavy.store(false, Ordering::Relaxed);
         self.holds_locks.store(false, Ordering::Relaxed);
         self.activity.now.lock().transaction_started_us = Some(now);
@@ -346,9 +350,11 @@ impl SessionContext {
     /// What functions of a statement that starts now may ask.
     pub fn eval_context(self: &Arc<Self>) -> Arc<EvalContext> {
         let now = (self.server.clock)();
-        let started = match &*self.state.lock() {
-            State { transaction: Some(_), transaction_started_us, .. } => *transaction_started_us,
-            _ => now,
+        let (started, now) = match *self.state.lock() {
+            State { transaction: Some(_), transaction_started_us: started, is_first_message, .. } => {
+                (started, if is_first_message { started } else { now })
+            }
+            _ => (now, now),
         };
         let settings = self.settings.lock();
         let typed = settings.typed();
@@ -374,6 +380,7 @@ impl SessionContext {
         /// As much of a statement as `pg_stat_activity` shows, bytes.
         const SHOWN_BYTES: usize = 1024;
         let shown = &query[..query.floor_char_boundary(SHOWN_BYTES)];
+        self.state.lock().is_first_message = false;
         let mut now = self.activity.now.lock();
         now.state = super::ActivityState::Active;
         now.query_started_us = (self.server.clock)();

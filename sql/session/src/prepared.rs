@@ -321,8 +321,9 @@ impl Prepared {
     /// Whether the next execution is to be planned for its values.
     fn wants_custom_plan(&self, generic: &CachedPlan, mode: PlanCacheMode) -> bool {
         let plans = self.plans.lock();
-        generic.bound.is_some()
-            && match mode {
+        let Some(bound) = &generic.bound else { return false };
+        bound.needs_values
+            || match mode {
                 PlanCacheMode::ForceGeneric => false,
                 PlanCacheMode::ForceCustom => true,
                 PlanCacheMode::Auto => {
@@ -524,6 +525,9 @@ impl Session {
         use TransactionControl::{Commit, Rollback, RollbackTo};
         match statement {
             None | Some(Statement::Transaction(Commit { .. } | Rollback { .. } | RollbackTo(_))) => Ok(()),
+            Some(Statement::Unsupported(found)) if found.feature == syntax::ast::Unsupported::PREPARE_TRANSACTION => {
+                Ok(())
+            }
             Some(_) => self.check_not_failed(),
         }
     }
@@ -541,5 +545,5 @@ pub(super) fn oids(types: &[DataType]) -> Vec<u32> {
 
 /// The columns of a statement with one text column.
 pub(super) fn text_column(name: &str) -> Arc<[OutputColumn]> {
-    Arc::from([OutputColumn { name: name.to_owned(), data_type: DataType::TEXT, origin: None }])
+    Arc::from([OutputColumn::new(name, DataType::TEXT)])
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use syntax::ast::{
     Ddl, DiscardTarget, Dml, Execute, Explain, ParsedStatement, RowSource, Set, SetAction, Statement,
-    TransactionControl, TransactionModes,
+    TransactionControl, TransactionModes, Unsupported,
 };
 
 use super::constraint_update::constraint_update;
@@ -140,6 +140,11 @@ impl Session {
                 done(&self.runner()?.run_command(parsed).map_err(|error| in_source(error, &parsed.source))?)
             }
             Statement::Call(_) | Statement::Do(_) => Err(SqlError::internal("CALL and DO run in their portal")),
+            // Whatever its outcome, it ends the transaction block.
+            Statement::Unsupported(statement) if statement.feature == Unsupported::PREPARE_TRANSACTION => {
+                self.abort_transaction();
+                Err(statement.error())
+            }
             Statement::Unsupported(statement) => Err(statement.error()),
         }
     }
@@ -374,7 +379,7 @@ pub(super) fn result_columns(parsed: &ParsedStatement) -> Result<Option<Arc<[Out
         Statement::Explain(explain) => {
             let is_json = ExplainOptions::of(&explain.options)?.format == ExplainFormat::Json;
             let data_type = if is_json { DataType::JSON } else { DataType::TEXT };
-            Some(Arc::from([OutputColumn { name: "QUERY PLAN".to_owned(), data_type, origin: None }]))
+            Some(Arc::from([OutputColumn::new("QUERY PLAN", data_type)]))
         }
         Statement::Show(None) => Some(show_all_columns()),
         Statement::Show(Some(name)) => Some(text_column(&shown_name(name))),
@@ -408,8 +413,5 @@ fn shown_name(name: &str) -> String {
 }
 
 fn show_all_columns() -> Arc<[OutputColumn]> {
-    ["name", "setting", "description"]
-        .map(|name| OutputColumn { name: name.to_owned(), data_type: DataType::TEXT, origin: None })
-        .into_iter()
-        .collect()
+    ["name", "setting", "description"].map(|name| OutputColumn::new(name, DataType::TEXT)).into_iter().collect()
 }

@@ -5,10 +5,12 @@ mod modifier;
 mod record;
 #[cfg(test)]
 mod tests;
+mod volatility;
 
 pub use apply::cast;
 pub use modifier::apply_modifier;
 pub use record::{FieldMismatch, cannot_cast_record};
+pub use volatility::is_immutable;
 
 use super::{BaseType, Category, DataType};
 
@@ -69,6 +71,12 @@ pub fn cast_context(from: DataType, to: DataType) -> Option<CastContext> {
     }
     let from_string = from.category() == Category::String || from.is_unknown();
     (from_string && to.category() != Category::Pseudo).then_some(CastContext::Explicit)
+}
+
+/// Whether `pg_cast` has a row for a cast. It has none for one that only converts through text.
+pub fn is_listed(from: BaseType, to: BaseType) -> bool {
+    use BaseType::*;
+    catalog_cast(from, to).is_some() || matches!((from, to), (Inet | Cidr, Text | Varchar | Bpchar))
 }
 
 fn unit(array: DataType) -> DataType {

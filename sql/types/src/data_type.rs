@@ -94,14 +94,15 @@ pub enum BaseType {
     Regrole = 4096,
     /// Pseudo-type of signatures: an enum, the same one wherever it stands in a call.
     AnyEnum = 3500,
-    /// Text that compares without case, of the extension citext. Types of extensions have fixed OIDs here.
-    Citext = 9100,
+    /// Text that compares without case, of the extension citext. Types of extensions have fixed OIDs here, from 15100 to
+    /// 15999: drivers take those below 10000 for built-in types, and look only the others up.
+    Citext = 15_100,
     /// Of the extension hstore.
-    Hstore = 9102,
+    Hstore = 15_102,
     /// This and the next two are of the extension ltree.
-    Ltree = 9104,
-    Lquery = 9106,
-    Ltxtquery = 9108,
+    Ltree = 15_104,
+    Lquery = 15_106,
+    Ltxtquery = 15_108,
     /// Pseudo-type of signatures: the common type of all arguments that stand for it.
     AnyCompatible = 5077,
     /// Pseudo-type of signatures: an array of what [`BaseType::AnyCompatible`] stands for.

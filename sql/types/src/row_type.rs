@@ -16,6 +16,9 @@ pub struct RowType {
     pub relation: Option<u32>,
     /// Names and types, in order.
     pub columns: Vec<(String, DataType)>,
+    /// For a row of a query, the collation of each column where it is not that of its type. Empty if none has one.
+    #[serde(skip)]
+    pub collations: Vec<Option<u32>>,
 }
 
 /// A row as a value.
@@ -30,10 +33,15 @@ pub struct Record {
 }
 
 impl RowType {
+    /// The row of a relation or composite type, or with `None` an anonymous one.
+    pub fn new(relation: Option<u32>, columns: Vec<(String, DataType)>) -> Self {
+        Self { relation, columns, collations: Vec::new() }
+    }
+
     /// The type of `ROW(…)`: columns are called f1, f2 and so on.
     pub fn anonymous(types: impl IntoIterator<Item = DataType>) -> Self {
         let columns = types.into_iter().enumerate().map(|(at, data_type)| (format!("f{}", at + 1), data_type));
-        Self { relation: None, columns: columns.collect() }
+        Self::new(None, columns.collect())
     }
 }
 

@@ -137,8 +137,8 @@ types! {{
     AnyArray "anyarray" "anyarray" -1 Pseudo false 0
     AnyElement "anyelement" "anyelement" 4 Pseudo false 0
     Uuid "uuid" "uuid" 16 UserDefined false 2951
-    Citext "citext" "citext" -1 String false 9101
-    Hstore "hstore" "hstore" -1 UserDefined false 9103
+    Citext "citext" "citext" -1 String false 15101
+    Hstore "hstore" "hstore" -1 UserDefined false 15103
     Int4Range "int4range" "int4range" -1 Range false 3905
     NumRange "numrange" "numrange" -1 Range false 3907
     TsRange "tsrange" "tsrange" -1 Range false 3909

@@ -126,7 +126,9 @@ fn window_functions() -> impl Iterator<Item = (&'static str, Vec<DataType>, Data
 fn functions_of_type(name: &str, functions: oids::TypeFunctions) -> Vec<Routine> {
     // All enums are read and written by the same.
     let type_name = if name == "enum" { "anyenum" } else { name };
-    let data_type = TYPES.iter().find(|info| info.name == type_name).map_or(0, |info| info.base as u32);
+    let pseudo = types::PSEUDO_TYPES.iter().map(|(oid, name, _)| (*oid, *name)).chain([(ANY_ARRAY, "array")]);
+    let mut known = TYPES.iter().map(|info| (info.base as u32, info.name)).chain(pseudo);
+    let Some((data_type, _)) = known.find(|(_, known)| *known == type_name) else { return Vec::new() };
     let stem = functions.stem;
     // Types with a modifier, and those made of other types, are told their own type and modifier.
     let told = functions.modifier_input != 0 || matches!(name, "record" | "array");
@@ -178,12 +180,7 @@ static ROUTINES: LazyLock<Vec<Routine>> = LazyLock::new(|| {
             Routine::new(found.function, found.function_name, type_oids(function.args), function.result.oid());
         all.push(Routine { volatility: function.volatility, ..routine });
     }
-    let array = functions_of_type("array", oids::type_functions("_"));
-    all.extend(array.into_iter().map(|routine| {
-        // An array's functions take and give any array.
-        let any = |data_type| if data_type == 0 { ANY_ARRAY } else { data_type };
-        Routine { args: routine.args.iter().copied().map(any).collect(), result: any(routine.result), ..routine }
-    }));
+    all.extend(functions_of_type("array", oids::type_functions("_")));
     all.extend(oids::all_type_functions().flat_map(|(name, functions)| functions_of_type(name, functions)));
     for (from, to) in types::casts() {
         if let Some(oid) = types::cast_function(from, to) {

@@ -272,7 +272,7 @@ pub(super) fn casts() -> impl Iterator<Item = (DataType, DataType)> {
     let types =
         || TYPES.iter().map(|info| DataType::new(info.base)).filter(|data_type| !data_type.base.is_signature_only());
     let pairs = types().flat_map(move |from| types().map(move |to| (from, to)));
-    pairs.filter(|(from, to)| from != to && cast_context(*from, *to).is_some())
+    pairs.filter(|(from, to)| from != to && crate::types::cast::is_listed(from.base, to.base))
 }
 
 /// The function of a cast, which bears the name of the type that it makes; without one the text is converted.

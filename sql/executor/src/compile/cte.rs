@@ -34,18 +34,21 @@ impl Compiler {
         let ((node, recursive, is_pure), is_constant) = self.in_scope(slot, |inner| {
             let (node, is_pure) = inner.pure(|inner| inner.boxed(&cte.plan))?;
             let Some((term, all)) = &cte.recursive else { return Ok((node, None, is_pure)) };
-            inner.ctes.insert(cte.id, CteBinding { slot, working: true, reruns: true, is_pure: true });
+            inner.ctes.insert(cte.id, CteBinding { slot, working: true, reruns: true, is_pure: true, is_read: true });
             inner.recursive_terms += 1;
             let term = inner.boxed(term);
             inner.recursive_terms -= 1;
             Ok((node, Some((term?, *all)), false))
         })?;
-        self.ctes.insert(cte.id, CteBinding { slot, working: false, reruns: self.reruns() && !is_constant, is_pure });
+        let reruns = self.reruns() && !is_constant;
+        self.ctes.insert(cte.id, CteBinding { slot, working: false, reruns, is_pure, is_read: false });
         Ok(Arc::new(CteCode { slot, node, recursive, modifies, is_constant }))
     }
 
     pub(super) fn cte_scan(&mut self, id: usize) -> Result<Arc<dyn Factory>> {
-        let binding = *self.ctes.get(&id).ok_or_else(|| SqlError::internal(format!("CTE {id} is not in scope")))?;
+        let binding = self.ctes.get_mut(&id).ok_or_else(|| SqlError::internal(format!("CTE {id} is not in scope")))?;
+        binding.is_read = true;
+        let binding = *binding;
         self.side_effects += usize::from(!binding.is_pure);
         for scope in &mut self.scopes {
             // A CTE inside the scope is part of it.
@@ -72,6 +75,7 @@ impl Compiler {
         }
         let slot = self.cte_slot();
         let cte = CteCode { slot, node: Node::hidden(scan), recursive: None, modifies: false, is_constant };
-        Ok(Arc::new(WithCode { ctes: vec![Arc::new(cte)], input: Node::hidden(Arc::new(CteScanCode { slot })) }))
+        let input = Node::hidden(Arc::new(CteScanCode { slot }));
+        Ok(Arc::new(WithCode { ctes: vec![Arc::new(cte)], input, unread: Vec::new() }))
     }
 }

@@ -192,7 +192,7 @@ fn options_are_refused_as_postgres_refuses_them() {
 }
 
 fn output_columns() -> Vec<OutputColumn> {
-    let column = |name: &str, data_type| OutputColumn { name: name.to_owned(), data_type, origin: None };
+    let column = |name: &str, data_type| OutputColumn::new(name, data_type);
     vec![column("a", DataType::INT4), column("b", DataType::TEXT)]
 }
 

@@ -1,5 +1,5 @@
 //! WITH: each query runs only as far as its readers ask, and its rows are kept for all of them. A data-modifying
-//! one runs to its end first.
+//! one runs to its end: before the main statement if something reads it, and otherwise after it, as in PostgreSQL.
 
 use std::sync::Arc;
 
@@ -23,6 +23,8 @@ pub(crate) struct CteCode {
 pub(crate) struct WithCode {
     pub(crate) ctes: Vec<Arc<CteCode>>,
     pub(crate) input: Node,
+    /// The slots of the data-modifying queries that nothing reads, in the order in which they run.
+    pub(crate) unread: Vec<usize>,
 }
 
 /// What an execution keeps of one query of a WITH.
@@ -101,12 +103,18 @@ impl Operator for With {
                     error: None,
                 };
             }
-            for cte in self.code.ctes.iter().filter(|cte| cte.modifies) {
+            for cte in self.code.ctes.iter().filter(|cte| cte.modifies && !self.code.unread.contains(&cte.slot)) {
                 while produce(cte.slot, cx)? {}
             }
             self.input = Some(self.code.input.open(cx));
         }
-        self.input.as_mut().expect("opened above").next(cx, out)
+        if self.input.as_mut().expect("opened above").next(cx, out)? {
+            return Ok(true);
+        }
+        for slot in &self.code.unread {
+            while produce(*slot, cx)? {}
+        }
+        Ok(false)
     }
 }
 

@@ -78,7 +78,9 @@ impl InsertCode {
             writer.insert_proposed(proposed, buffer, cx).map_err(|failure| failure.error)?;
             if self.conflict.is_some() {
                 // RETURNING reads whether the row was updated.
+                let width = row.len();
                 row.push(Datum::Bool(false));
+                add_missing_old_row(&mut row, width, changes);
             }
             changes.add(&row, cx)?;
         }
@@ -103,9 +105,18 @@ impl InsertCode {
         }
         writer.insert_routed(&routed, row, buffer, cx).map_err(|failure| failure.error)?;
         if self.conflict.is_some() {
-            row.insert(row.len() - 1, Datum::Bool(false));
+            let width = row.len() - 1;
+            row.insert(width, Datum::Bool(false));
+            add_missing_old_row(row, width, changes);
         }
         changes.add(row, cx)
+    }
+}
+
+/// Gives a row that an upsert has inserted the layout of an updated one: `width` values, a flag, a locator and the old values.
+fn add_missing_old_row(row: &mut Row, width: usize, changes: &Changes<'_>) {
+    if changes.returns_rows() {
+        row.resize(2 * width + 2, Datum::Null);
     }
 }
 
@@ -155,7 +166,7 @@ impl ConflictAction {
                 new.push(Datum::Bool(true));
                 new.extend_from_slice(&proposed[new.len() - 1..]);
                 if changes.returns_rows() {
-                    // RETURNING finds the old values behind the locator. It does not read those of an inserted row.
+                    // RETURNING finds the old values behind the locator.
                     both.truncate(width);
                     new.resize(both.len() + 2, Datum::Null);
                     new.append(&mut both);

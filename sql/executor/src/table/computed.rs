@@ -9,7 +9,7 @@ use crate::executor::RowProgram;
 use crate::functions::{EvalContext, Volatility};
 use crate::plan::Expr;
 use crate::planner::stored::{BoundIndex, bind};
-use crate::types::{BaseType, DataType, Datum, Row};
+use crate::types::{DataType, Datum, Row};
 
 /// An index's expressions and condition, compiled.
 pub(super) struct CompiledIndex {
@@ -98,7 +98,7 @@ pub fn require_immutable(expr: &Expr, what: &str) -> Result<()> {
         Expr::Call { function, .. } | Expr::Quantified { operator: function, .. } => {
             function.volatility() == Volatility::Immutable && !function.is_session()
         }
-        Expr::Cast { expr, to, .. } => is_immutable_cast(expr.data_type(), *to),
+        Expr::Cast { expr, to, .. } => crate::types::cast::is_immutable(expr.data_type(), *to),
         Expr::Subquery(_) => {
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, format!("cannot use subquery in {what}")));
         }
@@ -115,29 +115,4 @@ pub fn require_immutable(expr: &Expr, what: &str) -> Result<()> {
         }
     });
     result
-}
-
-/// Casts that read the time zone, DateStyle, IntervalStyle or the catalog give something else in another session.
-fn is_immutable_cast(from: DataType, to: DataType) -> bool {
-    use BaseType::{Bpchar, Date, Interval, Name, Text, Time, Timestamp, Timestamptz, Varchar};
-    let text = |data_type: DataType| matches!(data_type.base, Text | Varchar | Bpchar | Name);
-    let moment = |data_type: DataType| matches!(data_type.base, Date | Time | Timestamp | Timestamptz | Interval);
-    let zoned = |data_type: DataType| data_type.base == Timestamptz;
-    let named = |data_type: DataType| {
-        matches!(
-            data_type.base,
-            BaseType::Regclass
-                | BaseType::Regconfig
-                | BaseType::Regdictionary
-                | BaseType::Regproc
-                | BaseType::Regtype
-                | BaseType::Enum
-        )
-    };
-    if from.same_type(to) {
-        return true;
-    }
-    !(text(from) && (moment(to) || named(to))
-        || text(to) && (moment(from) || named(from) || from.base == BaseType::Record)
-        || zoned(from) != zoned(to) && moment(from) && moment(to))
 }

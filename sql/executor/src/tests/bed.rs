@@ -222,7 +222,7 @@ pub(crate) fn ints(values: &[i32]) -> Row {
 }
 
 pub(crate) fn plan(node: Node, columns: usize) -> Plan {
-    let column = OutputColumn { name: "c".to_owned(), data_type: DataType::INT4, origin: None };
+    let column = OutputColumn::new("c", DataType::INT4);
     Plan { node, columns: vec![column; columns], rows: 1.0, startup_cost: 0.0, total_cost: 1.0 }
 }
 

@@ -42,6 +42,10 @@ impl Binder<'_> {
             let converted = self.apply_cast(cast, scalar, to, context)?;
             return self.convert(converted, to, context);
         }
+        // The only built-in cast from an array to another type than text.
+        if context == Context::Explicit && from.same_type(DataType::TEXT.to_array()) && to.same_type(DataType::HSTORE) {
+            return self.named("hstore", vec![scalar]).map(Some);
+        }
         if context == Context::Explicit && from.beneath() != from && !to.has_domain() && from.same_type(to) {
             return self.convert(relabel(scalar, from.beneath()), to, context);
         }
@@ -273,7 +277,7 @@ pub(super) fn beneath_domain(scalar: Scalar) -> Scalar {
 pub(crate) fn fold_cast(scalar: Scalar, eval: &EvalContext) -> Scalar {
     if let Scalar::Cast { expr, to, explicit } = &scalar
         && let Scalar::Literal { value, data_type } = &**expr
-        && resolve::cast_is_immutable(*data_type, *to)
+        && crate::types::cast::is_immutable(*data_type, *to)
         && let Ok(value) = resolve::cast(value, *data_type, *to, *explicit, eval)
     {
         return Scalar::Literal { value, data_type: *to };

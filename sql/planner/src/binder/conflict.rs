@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use syntax::ast::{self, ConflictAction, ConflictKey, ConflictTarget, Expr};
 
-use super::logical::{OnConflict, Scan};
+use super::logical::{ArbiterChoice, OnConflict, Scan};
 use super::names::{Clause, Item, Level, Namespace, Scope};
 use super::scalar::{ColumnId, Scalar};
 use super::write_target::{Write, WriteTarget};
@@ -28,9 +28,10 @@ impl Binder<'_> {
         let mut seen = self.seen(target, &excluded, "excluded", true)?;
         self.record_target(clause.pos, &mut seen.item)?;
         let opened = self.open_target(target, &seen, &excluded, &[]);
+        let mut choice = None;
         let arbiter = match &clause.target {
             None => None,
-            Some(wanted) => Some(self.arbiter(wanted, target)?),
+            Some(wanted) => Some(self.arbiter(wanted, target, &mut choice)?),
         };
         let named = arbiter.iter().flatten();
         if named.clone().any(|index| index.is_exclusion()) && !matches!(clause.action, ConflictAction::Nothing) {
@@ -45,7 +46,12 @@ impl Binder<'_> {
             let key = table.primary_key.iter().flat_map(|key| key.columns.iter().copied());
             let columns: Vec<usize> = match arbiter {
                 None => key.collect(),
-                Some(index) => index.columns.iter().map(|column| column.column).collect(),
+                Some(index) => {
+                    let others = choice.iter().flat_map(|choice| &choice.candidates).map(|(index, _)| index);
+                    let computed = others.chain([index]).flat_map(|index| index.definitions());
+                    let plain = index.columns.iter().filter(|key| key.expression().is_none()).map(|key| key.column);
+                    plain.chain(computed.flat_map(|definition| definition.columns())).collect()
+                }
             };
             columns.into_iter().for_each(|column| self.accesses.read_column(excluded_first + column));
         }
@@ -73,7 +79,8 @@ impl Binder<'_> {
                 Some((assignments, filter))
             }
         };
-        Ok(OnConflict { arbiter, update, updated: self.columns.add(DataType::BOOL, "updated") })
+        self.needs_values |= choice.is_some();
+        Ok(OnConflict { arbiter, choice, update, updated: self.columns.add(DataType::BOOL, "updated") })
     }
 
     /// `xmax` of a row that INSERT returns: 0 for a new row, and the transaction's number for one that DO UPDATE has locked.
@@ -85,8 +92,13 @@ impl Binder<'_> {
         Ok(Scalar::Case { branches, otherwise: Some(Box::new(zero)), data_type: DataType::XID })
     }
 
-    /// The unique index that a conflict target means; `None` is the primary key.
-    fn arbiter(&self, wanted: &ConflictTarget, target: &WriteTarget) -> Result<Option<Arc<Index>>> {
+    /// The unique index that a conflict target means; `None` is the primary key. `choice` is set if parameters decide.
+    fn arbiter(
+        &mut self,
+        wanted: &ConflictTarget,
+        target: &WriteTarget,
+        choice: &mut Option<ArbiterChoice>,
+    ) -> Result<Option<Arc<Index>>> {
         let table = target.table.newest();
         match wanted {
             ConflictTarget::Constraint(name) => {
@@ -106,7 +118,7 @@ impl Binder<'_> {
                 let is_plain = |key: &&ConflictKey| key.collation.is_none() && key.class.is_none();
                 let names: Vec<_> = keys.iter().filter(is_plain).filter_map(|key| key.expr.as_name()).collect();
                 if names.len() < keys.len() || predicate.is_some() {
-                    return self.inferred(keys, predicate.as_ref(), table);
+                    return self.inferred(keys, predicate.as_ref(), table, choice);
                 }
                 let mut wanted = Vec::with_capacity(names.len());
                 for ident in names {
@@ -136,10 +148,16 @@ impl Binder<'_> {
 
     /// The unique index that has the described columns and expressions, in any order, and whose condition follows from the
     /// described one.
-    fn inferred(&self, keys: &[ConflictKey], predicate: Option<&Expr>, table: &Table) -> Result<Option<Arc<Index>>> {
+    fn inferred(
+        &mut self,
+        keys: &[ConflictKey],
+        predicate: Option<&Expr>,
+        table: &Table,
+        choice: &mut Option<ArbiterChoice>,
+    ) -> Result<Option<Arc<Index>>> {
         let bind = |expr: &Expr| bind_over_row(expr, table, None, self.context);
         let wanted: Vec<Scalar> = keys.iter().map(|key| bind(&key.expr)).collect::<Result<_>>()?;
-        let condition: Vec<Scalar> = predicate.into_iter().map(bind).collect::<Result<_>>()?;
+        let condition = predicate.map(|predicate| self.over_row_with_parameters(predicate, table)).transpose()?;
         // All deterministic collations, and all operator classes that accept a key's type, agree on which values are equal.
         let mut collated = Vec::new();
         for (key, bound) in keys.iter().zip(&wanted) {
@@ -161,6 +179,7 @@ impl Binder<'_> {
         {
             return Ok(None);
         }
+        let mut candidates = Vec::new();
         for index in table.indexes.iter().filter(|index| index.unique && index.valid) {
             let bound = crate::planner::stored::BoundIndex::of(index, table, &self.context.eval)?;
             let keys = index.columns.iter().map(|key| match key.expression() {
@@ -172,14 +191,27 @@ impl Binder<'_> {
                 let own = index.collator(at).filter(|collator| !collator.is_deterministic());
                 collated.iter().all(|(bound, rules)| !bound.same(key) || rules.nondeterministic() == own)
             };
-            if matches(&keys)
-                && keys.iter().enumerate().all(compares_alike)
-                && bound.predicate.as_ref().is_none_or(|predicate| implies(&condition, predicate))
-            {
-                return Ok(Some(index.clone()));
+            if !matches(&keys) || !keys.iter().enumerate().all(compares_alike) {
+                continue;
+            }
+            match bound.predicate.as_ref().filter(|predicate| !implies(condition.as_slice(), predicate)) {
+                None => return Ok(Some(index.clone())),
+                Some(predicate) => candidates.push((index.clone(), predicate.clone())),
             }
         }
-        Err(no_arbiter())
+        let condition = condition.filter(|found| found.any(&|part| matches!(part, Scalar::Parameter { .. })));
+        let (condition, (first, _)) = condition.zip(candidates.first().cloned()).ok_or_else(no_arbiter)?;
+        *choice = Some(ArbiterChoice { condition, candidates });
+        Ok(Some(first))
+    }
+}
+
+impl ArbiterChoice {
+    /// The arbiter, once the parameters of the condition have been replaced by their values.
+    pub(crate) fn decide(self) -> Result<Arc<Index>> {
+        let mut candidates = self.candidates.into_iter();
+        let chosen = candidates.find(|(_, predicate)| implies(std::slice::from_ref(&self.condition), predicate));
+        chosen.map(|(index, _)| index).ok_or_else(no_arbiter)
     }
 }
 

@@ -406,6 +406,29 @@ fn replace_keys(scalar: &mut Scalar, keys: &[(ColumnId, Scalar)]) {
         *scalar = Scalar::Column { id: *id, data_type: key.data_type() };
         return;
     }
+    // The binder has folded NOT into such a test, and has merged nested conjunctions.
+    let column = |(id, _): &(ColumnId, Scalar)| Scalar::Column { id: *id, data_type: DataType::BOOL };
+    match scalar {
+        Scalar::IsNull { .. } | Scalar::InList { .. } | Scalar::Distinct { .. } => {
+            let opposite = super::constant::not(scalar.clone());
+            if let Some(key) = keys.iter().find(|(_, key)| key.same_key(&opposite)) {
+                *scalar = Scalar::Not(Box::new(column(key)));
+                return;
+            }
+        }
+        Scalar::And(terms) => {
+            for key in keys {
+                if let Scalar::And(parts) = &key.1
+                    && let Some(at) = terms
+                        .windows(parts.len())
+                        .position(|run| run.iter().zip(parts).all(|(term, part)| part.same_key(term)))
+                {
+                    terms.splice(at..at + parts.len(), [column(key)]);
+                }
+            }
+        }
+        _ => {}
+    }
     scalar.for_each_child_mut(&mut |child| replace_keys(child, keys));
     if let Scalar::Subquery(subquery) = scalar {
         subquery.query.for_each_scalar_deep_mut(&mut |inner| replace_keys(inner, keys));

@@ -305,6 +305,8 @@ impl Binder<'_> {
                 ),
             )
             .with_hint("You will need to rewrite or cast the expression.")
+            // postgres.js prepares the statement again.
+            .with_routine("transformAssignedExpr")
         })
     }
 

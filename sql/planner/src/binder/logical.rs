@@ -208,10 +208,21 @@ pub type ConflictUpdate = (Vec<(usize, Scalar)>, Option<Scalar>);
 #[allow(missing_docs)]
 pub struct OnConflict {
     pub arbiter: Option<Option<Arc<Index>>>,
+    /// Present if the arbiter depends on the values of parameters. `arbiter` is then only the first candidate.
+    pub choice: Option<ArbiterChoice>,
     /// DO UPDATE; none is DO NOTHING.
     pub update: Option<ConflictUpdate>,
     /// For RETURNING: whether the row was updated rather than inserted.
     pub updated: ColumnId,
+}
+
+/// The partial indexes among which a conflict target with parameters chooses. Column *i* of the table has the id *i* here.
+#[derive(Clone, Debug)]
+pub struct ArbiterChoice {
+    /// The WHERE clause of the conflict target.
+    pub condition: Scalar,
+    /// The indexes with the right keys, and their conditions.
+    pub candidates: Vec<(Arc<Index>, Scalar)>,
 }
 
 /// UPDATE.

@@ -224,6 +224,8 @@ pub struct Bound {
     pub writes: bool,
     /// How many CTE ids are in use.
     pub ctes: usize,
+    /// Whether only a plan for the values of its parameters may be run.
+    pub needs_values: bool,
 }
 
 /// Binds one statement.
@@ -238,6 +240,8 @@ pub struct Binder<'c> {
     policies: row_security::Policies,
     inlining: routine_inline::Inlining,
     writes: bool,
+    /// See [`Bound::needs_values`].
+    needs_values: bool,
     /// CTEs in scope, innermost last.
     ctes: Vec<with::CteEntry>,
     next_cte: usize,
@@ -276,6 +280,7 @@ impl<'c> Binder<'c> {
             policies: row_security::Policies::default(),
             inlining: routine_inline::Inlining::default(),
             writes: false,
+            needs_values: false,
             ctes: Vec::new(),
             next_cte: 0,
             next_operand: 0,
@@ -336,6 +341,7 @@ impl<'c> Binder<'c> {
             kind,
             writes: self.writes,
             ctes: self.next_cte,
+            needs_values: self.needs_values,
         })
     }
 

@@ -87,6 +87,12 @@ impl Binder<'_> {
             ([], _) => return Err(misplaced_star()),
             split => split,
         };
+        if data_type.same_type(DataType::HSTORE) && rest.is_empty() {
+            let part =
+                self.part_value(value, DataType::TEXT, &format!("subscripted assignment to \"{name}\" requires"))?;
+            let args = vec![current, self.hstore_key(chain, scope)?, part];
+            return Ok(Scalar::Call { function: assign::key_assignment(), args, data_type });
+        }
         let is_document = data_type.same_type(DataType::JSONB);
         if !is_document && data_type.element().is_none() {
             let shown = data_type.name(&self.context.eval);

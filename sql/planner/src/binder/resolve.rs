@@ -8,7 +8,7 @@ pub(super) use crate::types::cast::{can_cast, cast};
 
 use super::scalar::Scalar;
 use crate::error::{Result, SqlError};
-use crate::types::{BaseType, Category, DataType, Datum, RowType, text};
+use crate::types::{BaseType, DataType, Datum, RowType, text};
 
 /// A resolved scalar call.
 pub(super) type Resolved = crate::functions::Resolved<FunctionRef>;
@@ -25,7 +25,7 @@ impl ResolvedTable {
     /// What its rows are.
     pub fn row_type(&self) -> Arc<RowType> {
         let names = self.function.columns().into_iter().map(|(name, _)| name.to_owned());
-        Arc::new(RowType { relation: None, columns: names.zip(self.columns.iter().copied()).collect() })
+        Arc::new(RowType::new(None, names.zip(self.columns.iter().copied()).collect()))
     }
 }
 
@@ -94,31 +94,6 @@ pub(super) fn is_relabelling(from: DataType, to: DataType) -> bool {
 
 pub(super) fn is_polymorphic(data_type: DataType) -> bool {
     data_type.base.is_polymorphic()
-}
-
-/// Whether a conversion depends on nothing but the value: not on time zone or date style, not on names.
-pub(super) fn cast_is_immutable(from: DataType, to: DataType) -> bool {
-    let plain = |data_type: DataType| {
-        matches!(data_type.category(), Category::Numeric | Category::String | Category::Boolean)
-            && !matches!(
-                data_type.base,
-                BaseType::Regclass
-                    | BaseType::Regtype
-                    | BaseType::Regproc
-                    | BaseType::Regprocedure
-                    | BaseType::Regoper
-                    | BaseType::Regoperator
-                    | BaseType::Regnamespace
-                    | BaseType::Regrole
-                    | BaseType::Regconfig
-                    | BaseType::Regdictionary
-            )
-            && !data_type.array
-            || matches!(data_type.base, BaseType::Uuid | BaseType::Bytea)
-    };
-    let clock =
-        |data_type: DataType| matches!(data_type.base, BaseType::Date | BaseType::Timestamp) && !data_type.array;
-    plain(from) && plain(to) || clock(from) && clock(to)
 }
 
 /// The type whose name a call of one argument may be a cast to.

@@ -124,7 +124,7 @@ impl<'c> Binder<'c> {
             (Some(_), false) => "a column definition list is redundant for a function returning a named composite type",
             (None, false) if is_anonymous => {
                 let columns = self.defined_columns(definitions)?.into_iter().map(|(name, of, _)| (name, of));
-                return Ok(Some(Arc::new(RowType { relation: None, columns: columns.collect() })));
+                return Ok(Some(Arc::new(RowType::new(None, columns.collect()))));
             }
             (None, false) => "a column definition list is only allowed for functions returning \"record\"",
         };

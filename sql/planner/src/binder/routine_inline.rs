@@ -8,7 +8,7 @@ use super::coerce::relabel;
 use super::collation::may_hold_text;
 use super::logical::Rel;
 use super::names::{Clause, Level, Namespace, Scope};
-use super::resolve::{Context, cast_is_immutable};
+use super::resolve::Context;
 use super::routine_call::{BoundCall, argument_name};
 use super::scalar::{ColumnId, Scalar};
 use super::{Binder, fold_cast};
@@ -80,7 +80,7 @@ fn is_immutable(scalar: &Scalar) -> bool {
         Scalar::Call { function, .. } | Scalar::Quantified { operator: function, .. } => {
             function.volatility() != Volatility::Immutable || function.is_session()
         }
-        Scalar::Cast { expr, to, .. } => !cast_is_immutable(expr.data_type(), *to),
+        Scalar::Cast { expr, to, .. } => !crate::types::cast::is_immutable(expr.data_type(), *to),
         other => matches!(other, Scalar::Subquery(_) | Scalar::Parameter { .. }),
     })
 }

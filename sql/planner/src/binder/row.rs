@@ -34,10 +34,10 @@ pub(super) fn row_of(item: &Item) -> Scalar {
     let (data_type, row_type) = match (&item.columns, &item.row) {
         (_, Some(names)) if names.row_type.columns.len() == fields.len() => (names.data_type, names.row_type.clone()),
         (ItemColumns::Table(scan), _) => {
-            (DataType::row_of(scan.table.oid), Arc::new(RowType { relation: Some(scan.table.oid), columns }))
+            (DataType::row_of(scan.table.oid), Arc::new(RowType::new(Some(scan.table.oid), columns)))
         }
         (ItemColumns::Listed(_), _) => {
-            (DataType::RECORD, Arc::new(RowType { relation: item.entry.and_then(|entry| entry.relation), columns }))
+            (DataType::RECORD, Arc::new(RowType::new(item.entry.and_then(|entry| entry.relation), columns)))
         }
     };
     let names = RowNames { data_type, row_type, is_optional: item.marker.is_some() };
@@ -217,6 +217,10 @@ impl Binder<'_> {
             return self.members(value, chain, scope);
         }
         let data_type = value.data_type();
+        if data_type.same_type(DataType::HSTORE) {
+            let key = self.hstore_key(chain, scope)?;
+            return self.operator(Operator::builtin("->"), value, key);
+        }
         if let ([Step::Index(index)], true) = (chain, data_type.same_type(DataType::NAME)) {
             let position = self.expr(index, scope)?;
             let position = self.coerce(position, DataType::INT4, Context::Assignment)?;
@@ -244,6 +248,16 @@ impl Binder<'_> {
     fn members(&mut self, document: Scalar, chain: &[Step], scope: &Scope<'_>) -> Result<Scalar> {
         let path = self.json_path(chain, scope)?;
         self.operator(Operator::builtin("#>"), document, path)
+    }
+
+    /// The subscript of an hstore.
+    pub(super) fn hstore_key(&mut self, chain: &[Step], scope: &Scope<'_>) -> Result<Scalar> {
+        let [Step::Index(index)] = chain else {
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "hstore allows only one subscript"));
+        };
+        let key = self.expr(index, scope)?;
+        let mismatch = || SqlError::new(SqlState::DATATYPE_MISMATCH, "hstore subscript must have type text");
+        self.try_coerce(key, DataType::TEXT, Context::Assignment)?.ok_or_else(|| self.place(mismatch(), index.start()))
     }
 
     /// Subscripts of a jsonb as a path of texts.

@@ -59,10 +59,14 @@ fn bind_table_columns(
     target: Option<DataType>,
     context: &PlanContext<'_>,
 ) -> Result<(Scalar, OutputCollation)> {
-    let name = |column: &Column| if column.dropped { String::new() } else { column.name.clone() };
-    let columns: Vec<_> = table.columns.iter().map(|column| (name(column), column.data_type)).collect();
-    let collations: Vec<_> = table.columns.iter().map(|column| column.collation).collect();
+    let (columns, collations) = columns_of(table);
     bind_columns(expr, ScalarColumns { relation: &table.name, columns: &columns }, &collations, target, context)
+}
+
+/// The names and types of a table's columns, and their collations.
+fn columns_of(table: &Table) -> (Vec<(String, DataType)>, Vec<Option<Oid>>) {
+    let name = |column: &Column| if column.dropped { String::new() } else { column.name.clone() };
+    table.columns.iter().map(|column| ((name(column), column.data_type), column.collation)).unzip()
 }
 
 fn bind_columns(
@@ -72,17 +76,46 @@ fn bind_columns(
     target: Option<DataType>,
     context: &PlanContext<'_>,
 ) -> Result<(Scalar, OutputCollation)> {
-    let mut binder = Binder::new(context);
-    binder.has_source = false;
-    collations.iter().enumerate().for_each(|(id, collation)| binder.declare_collation(id, *collation));
+    let mut binder = Binder::for_row(collations, context);
     let mut scalar = binder.over_columns(expr, columns, target)?;
     let collation = binder.apply_collations_in(&mut scalar)?;
     Ok((scalar, collation))
 }
 
-impl Binder<'_> {
+impl<'c> Binder<'c> {
+    fn for_row(collations: &[Option<Oid>], context: &'c PlanContext<'c>) -> Self {
+        let mut binder = Binder { has_source: false, ..Binder::new(context) };
+        collations.iter().enumerate().for_each(|(id, collation)| binder.declare_collation(id, *collation));
+        binder
+    }
+
+    /// As [`bind_over_row`], for an expression that may read the parameters of this statement.
+    pub(super) fn over_row_with_parameters(&mut self, expr: &ast::Expr, table: &Table) -> Result<Scalar> {
+        let (columns, collations) = columns_of(table);
+        let mut inner = Binder { parameters: self.parameters.clone(), ..Binder::for_row(&collations, self.context) };
+        let mut scalar =
+            inner.row_expression(expr, ScalarColumns { relation: &table.name, columns: &columns }, None)?;
+        inner.apply_collations_in(&mut scalar)?;
+        self.parameters = inner.parameters;
+        Ok(scalar)
+    }
+
     /// Binds an expression over a row, as the first thing that this binder binds.
     pub(super) fn over_columns(
+        &mut self,
+        expr: &ast::Expr,
+        columns: ScalarColumns<'_>,
+        target: Option<DataType>,
+    ) -> Result<Scalar> {
+        let scalar = self.row_expression(expr, columns, target)?;
+        // The statement that the expression is bound for may have parameters of its own.
+        if scalar.any(&|part| matches!(part, Scalar::Parameter { .. })) {
+            return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, "there is no parameter $1"));
+        }
+        Ok(scalar)
+    }
+
+    fn row_expression(
         &mut self,
         expr: &ast::Expr,
         columns: ScalarColumns<'_>,
@@ -110,7 +143,7 @@ impl Binder<'_> {
                 format!("cannot use subquery in {}", clause.name().trim_end_matches('s')),
             ));
         }
-        let scalar = match target {
+        Ok(match target {
             None => self.settle(scalar)?,
             Some(target) => {
                 let from = scalar.data_type();
@@ -126,11 +159,6 @@ impl Binder<'_> {
                     )
                 })?
             }
-        };
-        // The statement that the expression is bound for may have parameters of its own.
-        if scalar.any(&|part| matches!(part, Scalar::Parameter { .. })) {
-            return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, "there is no parameter $1"));
-        }
-        Ok(scalar)
+        })
     }
 }

@@ -52,7 +52,7 @@ impl Binder<'_> {
         let has_group_by = !select.group_by.is_empty();
         let mut groups = self.group_by(select, &mut items, &scope)?;
         let mut having = match &select.having {
-            Some(condition) => self.conjuncts(condition, &scope.in_clause(Clause::Having), "HAVING")?,
+            Some(condition) => vec![self.condition(condition, &scope.in_clause(Clause::Having), "HAVING")?],
             None => Vec::new(),
         };
         let mut sort: Vec<(Target, &ast::OrderBy)> = Vec::new();
@@ -112,7 +112,9 @@ impl Binder<'_> {
         if !level.groupings.borrow().is_empty() {
             return Err(ungrouped_arguments());
         }
-        rel = rel.filtered(having);
+        // It is split only now, because a conjunction may be a key of the groups.
+        let conjuncts = |condition| if let Scalar::And(terms) = condition { terms } else { vec![condition] };
+        rel = rel.filtered(having.into_iter().flat_map(conjuncts).collect());
         let windows = level.windows.take();
         let is_set = |id: ColumnId| level.sets.borrow().iter().any(|set| set.column == id);
         let mut reads_set = false;

@@ -123,7 +123,8 @@ impl Binder<'_> {
         };
         self.check_row_width(left.len(), output.len(), pos)?;
         if left.len() > 1 && !matches!(operator.symbol, "=" | "<>") {
-            return Err(self.place(SqlError::unsupported("ordering of rows with ANY or ALL"), pos));
+            let query = Query { rel, output };
+            return self.ordered_rows(left, operator, query, all).map_err(|error| self.place(error, pos));
         }
         let mut operators: Vec<FunctionRef> = Vec::with_capacity(left.len());
         let mut coerced = Vec::with_capacity(left.len());
@@ -133,6 +134,11 @@ impl Binder<'_> {
             let data_type = self.columns.infos[column.id].data_type;
             let resolved = self.resolve_operator(operator, Some(value.data_type()), data_type);
             let resolved = resolved.map_err(|error| self.place(error, pos))?;
+            if !resolved.result.same_type(DataType::BOOL) {
+                let found = resolved.result.name(&self.context.eval);
+                let message = format!("row comparison operator must yield type boolean, not type {found}");
+                return Err(self.place(SqlError::new(SqlState::DATATYPE_MISMATCH, message), pos));
+            }
             coerced.push(self.coerce(value, resolved.args[0], resolve::Context::Implicit)?);
             let read = self.columns.scalar(column.id);
             match self.coerce(read, resolved.args[1], resolve::Context::Implicit)? {
@@ -148,6 +154,19 @@ impl Binder<'_> {
         rel = rel.mapped(converted);
         let kind = SubqueryKind::Quantified { left: coerced, operators, all };
         Ok(Scalar::Subquery(Box::new(Subquery { kind, query: rel, output: columns, data_type: DataType::BOOL })))
+    }
+
+    /// `(a, b) < ANY|ALL (query)`, as `true = ANY|ALL` of the comparisons with each row of the query.
+    fn ordered_rows(&mut self, left: Vec<Scalar>, operator: Operator<'_>, query: Query, all: bool) -> Result<Scalar> {
+        if left.iter().any(Scalar::is_volatile) {
+            return Err(SqlError::unsupported("ordering of a volatile row with ANY or ALL"));
+        }
+        let right = query.output.iter().map(|output| self.columns.scalar(output.id)).collect();
+        let (compared, id) = (self.compare_rows(operator, left, right)?, self.columns.add(DataType::BOOL, "compared"));
+        let equal = resolve::builtin_operator("=", Some(DataType::BOOL), DataType::BOOL)?.function;
+        let kind = SubqueryKind::Quantified { left: vec![Scalar::bool(true)], operators: vec![equal], all };
+        let query = query.rel.mapped(vec![(id, compared)]);
+        Ok(Scalar::Subquery(Box::new(Subquery { kind, query, output: vec![id], data_type: DataType::BOOL })))
     }
 
     /// 42601 unless a subquery has as many columns as the row that it is compared with.

@@ -138,11 +138,29 @@ impl Binder<'_> {
         if mentions(left, name)? {
             return Err(recursion::misplaced(name, "within its non-recursive term"));
         }
-        let outer = self.ctes.len();
-        if whole.with.is_some() {
-            return Err(SqlError::unsupported("WITH inside a recursive query"));
+        if whole
+            .with
+            .iter()
+            .flat_map(|with| &with.ctes)
+            .try_fold(false, |any, cte| mentions(&cte.body, name).map(|found| any || found))?
+        {
+            return Err(recursion::misplaced(name, "within a subquery"));
         }
-        let base = self.query(left, parent, false)?;
+        let outer = self.ctes.len();
+        // Each term gets its own copy of a WITH at the head, which is the same only if its queries are not volatile.
+        let term_of = |binder: &mut Self, term: &ast::Query| {
+            let bound = binder.with_ctes(&whole.with, parent, |binder| binder.query(term, parent, false))?;
+            match &bound.rel {
+                Rel::With { ctes, .. } if whole.with.is_some() && ctes.iter().any(|cte| cte.query.is_volatile()) => {
+                    Err(SqlError::unsupported("a volatile WITH query at the head of a recursive query"))
+                }
+                _ => Ok(bound),
+            }
+        };
+        if whole.with.is_some() && self.recorder.is_some() {
+            return Err(SqlError::unsupported("WITH at the head of a recursive query in a stored definition"));
+        }
+        let base = term_of(self, left)?;
         let types: Vec<DataType> = base
             .output
             .iter()
@@ -167,21 +185,25 @@ impl Binder<'_> {
             working: true,
             traversal,
         });
-        let term = self.query(right, parent, false)?;
+        let term = term_of(self, right)?;
         recursion::check_term(&term.rel, id, name)?;
         if term.output.len() != types.len() {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, "each UNION query must have the same number of columns"));
         }
         for (position, (column, base)) in term.output.iter().zip(&types).enumerate() {
             let found = self.columns.infos[column.id].data_type;
-            if !found.same_type(*base) && !found.is_unknown() && !super::resolve::is_relabelling(found, *base) {
+            if found.is_unknown() || super::resolve::is_relabelling(found, *base) {
+                continue;
+            }
+            let overall = crate::functions::common_type(&[*base, found], "UNION", &self.context.eval)?;
+            if !overall.same_type(*base) {
                 return Err(SqlError::new(
                     SqlState::DATATYPE_MISMATCH,
                     format!(
                         "recursive query \"{name}\" column {} has type {} in non-recursive term but type {} overall",
                         position + 1,
                         base.name(&self.context.eval),
-                        found.name(&self.context.eval)
+                        overall.name(&self.context.eval)
                     ),
                 )
                 .with_hint("Cast the output of the non-recursive term to the correct type."));

@@ -105,8 +105,11 @@ impl Planner<'_> {
                 })
         };
         let have_triggers = descendants.iter().any(|member| !member.triggers.is_empty());
+        let mut checks = descendants.iter().flat_map(|member| &member.checks);
+        let checks_call_routines = checks.any(|check| check.expression.calls_routines());
         Some(Members {
             have_triggers,
+            checks_call_routines,
             events: events.to_vec(),
             assigned: assigned.to_vec(),
             are_quick: !have_triggers && has_plain_key(table) && descendants.iter().all(is_quick),

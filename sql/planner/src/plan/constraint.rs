@@ -70,6 +70,8 @@ pub struct Members {
     pub are_quick: bool,
     /// Whether any of them has a trigger.
     pub have_triggers: bool,
+    /// Whether a CHECK constraint of any of them calls a user-defined function.
+    pub checks_call_routines: bool,
     /// The kinds of changes that the statement makes.
     pub events: Vec<crate::catalog::TriggerEvent>,
     /// The columns of the table that its updates assign.

@@ -54,6 +54,15 @@ pub struct OutputColumn {
     pub data_type: DataType,
     /// Table OID and attribute number, where it is a plain column (RowDescription tells it).
     pub origin: Option<(u32, i16)>,
+    /// For a result column of a statement, its collation where that is not the one of its type.
+    pub collation: Option<u32>,
+}
+
+impl OutputColumn {
+    /// A computed column.
+    pub fn new(name: impl Into<String>, data_type: DataType) -> Self {
+        Self { name: name.into(), data_type, origin: None, collation: None }
+    }
 }
 
 /// A predicate that an inverted index answers: `column operator value`.

@@ -31,7 +31,7 @@ impl CachedPlan {
 /// The result columns of a CALL: the output parameters.
 pub(crate) fn procedure_columns(call: &Routine) -> Option<Arc<[OutputColumn]>> {
     let columns = call.row_type.as_ref()?.columns.iter().cloned();
-    Some(columns.map(|(name, data_type)| OutputColumn { name, data_type, origin: None }).collect())
+    Some(columns.map(|(name, data_type)| OutputColumn::new(name, data_type)).collect())
 }
 
 impl Nested<'_> {

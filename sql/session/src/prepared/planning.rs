@@ -125,7 +125,7 @@ impl Runner {
         let (planned, bound) = made?;
         let dependencies = PlanDependencies::new(&planned, reads, environment.clone(), &catalog);
         let mut plan = CachedPlan::new(planned, Arc::new(dependencies), &context.eval)?;
-        plan.bound = bound.filter(|_| !plan.small);
+        plan.bound = bound.filter(|bound| !plan.small || bound.needs_values);
         plan.sizes = sizes.guesses();
         Ok(plan)
     }

@@ -77,7 +77,7 @@ impl ResultForm {
             }
         }
         let columns = columns.iter().map(|column| (column.name.clone(), column.data_type)).collect();
-        Ok(Self::Fields(Arc::new(RowType { relation: None, columns })))
+        Ok(Self::Fields(Arc::new(RowType::new(None, columns))))
     }
 
     /// The value that a row gives.

@@ -208,6 +208,9 @@ pub struct Unsupported {
 }
 
 impl Unsupported {
+    /// The [`Unsupported::feature`] of the one refused statement that ends a transaction block.
+    pub const PREPARE_TRANSACTION: &str = "PREPARE TRANSACTION";
+
     /// The 0A000 that names the feature.
     pub fn error(&self) -> SqlError {
         SqlError::unsupported(&self.feature)

@@ -74,7 +74,7 @@ impl Parser<'_> {
     pub(crate) fn two_phase_statement(&mut self) -> Result<Statement> {
         let start = self.pos();
         let command = self.expect_one_of(&[
-            (Kw::Prepare, "PREPARE TRANSACTION"),
+            (Kw::Prepare, Unsupported::PREPARE_TRANSACTION),
             (Kw::Commit, "COMMIT PREPARED"),
             (Kw::Rollback, "ROLLBACK PREPARED"),
         ])?;

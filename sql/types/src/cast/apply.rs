@@ -281,6 +281,7 @@ fn to_string(value: &Datum, from: DataType, to: DataType, context: &EvalContext)
             text::to_string(value, from, context)?.into()
         }
         Datum::Text(text) | Datum::Bpchar(text) | Datum::Citext(text) | Datum::Json(text) => text.clone(),
+        Datum::Bool(_) if to.base == BaseType::Name => text::to_string(value, from, context)?.into(),
         Datum::Bool(value) => if *value { "true" } else { "false" }.into(),
         Datum::Int4(value) if to.base == BaseType::InternalChar => {
             let code = i8::try_from(*value)

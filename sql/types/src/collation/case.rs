@@ -40,6 +40,15 @@ pub fn lower(text: &str, rules: &str) -> String {
     }
 }
 
+/// `casefold`
+pub fn fold(text: &str, rules: &str) -> String {
+    match is_ascii_enough(text, rules) {
+        true => text.to_ascii_lowercase(),
+        false if is_turkic(rules) => CaseMapper::new().fold_turkic_string(text).into_owned(),
+        false => CaseMapper::new().fold_string(text).into_owned(),
+    }
+}
+
 /// `upper`
 pub fn upper(text: &str, rules: &str) -> String {
     match is_ascii_enough(text, rules) {

@@ -10,7 +10,7 @@ const VERSION: u8 = 1;
 
 /// `ltree`
 pub static LTREE: ExtensionType = ExtensionType {
-    info: TypeInfo::variable(BaseType::Ltree, "ltree", 9105),
+    info: TypeInfo::variable(BaseType::Ltree, "ltree", 15_105),
     input: |text, _| ltree::parse(text),
     output: |value, _, out| out.push_str(&ltree::format(value)),
     receive: |message| receive(ltree::parse, message),
@@ -22,7 +22,7 @@ pub static LTREE: ExtensionType = ExtensionType {
 
 /// `lquery`
 pub static LQUERY: ExtensionType = ExtensionType {
-    info: TypeInfo::variable(BaseType::Lquery, "lquery", 9107),
+    info: TypeInfo::variable(BaseType::Lquery, "lquery", 15_107),
     input: |text, _| pattern::parse(text),
     output: |value, _, out| out.push_str(&String::from_utf8_lossy(value)),
     receive: |message| receive(pattern::parse, message),
@@ -35,7 +35,7 @@ pub static LQUERY: ExtensionType = ExtensionType {
 
 /// `ltxtquery`
 pub static LTXTQUERY: ExtensionType = ExtensionType {
-    info: TypeInfo::variable(BaseType::Ltxtquery, "ltxtquery", 9109),
+    info: TypeInfo::variable(BaseType::Ltxtquery, "ltxtquery", 15_109),
     input: |text, _| word_query::parse(text),
     receive: |message| receive(word_query::parse, message),
     modifier: None,

@@ -40,6 +40,11 @@ pub fn member_assignment() -> FunctionRef {
     FunctionRef::builtin(&MEMBER)
 }
 
+/// What the binder makes of an assignment to a key of an hstore. Its arguments are the hstore, the key and the value.
+pub fn key_assignment() -> FunctionRef {
+    FunctionRef::builtin(&super::hstore::ASSIGN_KEY)
+}
+
 fn wrong_subscripts() -> SqlError {
     SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, "wrong number of array subscripts")
 }

@@ -29,6 +29,7 @@ pub static NONDETERMINISTIC: ScalarFunction = scalar("nondeterministic collation
 /// The functions that map case. The second argument names the rules.
 pub static LOWER: ScalarFunction = scalar("lower", &[T::TEXT; 2], T::TEXT, |_, args| map_case(args, case::lower));
 static UPPER: ScalarFunction = scalar("upper", &[T::TEXT; 2], T::TEXT, |_, args| map_case(args, case::upper));
+static CASEFOLD: ScalarFunction = scalar("casefold", &[T::TEXT; 2], T::TEXT, |_, args| map_case(args, case::fold));
 static INITCAP: ScalarFunction = scalar("initcap", &[T::TEXT; 2], T::TEXT, |_, args| map_case(args, case::initcap));
 
 fn map_case(args: &[Datum], map: fn(&str, &str) -> String) -> Result<Datum> {
@@ -103,6 +104,7 @@ impl<F: Builtin> FunctionRef<F> {
                 "array_position" | "array_positions" | "array_remove" | "array_replace" => CollationUse::Equality,
                 "lower" if self.args() == [T::TEXT] => CollationUse::Case(&LOWER),
                 "upper" if self.args() == [T::TEXT] => CollationUse::Case(&UPPER),
+                "casefold" if self.args() == [T::TEXT] => CollationUse::Case(&CASEFOLD),
                 "initcap" if self.args() == [T::TEXT] => CollationUse::Case(&INITCAP),
                 "position" | "strpos" | "replace" | "split_part" | "starts_with" | "^@" | "string_to_array"
                 | "string_to_table" => CollationUse::Match("substring searches"),
@@ -117,7 +119,7 @@ impl<F: Builtin> FunctionRef<F> {
 impl FunctionRef {
     /// Whether it maps case by the rules that its second argument names.
     pub fn is_case_mapping(&self) -> bool {
-        [&LOWER, &UPPER, &INITCAP].into_iter().any(|function| self.is(function))
+        [&LOWER, &UPPER, &CASEFOLD, &INITCAP].into_iter().any(|function| self.is(function))
     }
 }
 

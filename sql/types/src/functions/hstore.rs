@@ -34,6 +34,18 @@ fn keys(datum: &Datum) -> Result<Vec<&str>> {
     array(datum)?.elements.iter().filter(|key| !key.is_null()).map(string).collect()
 }
 
+/// `h[key] := value`. A NULL hstore counts as empty.
+pub(super) static ASSIGN_KEY: ScalarFunction =
+    scalar("hstore_assign", &[T::HSTORE, T::TEXT, T::TEXT], T::HSTORE, |_, args| {
+        if args[1].is_null() {
+            let message = "hstore subscript in assignment must not be null";
+            return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
+        }
+        let pair = with_key(&args[1], &args[2])?;
+        if args[0].is_null() { Ok(pair) } else { joined(&args[0], &pair) }
+    })
+    .nullable();
+
 fn texts(elements: Vec<Datum>) -> Result<Datum> {
     Ok(Datum::Array(Arc::new(Array::one_dimensional(T::TEXT, elements))))
 }
@@ -129,7 +141,9 @@ twice! {
     "slice_array" "->" &[T::HSTORE, TEXTS], TEXTS, |_, args| {
         let map = map(&args[0])?;
         let found = |key: &Datum| Ok(if key.is_null() { Datum::Null } else { text(map.get(string(key)?)) });
-        texts(array(&args[1])?.elements.iter().map(found).collect::<Result<_>>()?)
+        let keys = array(&args[1])?;
+        let elements = keys.elements.iter().map(found).collect::<Result<_>>()?;
+        Ok(Datum::Array(Arc::new(Array { element: T::TEXT, dimensions: keys.dimensions.clone(), elements })))
     };
     "hs_concat" "||" &[T::HSTORE, T::HSTORE], T::HSTORE, |_, args| joined(&args[0], &args[1]);
     "exist" "?" &[T::HSTORE, T::TEXT], T::BOOL, |_, args| Ok(Datum::Bool(map(&args[0])?.contains_key(string(&args[1])?)));

@@ -139,7 +139,12 @@ fn count(text: &str) -> Datum {
 
 /// Lower case, one character for each.
 pub(crate) fn lower(text: &str) -> String {
-    if text.is_ascii() { text.to_ascii_lowercase() } else { text.chars().map(|c| one(c, c.to_lowercase())).collect() }
+    if text.is_ascii() { text.to_ascii_lowercase() } else { text.chars().map(lower_character).collect() }
+}
+
+/// The simple lower-case mapping. It differs from the full one only for `İ`, to which that adds a combining dot.
+pub(crate) fn lower_character(character: char) -> char {
+    character.to_lowercase().next().unwrap_or(character)
 }
 
 /// Upper case, one character for each.
@@ -159,7 +164,7 @@ fn one(character: char, mut mapped: impl Iterator<Item = char>) -> char {
 pub(crate) fn initcap(text: &str) -> String {
     let mut inside = false;
     let change = |c: char| {
-        let changed = if inside { one(c, c.to_lowercase()) } else { one(c, c.to_uppercase()) };
+        let changed = if inside { lower_character(c) } else { one(c, c.to_uppercase()) };
         inside = c.is_alphanumeric();
         changed
     };

@@ -128,7 +128,7 @@ pub fn trigrams(text: &str) -> BTreeSet<Trigram> {
 fn add(word: &str, starts: bool, ends: bool, found: &mut impl Extend<Trigram>) {
     let blanks = |known: bool, count| std::iter::repeat_n(' ', if known { count } else { 0 });
     let padded: Vec<char> =
-        blanks(starts, 2).chain(word.chars().flat_map(char::to_lowercase)).chain(blanks(ends, 1)).collect();
+        blanks(starts, 2).chain(word.chars().map(super::string::lower_character)).chain(blanks(ends, 1)).collect();
     found.extend(padded.windows(3).map(|window| [window[0], window[1], window[2]]));
 }
 

@@ -17,10 +17,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("is_normalized", &[T::TEXT, T::TEXT], T::BOOL, is_normalized),
     scalar("unistr", &[T::TEXT], T::TEXT, |_, args| unescape(string(&args[0])?).map(Datum::text)),
     // Character by character, as `lower` under a collation of the C library.
-    scalar("casefold", &[T::TEXT], T::TEXT, |_, args| {
-        let fold = |character: char| character.to_lowercase().next().unwrap_or(character);
-        Ok(Datum::text(string(&args[0])?.chars().map(fold).collect::<String>()))
-    }),
+    scalar("casefold", &[T::TEXT], T::TEXT, |_, args| Ok(Datum::text(super::string::lower(string(&args[0])?)))),
 ];
 
 fn normalized(args: &[Datum]) -> Result<Cow<'_, str>> {

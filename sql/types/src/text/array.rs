@@ -32,6 +32,10 @@ pub fn parse_array(text: &str, data_type: DataType, context: &EvalContext) -> Re
             let message = "upper bound cannot be less than lower bound";
             return Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message));
         }
+        if upper == i32::MAX {
+            let message = format!("array upper bound is too large: {upper}");
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+        }
         bounds.push(((i64::from(upper) - i64::from(lower) + 1) as u32, lower));
         rest = after.trim_start_matches(is_blank);
     }

@@ -26,6 +26,9 @@ fn built_in_type(text: &str) -> Result<DataType> {
     if !text.contains('"') {
         return DataType::from_name(text);
     }
+    if let Some(element) = text.trim_end().strip_suffix("[]") {
+        return built_in_type(element.trim_end_matches("[]")).map(DataType::to_array);
+    }
     match split_qualified_name(text)?.as_slice() {
         [name] | [_, name] if name == "char" => Ok(DataType::INTERNAL_CHAR),
         [name] => DataType::from_name(name),

@@ -3,7 +3,9 @@
 
 use std::collections::VecDeque;
 use std::ops::Range;
+use std::sync::LazyLock;
 
+use fancy_regex::Regex;
 use icu_normalizer::properties::CanonicalCombiningClassMapBorrowed;
 
 macro_rules! token_types {
@@ -84,7 +86,7 @@ impl<'a> Iterator for Tokens<'a> {
             '<' => self.tag(start + 1).map(|end| (T::Tag, end)),
             _ if self.in_script => None,
             '0'..='9' => Some(self.digits_first(start)),
-            _ if first.is_alphabetic() => Some(self.host_or_email(start).unwrap_or_else(|| self.word(start))),
+            _ if is_letter(first) => Some(self.host_or_email(start).unwrap_or_else(|| self.word(start))),
             '-' | '+' => self.signed(start),
             '&' => self.entity(start + 1).map(|end| (T::Entity, end)),
             '~' | '/' => self.path(start),
@@ -101,7 +103,14 @@ impl<'a> Iterator for Tokens<'a> {
 }
 
 fn is_alphanumeric(character: char) -> bool {
-    character.is_ascii_digit() || character.is_alphabetic()
+    character.is_ascii_digit() || is_letter(character)
+}
+
+/// Letters, among which the C library counts the decimal digits outside ASCII.
+fn is_letter(character: char) -> bool {
+    static DIGIT: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\p{Nd}").expect("the pattern is valid"));
+    let is_digit = || matches!(DIGIT.is_match(character.encode_utf8(&mut [0; 4])), Ok(true));
+    character.is_alphabetic() || !character.is_ascii() && character.is_numeric() && is_digit()
 }
 
 /// Letters, digits and combining marks.

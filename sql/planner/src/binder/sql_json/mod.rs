@@ -65,8 +65,18 @@ impl Binder<'_> {
     /// JSON_OBJECT or JSON_ARRAY as a json, and whether a value is a jsonb.
     fn json_constructor(&mut self, call: &JsonCall, pos: Pos, scope: &Scope<'_>) -> Result<(Scalar, bool)> {
         if let Some(query) = &call.query {
-            let elements = self.array_subquery(query, pos, scope)?;
+            let mut elements = self.array_subquery(query, pos, scope)?;
             let has_jsonb = elements.data_type().base == BaseType::Jsonb;
+            // An array of arrays takes neither NULL nor different lengths, so each becomes a document first.
+            if let Scalar::Subquery(subquery) = &mut elements
+                && self.columns.infos[subquery.output[0]].data_type.array
+            {
+                let document = self.named("to_json", vec![self.columns.scalar(subquery.output[0])])?;
+                let id = self.columns.add(DataType::JSON, "to_json");
+                subquery.query =
+                    std::mem::replace(&mut subquery.query, super::logical::Rel::unit()).mapped(vec![(id, document)]);
+                (subquery.output, subquery.data_type) = (vec![id], DataType::JSON.to_array());
+            }
             return Ok((self.json_form(Form::Elements, vec![elements], DataType::JSON), has_jsonb));
         }
         let mut args = vec![Scalar::bool(call.absent_on_null), Scalar::bool(call.unique_keys)];

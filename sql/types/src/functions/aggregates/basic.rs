@@ -172,7 +172,7 @@ impl AggregateState for Floats {
     }
 }
 
-fn check_overflow(finite_before: bool, infinite_after: bool) -> Result<()> {
+pub(super) fn check_overflow(finite_before: bool, infinite_after: bool) -> Result<()> {
     if finite_before && infinite_after {
         return Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "value out of range: overflow"));
     }

@@ -3,6 +3,7 @@
 use super::super::operators::mistyped;
 use super::super::{AggregateFunction, AggregateState, EvalContext};
 use super::aggregate;
+use super::basic::check_overflow;
 use crate::error::Result;
 use crate::types::{DataType, Datum, Numeric};
 
@@ -72,11 +73,13 @@ impl AggregateState for FloatSquares {
             return Ok(());
         }
         let value = args[0].as_f64().ok_or_else(|| mistyped("variance", args))?;
+        let was_finite = self.sum.is_finite() && value.is_finite();
         self.count += 1.0;
         self.sum += value;
         if self.count > 1.0 {
             let difference = value * self.count - self.sum;
             self.spread += difference * difference / (self.count * (self.count - 1.0));
+            check_overflow(was_finite, self.sum.is_infinite() || self.spread.is_infinite())?;
         } else if !value.is_finite() {
             self.spread = f64::NAN;
         }
@@ -117,6 +120,7 @@ impl AggregateState for Pairs {
         let (Some(y), Some(x)) = (args[0].as_f64(), args[1].as_f64()) else {
             return Err(mistyped("a regression aggregate", args));
         };
+        let was_finite = [self.sum_x, self.sum_y, x, y].into_iter().all(f64::is_finite);
         self.count += 1.0;
         self.sum_x += x;
         self.sum_y += y;
@@ -126,6 +130,8 @@ impl AggregateState for Pairs {
             self.spread_x += from_x * from_x * scale;
             self.spread_y += from_y * from_y * scale;
             self.spread_xy += from_x * from_y * scale;
+            let sums = [self.sum_x, self.sum_y, self.spread_x, self.spread_y, self.spread_xy];
+            check_overflow(was_finite, sums.into_iter().any(f64::is_infinite))?;
         } else {
             let spread = |finite: bool| if finite { 0.0 } else { f64::NAN };
             (self.spread_x, self.spread_y) = (spread(x.is_finite()), spread(y.is_finite()));

@@ -3,6 +3,7 @@
 //! In lax mode arrays are opened where an item is wanted, single items count as arrays of one, and what is not there is
 //! nothing instead of an error. Within conditions an error makes the answer unknown.
 
+use std::cell::Cell;
 use std::cmp::Ordering;
 
 use serde_json::{Map, Number, Value};
@@ -21,6 +22,8 @@ struct Run<'a> {
     strict: bool,
     /// Present if comparisons may use the session's time zone.
     zone: Option<&'a EvalContext>,
+    /// The number of objects that `.keyvalue()` has taken apart, which is the `id` of the next.
+    objects: Cell<u64>,
 }
 
 /// Where an expression stands: the item that `@` means, and the length of the array whose subscript is evaluated.
@@ -40,7 +43,7 @@ pub(super) fn run(
     zone: Option<&EvalContext>,
     found: &mut Vec<Value>,
 ) -> Result<()> {
-    let run = Run { root, variables, strict: path.strict, zone };
+    let run = Run { root, variables, strict: path.strict, zone, objects: Cell::new(0) };
     let result = run.collect(&path.expr, Place { current: root, length: None, lenient: false }, found);
     for item in found {
         if let Some(moment) = Moment::of(item) {
@@ -52,7 +55,7 @@ pub(super) fn run(
 
 /// Whether a path leads to any item.
 pub(super) fn exists(path: &JsonPath, root: &Value, variables: &Value, zone: Option<&EvalContext>) -> Result<bool> {
-    let run = Run { root, variables, strict: path.strict, zone };
+    let run = Run { root, variables, strict: path.strict, zone, objects: Cell::new(0) };
     run.exists(&path.expr, Place { current: root, length: None, lenient: false })
 }
 
@@ -367,9 +370,10 @@ impl Run<'_> {
                 return error(SqlState::NON_NUMERIC_SQL_JSON_ITEM, message);
             }
             (PathMethod::KeyValue, Value::Object(map)) => {
+                let id = self.objects.replace(self.objects.get() + 1);
                 let pair = |(key, value): (&String, &Value)| {
                     let mut pair = Map::with_capacity(3);
-                    pair.insert("id".to_owned(), Value::Number(Number::from(0)));
+                    pair.insert("id".to_owned(), Value::Number(Number::from(id)));
                     pair.insert("key".to_owned(), Value::String(key.clone()));
                     pair.insert("value".to_owned(), value.clone());
                     Value::Object(pair)

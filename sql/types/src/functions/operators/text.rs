@@ -2,6 +2,7 @@
 
 use super::super::define::bytea;
 use super::super::pattern::{Options, Pattern};
+use super::super::string::lower;
 use super::super::{EvalContext, ScalarFunction};
 use super::{mistyped, operator};
 use crate::error::{Result, SqlError, SqlState};
@@ -105,7 +106,7 @@ fn character_bytes(first: u8) -> usize {
 }
 
 fn ilike(text: &str, pattern: &str) -> Result<bool> {
-    like(&text.to_lowercase(), &pattern.to_lowercase())
+    like(&lower(text), &lower(pattern))
 }
 
 fn matches_pattern(text: &str, pattern: &str, ignore_case: bool) -> Result<bool> {

@@ -130,7 +130,9 @@ pub(super) fn query(context: &EvalContext, args: &[Datum], types: &[DataType]) -
         Ok(Some(match &item {
             Value::String(text) if flags.omits_quotes => text::parse(text, to, context)?,
             _ if to.same_type(DataType::JSONB) => Datum::Jsonb(Arc::new(item)),
-            Value::Null if !is_document(to) => Datum::Null,
+            Value::Null if to.array || to.is_record() => Datum::Null,
+            // With its quotes, a string is no array or row.
+            Value::String(_) => text::parse(&printed(&item), to, context)?,
             _ if to.array || to.is_record() => convert_item(&item, to, context)?,
             _ => text::parse(&printed(&item), to, context)?,
         }))
