@@ -10,9 +10,11 @@
 //! ```
 //!
 //! A session whose name begins with `replica` is connected to a read replica, which has caught up before each statement.
-//! `name@database` connects to another database. Outcomes are those of PostgreSQL 15 unless a comment says otherwise.
+//! `name@database` connects to another database. Outcomes are those of PostgreSQL 15 unless a comment says otherwise:
+//! `replay.rs` checks that.
 
 use std::collections::HashMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,6 +26,14 @@ use crate::harness::{Program, config, connect, tools};
 
 /// A statement that takes longer is taken to hang.
 const TIMEOUT: Duration = Duration::from_secs(120);
+
+/// The server that a script runs on.
+#[derive(Clone, Copy)]
+pub enum Target<'a> {
+    Alluvium(&'a Program),
+    /// With the database of the sessions that name none.
+    Postgres(SocketAddr, &'a str),
+}
 
 struct Session {
     client: Arc<Client>,
@@ -53,9 +63,13 @@ async fn outcome(client: &Client, statement: &str) -> Result<String, String> {
 }
 
 impl Session {
-    async fn open(program: &Program, name: &str) -> Session {
-        let address = if name.starts_with("replica") { program.address_of("reads") } else { program.address };
-        let database = name.split_once('@').map_or("postgres", |(_, database)| database);
+    async fn open(target: Target<'_>, name: &str) -> Session {
+        let (address, database) = match target {
+            Target::Alluvium(program) if name.starts_with("replica") => (program.address_of("reads"), "postgres"),
+            Target::Alluvium(program) => (program.address, "postgres"),
+            Target::Postgres(address, database) => (address, database),
+        };
+        let database = name.split_once('@').map_or(database, |(_, database)| database);
         let client = Arc::new(connect(config(address).dbname(database)).await);
         let process = outcome(&client, "SELECT pg_backend_pid()").await.expect("a process number");
         Session { client, process, running: None }
@@ -91,32 +105,41 @@ async fn run(name: &str) -> (Program, tempfile::TempDir) {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let replica = ["--replicas", "1", "--read-listen", "127.0.0.1:0"];
     let program = Program::start_with(directory.path(), if script.contains("\nreplica") { &replica } else { &[] });
-    let observer = program.connect().await;
+    let failures = play(&script, Target::Alluvium(&program)).await;
+    let failures: String = failures.iter().map(|(line, found)| format!("{line}\n    found {found}\n")).collect();
+    assert!(failures.is_empty(), "{name}:\n{failures}");
+    assert_eq!(program.check(), "");
+    (program, directory)
+}
+
+/// Runs a script, and returns the lines whose outcome differs, each with that outcome.
+pub async fn play(script: &str, target: Target<'_>) -> Vec<(String, String)> {
+    let observer = Session::open(target, "observer").await.client;
     let (mut sessions, mut variables) = (HashMap::new(), HashMap::<&str, String>::new());
     let mut failures = Vec::new();
-    for (line, number) in script.lines().zip(1..).filter(|(line, _)| !line.is_empty() && !line.starts_with('#')) {
+    for line in script.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
         let (step, expected) = line.rsplit_once(" => ").map_or((line, None), |(step, end)| (step, Some(end)));
         let (session, statement) = step.split_once(':').expect("a line begins with its session");
         let statement = variables.iter().fold(statement.to_owned(), |text, (name, value)| text.replace(name, value));
-        if session.starts_with("replica") {
-            catch_up(&program, &observer).await;
+        if let (Target::Alluvium(program), true) = (target, session.starts_with("replica")) {
+            catch_up(program, &observer).await;
         }
         if !sessions.contains_key(session) {
-            sessions.insert(session, Session::open(&program, session).await);
+            sessions.insert(session, Session::open(target, session).await);
         }
         let session = sessions.get_mut(session).expect("opened above");
-        let step = session.step(statement, (expected == Some("waits")).then_some(&observer));
-        let found = tokio::time::timeout(TIMEOUT, step).await.unwrap_or_else(|_| panic!("{name}:{number} hangs"));
+        // PostgreSQL may wait where the script does not expect it, and nothing would end that wait.
+        let may_wait = expected == Some("waits") || matches!(target, Target::Postgres(..)) && session.running.is_none();
+        let step = session.step(statement, may_wait.then_some(&*observer));
+        let found = tokio::time::timeout(TIMEOUT, step).await.unwrap_or_else(|_| panic!("{line}: it hangs"));
         match (expected, found) {
             (None, Ok(_)) => {}
             (Some(variable), Ok(found)) if variable.starts_with('$') => _ = variables.insert(variable, found),
             (Some(expected), Ok(found) | Err(found)) if expected == found => {}
-            (_, Ok(found) | Err(found)) => failures.push(format!("{name}:{number}: {line}\n    found {found}")),
+            (_, Ok(found) | Err(found)) => failures.push((line.to_owned(), found)),
         }
     }
-    assert!(failures.is_empty(), "{}", failures.join("\n"));
-    assert_eq!(program.check(), "");
-    (program, directory)
+    failures
 }
 
 #[tokio::test]

@@ -56,6 +56,7 @@ mod psql;
 mod python_drivers;
 mod query_forms;
 mod record;
+mod replay;
 mod replicas;
 mod restore;
 mod round_trips;
