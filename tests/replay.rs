@@ -19,6 +19,8 @@ const LIST_HEADER: &str = "\
 ";
 /// The length of a step in the list, in characters.
 const LISTED_CHARACTERS: usize = 100;
+/// The beginnings of the lines of notices in a script.
+const NOTICE_LINES: [&str; 5] = ["NOTICE:", "WARNING:", "INFO:", "DETAIL:", "drop cascades to "];
 /// The database that each script gets anew.
 const DATABASE: &str = "replay";
 
@@ -77,7 +79,7 @@ fn agrees(expected: &str, answer: &Result<(Vec<String>, u64), String>) -> bool {
         (None, Ok(answer)) => answer,
         (state, answer) => return state == Some("0A000") || state == answer.as_ref().err().map(String::as_str),
     };
-    let is_notice = |line: &&str| ["NOTICE:", "WARNING:", "INFO:", "DETAIL:"].iter().any(|kind| line.starts_with(kind));
+    let is_notice = |line: &&str| NOTICE_LINES.iter().any(|kind| line.starts_with(kind));
     let lines: Vec<&str> = expected.trim_matches('\n').lines().filter(|line| !is_notice(line)).collect();
     let is_tag = |tag: &str| {
         tag.starts_with(|first: char| first.is_ascii_uppercase())
