@@ -155,6 +155,14 @@ impl Pass<'_> {
         while let Rel::Distinct { input, .. } | Rel::Sort { input, .. } | Rel::Limit { input, .. } = side {
             side = input;
         }
+        // The set operation's conversion to the common type stands above the select list.
+        if let Rel::Map { input, exprs } = side
+            && let Some((_, Scalar::Cast { expr, explicit: false, .. })) = exprs.iter().find(|(own, _)| *own == id)
+            && let Scalar::Column { id, data_type } = **expr
+            && may_hold_text(data_type)
+        {
+            return self.written(id, input);
+        }
         let is_own = matches!(side, Rel::Map { exprs, .. } if exprs.iter().any(|(own, _)| *own == id));
         match self.column(id) {
             Derivation::Known(oid, Strength::Implicit | Strength::Default) if self.explicit.contains(&id) => {
