@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use syntax::ast::TypeName;
 
 use super::object::ObjectKind;
-use super::stored::Definition;
+use super::stored::{Definition, Dependency};
 use super::{
     Catalog, Check, Composite, Grant, Oid, PG_CATALOG_OID, Relation, TEMPORARY_SCHEMA_PREFIX, split_qualified_name,
 };
@@ -165,10 +165,20 @@ impl Catalog {
         Some(if is_array { found.array_type() } else { found })
     }
 
-    /// Whether the check of any domain calls a user-defined function.
-    pub fn has_domain_with_routines(&self) -> bool {
-        let mut checks = self.custom_types().filter_map(|found| found.domain()).flat_map(|domain| &domain.checks);
-        checks.any(|check| check.expression.calls_routines())
+    /// Whether the checks of a value of a type may call a user-defined function.
+    pub fn checks_may_call_routines(&self, data_type: DataType) -> bool {
+        let calls = |domain: &Domain| domain.checks.iter().any(|check| check.expression.calls_routines());
+        let names_type =
+            |check: &Check| check.expression.dependencies().iter().any(|on| matches!(on, Dependency::Type(_)));
+        match self.custom_type(data_type.custom).map(|found| &found.kind) {
+            _ if data_type.custom == 0 => false,
+            Some(CustomTypeKind::Enum(_)) => false,
+            Some(CustomTypeKind::Domain(domain)) if !domain.checks.iter().any(names_type) => {
+                calls(domain) || self.checks_may_call_routines(domain.data_type)
+            }
+            // Its fields or casts may lead to any domain.
+            _ => self.custom_types().filter_map(|found| found.domain()).any(calls),
+        }
     }
 
     /// A built-in or user-defined type by OID.
