@@ -227,6 +227,17 @@ fn a_suspended_portal_keeps_its_snapshot() {
 }
 
 #[test]
+fn a_portal_that_is_left_suspended_has_done_its_unread_writes() {
+    let mut session = connect(&server());
+    query(&mut session, "CREATE TABLE t (a int); BEGIN");
+    let text = "WITH w AS (INSERT INTO t VALUES (1)) SELECT generate_series(1, 5)";
+    session.prepare("", text, &[]).expect("it is prepared");
+    session.bind("p", "", &[], &[], &[]).expect("it is bound");
+    session.fetch("p", &mut 1, &mut Lines::default()).expect("one row");
+    assert_eq!(query(&mut session, "COMMIT; TABLE t"), "1 SELECT 1");
+}
+
+#[test]
 fn a_suspended_portal_runs_no_further_than_it_is_fetched() {
     let mut session = connect(&server());
     query(&mut session, "CREATE TABLE t (a int PRIMARY KEY); INSERT INTO t VALUES (1), (2), (3), (4); BEGIN");
