@@ -2,17 +2,33 @@
 //!
 //! A request waits for the holders that it conflicts with, and for conflicting requests before it in the queue. A cycle with an edge of
 //! the second kind needs no victim: a request in it that no holder keeps out is granted ahead of its turn.
+//!
+//! A waiter searches once. Every new edge begins or ends at a new waiter, or ends at a session that runs, so the waiter that
+//! closes a cycle finds it. Most searches end after a look at the holders, whatever the length of the queue.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use base::error::{SqlError, SqlState};
 use hashbrown::{HashMap, HashSet};
 
-use super::table::{Lock, LockTable, WaitKind, Waiter};
+use super::table::{Lock, LockTable, WaitKind, Waiter, Waits};
 use super::{LockModes, LockName, OwnerId};
 
+/// The outcome of a search.
+#[derive(Debug)]
+pub(super) enum Search {
+    /// The waiter is in no cycle, and need not search again.
+    NoCycle,
+    /// A cycle passed through a queue. It or another may remain.
+    Again,
+    /// The waiter is the victim.
+    Deadlock(SqlError),
+}
+
 /// One edge of the graph: `waiter` wants `name` in `modes`, and `blocker` is in the way.
+#[derive(Clone, Copy)]
 struct Edge {
     waiter: OwnerId,
     name: LockName,
@@ -21,41 +37,66 @@ struct Edge {
 }
 
 /// The edges that a search follows.
-type Blockers = fn(&Lock, &Arc<Waiter>) -> Vec<OwnerId>;
+#[derive(Clone, Copy, PartialEq)]
+enum Edges {
+    Holders,
+    HoldersAndQueues,
+}
 
 impl LockTable {
-    /// The error for `start`'s owner when it waits, by way of others, for itself. From then on it counts as waiting no more: the
-    /// others of the cycle may look before it has left, and one victim is enough.
-    pub(super) fn find_deadlock(&self, start: &Arc<Waiter>) -> Option<SqlError> {
+    /// Whether `start`'s owner waits, by way of others, for itself. A victim counts as waiting no more: the others of the cycle may
+    /// search before it has left, and one victim is enough.
+    pub(super) fn find_deadlock(&self, name: LockName, start: &Arc<Waiter>) -> Search {
+        if !self.holders_lead_back_to(name) {
+            return Search::NoCycle;
+        }
         // All shards at once: an edge seen early could be gone when the last one is seen.
         let mut shards = self.lock_all();
         let mut waits = self.waits.lock();
         let session = start.owner.session();
         let lock_of = |name: LockName| shards[self.shard_index(name)].get(&name);
-        let cycle = |blockers: Blockers| {
-            let mut path = Vec::new();
-            search(session, session, &waits, &lock_of, blockers, &mut HashSet::new(), &mut path).then_some(path)
-        };
-        let Some(path) = cycle(Lock::blocking_holders) else {
-            // If holders keep out all requests of the cycle, a later check finds it again.
-            let mut requests = cycle(Lock::blockers)?.into_iter().rev().filter_map(|edge| waits.get(&edge.waiter));
+        let Some(path) = cycle(session, &waits, &lock_of, Edges::Holders) else {
+            let Some(path) = cycle(session, &waits, &lock_of, Edges::HoldersAndQueues) else { return Search::NoCycle };
+            let mut requests = path.into_iter().rev().filter_map(|edge| waits.get(&edge.waiter));
             let is_admitted = |(name, waiter): &&(LockName, Arc<Waiter>)| {
                 matches!(waiter.kind, WaitKind::Queued)
                     && lock_of(*name).is_some_and(|lock| lock.blocking_holders(waiter).is_empty())
             };
-            let (name, waiter) = requests.find(is_admitted)?.clone();
+            let admitted = requests.find(is_admitted).cloned();
             drop(waits);
-            shards[self.shard_index(name)].get_mut(&name)?.grant_first(name, &waiter, &self.waits);
-            return None;
+            if let Some((name, waiter)) = admitted
+                && let Some(lock) = shards[self.shard_index(name)].get_mut(&name)
+            {
+                lock.grant_first(name, &waiter, &self.waits);
+            }
+            return Search::Again;
         };
         waits.remove(&session);
         self.deadlocks.fetch_add(1, Ordering::Relaxed);
         let detail: Vec<String> = path.iter().map(Edge::describe).collect();
-        Some(
+        Search::Deadlock(
             SqlError::new(SqlState::DEADLOCK_DETECTED, "deadlock detected")
                 .with_detail(detail.join("\n"))
                 .with_hint("See server log for query details."),
         )
+    }
+
+    /// Whether a lock is reached from itself, by steps from a lock to one that a holder waits for. A session waits for one lock
+    /// only, so every cycle has this form. One shard is locked at a time: the edges of a cycle stay until it is broken.
+    fn holders_lead_back_to(&self, goal: LockName) -> bool {
+        let (mut seen, mut pending) = (HashSet::new(), vec![goal]);
+        while let Some(name) = pending.pop() {
+            let shard = self.shard(name).lock();
+            let waits = self.waits.lock();
+            for (holder, _) in shard.get(&name).iter().flat_map(|lock| &lock.holders) {
+                match waits.get(&holder.session()) {
+                    Some((awaited, _)) if *awaited == goal => return true,
+                    Some((awaited, _)) if seen.insert(*awaited) => pending.push(*awaited),
+                    _ => {}
+                }
+            }
+        }
+        false
     }
 }
 
@@ -72,30 +113,51 @@ impl Edge {
     }
 }
 
-/// Depth first from `from`; true when `goal` was reached, with `path` the way there.
-fn search<'t>(
-    from: OwnerId,
+/// A shortest cycle through `goal`, breadth first. Requests for one lock in the same modes share their edges, which are
+/// followed once: the time is linear in the holders and waiters.
+fn cycle<'t>(
     goal: OwnerId,
-    waits: &HashMap<OwnerId, (LockName, Arc<Waiter>)>,
+    waits: &Waits,
     lock_of: &impl Fn(LockName) -> Option<&'t Lock>,
-    blockers: Blockers,
-    seen: &mut HashSet<OwnerId>,
-    path: &mut Vec<Edge>,
-) -> bool {
-    let Some((name, waiter)) = waits.get(&from) else { return false };
-    let Some(lock) = lock_of(*name) else { return false };
-    if matches!(waiter.kind, WaitKind::Bounded(_)) {
-        return false;
-    }
-    for blocker in blockers(lock, waiter) {
-        path.push(Edge { waiter: from, name: *name, modes: waiter.modes, blocker });
-        if blocker == goal {
-            return true;
+    edges: Edges,
+) -> Option<Vec<Edge>> {
+    let (mut reached_by, mut pending) = (HashMap::<OwnerId, Edge>::new(), VecDeque::from([goal]));
+    let (mut followed_holders, mut followed_places) = (HashSet::new(), HashMap::new());
+    let mut places = HashMap::<*const Waiter, usize>::new();
+    while let Some(from) = pending.pop_front() {
+        let Some((name, waiter)) = waits.get(&from) else { continue };
+        let Some(lock) = lock_of(*name) else { continue };
+        let request = (*name, waiter.modes);
+        let mut blockers = match waiter.kind {
+            WaitKind::Bounded(_) => continue,
+            // A request has no edge to its own session, and the one to the goal must not be lost.
+            WaitKind::Queued if from != goal && !followed_holders.insert(request) => Vec::new(),
+            _ => lock.blocking_holders(waiter),
+        };
+        // A row lock is granted whatever is queued before.
+        if edges == Edges::HoldersAndQueues
+            && !name.is_row()
+            && let (WaitKind::Queued, Some(queue)) = (&waiter.kind, &lock.queue)
+        {
+            if !places.contains_key(&Arc::as_ptr(waiter)) {
+                places.extend(queue.iter().map(Arc::as_ptr).zip(0..));
+            }
+            let followed = followed_places.entry(request).or_insert(0);
+            let place = places.get(&Arc::as_ptr(waiter)).map_or(*followed, |place| (*place).max(*followed));
+            let earlier = queue.range(std::mem::replace(followed, place)..place);
+            blockers
+                .extend(earlier.filter(|queued| queued.holds_up(waiter.modes)).map(|queued| queued.owner.session()));
         }
-        if seen.insert(blocker) && search(blocker, goal, waits, lock_of, blockers, seen, path) {
-            return true;
+        for blocker in blockers {
+            let edge = Edge { waiter: from, name: *name, modes: waiter.modes, blocker };
+            if blocker == goal {
+                let back = std::iter::successors(Some(edge), |later| reached_by.get(&later.waiter).copied());
+                return Some(back.collect::<Vec<_>>().into_iter().rev().collect());
+            }
+            if reached_by.try_insert(blocker, edge).is_ok() {
+                pending.push_back(blocker);
+            }
         }
-        path.pop();
     }
-    false
+    None
 }

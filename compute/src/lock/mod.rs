@@ -8,8 +8,8 @@
 //!   An owner that already holds the lock in another mode goes first, or it would wait for transactions
 //!   that wait for it. Row locks are granted beside compatible holders even while others wait, as in Postgres.
 //! - **Sessions** own advisory locks beside their transactions; the two never wait for each other.
-//! - **Deadlocks** are looked for by the waiter, shortly after it began to wait, with every shard locked: the
-//!   graph it sees is exact, so there are no false deadlocks.
+//! - **Deadlocks** are looked for by the waiter, once, shortly after it began to wait. A cycle is confirmed with every
+//!   shard locked, so there are no false deadlocks. After that, waiting costs nothing.
 //! - **Memory** is bounded by escalation: very many row locks of one transaction in one tree become a lock of the tree.
 //! - A lock lives here only while someone holds or awaits it.
 

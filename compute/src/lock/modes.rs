@@ -3,7 +3,7 @@
 use base::store::{RowLockMode, TableLockMode};
 
 /// A set of lock modes, one bit each.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct LockModes(u8);
 
 const ALL: [TableLockMode; 8] = [

@@ -16,6 +16,7 @@ use storage::TreeId;
 use tokio::time::Instant;
 
 use super::commit_lsns::CommitLsns;
+use super::deadlock::Search;
 use super::escalation::{Escalated, Passage};
 use super::{LockModes, LockName, OwnerId};
 use crate::blocking::blocking;
@@ -23,9 +24,10 @@ use crate::threads;
 
 /// A power of two. More shards only help while many threads lock at once; deadlock detection locks all.
 const SHARDS: usize = 64;
-/// Time between deadlock checks after the first, which comes at `deadlock_timeout`. A cycle closes with its last waiter,
-/// whose first check finds it; the later ones are for waiters overtaken in the queue.
-const NEXT_DEADLOCK_CHECK: Duration = Duration::from_millis(500);
+/// The time until a waiter searches again after it has found a cycle through a queue.
+const NEXT_DEADLOCK_CHECK: Duration = Duration::from_millis(100);
+/// The longest sleep of a waiter that has nothing to do until it is woken.
+const LONGEST_SLEEP: Duration = Duration::from_secs(3600);
 
 /// All locks of one compute.
 pub(crate) struct LockTable {
@@ -48,7 +50,7 @@ pub(super) type Waits = HashMap<OwnerId, (LockName, Arc<Waiter>)>;
 pub(super) type Shard = HashMap<LockName, Lock, foldhash::fast::FixedState>;
 
 /// One lock. Invariant: someone holds it; no waiter at the front of the queue could be granted.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Lock {
     pub(super) holders: SmallVec<[(OwnerId, LockModes); 1]>,
     /// Boxed: almost every row lock lives and dies without a waiter.
@@ -157,30 +159,34 @@ impl Lock {
     /// Grants every waiter that neither a holder nor an earlier waiter keeps out.
     fn grant_waiters(&mut self, name: LockName, waits: &Mutex<Waits>) {
         let Some(mut queue) = self.queue.take() else { return };
-        let mut still_waiting = VecDeque::new();
-        for waiter in queue.drain(..) {
+        // The modes that earlier requests still wait for, and those of the last one that was refused.
+        let (mut awaited, mut refused) = (LockModes::NONE, LockModes::NONE);
+        queue.retain(|waiter| {
             let is_over = if let WaitKind::ForHolders(holders) = &waiter.kind {
                 let mut holders = holders.lock();
                 holders.retain(|holder| self.held_by(*holder).conflicts_with(waiter.modes));
                 holders.is_empty()
             } else {
-                let overtakes =
-                    !name.is_row() && still_waiting.iter().any(|earlier: &Arc<Waiter>| earlier.holds_up(waiter.modes));
+                // The common case of a long queue: the same request again, which is refused for the same reason.
+                if waiter.modes == refused && !self.is_held_by_session_of(waiter.owner) {
+                    return true;
+                }
+                let overtakes = !name.is_row() && awaited.conflicts_with(waiter.modes);
                 let is_granted = !overtakes && self.holders_admit(waiter.owner, waiter.modes);
                 if is_granted {
                     self.hold(waiter.owner, waiter.modes);
+                } else {
+                    (awaited, refused) = (awaited.union(waiter.modes), waiter.modes);
                 }
                 is_granted
             };
             if is_over {
                 waits.lock().remove(&waiter.owner.session());
                 waiter.grant();
-            } else {
-                still_waiting.push_back(waiter);
             }
-        }
-        if !still_waiting.is_empty() {
-            *queue = still_waiting;
+            !is_over
+        });
+        if !queue.is_empty() {
             self.queue = Some(queue);
         }
     }
@@ -382,13 +388,14 @@ impl LockTable {
             (_, 0) => None,
             (_, timeout_ms) => Some(began + Duration::from_millis(timeout_ms)),
         };
-        let mut next_check = began + Duration::from_millis(interrupt.deadlock_timeout_ms());
+        let mut next_check = Some(began + Duration::from_millis(interrupt.deadlock_timeout_ms()));
         loop {
             {
                 let mut granted = waiter.granted.lock();
                 if !*granted && interrupt.check().is_ok() {
-                    let until = gives_up.map_or(next_check, |at| at.min(next_check));
-                    threads::wait_for(&waiter.wake, &mut granted, until.saturating_duration_since(Instant::now()));
+                    let until = gives_up.into_iter().chain(next_check).min();
+                    let longest = until.map_or(LONGEST_SLEEP, |until| until.saturating_duration_since(Instant::now()));
+                    threads::wait_for(&waiter.wake, &mut granted, longest);
                 }
                 if *granted {
                     return Ok(());
@@ -402,11 +409,12 @@ impl LockTable {
                 let error = SqlError::new(SqlState::LOCK_NOT_AVAILABLE, "canceling statement due to lock timeout");
                 return self.give_up(name, waiter, error);
             }
-            if now >= next_check {
-                if let Some(deadlock) = self.find_deadlock(waiter) {
-                    return self.give_up(name, waiter, deadlock);
-                }
-                next_check = now + NEXT_DEADLOCK_CHECK;
+            if next_check.is_some_and(|at| now >= at) {
+                next_check = match self.find_deadlock(name, waiter) {
+                    Search::NoCycle => None,
+                    Search::Again => Some(now + NEXT_DEADLOCK_CHECK),
+                    Search::Deadlock(deadlock) => return self.give_up(name, waiter, deadlock),
+                };
             }
         }
     }

@@ -227,10 +227,14 @@ fn who_looks_before_the_victim_has_left_is_none() {
     let wait =
         |owner: usize| begin_waiting(&table, owner as u64, names[1 - owner], EXCLUSIVE, interrupts[owner].clone());
     let waiting = [0, 1].map(wait);
-    let waiter = |owner| table.waits.lock().get(&OwnerId(owner)).map(|(_, waiter)| waiter.clone());
+    let waiter = |owner| table.waits.lock().get(&OwnerId(owner)).cloned();
     // On a busy machine they may have looked themselves.
-    let found: Vec<_> = [0, 1].map(waiter).into_iter().flatten().map(|waiter| table.find_deadlock(&waiter)).collect();
-    assert!(found.iter().flatten().count() <= 1, "{found:?}");
+    let found: Vec<_> =
+        [0, 1].map(waiter).into_iter().flatten().map(|(name, waiter)| table.find_deadlock(name, &waiter)).collect();
+    assert!(
+        found.iter().filter(|found| matches!(found, super::deadlock::Search::Deadlock(_))).count() <= 1,
+        "{found:?}"
+    );
     assert_eq!(table.deadlocks(), 1);
     interrupts.iter().for_each(|interrupt| interrupt.raise(InterruptReason::UserCancel));
     waiting.into_iter().for_each(|thread| assert!(thread.join().expect("no panic").is_err()));
@@ -356,4 +360,19 @@ fn shared_rows_escalate_to_a_shared_tree() {
     table.release(OwnerId(2), [row("a"), row("b")]);
     assert_eq!(table.len(), 0);
     assert_eq!(take(&table, 2, row("c"), EXCLUSIVE, WaitPolicy::Error), Ok(Acquired::New));
+}
+
+#[test]
+fn a_queue_without_a_cycle_is_searched_without_the_other_shards() {
+    let table = Arc::new(LockTable::new());
+    let name = row("hot");
+    assert!(take(&table, 0, name, EXCLUSIVE, WaitPolicy::Block).is_ok());
+    let other = table.shards[(table.shard_index(name) + 1) % table.shards.len()].lock();
+    let interrupt = Arc::new(Interrupt::default());
+    let waiting = begin_waiting(&table, 1, name, EXCLUSIVE, interrupt);
+    let (_, waiter) = table.waits.lock()[&OwnerId(1)].clone();
+    assert!(matches!(table.find_deadlock(name, &waiter), super::deadlock::Search::NoCycle));
+    drop(other);
+    table.release(OwnerId(0), [name]);
+    assert!(waiting.join().expect("no panic").is_ok());
 }

@@ -125,7 +125,7 @@ impl State {
     /// Forgets the savepoints from this one on.
     fn release(&mut self, savepoint: SavepointId) {
         self.overlay.release(savepoint);
-        self.savepoint_marks.retain(|(id, _)| *id < savepoint);
+        self.savepoint_marks.truncate(self.savepoint_marks.partition_point(|(id, _)| *id < savepoint));
         self.locks.release_savepoint(savepoint);
     }
 }

@@ -111,13 +111,13 @@ impl Locks {
 
     /// Forgets a savepoint and those after it; the locks stay.
     pub fn release_savepoint(&mut self, id: SavepointId) {
-        self.savepoints.retain(|(known, _)| *known < id);
+        self.savepoints.truncate(self.savepoints.partition_point(|(known, _)| *known < id));
     }
 
     /// Gives back the locks taken after a savepoint, and makes those as weak as they were that have got stronger.
     /// `builds_on`: what the transaction has seen under locks and is not durable.
     pub fn rollback_to(&mut self, table: &LockTable, id: SavepointId, builds_on: Option<Lsn>) {
-        let Some(position) = self.savepoints.iter().position(|(known, _)| *known == id) else { return };
+        let Some(position) = self.savepoints.iter().rposition(|(known, _)| *known == id) else { return };
         self.savepoints.truncate(position + 1);
         let mark = self.savepoints[position].1.clone();
         let rows = self.rows.split_off(mark.rows);
