@@ -10,8 +10,14 @@
 //! While a commit's place is not known yet, later ones wait for it: it cannot lie before the end of the durable log as
 //! it was when the commit began. The session that completes such a commit delivers the notifications that waited for
 //! it.
+//!
+//! Notifications go on in temporary files wherever they gather (`spool.rs`). A commit never fails because of a listener (`inbox.rs`).
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+mod inbox;
+mod spool;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -22,11 +28,9 @@ use storage::Lsn;
 use super::{Server, Session, SessionContext};
 use crate::catalog::Oid;
 use crate::error::{Result, SqlError, SqlState};
-use crate::interrupt::Interrupt;
+pub(super) use inbox::Inbox;
+use spool::{Entry, Spool};
 
-/// What all notifications that no client has been told of may take together, bytes. Sessions that listen but never end
-/// their transaction keep them.
-const MAX_WAITING_BYTES: usize = 64 * 1024 * 1024;
 /// The longest payload is a byte shorter, as in PostgreSQL.
 const PAYLOAD_LIMIT_BYTES: usize = 8000;
 /// The longest name of a channel is a byte shorter.
@@ -40,76 +44,49 @@ pub struct Notification {
     pub channel: String,
     /// What it says.
     pub payload: String,
-    /// The bytes of all notifications, for as long as this one is kept.
-    waiting_bytes: Arc<AtomicUsize>,
 }
 
-impl Notification {
-    fn bytes(&self) -> usize {
-        size_of::<Self>() + self.channel.len() + self.payload.len()
-    }
-}
-
-impl Drop for Notification {
-    fn drop(&mut self) {
-        self.waiting_bytes.fetch_sub(self.bytes(), Ordering::Relaxed);
-    }
-}
-
-/// What a transaction does to channels when it commits.
+/// The actions of a transaction on channels, which take effect when it commits.
 #[derive(Default)]
 pub(super) struct Announcements {
-    actions: Vec<Action>,
-    bytes: usize,
+    subscriptions: Vec<Subscription>,
+    notifications: Spool,
+    /// The channel and payload of the last notification, unless it was rolled back.
+    last: Option<(String, String)>,
 }
 
-enum Action {
+enum Subscription {
     Listen(String),
     /// None: every channel.
     Unlisten(Option<String>),
-    Notify {
-        channel: String,
-        payload: String,
-    },
+}
+
+/// A state of [`Announcements`].
+#[derive(Clone, Copy)]
+pub(super) struct Mark {
+    subscriptions: usize,
+    notification_bytes: usize,
 }
 
 impl Announcements {
     /// Take it at SAVEPOINT.
-    pub fn mark(&self) -> usize {
-        self.actions.len()
+    pub fn mark(&self) -> Mark {
+        Mark { subscriptions: self.subscriptions.len(), notification_bytes: self.notifications.bytes() }
     }
 
     /// ROLLBACK TO SAVEPOINT.
-    pub fn rollback_to(&mut self, mark: usize) {
-        self.actions.truncate(mark);
-    }
-
-    fn notify(&mut self, channel: String, payload: String) -> Result<()> {
-        // Many rows often say the same; what is left of that is dropped at commit.
-        if matches!(self.actions.last(), Some(Action::Notify { channel: c, payload: p }) if *c == channel && *p == payload)
-        {
-            return Ok(());
-        }
-        self.bytes += channel.len() + payload.len() + size_of::<Action>();
-        if self.bytes > MAX_WAITING_BYTES {
-            return Err(too_many());
-        }
-        self.actions.push(Action::Notify { channel, payload });
-        Ok(())
+    pub fn rollback_to(&mut self, mark: Mark) {
+        self.subscriptions.truncate(mark.subscriptions);
+        self.notifications.truncate(mark.notification_bytes);
+        self.last = None;
     }
 }
 
-/// What a session has not told its client of, and the channels that it listens to.
-pub(super) struct Inbox {
-    interrupt: Arc<Interrupt>,
-    notifications: Mutex<VecDeque<Arc<Notification>>>,
-    channels: Mutex<BTreeSet<String>>,
-}
-
-impl Inbox {
-    pub fn new(interrupt: Arc<Interrupt>) -> Self {
-        Self { interrupt, notifications: Mutex::default(), channels: Mutex::default() }
-    }
+/// The distinct notifications of a commit: all in memory, or all on disk.
+#[derive(Default)]
+struct Batch {
+    notifications: Spool,
+    channels: BTreeSet<String>,
 }
 
 /// Listeners of all sessions, and notifications whose commit is not durable yet.
@@ -118,7 +95,6 @@ pub(super) struct Channels {
     state: Mutex<ChannelsState>,
     /// Commits under way and in the queue: mostly none, so that others need not lock the state.
     commits: AtomicUsize,
-    waiting_bytes: Arc<AtomicUsize>,
 }
 
 #[derive(Default)]
@@ -128,7 +104,7 @@ struct ChannelsState {
     /// Commits whose LSN is not known yet, with what the LSN is not below.
     under_way: BTreeMap<u64, Lsn>,
     /// By LSN; those that wrote nothing share one.
-    queue: BTreeMap<(Lsn, u64), (Oid, Vec<Arc<Notification>>)>,
+    queue: BTreeMap<(Lsn, u64), (Oid, Batch)>,
 }
 
 /// A commit with notifications that is under way. Dropped without having committed, it announces nothing.
@@ -137,7 +113,7 @@ pub(super) struct Announcing {
     number: u64,
     /// LISTEN and UNLISTEN.
     listening: Vec<(String, bool)>,
-    notifications: Vec<Arc<Notification>>,
+    batch: Batch,
 }
 
 impl Announcing {
@@ -146,11 +122,11 @@ impl Announcing {
         for (channel, listens) in self.listening.drain(..) {
             if listens { context.start_listening(channel) } else { context.stop_listening(&channel) }
         }
-        let notifications = std::mem::take(&mut self.notifications);
-        if !notifications.is_empty() {
+        let batch = std::mem::take(&mut self.batch);
+        if batch.notifications.bytes() > 0 {
             let channels = &self.server.channels;
             channels.commits.fetch_add(1, Ordering::Release);
-            channels.state.lock().queue.insert((lsn, self.number), (context.database, notifications));
+            channels.state.lock().queue.insert((lsn, self.number), (context.database, batch));
         }
     }
 }
@@ -173,28 +149,39 @@ impl Channels {
         let mut state = self.state.lock();
         let end = state.under_way.values().min().map_or(durable, |lsn| durable.min(*lsn));
         while let Some(commit) = state.queue.first_entry().filter(|commit| commit.key().0 <= end) {
-            let (database, notifications) = commit.remove();
+            let (database, batch) = commit.remove();
             self.commits.fetch_sub(1, Ordering::Release);
-            for notification in notifications {
-                let listeners = state.listeners.get(&(database, notification.channel.clone()));
-                for inbox in listeners.into_iter().flatten() {
-                    inbox.notifications.lock().push_back(notification.clone());
-                    inbox.interrupt.wake_idle();
-                }
-            }
+            state.deliver(database, batch);
         }
+    }
+}
+
+impl ChannelsState {
+    fn deliver(&self, database: Oid, Batch { mut notifications, channels }: Batch) {
+        let listeners = |channel: &str| self.listeners.get(&(database, channel.to_owned())).into_iter().flatten();
+        if notifications.has_spilled() {
+            let mut seen = HashSet::new();
+            let inboxes = channels.iter().flat_map(|channel| listeners(channel));
+            let inboxes = inboxes.filter(|inbox| seen.insert(Arc::as_ptr(inbox)));
+            return inboxes.for_each(|inbox| inbox.add_shared(&notifications, &channels));
+        }
+        let added = notifications.pop(|entry| {
+            listeners(entry.channel).for_each(|inbox| inbox.add(entry));
+            Ok(())
+        });
+        added.expect("no file is read");
     }
 }
 
 impl SessionContext {
     /// LISTEN: from the commit on.
     pub(super) fn listen(&self, channel: String) {
-        self.announcements.lock().actions.push(Action::Listen(channel));
+        self.announcements.lock().subscriptions.push(Subscription::Listen(channel));
     }
 
     /// UNLISTEN of a channel or of all: from the commit on.
     pub(super) fn unlisten(&self, channel: Option<String>) {
-        self.announcements.lock().actions.push(Action::Unlisten(channel));
+        self.announcements.lock().subscriptions.push(Subscription::Unlisten(channel));
     }
 
     /// NOTIFY and `pg_notify()`.
@@ -209,36 +196,32 @@ impl SessionContext {
         if payload.len() >= PAYLOAD_LIMIT_BYTES {
             return invalid("payload string too long");
         }
-        self.announcements.lock().notify(channel.to_owned(), payload.to_owned())
+        let mut announcements = self.announcements.lock();
+        // Many rows often say the same; what is left of that is dropped at commit.
+        if announcements.last.as_ref().is_none_or(|last| last.0 != channel || last.1 != payload) {
+            let entry = Entry { process: self.activity.process, channel, payload };
+            announcements.notifications.push(entry, || self.work_space().1)?;
+            announcements.last = Some((channel.to_owned(), payload.to_owned()));
+        }
+        Ok(())
     }
 
     /// Begins the commit of a transaction that has something to announce.
     pub(super) fn begin_announcing(&self) -> Result<Option<Announcing>> {
         let announcements = std::mem::take(&mut *self.announcements.lock());
-        if announcements.actions.is_empty() {
+        if announcements.subscriptions.is_empty() && announcements.notifications.bytes() == 0 {
             return Ok(None);
         }
         let channels = &self.server.channels;
-        if channels.waiting_bytes.load(Ordering::Relaxed) + announcements.bytes > MAX_WAITING_BYTES {
-            return Err(too_many());
-        }
-        let (mut listening, mut notifications, mut seen) = (Vec::new(), Vec::new(), HashSet::new());
-        for action in announcements.actions {
-            match action {
-                Action::Listen(channel) => listening.push((channel, true)),
-                Action::Unlisten(Some(channel)) => listening.push((channel, false)),
-                Action::Unlisten(None) => {
+        let batch = self.batch_of(announcements.notifications)?;
+        let mut listening = Vec::new();
+        for subscription in announcements.subscriptions {
+            match subscription {
+                Subscription::Listen(channel) => listening.push((channel, true)),
+                Subscription::Unlisten(Some(channel)) => listening.push((channel, false)),
+                Subscription::Unlisten(None) => {
                     listening.clear();
                     listening.extend(self.listening().into_iter().map(|channel| (channel, false)));
-                }
-                // The same message twice in a transaction is one.
-                Action::Notify { channel, payload } => {
-                    if seen.insert((channel.clone(), payload.clone())) {
-                        let (process, waiting_bytes) = (self.activity.process, channels.waiting_bytes.clone());
-                        let notification = Notification { process, channel, payload, waiting_bytes };
-                        channels.waiting_bytes.fetch_add(notification.bytes(), Ordering::Relaxed);
-                        notifications.push(Arc::new(notification));
-                    }
                 }
             }
         }
@@ -247,7 +230,31 @@ impl SessionContext {
         state.next_number += 1;
         let number = state.next_number;
         state.under_way.insert(number, self.server.store.durable_lsn());
-        Ok(Some(Announcing { server: self.server.clone(), number, listening, notifications }))
+        Ok(Some(Announcing { server: self.server.clone(), number, listening, batch }))
+    }
+
+    /// Drops repeated notifications, which are recognised by 128 bits of keyed hashes.
+    fn batch_of(&self, mut notifications: Spool) -> Result<Batch> {
+        let (mut batch, mut seen) = (Batch::default(), HashSet::new());
+        let keys = [RandomState::new(), RandomState::new()];
+        // Listeners may keep these files for long, so they do not count against this session.
+        let space = self.server.new_spill_space();
+        let mut add = |entry: Entry<'_>| {
+            if seen.insert(keys.each_ref().map(|key| key.hash_one(entry))) {
+                batch.notifications.push(entry, || space.clone())?;
+                if !batch.channels.contains(entry.channel) {
+                    batch.channels.insert(entry.channel.to_owned());
+                }
+            }
+            Ok(())
+        };
+        while notifications.pop(&mut add)? {
+            self.interrupt.check()?;
+        }
+        if batch.notifications.has_spilled() {
+            batch.notifications.spill(|| space.clone())?;
+        }
+        Ok(batch)
     }
 
     fn start_listening(&self, channel: String) {
@@ -281,20 +288,17 @@ impl SessionContext {
         self.inbox.channels.lock().iter().cloned().collect()
     }
 
-    /// How much of the room for notifications is taken, from 0 to 1.
+    /// The part of its limit that the largest backlog of a listener takes, from 0 to 1.
     pub(super) fn notification_usage(&self) -> f64 {
-        self.server.channels.waiting_bytes.load(Ordering::Relaxed) as f64 / MAX_WAITING_BYTES as f64
+        self.server.channels.state.lock().listeners.values().flatten().map(|inbox| inbox.usage()).fold(0.0, f64::max)
     }
 }
 
 impl Session {
-    /// Notifications for the client, in the order of their commits; none amid a transaction.
-    pub fn take_notifications(&self) -> VecDeque<Arc<Notification>> {
-        if self.block.is_idle() {
-            std::mem::take(&mut *self.context.inbox.notifications.lock())
-        } else {
-            VecDeque::new()
-        }
+    /// Notifications for the client, in the order of their commits; none amid a transaction. A call returns about 1 MiB at most,
+    /// and wakes the idle session again if more remain.
+    pub fn take_notifications(&self) -> Vec<Notification> {
+        if self.block.is_idle() { self.context.inbox.take() } else { Vec::new() }
     }
 }
 
@@ -303,8 +307,4 @@ impl Server {
     pub fn pass_on_notifications(&self) {
         self.channels.pass_on(self.store.durable_lsn());
     }
-}
-
-fn too_many() -> SqlError {
-    SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "too many notifications in the NOTIFY queue")
 }

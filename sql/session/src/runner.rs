@@ -45,7 +45,7 @@ pub(super) struct Savepoint {
     is_read_only: bool,
     catalog_mark: usize,
     constraints_mark: DeferredMark,
-    announcements_mark: usize,
+    announcements_mark: crate::notifications::Mark,
     pub cursors_mark: u64,
 }
 

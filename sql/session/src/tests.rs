@@ -205,6 +205,32 @@ fn notifications_follow_the_commit() {
 }
 
 #[test]
+fn notifications_spill_and_only_a_listener_pays_for_its_backlog() {
+    let server = server();
+    let (mut sender, mut reader, mut idle) = (connect(&server), connect(&server), connect(&server));
+    query(&mut reader, "LISTEN a");
+    query(&mut idle, "LISTEN a; LISTEN b");
+    query(&mut idle, "BEGIN");
+    let notify = |channel: &str, first: u32, last: u32| {
+        format!("SELECT count(pg_notify('{channel}', rpad(n::text, 1000))) FROM generate_series({first}, {last}) n")
+    };
+    // Small commits around a large one, which repeats itself and rolls back into a block on disk.
+    let large = [notify("a", 2, 1500), "SAVEPOINT s".into(), notify("a", 7000, 7200), "ROLLBACK TO s".into()];
+    let large = format!("BEGIN; {}; {}; {}; COMMIT", large.join(";"), notify("b", 1, 99), notify("a", 1400, 2000));
+    query(&mut sender, &notify("a", 1, 1));
+    query(&mut sender, &large);
+    (0..4).for_each(|round| drop(query(&mut sender, &notify("a", 2001 + 50 * round, 2050 + 50 * round))));
+    let taken = std::iter::repeat_with(|| reader.take_notifications()).take_while(|taken| !taken.is_empty());
+    assert!(taken.flatten().map(|told| told.payload.trim().parse::<u32>().unwrap()).eq(1..=2200));
+
+    assert!(!idle.context().interrupt.ends_session());
+    for _ in 0..2 {
+        assert_eq!(query(&mut sender, &notify("b", 1, 2500)), "2500 SELECT 1");
+    }
+    assert!(idle.context().interrupt.ends_session() && !reader.context().interrupt.ends_session());
+}
+
+#[test]
 fn a_suspended_portal_keeps_its_snapshot() {
     let mut session = connect(&server());
     query(&mut session, "CREATE TABLE t (a int PRIMARY KEY); INSERT INTO t VALUES (1), (2), (3)");

@@ -1,0 +1,93 @@
+//! [`Inbox`]: the notifications that a listener has not yet sent to its client.
+//!
+//! Only the listener pays for falling behind. Its backlog goes to disk, in a space of its own, and when that fails or the backlog
+//! is beyond its limit, its session is terminated. A client that reconnects knows that it may have missed notifications.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use storage::spill::SpillSpace;
+
+use super::Notification;
+use super::spool::{Entry, Spool};
+use crate::error::{Result, SqlError, SqlState};
+use crate::interrupt::{Interrupt, InterruptReason};
+
+/// The backlog beyond which a listener is given no further commit.
+const MAX_BACKLOG_BYTES: usize = if cfg!(test) { 4 << 20 } else { 1 << 30 };
+/// The blocks that are taken at a time.
+const TAKEN_BLOCKS: usize = 16;
+
+/// The backlog of a session, and the channels that it listens to.
+pub(crate) struct Inbox {
+    interrupt: Arc<Interrupt>,
+    space: Arc<SpillSpace>,
+    backlog: Mutex<Spool>,
+    pub(super) channels: Mutex<BTreeSet<String>>,
+}
+
+impl Inbox {
+    pub fn new(interrupt: Arc<Interrupt>, space: Arc<SpillSpace>) -> Self {
+        Self { interrupt, space, backlog: Mutex::default(), channels: Mutex::default() }
+    }
+
+    /// Adds a copy of one notification.
+    pub(super) fn add(&self, entry: Entry<'_>) {
+        self.deliver(|backlog| backlog.push(entry, || self.space.clone()));
+    }
+
+    /// Adds the notifications of a large commit, if it has any for this listener. They stay in the commit's files.
+    pub(super) fn add_shared(&self, commit: &Spool, notified: &BTreeSet<String>) {
+        let channels = Arc::new(self.channels.lock().intersection(notified).cloned().collect::<BTreeSet<_>>());
+        if !channels.is_empty() {
+            self.deliver(|backlog| backlog.spill(|| self.space.clone()).map(|()| backlog.share(commit, &channels)));
+        }
+    }
+
+    fn deliver(&self, add: impl FnOnce(&mut Spool) -> Result<()>) {
+        let mut backlog = self.backlog.lock();
+        if self.interrupt.ends_session() {
+            return;
+        }
+        let added = match backlog.bytes() {
+            ..=MAX_BACKLOG_BYTES => add(&mut backlog),
+            _ => Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "too many notifications in the NOTIFY queue")),
+        };
+        match added {
+            Ok(()) => self.interrupt.wake_idle(),
+            Err(error) => self.terminate(&mut backlog, &error),
+        }
+    }
+
+    /// Removes the oldest notifications. If more remain, the session is woken again.
+    pub(super) fn take(&self) -> Vec<Notification> {
+        let (mut backlog, mut taken) = (self.backlog.lock(), Vec::new());
+        for _ in 0..TAKEN_BLOCKS {
+            if backlog.bytes() == 0 {
+                return taken;
+            }
+            let popped = backlog.pop(|Entry { process, channel, payload }| {
+                taken.push(Notification { process, channel: channel.to_owned(), payload: payload.to_owned() });
+                Ok(())
+            });
+            if let Err(error) = popped {
+                self.terminate(&mut backlog, &error);
+            }
+        }
+        self.interrupt.wake_idle();
+        taken
+    }
+
+    fn terminate(&self, backlog: &mut Spool, error: &SqlError) {
+        let (process, reason) = (self.interrupt.process(), error.message());
+        tracing::warn!(process, reason, "terminating a listener whose notifications cannot be kept");
+        *backlog = Spool::default();
+        self.interrupt.raise(InterruptReason::Shutdown);
+    }
+
+    /// The part of its limit that the backlog takes, from 0 to 1.
+    pub(super) fn usage(&self) -> f64 {
+        (self.backlog.lock().bytes() as f64 / MAX_BACKLOG_BYTES as f64).min(1.0)
+    }
+}
