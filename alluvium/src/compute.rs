@@ -114,8 +114,9 @@ pub struct ComputeArguments {
     #[arg(long, env = "ALLUVIUM_LOG_SILENCE", default_value = "500ms", value_parser = size::parse_duration)]
     log_silence: Duration,
 
-    /// Memory for caches, such as 512MiB or 4GiB.
-    #[arg(long, env = "ALLUVIUM_MEMORY", default_value = "1GiB", value_parser = size::parse)]
+    /// Memory for caches and statements, such as 512MiB or 4GiB.
+    /// `auto` is two thirds of the container's limit, or 1GiB without one.
+    #[arg(long, env = "ALLUVIUM_MEMORY", default_value = "auto", value_parser = crate::memory::parse)]
     memory: u64,
 
     #[command(flatten)]
@@ -144,6 +145,7 @@ const STORE_ANSWERS_WITHIN: Duration = Duration::from_secs(1);
 /// Runs until Ctrl-C or SIGTERM.
 pub fn run(arguments: ComputeArguments) -> Result<(), String> {
     shell::check_memory(arguments.memory, MIN_COMPUTE_BYTES)?;
+    crate::memory::limit_statements(arguments.memory);
     arguments.front.check()?;
     // Sessions, and statements that block, share the workers; statements that block hand theirs on.
     shell::run(arguments.front.blocking_threads(), serve(arguments))

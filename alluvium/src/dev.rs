@@ -36,7 +36,7 @@ use crate::front::FrontArguments;
 use crate::host::{Port, PostgresHost};
 use crate::server_log::say;
 use crate::status::{Served, Tiers};
-use crate::{admin, archive, dev_pages, shell, size};
+use crate::{admin, archive, dev_pages, shell};
 
 /// Settings of `alluvium dev`.
 #[derive(Args)]
@@ -73,7 +73,8 @@ pub struct DevArguments {
     read_listen: SocketAddr,
 
     /// Memory for caches and buffers of all tiers together, such as 512MiB or 4GiB.
-    #[arg(long, env = "ALLUVIUM_MEMORY", default_value = "1GiB", value_parser = size::parse)]
+    /// `auto` is two thirds of the container's limit, or 1GiB without one.
+    #[arg(long, env = "ALLUVIUM_MEMORY", default_value = "auto", value_parser = crate::memory::parse)]
     memory: u64,
 
     /// Keep the whole log instead of trimming what the page server has made durable.
@@ -99,6 +100,7 @@ const LEAST_MEMORY_BYTES: u64 = 128 << 20;
 /// Runs until Ctrl-C or SIGTERM.
 pub fn run(arguments: DevArguments) -> Result<(), String> {
     shell::check_memory(arguments.memory, LEAST_MEMORY_BYTES)?;
+    crate::memory::limit_statements(arguments.memory);
     arguments.front.check()?;
     // Sessions, and statements that block, share the workers; statements that block hand theirs on.
     shell::run(arguments.front.blocking_threads(), serve(arguments))

@@ -45,6 +45,7 @@ mod host;
 mod load;
 mod log_options;
 mod logstore_node;
+mod memory;
 mod node_api;
 mod observed;
 mod pageserver;
@@ -69,11 +70,12 @@ mod zone;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
+use sql::memory::Metered;
 
 /// Loads and large transactions take and give back memory in bursts, on many threads. The C library's allocator keeps much
-/// of that for itself, far beyond `--memory`; this one gives it back.
+/// of that for itself, far beyond `--memory`; this one gives it back. The wrapper counts the memory of sessions.
 #[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+static ALLOCATOR: Metered<tikv_jemallocator::Jemalloc> = Metered(tikv_jemallocator::Jemalloc);
 
 /// How it does: an arena for each processor instead of four, and what is not used again within 200 ms goes back. A load
 /// of 1 GB and an index on it at `--memory 128MiB` then took 267 MiB at most; half as much data took 510 with jemalloc's own

@@ -99,7 +99,8 @@ pub struct PageServerArguments {
     retention_time: Duration,
 
     /// Memory for buffers and caches, such as 512MiB or 4GiB.
-    #[arg(long, env = "ALLUVIUM_PAGESERVER_MEMORY", default_value = "512MiB", value_parser = size::parse)]
+    /// `auto` is two thirds of the container's limit, or 512MiB without one.
+    #[arg(long, env = "ALLUVIUM_PAGESERVER_MEMORY", default_value = "auto", value_parser = crate::memory::parse_for_pages)]
     pub memory: u64,
 }
 

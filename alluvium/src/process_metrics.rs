@@ -1,4 +1,4 @@
-//! Metrics that every process has: the role of its compute, and the space on the disk of its directory.
+//! Metrics that every process has: the role of its compute, the memory of its sessions, and the space on the disk of its directory.
 
 use std::ffi::CString;
 use std::os::unix::ffi::OsStrExt;
@@ -41,6 +41,8 @@ pub async fn publish(source: Arc<dyn StatusSource>) {
             }
             shown = labels;
         }
+        metrics::gauge!("alluvium_session_memory_bytes").set(sql::memory::session_bytes() as f64);
+        metrics::counter!("alluvium_memory_refusals_total").absolute(sql::memory::refusals());
         // A disk that hangs must not hold a worker of the runtime.
         let _ = tokio::task::spawn_blocking(publish_disk).await;
         tokio::time::sleep(PUBLISH_EVERY).await;

@@ -109,6 +109,7 @@ impl Resizer {
             if let Ok(Some(wanted)) = self.directory.wanted_compute_bytes(&self.name).await {
                 let memory_bytes = wanted.min(most_bytes);
                 self.scale.set(memory_bytes as f64 / first_bytes as f64);
+                crate::memory::limit_statements(memory_bytes);
                 // Each role has a new server.
                 if let Some(server) = &self.served.borrow().server {
                     server.hash_memory.set_limit(self.scale.of(self.hash_memory_bytes as usize));

@@ -20,6 +20,13 @@ use crate::key_set::{KeyFilter, KeySet, KeysExec};
 
 type Filters = Vec<Arc<dyn PhysicalExpr>>;
 
+/// The largest filter that is passed on. Each projection puts its expressions into a filter, which can double its size.
+const MOST_NODES: usize = 1000;
+
+fn size(filter: &Arc<dyn PhysicalExpr>) -> usize {
+    1 + filter.children().into_iter().map(size).sum::<usize>()
+}
+
 /// The plan with a filter in each scan that a join can tell something.
 pub(crate) fn push_down(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
     let mut options = ConfigOptions::default();
@@ -63,7 +70,9 @@ fn visit(
     let (mut own, mut children, mut is_changed) = (Vec::new(), Vec::new(), false);
     let mut of_keys = key_filters(operator);
     for (number, ((input, offered), own_filters)) in inputs.enumerate() {
-        let may_pass = |at: &usize| matches!(offered[*at].discriminant, PushedDown::Yes);
+        let may_pass = |at: &usize| {
+            matches!(offered[*at].discriminant, PushedDown::Yes) && size(&offered[*at].predicate) <= MOST_NODES
+        };
         let passing: Vec<usize> = (0..offered.len()).filter(may_pass).collect();
         let passed = passing.iter().map(|at| &offered[*at].predicate);
         let mut given: Filters = own_filters.iter().chain(passed).cloned().collect();

@@ -18,6 +18,9 @@ use crate::function::{Physical, arrays_of};
 use crate::memo::Memo;
 use crate::values::{Builder, datum};
 
+/// The most memory of the results of one batch. Beyond it the part falls back to the row engine, which holds one value at a time.
+const MOST_BATCH_BYTES: usize = 64 << 20;
+
 /// See the module.
 #[derive(Clone)]
 pub(crate) struct RowFunction {
@@ -52,13 +55,19 @@ impl RowFunction {
     fn results(&self, arrays: &[ArrayRef], rows: usize) -> Result<ArrayRef> {
         self.computed.fetch_add(rows, Ordering::Relaxed);
         let (mut results, mut values) = (Builder::new(&self.result), Row::with_capacity(arrays.len()));
+        let mut bytes = 0;
         self.program.run(|compute| {
             (0..rows).try_for_each(|row| {
                 values.clear();
                 for (array, of) in arrays.iter().zip(&*self.types) {
                     values.push(datum(array, row, *of).ok_or_else(|| failed("a value beyond its type"))?);
                 }
-                results.push(&compute(&values).map_err(failed)?).map_err(|_| failed("a value that only rows can hold"))
+                let value = compute(&values).map_err(failed)?;
+                bytes += value.heap_bytes();
+                if bytes > MOST_BATCH_BYTES {
+                    return Err(failed("values too large for a batch"));
+                }
+                results.push(&value).map_err(|_| failed("a value that only rows can hold"))
             })
         })?;
         Ok(results.finish())

@@ -291,7 +291,7 @@ impl<'s> Translator<'s> {
 
     /// The rows of an operator, with the odd ones apart where that saves work.
     fn branches(&mut self, plan: &Plan, wanted: &BTreeSet<usize>) -> Result<Branches> {
-        sql::stack::check()?;
+        sql::supervision::descend()?;
         (self.operators, self.depth) = (self.operators + 1, self.depth + 1);
         let branches = match self.operators > MOST_OPERATORS || self.depth > MOST_DEPTH {
             true => Err(refused("the plan has too many operators")),

@@ -198,7 +198,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                         Mode::CopyIn { .. } => limits::COPY_READ_BYTES,
                         Mode::Ready | Mode::SkipToSync => limits::IDLE_BUFFER_BYTES / 4,
                     };
-                    self.input.reserve(missing_bytes.clamp(least, 1024 * 1024));
+                    let more_bytes = missing_bytes.clamp(least, 1024 * 1024);
+                    if self.input.len() < sql::memory::LARGE_BYTES {
+                        self.input.reserve(more_bytes);
+                    } else {
+                        self.hooks.grow(|| self.input.reserve(more_bytes)).map_err(End::Fatal)?;
+                    }
                 }
             }
             self.flush().await?;

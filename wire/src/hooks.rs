@@ -29,13 +29,21 @@ impl Hooks {
         self.has_panicked.load(Ordering::Relaxed)
     }
 
+    /// Lets a buffer of the connection grow, and counts its memory for the session. 53200 beyond the memory limit.
+    pub fn grow(&self, grow: impl FnOnce()) -> Result<()> {
+        sql::supervision::supervise(&self.interrupt, grow);
+        self.interrupt
+            .check()
+            .or_else(|error| if error.state() == SqlState::OUT_OF_MEMORY { Err(error) } else { Ok(()) })
+    }
+
     /// Runs on this thread, telling the runtime first when it may take long; or on one of low priority while this one waits. Until it is
     /// done, interrupts end its waits, and the client is watched.
     pub fn run<T: Send>(&self, class: SchedulingClass, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
         let _running = client_gone::running(self.watched.as_ref());
         let work = || {
             let _scope = interruptible(&self.interrupt);
-            guarded(&self.has_panicked, work)
+            sql::supervision::supervise(&self.interrupt, || guarded(&self.has_panicked, work))
         };
         if class != SchedulingClass::Point {
             self.interrupt.announce_wait();

@@ -89,7 +89,7 @@ impl Translator<'_> {
     }
 
     pub(super) fn over_arrays(&self, expr: &Expr, outputs: &[Output], schema: &SchemaRef) -> Result<Physical> {
-        sql::stack::check()?;
+        sql::supervision::descend()?;
         if let Some(path) = path_column(expr, outputs, schema)? {
             return Ok(path);
         }

@@ -24,8 +24,13 @@ impl SqlState {
         text.len() == 5 && text.bytes().all(|byte| byte.is_ascii_digit() || byte.is_ascii_uppercase())
     }
 
-    /// The state of any code. Codes are kept for the life of the process; 54000 if there are too many.
+    /// The state of any code. Those without a condition name are kept for the life of the process; 54000 if there are too many.
     pub fn of_code(code: &str) -> Result<SqlState> {
+        if let Some(known) =
+            CONDITIONS.lines().find_map(|line| line.split_once(' ').filter(|(_, known)| *known == code))
+        {
+            return Ok(SqlState(known.1));
+        }
         static CODES: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
         let mut codes = CODES.lock();
         if let Some(known) = codes.get(code) {

@@ -1,4 +1,4 @@
-//! Interrupts: query cancellation and timeouts. Running code polls one flag, and waiting code is woken by one
+//! Interrupts: query cancellation, timeouts and the memory limit. Running code polls one flag, and waiting code is woken by one
 //! mechanism.
 
 use std::sync::OnceLock;
@@ -7,22 +7,28 @@ use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use parking_lot::Mutex;
 
 use crate::error::{Result, SqlError, SqlState};
+use crate::memory::{self, Account};
 pub use crate::wait::Wait;
+
+/// A state of the flag below all reasons: the session's memory has grown, and the next poll examines the limit.
+const MEMORY_GROWN: u8 = 1;
+/// The statement is beyond the memory limit.
+const OUT_OF_MEMORY: u8 = 2;
 
 /// Why a statement must stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum InterruptReason {
     /// A cancel request of the user.
-    UserCancel = 1,
+    UserCancel = 3,
     /// statement_timeout passed.
-    StatementTimeout = 2,
+    StatementTimeout = 4,
     /// The server is stopping or the session was terminated.
-    Shutdown = 3,
+    Shutdown = 5,
     /// transaction_timeout passed, which ends the session.
-    TransactionTimeout = 4,
+    TransactionTimeout = 6,
     /// The client has disconnected.
-    ClientGone = 5,
+    ClientGone = 7,
 }
 
 /// A session's interrupt flag. Cheap to poll; a lock wait registers a waker.
@@ -30,6 +36,8 @@ pub struct Interrupt {
     /// The session's process number; 0: it belongs to no session.
     process: u32,
     reason: AtomicU8,
+    /// The memory that the session holds.
+    pub(crate) account: Account,
     /// The [`Wait`] of the running statement; 0 is none.
     wait: AtomicU8,
     /// lock_timeout in force, milliseconds; 0 is none.
@@ -47,6 +55,7 @@ impl Default for Interrupt {
         Self {
             process: 0,
             reason: AtomicU8::new(0),
+            account: Account::default(),
             wait: AtomicU8::new(0),
             lock_timeout_ms: AtomicU64::new(0),
             // Most lock waits are over by then.
@@ -142,11 +151,11 @@ impl Interrupt {
     /// What was raised and not yet cleared.
     pub fn reason(&self) -> Option<InterruptReason> {
         match self.reason.load(Ordering::Acquire) {
-            0 => None,
-            1 => Some(InterruptReason::UserCancel),
-            2 => Some(InterruptReason::StatementTimeout),
-            3 => Some(InterruptReason::Shutdown),
-            4 => Some(InterruptReason::TransactionTimeout),
+            0..=OUT_OF_MEMORY => None,
+            3 => Some(InterruptReason::UserCancel),
+            4 => Some(InterruptReason::StatementTimeout),
+            5 => Some(InterruptReason::Shutdown),
+            6 => Some(InterruptReason::TransactionTimeout),
             _ => Some(InterruptReason::ClientGone),
         }
     }
@@ -155,6 +164,23 @@ impl Interrupt {
     pub fn clear(&self) {
         let cancel = |reason| (reason < InterruptReason::Shutdown as u8).then_some(0);
         let _ = self.reason.fetch_update(Ordering::AcqRel, Ordering::Acquire, cancel);
+        self.account.begin_statement();
+    }
+
+    /// Lets a statement go on that has caught 53200, provided that it is within the memory limit again.
+    pub fn recheck_memory(&self) {
+        self.replace_state(OUT_OF_MEMORY, MEMORY_GROWN);
+    }
+
+    /// Counts memory for the session. Neither allocates nor locks.
+    pub(crate) fn charge(&self, bytes: usize) {
+        if self.account.charge(bytes) {
+            self.replace_state(0, MEMORY_GROWN);
+        }
+    }
+
+    fn replace_state(&self, from: u8, to: u8) -> bool {
+        self.reason.compare_exchange(from, to, Ordering::AcqRel, Ordering::Acquire).is_ok()
     }
 
     /// The error to stop with, when one was raised. Poll in every loop over rows.
@@ -162,19 +188,29 @@ impl Interrupt {
     pub fn check(&self) -> Result<()> {
         match self.reason.load(Ordering::Relaxed) {
             0 => Ok(()),
-            raised => Err(Self::error(raised)),
+            _ => self.check_raised(),
         }
     }
 
     #[cold]
-    fn error(raised: u8) -> SqlError {
-        match raised {
-            1 => SqlError::new(SqlState::QUERY_CANCELED, "canceling statement due to user request"),
-            2 => SqlError::new(SqlState::QUERY_CANCELED, "canceling statement due to statement timeout"),
-            3 => SqlError::new(SqlState::ADMIN_SHUTDOWN, "terminating connection due to administrator command"),
-            4 => Self::transaction_timeout(),
-            _ => SqlError::new(SqlState::CONNECTION_FAILURE, "connection to client lost"),
+    fn check_raised(&self) -> Result<()> {
+        if self.replace_state(MEMORY_GROWN, 0) && self.account.examine() {
+            self.reason.fetch_max(OUT_OF_MEMORY, Ordering::AcqRel);
         }
+        let cancelled = |message| SqlError::new(SqlState::QUERY_CANCELED, message);
+        Err(match self.reason() {
+            None if self.reason.load(Ordering::Acquire) == OUT_OF_MEMORY => memory::out_of_memory(),
+            None => return Ok(()),
+            Some(InterruptReason::UserCancel) => cancelled("canceling statement due to user request"),
+            Some(InterruptReason::StatementTimeout) => cancelled("canceling statement due to statement timeout"),
+            Some(InterruptReason::Shutdown) => {
+                SqlError::new(SqlState::ADMIN_SHUTDOWN, "terminating connection due to administrator command")
+            }
+            Some(InterruptReason::TransactionTimeout) => Self::transaction_timeout(),
+            Some(InterruptReason::ClientGone) => {
+                SqlError::new(SqlState::CONNECTION_FAILURE, "connection to client lost")
+            }
+        })
     }
 
     /// The error that ends a session whose transaction has lasted too long.

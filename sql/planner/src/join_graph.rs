@@ -6,6 +6,8 @@
 
 use std::borrow::Cow;
 
+use hashbrown::HashMap;
+
 use super::Planner;
 use super::column_set::ColumnSet;
 use super::simplify::substitute;
@@ -205,6 +207,25 @@ fn of_one_type(condition: &mut Scalar) {
     }
 }
 
+/// Whether the computed columns of a join tree stay small when each has the definitions of the others put in. `added` gets the
+/// nodes that replacing each column adds.
+fn stays_small(rel: &Rel, added: &mut HashMap<ColumnId, usize>) -> bool {
+    match rel {
+        Rel::Join { left, right, .. } => stays_small(left, added) && stays_small(right, added),
+        Rel::Filter { input, .. } => stays_small(input, added),
+        Rel::Map { input, exprs } if matches!(**input, Rel::Join { .. }) => {
+            stays_small(input, added)
+                && exprs.iter().all(|(id, expr)| {
+                    let mut growth = 0;
+                    expr.for_each_column(&mut |column| growth += added.get(&column).unwrap_or(&0));
+                    added.insert(*id, expr.size() - 1 + growth);
+                    growth <= Scalar::MAX_COPIED_SIZE
+                })
+        }
+        _ => true,
+    }
+}
+
 fn flatten<'r>(rel: &'r Rel, graph: &mut JoinGraph<'r>, conditions: &mut Vec<Scalar>, joins: &mut usize) {
     match rel {
         Rel::Join { .. } if *joins == 0 => graph.add(rel, JoinKind::Inner, Vec::new()),
@@ -228,7 +249,8 @@ fn flatten<'r>(rel: &'r Rel, graph: &mut JoinGraph<'r>, conditions: &mut Vec<Sca
         }
         Rel::Map { input, exprs }
             if matches!(input.as_ref(), Rel::Join { kind, .. } if *kind != JoinKind::Full)
-                && !exprs.iter().any(|(_, expr)| expr.is_volatile() || expr.has_subquery()) =>
+                && !exprs.iter().any(|(_, expr)| expr.is_volatile() || expr.has_subquery())
+                && stays_small(rel, &mut HashMap::new()) =>
         {
             flatten(input, graph, conditions, joins);
             let mut exprs = exprs.clone();

@@ -3,7 +3,7 @@
 use super::Planner;
 use super::column_set::ColumnSet;
 use super::cost;
-use super::simplify::substitute;
+use super::simplify::{may_substitute, substitute};
 use crate::binder::logical::{Rel, SetCall, WindowFunction};
 use crate::binder::scalar::{Aggregate, ColumnId, Order, Scalar};
 use crate::error::{Result, SqlError};
@@ -107,7 +107,7 @@ impl Planner<'_> {
 
     /// Plans the top operator of a subtree for the row engine. Inputs are planned by [`Planner::plan_rel`].
     pub(super) fn plan_operator(&mut self, rel: &Rel, demand: &Demand<'_>) -> Result<Physical> {
-        crate::stack::check()?;
+        base::supervision::descend()?;
         match rel {
             Rel::Values { rows, columns } => {
                 let mut lowered = Vec::with_capacity(rows.len());
@@ -345,6 +345,9 @@ impl Planner<'_> {
         }
         self.keep_available(input, &mut wanted);
         let mut order = demand.order.to_vec();
+        if !order.iter().all(|key| may_substitute(&key.expr, exprs)) {
+            return self.plan_map(input, exprs, &Demand { order: &[], limit: None, top: None, ..*demand });
+        }
         for key in &mut order {
             substitute(&mut key.expr, exprs);
         }

@@ -6,7 +6,7 @@ use super::column_set::ColumnSet;
 use super::equal_values::tells_equal_values_apart;
 use super::lateral::{PulledUp, pull_up_lateral};
 use super::leakproof::{is_leakproof, leaky_columns};
-use super::simplify::{conjuncts, implied_by_or, rejects_null, substitute};
+use super::simplify::{conjuncts, implied_by_or, may_substitute, rejects_null, substitute};
 use crate::binder::logical::Rel;
 use crate::binder::scalar::{ColumnId, Scalar};
 use crate::plan::{JoinKind, SetOperation};
@@ -40,7 +40,9 @@ impl Planner<'_> {
                     .filter(|(_, expr)| expr.is_volatile() || expr.has_subquery() || expr.is_group_value())
                     .map(|(id, _)| *id)
                     .collect();
-                let (stay, mut go) = split(predicates, |p| ColumnSet::of(p).intersects(&fixed) || p.is_volatile());
+                let (stay, mut go) = split(predicates, |p| {
+                    ColumnSet::of(p).intersects(&fixed) || p.is_volatile() || !may_substitute(p, &exprs)
+                });
                 go.iter_mut().for_each(|predicate| substitute(predicate, &exprs));
                 let input = self.push(*input, go);
                 let exprs = self.inner_all(exprs);
@@ -70,6 +72,7 @@ impl Planner<'_> {
                         || p.is_volatile()
                         || p.has_subquery()
                         || tells_equal_values_apart(p, &|id| grouped.contains(id))
+                        || !may_substitute(p, &keys)
                 });
                 go.iter_mut().for_each(|predicate| substitute(predicate, &keys));
                 let input = self.push(*input, go);

@@ -21,6 +21,19 @@ pub(super) fn substitute(scalar: &mut Scalar, definitions: &[(ColumnId, Scalar)]
     });
 }
 
+/// Whether [`substitute`] keeps an expression small: repeated uses of definitions may add [`Scalar::MAX_COPIED_SIZE`] nodes.
+pub(super) fn may_substitute(scalar: &Scalar, definitions: &[(ColumnId, Scalar)]) -> bool {
+    let (mut used, mut repeated_size) = (Vec::new(), 0);
+    scalar.for_each_column(&mut |id| {
+        if repeated_size <= Scalar::MAX_COPIED_SIZE
+            && let Some((_, definition)) = definitions.iter().find(|(column, _)| *column == id)
+        {
+            if used.contains(&id) { repeated_size += definition.size() - 1 } else { used.push(id) }
+        }
+    });
+    repeated_size <= Scalar::MAX_COPIED_SIZE
+}
+
 /// Flattens ANDs, and takes out of an OR what all its branches demand: `(a AND b) OR (a AND c)` is
 /// `a AND (b OR c)`. Without it a join condition inside each branch (TPC-H 19) is not seen.
 pub(super) fn conjuncts(predicate: Scalar, into: &mut Vec<Scalar>) {

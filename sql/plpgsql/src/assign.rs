@@ -100,6 +100,9 @@ impl Interpreter<'_> {
             && let Some(element) = data_type.element().filter(|_| data_type.array && !data_type.has_domain())
         {
             let (index, value) = (self.evaluate_as(*index, DataType::INT4)?, self.evaluate_as(value, element)?);
+            if let Datum::Array(array) = &self.values[variable] {
+                array.check_room_for(&value)?;
+            }
             if let Some(value) = set_in_place(&mut self.values[variable], &index, value) {
                 let steps = [Step::Index((index, DataType::INT4))];
                 self.values[variable] =

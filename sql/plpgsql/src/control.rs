@@ -46,6 +46,7 @@ impl Interpreter<'_> {
         if error.state() == SqlState::QUERY_CANCELED {
             self.interrupt.clear();
         }
+        self.interrupt.recheck_memory();
         self.refresh();
         self.values[block.sqlstate] = Datum::text(error.state().0);
         self.values[block.sqlstate + 1] = Datum::text(error.message());

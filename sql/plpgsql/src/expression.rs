@@ -260,6 +260,7 @@ impl Interpreter<'_> {
         }
         let (value, is_pure) = (self.evaluator.evaluate(element, &self.values)?, element.is_pure());
         if let Datum::Array(array) = &mut self.values[variable] {
+            array.check_room_for(&value)?;
             let array = Arc::make_mut(array);
             array.elements.push(value);
             array.dimensions[0].0 += 1;

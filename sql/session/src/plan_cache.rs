@@ -13,10 +13,14 @@
 //!
 //! **Admission:** an entry is made when its statement is seen a second time, so one-off statements take no room.
 //!
+//! **Memory:** a short text can have a large plan, and a cached plan outlives the session that it was counted for. The plans together
+//! may take an eighth of the memory; beyond it the largest go.
+//!
 //! **Choice of plan:** see [`Prepared::choose`](super::prepared::Prepared).
 
 use std::hash::{BuildHasher, Hash, Hasher};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use hashbrown::{Equivalent, HashMap};
 use parking_lot::Mutex;
@@ -93,6 +97,8 @@ impl Equivalent<Key> for KeyRef<'_> {
 pub(super) struct PlanCache {
     hasher: hashbrown::DefaultHashBuilder,
     shards: [Mutex<Shard>; SHARDS],
+    /// The memory of the plans that have been made since the shards were last trimmed.
+    made_bytes: AtomicUsize,
 }
 
 /// Statements in two halves: a full young half becomes the old one, and what is used there moves to the young one.
@@ -141,12 +147,38 @@ impl PlanCache {
         );
     }
 
+    /// Counts a new plan, which may enter the cache. The shards are trimmed to half of the budget whenever the other half has been made.
+    pub fn note_plan(&self, bytes: usize) {
+        let half_bytes = base::memory::max_value_bytes() / 4;
+        if bytes > 0 && self.made_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > half_bytes {
+            self.made_bytes.store(0, Ordering::Relaxed);
+            self.shards.iter().for_each(|shard| shard.lock().trim(half_bytes / SHARDS));
+        }
+    }
+
     fn shard(&self, hash: u64) -> parking_lot::MutexGuard<'_, Shard> {
         self.shards[hash as usize % SHARDS].lock()
     }
 }
 
 impl Shard {
+    /// Removes the statements with the largest plans until the rest take at most so many bytes.
+    fn trim(&mut self, most_bytes: usize) {
+        let mut sizes: Vec<usize> =
+            self.young.values().chain(self.old.values()).map(|kept| kept.plan_bytes()).collect();
+        sizes.sort_unstable();
+        let mut sum = 0;
+        let overflows = |bytes: &usize| {
+            sum += bytes;
+            sum > most_bytes
+        };
+        if let Some(too_large) = sizes.into_iter().find(overflows) {
+            [&mut self.young, &mut self.old]
+                .into_iter()
+                .for_each(|half| half.retain(|_, kept| kept.plan_bytes() < too_large));
+        }
+    }
+
     fn insert(&mut self, key: Key, prepared: Arc<Prepared>) {
         if self.young.len() >= MAX_STATEMENTS || self.young_bytes >= MAX_BYTES {
             self.old = std::mem::take(&mut self.young);

@@ -95,6 +95,8 @@ pub(super) struct CachedPlan {
     /// Rows that its tables were thought to have.
     sizes: Vec<(TreeId, f64)>,
     uses: AtomicU32,
+    /// The estimated memory of a generic plan.
+    bytes: usize,
 }
 
 impl CachedPlan {
@@ -120,6 +122,7 @@ impl CachedPlan {
             bound: None,
             sizes: Vec::new(),
             uses: AtomicU32::new(1),
+            bytes: 0,
         })
     }
 
@@ -270,6 +273,11 @@ impl Prepared {
 
     pub(super) fn describe(&self) -> Described {
         Described { parameters: self.parameters.clone(), columns: self.columns.clone() }
+    }
+
+    /// The estimated memory of its plans.
+    pub(super) fn plan_bytes(&self) -> usize {
+        self.plans.lock().generic.iter().map(|plan| plan.bytes).sum()
     }
 
     /// The generic plan, if one is there that still holds.

@@ -20,8 +20,8 @@ use crate::session::{DEFINITIONS, Kind, Scope};
 use crate::types::{Array, BaseType, DataType, Datum, Inet, TypeLookup};
 
 impl SessionFunctions for SessionContext {
-    fn check_interrupt(&self) -> Result<()> {
-        self.interrupt.check()
+    fn interrupt(&self) -> Option<&crate::interrupt::Interrupt> {
+        Some(&self.interrupt)
     }
 
     fn call_routine(self: Arc<Self>, routine: &Routine, args: &[Datum], context: &EvalContext) -> Result<Datum> {

@@ -17,7 +17,11 @@ pub(crate) fn tokenize(source: &str) -> (Vec<Token>, Option<SqlError>) {
         tokens.push(Token { kind: scanned.unwrap_or(Tk::Error), start: lexer.start as u32, end: lexer.at as u32 });
         match scanned {
             Ok(Tk::End) => return (tokens, None),
-            Ok(_) => {}
+            Ok(_) => {
+                if let Err(error) = base::supervision::poll() {
+                    return (vec![Token { kind: Tk::Error, start: 0, end: 0 }], Some(error));
+                }
+            }
             Err(problem) => {
                 let message = format!("{problem} at or near \"{}\"", &source[lexer.start..lexer.at]);
                 let error = SqlError::new(SqlState::SYNTAX_ERROR, message);

@@ -278,7 +278,7 @@ impl<'s> Parser<'s> {
 
     /// Reads a production that may contain itself; 54001 if the stack is nearly used up.
     pub fn nested<T>(&mut self, production: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
-        stack::check()?;
+        base::supervision::descend()?;
         let siblings = std::mem::take(&mut self.height);
         let node = production(self);
         self.height = siblings.max(self.height + 1);

@@ -16,6 +16,7 @@ pub fn parse(text: &str) -> Result<Value> {
     let mut reader = Reader { text, rest: text.trim_start() };
     let mut pairs = Vec::new();
     while !reader.rest.is_empty() {
+        crate::supervision::poll()?;
         let (key, _) = reader.word()?;
         reader.take("=>")?;
         let value = match reader.word()? {

@@ -6,7 +6,7 @@
 // Modules of this crate reach these as `crate::…`.
 extern crate self as types;
 
-use base::{error, stack};
+use base::{error, memory, stack, supervision};
 
 pub mod binary;
 mod bits;
@@ -42,6 +42,7 @@ pub mod text;
 pub mod text_search;
 pub(crate) mod tid;
 mod type_info;
+mod value_limit;
 
 pub use bits::BitString;
 pub use data_type::{BaseType, DataType, DomainScope};

@@ -165,6 +165,7 @@ impl Datum {
             Datum::Interval(_) | Datum::Uuid(_) | Datum::Inet(_) => 32,
             Datum::Extension(value) => value.bytes.len() + 16,
             Datum::Bits(bits) => 48 + bits.bytes().len(),
+            Datum::Numeric(value) => value.heap_bytes(),
             Datum::Jsonb(value) => json::heap_bytes(value),
             Datum::Range(ranges) => ranges.heap_bytes(),
             Datum::Collated(collated) => 96 + 2 * collated.key.len() + collated.value.heap_bytes(),

@@ -207,9 +207,16 @@ impl Ranges {
         Some([bounds(self)?, bounds(other)?])
     }
 
+    /// The spans that have a value in common with `span`, found by bisection.
+    fn overlapping(&self, span: &Span) -> &[Span] {
+        let first = self.spans.partition_point(|own| meet(&own.upper, &span.lower) != Meeting::Overlapping);
+        let rest = &self.spans[first..];
+        &rest[..rest.partition_point(|own| meet(&span.upper, &own.lower) == Meeting::Overlapping)]
+    }
+
     /// `@>`
     pub fn contains(&self, other: &Self) -> bool {
-        other.spans.iter().all(|inner| self.spans.iter().any(|outer| outer.contains(inner)))
+        other.spans.iter().all(|inner| self.overlapping(inner).iter().any(|outer| outer.contains(inner)))
     }
 
     /// `@>` of one value.
@@ -220,7 +227,7 @@ impl Ranges {
 
     /// `&&`
     pub fn overlaps(&self, other: &Self) -> bool {
-        self.spans.iter().any(|a| other.spans.iter().any(|b| a.intersection(b).is_some()))
+        self.spans.iter().any(|a| other.overlapping(a).iter().any(|b| a.intersection(b).is_some()))
     }
 
     /// `<<`
@@ -254,30 +261,26 @@ impl Ranges {
     /// `*`
     #[must_use]
     pub fn intersection(&self, other: &Self) -> Self {
-        let pairs = self.spans.iter().flat_map(|a| other.spans.iter().filter_map(|b| a.intersection(b)));
+        let pairs = self.spans.iter().flat_map(|a| other.overlapping(a).iter().filter_map(|b| a.intersection(b)));
         Self::new(self.subtype, pairs.collect())
     }
 
     /// `-`
     #[must_use]
     pub fn difference(&self, other: &Self) -> Self {
-        let mut rest = self.spans.clone();
-        for taken in &other.spans {
-            let pieces = |span: &Span| {
-                if span.intersection(taken).is_none() {
-                    return [Some(span.clone()), None];
+        let mut rest = Vec::new();
+        for span in &self.spans {
+            let mut behind = Some(span.clone());
+            for taken in other.overlapping(span) {
+                let Some(Span { lower, upper }) = behind.take() else { break };
+                if !matches!(taken.lower, Bound::Unbounded) {
+                    rest.extend(Span::between(lower, other_side(&taken.lower)));
                 }
-                let before = match &taken.lower {
-                    Bound::Unbounded => None,
-                    bound => Span::between(span.lower.clone(), other_side(bound)),
-                };
-                let behind = match &taken.upper {
-                    Bound::Unbounded => None,
-                    bound => Span::between(other_side(bound), span.upper.clone()),
-                };
-                [before, behind]
-            };
-            rest = rest.iter().flat_map(pieces).flatten().collect();
+                if !matches!(taken.upper, Bound::Unbounded) {
+                    behind = Span::between(other_side(&taken.upper), upper);
+                }
+            }
+            rest.extend(behind);
         }
         Self { subtype: self.subtype, spans: rest }
     }

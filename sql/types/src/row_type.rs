@@ -53,11 +53,11 @@ impl Record {
         Datum::Record(Arc::new(Record { row_type: Arc::clone(row_type), values, depth }))
     }
 
-    /// A row of a type as a value; 54001 when rows nest too deeply in it.
+    /// A row of a type as a value; 54001 when rows nest too deeply in it, and 54000 when it is too large.
     pub fn bounded(row_type: &Arc<RowType>, values: Vec<Datum>) -> Result<Datum> {
         let row = Self::datum(row_type, values);
         check_depth(depth_of(&row))?;
-        Ok(row)
+        row.within_limits()
     }
 
     /// A row whose fields are all NULL.
@@ -65,10 +65,16 @@ impl Record {
         Self { values: vec![Datum::Null; row_type.columns.len()], row_type, depth: 1 }
     }
 
-    /// Replaces a field, which must exist. 54001 when rows would nest too deeply; the row then stays as it was.
+    /// Replaces a field, which must exist. Errors as for [`Record::bounded`]; the row then stays as it was.
     pub fn set(&mut self, at: usize, value: Datum) -> Result<()> {
         let depth = depth_of(&value).saturating_add(1);
         check_depth(depth)?;
+        // Only a row or an array can hold this row's earlier state, and so double its size.
+        if matches!(value, Datum::Record(_) | Datum::Array(_)) {
+            let others = self.values.iter().enumerate().filter(|(other, _)| *other != at);
+            let bytes: usize = others.map(|(_, field)| field.heap_bytes()).sum();
+            crate::memory::check_value_bytes(bytes + value.heap_bytes())?;
+        }
         let old = std::mem::replace(&mut self.values[at], value);
         if depth >= self.depth {
             self.depth = depth;

@@ -77,7 +77,7 @@ impl TermClass {
             (Self::JsonbPath, Datum::Jsonb(document)) => add_paths(document, &mut Vec::new(), &mut terms),
             (_, Datum::Null) | (Self::Array | Self::Jsonb | Self::JsonbPath, _) => {}
             (Self::Trigrams, text) => {
-                terms.extend(trigram::trigrams(text.as_str().unwrap_or_default()).iter().map(of_trigram))
+                terms.extend(trigram::trigrams(text.as_str().unwrap_or_default())?.iter().map(of_trigram))
             }
             (Self::Lexemes, _) => terms.extend(Vector::new(stored_bytes(value)).lexemes().map(Vec::from)),
             (Self::Operands, _) => {

@@ -16,7 +16,7 @@ const HASHED_LIST: usize = 8;
 
 impl Compiler {
     pub(super) fn expr(&mut self, expr: &Expr) -> Result<CompiledExpr> {
-        crate::stack::check()?;
+        base::supervision::descend()?;
         Ok(match expr {
             Expr::Literal { value, .. } => CompiledExpr::Literal(value.clone()),
             Expr::Column { index, .. } => CompiledExpr::Column(*index),

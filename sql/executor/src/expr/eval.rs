@@ -308,11 +308,14 @@ pub(super) fn array_of(values: Vec<Datum>, element: DataType) -> Result<Datum> {
     let is_array = |value: &&Datum| matches!(value, Datum::Array(inner) if !element.is_vector() && (inner.element.array || !element.array));
     let Some(Datum::Array(first)) = values.iter().find(is_array) else {
         let dimensions = if values.is_empty() { Vec::new() } else { vec![(values.len() as u32, 1)] };
-        return Ok(Datum::Array(Arc::new(Array { element, dimensions, elements: values })));
+        return Datum::Array(Arc::new(Array { element, dimensions, elements: values })).within_limits();
     };
     let mut dimensions = vec![(values.len() as u32, 1)];
     dimensions.extend(&first.dimensions);
     let inner = first.dimensions.clone();
+    let bytes = (values.len() * size_of::<Datum>()).saturating_mul(first.elements.len());
+    base::memory::check_value_bytes(bytes)?;
+    let _reserved = base::memory::reserve(bytes)?;
     let mut elements = Vec::new();
     for value in values {
         match value {
@@ -326,7 +329,7 @@ pub(super) fn array_of(values: Vec<Datum>, element: DataType) -> Result<Datum> {
     if elements.is_empty() {
         dimensions.clear();
     }
-    Ok(Datum::Array(Arc::new(Array { element, dimensions, elements })))
+    Datum::Array(Arc::new(Array { element, dimensions, elements })).within_limits()
 }
 
 /// `array[index, …]`: NULL outside the bounds, or with another number of indexes than dimensions.

@@ -416,12 +416,14 @@ impl Binder<'_> {
                 return Ok(Scalar::InList { expr: Box::new(left), list: coerced, negated });
             }
         }
-        let mut terms = Vec::with_capacity(items.len());
+        let (mut terms, mut shared) = (Vec::with_capacity(items.len()), SharedOperands::default());
+        let left = if items.len() > 1 { self.share_large(left, &mut shared) } else { left };
         for item in items {
+            base::supervision::poll()?;
             let term = self.operator(symbol, left.clone(), item);
             terms.push(term.map_err(|error| self.place(error, pos))?);
         }
-        Ok(if negated { constant::and(terms) } else { constant::or(terms) })
+        Ok(shared.before(if negated { constant::and(terms) } else { constant::or(terms) }))
     }
 
     fn between(
@@ -433,21 +435,33 @@ impl Binder<'_> {
         pos: Pos,
         scope: &Scope<'_>,
     ) -> Result<Scalar> {
-        if symmetric {
-            let one = self.between(expr, (low, high), negated, false, pos, scope)?;
-            let other = self.between(expr, (high, low), negated, false, pos, scope)?;
-            let both = vec![one, other];
-            return Ok(if negated { constant::and(both) } else { constant::or(both) });
+        let (mut shared, written) = (SharedOperands::default(), [expr, low, high]);
+        let mut operands = Vec::with_capacity(written.len());
+        for (operand, is_copied) in written.into_iter().zip([true, symmetric, symmetric]) {
+            let operand = self.expr(operand, scope)?;
+            operands.push(if is_copied { self.share_large(operand, &mut shared) } else { operand });
         }
-        let value = self.expr(expr, scope)?;
-        let (low, high) = (self.expr(low, scope)?, self.expr(high, scope)?);
+        let mut is_used = [false; 3];
+        let mut compare = |binder: &mut Self, symbol, bound: usize| {
+            let mut operand = |at: usize| match std::mem::replace(&mut is_used[at], true) {
+                // An untyped parameter has its type now.
+                true if operands[at].data_type().is_unknown() => binder.expr(written[at], scope),
+                _ => Ok(operands[at].clone()),
+            };
+            let (value, bound) = (operand(0)?, operand(bound)?);
+            binder.operator(symbol, value, bound).map_err(|error| binder.place(error, pos))
+        };
         let (above, below) = if negated { ("<", ">") } else { (">=", "<=") };
-        let place = |binder: &Self, error| binder.place(error, pos);
-        let above = self.operator(above, value.clone(), low).map_err(|error| place(self, error))?;
-        // An untyped parameter has its type now.
-        let value = if value.data_type().is_unknown() { self.expr(expr, scope)? } else { value };
-        let below = self.operator(below, value, high).map_err(|error| place(self, error))?;
-        Ok(if negated { constant::or(vec![above, below]) } else { constant::and(vec![above, below]) })
+        let mut ranges = Vec::new();
+        for (low, high) in [(1, 2), (2, 1)].into_iter().take(1 + usize::from(symmetric)) {
+            let ends = vec![compare(self, above, low)?, compare(self, below, high)?];
+            ranges.push(if negated { constant::or(ends) } else { constant::and(ends) });
+        }
+        Ok(shared.before(match ranges.len() {
+            1 => ranges.swap_remove(0),
+            _ if negated => constant::and(ranges),
+            _ => constant::or(ranges),
+        }))
     }
 
     fn case(

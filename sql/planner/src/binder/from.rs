@@ -60,7 +60,7 @@ impl Binder<'_> {
         lateral: Option<&Scope<'_>>,
         parent: Option<&Scope<'_>>,
     ) -> Result<(Rel, Namespace)> {
-        crate::stack::check()?;
+        base::supervision::descend()?;
         // A chain of joins leans to the left, and is walked in a loop.
         let (mut spine, mut first) = (Vec::new(), item);
         let (mut rel, mut names) = loop {

@@ -82,7 +82,7 @@ impl Binder<'_> {
         scope: &Scope<'_>,
         groups: &mut Groups,
     ) -> Result<Vec<Vec<usize>>> {
-        crate::stack::check()?;
+        base::supervision::descend()?;
         let mut key_sets = |parts: &[Expr]| -> Result<Vec<Vec<usize>>> {
             parts.iter().map(|part| self.key_set(part, items, scope, groups)).collect()
         };

@@ -374,7 +374,7 @@ impl<'c> Binder<'c> {
 
     /// Runs a step one level deeper.
     fn nested<T>(&mut self, step: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
-        crate::stack::check()?;
+        base::supervision::descend()?;
         step(self)
     }
 }

@@ -6,7 +6,7 @@ use crate::functions::FunctionRef;
 use crate::functions::operand::{OPERAND, WITH_OPERAND};
 use crate::types::{DataType, Datum};
 
-/// The volatile operands of one expression, each with its slot.
+/// The shared operands of one expression, each with its slot.
 #[derive(Default)]
 pub(super) struct SharedOperands(Vec<(Scalar, Scalar)>);
 
@@ -23,11 +23,17 @@ impl SharedOperands {
 }
 
 impl Binder<'_> {
-    /// A stand-in for an operand that may be copied freely. Unless the operand is volatile, this is the operand itself.
+    /// A stand-in for an operand that may be copied freely. Unless the operand is volatile or large, this is the operand itself.
     pub(super) fn share(&mut self, operand: Scalar, shared: &mut SharedOperands) -> Scalar {
-        if !operand.is_volatile() {
-            return operand;
-        }
+        if operand.is_volatile() { self.in_slot(operand, shared) } else { self.share_large(operand, shared) }
+    }
+
+    /// As [`Binder::share`], for constructs in which PostgreSQL evaluates a volatile operand several times.
+    pub(super) fn share_large(&mut self, operand: Scalar, shared: &mut SharedOperands) -> Scalar {
+        if operand.size() > Scalar::MAX_COPIED_SIZE { self.in_slot(operand, shared) } else { operand }
+    }
+
+    fn in_slot(&mut self, operand: Scalar, shared: &mut SharedOperands) -> Scalar {
         if let Scalar::Record { fields, names } = operand {
             return Scalar::Record {
                 fields: fields.into_iter().map(|field| self.share(field, shared)).collect(),

@@ -63,6 +63,7 @@ fn is_strict(scalar: &Scalar) -> bool {
 /// Whether an argument may be evaluated any number of times.
 fn may_repeat(arg: &Scalar) -> bool {
     !arg.is_volatile()
+        && arg.size() <= Scalar::MAX_COPIED_SIZE
         && !arg.any(&|part| match part {
             Scalar::Call { function, .. } => !function.is_builtin(),
             other => matches!(other, Scalar::Subquery(_)),

@@ -131,6 +131,9 @@ macro_rules! visit_children {
 }
 
 impl Scalar {
+    /// The largest expression that a rewrite copies. Copies of copies would otherwise double with each level of a statement.
+    pub const MAX_COPIED_SIZE: usize = 1000;
+
     /// A NULL of a type.
     pub fn null(data_type: DataType) -> Self {
         Scalar::Literal { value: Datum::Null, data_type }
@@ -206,6 +209,16 @@ impl Scalar {
         let mut found = false;
         self.for_each_child(&mut |child| found = found || child.any(test));
         found
+    }
+
+    /// Its nodes, those inside subqueries included.
+    pub fn size(&self) -> usize {
+        let mut size = 1;
+        self.for_each_child(&mut |child| size += child.size());
+        if let Scalar::Subquery(subquery) = self {
+            subquery.query.for_each_scalar_deep(&mut |scalar| size += scalar.size());
+        }
+        size
     }
 
     /// Whether it holds a subquery.

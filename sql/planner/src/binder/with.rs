@@ -35,7 +35,7 @@ impl Binder<'_> {
         parent: Option<&Scope<'_>>,
         body: impl FnOnce(&mut Self) -> Result<Query>,
     ) -> Result<Query> {
-        crate::stack::check()?;
+        base::supervision::descend()?;
         let is_top_level = std::mem::take(&mut self.at_top_level);
         let Some(with) = with else { return body(self) };
         let outer = self.ctes.len();

@@ -116,6 +116,7 @@ impl Runner {
             other_engine: self.other_engine(&engine),
             scans: self.scan_methods(),
         };
+        let held_bytes = base::memory::held_bytes();
         let (made, reads) = self.context.observed(|| -> Result<_> {
             let bind = if unchecked { planner::bind_without_policies } else { planner::bind };
             let bound = bind(dml_of(parsed)?, &context)?;
@@ -127,6 +128,8 @@ impl Runner {
         let mut plan = CachedPlan::new(planned, Arc::new(dependencies), &context.eval)?;
         plan.bound = bound.filter(|bound| !plan.small || bound.needs_values);
         plan.sizes = sizes.guesses();
+        plan.bytes = base::memory::held_bytes().saturating_sub(held_bytes);
+        self.context.server.plans.note_plan(plan.bytes);
         Ok(plan)
     }
 

@@ -39,7 +39,7 @@ pub fn parse(text: &str) -> Result<Vec<ParsedStatement>> {
 impl Parser<'_> {
     /// One statement, without its semicolon.
     pub(crate) fn statement(&mut self) -> Result<Statement> {
-        base::stack::check()?;
+        base::supervision::descend()?;
         if self.at_dml() {
             return self.dml_statement();
         }

@@ -42,8 +42,10 @@ pub(super) fn decode(bytes: &[u8], data_type: DataType, context: &EvalContext) -
     if total > (rest.len() / 4) as u64 {
         return Err(malformed(data_type));
     }
+    let _reserved = crate::value_limit::reserve_elements(total as usize)?;
     let mut elements = Vec::with_capacity(total as usize);
     for _ in 0..total {
+        crate::supervision::poll()?;
         let (length, after) = rest.split_first_chunk::<4>().ok_or_else(|| malformed(data_type))?;
         rest = after;
         elements.push(match i32::from_be_bytes(*length) {

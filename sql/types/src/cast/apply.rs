@@ -7,6 +7,7 @@ use serde_json::Value;
 use super::{CastContext, apply_modifier, cast_context};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
+use crate::supervision::Polled;
 use crate::types::datetime::{
     DAY_US, HOUR_US, MAX_TIMESTAMP_US, MIN_TIMESTAMP_US, local_from_utc, offset_at, timestamp_from_parts,
     utc_from_local,
@@ -20,6 +21,7 @@ pub fn cast(value: &Datum, from: DataType, to: DataType, explicit: bool, context
         return Ok(Datum::Null);
     }
     let converted = if from.same_type(to) { value.clone() } else { convert(value, from, to, explicit, context)? };
+    converted.check_limits()?;
     if to.modifier < 0 || from == to { Ok(converted) } else { apply_modifier(converted, to, explicit) }
 }
 
@@ -33,8 +35,12 @@ fn convert(value: &Datum, from: DataType, to: DataType, explicit: bool, context:
     if (from.array || from.is_vector()) && to.array {
         let Datum::Array(array) = value else { return Err(cannot_cast(from, to)) };
         let (source, target) = (from.element().unwrap_or(from), to.element().unwrap_or(to));
-        let elements: Result<Vec<Datum>> =
-            array.elements.iter().map(|item| cast(item, source, target.bare(), explicit, context)).collect();
+        let elements: Result<Vec<Datum>> = array
+            .elements
+            .iter()
+            .map_polled(|item| cast(item, source, target.bare(), explicit, context))
+            .map(Result::flatten)
+            .collect();
         let array = Array { element: target, dimensions: array.dimensions.clone(), elements: elements? };
         return Ok(Datum::Array(Arc::new(array)));
     }

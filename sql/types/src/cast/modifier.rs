@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crate::error::{Result, SqlError, SqlState};
+use crate::supervision::Polled;
 use crate::types::datetime::round_to_digits;
 use crate::types::{Array, BaseType, DataType, Datum, IntervalFields};
 
@@ -16,10 +17,14 @@ pub fn apply_modifier(value: Datum, data_type: DataType, explicit: bool) -> Resu
     match (value, data_type.base) {
         (Datum::Array(array), _) if data_type.array => {
             let element = data_type.element().unwrap_or(data_type);
-            let elements: Result<Vec<Datum>> =
-                array.elements.iter().map(|item| apply_modifier(item.clone(), element, explicit)).collect();
+            let elements: Result<Vec<Datum>> = array
+                .elements
+                .iter()
+                .map_polled(|item| apply_modifier(item.clone(), element, explicit))
+                .map(Result::flatten)
+                .collect();
             let fitted = Array { element: array.element, dimensions: array.dimensions.clone(), elements: elements? };
-            Ok(Datum::Array(Arc::new(fitted)))
+            Datum::Array(Arc::new(fitted)).within_limits()
         }
         (Datum::Text(text), BaseType::Varchar) => {
             Ok(Datum::Text(limit(text, modifier - 4, explicit, "character varying")?))

@@ -19,7 +19,10 @@ pub(super) enum Token {
 
 /// Cuts the text; `None` when a character belongs to no token.
 pub(super) fn tokenize(text: &str) -> Option<Vec<Token>> {
-    if !text.is_ascii() {
+    // Far beyond any date, time or interval; PostgreSQL has room for a few hundred bytes.
+    const MAX_BYTES: usize = 4096;
+    let text = text.trim_ascii();
+    if text.len() > MAX_BYTES || !text.is_ascii() {
         return None;
     }
     let lower = text.to_ascii_lowercase();

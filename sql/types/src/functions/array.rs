@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::define::{array, int4, scalar, string, typed};
 use super::{EvalContext, FunctionRef, FunctionRows, ScalarFunction, TableFunction, concatenate_arrays, with_element};
 use crate::error::{Result, SqlError, SqlState};
+use crate::supervision::Polled;
 use crate::types::{Array, BaseType, DataType as T, Datum, text};
 
 const ANY: T = T::new(BaseType::AnyArray);
@@ -174,6 +175,7 @@ fn fill(_: &EvalContext, args: &[Datum], types: &[T]) -> Result<Datum> {
     }
     let dimensions = if total == 0 { Vec::new() } else { dimensions };
     let total = if dimensions.is_empty() { 0 } else { total };
+    let _reserved = crate::value_limit::reserve_elements(total as usize)?;
     let elements = vec![args[0].clone(); total as usize];
     Ok(Datum::Array(Arc::new(Array { element: types[0].bare(), dimensions, elements })))
 }
@@ -253,12 +255,15 @@ fn join(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
         None | Some(Datum::Null) => None,
         Some(text) => Some(string(text)?),
     };
-    let shown = |item: &Datum| match item {
-        Datum::Null => Ok(null.map(str::to_owned)),
-        item => text::to_string(item, from.element, context).map(Some),
-    };
-    let parts: Result<Vec<String>> = from.elements.iter().filter_map(|item| shown(item).transpose()).collect();
-    Ok(Datum::text(parts?.join(separator)))
+    let mut out = String::new();
+    for (at, item) in from.elements.iter().filter(|item| null.is_some() || !item.is_null()).enumerate() {
+        super::string::append(&mut out, if at > 0 { separator } else { "" })?;
+        match item {
+            Datum::Null => out.push_str(null.unwrap_or_default()),
+            item => text::format(item, from.element, context, &mut out)?,
+        }
+    }
+    Ok(Datum::text(out))
 }
 
 fn cut(args: &[Datum]) -> Result<Datum> {
@@ -270,16 +275,15 @@ fn cut(args: &[Datum]) -> Result<Datum> {
         None | Some(Datum::Null) => None,
         Some(text) => Some(string(text)?),
     };
-    let parts: Vec<String> = match &args[1] {
+    let part = |part: &str| if null == Some(part) { Datum::Null } else { Datum::text(part) };
+    let parts = match &args[1] {
         _ if from.is_empty() => Vec::new(),
-        Datum::Null => from.chars().map(String::from).collect(),
+        Datum::Null => from.split_inclusive(|_| true).map_polled(part).collect::<Result<_>>()?,
         separator => match string(separator)? {
-            "" => vec![from.to_owned()],
-            separator => from.split(separator).map(str::to_owned).collect(),
+            "" => vec![part(from)],
+            separator => from.split(separator).map_polled(part).collect::<Result<_>>()?,
         },
     };
-    let part = |part: String| if null == Some(part.as_str()) { Datum::Null } else { Datum::text(part) };
-    let parts = parts.into_iter().map(part).collect();
     Ok(Datum::Array(Arc::new(Array::one_dimensional(T::TEXT, parts))))
 }
 

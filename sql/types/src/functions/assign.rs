@@ -85,6 +85,7 @@ fn extend(array: &mut Array, first: i64, last: i64) -> Result<()> {
         let message = format!("array size exceeds the maximum allowed ({MAX_ELEMENTS})");
         return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
     }
+    let _reserved = crate::value_limit::reserve_elements((new_upper - new_lower + 1) as usize)?;
     let before = std::iter::repeat_n(Datum::Null, (lower - new_lower) as usize);
     array.elements.splice(0..0, before);
     array.elements.resize((new_upper - new_lower + 1) as usize, Datum::Null);
@@ -188,6 +189,9 @@ fn set_member(args: &[Datum]) -> Result<Datum> {
             || SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "jsonb subscript in assignment must not be null");
         path.push(step.as_str().ok_or_else(missing)?);
     }
+    if path.len() > crate::json::MAX_DEPTH {
+        return Err(crate::json::too_deep());
+    }
     let new = match &args[2] {
         Datum::Null => Value::Null,
         Datum::Jsonb(value) => Value::clone(value),
@@ -238,8 +242,12 @@ fn put(into: &mut Value, path: &[&str], new: Value) -> Result<()> {
                 let message = format!("path element at position 1 is out of range: {step}");
                 return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
             };
-            while items.len() <= index {
-                items.push(Value::Null);
+            if items.len() <= index {
+                let bytes = index.saturating_mul(size_of::<Value>());
+                crate::memory::check_value_bytes(bytes)?;
+                let _reserved = crate::memory::reserve(bytes)?;
+                items.resize(index + 1, Value::Null);
+                crate::supervision::poll()?;
             }
             if items[index].is_null() && !rest.is_empty() {
                 items[index] = container_or_null(rest);

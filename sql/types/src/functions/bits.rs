@@ -71,12 +71,14 @@ fn overlay(args: &[Datum]) -> Result<Datum> {
     join(&[&value.part(0, start as u32 - 1), new, &value.part(after, value.len())])
 }
 
-fn position(value: &BitString, wanted: &BitString) -> i32 {
-    let last = value.len().checked_sub(wanted.len());
-    let found = last.and_then(|last| {
-        (0..=last).find(|at| wanted.bits().enumerate().all(|(i, bit)| value.get(at + i as u32) == bit))
-    });
-    found.map_or(0, |at| at as i32 + 1)
+fn position(value: &BitString, wanted: &BitString) -> Result<i32> {
+    for at in value.len().checked_sub(wanted.len()).into_iter().flat_map(|last| 0..=last) {
+        crate::supervision::poll()?;
+        if wanted.bits().enumerate().all(|(i, bit)| value.get(at + i as u32) == bit) {
+            return Ok(at as i32 + 1);
+        }
+    }
+    Ok(0)
 }
 
 /// The signatures.
@@ -102,7 +104,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("position", &[T::BIT, T::BIT], T::INT4, |_, args| {
         // Unlike a text, an empty bit string is found nowhere in an empty one.
         let (whole, part) = (bits(&args[0])?, bits(&args[1])?);
-        Ok(Datum::Int4(if whole.is_empty() { 0 } else { position(whole, part) }))
+        Ok(Datum::Int4(if whole.is_empty() { 0 } else { position(whole, part)? }))
     }),
     scalar("get_bit", &[T::BIT, T::INT4], T::INT4, |_, args| {
         let value = bits(&args[0])?;

@@ -1,5 +1,6 @@
 //! Password hashes of the extension `pgcrypto`: `crypt` and `gen_salt`, with Blowfish (bcrypt) and MD5.
 
+use blowfish::Blowfish;
 use md5::{Digest, Md5};
 
 use super::define::{int4, scalar, string};
@@ -22,15 +23,8 @@ const MD5_DIGITS: &[u8; 64] = b"./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghij
 const BLOWFISH_SALT_DIGITS: usize = 22;
 const MD5_PREFIX: &str = "$1$";
 
-/// The highest cost of Blowfish. A hash cannot be cancelled, and takes some seconds at this cost.
-const MAX_COST: u32 = 16;
-
 fn invalid(message: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
-}
-
-fn supported_cost(cost: u32) -> Result<u32> {
-    if cost > MAX_COST { Err(SqlError::unsupported(format!("a Blowfish cost above {MAX_COST}"))) } else { Ok(cost) }
 }
 
 fn new_salt(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
@@ -41,7 +35,7 @@ fn new_salt(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     };
     Ok(Datum::text(match (string(&args[0])?.to_ascii_lowercase().as_str(), rounds) {
         ("bf", 0 | 4..=31) => {
-            let cost = supported_cost(if rounds == 0 { 6 } else { rounds.unsigned_abs() })?;
+            let cost = if rounds == 0 { 6 } else { rounds };
             format!("$2a${cost:02}${}", digits(BLOWFISH_SALT_DIGITS, BLOWFISH_DIGITS))
         }
         ("bf", _) => return Err(invalid("gen_salt: Incorrect number of rounds")),
@@ -57,7 +51,7 @@ fn crypt(password: &str, setting: &str) -> Result<String> {
         [b'$', b'2', b'a' | b'b' | b'y', b'$', ..] => blowfish(password, setting),
         [b'$', b'1', b'$', rest @ ..] => {
             let length = rest.iter().take(8).take_while(|byte| **byte != b'$').count();
-            Ok(md5_crypt(password.as_bytes(), &rest[..length]))
+            md5_crypt(password.as_bytes(), &rest[..length])
         }
         [] | [_] => Err(invalid("invalid salt")),
         _ => Err(SqlError::unsupported("a password hash other than Blowfish and MD5")),
@@ -68,18 +62,44 @@ fn blowfish(password: &str, setting: &str) -> Result<String> {
     let malformed = || invalid("invalid salt");
     let (version, rest) = setting.split_at(4);
     let (cost, rest) = rest.split_once('$').filter(|(cost, _)| cost.len() == 2).ok_or_else(malformed)?;
-    let cost = cost.parse().ok().filter(|cost| (4..=31).contains(cost)).ok_or_else(malformed)?;
+    let cost: u32 = cost.parse().ok().filter(|cost| (4..=31).contains(cost)).ok_or_else(malformed)?;
     let mut salt = 0u128;
     for (at, digit) in rest.as_bytes().get(..BLOWFISH_SALT_DIGITS).ok_or_else(malformed)?.iter().enumerate() {
         let value = BLOWFISH_DIGITS.iter().position(|known| known == digit).ok_or_else(malformed)?;
         salt |= ((value as u128) << 122) >> (6 * at);
     }
-    let hash = bcrypt::hash_with_salt(password, supported_cost(cost)?, salt.to_be_bytes()).map_err(|_| malformed())?;
-    Ok(format!("{version}{}", &hash.format_for_version(bcrypt::Version::TwoA)[version.len()..]))
+    let salt = salt.to_be_bytes();
+    let hash = bcrypt(password.as_bytes(), cost, &salt)?;
+    Ok(format!("{version}{cost:02}${}{}", blowfish_digits(&salt), blowfish_digits(&hash[..23])))
+}
+
+/// The scheme of Provos and Mazières (1999). Its 2^cost rounds can take days, so they poll the interrupt.
+fn bcrypt(password: &[u8], cost: u32, salt: &[u8]) -> Result<Vec<u8>> {
+    let key: Vec<u8> = password.iter().copied().chain([0]).take(72).collect();
+    let mut cipher = Blowfish::bc_init_state();
+    cipher.salted_expand_key(salt, &key);
+    for _ in 0..1u64 << cost {
+        crate::supervision::poll()?;
+        [key.as_slice(), salt].into_iter().for_each(|part| cipher.bc_expand_key(part));
+    }
+    let words: Vec<u32> =
+        b"OrpheanBeholderScryDoubt".as_chunks().0.iter().map(|word| u32::from_be_bytes(*word)).collect();
+    let blocks = words.as_chunks().0.iter().map(|block| (0..64).fold(*block, |block, _| cipher.bc_encrypt(block)));
+    Ok(blocks.flatten().flat_map(u32::to_be_bytes).collect())
+}
+
+/// Base 64 without padding, in bcrypt's alphabet.
+fn blowfish_digits(bytes: &[u8]) -> String {
+    let mut out = String::new();
+    for group in bytes.chunks(3) {
+        let value = group.iter().fold(0, |value, byte| value << 8 | usize::from(*byte)) << (8 * (3 - group.len()));
+        out.extend((0..=group.len()).map(|digit| char::from(BLOWFISH_DIGITS[(value >> (18 - 6 * digit)) & 63])));
+    }
+    out
 }
 
 /// FreeBSD's MD5-based scheme.
-fn md5_crypt(password: &[u8], salt: &[u8]) -> String {
+fn md5_crypt(password: &[u8], salt: &[u8]) -> Result<String> {
     let digest = |pieces: &[&[u8]]| -> [u8; 16] { Md5::digest(pieces.concat()).into() };
     let alternate: Vec<u8> = digest(&[password, salt, password]).into_iter().cycle().take(password.len()).collect();
     let lengths =
@@ -87,6 +107,7 @@ fn md5_crypt(password: &[u8], salt: &[u8]) -> String {
     let bits: Vec<u8> = lengths.map(|length| if length & 1 == 1 { 0 } else { password[0] }).collect();
     let mut hash = digest(&[password, MD5_PREFIX.as_bytes(), salt, &alternate, &bits]);
     for round in 0..1000 {
+        crate::supervision::poll()?;
         let (first, last) = if round % 2 == 1 { (password, &hash[..]) } else { (&hash[..], password) };
         hash = digest(&[
             first,
@@ -100,5 +121,5 @@ fn md5_crypt(password: &[u8], salt: &[u8]) -> String {
         let value = group.iter().fold(0, |value, at: &usize| value << 8 | usize::from(hash[*at]));
         out.extend((0..=group.len()).map(|digit| char::from(MD5_DIGITS[(value >> (6 * digit)) & 63])));
     }
-    out
+    Ok(out)
 }

@@ -49,13 +49,14 @@ fn is_written(name: &str, text: &str) -> bool {
 }
 
 /// Cuts a template into its pieces.
-pub(super) fn pieces(template: &str) -> Vec<Piece> {
+pub(super) fn pieces(template: &str) -> Result<Vec<Piece>> {
     let (mut pieces, mut rest) = (Vec::new(), template);
     let literal = |pieces: &mut Vec<Piece>, text: &str, quoted: bool| match pieces.last_mut() {
         Some(Piece::Literal { text: last, quoted: same }) if *same == quoted => last.push_str(text),
         _ => pieces.push(Piece::Literal { text: text.to_owned(), quoted }),
     };
     while let Some(first) = rest.chars().next() {
+        crate::supervision::poll()?;
         if first == '"' {
             let (mut inside, mut characters) = (String::new(), rest[1..].char_indices());
             let mut end = rest.len();
@@ -106,7 +107,7 @@ pub(super) fn pieces(template: &str) -> Vec<Piece> {
         }
         pieces.push(Piece::Field { name, written, fill, ordinal });
     }
-    pieces
+    Ok(pieces)
 }
 
 pub(super) const MONTHS: [&str; 12] = [
@@ -200,7 +201,8 @@ fn print(parts: &Parts, template: &str) -> Result<Datum> {
         return Ok(Datum::Null);
     }
     let mut out = String::new();
-    for piece in pieces(template) {
+    for piece in pieces(template)? {
+        crate::supervision::poll()?;
         match piece {
             Piece::Literal { text, .. } => out.push_str(&text),
             Piece::Field { name, .. } if parts.days.is_none() && CALENDAR.contains(&name) => {

@@ -72,6 +72,7 @@ impl Template {
         let mut template = Template { fill: true, ..Self::default() };
         let (mut rest, mut shifted) = (text, false);
         while let Some(first) = rest.chars().next() {
+            crate::supervision::poll()?;
             let starts = |word: &str| rest.get(..word.len()).is_some_and(|head| head.eq_ignore_ascii_case(word));
             let (piece, length) = match first {
                 '"' => {

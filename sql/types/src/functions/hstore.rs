@@ -30,7 +30,7 @@ fn value(datum: &Datum) -> Result<Value> {
 }
 
 /// The elements of a text array that are not NULL.
-fn keys(datum: &Datum) -> Result<Vec<&str>> {
+fn keys(datum: &Datum) -> Result<hashbrown::HashSet<&str>> {
     array(datum)?.elements.iter().filter(|key| !key.is_null()).map(string).collect()
 }
 
@@ -140,7 +140,10 @@ twice! {
     "fetchval" "->" &[T::HSTORE, T::TEXT], T::TEXT, |_, args| Ok(text(map(&args[0])?.get(string(&args[1])?)));
     "slice_array" "->" &[T::HSTORE, TEXTS], TEXTS, |_, args| {
         let map = map(&args[0])?;
-        let found = |key: &Datum| Ok(if key.is_null() { Datum::Null } else { text(map.get(string(key)?)) });
+        let found = |key: &Datum| {
+            crate::supervision::poll()?;
+            Ok(if key.is_null() { Datum::Null } else { text(map.get(string(key)?)) })
+        };
         let keys = array(&args[1])?;
         let elements = keys.elements.iter().map(found).collect::<Result<_>>()?;
         Ok(Datum::Array(Arc::new(Array { element: T::TEXT, dimensions: keys.dimensions.clone(), elements })))
@@ -156,10 +159,10 @@ twice! {
         Ok(Datum::Bool(keys(&args[1])?.into_iter().all(|key| map.contains_key(key))))
     };
     "hs_contains" "@>" &[T::HSTORE, T::HSTORE], T::BOOL, |_, args| {
-        Ok(Datum::Bool(json::contains(jsonb(&args[0])?, jsonb(&args[1])?)))
+        Ok(Datum::Bool(json::contains(jsonb(&args[0])?, jsonb(&args[1])?)?))
     };
     "hs_contained" "<@" &[T::HSTORE, T::HSTORE], T::BOOL, |_, args| {
-        Ok(Datum::Bool(json::contains(jsonb(&args[1])?, jsonb(&args[0])?)))
+        Ok(Datum::Bool(json::contains(jsonb(&args[1])?, jsonb(&args[0])?)?))
     };
     "delete" "-" &[T::HSTORE, T::TEXT], T::HSTORE, |_, args| {
         let gone = string(&args[1])?;
@@ -167,7 +170,7 @@ twice! {
     };
     "delete" "-" &[T::HSTORE, TEXTS], T::HSTORE, |_, args| {
         let gone = keys(&args[1])?;
-        retain(&args[0], |key, _| !gone.contains(&key))
+        retain(&args[0], |key, _| !gone.contains(key))
     };
     "delete" "-" &[T::HSTORE, T::HSTORE], T::HSTORE, |_, args| {
         let gone = map(&args[1])?;
@@ -195,7 +198,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     }),
     scalar("slice", &[T::HSTORE, TEXTS], T::HSTORE, |_, args| {
         let wanted = keys(&args[1])?;
-        retain(&args[0], |key, _| wanted.contains(&key))
+        retain(&args[0], |key, _| wanted.contains(key))
     }),
     scalar("hstore_to_json", &[T::HSTORE], T::JSON, |_, args| as_json(&args[0])),
     scalar("hstore_to_jsonb", &[T::HSTORE], T::JSONB, |_, args| Ok(args[0].clone())),

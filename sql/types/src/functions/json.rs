@@ -20,7 +20,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("json_array_length", &[T::JSON], T::INT4, |_, args| array_length(&json::parse_jsonb(string(&args[0])?)?)),
     scalar("jsonb_pretty", &[T::JSONB], T::TEXT, |_, args| {
         let mut out = String::new();
-        json::format_pretty(jsonb(&args[0])?, 0, &mut out);
+        json::format_pretty(jsonb(&args[0])?, 0, &mut out)?;
         Ok(Datum::text(out))
     }),
 ];
@@ -147,6 +147,7 @@ fn object_text<'a>(text: &'a str, function: &str) -> Result<&'a str> {
 }
 
 fn cut(item: &str, as_texts: bool) -> Result<Datum> {
+    crate::supervision::poll()?;
     Ok(match (as_texts, item) {
         (false, item) => Datum::Json(item.into()),
         (true, "null") => Datum::Null,
@@ -157,7 +158,7 @@ fn cut(item: &str, as_texts: bool) -> Result<Datum> {
 
 /// The elements of a valid JSON array, each as the text it has there.
 pub(super) fn items(text: &str) -> Result<Vec<&str>> {
-    Ok(pieces(text))
+    pieces(text)
 }
 
 /// The members of a valid JSON object: key, and the value's text.
@@ -172,11 +173,11 @@ pub(super) fn members(text: &str) -> Result<Vec<(String, &str)>> {
         let value = piece[end..].trim_start().strip_prefix(':').unwrap_or("").trim();
         Ok((key, value))
     };
-    pieces(text).into_iter().map(pair).collect()
+    pieces(text)?.into_iter().map(pair).collect()
 }
 
 /// What stands between the brackets, cut at the commas of the outer level.
-fn pieces(text: &str) -> Vec<&str> {
+fn pieces(text: &str) -> Result<Vec<&str>> {
     let bytes = text.as_bytes();
     let (mut pieces, mut depth, mut start, mut at) = (Vec::new(), 0, 1, 0);
     while at < bytes.len() {
@@ -185,6 +186,7 @@ fn pieces(text: &str) -> Vec<&str> {
             b'[' | b'{' => depth += 1,
             b']' | b'}' => depth -= 1,
             b',' if depth == 1 => {
+                crate::supervision::poll()?;
                 pieces.push(text[start..at].trim());
                 start = at + 1;
             }
@@ -196,7 +198,7 @@ fn pieces(text: &str) -> Vec<&str> {
     if !last.is_empty() {
         pieces.push(last);
     }
-    pieces
+    Ok(pieces)
 }
 
 /// Where the string literal that the text begins with ends.

@@ -118,6 +118,7 @@ pub(crate) fn to_json(context: &EvalContext, value: &Datum, data_type: T) -> Res
 
 /// Appends the value as JSON text: numbers and bools bare, moments in ISO 8601, the rest as strings.
 pub(crate) fn write_json(context: &EvalContext, value: &Datum, data_type: T, out: &mut String) -> Result<()> {
+    crate::supervision::poll()?;
     match value {
         Datum::Null => out.push_str("null"),
         Datum::Bool(value) => out.push_str(if *value { "true" } else { "false" }),
@@ -231,6 +232,7 @@ fn write_list(context: &EvalContext, array: &Array, separator: &str, out: &mut S
 
 /// The value as a jsonb.
 pub fn to_jsonb(context: &EvalContext, value: &Datum, data_type: T) -> Result<Value> {
+    crate::supervision::poll()?;
     Ok(match value {
         Datum::Null => Value::Null,
         Datum::Bool(value) => Value::Bool(*value),

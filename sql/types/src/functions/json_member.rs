@@ -196,7 +196,7 @@ fn populate_recordset(function: &str, args: &[Datum], context: &EvalContext) -> 
 
 /// A row with the fields replaced that an object has members for. All fields must obey their domains.
 fn populate(mut row: Record, object: &Object<'_>, context: &EvalContext) -> Result<Datum> {
-    crate::stack::check()?;
+    crate::supervision::descend()?;
     for (value, (name, data_type)) in row.values.iter_mut().zip(&row.row_type.columns) {
         if let Some(node) = object.get(name) {
             *value = convert(node, *data_type, value, name, context)?;

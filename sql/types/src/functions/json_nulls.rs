@@ -51,7 +51,7 @@ fn strip_value(value: &Value, in_arrays: bool) -> Value {
 
 /// Appends a valid document without its nulls and its white space.
 fn strip_text(text: &str, in_arrays: bool, out: &mut String) -> Result<()> {
-    crate::stack::check()?;
+    crate::supervision::descend()?;
     let (parts, brackets): (Vec<(Option<String>, &str)>, _) = match text.as_bytes().first() {
         Some(b'{') => (members(text)?.into_iter().map(|(key, value)| (Some(key), value)).collect(), ['{', '}']),
         Some(b'[') => (items(text)?.into_iter().map(|item| (None, item)).collect(), ['[', ']']),

@@ -9,6 +9,7 @@ use serde_json::Value;
 use super::ScalarFunction;
 use super::define::{array, boolean, int4, jsonb, scalar, string};
 use crate::error::{Result, SqlError, SqlState};
+use crate::supervision::Polled;
 use crate::types::{BaseType, DataType as T, Datum, json};
 
 const TEXTS: T = T::array_of(BaseType::Text);
@@ -49,15 +50,20 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
         .infix(),
     scalar("?|", &[T::JSONB, TEXTS], T::BOOL, |_, args| {
         let document = jsonb(&args[0])?;
-        Ok(Datum::Bool(array(&args[1])?.elements.iter().filter_map(Datum::as_str).any(|key| has(document, key))))
+        Ok(Datum::Bool(
+            array(&args[1])?.elements.iter().filter_map(Datum::as_str).any_polled(|key| Ok(has(document, key)))?,
+        ))
     })
     .infix(),
     scalar("?&", &[T::JSONB, TEXTS], T::BOOL, |_, args| {
         let document = jsonb(&args[0])?;
-        Ok(Datum::Bool(array(&args[1])?.elements.iter().filter_map(Datum::as_str).all(|key| has(document, key))))
+        Ok(Datum::Bool(
+            array(&args[1])?.elements.iter().filter_map(Datum::as_str).all_polled(|key| Ok(has(document, key)))?,
+        ))
     })
     .infix(),
     scalar("||", &[T::JSONB, T::JSONB], T::JSONB, |_, args| {
+        let _reserved = crate::memory::reserve(args[0].heap_bytes() + args[1].heap_bytes())?;
         Ok(document(concatenate(jsonb(&args[0])?, jsonb(&args[1])?)))
     })
     .infix(),
@@ -152,7 +158,7 @@ pub(super) fn walk<'a>(from: &'a Value, path: &[String]) -> Option<&'a Value> {
 }
 
 fn contains(a: &Datum, b: &Datum) -> Result<bool> {
-    Ok(json::contains(jsonb(a)?, jsonb(b)?))
+    json::contains(jsonb(a)?, jsonb(b)?)
 }
 
 fn has(document: &Value, key: &str) -> bool {
@@ -171,20 +177,21 @@ fn concatenate(a: &Value, b: &Value) -> Value {
             json::object(pairs.collect())
         }
         _ => {
-            let items = |value: &Value| value.as_array().cloned().unwrap_or_else(|| vec![value.clone()]);
-            Value::Array(items(a).into_iter().chain(items(b)).collect())
+            let [a, b] = [a, b].map(|value| value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice));
+            Value::Array([a, b].concat())
         }
     }
 }
 
 fn without(from: &Value, keys: &[&str]) -> Result<Datum> {
+    let keys: hashbrown::HashSet<&str> = keys.iter().copied().collect();
     Ok(document(match from {
         Value::Object(map) => {
-            let kept = map.iter().filter(|(key, _)| !keys.contains(&key.as_str()));
+            let kept = map.iter().filter(|(key, _)| !keys.contains(key.as_str()));
             Value::Object(kept.map(|(key, value)| (key.clone(), value.clone())).collect())
         }
         Value::Array(items) => {
-            let kept = items.iter().filter(|item| !item.as_str().is_some_and(|text| keys.contains(&text)));
+            let kept = items.iter().filter(|item| !item.as_str().is_some_and(|text| keys.contains(text)));
             Value::Array(kept.cloned().collect())
         }
         _ => return Err(invalid("cannot delete from scalar")),
@@ -309,6 +316,7 @@ fn edit(
 fn slice(from: &Datum, path: &[&str], as_text: bool) -> Result<Datum> {
     let mut rest = string(from)?.trim();
     for step in path {
+        crate::supervision::poll()?;
         let next = match rest.as_bytes().first() {
             Some(b'{') => super::json::members(rest)?.into_iter().rev().find(|(key, _)| key == step).map(|pair| pair.1),
             Some(b'[') => {

@@ -159,7 +159,11 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
         if limit > 32_177 {
             return Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "value overflows numeric format"));
         }
-        (2..=limit).try_fold(Numeric::ONE, |product, factor| product.mul(&factor.into())).map(Datum::Numeric)
+        (2..=limit)
+            .try_fold(Numeric::ONE, |product, factor| {
+                crate::supervision::poll().and_then(|()| product.mul(&factor.into()))
+            })
+            .map(Datum::Numeric)
     }),
     scalar("scale", &[T::NUMERIC], T::INT4, |_, args| {
         Ok(numeric(&args[0])?.scale().map_or(Datum::Null, |scale| Datum::Int4(scale.into())))

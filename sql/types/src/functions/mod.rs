@@ -207,9 +207,13 @@ pub trait SessionFunctions: Send + Sync {
     fn sort_space(&self) -> Result<(usize, Arc<storage::spill::SpillSpace>)> {
         Err(crate::error::SqlError::unsupported("sorting without a session"))
     }
+    /// The session's interrupt, for threads that work for its statement.
+    fn interrupt(&self) -> Option<&base::interrupt::Interrupt> {
+        None
+    }
     /// The error to stop with, when the statement was cancelled or has timed out. Functions that can run long poll it.
     fn check_interrupt(&self) -> Result<()> {
-        Ok(())
+        self.interrupt().map_or_else(crate::supervision::poll, base::interrupt::Interrupt::check)
     }
     /// The session's aliases of wide tids.
     fn tid_aliases(&self) -> Option<&crate::types::TidAliases> {

@@ -54,7 +54,7 @@ struct Reader<'a> {
 
 fn read(text: &str, template: &str) -> Result<Fields> {
     let mut fields = Fields::default();
-    let template = pieces(template);
+    let template = pieces(template)?;
     let mut reader = Reader { text, at: 0, skipped: 0 };
     for (position, piece) in template.iter().enumerate() {
         if reader.rest().is_empty() {
@@ -95,7 +95,7 @@ pub(super) struct Standard {
 }
 
 pub(super) fn read_standard(text: &str, template: &str) -> Result<Standard> {
-    let (template, mut fields) = (pieces(template), Fields::default());
+    let (template, mut fields) = (pieces(template)?, Fields::default());
     let mut reader = Reader { text, at: 0, skipped: 0 };
     let (mut has_date, mut has_time) = (false, false);
     for piece in &template {

@@ -7,6 +7,7 @@
 //! Pike VM.
 
 mod greediness;
+mod scan;
 mod translate;
 
 use std::sync::Arc;
@@ -18,11 +19,16 @@ use regex_automata::{Anchored, Input, MatchKind};
 use smallvec::SmallVec;
 
 use crate::error::{Result, SqlError, SqlState};
+use crate::supervision::poll;
+use scan::Scanner;
 pub use translate::Options;
 use translate::translate;
 
 /// Begin and end of the match and of each group in it.
 pub type Found = SmallVec<[Option<(usize, usize)>; 4]>;
+
+/// The longest pattern. Compiling does not poll the interrupt, and takes several hundred bytes for each byte of the pattern.
+const MAX_PATTERN_BYTES: usize = 256 << 10;
 
 /// A compiled regular expression.
 pub struct Pattern {
@@ -32,6 +38,8 @@ pub struct Pattern {
     backtracking: Option<fancy_regex::Regex>,
     /// For greedy and lazy parts together: the automaton, and whether the shortest match counts.
     mixed: Option<(PikeVM, bool)>,
+    /// For searches that may take long.
+    scanner: Scanner,
 }
 
 #[cold]
@@ -48,7 +56,13 @@ impl Pattern {
     /// Compiles a pattern, or finds it among those that were used lately.
     pub fn new(pattern: &str, options: Options) -> Result<Arc<Pattern>> {
         const KEPT: usize = 256;
+        /// The most [`Scanner::weight`] of the kept patterns together. Their memory grows with it.
+        const KEPT_WEIGHT: usize = 64 << 10;
         type Compiled = HashMap<(String, Options), Arc<Pattern>>;
+        poll()?;
+        if pattern.len() > MAX_PATTERN_BYTES {
+            return Err(invalid("regular expression is too complex"));
+        }
         static COMPILED: Mutex<Option<Compiled>> = Mutex::new(None);
         let key = (pattern.to_owned(), options);
         if let Some(found) = COMPILED.lock().as_ref().and_then(|compiled| compiled.get(&key)) {
@@ -57,7 +71,8 @@ impl Pattern {
         let compiled_now = Arc::new(Self::compile(pattern, options)?);
         let mut compiled = COMPILED.lock();
         let compiled = compiled.get_or_insert_default();
-        if compiled.len() >= KEPT {
+        let kept_weight: usize = compiled.iter().map(|(key, kept)| key.0.len() + kept.scanner.weight()).sum();
+        if compiled.len() >= KEPT || kept_weight > KEPT_WEIGHT {
             compiled.clear();
         }
         compiled.insert(key, compiled_now.clone());
@@ -91,11 +106,14 @@ impl Pattern {
         } else {
             None
         };
-        Ok(Pattern { linear, backtracking, mixed })
+        Ok(Pattern { linear, backtracking, mixed, scanner: Scanner::new(translated.text, translated.backtracks) })
     }
 
     /// Whether it matches anywhere.
     pub fn is_match(&self, text: &str) -> Result<bool> {
+        if let Some(is_match) = self.scanner.decide(text, 0, true)? {
+            return Ok(is_match);
+        }
         match (&self.linear, &self.backtracking) {
             (Some(linear), _) => Ok(linear.is_match(text)),
             (None, Some(backtracking)) => backtracking.is_match(text).map_err(too_complex),
@@ -105,6 +123,10 @@ impl Pattern {
 
     /// The first match that begins at `from` or behind it.
     pub fn find(&self, text: &str, from: usize) -> Result<Option<Found>> {
+        poll()?;
+        if self.scanner.decide(text, from, false)? == Some(false) {
+            return Ok(None);
+        }
         if let (Some(linear), Some((automaton, shortest))) = (&self.linear, &self.mixed) {
             return Ok(linear.find_at(text, from).map(|found| {
                 let input = Input::new(text).range(found.start()..).anchored(Anchored::Yes).earliest(*shortest);

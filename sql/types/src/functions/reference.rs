@@ -9,7 +9,8 @@ use super::{
     ScalarFunction, TableFunction, Volatility, oids,
 };
 use crate::error::Result;
-use crate::types::{DataType, Datum, Record, RowType};
+use crate::types::{DataType, Datum, Record, Row, RowType};
+use crate::{memory, supervision};
 
 /// The ways in which a function is called.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -212,16 +213,34 @@ impl<F: Builtin> FunctionRef<F> {
 
 impl FunctionRef {
     /// Calls it. `types` are the arguments' declared types; only a function that [`FunctionRef::is_typed`] reads them.
+    ///
+    /// This is the checked path of built-in functions: 53200 without the memory for a result, and the errors of
+    /// [`Datum::check_limits`] and of the interrupt.
     #[inline]
     pub fn call(&self, context: &EvalContext, args: &[Datum], types: &[DataType]) -> Result<Datum> {
-        match &self.0 {
-            Target::Builtin { function, .. } => match function.body {
-                Body::Plain(eval) => eval(context, args),
-                Body::Typed(eval) => eval(context, args, types),
-                Body::Session(function) => context.session.call(function, args, context),
-            },
-            Target::Routine(routine) => call_routine(routine, context, args),
+        let function = match &self.0 {
+            Target::Builtin { function, .. } => function,
+            Target::Routine(routine) => return call_routine(routine, context, args),
+        };
+        let mut argument_bytes = 0;
+        for arg in args {
+            argument_bytes += arg.shallow_bytes();
         }
+        // Most functions build their result in a buffer of about the size of their arguments, and then copy it.
+        let is_large =
+            argument_bytes >= memory::LARGE_BYTES && ![DataType::BOOL, DataType::INT4].contains(&function.result);
+        let _reserved = if is_large { Some(memory::reserve(2 * argument_bytes)?) } else { None };
+        let result = match function.body {
+            Body::Plain(eval) => eval(context, args),
+            Body::Typed(eval) => eval(context, args, types),
+            Body::Session(function) => return context.session.call(function, args, context),
+        };
+        // After the call, so that no result counts that was computed while an interrupt was ignored.
+        supervision::poll()?;
+        if let Ok(value) = &result {
+            value.check_limits()?;
+        }
+        result
     }
 
     /// Whether the types of its arguments are passed to it.
@@ -285,6 +304,11 @@ impl TableFunctionRef {
     /// Starts it. Rows are produced on demand.
     pub fn open(&self, context: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
         match &self.0 {
+            // A JSON path can wrap a document in further levels.
+            Target::Builtin { function, .. } if args.iter().any(|arg| matches!(arg, Datum::Jsonb(_))) => {
+                let checked = |row: Row| row.iter().try_for_each(Datum::check_limits).map(|()| row);
+                Ok(Box::new((function.open)(context, args)?.map(move |row| row.and_then(checked))))
+            }
             Target::Builtin { function, .. } => (function.open)(context, args),
             Target::Routine(routine) => Arc::clone(&context.session).open_routine(routine, args, context),
         }

@@ -6,7 +6,8 @@ use super::define::{int4, scalar, string};
 use super::pattern::{Found, Options, Pattern};
 use super::{EvalContext, FunctionRows, ScalarFunction, TableFunction};
 use crate::error::{Result, SqlError, SqlState};
-use crate::types::{Array, BaseType, DataType as T, Datum, Row};
+use crate::supervision::Polled;
+use crate::types::{Array, BaseType, DataType as T, Datum};
 
 const TEXTS: T = T::array_of(BaseType::Text);
 const S: T = T::TEXT;
@@ -224,8 +225,9 @@ fn group(text: &str, found: &Found, group: usize) -> Datum {
 }
 
 /// The groups, or the whole match where there are none.
-fn groups(text: &str, found: &Found) -> Datum {
-    texts((usize::from(found.len() > 1)..found.len()).map(|at| group(text, found, at)).collect())
+fn groups(text: &str, found: &Found) -> Result<Datum> {
+    let numbers = usize::from(found.len() > 1)..found.len();
+    texts(numbers.map_polled(|at| group(text, found, at)).collect::<Result<_>>()?).within_limits()
 }
 
 /// Byte position of a start that counts characters from 1. One beyond the end of the text stays beyond it.
@@ -241,7 +243,7 @@ fn start_at(text: &str, start: i32) -> Result<usize> {
 pub(super) fn single_match(args: &[Datum], flags: &str) -> Result<Datum> {
     let text = string(&args[0])?;
     let found = compile("regexp_match", &args[1], flags)?.find(text, 0)?;
-    Ok(found.map_or(Datum::Null, |found| groups(text, &found)))
+    found.map_or(Ok(Datum::Null), |found| groups(text, &found))
 }
 
 /// An integer where flags stand is most likely meant as a start.
@@ -272,7 +274,7 @@ pub(super) fn replace(args: &[Datum], flags: &str, start: i32, wanted: Option<i3
         number += 1;
         if wanted == 0 || number == wanted {
             out.push_str(&text[copied..from]);
-            fill(text, &found, replacement, &mut out);
+            fill(text, &found, replacement, &mut out)?;
             copied = to;
         }
         if number == wanted {
@@ -285,11 +287,10 @@ pub(super) fn replace(args: &[Datum], flags: &str, start: i32, wanted: Option<i3
 }
 
 /// `\1` to `\9` are groups, `\&` the whole match, `\\` a backslash.
-fn fill(text: &str, found: &Found, replacement: &str, out: &mut String) {
+fn fill(text: &str, found: &Found, replacement: &str, out: &mut String) -> Result<()> {
     let put = |group: usize, out: &mut String| {
-        if let Some((from, to)) = found.get(group).copied().flatten() {
-            out.push_str(&text[from..to]);
-        }
+        let (from, to) = found.get(group).copied().flatten().unwrap_or((0, 0));
+        super::string::append(out, &text[from..to])
     };
     let mut characters = replacement.chars();
     while let Some(character) = characters.next() {
@@ -298,12 +299,13 @@ fn fill(text: &str, found: &Found, replacement: &str, out: &mut String) {
             continue;
         }
         match characters.next() {
-            Some('&') => put(0, out),
-            Some(digit @ '1'..='9') => put(digit as usize - '0' as usize, out),
+            Some('&') => put(0, out)?,
+            Some(digit @ '1'..='9') => put(digit as usize - '0' as usize, out)?,
             Some('\\') | None => out.push('\\'),
             Some(other) => out.extend(['\\', other]),
         }
     }
+    crate::memory::check_value_bytes(out.len())
 }
 
 fn count(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
@@ -370,8 +372,8 @@ pub(super) fn matches(_: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
     let (options, all) = options(args.get(2).map_or(Ok(""), string)?)?;
     let (text, pattern) = (string(&args[0])?, Pattern::new(string(&args[1])?, options)?);
     let found = if all { pattern.find_all(text, 0)? } else { pattern.find(text, 0)?.into_iter().collect() };
-    let rows: Vec<Result<Row>> = found.iter().map(|found| Ok(vec![groups(text, found)])).collect();
-    Ok(Box::new(rows.into_iter()))
+    let text = args[0].clone();
+    Ok(Box::new(found.into_iter().map(move |found| Ok(vec![groups(string(&text)?, &found)?]))))
 }
 
 pub(super) fn split_to_table(_: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {

@@ -3,15 +3,14 @@
 use super::ScalarFunction;
 use super::define::{bytea, int4, int8, scalar, string, typed};
 use crate::error::{Result, SqlError, SqlState};
+use crate::memory::reserve_value;
+use crate::supervision::{Polled, poll};
 use crate::types::cast::cast;
 use crate::types::text::quote_identifier;
 use crate::types::{BaseType, DataType as T, Datum, text};
 
 const ANY: T = T::new(BaseType::Any);
 const ELEMENT: T = T::new(BaseType::AnyElement);
-
-/// Longest text that a function makes, as in PostgreSQL (`MaxAllocSize`).
-const MAX_TEXT_BYTES: usize = 0x3FFF_FFFF;
 
 /// The signatures.
 pub static FUNCTIONS: &[ScalarFunction] = &[
@@ -44,8 +43,12 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
         if wanted.is_empty() {
             return Ok(Datum::Int4(1));
         }
-        let found = bytes.windows(wanted.len()).position(|window| window == wanted.as_ref());
-        Ok(Datum::Int4(found.map_or(0, |at| at as i32 + 1)))
+        let mut place = 0;
+        let is_found = bytes.windows(wanted.len()).any_polled(|window| {
+            place += 1;
+            Ok(window == wanted.as_ref())
+        })?;
+        Ok(Datum::Int4(if is_found { place } else { 0 }))
     }),
     scalar("strpos", &[T::TEXT, T::TEXT], T::INT4, |_, args| position(string(&args[0])?, string(&args[1])?)),
     scalar("btrim", &[T::TEXT], T::TEXT, |_, args| trim(args, true, true)),
@@ -58,7 +61,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
         let (from, old) = (string(&args[0])?, string(&args[1])?);
         match old.is_empty() {
             true => Ok(args[0].clone()),
-            false => Ok(Datum::text(from.replace(old, string(&args[2])?))),
+            false => replace(from, old, string(&args[2])?),
         }
     }),
     scalar("split_part", &[T::TEXT, T::TEXT, T::INT4], T::TEXT, |_, args| split_part(args)),
@@ -82,7 +85,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("rpad", &[T::TEXT, T::INT4, T::TEXT], T::TEXT, |_, args| pad(args, false)),
     scalar("repeat", &[T::TEXT, T::INT4], T::TEXT, |_, args| {
         let (from, times) = (string(&args[0])?, int4(&args[1])?.max(0) as usize);
-        check_length(from.len().saturating_mul(times))?;
+        let _reserved = reserve_value(from.len().saturating_mul(times))?;
         Ok(Datum::text(from.repeat(times)))
     }),
     scalar("reverse", &[T::TEXT], T::TEXT, |_, args| {
@@ -91,6 +94,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     typed("concat", &[ANY], T::TEXT, |context, args, types| {
         let mut out = String::new();
         for (value, data_type) in args.iter().zip(types) {
+            poll()?;
             text::format(value, *data_type, context, &mut out)?;
         }
         Ok(Datum::text(out))
@@ -103,9 +107,12 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
         }
         let separator = string(&args[0])?;
         let parts = args[1..].iter().zip(&types[1..]).filter(|(value, _)| !value.is_null());
-        let parts: Result<Vec<String>> =
-            parts.map(|(value, data_type)| text::to_string(value, *data_type, context)).collect();
-        Ok(Datum::text(parts?.join(separator)))
+        let mut out = String::new();
+        for (at, (value, data_type)) in parts.enumerate() {
+            append(&mut out, if at > 0 { separator } else { "" })?;
+            text::format(value, *data_type, context, &mut out)?;
+        }
+        Ok(Datum::text(out))
     })
     .variadic()
     .nullable(),
@@ -118,7 +125,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("to_hex", &[T::INT4], T::TEXT, |_, args| Ok(Datum::text(format!("{:x}", int4(&args[0])?)))),
     scalar("to_hex", &[T::INT8], T::TEXT, |_, args| Ok(Datum::text(format!("{:x}", int8(&args[0])?)))),
     scalar("translate", &[T::TEXT, T::TEXT, T::TEXT], T::TEXT, |_, args| {
-        Ok(Datum::text(translate(string(&args[0])?, string(&args[1])?, string(&args[2])?)))
+        Ok(Datum::text(translate(string(&args[0])?, string(&args[1])?, string(&args[2])?)?))
     }),
     scalar("overlay", &[T::TEXT, T::TEXT, T::INT4], T::TEXT, |_, args| overlay(args)),
     scalar("overlay", &[T::TEXT, T::TEXT, T::INT4, T::INT4], T::TEXT, |_, args| overlay(args)),
@@ -214,13 +221,36 @@ fn substring_bytes(args: &[Datum]) -> Result<Datum> {
 }
 
 /// Replaces each character of `from` by that of `to` in the same place, or removes it.
-pub(super) fn translate(text: &str, from: &str, to: &str) -> String {
-    let (from, to): (Vec<char>, Vec<char>) = (from.chars().collect(), to.chars().collect());
-    let change = |c: char| match from.iter().position(|known| *known == c) {
-        Some(at) => to.get(at).copied(),
-        None => Some(c),
-    };
-    text.chars().filter_map(change).collect()
+pub(super) fn translate(text: &str, from: &str, to: &str) -> Result<String> {
+    let mut out = String::with_capacity(text.len());
+    for character in text.chars() {
+        poll()?;
+        out.extend(match from.chars().position(|known| known == character) {
+            Some(at) => to.chars().nth(at),
+            None => Some(character),
+        });
+    }
+    Ok(out)
+}
+
+/// Appends to a text that is being built in a loop. Errors as for [`reserve_value`] and [`poll`].
+pub(crate) fn append(out: &mut String, piece: &str) -> Result<()> {
+    crate::memory::check_value_bytes(out.len() + piece.len())?;
+    poll()?;
+    out.push_str(piece);
+    Ok(())
+}
+
+fn replace(text: &str, old: &str, new: &str) -> Result<Datum> {
+    let (mut out, mut copied) = (String::new(), 0);
+    for (at, _) in text.match_indices(old) {
+        out.push_str(&text[copied..at]);
+        append(&mut out, new)?;
+        copied = at + old.len();
+    }
+    out.push_str(&text[copied..]);
+    let _reserved = crate::memory::reserve(out.len())?;
+    Ok(Datum::text(out))
 }
 
 pub(super) fn position(text: &str, wanted: &str) -> Result<Datum> {
@@ -229,14 +259,15 @@ pub(super) fn position(text: &str, wanted: &str) -> Result<Datum> {
 
 fn trim(args: &[Datum], left: bool, right: bool) -> Result<Datum> {
     let mut rest = string(&args[0])?;
-    let set: Vec<char> = args.get(1).map_or(Ok(" "), string)?.chars().collect();
+    let set = args.get(1).map_or(Ok(" "), string)?;
+    let is_trimmed = |character: char| set.contains(character) && poll().is_ok();
     if left {
-        rest = rest.trim_start_matches(|c| set.contains(&c));
+        rest = rest.trim_start_matches(is_trimmed);
     }
     if right {
-        rest = rest.trim_end_matches(|c| set.contains(&c));
+        rest = rest.trim_end_matches(is_trimmed);
     }
-    Ok(Datum::text(rest))
+    poll().map(|()| Datum::text(rest))
 }
 
 fn split_part(args: &[Datum]) -> Result<Datum> {
@@ -250,18 +281,10 @@ fn split_part(args: &[Datum]) -> Result<Datum> {
         (false, true) => from.split(separator).nth(index),
         // Occurrences are found from the left, then counted from the right.
         (false, false) => {
-            let parts: Vec<&str> = from.split(separator).collect();
-            parts.len().checked_sub(index + 1).map(|at| parts[at])
+            from.split(separator).count().checked_sub(index + 1).and_then(|at| from.split(separator).nth(at))
         }
     };
     Ok(Datum::text(part.unwrap_or("")))
-}
-
-fn check_length(bytes: usize) -> Result<()> {
-    match bytes {
-        0..=MAX_TEXT_BYTES => Ok(()),
-        _ => Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "requested length too large")),
-    }
 }
 
 fn pad(args: &[Datum], left: bool) -> Result<Datum> {
@@ -271,8 +294,9 @@ fn pad(args: &[Datum], left: bool) -> Result<Datum> {
     if present >= wanted || fill.is_empty() {
         return Ok(Datum::text(&from[..character_at(from, wanted)]));
     }
-    check_length((wanted - present).saturating_mul(4))?;
-    let filler: String = fill.chars().cycle().take(wanted - present).collect();
+    let _reserved = reserve_value(from.len() + (wanted - present).saturating_mul(if fill.is_ascii() { 1 } else { 4 }))?;
+    let (missing, each) = (wanted - present, fill.chars().count());
+    let filler = fill.repeat(missing / each) + &fill[..character_at(fill, missing % each)];
     Ok(Datum::text(if left { filler + from } else { from.to_owned() + &filler }))
 }
 

@@ -2,7 +2,7 @@
 
 use super::EvalContext;
 use super::define::{int8, string};
-use super::string::quote_literal;
+use super::string::{append, quote_literal};
 use crate::error::{Result, SqlError, SqlState};
 use crate::types::text::{self, quote_identifier};
 use crate::types::{DataType, Datum};
@@ -85,14 +85,11 @@ pub(super) fn format(context: &EvalContext, args: &[Datum], types: &[DataType]) 
             (_, false) => quote_literal(&plain()?),
         };
         let missing = (width.unsigned_abs() as usize).saturating_sub(piece.chars().count());
-        let spaces = std::iter::repeat_n(' ', missing.min(1 << 20));
-        if left || width < 0 {
-            out.push_str(&piece);
-            out.extend(spaces);
-        } else {
-            out.extend(spaces);
-            out.push_str(&piece);
-        }
+        let _reserved = crate::memory::reserve_value(missing)?;
+        let spaces = " ".repeat(missing);
+        let (first, second) = if left || width < 0 { (&piece, &spaces) } else { (&spaces, &piece) };
+        append(&mut out, first)?;
+        append(&mut out, second)?;
     }
     out.push_str(rest);
     Ok(Datum::text(out))

@@ -34,7 +34,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     })
     .volatile(),
     scalar("show_trgm", &[T::TEXT], T::array_of(BaseType::Text), |_, args| {
-        let found = trigrams(string(&args[0])?);
+        let found = trigrams(string(&args[0])?)?;
         let texts = found.iter().map(|trigram| Datum::text(trigram.iter().collect::<String>()));
         Ok(Datum::Array(Arc::new(Array::one_dimensional(T::TEXT, texts.collect()))))
     }),
@@ -97,7 +97,7 @@ impl Measure {
     fn of(self, a: &Datum, b: &Datum, context: &EvalContext) -> Result<f32> {
         let (a, b) = (string(a)?, string(b)?);
         match self {
-            Self::Whole => Ok(similarity(a, b)),
+            Self::Whole => similarity(a, b),
             Self::Word | Self::StrictWord => word_similarity(a, b, self == Self::StrictWord, context),
         }
     }
@@ -116,12 +116,23 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
 }
 
 /// The trigrams of a text.
-pub fn trigrams(text: &str) -> BTreeSet<Trigram> {
+pub fn trigrams(text: &str) -> Result<BTreeSet<Trigram>> {
     let mut found = BTreeSet::new();
     for word in words(text) {
-        add(word, true, true, &mut found);
+        add_word(word, &mut found)?;
     }
-    found
+    Ok(found)
+}
+
+/// Adds the trigrams of a whole word, which may be of any length.
+fn add_word(word: &str, found: &mut impl Extend<Trigram>) -> Result<()> {
+    let mut last = [' '; 3];
+    for next in word.chars().flat_map(char::to_lowercase).chain([' ']) {
+        crate::supervision::poll()?;
+        last = [last[1], last[2], next];
+        found.extend([last]);
+    }
+    Ok(())
 }
 
 /// Adds the trigrams of a word. `starts`, `ends`: whether the word is known to start and to end here.
@@ -195,20 +206,20 @@ pub fn of_regular_expression(expression: &str) -> BTreeSet<Trigram> {
 }
 
 /// Shared trigrams among all of both texts, from 0 to 1.
-fn similarity(a: &str, b: &str) -> f32 {
-    let (a, b) = (trigrams(a), trigrams(b));
+fn similarity(a: &str, b: &str) -> Result<f32> {
+    let (a, b) = (trigrams(a)?, trigrams(b)?);
     let shared = a.intersection(&b).count();
     let all = a.len() + b.len() - shared;
-    if all == 0 { 0.0 } else { shared as f32 / all as f32 }
+    Ok(if all == 0 { 0.0 } else { shared as f32 / all as f32 })
 }
 
 /// The similarity of `word` and the best stretch of the trigrams of `text`. As in PostgreSQL the search is greedy: the stretch is
 /// extended at its end, and its beginning moves on whenever that makes it more similar.
 fn word_similarity(word: &str, text: &str, whole_words: bool, context: &EvalContext) -> Result<f32> {
-    let (wanted, mut sequence, mut starts) = (trigrams(word), Vec::<Trigram>::new(), Vec::<usize>::new());
+    let (wanted, mut sequence, mut starts) = (trigrams(word)?, Vec::<Trigram>::new(), Vec::<usize>::new());
     for word in words(text) {
         starts.push(sequence.len());
-        add(word, true, true, &mut sequence);
+        add_word(word, &mut sequence)?;
     }
     let is_wanted: Vec<bool> = sequence.iter().map(|trigram| wanted.contains(trigram)).collect();
     let Some(first) = (0..sequence.len()).find(|at| whole_words || is_wanted[*at]) else { return Ok(0.0) };
@@ -217,6 +228,7 @@ fn word_similarity(word: &str, text: &str, whole_words: bool, context: &EvalCont
     let next_word = |from: usize| starts.get(starts.partition_point(|start| *start < from)).copied();
     let (mut best, mut start) = (0.0f32, first);
     for end in first..sequence.len() {
+        context.session.check_interrupt()?;
         if let Some(earlier) = latest.insert(sequence[end], end) {
             lasts.remove(&earlier);
         }
@@ -224,7 +236,6 @@ fn word_similarity(word: &str, text: &str, whole_words: bool, context: &EvalCont
         if !if whole_words { next_word(end + 1).unwrap_or(sequence.len()) == end + 1 } else { is_wanted[end] } {
             continue;
         }
-        context.session.check_interrupt()?;
         let (mut shared, mut others, mut highest) = (0, 0, 0.0);
         let earliest = start;
         let mut within = lasts.range(earliest..).rev().copied().peekable();
@@ -255,7 +266,7 @@ mod tests {
         for (a, b, expected) in
             [("word", "two words", 0.363_636_37), ("cat", "Cat!", 1.0), ("", "x", 0.0), ("ab", "xy", 0.0)]
         {
-            assert_eq!(similarity(a, b), expected, "{a} {b}");
+            assert_eq!(similarity(a, b).unwrap(), expected, "{a} {b}");
         }
     }
 

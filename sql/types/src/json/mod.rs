@@ -14,12 +14,21 @@ use std::hash::{Hash, Hasher};
 use serde_json::{Map, Number, Value};
 
 use super::Numeric;
+use crate::error::{Result, SqlError, SqlState};
+use crate::supervision::Polled;
 
 pub use parse::{parse_jsonb, validate};
 pub use storage::{decode, encode};
 
 /// Nesting beyond which documents are refused: values are walked recursively.
 pub const MAX_DEPTH: usize = 1_000;
+
+/// 54001 for a document beyond [`MAX_DEPTH`].
+#[cold]
+pub(crate) fn too_deep() -> SqlError {
+    SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded")
+        .with_detail(format!("JSON documents may be nested {MAX_DEPTH} levels deep."))
+}
 
 /// The number as jsonb keeps it.
 pub fn number(value: &Numeric) -> Value {
@@ -78,8 +87,10 @@ pub fn format(value: &Value, out: &mut String) {
     }
 }
 
-/// Appends the document over several lines, as `jsonb_pretty` prints it.
-pub fn format_pretty(value: &Value, indent: usize, out: &mut String) {
+/// Appends the document over several lines, as `jsonb_pretty` prints it. Indentation can make it far larger than the document.
+pub fn format_pretty(value: &Value, indent: usize, out: &mut String) -> Result<()> {
+    crate::memory::check_value_bytes(out.len())?;
+    crate::supervision::poll()?;
     let line = |out: &mut String, indent: usize| {
         out.push('\n');
         out.extend(std::iter::repeat_n(' ', indent));
@@ -92,7 +103,7 @@ pub fn format_pretty(value: &Value, indent: usize, out: &mut String) {
                     out.push(',');
                 }
                 line(out, indent + 4);
-                format_pretty(item, indent + 4, out);
+                format_pretty(item, indent + 4, out)?;
             }
             line(out, indent);
             out.push(']');
@@ -106,13 +117,14 @@ pub fn format_pretty(value: &Value, indent: usize, out: &mut String) {
                 line(out, indent + 4);
                 quote(key, out);
                 out.push_str(": ");
-                format_pretty(item, indent + 4, out);
+                format_pretty(item, indent + 4, out)?;
             }
             line(out, indent);
             out.push('}');
         }
         scalar => format(scalar, out),
     }
+    Ok(())
 }
 
 /// Appends a JSON string literal.
@@ -197,24 +209,24 @@ pub fn hash<H: Hasher>(value: &Value, state: &mut H) {
 }
 
 /// Whether `a @> b`.
-pub fn contains(a: &Value, b: &Value) -> bool {
+pub fn contains(a: &Value, b: &Value) -> Result<bool> {
     match (a, b) {
         (Value::Object(a), Value::Object(b)) => {
-            b.iter().all(|(key, wanted)| a.get(key).is_some_and(|found| contains_nested(found, wanted)))
+            b.iter().all_polled(|(key, wanted)| a.get(key).map_or(Ok(false), |found| contains_nested(found, wanted)))
         }
         (Value::Array(a), Value::Array(b)) => {
-            b.iter().all(|wanted| a.iter().any(|found| contains_nested(found, wanted)))
+            b.iter().all_polled(|wanted| a.iter().any_polled(|found| contains_nested(found, wanted)))
         }
         // An array may contain a bare scalar.
-        (Value::Array(a), scalar) if rank(scalar) < 4 => a.iter().any(|found| compare_nested(found, scalar).is_eq()),
-        _ => compare_nested(a, b).is_eq(),
+        (Value::Array(a), scalar) if rank(scalar) < 4 => a.iter().any_polled(|found| contains_nested(found, scalar)),
+        _ => Ok(compare_nested(a, b).is_eq()),
     }
 }
 
-fn contains_nested(a: &Value, b: &Value) -> bool {
+fn contains_nested(a: &Value, b: &Value) -> Result<bool> {
     match (a, b) {
         (Value::Array(_), Value::Array(_)) | (Value::Object(_), Value::Object(_)) => contains(a, b),
-        _ => compare_nested(a, b).is_eq(),
+        _ => Ok(compare_nested(a, b).is_eq()),
     }
 }
 

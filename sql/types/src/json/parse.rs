@@ -53,9 +53,9 @@ impl Parser<'_> {
 
     fn value<const BUILD: bool>(&mut self, token: Token, depth: usize) -> Result<Value> {
         if depth > MAX_DEPTH {
-            let error = SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded");
-            return Err(error.with_detail(format!("JSON documents may be nested {MAX_DEPTH} levels deep.")));
+            return Err(super::too_deep());
         }
+        crate::supervision::poll()?;
         let text = &self.text[token.start..token.end];
         match token.kind {
             Kind::True => Ok(Value::Bool(true)),

@@ -39,7 +39,7 @@ pub fn parse(text: &str) -> Result<JsonPath> {
         return Err(crate::types::text::invalid_input("jsonpath", text));
     }
     let tokens = tokens(text)?;
-    let mut parser = Parser { tokens, at: 0, depth: 0, in_filter: 0, in_subscript: 0 };
+    let mut parser = Parser { tokens, at: 0, depth: 0, operands: 0, in_filter: 0, in_subscript: 0 };
     let strict = parser.take_word("strict");
     if !strict {
         parser.take_word("lax");
@@ -58,6 +58,7 @@ fn is_word(character: char) -> bool {
 fn tokens(text: &str) -> Result<Vec<Token>> {
     let (mut tokens, mut rest) = (Vec::new(), text);
     loop {
+        crate::supervision::poll()?;
         rest = rest.trim_start();
         let Some(first) = rest.chars().next() else { return Ok(tokens) };
         if let Some(comment) = rest.strip_prefix("/*") {
@@ -171,6 +172,8 @@ struct Parser {
     tokens: Vec<Token>,
     at: usize,
     depth: u32,
+    /// The operands read so far: an upper bound of the height of the tree.
+    operands: usize,
     /// How many filters and subscripts are open: `@` and `last` stand there only.
     in_filter: u32,
     in_subscript: u32,
@@ -242,6 +245,10 @@ impl Parser {
         }
         let mut left = self.unary()?;
         loop {
+            // Chains nest in each other, so all their operators may lie on one branch of the tree.
+            self.operands += 1;
+            crate::stack::room_for(self.operands)?;
+            crate::supervision::poll()?;
             if least <= 2 && self.take_word("like_regex") {
                 left = self.like_regex(left)?;
                 continue;
@@ -302,6 +309,7 @@ impl Parser {
             }
         }
         if self.take("!") {
+            crate::stack::check()?;
             let inner = self.unary()?;
             return Ok(PathExpr::Not(Box::new(inner)));
         }

@@ -90,6 +90,7 @@ fn first(test: Test, paths: &Datum, others: &Datum) -> Result<Datum> {
     let others = elements(others)?;
     for path in elements(paths)? {
         for other in others {
+            crate::supervision::poll()?;
             if test(bytes(path)?, bytes(other)?)? {
                 return Ok(path.clone());
             }

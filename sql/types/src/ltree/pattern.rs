@@ -5,6 +5,7 @@ use std::fmt::{self, Write};
 use super::{MAX_LEVELS, Scanner, labels, path};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::string::lower;
+use crate::supervision::{Polled, poll};
 
 /// A label with the marks after it.
 #[derive(Clone, Copy)]
@@ -15,19 +16,20 @@ pub(super) struct Word<'a> {
 
 impl<'a> Word<'a> {
     pub fn read(scanner: &mut Scanner<'a>) -> Result<Self> {
+        poll()?;
         Ok(Self { text: scanner.label()?, marks: scanner.take_while(|next| matches!(next, '%' | '@' | '*')) })
     }
 
     /// `@` ignores case, `*` matches a prefix, and `%` compares the words between underscores in any order.
-    pub fn matches(self, label: &str) -> bool {
+    pub fn matches(self, label: &str) -> Result<bool> {
         let same =
             |own: &str, other: &str| if self.marks.contains('*') { other.starts_with(own) } else { other == own };
         let test =
             |own: &str, other: &str| same(own, other) || self.marks.contains('@') && same(&lower(own), &lower(other));
         if !self.marks.contains('%') {
-            return test(self.text, label);
+            return Ok(test(self.text, label));
         }
-        self.text.split('_').all(|own| own.is_empty() || label.split('_').any(|other| test(own, other)))
+        self.text.split('_').all_polled(|own| Ok(own.is_empty() || label.split('_').any(|other| test(own, other))))
     }
 }
 
@@ -63,8 +65,8 @@ impl<'a> Item<'a> {
         Ok(Self { is_negated, words, repeats })
     }
 
-    fn matches(&self, label: &str) -> bool {
-        self.words.is_empty() || self.words.iter().any(|word| word.matches(label)) != self.is_negated
+    fn matches(&self, label: &str) -> Result<bool> {
+        Ok(self.words.is_empty() || self.words.iter().any_polled(|word| word.matches(label))? != self.is_negated)
     }
 }
 
@@ -126,11 +128,12 @@ pub(super) fn matches(path: &[u8], pattern: &[u8]) -> Result<bool> {
         // The number of matching labels that end here, and the last beginning that is far enough back.
         let (mut run, mut start) = (0, None);
         let ends = (0..matched.len()).map(|end| {
-            run = if end > 0 && item.matches(labels[end - 1]) { run + 1 } else { 0 };
+            run = if end > 0 && item.matches(labels[end - 1])? { run + 1 } else { 0 };
             start = end.checked_sub(fewest).filter(|at| matched[*at]).or(start);
-            start.is_some_and(|start| end - start <= most.min(run))
+            Ok(start.is_some_and(|start| end - start <= most.min(run)))
         });
-        matched = ends.collect();
+        matched = ends.collect::<Result<_>>()?;
+        poll()?;
         if !matched.contains(&true) {
             break;
         }

@@ -4,11 +4,12 @@ use super::pattern::Word;
 use super::{Scanner, is_label_character, labels};
 use crate::error::{Result, SqlError, SqlState};
 use crate::stack;
+use crate::supervision::{Polled, poll};
 
 /// The meaning of the parts of an expression. The parser folds it, and builds no tree.
 trait Fold {
     type Value;
-    fn word(&self, word: Word<'_>) -> Self::Value;
+    fn word(&self, word: Word<'_>) -> Result<Self::Value>;
     fn not(&self, operand: Self::Value) -> Self::Value;
     fn join(&self, operator: char, left: Self::Value, right: Self::Value) -> Self::Value;
 }
@@ -29,6 +30,7 @@ fn chain<F: Fold>(scanner: &mut Scanner<'_>, fold: &F, operator: char) -> Result
     let mut value = part(scanner)?;
     while eat(scanner, operator) {
         value = fold.join(operator, value, part(scanner)?);
+        poll()?;
     }
     Ok(value)
 }
@@ -36,7 +38,8 @@ fn chain<F: Fold>(scanner: &mut Scanner<'_>, fold: &F, operator: char) -> Result
 fn operand<F: Fold>(scanner: &mut Scanner<'_>, fold: &F) -> Result<F::Value> {
     stack::check()?;
     if eat(scanner, '!') {
-        return Ok(fold.not(operand(scanner, fold)?));
+        let inner = operand(scanner, fold)?;
+        return poll().map(|()| fold.not(inner));
     }
     if eat(scanner, '(') {
         let value = chain(scanner, fold, '|')?;
@@ -49,7 +52,7 @@ fn operand<F: Fold>(scanner: &mut Scanner<'_>, fold: &F) -> Result<F::Value> {
     if scanner.rest.starts_with(is_label_character) {
         Err(syntax_error("modifiers syntax error"))
     } else {
-        Ok(fold.word(word))
+        fold.word(word)
     }
 }
 
@@ -65,8 +68,8 @@ struct Canonical;
 impl Fold for Canonical {
     type Value = (String, Option<char>);
 
-    fn word(&self, word: Word<'_>) -> Self::Value {
-        (word.to_string(), None)
+    fn word(&self, word: Word<'_>) -> Result<Self::Value> {
+        Ok((word.to_string(), None))
     }
 
     fn not(&self, (text, operator): Self::Value) -> Self::Value {
@@ -86,8 +89,8 @@ struct Truth<'a>(&'a [u8]);
 impl Fold for Truth<'_> {
     type Value = bool;
 
-    fn word(&self, word: Word<'_>) -> bool {
-        labels(self.0).any(|label| word.matches(label))
+    fn word(&self, word: Word<'_>) -> Result<bool> {
+        labels(self.0).any_polled(|label| word.matches(label))
     }
 
     fn not(&self, operand: bool) -> bool {

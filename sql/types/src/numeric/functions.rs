@@ -8,6 +8,7 @@ use num_traits::{One, Signed, ToPrimitive, Zero};
 use super::arithmetic::{MAX_RESULT_SCALE, MIN_SIGNIFICANT_DIGITS};
 use super::{MAX_INTEGER_DIGITS, Numeric, big_power_of_ten, digit_count, divide_rounding_big, overflow};
 use crate::error::{Result, SqlError, SqlState};
+use crate::supervision::poll;
 
 /// Digits computed beyond those asked for.
 const GUARD_DIGITS: u32 = 12;
@@ -28,7 +29,7 @@ impl Numeric {
         self.sqrt_to_scale(self.result_scale(MIN_SIGNIFICANT_DIGITS - ((weight + 1) * 2 - 1), self))
     }
 
-    /// The square root, rounded once to a number of decimal places, at least half of those of the value.
+    /// The square root, rounded once to a number of decimal places.
     pub fn sqrt_to_scale(&self, scale: u16) -> Result<Self> {
         if self.signum() < 0 {
             let message = "cannot take square root of a negative number";
@@ -39,7 +40,10 @@ impl Numeric {
         }
         let (mantissa, from) = self.finite_parts();
         // One digit more than shown decides the rounding.
-        let shifted = mantissa * big_power_of_ten(2 * (u32::from(scale) + 1) - u32::from(from));
+        let shifted = match (2 * (u32::from(scale) + 1)).checked_sub(from.into()) {
+            Some(shift) => mantissa * big_power_of_ten(shift),
+            None => mantissa / big_power_of_ten(u32::from(from) - 2 * (u32::from(scale) + 1)),
+        };
         Self::from_big(divide_rounding_big(&shifted.sqrt(), &BigInt::from(10)), scale)
     }
 
@@ -59,7 +63,7 @@ impl Numeric {
         }
         let integer_digits = (estimate * std::f64::consts::LOG10_E).max(0.0) as u32;
         let places = u32::from(scale) + integer_digits + GUARD_DIGITS;
-        let value = exp_fixed(&self.to_fixed(places), places);
+        let value = exp_fixed(&self.to_fixed(places), places)?;
         Self::from_fixed(value, places, scale)
     }
 
@@ -74,7 +78,7 @@ impl Numeric {
 
     fn ln_to_scale(&self, scale: u16) -> Result<Self> {
         let places = u32::from(scale) + GUARD_DIGITS + 8;
-        Self::from_fixed(self.ln_fixed(places), places, scale)
+        Self::from_fixed(self.ln_fixed(places)?, places, scale)
     }
 
     /// The logarithm to a base.
@@ -93,11 +97,11 @@ impl Numeric {
         let scale = self.result_scale(MIN_SIGNIFICANT_DIGITS - (self.ln_weight() - base.ln_weight()), base);
         let extra = (self.ln_weight().abs() + base.ln_weight().abs()) as u32;
         let places = u32::from(scale) + GUARD_DIGITS + 2 * extra;
-        let divisor = base.ln_fixed(places);
+        let divisor = base.ln_fixed(places)?;
         if divisor.is_zero() {
             return Err(SqlError::new(SqlState::DIVISION_BY_ZERO, "division by zero"));
         }
-        let quotient = self.ln_fixed(places) * big_power_of_ten(places) / divisor;
+        let quotient = self.ln_fixed(places)? * big_power_of_ten(places) / divisor;
         Self::from_fixed(quotient, places, scale)
     }
 
@@ -151,8 +155,8 @@ impl Numeric {
         let exponent_digits = exponent.leading_exponent().unwrap_or(0).max(0) as u32;
         let places = u32::from(scale) + integer_digits + exponent_digits + GUARD_DIGITS;
         let (mantissa, from) = exponent.finite_parts();
-        let product = base.ln_fixed(places) * mantissa / big_power_of_ten(u32::from(from));
-        let result = Self::from_fixed(exp_fixed(&product, places), places, scale)?;
+        let product = base.ln_fixed(places)? * mantissa / big_power_of_ten(u32::from(from));
+        let result = Self::from_fixed(exp_fixed(&product, places)?, places, scale)?;
         Ok(if odd { result.neg() } else { result })
     }
 
@@ -211,6 +215,7 @@ impl Numeric {
         let (mut result, mut result_scale) = (BigInt::one(), 0i64);
         let mut bits = exponent.unsigned_abs();
         loop {
+            poll()?;
             if bits & 1 == 1 {
                 (result, result_scale) = shorten(&result * &base, result_scale + base_scale, kept);
             }
@@ -262,7 +267,7 @@ impl Numeric {
     }
 
     /// ln × 10^places of a positive value: `v = m × 10^k`, `ln v = ln m + k ln 10`.
-    fn ln_fixed(&self, places: u32) -> BigInt {
+    fn ln_fixed(&self, places: u32) -> Result<BigInt> {
         let exponent = self.leading_exponent().unwrap_or(0);
         let (mantissa, scale) = self.finite_parts();
         // Values near 1 are not split: the two parts would cancel.
@@ -273,11 +278,11 @@ impl Numeric {
         } else {
             divide_rounding_big(&mantissa, &big_power_of_ten(shift.unsigned_abs() as u32))
         };
-        let logarithm = ln_near_one(&scaled, places);
-        match exponent {
+        let logarithm = ln_near_one(&scaled, places)?;
+        Ok(match exponent {
             0 => logarithm,
-            _ => logarithm + ln_near_one(&big_power_of_ten(places + 1), places) * exponent,
-        }
+            _ => logarithm + ln_near_one(&big_power_of_ten(places + 1), places)? * exponent,
+        })
     }
 }
 
@@ -308,7 +313,7 @@ fn shorten(mantissa: BigInt, scale: i64, kept: u32) -> (BigInt, i64) {
 }
 
 /// ln of a fixed-point number between 0.1 and 10: roots until close to 1, then 2 artanh((v-1)/(v+1)).
-fn ln_near_one(value: &BigInt, places: u32) -> BigInt {
+fn ln_near_one(value: &BigInt, places: u32) -> Result<BigInt> {
     const EXTRA: u32 = 6;
     let places_inside = places + EXTRA;
     let one = big_power_of_ten(places_inside);
@@ -316,6 +321,7 @@ fn ln_near_one(value: &BigInt, places: u32) -> BigInt {
     let mut doublings = 1u32;
     let tenth = &one / 10;
     while (&value - &one).abs() > tenth && doublings < 12 {
+        poll()?;
         value = (value * &one).sqrt();
         doublings += 1;
     }
@@ -323,6 +329,7 @@ fn ln_near_one(value: &BigInt, places: u32) -> BigInt {
     let square = &ratio * &ratio / &one;
     let (mut sum, mut term, mut divisor) = (ratio.clone(), ratio, 1u32);
     loop {
+        poll()?;
         term = term * &square / &one;
         divisor += 2;
         let part = &term / divisor;
@@ -331,11 +338,11 @@ fn ln_near_one(value: &BigInt, places: u32) -> BigInt {
         }
         sum += part;
     }
-    divide_rounding_big(&(sum << doublings), &big_power_of_ten(EXTRA))
+    Ok(divide_rounding_big(&(sum << doublings), &big_power_of_ten(EXTRA)))
 }
 
 /// e^x in fixed point: Taylor series of x / 2^k, then k squarings.
-fn exp_fixed(value: &BigInt, places: u32) -> BigInt {
+fn exp_fixed(value: &BigInt, places: u32) -> Result<BigInt> {
     let whole = (value / big_power_of_ten(places)).abs().to_u32().unwrap_or(u32::MAX).max(1);
     let halvings = whole.ilog2() + 6;
     let extra = halvings + whole / 2 + 4;
@@ -344,6 +351,7 @@ fn exp_fixed(value: &BigInt, places: u32) -> BigInt {
     let reduced = (value * big_power_of_ten(extra)) >> halvings;
     let (mut sum, mut term, mut index) = (&one + &reduced, reduced.clone(), 1u32);
     loop {
+        poll()?;
         index += 1;
         term = &term * &reduced / &one / index;
         if term.is_zero() || term == BigInt::from(-1) {
@@ -352,7 +360,8 @@ fn exp_fixed(value: &BigInt, places: u32) -> BigInt {
         sum += &term;
     }
     for _ in 0..halvings {
+        poll()?;
         sum = &sum * &sum / &one;
     }
-    divide_rounding_big(&sum, &big_power_of_ten(extra))
+    Ok(divide_rounding_big(&sum, &big_power_of_ten(extra)))
 }

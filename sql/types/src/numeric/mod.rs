@@ -126,6 +126,15 @@ pub(super) fn overflow() -> SqlError {
 }
 
 impl Numeric {
+    /// The bytes of a mantissa beyond 128 bits.
+    #[inline]
+    pub(crate) fn heap_bytes(&self) -> usize {
+        match &self.0 {
+            Repr::Big(big) => 64 + big.mantissa.bits() as usize / 8,
+            _ => 0,
+        }
+    }
+
     /// 0
     pub const ZERO: Numeric = Numeric::new(0, 0);
     /// 1

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::{format, is_blank, parse};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
+use crate::supervision::poll;
 use crate::types::{Array, BaseType, DataType, Datum, Record};
 
 /// Longest text of an array or a record, in bytes: as long as a row may be. Quotes double with each level of nesting, so
@@ -155,6 +156,7 @@ impl<'a> Parser<'a> {
     }
 
     fn item(&mut self) -> Result<Datum> {
+        poll()?;
         let mut value = String::new();
         let quoted = self.rest.starts_with('"');
         if quoted {
@@ -252,6 +254,7 @@ fn put_list<'d>(
 }
 
 fn put_quoted(value: &Datum, element: DataType, context: &EvalContext, out: &mut String) -> Result<()> {
+    poll()?;
     let start = out.len();
     format(value, element, context, out)?;
     let special = |byte: u8| matches!(byte, b'"' | b'\\' | b'{' | b'}' | b',' | b'\x0b') || byte.is_ascii_whitespace();
@@ -274,7 +277,7 @@ fn put_quoted(value: &Datum, element: DataType, context: &EvalContext, out: &mut
 
 fn check_nested(text: &str) -> Result<()> {
     if text.len() <= MAX_NESTED_BYTES {
-        return Ok(());
+        return crate::memory::check_value_bytes(text.len());
     }
     let message = format!("text of nested rows and arrays exceeds the limit of {MAX_NESTED_BYTES} bytes");
     Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message))
@@ -290,6 +293,7 @@ pub fn format_record(record: &Record, context: &EvalContext, out: &mut String) -
         if item.is_null() {
             continue;
         }
+        poll()?;
         let start = out.len();
         format(item, data_type, context, out)?;
         let special =
@@ -316,7 +320,7 @@ pub fn format_record(record: &Record, context: &EvalContext, out: &mut String) -
 pub(super) fn parse_vector(text: &str, data_type: DataType, context: &EvalContext) -> Result<Datum> {
     let element = data_type.element().unwrap_or(DataType::new(BaseType::Oid));
     let elements: Result<Vec<Datum>> =
-        text.split_ascii_whitespace().map(|item| parse(item, element, context)).collect();
+        text.split_ascii_whitespace().map(|item| poll().and_then(|()| parse(item, element, context))).collect();
     let elements = elements?;
     let dimensions = vec![(elements.len() as u32, 0)];
     Ok(Datum::Array(Arc::new(Array { element, dimensions, elements })))

@@ -191,6 +191,8 @@ fn is_quoted_keyword(name: &str) -> bool {
 
 /// Splits `a."B".c` into its identifiers, folded; 42602 when it is no name.
 pub fn split_qualified_name(text: &str) -> Result<Vec<String>> {
+    // A part may be as short as two bytes.
+    let _reserved = crate::memory::reserve(text.len().saturating_mul(size_of::<String>()))?;
     split_identifier(text).ok_or_else(|| SqlError::new(SqlState::INVALID_NAME, "invalid name syntax"))
 }
 

@@ -85,6 +85,7 @@ impl Reader<'_> {
         if !from && !self.take('(') {
             return Err(self.malformed("Missing left parenthesis or bracket."));
         }
+        crate::supervision::poll()?;
         let lower = self.bound()?;
         if !self.take(',') {
             return Err(self.malformed("Missing comma after lower bound."));

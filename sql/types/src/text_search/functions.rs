@@ -16,6 +16,7 @@ use crate::error::{Result, SqlError, SqlState};
 use crate::extension::text_search::{TSQUERY, TSVECTOR};
 use crate::functions::define::{array, float8, int4, jsonb, oid, scalar, string};
 use crate::functions::{EvalContext, FunctionRows, ScalarFunction, TableFunction};
+use crate::supervision::{Polled, poll};
 use crate::types::text::split_qualified_name;
 use crate::types::{Array, BaseType, DataType as T, Datum, Row};
 
@@ -406,7 +407,7 @@ fn tokens(_: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
     strictly(args, || {
         require_parser(&args[0])?;
         let tokens = Tokens::new(string(&args[1])?);
-        Ok(tokens.map(|(kind, token)| vec![Datum::Int4(kind.id().into()), Datum::text(token)]).collect())
+        tokens.map_polled(|(kind, token)| vec![Datum::Int4(kind.id().into()), Datum::text(token)]).collect()
     })
 }
 
@@ -414,6 +415,7 @@ fn tokens(_: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
 fn debug(configuration: u32, document: &str, context: &EvalContext) -> Result<Vec<Row>> {
     let (mut analyzer, mut rows) = (Analyzer::new(configuration, context)?, Vec::new());
     for (kind, token) in Tokens::new(document) {
+        poll()?;
         let (dictionaries, mut found) = (analyzer.dictionaries(kind), [Datum::Null, Datum::Null]);
         for dictionary in dictionaries {
             let result = lexemes(analyzer.lexizer(*dictionary)?.lexize(token));

@@ -2,7 +2,7 @@
 
 use super::{Node, Operand, Operator, Query, Vector};
 use crate::error::Result;
-use crate::stack;
+use crate::supervision::descend;
 
 /// The words that a query is tested on: a vector, or a stretch of a document.
 pub(super) trait Document {
@@ -31,7 +31,7 @@ impl Document for Vector<'_> {
 
 /// Whether a document matches. A phrase does not match words without positions.
 pub(super) fn matches(query: Query<'_>, document: &impl Document) -> Result<bool> {
-    stack::check()?;
+    descend()?;
     Ok(match query.node() {
         Node::Empty => false,
         Node::Operand(operand) => document.contains(operand),
@@ -72,7 +72,7 @@ fn sorted(mut positions: Vec<usize>) -> Vec<usize> {
 
 /// The matches of a part of a phrase; `None` if they depend on a word without positions.
 fn locate(query: Query<'_>, document: &impl Document) -> Result<Option<Matches>> {
-    stack::check()?;
+    descend()?;
     let (operator, left, right) = match query.node() {
         Node::Empty => return Ok(Some(Matches::default())),
         Node::Operand(operand) => {

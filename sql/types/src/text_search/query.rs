@@ -95,6 +95,7 @@ impl Operator {
 
     /// Joins two stored queries. If one is empty, the result is the other.
     pub(super) fn join(self, mut left: Vec<u8>, right: &[u8]) -> Result<Vec<u8>> {
+        crate::supervision::poll()?;
         let has_both = !left.is_empty() && !right.is_empty();
         if left.len() + right.len() > MAX_STORED_BYTES {
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "tsquery is too large"));

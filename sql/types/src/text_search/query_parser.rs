@@ -67,6 +67,7 @@ impl<'a> Scanner<'a> {
 
     /// A lexeme, with or without quotes.
     pub fn lexeme(&mut self) -> Result<String> {
+        crate::supervision::poll()?;
         let notation = self.notation;
         let (quoted, mut lexeme) = (notation != Notation::Web && self.eat("'"), String::new());
         loop {

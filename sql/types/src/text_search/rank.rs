@@ -7,6 +7,7 @@ use super::matching::{Document, matches};
 use super::vector::{Entry, Position};
 use super::{Node, Operand, Operator, Query, Vector};
 use crate::error::Result;
+use crate::supervision::poll;
 
 /// The value of an occurrence of each weight, D to A.
 pub(super) type Weights = [f32; 4];
@@ -39,7 +40,7 @@ pub(super) fn by_frequency(weights: &Weights, vector: Vector<'_>, query: Query<'
     operands.dedup_by_key(|operand| operand.lexeme);
     let is_conjunction = matches!(query.node(), Node::Binary(Operator::And | Operator::Phrase(_), ..));
     let mut rank = if is_conjunction && operands.len() > 1 {
-        proximity(weights, vector, &operands).unwrap_or(1e-20)
+        proximity(weights, vector, &operands)?.unwrap_or(1e-20)
     } else {
         let entries = operands.iter().flat_map(|operand| vector.find(*operand));
         let add = |sum: f32, entry| (f64::from(sum) + f64::from(frequency(weights, entry)) / SERIES_LIMIT) as f32;
@@ -73,7 +74,7 @@ fn frequency(weights: &Weights, entry: Entry<'_>) -> f32 {
 }
 
 /// Each pair of occurrences of different operands is independent evidence, the stronger the closer they are. `None`: no pair.
-fn proximity(weights: &Weights, vector: Vector<'_>, operands: &[Operand<'_>]) -> Option<f32> {
+fn proximity(weights: &Weights, vector: Vector<'_>, operands: &[Operand<'_>]) -> Result<Option<f32>> {
     let closeness = |distance: usize| match distance {
         1..=100 => (1.0 / (1.005 + 0.05 * (distance as f64 / 1.5 - 2.0).exp())) as f32,
         _ => 1e-30,
@@ -84,6 +85,7 @@ fn proximity(weights: &Weights, vector: Vector<'_>, operands: &[Operand<'_>]) ->
         let mut last = None;
         for entry in vector.find(*operand) {
             for other in &earlier {
+                poll()?;
                 for (a, b) in entry.positions_or(far).flat_map(|a| other.positions_or(far).map(move |b| (a, b))) {
                     let distance = a.number().abs_diff(b.number());
                     if distance > 0 || entry.is_stripped() || other.is_stripped() {
@@ -97,7 +99,7 @@ fn proximity(weights: &Weights, vector: Vector<'_>, operands: &[Operand<'_>]) ->
         }
         earlier.extend(last);
     }
-    rank
+    Ok(rank)
 }
 
 /// Consecutive occurrences of the query's lexemes.
@@ -139,6 +141,7 @@ fn first_cover(words: &[(Position, &[u8])], query: Query<'_>) -> Result<Option<s
 pub(super) fn by_covers(weights: &Weights, vector: Vector<'_>, query: Query<'_>, normalization: i32) -> Result<f32> {
     let mut words = Vec::new();
     for operand in query.operands() {
+        poll()?;
         for entry in vector.find(operand) {
             words.extend(entry.positions().filter(|at| operand.accepts(at.weight())).map(|at| (at, entry.lexeme)));
         }

@@ -6,7 +6,7 @@ use std::cmp::{Ordering, Reverse};
 use super::query::{NOT, negate};
 use super::{Node, Operand, Operator, Query};
 use crate::error::Result;
-use crate::stack;
+use crate::supervision::descend;
 
 #[derive(Clone)]
 struct Tree<'a> {
@@ -20,7 +20,7 @@ struct Tree<'a> {
 
 impl<'a> Tree<'a> {
     fn new(query: Query<'a>, normalizes: bool) -> Result<Self> {
-        stack::check()?;
+        descend()?;
         let mut tree = Self { root: query.node(), children: Vec::new(), is_final: false };
         let mut open = match tree.root {
             Node::Empty | Node::Operand(_) => Vec::new(),
@@ -76,7 +76,7 @@ impl<'a> Tree<'a> {
 
     /// The tree with each occurrence of `target` replaced; `None` if nothing is left.
     fn replace(mut self, target: &Self, substitute: Option<&Self>) -> Result<Option<Self>> {
-        stack::check()?;
+        descend()?;
         if self.is_final {
             return Ok(Some(self));
         }
@@ -102,7 +102,7 @@ impl<'a> Tree<'a> {
     }
 
     fn to_query(&self) -> Result<Vec<u8>> {
-        stack::check()?;
+        descend()?;
         match (self.root, self.children.as_slice()) {
             (Node::Operand(operand), _) => Ok(operand.to_query()),
             (Node::Not(_), [operand]) => Ok(negate(operand.to_query()?)),

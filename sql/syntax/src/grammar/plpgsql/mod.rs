@@ -212,7 +212,7 @@ impl PlParser<'_> {
     }
 
     fn statements(&mut self) -> Result<Vec<PlStatement>> {
-        base::stack::check()?;
+        base::supervision::descend()?;
         let mut statements = Vec::new();
         while self.at_assignment() || !TERMINATORS.iter().any(|word| self.sql.at_word(word)) {
             statements.push(self.statement()?);

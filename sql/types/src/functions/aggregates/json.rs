@@ -110,7 +110,7 @@ impl AggregateState for Elements {
     }
 
     fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
-        Ok(self.items.take().map_or(Datum::Null, |items| Datum::Jsonb(Arc::new(Value::Array(items)))))
+        self.items.take().map_or(Datum::Null, |items| Datum::Jsonb(Arc::new(Value::Array(items)))).within_limits()
     }
 
     fn memory_bytes(&self) -> usize {
@@ -139,7 +139,7 @@ impl AggregateState for Members {
     }
 
     fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
-        Ok(self.pairs.take().map_or(Datum::Null, |pairs| Datum::Jsonb(Arc::new(json::object(pairs)))))
+        self.pairs.take().map_or(Datum::Null, |pairs| Datum::Jsonb(Arc::new(json::object(pairs)))).within_limits()
     }
 
     fn memory_bytes(&self) -> usize {

@@ -19,7 +19,7 @@ const MAX_RESULT_BYTES: usize = if cfg!(test) { 1 << 20 } else { 1 << 30 };
 /// 54000 for a result of more than `most_bytes`.
 fn check_size(bytes: usize, most_bytes: usize) -> Result<()> {
     if bytes <= most_bytes {
-        return Ok(());
+        return crate::memory::check_value_bytes(bytes);
     }
     Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, format!("aggregate result exceeds {most_bytes} bytes")))
 }

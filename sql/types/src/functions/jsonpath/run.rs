@@ -13,6 +13,7 @@ use super::moment::Moment;
 use super::path_pattern;
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
+use crate::supervision::{descend, poll};
 use crate::types::jsonpath::{JsonPath, PathExpr, PathMethod, PathOperator, PathStep};
 use crate::types::{Numeric, json};
 
@@ -85,19 +86,20 @@ impl Run<'_> {
         Ok(found)
     }
 
-    /// In lax mode the first item decides: later errors do not count, and a sign skips items that are not numbers.
+    /// In lax mode the first item decides: later errors of the data do not count, and a sign skips items that are not numbers.
     fn exists(&self, expr: &PathExpr, place: Place<'_>) -> Result<bool> {
         if let (PathExpr::Sign(_, inner), false) = (expr, self.strict) {
             return Ok(self.opened(inner, place)?.iter().any(Value::is_number));
         }
         let mut found = Vec::new();
         match self.collect(expr, place, &mut found) {
-            Err(error) if self.strict || found.is_empty() => Err(error),
+            Err(error) if self.strict || found.is_empty() || error.state().0.starts_with('5') => Err(error),
             _ => Ok(!found.is_empty()),
         }
     }
 
     fn collect(&self, expr: &PathExpr, place: Place<'_>, found: &mut Vec<Value>) -> Result<()> {
+        descend()?;
         let item = match expr {
             PathExpr::Null => Value::Null,
             PathExpr::Bool(value) => Value::Bool(*value),
@@ -185,6 +187,7 @@ impl Run<'_> {
 
     /// Goes on from an item along the steps.
     fn steps(&self, item: &Value, steps: &[PathStep], place: Place<'_>, found: &mut Vec<Value>) -> Result<()> {
+        descend()?;
         let Some((step, rest)) = steps.split_first() else {
             found.push(item.clone());
             return Ok(());
@@ -319,6 +322,7 @@ impl Run<'_> {
         place: Place<'_>,
         found: &mut Vec<Value>,
     ) -> Result<()> {
+        descend()?;
         let leaf = !item.is_array() && !item.is_object();
         if level >= first || first == u32::MAX && leaf {
             self.steps(item, rest, Place { lenient: true, ..place }, found)?;
@@ -394,6 +398,7 @@ impl Run<'_> {
 
     /// A condition's truth; `None` is unknown.
     fn condition(&self, expr: &PathExpr, place: Place<'_>) -> Result<Option<bool>> {
+        descend()?;
         Ok(match expr {
             PathExpr::Binary(PathOperator::And, left, right) => match self.condition(left, place)? {
                 Some(false) => Some(false),
@@ -425,7 +430,7 @@ impl Run<'_> {
                 let Some(items) = hidden(self.opened(expr, place))? else { return Ok(None) };
                 let pattern = path_pattern(pattern, flags)?;
                 self.any_pair(&items, &[Value::Null], |item, _| {
-                    Ok(string_of(item).and_then(|text| pattern.is_match(text).ok()))
+                    string_of(item).map_or(Ok(None), |text| hidden(pattern.is_match(text)))
                 })?
             }
             other => match self.items(other, place)?.as_slice() {
@@ -445,6 +450,7 @@ impl Run<'_> {
         let (mut unknown, mut found) = (false, false);
         for left in left {
             for right in right {
+                poll()?;
                 match test(left, right)? {
                     None if self.strict => return Ok(None),
                     None => unknown = true,

@@ -7,6 +7,7 @@ use super::super::define::typed;
 use super::super::{EvalContext, ScalarFunction, Volatility};
 use super::{mistyped, operator};
 use crate::error::{Result, SqlError, SqlState};
+use crate::supervision::Polled;
 use crate::types::{Array, BaseType, DataType, Datum};
 
 const ANY_ARRAY: DataType = DataType::new(BaseType::AnyArray);
@@ -21,23 +22,24 @@ fn arrays<'a>(name: &str, args: &'a [Datum]) -> Result<(&'a Array, &'a Array)> {
 }
 
 /// NULL elements equal nothing.
-fn has(array: &Array, element: &Datum) -> bool {
-    !element.is_null() && array.elements.iter().any(|own| !own.is_null() && own.compare(element).is_eq())
+fn has(array: &Array, element: &Datum) -> Result<bool> {
+    Ok(!element.is_null()
+        && array.elements.iter().any_polled(|own| Ok(!own.is_null() && own.compare(element).is_eq()))?)
 }
 
 fn contains(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let (left, right) = arrays("@>", args)?;
-    Ok(Datum::Bool(right.elements.iter().all(|element| has(left, element))))
+    Ok(Datum::Bool(right.elements.iter().all_polled(|element| has(left, element))?))
 }
 
 fn contained(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let (left, right) = arrays("<@", args)?;
-    Ok(Datum::Bool(left.elements.iter().all(|element| has(right, element))))
+    Ok(Datum::Bool(left.elements.iter().all_polled(|element| has(right, element))?))
 }
 
 fn overlaps(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let (left, right) = arrays("&&", args)?;
-    Ok(Datum::Bool(left.elements.iter().any(|element| has(right, element))))
+    Ok(Datum::Bool(left.elements.iter().any_polled(|element| has(right, element))?))
 }
 
 /// Array with array: of equal dimensions, or one being an element of the other's shape.

@@ -32,6 +32,9 @@ fn ends_with_escape() -> SqlError {
     SqlError::new(SqlState::INVALID_ESCAPE_SEQUENCE, "LIKE pattern must not end with escape character")
 }
 
+/// The interrupt is polled when more than this much of a pattern has matched in vain. Other attempts take linear time together.
+const POLLED_PREFIX_BYTES: usize = 2;
+
 /// LIKE: `%` any text, `_` any character, backslash makes the next character literal. Byte-wise and greedy
 /// over the last `%`, so that the time is at most the product of both lengths and no memory is needed.
 pub fn like(text: &str, pattern: &str) -> Result<bool> {
@@ -88,6 +91,9 @@ fn like_bytes(text: &[u8], pattern: &[u8], character_bytes: impl Fn(u8) -> usize
         match &mut retry {
             Some((from, after)) if *from < text.len() => {
                 *from += character_bytes(text[*from]);
+                if wanted - *after > POLLED_PREFIX_BYTES {
+                    crate::supervision::poll()?;
+                }
                 (at, wanted) = (*from, *after);
             }
             _ => return Ok(false),

@@ -148,6 +148,7 @@ fn test(_: &EvalContext, args: &[Datum], _: &[DataType]) -> Result<Datum> {
 fn has_unique_keys(text: &str) -> Result<bool> {
     let mut pending = vec![text.trim()];
     while let Some(text) = pending.pop() {
+        crate::supervision::poll()?;
         if text.starts_with('[') {
             pending.extend(items(text)?);
         } else if text.starts_with('{') {

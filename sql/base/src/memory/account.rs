@@ -1,0 +1,134 @@
+//! [`Account`]: the memory that one session holds, in granules of 64 KiB.
+//!
+//! Memory may outlive its session, as a cached plan does. The allocator therefore knows an account by a [`Key`]: a slot of a static
+//! table, and the generation of that slot. A key of an earlier generation is ignored.
+
+use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed};
+
+use parking_lot::Mutex;
+
+use super::LARGE_BYTES;
+
+/// The unit of accounting is 2 to this power, in bytes.
+pub(super) const GRANULE_BITS: u32 = 16;
+/// As many slots as Linux allows a process to have sockets by default.
+const SLOT_BITS: u32 = 20;
+const GENERATIONS: u32 = 1 << (u32::BITS - SLOT_BITS);
+
+/// For each slot, its generation in the high half and its granules in the low half. Slot 0 is not used.
+static SLOTS: [AtomicU64; 1 << SLOT_BITS] = [const { AtomicU64::new(0) }; 1 << SLOT_BITS];
+/// The number of slots that were ever used, and the keys of those that are free again.
+static FREE: Mutex<(u32, Vec<Key>)> = Mutex::new((0, Vec::new()));
+/// The granules of all open accounts. A charge is added here first and a credit last, so it is never below their sum.
+static TOTAL: AtomicUsize = AtomicUsize::new(0);
+
+pub(super) fn total_bytes() -> usize {
+    TOTAL.load(Relaxed) << GRANULE_BITS
+}
+
+/// The generation and the slot of an account; never 0.
+#[derive(Clone, Copy)]
+pub(super) struct Key(pub u32);
+
+impl Key {
+    fn slot(self) -> &'static AtomicU64 {
+        &SLOTS[self.0 as usize % SLOTS.len()]
+    }
+
+    fn generation(self) -> u32 {
+        self.0 >> SLOT_BITS
+    }
+
+    /// Takes granules off the account, unless it has been closed.
+    pub fn credit(self, granules: u32) {
+        let less = |slot: u64| {
+            ((slot >> 32) as u32 == self.generation() && slot as u32 >= granules).then(|| slot - u64::from(granules))
+        };
+        if self.slot().fetch_update(Relaxed, Relaxed, less).is_ok() {
+            TOTAL.fetch_sub(granules as usize, Relaxed);
+        }
+    }
+}
+
+/// The memory of one session. Only [`Account::open`] and the drop may allocate or lock: the allocator calls the rest.
+#[derive(Default)]
+pub(crate) struct Account {
+    /// Its [`Key`]; 0 until it is opened.
+    key: AtomicU32,
+    /// The bytes that were held when the running statement began.
+    baseline_bytes: AtomicUsize,
+    /// The bytes allocated beyond the guarantee since the limit was last examined.
+    unexamined_bytes: AtomicUsize,
+}
+
+impl Account {
+    /// Gives it a slot, if it has none.
+    #[inline]
+    pub fn open(&self) {
+        if self.key.load(Relaxed) == 0 {
+            self.take_slot();
+        }
+    }
+
+    #[cold]
+    fn take_slot(&self) {
+        let (used, free) = &mut *FREE.lock();
+        if self.key.load(Relaxed) == 0 {
+            let key = free.pop().unwrap_or_else(|| {
+                assert!((*used as usize) < SLOTS.len() - 1, "{used} sessions have memory accounts");
+                *used += 1;
+                Key(*used)
+            });
+            self.key.store(key.0, Relaxed);
+        }
+    }
+
+    pub(super) fn key(&self) -> Key {
+        Key(self.key.load(Relaxed))
+    }
+
+    #[inline]
+    pub fn held_bytes(&self) -> usize {
+        (self.key().slot().load(Relaxed) as u32 as usize) << GRANULE_BITS
+    }
+
+    pub fn statement_bytes(&self) -> usize {
+        self.held_bytes().saturating_sub(self.baseline_bytes.load(Relaxed))
+    }
+
+    #[inline]
+    pub fn begin_statement(&self) {
+        self.baseline_bytes.store(self.held_bytes(), Relaxed);
+    }
+
+    /// Adds whole granules to an open account. True if the limit should be examined.
+    pub fn charge(&self, bytes: usize) -> bool {
+        TOTAL.fetch_add(bytes >> GRANULE_BITS, Relaxed);
+        self.key().slot().fetch_add((bytes >> GRANULE_BITS) as u64, Relaxed);
+        super::is_beyond_guarantee() && self.unexamined_bytes.fetch_add(bytes, Relaxed) + bytes >= LARGE_BYTES
+    }
+
+    /// Takes back a [`Account::charge`].
+    pub fn credit(&self, bytes: usize) {
+        self.key().credit((bytes >> GRANULE_BITS) as u32);
+    }
+
+    /// Whether the statement has grown beyond the limit.
+    pub fn examine(&self) -> bool {
+        // A buffer that has just doubled is half empty.
+        let untouched_bytes = self.unexamined_bytes.swap(0, Relaxed).min(self.statement_bytes()) / 2;
+        super::is_refused(self, 0, untouched_bytes)
+    }
+}
+
+impl Drop for Account {
+    fn drop(&mut self) {
+        let key = self.key();
+        if key.0 != 0 {
+            let generation = (key.generation() + 1) % GENERATIONS;
+            let left = key.slot().swap(u64::from(generation) << 32, Relaxed) as u32;
+            TOTAL.fetch_sub(left as usize, Relaxed);
+            FREE.lock().1.push(Key((generation << SLOT_BITS) | (key.0 % (1 << SLOT_BITS))));
+        }
+    }
+}

@@ -1,0 +1,175 @@
+//! The memory limit of statements. All sessions share one process, so a statement must fail before the process does.
+//!
+//! ```text
+//! allocator ─ samples → account of the session ─ grows → interrupt ─ next poll → Limit::refuses → 53200
+//! ```
+//!
+//! - Everything that a [supervised](crate::supervision) thread allocates counts for its session, until any thread frees it.
+//!   No code has to report its allocations (`allocator.rs`, `account.rs`).
+//! - An allocation cannot fail. A statement beyond the limit stops at its next poll of the interrupt.
+//! - Code that allocates much in one step asks first, with [`reserve`].
+//! - One value has at most [`max_value_bytes`], which bounds the work and the memory of a step that does not poll.
+
+mod account;
+mod allocator;
+#[cfg(test)]
+mod tests;
+
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+
+pub(crate) use account::Account;
+pub use allocator::Metered;
+
+use crate::error::{Result, SqlError, SqlState};
+use crate::supervision;
+
+/// Allocations below this size need no [`reserve`], and growth is examined in steps of it.
+pub const LARGE_BYTES: usize = 1 << 20;
+/// The largest value in PostgreSQL (`MaxAllocSize`).
+const LARGEST_VALUE_BYTES: usize = 0x3FFF_FFFF;
+/// The lowest limit. Below it, the fixed costs of the process would leave nothing for statements.
+const LEAST_LIMIT_BYTES: usize = 256 << 20;
+
+static LIMIT_BYTES: AtomicUsize = AtomicUsize::new(usize::MAX / 2);
+static RESIDENT_BYTES: OnceLock<fn() -> Option<u64>> = OnceLock::new();
+/// The sum of all [`Reserved`].
+static RESERVED_BYTES: AtomicUsize = AtomicUsize::new(0);
+static REFUSALS: AtomicU64 = AtomicU64::new(0);
+
+/// Sets the memory of the process, and the function that reads its resident size. Without a call there is no limit.
+pub fn set_limit(limit_bytes: u64, resident_bytes: fn() -> Option<u64>) {
+    RESIDENT_BYTES.get_or_init(|| resident_bytes);
+    LIMIT_BYTES
+        .store(usize::try_from(limit_bytes).unwrap_or(usize::MAX).clamp(LEAST_LIMIT_BYTES, usize::MAX / 2), Relaxed);
+}
+
+/// The estimated bytes that all sessions hold.
+pub fn session_bytes() -> usize {
+    account::total_bytes()
+}
+
+/// The estimated bytes that the session of this thread holds; 0 if the thread is not supervised.
+pub fn held_bytes() -> usize {
+    supervision::with_current(|interrupt| interrupt.account.held_bytes()).unwrap_or(0)
+}
+
+/// The number of times that a statement was refused memory, since the start.
+pub fn refusals() -> u64 {
+    REFUSALS.load(Relaxed)
+}
+
+/// The most memory of one value: a quarter of the limit, and at most 1 GB.
+#[inline]
+pub fn max_value_bytes() -> usize {
+    (LIMIT_BYTES.load(Relaxed) / 4).min(LARGEST_VALUE_BYTES)
+}
+
+/// 54000 if a value of this size is beyond [`max_value_bytes`].
+#[inline]
+pub fn check_value_bytes(bytes: usize) -> Result<()> {
+    if bytes < LARGE_BYTES || bytes <= max_value_bytes() { Ok(()) } else { Err(value_too_large()) }
+}
+
+#[cold]
+fn value_too_large() -> SqlError {
+    SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "requested length too large")
+        .with_detail(format!("A value may take at most {} bytes of memory.", max_value_bytes()))
+}
+
+/// Memory that a statement is about to allocate. It counts against the limit until it is dropped.
+#[must_use]
+#[derive(Debug)]
+pub struct Reserved(usize);
+
+impl Drop for Reserved {
+    #[inline]
+    fn drop(&mut self) {
+        if self.0 > 0 {
+            RESERVED_BYTES.fetch_sub(self.0, Relaxed);
+        }
+    }
+}
+
+/// Asks for memory before it is allocated. 53200 if the statement of this thread may not have it.
+#[inline]
+pub fn reserve(bytes: usize) -> Result<Reserved> {
+    if bytes < LARGE_BYTES { Ok(Reserved(0)) } else { reserve_large(bytes.min(isize::MAX as usize >> 16)) }
+}
+
+/// [`reserve`] for a new value of this size, which is built in a buffer and then copied. 54000 beyond [`max_value_bytes`].
+#[inline]
+pub fn reserve_value(bytes: usize) -> Result<Reserved> {
+    check_value_bytes(bytes)?;
+    reserve(2 * bytes)
+}
+
+fn reserve_large(bytes: usize) -> Result<Reserved> {
+    RESERVED_BYTES.fetch_add(bytes, Relaxed);
+    let reserved = Reserved(bytes);
+    match supervision::with_current(|interrupt| is_refused(&interrupt.account, bytes, 0)) {
+        Some(true) => Err(out_of_memory()),
+        _ => Ok(reserved),
+    }
+}
+
+/// Whether sessions hold more than the part of the limit that is theirs in any case.
+#[inline]
+fn is_beyond_guarantee() -> bool {
+    account::total_bytes() + RESERVED_BYTES.load(Relaxed) > Limit(LIMIT_BYTES.load(Relaxed)).guaranteed_bytes()
+}
+
+/// Whether a statement must fail. `wanted_bytes` are reserved for it; `untouched_bytes` are allocated, but may not be resident yet.
+pub(crate) fn is_refused(account: &Account, wanted_bytes: usize, untouched_bytes: usize) -> bool {
+    if !is_beyond_guarantee() {
+        return false;
+    }
+    let measured = RESIDENT_BYTES.get().and_then(|read| read()).map_or(0, |bytes| bytes as usize);
+    let usage = Usage {
+        process_bytes: (measured + untouched_bytes).max(account::total_bytes()) + RESERVED_BYTES.load(Relaxed),
+        session_bytes: account.held_bytes() + wanted_bytes,
+        statement_bytes: account.statement_bytes() + wanted_bytes,
+    };
+    let is_refused = Limit(LIMIT_BYTES.load(Relaxed)).refuses(usage);
+    REFUSALS.fetch_add(is_refused.into(), Relaxed);
+    is_refused
+}
+
+/// 53200.
+#[cold]
+pub(crate) fn out_of_memory() -> SqlError {
+    SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory")
+        .with_detail(format!("The statement would take the server beyond its {} MiB.", LIMIT_BYTES.load(Relaxed) >> 20))
+}
+
+/// The memory of the process, in bytes.
+#[derive(Clone, Copy)]
+struct Limit(usize);
+
+/// The memory in use when a statement grows.
+#[derive(Clone, Copy)]
+struct Usage {
+    process_bytes: usize,
+    session_bytes: usize,
+    /// The part of `session_bytes` that the running statement has added.
+    statement_bytes: usize,
+}
+
+impl Limit {
+    /// The memory that sessions may hold together however full the caches are: the quarter for hash tables and sorts, and an eighth.
+    fn guaranteed_bytes(self) -> usize {
+        self.0 / 8 * 3
+    }
+
+    /// The further the process is beyond the limit, the smaller the statements that fail. So the largest fail first.
+    fn refuses(self, usage: Usage) -> bool {
+        let Self(limit) = self;
+        match usage.process_bytes.saturating_sub(limit) {
+            0 => false,
+            excess if excess <= limit / 10 => usage.statement_bytes > limit / 4,
+            _ if usage.session_bytes > limit / 4 => true,
+            excess if excess <= limit / 5 => usage.statement_bytes > limit / 32,
+            _ => usage.statement_bytes > (limit / 512).max(LARGE_BYTES),
+        }
+    }
+}

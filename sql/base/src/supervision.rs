@@ -1,0 +1,85 @@
+//! The statement that a thread works for. The allocator, the stack guard and functions over values have no context to ask.
+//!
+//! This is the only thread-local state of the SQL engine. It lasts for one call of [`supervise`], so a statement can change its
+//! thread between calls. It decides when work stops, and never what the work computes.
+
+use std::cell::Cell;
+
+use crate::error::Result;
+use crate::interrupt::Interrupt;
+use crate::stack::{self, Depth};
+
+thread_local! {
+    /// Null outside of [`supervise`]. Neither has a destructor, so the allocator may read them at any time.
+    static CURRENT: Cell<*const Interrupt> = const { Cell::new(std::ptr::null()) };
+    pub(crate) static DEPTH: Depth = const { Depth::new() };
+}
+
+/// Runs work for the session of `interrupt`: its memory counts for that session, and [`poll`] reads that interrupt.
+#[inline]
+pub fn supervise<T>(interrupt: &Interrupt, work: impl FnOnce() -> T) -> T {
+    struct Restore<'a>(&'a Interrupt, *const Interrupt);
+    impl Drop for Restore<'_> {
+        #[inline]
+        fn drop(&mut self) {
+            CURRENT.set(self.1);
+            if self.1.is_null() {
+                stack::release(self.0);
+            }
+        }
+    }
+    interrupt.account.open();
+    let _restore = Restore(interrupt, CURRENT.replace(interrupt));
+    work()
+}
+
+/// Calls `read` with the interrupt of this thread's statement, if there is one.
+#[inline]
+pub(crate) fn with_current<T>(read: impl FnOnce(&Interrupt) -> T) -> Option<T> {
+    // SAFETY: the pointer is set only while `supervise` borrows the interrupt, further up this thread's stack.
+    unsafe { CURRENT.get().as_ref() }.map(read)
+}
+
+/// The error to stop with, if this thread's statement was cancelled, has timed out or is beyond the memory limit. A loop whose
+/// time or memory is not linear in its input calls it in each round. The error repeats, so one that is ignored is only delayed.
+#[inline]
+pub fn poll() -> Result<()> {
+    // SAFETY: as in `with_current`.
+    match unsafe { CURRENT.get().as_ref() } {
+        Some(interrupt) => interrupt.check(),
+        None => Ok(()),
+    }
+}
+
+/// Begins a level of a recursion that may also take long: [`stack::check`] and [`poll`].
+#[inline]
+pub fn descend() -> Result<()> {
+    stack::check()?;
+    poll()
+}
+
+/// Iterator methods that [`poll`] before each item.
+pub trait Polled: Iterator + Sized {
+    /// [`Iterator::map`] into results.
+    fn map_polled<T>(self, mut map: impl FnMut(Self::Item) -> T) -> impl Iterator<Item = Result<T>> {
+        self.map(move |item| poll().map(|()| map(item)))
+    }
+
+    /// [`Iterator::any`] with a test that can fail.
+    fn any_polled(self, mut test: impl FnMut(Self::Item) -> Result<bool>) -> Result<bool> {
+        for item in self {
+            poll()?;
+            if test(item)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// [`Iterator::all`] with a test that can fail.
+    fn all_polled(self, mut test: impl FnMut(Self::Item) -> Result<bool>) -> Result<bool> {
+        Ok(!self.any_polled(|item| Ok(!test(item)?))?)
+    }
+}
+
+impl<I: Iterator> Polled for I {}

@@ -1,0 +1,108 @@
+//! The limits of one value: its size, and the depth of a jsonb.
+//!
+//! Comparing, hashing, encoding and dropping a value cannot fail and do not poll, so they rely on these limits. Shared parts count each
+//! time that they occur: `ROW(r, r)` doubles the work of a walk, although it takes no memory. The results of functions, casts,
+//! constructors and aggregates all pass [`Datum::within_limits`].
+
+use std::sync::Arc;
+
+use serde_json::Value;
+
+use crate::error::Result;
+use crate::memory::{self, Reserved};
+use crate::{Datum, json};
+
+impl Datum {
+    /// 54000 for a new value beyond [`memory::max_value_bytes`], and 54001 for a jsonb beyond [`json::MAX_DEPTH`].
+    #[inline]
+    pub fn check_limits(&self) -> Result<()> {
+        match self {
+            Datum::Text(text) | Datum::Json(text) => memory::check_value_bytes(text.len()),
+            Datum::Bpchar(_)
+            | Datum::Citext(_)
+            | Datum::Bytea(_)
+            | Datum::Jsonb(_)
+            | Datum::Bits(_)
+            | Datum::Range(_)
+            | Datum::Extension(_)
+            | Datum::Array(_)
+            | Datum::Record(_) => self.measure(),
+            _ => Ok(()),
+        }
+    }
+
+    /// The value, if it passes [`Datum::check_limits`].
+    #[inline]
+    pub fn within_limits(self) -> Result<Self> {
+        self.check_limits().map(|()| self)
+    }
+
+    fn measure(&self) -> Result<()> {
+        // A shared value is not new. Measuring it again would make reading a field as slow as copying it.
+        let bytes = match self {
+            Datum::Jsonb(document) if Arc::strong_count(document) > 1 => 0,
+            Datum::Array(array) if Arc::strong_count(array) > 1 => 0,
+            Datum::Record(record) if Arc::strong_count(record) > 1 => 0,
+            Datum::Jsonb(document) => document_bytes(document, 0).ok_or_else(json::too_deep)?,
+            Datum::Array(array) => return check_parts(&array.elements),
+            Datum::Record(record) => return check_parts(&record.values),
+            other => other.heap_bytes(),
+        };
+        memory::check_value_bytes(bytes)
+    }
+
+    /// The bytes that a copy of its top level takes, as far as they are known without a walk.
+    #[inline]
+    pub(crate) fn shallow_bytes(&self) -> usize {
+        match self {
+            Datum::Text(text) | Datum::Bpchar(text) | Datum::Citext(text) | Datum::Json(text) => text.len(),
+            Datum::Bytea(bytes) => bytes.len(),
+            Datum::Array(array) => array.elements.len() * size_of::<Datum>(),
+            _ => 0,
+        }
+    }
+}
+
+/// 54000 if the elements of an array or the fields of a row are too large together.
+pub(crate) fn check_parts(parts: &[Datum]) -> Result<()> {
+    let mut bytes = 0;
+    parts.iter().try_for_each(|part| {
+        bytes += size_of::<Datum>() + part.heap_bytes();
+        memory::check_value_bytes(bytes)
+    })
+}
+
+/// Asks for the memory of an array of so many elements.
+pub(crate) fn reserve_elements(count: usize) -> Result<Reserved> {
+    let bytes = count.saturating_mul(size_of::<Datum>());
+    memory::check_value_bytes(bytes)?;
+    memory::reserve(bytes)
+}
+
+impl crate::Array {
+    /// 54000 unless `element` may be stored in this array in place. Mostly the array is not walked: if no element is larger than
+    /// its share of the limit, their sum stays within a small multiple of it.
+    #[inline]
+    pub fn check_room_for(&self, element: &Datum) -> Result<()> {
+        let bytes = size_of::<Datum>() + element.heap_bytes();
+        if bytes.saturating_mul(self.elements.len() + 1) <= memory::max_value_bytes() {
+            return Ok(());
+        }
+        let present: usize = self.elements.iter().map(|own| size_of::<Datum>() + own.heap_bytes()).sum();
+        memory::check_value_bytes(present + bytes)
+    }
+}
+
+/// [`json::heap_bytes`]; `None` if the document is too deep.
+fn document_bytes(value: &Value, depth: usize) -> Option<usize> {
+    if depth > json::MAX_DEPTH {
+        return None;
+    }
+    let below = |item| document_bytes(item, depth + 1);
+    let own = size_of::<Value>();
+    match value {
+        Value::Array(items) => items.iter().try_fold(own, |sum, item| Some(sum + below(item)?)),
+        Value::Object(map) => map.iter().try_fold(own, |sum, (key, item)| Some(sum + 64 + key.len() + below(item)?)),
+        scalar => Some(json::heap_bytes(scalar)),
+    }
+}
