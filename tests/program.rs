@@ -33,6 +33,7 @@ mod faults_kill;
 mod faults_namespaces;
 mod faults_network;
 mod fuzz;
+mod hostile;
 mod interleavings;
 mod isolation;
 mod large_load;

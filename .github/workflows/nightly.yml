@@ -1,0 +1,72 @@
+# Searches with seeds that no earlier run has used, and checks the dependencies against the advisory database.
+# A failure prints its seed: see docs/generated-tests.md and docs/simulation.md.
+name: Nightly
+
+on:
+  schedule:
+    - cron: "23 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  search:
+    name: ${{ matrix.name }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    container:
+      image: rust:1.95-bookworm
+      options: --init
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - name: hostile statements
+            command: >-
+              ALLUVIUM_HOSTILE_SEED=$SEED ALLUVIUM_HOSTILE_SECONDS=3600 ALLUVIUM_HOSTILE_MEMORY_MIB=1024
+              cargo test --locked --release --test program hostile::no_generated -- --nocapture
+          - name: differential test
+            command: >-
+              tests/setup && ALLUVIUM_DIFFERENTIAL_SEED=$SEED ALLUVIUM_DIFFERENTIAL_SECONDS=3600
+              cargo test --locked --test program differential::statements -- --nocapture
+          - name: fuzz targets
+            command: >-
+              ALLUVIUM_FUZZ_SEED=$SEED ALLUVIUM_FUZZ_SECONDS=600
+              cargo test --locked --test program fuzz:: -- --nocapture
+          - name: libFuzzer
+            command: |
+              cargo install --locked cargo-fuzz
+              cp Cargo.lock fuzz/
+              ALLUVIUM_FUZZ_EXPORT=fuzz/corpus cargo test --locked --test program fuzz::
+              for target in $(cargo fuzz list); do cargo fuzz run --dev -s none "$target" -- -max_total_time=600; done
+          - name: simulator
+            command: cargo run --locked --profile sim -p alluvium-sim -- --seeds 20000 --from "$SEED" --jobs 4
+    env:
+      CARGO_INCREMENTAL: "0"
+    defaults:
+      run:
+        shell: bash
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: echo "SEED=$((GITHUB_RUN_NUMBER * 1000000000))" | tee -a "$GITHUB_ENV"
+      - run: ${{ matrix.command }}
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: inputs of ${{ matrix.name }}
+          path: fuzz/artifacts
+          if-no-files-found: ignore
+
+  advisories:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    container: rust:1.95-bookworm
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: cargo install --locked cargo-deny
+      - run: cargo deny check

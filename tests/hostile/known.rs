@@ -1,0 +1,95 @@
+//! One statement for each mechanism that protects the server, with the answer that it must get.
+
+use std::time::Duration;
+
+use super::Server;
+
+async fn check(patience: Duration, cases: &[(&str, &str)]) {
+    let mut server = Server::start().await;
+    for (statement, expected) in cases {
+        let outcome = server.run(statement, patience, false).await;
+        assert!(outcome.as_ref().is_ok_and(|state| expected.contains(state)), "{outcome:?}: {statement:.300}");
+    }
+}
+
+const LONG: Duration = Duration::from_secs(120);
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_handler_at_the_end_of_the_stack_has_room() {
+    let deep_value = "SELECT length((repeat('[', 990) || repeat(']', 990))::jsonb::text)";
+    let deepening = "DO $$ DECLARE j jsonb = '[1]'; p text[] = '{0}';
+        BEGIN FOR i IN 1..19 LOOP j = jsonb_set(j, p, j); p = p || p; END LOOP; END $$";
+    let cases = [
+        (&*format!("SELECT deepest($${deep_value}$$)"), "00000"),
+        (deepening, "54001"),
+        ("SELECT ('1' || repeat(' + 1', 1000000))::jsonpath", "54001"),
+    ];
+    check(LONG, &cases).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn values_and_variables_count_against_the_memory_limit() {
+    let hoard = "CREATE FUNCTION pg_temp.hoard(s text) RETURNS int LANGUAGE plpgsql AS $$ BEGIN RETURN pg_temp.hoard(s || 'x'); END $$";
+    let cases = [
+        ("SELECT replace(repeat('x', 100000), 'x', repeat('x', 100000))", "54000"),
+        ("DO $$ DECLARE s text = 'x'; BEGIN LOOP s = s || s; END LOOP; END $$", "54000 53200"),
+        ("DO $$ DECLARE j jsonb = '[]'; BEGIN j[2000000000] = '1'; END $$", "54000"),
+        ("DO $$ DECLARE a int[] = '{1}'; BEGIN a[130000000] = 1; END $$", "54000"),
+        (
+            "DO $$ DECLARE a text[]; s text = repeat('x', 9000000); BEGIN FOR i IN 1..99 LOOP a[i] = s; END LOOP; END $$",
+            "54000",
+        ),
+        (
+            "DO $$ DECLARE r record = ROW(repeat('x', 99999)); BEGIN FOR i IN 1..60 LOOP r = ROW(r, r); END LOOP; END $$",
+            "54000",
+        ),
+        ("SELECT 1 / (length(format('%2000000s', 'x')) = 2000000)::int", "00000"),
+        ("SELECT sqrt(1e-16000)", "00000"),
+        (hoard, "00000"),
+        // Each value is small, and nothing asks for its memory.
+        ("SELECT pg_temp.hoard(repeat('x', 500000))", "53200"),
+        (
+            "DO $$ BEGIN PERFORM pg_temp.hoard(repeat('x', 500000)); EXCEPTION WHEN out_of_memory THEN PERFORM 1; END $$",
+            "00000",
+        ),
+    ];
+    check(LONG, &cases).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn long_calls_obey_the_timeout() {
+    let cases = [
+        "SELECT regexp_replace(repeat('a', 200000), 'a*b|a', 'x', 'g')",
+        "SELECT repeat('a', 1000000) LIKE '%' || repeat('a', 100000) || 'b'",
+        "SELECT jsonb_path_exists((repeat('[', 900) || repeat(']', 900))::jsonb, 'strict $.**.**.**.**.** ? (@ == 1)')",
+        "SELECT (repeat('a.', 60000) || 'a')::ltree ~ (repeat('*.a.', 30000) || 'b')::lquery",
+        "SELECT array_fill(0, ARRAY[300000]) && array_fill(1, ARRAY[300000])",
+    ];
+    check(Duration::from_millis(200), &cases.map(|statement| (statement, "57014"))).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nested_constructs_do_not_double_with_each_level() {
+    let nest = |construct: &str, innermost: &str| {
+        (0..40).fold(innermost.to_owned(), |inner, _| construct.replace('@', &inner))
+    };
+    let constructs = [
+        "nullif(@, false)",
+        "CASE @ WHEN false THEN false WHEN true THEN true END",
+        "(@) BETWEEN SYMMETRIC true AND b",
+        "(@, b) IN ((b, b), (b, NOT b))",
+        "twice(@)",
+    ];
+    // A wrong answer divides by zero.
+    let mut statements = constructs
+        .map(|construct| format!("SELECT 1 / coalesce({}, false)::int FROM few", nest(construct, "b")))
+        .to_vec();
+    for layer in [
+        "SELECT n + n AS n FROM (@) s",
+        "SELECT s.n + s.n AS n FROM (@) s, few t",
+        "SELECT s.n + s.n AS n FROM (SELECT n FROM few WHERE n IN (@)) s, few t WHERE t.b",
+    ] {
+        statements.push(format!("SELECT n FROM ({}) s WHERE n >= 0 ORDER BY n", nest(layer, "SELECT n FROM few")));
+    }
+    check(LONG, &statements.iter().map(|statement| (statement.as_str(), "00000")).collect::<Vec<_>>()).await;
+}
