@@ -152,6 +152,8 @@ impl Server {
         }
         match outcome.as_ref().map_err(|error| (error.code().map(|state| state.code()), error)) {
             Ok(()) => Ok("00000".to_owned()),
+            // PostgreSQL has no other code for this argument of `setweight`.
+            Err((_, error)) if format!("{error:?}").contains("unrecognized weight") => Ok("XX000".to_owned()),
             Err((None | Some("XX000"), error)) => Err(format!("{:.300}", format!("{error:?}"))),
             Err((Some(state), _)) => Ok(state.to_owned()),
         }

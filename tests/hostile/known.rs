@@ -44,7 +44,7 @@ async fn values_and_variables_count_against_the_memory_limit() {
             "54000",
         ),
         ("SELECT 1 / (length(format('%2000000s', 'x')) = 2000000)::int", "00000"),
-        ("SELECT sqrt(1e-16000)", "00000"),
+        ("SELECT 1 / (md5(sqrt(2 + 1e-3000)::text) = '38db443347cfe007f366606742fca719')::int", "00000"),
         (hoard, "00000"),
         // Each value is small, and nothing asks for its memory.
         ("SELECT pg_temp.hoard(repeat('x', 500000))", "53200"),

@@ -376,3 +376,24 @@ fn a_queue_without_a_cycle_is_searched_without_the_other_shards() {
     table.release(OwnerId(0), [name]);
     assert!(waiting.join().expect("no panic").is_ok());
 }
+
+#[test]
+fn a_cycle_through_an_edge_that_a_grant_has_made_is_found() {
+    let table = Arc::new(LockTable::new());
+    let (hot, other) = (row("hot"), row("other"));
+    assert!(take(&table, 0, hot, EXCLUSIVE, WaitPolicy::Block).is_ok());
+    assert!(take(&table, 2, other, EXCLUSIVE, WaitPolicy::Block).is_ok());
+    // Neither searches by itself, as if each had done so while there was no cycle.
+    let [first, second] = [1, 2].map(|owner| {
+        let interrupt = Arc::new(Interrupt::default());
+        interrupt.set_deadlock_timeout_ms(3_600_000);
+        begin_waiting(&table, owner, hot, EXCLUSIVE, interrupt)
+    });
+    table.release(OwnerId(0), [hot]);
+    assert!(first.join().expect("no panic").is_ok());
+    // The new holder runs, so only a wait of its own can close a cycle.
+    let error = take(&table, 1, other, EXCLUSIVE, WaitPolicy::Block).expect_err("it is a deadlock");
+    assert_eq!(error.state().0, "40P01");
+    table.release(OwnerId(1), [hot]);
+    assert!(second.join().expect("no panic").is_ok());
+}
