@@ -15,6 +15,9 @@ use crate::observed::{self, HISTORY, Observed, wait_name};
 use crate::shell;
 
 const SAMPLE_EVERY: Duration = Duration::from_millis(250);
+/// With thousands of running statements, samples are further apart: by this time for each, up to [`LONGEST_PAUSE`].
+const PAUSE_PER_STATEMENT: Duration = Duration::from_micros(200);
+const LONGEST_PAUSE: Duration = Duration::from_millis(900);
 /// A sample stands for the time since the last one, up to this. A process that was stopped has no load to report for that time.
 const MAX_SAMPLE_SECONDS: f64 = 1.0;
 /// Entries with a text in each list of an interval.
@@ -44,8 +47,11 @@ pub fn start() {
 fn run() {
     let mut computes: Vec<Sampled> = Vec::new();
     let mut before_us = shell::clock_since_1970();
+    let mut statements = 0;
     loop {
-        std::thread::park_timeout(SAMPLE_EVERY);
+        std::thread::park_timeout(
+            (PAUSE_PER_STATEMENT * std::mem::take(&mut statements)).clamp(SAMPLE_EVERY, LONGEST_PAUSE),
+        );
         let (all, now_us) = (observed::all(), shell::clock_since_1970());
         let seconds = (now_us.saturating_sub(before_us) as f64 / 1e6).min(MAX_SAMPLE_SECONDS);
         let [begun, ended] =
@@ -59,7 +65,7 @@ fn run() {
                 computes.push(Sampled::new(observed));
                 computes.len() - 1
             });
-            computes[at].sample(observed, seconds);
+            statements += computes[at].sample(observed, seconds);
             if ended != begun {
                 intervals.push(computes[at].end_interval(observed, ended));
             }
@@ -96,11 +102,15 @@ impl Sampled {
         Sampled { observed: Arc::downgrade(observed), durable_lsn, page_reads, ..Sampled::default() }
     }
 
-    fn sample(&mut self, observed: &Observed, seconds: f64) {
-        for running in observed.server.running_statements() {
+    /// Returns the number of running statements.
+    fn sample(&mut self, observed: &Observed, seconds: f64) -> u32 {
+        let statements = observed.server.running_statements();
+        let count = statements.len() as u32;
+        for running in statements {
             let key = (running.database, statement_text(&running.text), wait_name(running.wait));
             *self.load.entry(key).or_default() += seconds;
         }
+        count
     }
 
     fn end_interval(&mut self, observed: &Observed, time: u64) -> Interval {

@@ -145,6 +145,10 @@ impl PageCache {
 
     /// Drops the replaced versions that no snapshot needs.
     pub(super) fn collect(&self, collector: &mut Collector) {
+        // Reading the snapshots takes time for each session, also while all of them wait.
+        if collector.len() == 0 && self.replaced.lock().is_empty() {
+            return;
+        }
         let durable = self.positions.durable();
         let active = self.snapshots.active();
         let mut looked_at = std::mem::take(&mut *self.replaced.lock());
