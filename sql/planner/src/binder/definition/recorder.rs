@@ -606,7 +606,8 @@ impl Binder<'_> {
             }
             None => crate::types::text::parse(text, data_type, &self.context.eval)?,
         };
-        if data_type.base == BaseType::Record || data_type.base.is_custom_range() {
+        let is_empty = matches!(&value, Datum::Array(array) if array.elements.is_empty());
+        if (data_type.base == BaseType::Record || data_type.base.is_custom_range()) && !is_empty {
             // Its text has fields by position and the labels of enums by name.
             recorder.implied.extend(catalog.objects_in([data_type]).into_iter().map(Dependency::Attributes));
         }
