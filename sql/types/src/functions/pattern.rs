@@ -4,9 +4,10 @@
 //! The `regex` crate finds where a match begins, in linear time. It takes the first alternative, though: where that may
 //! not be the longest, `fancy-regex` looks for the end from there. It alone handles back references and look-ahead. A
 //! pattern that mixes greedy and lazy parts takes its longest or shortest match as a whole (`greediness`), found by a
-//! Pike VM.
+//! Pike VM. The libraries choose groups as Perl does, so `groups` finds them anew where that may differ.
 
 mod greediness;
+mod groups;
 mod scan;
 mod translate;
 
@@ -20,6 +21,7 @@ use smallvec::SmallVec;
 
 use crate::error::{Result, SqlError, SqlState};
 use crate::supervision::poll;
+use groups::GroupFinder;
 use scan::Scanner;
 pub use translate::Options;
 use translate::translate;
@@ -38,6 +40,8 @@ pub struct Pattern {
     backtracking: Option<fancy_regex::Regex>,
     /// For greedy and lazy parts together: the automaton, and whether the shortest match counts.
     mixed: Option<(PikeVM, bool)>,
+    /// Where the libraries may choose other groups than PostgreSQL.
+    groups: Option<GroupFinder>,
     /// For searches that may take long.
     scanner: Scanner,
 }
@@ -106,7 +110,14 @@ impl Pattern {
         } else {
             None
         };
-        Ok(Pattern { linear, backtracking, mixed, scanner: Scanner::new(translated.text, translated.backtracks) })
+        let groups = (linear.is_some() && backtracking.is_some()).then(|| GroupFinder::new(translated.text.clone()));
+        Ok(Pattern {
+            linear,
+            backtracking,
+            mixed,
+            groups,
+            scanner: Scanner::new(translated.text, translated.backtracks),
+        })
     }
 
     /// Whether it matches anywhere.
@@ -148,10 +159,12 @@ impl Pattern {
                 Some(found) => found.start(),
             },
         };
-        let found = backtracking.captures_from_pos(text, start).map_err(too_complex)?;
-        Ok(found.map(|found| {
-            (0..found.len()).map(|group| found.get(group).map(|group| (group.start(), group.end()))).collect()
-        }))
+        let Some(found) = backtracking.captures_from_pos(text, start).map_err(too_complex)? else { return Ok(None) };
+        let mut found: Found = found.iter().map(|group| group.map(|group| (group.start(), group.end()))).collect();
+        if let Some(groups) = &self.groups {
+            groups.correct(text, &mut found)?;
+        }
+        Ok(Some(found))
     }
 
     /// All matches from `from` on; after an empty one the search goes on one character further.
