@@ -255,7 +255,7 @@ impl Part {
             if run.settle(at)? && accepts(at) {
                 longest = Some(at);
             }
-            if at == span.end || !run.step(text[at]) {
+            if text[..span.end].get(at).is_none_or(|byte| !run.step(*byte)) {
                 break;
             }
         }
