@@ -6,9 +6,9 @@ use super::cluster::{Cluster, Site};
 const TOLERANCE: f64 = 1.75;
 const NAMES: [&str; 6] =
     ["store bytes", "objects", "attached shards", "metadata bytes", "log disk files", "heap bytes"];
-/// Further growth that each may have. The records of a few deleted ancestors stay for the cold layers that are inherited from them, and
-/// the caches of layer indexes fill slowly.
-const ALLOWANCES: [f64; NAMES.len()] = [0.0, 0.0, 0.0, 1_500.0, 0.0, 1_000_000.0];
+/// Further growth that each may have. A short run's means depend on which tables and branches happen to exist, the records of a few
+/// deleted ancestors stay for the cold layers that are inherited from them, and the caches of layer indexes fill slowly.
+const ALLOWANCES: [f64; NAMES.len()] = [100_000.0, 10.0, 0.0, 1_500.0, 0.0, 1_000_000.0];
 
 /// One measurement for each day.
 #[derive(Default)]
