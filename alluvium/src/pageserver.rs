@@ -90,13 +90,18 @@ pub struct PageServerArguments {
     #[arg(long, env = "ALLUVIUM_PAGESERVER_CACHE", default_value = "4GiB", value_parser = size::parse)]
     cache: u64,
 
-    /// Distance in the log over which old states of the database stay readable, and branches can be made of them.
-    #[arg(long, env = "ALLUVIUM_RETENTION", default_value = "1GiB", value_parser = size::parse)]
+    /// Distance in the log over which old states of the database stay readable, and branches can be made of them. It keeps
+    /// that much history however old it is.
+    #[arg(long, env = "ALLUVIUM_RETENTION", default_value = "0", value_parser = size::parse)]
     retention: u64,
 
     /// Time over which old states stay readable, such as 7d, 12h or 30min: as long as this or --retention asks for.
     #[arg(long, env = "ALLUVIUM_RETENTION_TIME", default_value = "7d", value_parser = size::parse_duration)]
     retention_time: Duration,
+
+    /// Size of a shard at which all shards of its branch are split in two.
+    #[arg(long, env = "ALLUVIUM_SPLIT_AT", default_value = "256GiB", value_parser = size::parse)]
+    split_at: u64,
 
     /// Memory for buffers and caches, such as 512MiB or 4GiB.
     /// `auto` is two thirds of the container's limit, or 512MiB without one.
@@ -158,6 +163,7 @@ async fn serve(arguments: PageServerArguments) -> Result<(), String> {
         compaction: CompactionSettings { retention, ..defaults.compaction },
         cache_dir: Some(directory.sub("layers")?),
         cache_disk_bytes: arguments.cache,
+        split_bytes: arguments.split_at,
         spill_disk_bytes: arguments.cache / 2,
         // The rest is for what is on its way: requests, answers, uploads and rewrites.
         ..defaults

@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use storage::object::{ObjectStore, SwapError, Versioned};
 use tokio::time::{Instant, sleep, timeout_at};
 
+use crate::chunks;
 use crate::copy::{SMALL_REQUESTS, concurrently};
 use crate::descriptor::{Descriptor, descriptor_key, frame, unframe};
 use crate::error::BackupError;
@@ -263,17 +264,23 @@ impl BackupStore {
         }
         let record = catalog.backups.iter().rfind(|record| id.is_none_or(|id| record.id == id));
         let record = record.ok_or_else(|| no_such_backup(id))?;
-        Ok((record.clone(), self.descriptor(&catalog, record).await?))
+        Ok((record.clone(), self.descriptor(&catalog, record).await?.0))
     }
 
-    pub(crate) async fn descriptor(&self, catalog: &Catalog, record: &BackupRecord) -> Result<Descriptor, BackupError> {
+    /// A backup's descriptor, and the keys of its chunks.
+    pub(crate) async fn descriptor(
+        &self,
+        catalog: &Catalog,
+        record: &BackupRecord,
+    ) -> Result<(Descriptor, HashSet<String>), BackupError> {
         let key = descriptor_key(record.id);
-        let descriptor = Descriptor::decode(&key, self.objects.get(&key).await?)?;
+        let (bytes, chunks) = chunks::read(&self.objects, &key).await?;
+        let descriptor = Descriptor::decode(&key, bytes)?;
         let point = &descriptor.image.point;
         if (point.lineage.log, point.time_us) != (catalog.log, record.recovery_us) {
             return Err(BackupError::damaged(&key, "it belongs to another backup than the catalog lists"));
         }
-        Ok(descriptor)
+        Ok((descriptor, chunks))
     }
 
     /// Deletes a backup, and the objects that no other one needs.
@@ -371,8 +378,9 @@ impl BackupStore {
     ) -> Result<(), BackupError> {
         for record in backups {
             keys.remove(&descriptor_key(record.id));
-            for object in self.descriptor(catalog, record).await?.objects {
-                keys.remove(&object.key);
+            let (descriptor, chunks) = self.descriptor(catalog, record).await?;
+            for key in descriptor.objects.into_iter().map(|object| object.key).chain(chunks) {
+                keys.remove(&key);
             }
         }
         Ok(())

@@ -14,7 +14,7 @@ use pageserver::cluster::restored::consumer_name;
 use pageserver::owner::ManifestOwner;
 use storage::layer::{LayerId, shard_prefix};
 use storage::layout::ShardLayout;
-use storage::manifest::{Manifest, manifest_key};
+use storage::manifest::{Found, Head, Manifest, ReadError, StoredManifest, manifest_key};
 use storage::object::{ObjectStore, RetryPolicy, SwapError};
 use storage::{BranchId, Generation, Lsn, ShardId};
 use uuid::Uuid;
@@ -38,6 +38,9 @@ pub(crate) struct Image {
 /// The log that shards need beyond their layers: for each stream, its consumers and their positions.
 pub(crate) type Consumers = BTreeMap<BranchId, BTreeMap<String, Lsn>>;
 
+/// Manifests as they were last read.
+pub(crate) type KnownManifests = BTreeMap<(BranchId, ShardId), Manifest>;
+
 pub(crate) fn key_of(branch: BranchId, shard: ShardId) -> String {
     manifest_key(&shard_prefix(branch, shard))
 }
@@ -58,6 +61,18 @@ impl Image {
         trusted: &BTreeMap<BranchId, Lsn>,
         fence: Option<Generation>,
     ) -> Result<(Image, BTreeMap<BranchId, Lsn>), BackupError> {
+        Image::capture_again(store, point, trusted, fence, &mut KnownManifests::new()).await
+    }
+
+    /// [`Image::capture`] without reading the parts of manifests again that an earlier call has left in `known`.
+    pub(crate) async fn capture_again(
+        store: &ObjectStore,
+        point: &RecoveryPoint,
+        trusted: &BTreeMap<BranchId, Lsn>,
+        fence: Option<Generation>,
+        known: &mut KnownManifests,
+    ) -> Result<(Image, BTreeMap<BranchId, Lsn>), BackupError> {
+        let before = std::mem::take(known);
         let (metadata, directory) = MemoryMetadata::of(point.state.clone());
         if directory.load().await?.branches.is_empty() {
             // Earlier versions of `alluvium dev` kept no record of their one shard.
@@ -82,7 +97,7 @@ impl Image {
             let inherited = record.parent.and_then(|(parent, _)| layouts.get(&parent).copied());
             let least = inherited.filter(|layout: &ShardLayout| layout.is_split_of(record.layout));
             let least = least.unwrap_or(record.layout);
-            let (layout, found) = read_shards(store, branch, least, point.lineage.timeline, fence).await?;
+            let (layout, found) = read_shards((store, &before), branch, least, point.lineage.timeline, fence).await?;
             layouts.insert(branch, layout);
             let position = trusted.get(&branch).copied().unwrap_or(point.state.end(branch));
             let lsn = position.advance(begin_of(record).0);
@@ -99,6 +114,7 @@ impl Image {
                     ))
                 })?;
                 scratch.put(&key, Manifest { generation: Generation(0), ..rewound }.encode()).await?;
+                known.insert((branch, manifest.shard), manifest);
             }
             for shard in layout.ids() {
                 let owner = ManifestOwner::attach(&scratch, &history, (shard, layout), (Uuid::nil(), Generation(0)));
@@ -167,7 +183,7 @@ fn unplaced(record: BranchRecord, layout: ShardLayout) -> BranchRecord {
 
 /// The manifests that a branch has, and the layout of the furthest split that they show.
 async fn read_shards(
-    store: &ObjectStore,
+    store: (&ObjectStore, &KnownManifests),
     branch: BranchId,
     mut layout: ShardLayout,
     timeline: u32,
@@ -192,30 +208,43 @@ async fn read_shards(
 }
 
 async fn read_shard(
-    store: &ObjectStore,
+    (store, known): (&ObjectStore, &KnownManifests),
     branch: BranchId,
     shard: ShardId,
     timeline: u32,
     fence: Option<Generation>,
 ) -> Result<Option<Manifest>, BackupError> {
-    let key = key_of(branch, shard);
-    let mut stored = store.read_versioned(&key).await?;
+    let (key, mut stored) = (key_of(branch, shard), StoredManifest::new(store, branch, shard));
     for _ in 0..SWAPS {
-        let Some(version) = stored else { return Ok(None) };
-        let manifest = Manifest::decode(&version.bytes).map_err(|error| BackupError::damaged(&key, error))?;
+        // A backup fails without a manifest that the point needs. A restore must not take the shard for an empty one.
+        let found = if fence.is_some() {
+            stored.read_or_recover().await
+        } else {
+            stored.read(known.get(&(branch, shard))).await
+        };
+        let found = found.map_err(|error| match error {
+            ReadError::Object(error) => error.into(),
+            ReadError::Manifest(error) => BackupError::damaged(&key, error),
+        });
+        let Some(Found { manifest, object, damage }) = found? else { return Ok(None) };
         if (manifest.branch, manifest.shard) != (branch, shard) {
             return Err(BackupError::damaged(&key, "it is the manifest of another shard"));
         }
         // Left by a cluster that an earlier restore has fenced.
         if manifest.generation.timeline() < timeline {
-            return Ok(None);
+            return damage
+                .filter(|_| object.is_some())
+                .map_or(Ok(None), |error| Err(BackupError::damaged(&key, error)));
         }
         let Some(generation) = fence else { return Ok(Some(manifest)) };
         refuse_later(&key, &manifest, generation)?;
         let fenced = Manifest { generation, writer: Uuid::nil(), ..manifest.successor() };
-        match store.swap(&key, Some(&version), fenced.encode()).await {
-            Ok(_) => return Ok(Some(fenced)),
-            Err(SwapError::Conflict { current, .. }) => stored = current,
+        match store.swap(&key, object.as_ref(), fenced.encode_head()).await {
+            Ok(object) => {
+                stored.keep_version(&fenced, &object.bytes).await?;
+                return Ok(Some(fenced));
+            }
+            Err(SwapError::Conflict { .. }) => {}
             Err(error) => return Err(error.into()),
         }
     }
@@ -228,16 +257,17 @@ pub(crate) async fn write_manifest(
     manifest: &Manifest,
     generation: Generation,
 ) -> Result<(), BackupError> {
-    let key = key_of(manifest.branch, manifest.shard);
-    let mut stored = store.read_versioned(&key).await?;
+    let (key, mut stored) =
+        (key_of(manifest.branch, manifest.shard), StoredManifest::new(store, manifest.branch, manifest.shard));
+    let mut object = store.read_versioned(&key).await?;
     for _ in 0..SWAPS {
-        let before = stored.as_ref().and_then(|stored| Manifest::decode(&stored.bytes).ok());
+        let before = object.as_ref().and_then(|object| Head::decode(&object.bytes).ok()).map(|head| head.manifest);
         before.iter().try_for_each(|before| refuse_later(&key, before, generation))?;
         let change = before.map_or(0, |before| before.change + 1);
         let ours = Manifest { generation, change, writer: Uuid::nil(), ..manifest.clone() };
-        match store.swap(&key, stored.as_ref(), ours.encode()).await {
-            Ok(_) => return Ok(()),
-            Err(SwapError::Conflict { current, .. }) => stored = current,
+        match store.swap(&key, object.as_ref(), ours.encode()).await {
+            Ok(object) => return Ok(stored.keep_version(&ours, &object.bytes).await?),
+            Err(SwapError::Conflict { current, .. }) => object = current,
             Err(error) => return Err(error.into()),
         }
     }

@@ -13,6 +13,7 @@
 //! 4. A backup has the keys of its source, so its store can become a cluster's store without a copy.
 
 mod catalog;
+mod chunks;
 mod copy;
 mod descriptor;
 mod error;

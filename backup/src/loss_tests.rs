@@ -68,8 +68,10 @@ async fn set_layer(store: &ObjectStore, number: u64) {
     };
     store.put(&layer.key(), Bytes::from_static(b"layer")).await.unwrap();
     let empty = Manifest::empty(MAIN_BRANCH, ShardId(0), ShardLayout::SINGLE);
-    let (key, manifest) =
-        (key_of(MAIN_BRANCH, ShardId(0)), Manifest { durable_lsn: END, layers: vec![layer], ..empty });
+    let (key, manifest) = (
+        key_of(MAIN_BRANCH, ShardId(0)),
+        Manifest { durable_lsn: END, layers: [layer].into_iter().collect(), ..empty },
+    );
     let found = store.read_versioned(&key).await.unwrap();
     store.swap(&key, found.as_ref(), manifest.encode()).await.unwrap();
 }

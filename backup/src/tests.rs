@@ -11,6 +11,7 @@ use storage::manifest::Manifest;
 use storage::{BranchId, Epoch, Lsn, ShardId};
 
 use crate::catalog::{BackupKind, BackupRecord, Catalog};
+use crate::chunks;
 use crate::descriptor::{Descriptor, StoredObject};
 use crate::image::Image;
 
@@ -85,4 +86,29 @@ fn retention_keeps_on_demand_backups_one_continuous_an_hour_and_the_newest() {
     assert_eq!(add(90, BackupKind::Continuous), [10, 30, 70, 90]);
     assert_eq!(add(170, BackupKind::Continuous), [30, 70, 170]);
     assert_eq!(add(1_000, BackupKind::Continuous), [1_000]);
+}
+
+#[tokio::test]
+async fn the_next_descriptor_of_a_large_database_writes_few_chunks() {
+    let store = storage::object::ObjectStore::memory(storage::object::RetryPolicy::none());
+    let descriptor = |numbers: std::ops::Range<u64>| {
+        let object = |number: u64| {
+            let key = format!("branches/1/shards/0/layers/{number:016x}");
+            StoredObject { crc: crc32fast::hash(key.as_bytes()), key, size_bytes: number, piece: None }
+        };
+        Descriptor { image: Image { point: point(), manifests: Vec::new() }, objects: numbers.map(object).collect() }
+    };
+    let first = chunks::write(&store, "one", descriptor(0..30_000).encode("one"), &Default::default()).await.unwrap();
+    let next = descriptor(10..30_010).encode("two");
+    let second = chunks::write(&store, "two", next.clone(), &first).await.unwrap();
+    let written = store.list("backup/descriptors/chunks").await.unwrap().len() - first.len();
+    assert!(first.len() > 20 && written <= 4, "{written} chunks after {}", first.len());
+    assert_eq!(chunks::read(&store, "two").await.unwrap(), (next, second.clone()));
+
+    let shared = first.intersection(&second).next().unwrap();
+    let sound = store.get(shared).await.unwrap();
+    store.put(shared, [&[!sound[0]], &sound[1..]].concat().into()).await.unwrap();
+    assert!(chunks::read(&store, "two").await.is_ok());
+    store.put(shared, Bytes::from_static(b"other bytes")).await.unwrap();
+    assert!(chunks::read(&store, "two").await.is_err_and(|error| error.to_string().contains(shared)));
 }

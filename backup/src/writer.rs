@@ -13,10 +13,11 @@ use tokio::time::Instant;
 
 use crate::Stores;
 use crate::catalog::{BackupKind, BackupRecord, BackupStore, Catalog};
+use crate::chunks;
 use crate::copy::{COPIES, Expected, Progress, concurrently};
 use crate::descriptor::{Descriptor, StoredObject, descriptor_key};
 use crate::error::BackupError;
-use crate::image::Image;
+use crate::image::{Image, KnownManifests};
 use crate::log_source::range_with;
 
 /// Images that one backup tries.
@@ -38,6 +39,8 @@ struct Inventory {
     known: HashMap<String, StoredObject>,
     /// Left by a backup that did not complete, or part of an older one.
     others: HashSet<String>,
+    /// The chunks of the newest descriptor.
+    chunks: HashSet<String>,
 }
 
 /// Copies a database to a store of backups, once or again and again.
@@ -46,6 +49,7 @@ pub struct BackupWriter {
     backups: BackupStore,
     retention: Duration,
     inventory: Option<Inventory>,
+    manifests: KnownManifests,
     /// The last garbage collection, and the unneeded objects that it left.
     collected: Option<(Instant, HashSet<String>)>,
 }
@@ -53,7 +57,7 @@ pub struct BackupWriter {
 impl BackupWriter {
     /// Backups older than `retention` are deleted when a new one is complete.
     pub fn new(source: Stores, backups: BackupStore, retention: Duration) -> BackupWriter {
-        BackupWriter { source, backups, retention, inventory: None, collected: None }
+        BackupWriter { source, backups, retention, inventory: None, manifests: KnownManifests::new(), collected: None }
     }
 
     /// The newest recovery point of the source.
@@ -85,6 +89,8 @@ impl BackupWriter {
                     if let Err(error) = self.collect_garbage(kind).await {
                         counter!("alluvium_backup_failures_total").increment(1);
                         tracing::warn!(%error, "the objects of old backups are not deleted");
+                        // A damaged chunk of a descriptor may be the cause. The next backup writes its chunks again.
+                        self.inventory.iter_mut().for_each(|inventory| inventory.chunks.clear());
                     }
                     return Ok(record);
                 }
@@ -128,7 +134,8 @@ impl BackupWriter {
         if point.lineage.log != catalog.log {
             return Err(BackupError::Refused("the source is now another database than that of the backups".to_owned()));
         }
-        let (mut image, _) = Image::capture(&self.source.objects, &point, &Default::default(), None).await?;
+        let (mut image, _) =
+            Image::capture_again(&self.source.objects, &point, &Default::default(), None, &mut self.manifests).await?;
         let inventory = self.inventory.as_mut().expect("taken above");
         let mut copier = Copier { source: &self.source, backups: &self.backups, inventory, copied_bytes };
         // The log first: the archive drops it soon.
@@ -151,7 +158,8 @@ impl BackupWriter {
             branches: branches.map(|record| record.name).collect(),
         };
         let (key, descriptor) = (descriptor_key(record.id), Descriptor { image, objects });
-        self.backups.objects().put(&key, descriptor.encode(&key)).await?;
+        copier.inventory.chunks =
+            chunks::write(self.backups.objects(), &key, descriptor.encode(&key), &copier.inventory.chunks).await?;
         let retention = self.retention;
         let list = |now: &mut Catalog| {
             if now.deletions == catalog.deletions {
@@ -186,7 +194,10 @@ async fn take_inventory(backups: &BackupStore, catalog: &Catalog) -> Result<Inve
     let objects = match catalog.backups.last() {
         None => Vec::new(),
         Some(newest) => match backups.descriptor(catalog, newest).await {
-            Ok(descriptor) => descriptor.objects,
+            Ok((descriptor, chunks)) => {
+                inventory.chunks = chunks;
+                descriptor.objects
+            }
             // A damaged backup must not prevent the next one.
             Err(BackupError::Damaged(reason)) => {
                 tracing::warn!(reason, "the newest backup is damaged");

@@ -157,6 +157,16 @@ impl TableCopy {
 
     /// The same rows, with those segments rebuilt in which much has changed.
     pub(crate) fn compacted(&self) -> Result<TableCopy> {
+        self.rebuilt(|rows| rows / REBUILT_FROM)
+    }
+
+    /// The same rows, in segments that hold no others.
+    pub(crate) fn without_dead_rows(&self) -> Result<TableCopy> {
+        self.rebuilt(|_| 0)
+    }
+
+    /// Rebuilds the segments with more changed rows than `tolerated` says for their size.
+    fn rebuilt(&self, tolerated: impl Fn(usize) -> usize) -> Result<TableCopy> {
         let mut copy = TableCopy { layout: self.layout.clone(), segments: Vec::new(), patches: self.patches.clone() };
         let mut rebuilt = Vec::new();
         // A segment owns the keys up to the next one; the first one also those before it. An empty table has one such range, too.
@@ -169,7 +179,7 @@ impl TableCopy {
             )];
             let patches = self.patches.iter().filter_map(|patch| patch.within(&range).transpose());
             let patches = patches.collect::<Result<Vec<_>>>()?;
-            if changed_rows(own, &patches) > own.first().map_or(0, |own| own.segment.rows / REBUILT_FROM) {
+            if changed_rows(own, &patches) > own.first().map_or(0, |own| tolerated(own.segment.rows)) {
                 copy.segments.extend(merge(&[own, &patches].concat(), &self.layout)?.into_iter().map(Masked::whole));
                 rebuilt.extend(range);
             } else {

@@ -3,9 +3,8 @@
 //! A branch leaves its parent at an LSN and counts on from there. Its history up to that LSN is its parent's: in the parent's
 //! layers and, as far as these did not reach when the branch was made, in the parent's log.
 
-use storage::layer::shard_prefix;
 use storage::layout::ShardLayout;
-use storage::manifest::{Manifest, manifest_key};
+use storage::manifest::{Manifest, StoredManifest};
 use storage::object::ObjectStore;
 use storage::{BranchId, Generation, Lsn, ShardId};
 
@@ -97,7 +96,7 @@ impl BranchHistory {
 
 async fn read_manifest(store: Manifests<'_>, branch: BranchId, shard: ShardId) -> Result<Option<Manifest>, OwnerError> {
     let (store, first) = store;
-    of_timeline(store.read_versioned(&manifest_key(&shard_prefix(branch, shard))).await?.as_ref(), first)
+    of_timeline(StoredManifest::new(store, branch, shard).read_or_recover().await?, first)
 }
 
 /// An ancestor's manifest of a shard, for a branch with `layout`.
@@ -109,7 +108,7 @@ async fn inherited(
 ) -> Result<Option<Manifest>, OwnerError> {
     match read_manifest(store, ancestor, shard).await? {
         // The branch has been split, its ancestor has not: the branch's shard uses its own pages.
-        Some(found) if layout.is_split_of(found.layout) => Ok(Some(Manifest { layout, ..found })),
+        Some(found) if layout.is_split_of(found.layout) => Ok(Some(found.with_layout(layout))),
         Some(found) if found.layout != layout => Err(OwnerError::Layout { found: found.layout, expected: layout }),
         found => Ok(found),
     }

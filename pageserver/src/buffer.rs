@@ -11,6 +11,7 @@ use std::hash::{BuildHasherDefault, Hasher};
 use bytes::{Bytes, BytesMut};
 use parking_lot::RwLock;
 use storage::commit::{Commit, Moment};
+use storage::record::Record;
 use storage::{Lsn, PageNo};
 
 use self::group::{GROUP_PAGES, PageGroup, Position};
@@ -34,6 +35,8 @@ struct Contents {
     /// Memory held by groups and commits, roughly.
     bytes: usize,
     end_lsn: Lsn,
+    /// Records that free a page.
+    freed_pages: u64,
     /// Every batch, also those without a record for this shard.
     commits: Vec<Commit>,
 }
@@ -57,6 +60,7 @@ impl Contents {
                 Box::default()
             });
             self.bytes += group.push(page, distance, bytes);
+            self.freed_pages += u64::from(Record::bytes_free_page(bytes));
         }
         self.end_lsn = end_lsn;
     }
@@ -89,6 +93,17 @@ impl RecordBuffer {
     /// Memory held, roughly.
     pub fn bytes(&self) -> usize {
         self.contents.read().bytes
+    }
+
+    /// Bytes of the records of a page and all higher ones, roughly.
+    pub fn bytes_from(&self, page: PageNo) -> usize {
+        let contents = self.contents.read();
+        contents.groups.iter().filter(|(group, _)| **group > split(page).0).map(|(_, group)| group.bytes()).sum()
+    }
+
+    /// The number of records that free a page.
+    pub fn freed_pages(&self) -> u64 {
+        self.contents.read().freed_pages
     }
 
     /// Takes the batches that `each` is called with, whole ones in the log's order. Answers what `fill` does.

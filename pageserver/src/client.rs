@@ -9,6 +9,7 @@ use storage::{BranchId, Lsn, PageNo, ShardId};
 
 use crate::damage::Damage;
 use crate::scrub::ScrubReport;
+use crate::usage::ShardUsage;
 
 /// How urgent a request is. A page server that has much to do answers the urgent first, and turns the others away sooner.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -176,6 +177,10 @@ pub trait PageClient: Send + Sync {
     }
     /// Has the owner of a shard read one of its pages. Returns how far it has received its log, which may be within a batch.
     async fn probe(&self, branch: BranchId, shard: ShardId) -> Result<Lsn, PageError> {
+        Err(PageError::NotServed { branch, shard })
+    }
+    /// The space that a shard takes in the object store, according to its owner.
+    async fn usage(&self, branch: BranchId, shard: ShardId) -> Result<ShardUsage, PageError> {
         Err(PageError::NotServed { branch, shard })
     }
     /// Tries to repair all known damage of a shard, and returns what is left.

@@ -60,6 +60,8 @@ pub struct PageServerConfig {
     pub admission: AdmissionSettings,
     /// When and how layers are rewritten, and how much history is kept.
     pub compaction: CompactionSettings,
+    /// A shard with more bytes of pages has its branch split.
+    pub split_bytes: u64,
     /// Wait between the end of a check of the whole shard and the next one.
     pub scrub_pause: Duration,
     /// Bytes that such a check reads in a second.
@@ -106,6 +108,7 @@ impl PageServerConfig {
             read_concurrency: 16,
             admission: AdmissionSettings::default(),
             compaction: CompactionSettings::default(),
+            split_bytes: 256 << 30,
             scrub_pause: Duration::from_secs(24 * 60 * 60),
             scrub_bytes_per_second: 8 << 20,
             copies: Vec::new(),

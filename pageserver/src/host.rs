@@ -11,9 +11,8 @@ use logstore::branch_offset::ShiftedLog;
 use logstore::client::{LogClient, LogError};
 use parking_lot::RwLock;
 use storage::commit::Moment;
-use storage::layer::shard_prefix;
 use storage::layout::ShardLayout;
-use storage::manifest::{Manifest, manifest_key};
+use storage::manifest::{Manifest, StoredManifest};
 use storage::object::{ObjectError, ObjectStore};
 use storage::{BranchId, Generation, Lsn, ShardId};
 
@@ -27,6 +26,7 @@ use crate::scrub::ScrubReport;
 use crate::secondary::Secondaries;
 use crate::server::{PageServer, StartError};
 use crate::tasks::consumer_name;
+use crate::usage::ShardUsage;
 
 /// Smallest buffer of a shard.
 const LEAST_BUFFER_BYTES: usize = 1 << 20;
@@ -218,9 +218,9 @@ impl PageHost {
 
     async fn manifest_of(&self, branch: BranchId, shard: ShardId) -> Result<Option<Manifest>, StartError> {
         let failed = |source: OwnerError| StartError { branch, source };
-        let found = self.store.read_versioned(&manifest_key(&shard_prefix(branch, shard))).await;
+        let found = StoredManifest::new(&self.store, branch, shard).read(None).await;
         let found = found.map_err(|error| failed(error.into()))?;
-        of_timeline(found.as_ref(), self.first_generation()).map_err(failed)
+        of_timeline(found, self.first_generation()).map_err(failed)
     }
 
     /// How the pages of a branch were distributed when a shard was attached; `None` when it is not served here.
@@ -302,6 +302,13 @@ impl PageHost {
     pub fn check_record(&self, branch: BranchId, shard: ShardId, stored: &str) -> Option<ShardCheck> {
         let server = self.served(branch, shard)?.server;
         (!server.is_lost()).then(|| server.check_record(stored))
+    }
+
+    /// The branches with a shard here that is too large, and the layouts under which they are.
+    pub(crate) fn too_large(&self) -> BTreeMap<BranchId, ShardLayout> {
+        let shards = self.shards.read();
+        let large = shards.iter().filter(|(_, served)| served.server.is_too_large());
+        large.map(|((branch, _), served)| (*branch, served.server.config().layout)).collect()
     }
 
     /// Stops serving all shards, as [`PageHost::detach`] does.
@@ -419,6 +426,10 @@ impl PageClient for PageHost {
                 None => PageError::NotServed { branch, shard },
             }),
         }
+    }
+
+    async fn usage(&self, branch: BranchId, shard: ShardId) -> Result<ShardUsage, PageError> {
+        Ok(self.served(branch, shard).ok_or(PageError::NotServed { branch, shard })?.server.usage().await)
     }
 
     async fn repair(&self, branch: BranchId, shard: ShardId) -> Result<Vec<Damage>, PageError> {

@@ -30,6 +30,8 @@ pub const SPILLED_BYTES: &str = "alluvium_pageserver_spilled_bytes";
 pub const LAYERS: &str = "alluvium_pageserver_layers";
 /// Layers in the manifest of which local disk has no copy.
 pub const LAYERS_NOT_LOCAL: &str = "alluvium_pageserver_layers_not_local";
+/// Bytes of a shard's layers, by what they are kept for.
+pub const STORED_BYTES: &str = "alluvium_pageserver_stored_bytes";
 /// Shards being served.
 pub const SHARDS: &str = "alluvium_pageserver_shards";
 /// Bytes written to layers, by the work that wrote them.

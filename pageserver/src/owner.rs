@@ -2,9 +2,10 @@
 
 use std::future::Future;
 
-use storage::layer::shard_prefix;
+use bytes::Bytes;
+use storage::layer::LayerName;
 use storage::layout::ShardLayout;
-use storage::manifest::{Manifest, ManifestError, manifest_key};
+use storage::manifest::{Found, Head, Manifest, ManifestError, ReadError, StoredManifest};
 use storage::object::{ObjectError, ObjectStore, SwapError, Versioned};
 use storage::{BranchId, Generation, Lsn, ShardId};
 use tokio::sync::Mutex;
@@ -41,12 +42,47 @@ pub enum OwnerError {
     Object(#[from] ObjectError),
 }
 
+impl From<ReadError> for OwnerError {
+    fn from(error: ReadError) -> OwnerError {
+        match error {
+            ReadError::Object(error) => error.into(),
+            ReadError::Manifest(error) => error.into(),
+        }
+    }
+}
+
+/// Generations that an owner skips when it begins with a kept version. The unreadable manifest may be of a later attempt to attach.
+const SKIPPED_GENERATIONS: u64 = 16;
+/// The sequence of an owner's first part. Its layers never reach it.
+pub const FIRST_PART: u64 = 1 << 63;
+
 /// The right to change one shard's manifest.
 #[derive(Debug)]
 pub struct ManifestOwner {
     store: ObjectStore,
-    key: String,
-    current: Mutex<(Manifest, Versioned)>,
+    /// For reads, which do not wait for a change.
+    reader: StoredManifest,
+    generation: Generation,
+    writer: Uuid,
+    current: Mutex<Current>,
+    /// Damage that was repaired and not reported yet.
+    repaired: parking_lot::Mutex<Option<ManifestError>>,
+}
+
+#[derive(Debug)]
+struct Current {
+    manifest: Manifest,
+    object: Versioned,
+    stored: StoredManifest,
+    next_part: u64,
+}
+
+fn transient(error: SwapError) -> OwnerError {
+    match error {
+        SwapError::Doubtful { key, reason } => ObjectError::Transient { key, reason }.into(),
+        SwapError::Conflict { key, .. } => ObjectError::Transient { key, reason: "it has changed".to_owned() }.into(),
+        SwapError::Object(error) => error.into(),
+    }
 }
 
 impl ManifestOwner {
@@ -59,10 +95,12 @@ impl ManifestOwner {
         (writer, first): (Uuid, Generation),
     ) -> Result<ManifestOwner, OwnerError> {
         let branch = branch_history.branch();
-        let key = manifest_key(&shard_prefix(branch, shard));
+        let mut stored = StoredManifest::new(store, branch, shard);
         loop {
-            let found = store.read_versioned(&key).await?;
-            let mut manifest = match of_timeline(found.as_ref(), first)? {
+            let found = stored.read_or_recover().await?;
+            let (object, damage) =
+                found.as_ref().map_or((None, None), |found| (found.object.clone(), found.damage.clone()));
+            let mut manifest = match of_timeline(found, first)? {
                 Some(found) => split_in_place(store, found, layout).await?,
                 None => match branch_history::origin((store, first), branch, shard, layout).await? {
                     Some(origin) => {
@@ -80,37 +118,90 @@ impl ManifestOwner {
                 return Err(OwnerError::Layout { found: manifest.layout, expected: layout });
             }
             manifest.generation = manifest.generation.max(first);
-            // A trial of ours whose answer was lost may have taken effect: taking over from oneself is harmless.
-            let ours = manifest.taken_over(writer);
-            match store.swap(&key, found.as_ref(), ours.encode()).await {
-                Ok(version) => {
-                    let current = Mutex::new((ours, version));
-                    return Ok(ManifestOwner { store: store.clone(), key, current });
-                }
-                // Another server was faster; each round has a winner, so this ends.
-                Err(SwapError::Conflict { .. }) => {}
-                Err(SwapError::Doubtful { key, reason }) => {
-                    return Err(ObjectError::Transient { key, reason }.into());
-                }
-                Err(SwapError::Object(error)) => return Err(error.into()),
+            if damage.is_some() {
+                manifest.generation.0 += SKIPPED_GENERATIONS;
+                manifest.change += SKIPPED_GENERATIONS;
             }
+            // A trial of ours whose answer was lost may have taken effect: taking over from oneself is harmless.
+            let manifest = manifest.taken_over(writer);
+            let object = match store.swap(stored.key(), object.as_ref(), manifest.encode_head()).await {
+                Ok(object) => object,
+                // Another server was faster; each round has a winner, so this ends.
+                Err(SwapError::Conflict { .. }) => continue,
+                Err(error) => return Err(transient(error)),
+            };
+            stored.keep_version(&manifest, &object.bytes).await.map_err(transient)?;
+            return Ok(ManifestOwner {
+                store: store.clone(),
+                reader: StoredManifest::new(store, branch, shard),
+                generation: manifest.generation,
+                writer,
+                current: Mutex::new(Current { manifest, object, stored, next_part: FIRST_PART }),
+                repaired: parking_lot::Mutex::new(damage),
+            });
         }
     }
 
     /// The manifest as last written.
     pub async fn manifest(&self) -> Manifest {
-        self.current.lock().await.0.clone()
+        self.current.lock().await.manifest.clone()
+    }
+
+    /// Key of the manifest's object.
+    pub fn key(&self) -> &str {
+        self.reader.key()
+    }
+
+    /// Damage of the manifest that was repaired since the last call.
+    pub fn take_repaired(&self) -> Option<ManifestError> {
+        self.repaired.lock().take()
+    }
+
+    /// The manifest in `object` without its parts, or the newest kept version if it is damaged; and that damage.
+    async fn head_of(&self, object: &Versioned) -> Result<(Manifest, Option<ManifestError>), OwnerError> {
+        match Head::decode(&object.bytes) {
+            Err(damage @ ManifestError::Damaged(_)) => {
+                Ok((self.reader.newest_version().await?.ok_or_else(|| damage.clone())?.manifest, Some(damage)))
+            }
+            head => Ok((head?.manifest, None)),
+        }
+    }
+
+    fn is_ours(&self, found: &Manifest) -> bool {
+        (found.generation, found.writer) == (self.generation, self.writer)
     }
 
     /// Whether the shard is still ours, according to what is stored now.
     pub async fn is_current(&self) -> Result<bool, OwnerError> {
-        let (generation, writer) = {
-            let current = self.current.lock().await;
-            (current.0.generation, current.0.writer)
-        };
-        let Some(found) = self.store.read_versioned(&self.key).await? else { return Ok(false) };
-        let found = Manifest::decode(&found.bytes)?;
-        Ok((found.generation, found.writer) == (generation, writer))
+        let Some(object) = self.store.read_versioned(self.key()).await? else { return Ok(false) };
+        Ok(self.is_ours(&self.head_of(&object).await?.0))
+    }
+
+    /// Compares the stored manifest with the one in memory, and rewrites the parts that differ. Returns whether the head or its
+    /// newest kept version is damaged, which the next [`ManifestOwner::update`] repairs.
+    pub async fn verify(&self) -> Result<bool, OwnerError> {
+        let current = self.current.lock().await;
+        let Some(object) = self.store.read_versioned(self.key()).await? else { return Ok(false) };
+        let (found, damage) = self.head_of(&object).await?;
+        if !self.is_ours(&found) {
+            return Ok(false);
+        }
+        let parts: Vec<_> = current.manifest.encode_parts(|_| true).collect();
+        for (key, bytes) in parts {
+            match self.store.get(&key).await {
+                Ok(stored) if stored == bytes => continue,
+                Ok(_) | Err(ObjectError::NotFound { .. }) => self.store.put(&key, bytes).await?,
+                Err(error) => return Err(error.into()),
+            }
+            *self.repaired.lock() = Some(ManifestError::Damaged(format!("its part {key} is not what was written")));
+        }
+        match self.reader.newest_version().await {
+            Err(ReadError::Manifest(_)) => {
+                *self.repaired.lock() = Some(ManifestError::Damaged("a kept version is unreadable".to_owned()));
+                Ok(true)
+            }
+            version => Ok(version.map(|_| damage.is_some())?),
+        }
     }
 
     /// Changes the manifest. Returns only once the change is in or the shard is lost: as long as the outcome of a write
@@ -122,31 +213,61 @@ impl ManifestOwner {
         mut pause: impl FnMut(String) -> P,
         show: impl FnOnce(&Manifest),
     ) -> Result<Manifest, OwnerError> {
-        let mut current = self.current.lock().await;
-        let mut next = current.0.successor();
+        let mut guard = self.current.lock().await;
+        let current = &mut *guard;
+        let mut next = current.manifest.successor();
         change(&mut next);
-        let bytes = next.encode();
+        let next_name = || {
+            current.next_part += 1;
+            LayerName { generation: self.generation, sequence: current.next_part }
+        };
+        let mut parts = next.repack(&current.manifest, next_name);
+        let head = next.encode_head();
         loop {
-            match self.store.swap(&self.key, Some(&current.1), bytes.clone()).await {
-                Ok(version) => {
-                    show(&next);
-                    *current = (next.clone(), version);
-                    return Ok(next);
-                }
-                Err(SwapError::Conflict { current: found, .. }) => {
-                    let found = found.map(|found| Manifest::decode(&found.bytes)).transpose()?;
-                    let found = found.unwrap_or_else(|| Manifest::empty(next.branch, next.shard, next.layout));
-                    return Err(OwnerError::Lost { generation: found.generation, writer: found.writer });
-                }
+            match self.write(current, (&next, &head), &mut parts).await {
+                Ok(()) => break,
                 // Giving up leaves `current` behind what may be stored. That happens only when the server stops; the next
                 // one reads what is stored.
-                Err(error) => {
-                    if !pause(error.to_string()).await {
-                        return Err(OwnerError::Abandoned);
-                    }
-                }
+                Err(OwnerError::Object(error)) if !pause(error.to_string()).await => return Err(OwnerError::Abandoned),
+                Err(OwnerError::Object(_)) => {}
+                Err(error) => return Err(error),
             }
         }
+        show(&next);
+        current.manifest = next.clone();
+        Ok(next)
+    }
+
+    /// Stores new parts, the head and its kept version. After a failure of the store, another call goes on where this one stopped.
+    async fn write(
+        &self,
+        current: &mut Current,
+        (next, head): (&Manifest, &Bytes),
+        parts: &mut Vec<(String, Bytes)>,
+    ) -> Result<(), OwnerError> {
+        while let Some((key, bytes)) = parts.last() {
+            self.store.put(key, bytes.clone()).await?;
+            parts.pop();
+        }
+        while current.object.bytes != *head {
+            current.object = match self.store.swap(self.key(), Some(&current.object), head.clone()).await {
+                Ok(object) => object,
+                Err(SwapError::Conflict { current: None, .. }) => {
+                    return Err(OwnerError::Lost { generation: Generation(0), writer: Uuid::nil() });
+                }
+                Err(SwapError::Conflict { current: Some(object), .. }) => {
+                    let (found, damage) = self.head_of(&object).await?;
+                    // A later owner has stored a version of its own before doing anything else.
+                    if !self.is_ours(&found) {
+                        return Err(OwnerError::Lost { generation: found.generation, writer: found.writer });
+                    }
+                    *self.repaired.lock() = damage;
+                    object
+                }
+                Err(error) => return Err(transient(error)),
+            };
+        }
+        current.stored.keep_version(next, head).await.map_err(transient)
     }
 }
 
@@ -154,12 +275,14 @@ impl ManifestOwner {
 ///
 /// A restore gives every shard a manifest of its timeline. One of an earlier timeline was written by a fenced server afterwards, for
 /// a shard that did not exist, and counts as absent.
-pub(crate) fn of_timeline(found: Option<&Versioned>, first: Generation) -> Result<Option<Manifest>, OwnerError> {
-    let Some(found) = found else { return Ok(None) };
-    let manifest = Manifest::decode(&found.bytes)?;
-    match manifest.generation.timeline() {
-        timeline if timeline > first.timeline() => Err(OwnerError::Fenced { timeline }),
-        timeline => Ok((timeline == first.timeline()).then_some(manifest)),
+pub(crate) fn of_timeline(found: Option<Found>, first: Generation) -> Result<Option<Manifest>, OwnerError> {
+    let Some(Found { manifest, object, damage }) = found else { return Ok(None) };
+    match (manifest.generation.timeline(), damage) {
+        (timeline, _) if timeline > first.timeline() => Err(OwnerError::Fenced { timeline }),
+        (timeline, _) if timeline == first.timeline() => Ok(Some(manifest)),
+        // A version of an earlier timeline tells nothing about the damaged object.
+        (_, Some(damage)) if object.is_some() => Err(damage.into()),
+        _ => Ok(None),
     }
 }
 
@@ -170,7 +293,7 @@ async fn split_in_place(store: &ObjectStore, manifest: Manifest, layout: ShardLa
     }
     let from_here = |shard: &ShardId| layout.origins(*shard).contains(&(manifest.shard, manifest.layout));
     split_off(store, &manifest, layout.ids().filter(from_here), layout).await?;
-    Ok(Manifest { layout, ..manifest })
+    Ok(manifest.with_layout(layout))
 }
 
 /// Gives shards that come from one that is about to take a new layout their manifests, before it has its own, and the last of them
@@ -182,22 +305,22 @@ async fn split_off(
     layout: ShardLayout,
 ) -> Result<(), OwnerError> {
     for shard in shards.rev() {
-        let key = manifest_key(&shard_prefix(manifest.branch, shard));
+        let stored = StoredManifest::new(store, manifest.branch, shard);
         let first = Generation::first_of(manifest.generation.timeline(), 0);
         let bytes = Manifest { generation: first, ..manifest.split(shard, layout) }.encode();
         let mut expected = None;
         loop {
-            match store.swap(&key, expected.as_ref(), bytes.clone()).await {
+            match store.swap(stored.key(), expected.as_ref(), bytes.clone()).await {
                 Ok(_) => break,
                 // It has one already, perhaps with changes since.
-                Err(SwapError::Conflict { current, .. })
-                    if current.is_none() || of_timeline(current.as_ref(), first)?.is_some() =>
-                {
-                    break;
+                Err(SwapError::Conflict { .. }) => {
+                    let found = stored.read(None).await?;
+                    expected = found.as_ref().and_then(|found| found.object.clone());
+                    if found.is_none() || of_timeline(found, first)?.is_some() {
+                        break;
+                    }
                 }
-                Err(SwapError::Conflict { current, .. }) => expected = current,
-                Err(SwapError::Doubtful { key, reason }) => return Err(ObjectError::Transient { key, reason }.into()),
-                Err(SwapError::Object(error)) => return Err(error.into()),
+                Err(error) => return Err(transient(error)),
             }
         }
     }

@@ -47,7 +47,7 @@ impl Replay {
     /// Begins with a page sealed by a branch (this one or an ancestor), or with none.
     pub fn new(branch: BranchId, page_no: PageNo, base: Option<(BranchId, &[u8])>) -> Result<Replay, ReplayError> {
         let page = match base {
-            Some((sealed_by, bytes)) => Page::open(bytes, sealed_by, page_no)
+            Some((sealed_by, bytes)) => Page::open_image_entry(bytes, sealed_by, page_no)
                 .map_err(|damage| ReplayError { page: page_no, reason: damage.to_string() })?,
             None => Page::unused(),
         };

@@ -79,7 +79,7 @@ pub(crate) async fn check_shard(
     (from, reached): (ScrubPosition, &(dyn Fn(ScrubPosition) + Sync)),
     report: &mut ScrubReport,
 ) -> Result<(), PageError> {
-    let mut layers = shard.manifest().await.layers;
+    let mut layers: Vec<_> = shard.manifest().await.layers.into_iter().collect();
     let mut next_page = Some(PageNo(0));
     match from {
         ScrubPosition::Wait(_) => reached(ScrubPosition::Layers(String::new())),
@@ -163,7 +163,8 @@ async fn check_layer(shard: &Shard, layer: &LayerDescriptor) -> Result<(), Layer
         }
         match layer.kind {
             LayerKind::Image => {
-                let image = Page::open(bytes, layer.branch, page).map_err(|damage| damaged(damage.to_string()))?;
+                let image =
+                    Page::open_image_entry(bytes, layer.branch, page).map_err(|damage| damaged(damage.to_string()))?;
                 if image.lsn() != lsn {
                     return Err(damaged(format!("page {page} has LSN {}, its entry {lsn}", image.lsn())));
                 }

@@ -9,9 +9,8 @@ use std::time::Duration;
 
 use logstore::client::LogClient;
 use parking_lot::RwLock;
-use storage::layer::shard_prefix;
 use storage::layout::ShardLayout;
-use storage::manifest::{Manifest, manifest_key};
+use storage::manifest::{Manifest, StoredManifest};
 use storage::object::ObjectStore;
 use storage::{BranchId, Lsn, ShardId};
 use tokio::task::JoinSet;
@@ -40,9 +39,13 @@ pub(crate) struct Secondary {
 }
 
 /// The stored manifest; `None` if there is none with the shard's layout.
-async fn read_manifest(config: &PageServerConfig, store: &ObjectStore) -> Result<Option<Manifest>, OwnerError> {
-    let found = store.read_versioned(&manifest_key(&shard_prefix(config.branch, config.shard))).await?;
-    let manifest = of_timeline(found.as_ref(), config.first_generation)?;
+async fn read_manifest(
+    config: &PageServerConfig,
+    store: &ObjectStore,
+    known: Option<&Manifest>,
+) -> Result<Option<Manifest>, OwnerError> {
+    let found = StoredManifest::new(store, config.branch, config.shard).read(known).await?;
+    let manifest = of_timeline(found, config.first_generation)?;
     Ok(manifest
         .filter(|found| (found.branch, found.shard, found.layout) == (config.branch, config.shard, config.layout)))
 }
@@ -55,7 +58,7 @@ impl Secondary {
         store: ObjectStore,
         log: Arc<dyn LogClient>,
     ) -> Result<Option<Secondary>, OwnerError> {
-        let Some(manifest) = read_manifest(&config, &store).await? else { return Ok(None) };
+        let Some(manifest) = read_manifest(&config, &store, None).await? else { return Ok(None) };
         // A buffer goes only when the owner has flushed past its end, which takes up to one flush more.
         let config = PageServerConfig { frozen_bytes: config.frozen_bytes + config.buffer_bytes, ..config };
         let shard = Arc::new(Shard::follow(config, caches, store, manifest));
@@ -118,7 +121,8 @@ async fn follow_manifest(shard: &Shard) -> Option<Manifest> {
         if !is_wanted && shard.ingested() == durable_lsn && changed_at.elapsed() >= IDLE_AFTER {
             continue;
         }
-        let manifest = match read_manifest(&shard.config, &shard.store).await {
+        let known = shard.manifest().await;
+        let manifest = match read_manifest(&shard.config, &shard.store, Some(&known)).await {
             Ok(found) => found?,
             Err(error) => {
                 tasks::after_failure(shard, "secondary", &error).await;
@@ -128,7 +132,9 @@ async fn follow_manifest(shard: &Shard) -> Option<Manifest> {
         if manifest.durable_lsn > shard.view().open().end_lsn() {
             return Some(manifest);
         }
-        if manifest.durable_lsn >= durable_lsn && manifest != shard.manifest().await {
+        if manifest.durable_lsn >= durable_lsn
+            && (manifest.generation, manifest.change) != (known.generation, known.change)
+        {
             changed_at = Instant::now();
             shard.adopt(manifest);
         }

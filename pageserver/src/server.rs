@@ -23,6 +23,7 @@ use crate::owner::OwnerError;
 use crate::scrub::{self, ScrubReport};
 use crate::shard::Shard;
 use crate::tasks::{self, Compactor};
+use crate::usage::ShardUsage;
 
 /// Why a page server does not start.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -80,6 +81,7 @@ impl PageServer {
                 tokio::spawn(tasks::tell_inherited(shard.clone())),
                 tokio::spawn(tasks::copy_all(shard.clone())),
                 tokio::spawn(tasks::delete_garbage(shard.clone())),
+                tokio::spawn(tasks::expire(shard.clone())),
                 tokio::spawn(tasks::repair_when_due(shard.clone())),
                 tokio::spawn(tasks::scrub_again_and_again(shard.clone())),
             ];
@@ -173,6 +175,7 @@ impl PageServer {
 
     /// The shard's record in the directory as it is to be. The first call takes over `stored`, that of the owner before.
     pub fn check_record(&self, stored: &str) -> ShardCheck {
+        self.shard.note_manifest_repair();
         self.shard.findings.record(stored, self.config().clock.now_us(), self.config().scrub_pause)
     }
 
@@ -180,8 +183,10 @@ impl PageServer {
     pub async fn repair(&self) -> Result<Vec<Damage>, PageError> {
         // As a task: a caller that goes away must not interrupt a change of the manifest.
         let shard = self.shard.clone();
-        let repaired =
-            tokio::spawn(async move { tasks::repair(&shard, true).await.map_err(|error| error.to_string()) });
+        let repaired = tokio::spawn(async move {
+            shard.verify_manifest().await.map_err(|error| error.to_string())?;
+            tasks::repair(&shard, true).await.map_err(|error| error.to_string())
+        });
         let repaired = repaired.await.unwrap_or_else(|error| Err(error.to_string()));
         repaired.map(|()| self.damage()).map_err(|reason| PageError::Unavailable { reason })
     }
@@ -193,7 +198,21 @@ impl PageServer {
 
     /// Checks the whole shard, past what the configuration says of its pace.
     pub async fn scrub(&self, bytes_per_second: u64) -> Result<ScrubReport, PageError> {
+        let shard = self.shard.clone();
+        if let Ok(Err(error)) = tokio::spawn(async move { shard.verify_manifest().await }).await {
+            return Err(PageError::Unavailable { reason: error.to_string() });
+        }
         scrub::scrub(&self.shard, bytes_per_second).await
+    }
+
+    /// The space that the shard takes in the object store.
+    pub async fn usage(&self) -> ShardUsage {
+        self.shard.measure().await
+    }
+
+    /// Whether the shard has outgrown [`PageServerConfig::split_bytes`].
+    pub fn is_too_large(&self) -> bool {
+        self.shard.is_too_large()
     }
 
     /// The manifest as last written.
@@ -275,7 +294,7 @@ impl PageClient for LocalPageClient {
             ingested_lsn: self.shard.ingested(),
             durable_lsn: view.layers().durable_lsn(),
             horizon_lsn: view.layers().horizon(),
-            layers: view.layers().len() as u64,
+            layers: view.layers().all().len() as u64,
             store_fails: self.shard.store_fails(),
         })
     }

@@ -20,7 +20,7 @@ use crate::caches::Caches;
 use crate::compaction::{Demand, Job, JobContext, LayerId, Throttle, ThrottleBudget};
 use crate::compactors::{Assignment, LeaseId, NAMES_OF_LEASE};
 use crate::config::PageServerConfig;
-use crate::damage::Findings;
+use crate::damage::{Damage, Findings};
 use crate::decode::LogDecoder;
 use crate::metrics as names;
 use crate::owner::{ManifestOwner, OwnerError};
@@ -28,6 +28,7 @@ use crate::page_cache::PageCache;
 use crate::read::ReadMeters;
 use crate::shard_version::ShardVersion;
 use crate::spill::{Spill, SpilledBuffer};
+use crate::usage::{ShardUsage, size_for_split};
 
 /// Shared by readers, the ingester, the flusher and the compactors.
 #[derive(Debug)]
@@ -83,6 +84,10 @@ pub(crate) struct Shard {
     stop: watch::Sender<bool>,
     /// The directory has been told of the horizon by this owner.
     horizon_told: AtomicBool,
+    /// The LSN to which the expiry wants the horizon to advance.
+    cutoff: AtomicU64,
+    /// See [`size_for_split`]; as last measured.
+    split_size_bytes: AtomicU64,
     /// Names that were given away for jobs whose results are not wanted any more.
     strays: Mutex<Strays>,
     pub findings: Arc<Findings>,
@@ -162,6 +167,8 @@ impl Shard {
             lost: AtomicBool::new(false),
             stop: watch::Sender::new(false),
             horizon_told: AtomicBool::new(false),
+            cutoff: AtomicU64::new(0),
+            split_size_bytes: AtomicU64::new(0),
             strays: Mutex::new(Strays { sweeps_due: SWEEPS, names: VecDeque::new() }),
             findings,
         }
@@ -170,8 +177,9 @@ impl Shard {
     /// Shows a secondary's readers a newer manifest, which ends within its buffers.
     pub fn adopt(&self, manifest: Manifest) {
         {
+            let layers = self.view().layers().updated(&manifest);
             let mut view = self.view.write();
-            *view = Arc::new(view.with_owners_manifest(&manifest));
+            *view = Arc::new(view.with_owners_manifest(&manifest, layers));
         }
         self.note_owners_manifest(manifest);
     }
@@ -244,6 +252,18 @@ impl Shard {
         self.horizon_told.store(true, Ordering::Relaxed);
     }
 
+    /// The LSN to which the expiry wants the horizon to advance.
+    pub fn cutoff(&self) -> Lsn {
+        Lsn(self.cutoff.load(Ordering::Relaxed))
+    }
+
+    /// Asks garbage collection to advance the horizon to `cutoff`, if leases allow it.
+    pub fn set_cutoff(&self, cutoff: Lsn) {
+        if self.cutoff.swap(cutoff.0, Ordering::Relaxed) != cutoff.0 {
+            self.announce_change();
+        }
+    }
+
     /// Of this owner.
     pub fn generation(&self) -> Generation {
         self.generation
@@ -263,8 +283,32 @@ impl Shard {
     pub fn publish(&self) {
         let view = self.view();
         let held_bytes = view.open().bytes() + view.frozen_bytes();
-        self.set_gauges(held_bytes as f64, view.layers().len() as f64, |lsn| lsn.0 as f64);
+        self.set_gauges(held_bytes as f64, view.layers().all().len() as f64, |lsn| lsn.0 as f64);
         self.set_spill_gauges(&view);
+    }
+
+    /// Measures the space that the shard takes, and tells its gauges. Looks at all layers.
+    pub async fn measure(&self) -> ShardUsage {
+        let manifest = self.manifest().await;
+        let map = self.view().layers().updated(&manifest);
+        self.split_size_bytes.store(size_for_split(&map), Ordering::Relaxed);
+        let usage = ShardUsage::of(&manifest, &map);
+        self.set_usage_gauges(usage);
+        usage
+    }
+
+    /// Whether the shard had outgrown [`PageServerConfig::split_bytes`] when it was last measured.
+    pub fn is_too_large(&self) -> bool {
+        self.split_size_bytes.load(Ordering::Relaxed) > self.config.split_bytes
+    }
+
+    fn set_usage_gauges(&self, usage: ShardUsage) {
+        for (kind, bytes) in
+            [("present", usage.present_bytes), ("history", usage.history_bytes), ("own", usage.own_bytes)]
+        {
+            let labels = [self.labels(), vec![metrics::Label::new("kind", kind)]].concat();
+            metrics::gauge!(names::STORED_BYTES, labels).set(bytes as f64);
+        }
     }
 
     fn set_spill_gauges(&self, view: &ShardVersion) {
@@ -345,6 +389,27 @@ impl Shard {
         metrics::gauge!(names::LAYERS, self.labels()).set(layers);
         metrics::gauge!(names::DURABLE_LSN, self.labels()).set(shown(self.view().layers().durable_lsn()));
         metrics::gauge!(names::INGESTED_LSN, self.labels()).set(shown(self.ingested()));
+    }
+
+    /// Compares the stored manifest with the one in memory, and writes it again if it is damaged. Must not be cancelled.
+    pub async fn verify_manifest(&self) -> Result<(), OwnerError> {
+        let Role::Owner(owner) = &self.role else { return Ok(()) };
+        if owner.verify().await? {
+            self.update_manifest(|_| {}).await?;
+        }
+        self.note_manifest_repair();
+        Ok(())
+    }
+
+    /// Makes a finding of damage that the manifest's owner has repaired.
+    pub fn note_manifest_repair(&self) {
+        if let Role::Owner(owner) = &self.role
+            && let Some(fault) = owner.take_repaired()
+        {
+            let (object, found_us) = (owner.key().to_owned(), self.config.clock.now_us());
+            let damage = Damage { found_us, object, fault: fault.to_string(), ..Damage::default() };
+            self.findings.note_repaired(damage, "its owner has written it again");
+        }
     }
 
     /// Whether the stored manifest is still this server's. False if that is not known.
@@ -481,12 +546,15 @@ impl Shard {
         };
         let mut ends = false;
         let show = |manifest: &Manifest| {
+            // Before the lock is taken: after new images this takes time.
+            let layers = self.view().layers().updated(manifest);
             let mut view = self.view.write();
-            let next = view.with_manifest(manifest);
+            let next = view.with_manifest(manifest, layers);
             ends = next.spilled().is_empty() && !view.spilled().is_empty();
             *view = Arc::new(next);
         };
         let outcome = self.in_time(owner.update(change, pause, show)).await;
+        self.note_manifest_repair();
         match &outcome {
             Ok(_) => {
                 self.store_fails.store(false, Ordering::Release);
@@ -619,6 +687,9 @@ impl Drop for Shard {
     /// are set anew within half a second.
     fn drop(&mut self) {
         self.set_gauges(0.0, 0.0, |_| f64::NAN);
+        if let Role::Owner(_) = self.role {
+            self.set_usage_gauges(ShardUsage::default());
+        }
         metrics::gauge!(names::SPILLED_BUFFERS, self.labels()).set(0.0);
         metrics::gauge!(names::SPILLED_BYTES, self.labels()).set(0.0);
         metrics::gauge!(names::LAYERS_NOT_LOCAL, self.labels()).set(0.0);

@@ -30,12 +30,16 @@ pub struct ShardVersion {
 impl ShardVersion {
     /// Of a shard just attached.
     pub fn new(manifest: &Manifest) -> ShardVersion {
+        ShardVersion::without_buffers(manifest, LayerMap::new(manifest))
+    }
+
+    fn without_buffers(manifest: &Manifest, layers: LayerMap) -> ShardVersion {
         ShardVersion {
             open: Arc::new(RecordBuffer::new(manifest.durable_lsn)),
             frozen: Vec::new(),
             spilled: Vec::new(),
-            layers: Arc::new(LayerMap::new(manifest)),
-            times: Arc::new(StoredTimes::of(manifest)),
+            times: Arc::new(StoredTimes { layers: layers.times().to_vec(), recent: manifest.recent_commits.clone() }),
+            layers: Arc::new(layers),
             dropped_time_us: manifest.dropped_time_us,
         }
     }
@@ -88,7 +92,7 @@ impl ShardVersion {
 
     /// With the layers of a newer manifest, and without the buffers that it makes superfluous.
     #[must_use]
-    pub fn with_manifest(&self, manifest: &Manifest) -> ShardVersion {
+    pub fn with_manifest(&self, manifest: &Manifest, layers: LayerMap) -> ShardVersion {
         let mut frozen = self.frozen.clone();
         frozen.retain(|buffer| buffer.end_lsn() > manifest.durable_lsn);
         let mut spilled = self.spilled.clone();
@@ -96,17 +100,22 @@ impl ShardVersion {
         let first = frozen.first().unwrap_or(&self.open).start_lsn();
         let first = spilled.first().map_or(first, |buffer| buffer.start_lsn());
         assert_eq!(first, manifest.durable_lsn, "buffers continue where the layers end");
-        ShardVersion { open: self.open.clone(), frozen, spilled, ..ShardVersion::new(manifest) }
+        ShardVersion { open: self.open.clone(), frozen, spilled, ..ShardVersion::without_buffers(manifest, layers) }
     }
 
     /// The same for a secondary, whose buffers do not end where the owner's layers do.
     #[must_use]
-    pub(crate) fn with_owners_manifest(&self, manifest: &Manifest) -> ShardVersion {
+    pub(crate) fn with_owners_manifest(&self, manifest: &Manifest, layers: LayerMap) -> ShardVersion {
         let (durable_lsn, mut frozen) = (manifest.durable_lsn, self.frozen.clone());
         frozen.retain(|buffer| buffer.end_lsn() > durable_lsn);
         let first = frozen.first().unwrap_or(&self.open).start_lsn();
         assert!(first <= durable_lsn && durable_lsn <= self.open.end_lsn(), "the buffers do not cover {durable_lsn}");
-        ShardVersion { open: self.open.clone(), frozen, spilled: self.spilled.clone(), ..ShardVersion::new(manifest) }
+        ShardVersion {
+            open: self.open.clone(),
+            frozen,
+            spilled: self.spilled.clone(),
+            ..ShardVersion::without_buffers(manifest, layers)
+        }
     }
 
     /// The commit times that the manifest has.

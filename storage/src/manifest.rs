@@ -17,12 +17,21 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use uuid::Uuid;
 
 use crate::commit::Commit;
-use crate::layer::{LayerDescriptor, LayerKind, LayerName};
+use crate::layer::{LayerDescriptor, LayerKind, LayerName, UNSPLIT_LEVEL};
 use crate::layout::ShardLayout;
 use crate::{BranchId, Generation, Lsn, PageNo, ShardId};
 
+mod head;
+mod layer_set;
+mod stored;
+#[cfg(test)]
+mod stored_tests;
 #[cfg(test)]
 mod tests;
+
+pub use head::Head;
+pub use layer_set::LayerSet;
+pub use stored::{Found, KEPT_VERSIONS, ReadError, StoredManifest};
 
 const MAGIC: [u8; 4] = *b"ALMF";
 /// Version written.
@@ -55,7 +64,7 @@ pub struct Manifest {
     /// Oldest LSN that the layers can answer for.
     pub horizon: Lsn,
     /// Live layers.
-    pub layers: Vec<LayerDescriptor>,
+    pub layers: LayerSet,
     /// Of this branch, no longer live, perhaps not yet deleted.
     pub garbage: Vec<LayerName>,
     /// The commits after those of the time layers, in the order of the log: too few for a layer of their own.
@@ -107,7 +116,7 @@ impl Manifest {
             change: 0,
             durable_lsn: Lsn::ZERO,
             horizon: Lsn::ZERO,
-            layers: Vec::new(),
+            layers: LayerSet::default(),
             garbage: Vec::new(),
             recent_commits: Vec::new(),
             dropped_time_us: 0,
@@ -151,11 +160,21 @@ impl Manifest {
         Manifest {
             durable_lsn: self.durable_lsn,
             horizon: self.horizon,
-            layers: self.layers.clone(),
+            layers: self.with_layout(layout).layers,
             recent_commits: self.recent_commits.clone(),
             dropped_time_us: self.dropped_time_us,
             ..Manifest::empty(self.branch, shard, layout)
         }
+    }
+
+    /// This manifest under a layout that splits its own. Its images hold pages of other shards then, and are marked so.
+    #[must_use]
+    pub fn with_layout(&self, layout: ShardLayout) -> Manifest {
+        let mark = |layer: &LayerDescriptor| match layer.kind {
+            LayerKind::Image => LayerDescriptor { level: UNSPLIT_LEVEL, ..layer.clone() },
+            LayerKind::Delta | LayerKind::Times => layer.clone(),
+        };
+        Manifest { layout, layers: self.layers.iter().map(mark).collect(), ..self.clone() }
     }
 
     /// The time layers, in the order of the log.
@@ -182,7 +201,7 @@ impl Manifest {
         (self.generation, self.writer) == (other.generation, other.writer)
     }
 
-    /// As it is stored.
+    /// All of it in one object. Its owner stores it in parts instead: see [`Manifest::encode_head`].
     pub fn encode(&self) -> Bytes {
         let lists = self.layers.len() * LAYER_BYTES + self.garbage.len() * NAME_BYTES;
         let length = FIXED_BODY_BYTES + lists + self.recent_commits.len() * COMMIT_BYTES;

@@ -95,7 +95,7 @@ pub fn allocate_run<W: PageWriter + ?Sized>(writer: &mut W, count: u64) -> Resul
     Ok(first)
 }
 
-/// Gives page numbers back.
+/// Gives page numbers back and erases their pages, so that page servers can drop the contents.
 pub fn free<W: PageWriter + ?Sized>(writer: &mut W, pages: &[PageNo]) -> Result<(), W::Error> {
     let mut rest = pages;
     let mut encoded = Vec::new();
@@ -112,6 +112,7 @@ pub fn free<W: PageWriter + ?Sized>(writer: &mut W, pages: &[PageNo]) -> Result<
             rest = &rest[1..];
         } else {
             let (now, later) = rest.split_at(room.min(rest.len()));
+            now.iter().try_for_each(|page| writer.apply(*page, &RedoOp::Free))?;
             encoded.extend(now.iter().flat_map(|page| page.0.to_le_bytes()));
             writer.apply(META_PAGE, &RedoOp::MetaPush { pages: PageRun::new(&encoded) })?;
             rest = later;

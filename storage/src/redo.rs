@@ -4,6 +4,7 @@
 //! every process that replays it, so that all hold the same bytes. It leaves the page LSN alone: after a
 //! batch's last record, [`Page::set_lsn`] stamps every page that the batch touched.
 
+use crate::ids::TreeId;
 use crate::page::{HEADER_BYTES, PAGE_SIZE_BYTES, Page, PageDamage, PageKind};
 use crate::record::RedoOp;
 use crate::varint::DecodeError;
@@ -61,6 +62,10 @@ pub fn redo(page: &mut Page, op: &RedoOp<'_>) -> Result<(), RedoError> {
         RedoOp::MetaSpill { head } => page.meta_spill(head),
         RedoOp::MetaRefill { next, pages } => page.meta_refill(next, pages),
         RedoOp::FreeList { next, pages } => page.format_free_list(next, pages),
+        RedoOp::Free => {
+            page.reset(PageKind::Free, 0, 0, TreeId::default());
+            Ok(())
+        }
     }
 }
 

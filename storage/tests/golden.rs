@@ -184,6 +184,7 @@ fn batches_and_every_record() {
         RedoOp::MetaSpill { head: PageNo(5) },
         RedoOp::MetaRefill { next: None, pages: run },
         RedoOp::FreeList { next, pages: run },
+        RedoOp::Free,
     ];
     let start = Lsn(1 << 33);
     let mut encoder = BatchEncoder::new(start, MIN_PART_BYTES);
@@ -332,9 +333,10 @@ fn manifests_of_all_versions() {
     let layout = ShardLayout::new(4, 256).expect("a layout");
     let mut manifest = Manifest::empty(BRANCH, ShardId(1), layout).taken_over(uuid::Uuid::from_u128(42));
     (manifest.durable_lsn, manifest.horizon) = (Lsn(900), Lsn(100));
-    manifest.layers = [LayerKind::Delta, LayerKind::Image, LayerKind::Times].map(|kind| layer(kind).0).to_vec();
-    (manifest.layers[0].branch, manifest.layers[0].visible_lsn) = (BranchId(3), Lsn(800));
-    manifest.layers[1].shard = ShardId(3);
+    let mut layers = [LayerKind::Delta, LayerKind::Image, LayerKind::Times].map(|kind| layer(kind).0);
+    (layers[0].branch, layers[0].visible_lsn) = (BranchId(3), Lsn(800));
+    layers[1].shard = ShardId(3);
+    manifest.layers.extend(layers);
     manifest.garbage = vec![LayerName { generation: Generation(2), sequence: 5 }];
     manifest.recent_commits = vec![Commit { lsn: Lsn(300), time_us: 1_700_000_000_000_000 }];
     manifest.dropped_time_us = 1_600_000_000_000_000;

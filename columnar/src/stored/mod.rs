@@ -95,6 +95,10 @@ struct Entry {
     name: String,
     /// As of which LSN. Page servers read it, too: [`storage::stored_columns::newest_lsn`].
     at: u64,
+    /// The LSN of the first state that it shares segments with. It holds no row that was gone by then. Page servers delete the
+    /// state when that LSN has left the history: [`storage::stored_columns::expire`].
+    #[serde(default)]
+    since: u64,
     /// Positions in the table, ascending.
     columns: Vec<usize>,
     /// Paths into the documents at these positions. They are apart from `columns`, so that earlier versions can read the manifest.
@@ -108,11 +112,11 @@ struct Entry {
 }
 
 impl Entry {
-    fn new(name: String, at: Lsn, copy: &TableCopy) -> Entry {
+    fn new(name: String, (since, at): (u64, Lsn), copy: &TableCopy) -> Entry {
         let all = copy.layout.columns.iter();
         let columns = all.clone().filter(|column| column.path.is_none()).map(|column| column.position).collect();
         let paths = all.filter_map(|column| Some((column.position, column.path.clone()?))).collect();
-        Entry { name, at: at.0, columns, paths, bytes: copy.bytes(), revision: REVISION }
+        Entry { name, at: at.0, since, columns, paths, bytes: copy.bytes(), revision: REVISION }
     }
 
     /// The copy's columns, ascending.
@@ -285,22 +289,25 @@ impl StoredCopies {
     }
 
     /// Stores a copy, unless another compute does. `copy` and `leaves` are as of `at`, which is durable. `before`: what this process has stored
-    /// or loaded of the table.
+    /// or loaded of the table. A first state holds no dead rows: the copy that was rebuilt for it is returned, and should replace `copy`.
     pub(crate) async fn save(
         &self,
         tree: TreeId,
         (copy, at, leaves): (&TableCopy, Lsn, &[Leaf]),
         before: Option<&StoredAs>,
-    ) -> Result<StoredAs> {
+    ) -> Result<(StoredAs, Option<TableCopy>)> {
         let (_, manifest) = self.manifest().await?;
         let (entry, columns) = (manifest.tables.get(&tree.0.0), copy.layout.columns.clone());
         let own = before.filter(|before| entry.is_some_and(|entry| entry.name == before.name));
         if let Some(entry) = entry.filter(|_| own.is_none()) {
             let is_kept = at.0 < entry.at + ABANDONED_BYTES && self.known.lock().usable(tree).is_some();
             if is_kept && entry.has(&columns) {
-                return Ok(StoredAs { name: String::new(), at, columns, segments: Vec::new() });
+                return Ok((StoredAs { name: String::new(), at, columns, segments: Vec::new() }, None));
             }
         }
+        let since = entry.filter(|_| own.is_some()).map_or(at.0, |entry| entry.since);
+        let rebuilt = own.is_none().then(|| copy.without_dead_rows()).transpose()?;
+        let copy = rebuilt.as_ref().unwrap_or(copy);
         let name = self.name().await?;
         let known = own.map_or(&[][..], |own| &own.segments);
         let segments: Vec<_> = stream::iter(copy.segments.iter().map(|masked| masked.segment.clone()))
@@ -325,7 +332,7 @@ impl StoredCopies {
             Ok(writer.finish(&key))
         });
         self.objects.put(&key, written.map_err(|error| StoredError::Format { key: key.clone(), error })?).await?;
-        let entry = Entry::new(name.clone(), at, copy);
+        let entry = Entry::new(name.clone(), (since, at), copy);
         let limit_bytes = self.limit_bytes;
         let change = move |manifest: &mut Manifest| {
             manifest.tables.insert(tree.0.0, entry.clone());
@@ -337,7 +344,7 @@ impl StoredCopies {
                 tracing::debug!(%error, "an old state of a table's columns is not deleted");
             }
         }
-        Ok(StoredAs { name, at, columns, segments })
+        Ok((StoredAs { name, at, columns, segments }, rebuilt))
     }
 
     async fn save_segment(&self, segment: &Segment) -> Result<String> {

@@ -62,7 +62,7 @@ async fn what_is_stored_comes_back_and_what_is_replaced_is_deleted() {
     let copies = copies(&objects, 1 << 20);
     let (first, second) = (segment(0), segment(100));
     let before = copies.save(tree(1), (&copy(vec![first.clone(), second]), at, &leaves()), None).await;
-    let before = before.expect("stored");
+    let (before, _) = before.expect("stored");
     assert_eq!(count(&objects).await, 4, "the manifest, a state and two segments");
     let renewed = copy(vec![first.clone(), segment(200)]);
     copies.save(tree(1), (&renewed, at, &leaves()), Some(&before)).await.expect("stored");
@@ -140,4 +140,29 @@ async fn copies_of_an_earlier_revision_are_replaced_and_never_loaded() {
     later.save(tree(1), (&all, LSN, &leaves()), None).await.expect("stored");
     assert!(later.has(tree(1), &ids(&[0])));
     assert_eq!(count(&objects).await, 3, "the manifest, the new state and its segment");
+}
+
+#[tokio::test]
+async fn copies_expire_with_the_history_that_they_may_show() {
+    let objects = store();
+    let copies = copies(&objects, 1 << 20);
+    let expire = |cutoff| storage::stored_columns::expire(&objects, "branches/7/columns", Lsn(cutoff));
+    let mut table = copy(vec![segment(0)]);
+    let (first, _) = copies.save(tree(1), (&table, Lsn(100), &leaves()), None).await.expect("stored");
+    let key = |number: i64| std::ops::Bound::Included(Bytes::copy_from_slice(&number.to_be_bytes()));
+    table.segments[0].remove(&[(key(2), key(4))]).expect("masked");
+    let (second, _) = copies.save(tree(1), (&table, Lsn(300), &leaves()), Some(&first)).await.expect("stored");
+    copies.save(tree(2), (&copy(vec![segment(50)]), Lsn(300), &leaves()), None).await.expect("stored");
+    objects.put("branches/7/columns/1-999", Bytes::from_static(b"left by a crash")).await.expect("put");
+
+    expire(100).await.expect("expired");
+    assert_eq!(count(&objects).await, 5, "the manifest, and a state and a segment for each table");
+    // The second state still uses the segment with the three deleted rows.
+    expire(200).await.expect("expired");
+    assert_eq!(count(&objects).await, 3);
+    copies.save(tree(1), (&table, Lsn(400), &leaves()), Some(&second)).await.expect("stored");
+    for (number, rows) in [(1, 7), (2, 10)] {
+        let loaded = copies.load(tree(number), layout).await.expect("loaded").expect("there is one");
+        assert_eq!((loaded.copy.segments[0].segment.rows, loaded.changed.len()), (rows, 0));
+    }
 }

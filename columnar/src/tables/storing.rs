@@ -150,7 +150,10 @@ impl Tables {
         store.block_until_durable(version.at)?;
         let saving = storing.copies.save(tree, (&version.copy, version.at, &leaves), before.as_ref());
         let stored = storing.runtime.block_on(saving);
-        let stored = stored.map_err(|error| SqlError::new(SqlState::IO_ERROR, error.to_string()))?;
+        let (stored, rebuilt) = stored.map_err(|error| SqlError::new(SqlState::IO_ERROR, error.to_string()))?;
+        if let Some(rebuilt) = rebuilt {
+            self.install(source, Version { copy: Arc::new(rebuilt), ..version }, Some(&newest));
+        }
         if let Some(known) = self.known.lock().tables.get_mut(&tree) {
             known.stored = Some(stored);
         }

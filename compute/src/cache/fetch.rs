@@ -372,6 +372,8 @@ impl PageCache {
 
     /// Makes sure that the current version of a page is in memory, and pins it there for a commit. What is newer than the
     /// durable LSN is in memory by rule; so a miss can be asked for at the durable LSN.
+    ///
+    /// The exception is a page that was freed meanwhile. Its last version is returned, and the commit's next attempt does not reach it.
     pub(crate) fn load_current(self: &Arc<Self>, page: PageNo) -> Result<PinnedPage, CacheError> {
         loop {
             {
@@ -382,7 +384,11 @@ impl PageCache {
                     return Ok(PinnedPage::new(self.pool.clone(), frame));
                 }
             }
-            self.load_into(page, self.positions.durable(), Self::take_frame_for_commit)?;
+            let loaded = self.load_into(page, self.positions.durable(), Self::take_frame_for_commit)?;
+            let guard = reclamation::pin();
+            if self.current(page, &guard).is_none() && self.last_change(page) > self.positions.durable() {
+                return Ok(loaded);
+            }
         }
     }
 }

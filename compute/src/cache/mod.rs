@@ -404,6 +404,11 @@ impl PageCache {
         Some(unsafe { self.pool.page(frame) })
     }
 
+    /// Whether the current version is in memory and above the sealed boundary, so that changing it takes no frame.
+    pub(crate) fn changes_in_place(&self, page: PageNo, guard: &Guard) -> bool {
+        self.current(page, guard).is_some_and(|frame| self.pool.header(frame).lsn() > self.positions.sealed())
+    }
+
     /// The current version, to be changed: in place when it lies above the sealed boundary, else a copy that
     /// becomes the current version. `copied` offers a copy made earlier. `None`: the page is not in memory
     /// and `fresh` is false, or the reserve of frames is used up.

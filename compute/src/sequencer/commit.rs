@@ -327,8 +327,8 @@ impl Sequencer {
             inner.encoder.mark_catalog();
         }
         let outcome = {
-            let Inner { encoder, changes, applying, .. } = inner;
-            change(&mut BatchWriter::new(&self.cache, encoder, changes, applying, copies, &guard))
+            let Inner { encoder, changes, freed, applying, .. } = inner;
+            change(&mut BatchWriter::new(&self.cache, encoder, (changes, freed), applying, copies, &guard))
         };
         if let Err(error) = outcome {
             if !inner.applying {
@@ -354,6 +354,12 @@ impl Sequencer {
         // SAFETY: the caller holds the sequencer; the writer and its references are gone.
         unsafe { self.cache.stamp(&inner.changes, lsn, &mut inner.replaced) };
         inner.changes.clear();
+        for page in std::mem::take(&mut inner.freed) {
+            // Otherwise the batch has used the page again.
+            if !self.cache.changes_in_place(page, &guard) {
+                inner.replaced.extend(self.cache.outdate(page, lsn));
+            }
+        }
         inner.applying = false;
         crate::backpressure::charge(lsn.since(self.positions.applied()));
         self.positions.set_applied(lsn);

@@ -92,13 +92,17 @@ pub(crate) struct Inner {
     gathered: usize,
     /// Pages of the open batch.
     changes: Vec<Change>,
+    /// Pages that the open batch frees without a new version in memory.
+    freed: Vec<PageNo>,
     replaced: Vec<ReplacedVersion>,
     last_commit_time_us: u64,
     /// Set from a batch's first record until it is stamped. Found set by the next holder, it says that applying
     /// failed half way, and nothing may be applied any more.
     applying: bool,
-    /// Trees dropped since the start, which late writers must not revive.
+    /// Dropped trees, which late writers must not revive: those that are not freed yet, and those in `freed_trees`.
     dropped: hashbrown::HashSet<TreeId>,
+    /// The trees that were freed last, oldest first.
+    freed_trees: std::collections::VecDeque<TreeId>,
     catalog_history: CatalogHistory,
     /// The next batch writes to the catalog tree.
     writes_catalog: bool,
@@ -178,10 +182,12 @@ impl Sequencer {
             spare: Vec::with_capacity(GROUP_BUFFER_BYTES),
             gathered: 0,
             changes: Vec::new(),
+            freed: Vec::new(),
             replaced: Vec::new(),
             last_commit_time_us: 0,
             applying: false,
             dropped: hashbrown::HashSet::new(),
+            freed_trees: Default::default(),
             catalog_history: CatalogHistory::new(end),
             writes_catalog: false,
         };

@@ -16,6 +16,8 @@ use super::{Sequencer, SequencerError};
 
 /// Pages freed in one batch.
 const RECLAIM_PAGES: usize = 512;
+/// Freed trees whose late writers get 40001. Those of earlier ones get XX001, since the root is gone.
+const FREED_TREES_KEPT: usize = 4096;
 
 /// A run of page numbers, as the tree of pending frees has it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -171,6 +173,17 @@ impl Sequencer {
         Ok(())
     }
 
+    /// Notes that a dropped tree has been freed.
+    fn forget_dropped(&self, tree: TreeId) {
+        let mut inner = self.lock_inner();
+        inner.freed_trees.push_back(tree);
+        if inner.freed_trees.len() > FREED_TREES_KEPT
+            && let Some(oldest) = inner.freed_trees.pop_front()
+        {
+            inner.dropped.remove(&oldest);
+        }
+    }
+
     /// One step of giving back a dropped tree; true when it is done.
     pub(crate) fn reclaim_step(&self, tree: TreeId) -> Result<bool> {
         let row = PendingFree::Dropped { tree };
@@ -183,6 +196,9 @@ impl Sequencer {
             }
             Ok(done)
         })?;
+        if done {
+            self.forget_dropped(tree);
+        }
         Ok(done)
     }
 }

@@ -17,6 +17,8 @@ pub(super) struct BatchWriter<'a> {
     cache: &'a PageCache,
     encoder: &'a mut BatchEncoder,
     changes: &'a mut Vec<Change>,
+    /// Pages that are freed without a new version in memory.
+    freed: &'a mut Vec<PageNo>,
     applying: &'a mut bool,
     /// Sorted by page.
     copies: &'a mut [CopiedPage],
@@ -28,12 +30,12 @@ impl<'a> BatchWriter<'a> {
     pub(super) fn new(
         cache: &'a PageCache,
         encoder: &'a mut BatchEncoder,
-        changes: &'a mut Vec<Change>,
+        (changes, freed): (&'a mut Vec<Change>, &'a mut Vec<PageNo>),
         applying: &'a mut bool,
         copies: &'a mut [CopiedPage],
         guard: &'a Guard,
     ) -> Self {
-        Self { cache, encoder, changes, applying, copies, guard }
+        Self { cache, encoder, changes, freed, applying, copies, guard }
     }
 }
 
@@ -54,6 +56,11 @@ impl PageWriter for BatchWriter<'_> {
         }
         *self.applying = true;
         self.encoder.push(page, op);
+        // A batch may free more pages than there are frames.
+        if matches!(op, RedoOp::Free) && !self.cache.changes_in_place(page, self.guard) {
+            self.freed.push(page);
+            return Ok(());
+        }
         let copies = &mut *self.copies;
         let copied = |source, lsn| {
             let at = copies.binary_search_by_key(&page, |copy| copy.page).ok()?;

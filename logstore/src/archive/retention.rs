@@ -78,14 +78,14 @@ impl Retention {
         let Some(until) = self.unneeded_until(branch, range).await? else { return Ok(()) };
         let keys = self.config.store.list(&branch_folder(range.archive, branch)).await?;
         let pieces: BTreeMap<_, _> = keys.into_iter().filter_map(|key| Some((parse_piece_key(&key)?, key))).collect();
-        let begin = pieces.range(..=until).next_back().map_or(Lsn::ZERO, |(start, _)| *start);
-        if begin > range.begin {
-            if !self.shorten(branch, ArchivedRange { begin, ..range }).await? {
-                return Ok(());
-            }
-            for (_, key) in pieces.range(..begin) {
-                self.config.store.delete(key).await?;
-            }
+        // The newest piece goes, too: on an idle branch it would keep the last commits' rows for ever.
+        let last_start = pieces.range(..=until).next_back().map_or(Lsn::ZERO, |(start, _)| *start);
+        let begin = if until == range.end { until } else { last_start };
+        if begin > range.begin && !self.shorten(branch, ArchivedRange { begin, ..range }).await? {
+            return Ok(());
+        }
+        for (_, key) in pieces.range(..begin) {
+            self.config.store.delete(key).await?;
         }
         self.branches.entry(branch).and_modify(|passed| passed.listed = until);
         Ok(())
@@ -93,6 +93,11 @@ impl Retention {
 
     /// The position before which pieces may go; `None` if nothing may, or too little to be worth it.
     async fn unneeded_until(&mut self, branch: BranchId, range: ArchivedRange) -> Result<Option<Lsn>, Trouble> {
+        if range.begin == range.end {
+            // The deletion of its last pieces may have been interrupted.
+            let new = Passed { seen: (range.end, Instant::now()), settled: Lsn::ZERO, listed: Lsn::ZERO };
+            return Ok((self.branches.entry(branch).or_insert(new).listed < range.end).then_some(range.end));
+        }
         let horizon = range.end.0.saturating_sub(self.retention_bytes);
         if horizon.saturating_sub(range.begin.0) <= self.retention_bytes / SLACK {
             return Ok(None);

@@ -8,11 +8,12 @@
 //! - `ALLUVIUM_BENCH_DIRECTORY` (default: a temporary one): where log and layers go;
 //! - `ALLUVIUM_BENCH_MEMORY_MIB` (384), `ALLUVIUM_BENCH_RUN_PLACES` (as ever): settings of the page server;
 //! - `ALLUVIUM_BENCH_ONLY`: `rewrites` ends before the log is taken in whole, `ingest` before pages are read in earnest,
-//!   `reads` begins with them after a log of 16 MiB.
+//!   `reads` begins with them after a log of 16 MiB, and `layers` only compares a shard of 100,000 layers with one of 100.
 
 #![allow(clippy::disallowed_methods)]
 
 mod log;
+mod many_layers;
 mod meters;
 mod reads;
 mod rewrites;
@@ -50,6 +51,11 @@ fn main() {
     let log_bytes = setting("ALLUVIUM_BENCH_LOG_MIB", if only == "reads" { 16 } else { 512 }) << 20;
     let temporary = tempfile::tempdir().expect("a temporary directory");
     let directory = std::env::var("ALLUVIUM_BENCH_DIRECTORY").map_or(temporary.path().to_owned(), Into::into);
+    let runtime =
+        tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().expect("a runtime");
+    if only == "layers" {
+        return runtime.block_on(many_layers::run(&directory));
+    }
     let mut workload = Workload::new(pages);
     let log = Arc::new(FileLog::create(&directory.join("log")));
     workload.load(&log);
@@ -58,8 +64,6 @@ fn main() {
     let end = workload.end();
     println!("{pages} account pages, {:.0} MiB of log to load them", loaded.0 as f64 / MIB);
     println!("{:.0} MiB of log by {} transactions", end.since(loaded) as f64 / MIB, workload.transactions);
-    let runtime =
-        tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().expect("a runtime");
     runtime.block_on(async {
         if only != "reads" {
             for shards in [1, 4] {
@@ -82,6 +86,8 @@ fn config() -> PageServerConfig {
     let mut config = PageServerConfig::new(BRANCH, setting("ALLUVIUM_BENCH_MEMORY_MIB", 384) << 20);
     let places = setting("ALLUVIUM_BENCH_RUN_PLACES", config.compaction.run_places as u64);
     config.compaction.run_places = usize::try_from(places).expect("a small number");
+    // The workload's commits are of 1970.
+    config.compaction.retention.bytes = 1 << 30;
     PageServerConfig { wait_timeout: Duration::from_secs(600), ..config }
 }
 

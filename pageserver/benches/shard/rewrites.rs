@@ -5,7 +5,8 @@ use std::collections::HashSet;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use pageserver::compaction::{Job, JobContext, image_job, plan_merge, run_job, tile_loads};
+use pageserver::compaction::{Job, JobContext, image_job, plan_merge, run_job};
+use pageserver::layer_map::LayerMap;
 use storage::Generation;
 use storage::layer::{LayerCache, LayerDescriptor, LayerName, LayerReader};
 use storage::manifest::Manifest;
@@ -38,13 +39,12 @@ pub async fn run(directory: &Path, manifest: Manifest) {
         stopped: &|| false,
         throttle: None,
     };
-    let middle = manifest.layers[manifest.layers.len() / 2].end_lsn;
+    let middle = manifest.layers.iter().nth(manifest.layers.len() / 2).expect("there are layers").end_lsn;
     let mut half = manifest.clone();
     half.layers.retain(|layer| layer.end_lsn <= middle);
     half.durable_lsn = middle;
     let images = async |manifest: &Manifest| {
-        let loads = tile_loads(&reader, manifest).await.expect("readable");
-        image_job(manifest, loads.into_iter().map(|load| load.tile).collect()).expect("there are tiles")
+        image_job(manifest, LayerMap::new(manifest).tiling().tiles().to_vec()).expect("there are tiles")
     };
     let measured = async |what: &str, job: Job| {
         let (read, began) = (bytes_of(job.runs.iter().flatten()), cpu_seconds());
@@ -58,7 +58,7 @@ pub async fn run(directory: &Path, manifest: Manifest) {
         println!("  {:.0} MiB of records a CPU second", read / spent);
         made
     };
-    let merge = plan_merge(&manifest, &settings, &HashSet::new()).expect("there are runs");
+    let merge = plan_merge(&LayerMap::new(&manifest), &settings, &HashSet::new()).expect("there are runs");
     measured("merge of all runs", merge).await;
     let made = measured("images of nothing but records", images(&half).await).await;
     let mut manifest = manifest;

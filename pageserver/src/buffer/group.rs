@@ -82,6 +82,11 @@ impl Default for Pages {
 }
 
 impl PageGroup {
+    /// Bytes of its records, with their headers.
+    pub(super) fn bytes(&self) -> usize {
+        self.open.end() as usize
+    }
+
     /// Adds a page's next record; answers by how much the memory held has grown.
     #[inline]
     pub(super) fn push(&mut self, page: usize, distance: u64, bytes: &[u8]) -> usize {

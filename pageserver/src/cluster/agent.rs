@@ -333,6 +333,7 @@ impl Agent {
             self.sweep(&snapshot).await?;
             self.retire(&snapshot).await;
         }
+        self.split_large(&snapshot).await?;
         metrics::gauge!(names::SHARDS).set(self.host.attached().len() as f64);
         self.publish_damage(&snapshot).await
     }
@@ -352,6 +353,19 @@ impl Agent {
         // A server that was paused may have written one after its branch was deleted.
         for (branch, shard) in snapshot.damage.keys().filter(|(branch, _)| snapshot.is_gone(*branch)) {
             self.directory.set_damage(*branch, *shard, None).await?;
+        }
+        Ok(())
+    }
+
+    /// Splits the branches that have too large a shard here. [`Agent::finish_splits`] goes on with their descendants.
+    async fn split_large(&self, snapshot: &Snapshot) -> Result<(), DirectoryError> {
+        for (branch, layout) in self.host.too_large() {
+            if snapshot.branches.get(&branch).is_some_and(|record| record.layout == layout && record.is_served())
+                && let Some(split) = layout.split()
+            {
+                tracing::info!(%branch, shards = split.shards(), "splitting the shards of a branch that has grown");
+                self.directory.split_branch(branch, split).await?;
+            }
         }
         Ok(())
     }

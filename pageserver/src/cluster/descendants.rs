@@ -5,8 +5,8 @@ use std::fmt;
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use storage::layer::{LayerName, shard_prefix};
-use storage::manifest::{Manifest, manifest_key};
+use storage::layer::LayerName;
+use storage::manifest::{Manifest, StoredManifest};
 use storage::object::ObjectStore;
 use storage::{BranchId, Generation, Lsn, ShardId};
 
@@ -55,8 +55,7 @@ pub(super) type Heirs = Vec<(ShardKey, Option<u64>)>;
 pub(super) async fn manifests_of(store: &ObjectStore, heirs: &Heirs) -> Option<Vec<Manifest>> {
     let mut manifests = Vec::new();
     for ((branch, shard), _) in heirs {
-        let found = store.read_versioned(&manifest_key(&shard_prefix(*branch, *shard))).await.ok()??;
-        manifests.push(Manifest::decode(&found.bytes).ok()?);
+        manifests.push(StoredManifest::new(store, *branch, *shard).read(None).await.ok()??.manifest);
     }
     Some(manifests)
 }

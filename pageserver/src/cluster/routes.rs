@@ -21,6 +21,7 @@ use crate::client::{CommitAt, GetPage, PageClient, PageError, PageImage, PageSer
 use crate::damage::{Damage, LayerCopies};
 use crate::host::scatter;
 use crate::scrub::ScrubReport;
+use crate::usage::ShardUsage;
 
 /// A request without an answer for so long is looked at again: its shard may be served elsewhere by now.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -265,6 +266,10 @@ impl PageClient for RoutedPages {
 
     async fn probe(&self, branch: BranchId, shard: ShardId) -> Result<Lsn, PageError> {
         self.owner(branch, shard).await?.probe(branch, shard).await
+    }
+
+    async fn usage(&self, branch: BranchId, shard: ShardId) -> Result<ShardUsage, PageError> {
+        self.owner(branch, shard).await?.usage(branch, shard).await
     }
 
     async fn repair(&self, branch: BranchId, shard: ShardId) -> Result<Vec<Damage>, PageError> {

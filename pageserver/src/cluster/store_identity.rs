@@ -19,7 +19,7 @@ use futures::future::try_join_all;
 use logstore::branch_offset::ShiftedLog;
 use logstore::client::{LogClient, SwapOutcome};
 use storage::layer::shard_prefix;
-use storage::manifest::{Manifest, ManifestError, manifest_key};
+use storage::manifest::{Head, ManifestError, manifest_key};
 use storage::object::{ObjectError, ObjectStore};
 use storage::{BranchId, Lsn, ShardId, stored_columns};
 use uuid::Uuid;
@@ -80,7 +80,7 @@ async fn stored_lsn(
     shard: ShardId,
 ) -> Result<Option<Lsn>, DirectoryError> {
     let found = read_if_present(store, &manifest_key(&shard_prefix(branch, shard))).await?;
-    match found.map(|bytes| Manifest::decode(&bytes)) {
+    match found.map(|bytes| Head::decode(&bytes).map(|head| head.manifest)) {
         None => Ok(None),
         Some(Ok(manifest)) => Ok((manifest.generation.timeline() >= timeline).then_some(manifest.durable_lsn)),
         Some(Err(outdated @ ManifestError::Outdated { .. })) => Err(DirectoryError::Mismatch(outdated.to_string())),

@@ -22,7 +22,6 @@ mod write;
 use storage::Lsn;
 use storage::commit::{Commit, Moment, Neighbours};
 use storage::layer::{LayerDescriptor, LayerError, LayerReader};
-use storage::manifest::Manifest;
 
 pub(crate) use self::plan::{expire, plan_merge};
 pub(crate) use self::search::{Probe, probe_commits};
@@ -44,10 +43,6 @@ pub(crate) struct StoredTimes {
 }
 
 impl StoredTimes {
-    pub fn of(manifest: &Manifest) -> StoredTimes {
-        StoredTimes { layers: manifest.time_layers(), recent: manifest.recent_commits.clone() }
-    }
-
     /// Appends one probe for each stretch. Reads only the layers that span the moment or a branch point.
     async fn probe(&self, reader: &LayerReader, moment: Moment, probes: &mut Vec<Probe>) -> Result<(), LayerError> {
         for layer in &self.layers {

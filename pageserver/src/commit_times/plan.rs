@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use storage::Lsn;
 use storage::layer::{LayerDescriptor, LayerId};
 use storage::manifest::Manifest;
 
@@ -10,10 +11,11 @@ const MERGED_TOGETHER: usize = 8;
 /// No merge makes a larger time layer. This bounds its work, and the search for an LSN in its result.
 const MAX_MERGED_BYTES: u64 = 16 << 20;
 
-/// Drops the commit times of the history below the horizon, and returns the time layers that are to be taken off the manifest. The
-/// last commit at or below the horizon stays: it made the oldest state that is kept.
-pub(crate) fn expire(manifest: &mut Manifest, now_us: u64) -> HashSet<LayerId> {
-    let (layers, horizon) = (manifest.time_layers(), manifest.horizon);
+/// Drops the commit times below both the horizon and the expiry's `cutoff`, and returns the time layers that are to be taken off the
+/// manifest. The last commit at or below that point stays: it made the oldest state that is kept. The horizon may be ahead of the
+/// cutoff, and the next cutoff is found by its time.
+pub(crate) fn expire(manifest: &mut Manifest, cutoff: Lsn, now_us: u64) -> HashSet<LayerId> {
+    let (layers, horizon) = (manifest.time_layers(), manifest.horizon.min(cutoff));
     let begun = layers.partition_point(|layer| layer.first_commit().lsn <= horizon);
     let recent = manifest.recent_commits.partition_point(|commit| commit.lsn <= horizon);
     let gone = &layers[..if recent > 0 { begun } else { begun.saturating_sub(1) }];

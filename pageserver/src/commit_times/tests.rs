@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use storage::manifest::Manifest;
 
 use object_store::path::Path;
 use storage::layer::{LayerCache, LayerName};
@@ -72,7 +73,7 @@ fn retention_keeps_the_state_at_the_beginning_of_the_window() {
 fn the_commit_of_the_oldest_state_stays() {
     let mut manifest = Manifest::empty(BranchId(1), ShardId(0), ShardLayout::SINGLE);
     (manifest.recent_commits, manifest.horizon) = (commits(&[10, 9000, 30, 40]), Lsn(35));
-    assert!(expire(&mut manifest, 50 * SECOND_US).is_empty());
+    assert!(expire(&mut manifest, Lsn::MAX, 50 * SECOND_US).is_empty());
     assert_eq!(manifest.recent_commits, commits(&[10, 9000, 30, 40])[2..]);
     assert_eq!(manifest.dropped_time_us, 50 * SECOND_US);
 }

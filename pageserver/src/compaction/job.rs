@@ -10,6 +10,7 @@ use storage::layer::{
     RunWriter,
 };
 use storage::object::ObjectStore;
+use storage::page::{PAGE_SIZE_BYTES, image_entry};
 use storage::{BranchId, Lsn, PageNo, ShardId};
 
 use super::holes::{ImageHoles, needed};
@@ -370,10 +371,11 @@ impl<'a> MadePages<'a> {
     /// Applies all records of the page at hand. Also gives the LSN of the last one that initializes it.
     async fn replay(&mut self, page: PageNo) -> Result<(Result<(Bytes, Lsn), ReplayError>, Option<Lsn>), LayerError> {
         let base = self.images.head().filter(|(old, ..)| *old == page);
-        // As it is, unless an ancestor sealed it.
+        // As it is, unless an ancestor sealed it or it is the header of a free page.
         if let Some((_, lsn, bytes)) = base
             && self.records.head_page() != Some(page)
             && self.images.branch == self.branch
+            && bytes.len() == PAGE_SIZE_BYTES
         {
             return Ok((Ok((Bytes::copy_from_slice(bytes), lsn)), None));
         }
@@ -403,7 +405,7 @@ async fn make_images(context: &JobContext<'_>, job: &Job) -> Result<Vec<LayerDes
     while let Some((page, lsn, bytes)) = pages.next().await? {
         context.between_pages().await?;
         writer.add_holes(pages.take_holes());
-        writer.push(page, lsn, &bytes).await?;
+        writer.push(page, lsn, image_entry(&bytes)).await?;
     }
     writer.add_holes(pages.take_holes());
     Ok(writer.finish().await?)

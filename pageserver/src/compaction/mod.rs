@@ -8,7 +8,7 @@
 //! level 1…       merged runs: `run_places` at most, then the newest that were rewritten least often become one
 //! images         of parts of the page space, each part at an LSN of its own: made where the records since
 //!                the last one have become as much as the pages themselves
-//! older runs     history: kept down to the horizon
+//! older runs     history: kept down to the horizon, and removed below it by the expiry
 //! ```
 //!
 //! A *tile* is a part of the page space with one newest image. For reading a page, only records above its tile's image count:
@@ -22,6 +22,7 @@
 //! Planning is pure; a job is a function from layers to layers, which any node can run. Damage does not end a job on the
 //! shard's owner: the result has holes there ([`crate::damage`]).
 
+mod expiry;
 mod holes;
 mod job;
 mod loads;
@@ -34,11 +35,13 @@ mod tiling;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use expiry::STEPS;
+pub use expiry::{expired_layers, has_expired_history, plan_expiry_images, plan_trim, stale_ranges};
 pub use job::{JobContext, JobError, MadePages, apart, run_job};
 pub use loads::tile_loads;
 pub use plan::{
-    ALL_PAGES, Floor, Garbage, Job, JobKind, TileLoad, depth, image_job, keep_from, live_runs, plan_garbage,
-    plan_images, plan_merge,
+    ALL_PAGES, Floor, Garbage, Job, JobKind, TileLoad, depth, image_job, keep_from, plan_garbage, plan_images,
+    plan_merge, runs_of,
 };
 pub use remake::{fill_holes, remake_image};
 pub use sample::compare_samples;
@@ -78,9 +81,9 @@ pub struct Retention {
 }
 
 impl Default for Retention {
-    /// 1 GiB of log, and seven days.
+    /// Seven days. A distance in the log would keep the history of an idle database for ever.
     fn default() -> Retention {
-        Retention { bytes: 1 << 30, time_us: 7 * 24 * 60 * 60 * 1_000_000 }
+        Retention { bytes: 0, time_us: 7 * 24 * 60 * 60 * 1_000_000 }
     }
 }
 

@@ -1,15 +1,16 @@
 //! What to rewrite and what to drop. Pure functions of the manifest.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::HashSet;
 use std::ops::RangeInclusive;
 
-use storage::layer::{LayerDescriptor, LayerId, LayerKind};
+use storage::layer::{APPENDED_LEVEL, LayerDescriptor, LayerId, LayerKind};
 use storage::layout::ShardLayout;
 use storage::manifest::Manifest;
 use storage::{Lsn, PageNo, ShardId};
 
 use super::CompactionSettings;
 use super::tiling::{Tile, Tiling};
+use crate::layer_map::{LayerMap, Run};
 
 /// All pages.
 pub const ALL_PAGES: RangeInclusive<PageNo> = PageNo(0)..=PageNo(u64::MAX);
@@ -99,20 +100,22 @@ pub struct TileLoad {
     pub runs: usize,
 }
 
-impl TileLoad {
-    fn image_bytes(&self) -> u64 {
-        self.tile.image.as_ref().map_or(0, |image| image.size_bytes)
+/// Groups delta layers into runs, oldest first, each in page order.
+///
+/// Layers of one LSN range usually come from one job, and are one run. Where a branch point or the expiry has cut several runs to the
+/// same range, they may overlap.
+pub fn runs_of<'a>(layers: impl IntoIterator<Item = &'a LayerDescriptor>) -> Vec<Vec<LayerDescriptor>> {
+    let key = |layer: &LayerDescriptor| (layer.start_lsn, layer.visible_lsn, layer.level == APPENDED_LEVEL);
+    let mut layers: Vec<_> = layers.into_iter().collect();
+    layers.sort_by_key(|layer| (key(layer), layer.first_page, layer.name));
+    let mut runs: Vec<Vec<LayerDescriptor>> = Vec::new();
+    for layer in layers {
+        let mut alike = runs.iter_mut().rev().take_while(|run| key(&run[0]) == key(layer));
+        match alike.find(|run| run.last().is_some_and(|last| last.last_page < layer.first_page)) {
+            Some(run) => run.push(layer.clone()),
+            None => runs.push(vec![layer.clone()]),
+        }
     }
-}
-
-/// Runs of records that reading the newest state of some page takes, oldest first.
-pub fn live_runs(manifest: &Manifest, tiling: &Tiling) -> Vec<Vec<LayerDescriptor>> {
-    let mut runs: BTreeMap<(Lsn, Lsn), Vec<LayerDescriptor>> = BTreeMap::new();
-    for layer in manifest.layers.iter().filter(|layer| layer.kind == LayerKind::Delta && tiling.needs(layer)) {
-        runs.entry((layer.start_lsn, layer.visible_lsn)).or_default().push(layer.clone());
-    }
-    let mut runs: Vec<_> = runs.into_values().collect();
-    runs.iter_mut().for_each(|run| run.sort_by_key(|layer| layer.first_page));
     runs
 }
 
@@ -121,16 +124,12 @@ pub fn depth(manifest: &Manifest) -> usize {
     Tiling::new(&manifest.layers, Lsn::MAX).depth(&manifest.layers)
 }
 
-fn floors(tiles: &[Tile]) -> Vec<Floor> {
+pub(super) fn floors(tiles: &[Tile]) -> Vec<Floor> {
     let floor = |tile: &Tile| {
         let Tile { first_page, last_page, .. } = *tile;
         tile.lsn().map(|lsn| Floor { first_page, last_page, lsn })
     };
     tiles.iter().filter_map(floor).collect()
-}
-
-fn bytes_of(layers: &[LayerDescriptor]) -> u64 {
-    layers.iter().map(|layer| layer.size_bytes).sum()
 }
 
 /// Runs to be merged, none of them `busy`, that is part of a merge already.
@@ -139,9 +138,10 @@ fn bytes_of(layers: &[LayerDescriptor]) -> u64 {
 /// C(k + w, w) flushes find room, and that is the most that is possible: 3 places take 20 flushes at 3 rewrites, 56 at 5; 4 places 35 and 126.
 /// It is reached by merging, when all places are taken, the newest run that was rewritten less often than its elder
 /// neighbour, together with all that is newer.
-pub fn plan_merge(manifest: &Manifest, settings: &CompactionSettings, busy: &HashSet<LayerId>) -> Option<Job> {
-    let runs = live_runs(manifest, &Tiling::new(&manifest.layers, Lsn::MAX));
-    let is_busy = |run: &Vec<LayerDescriptor>| run.iter().any(|layer| busy.contains(&layer.id()));
+pub fn plan_merge(map: &LayerMap, settings: &CompactionSettings, busy: &HashSet<LayerId>) -> Option<Job> {
+    let runs = map.mergeable_runs();
+    // Merges take whole runs.
+    let is_busy = |run: &&Run| busy.contains(&run.layers[0].id());
     let held = runs.iter().rposition(is_busy).map_or(0, |position| position + 1);
     let free = &runs[held..];
     // What a long merge holds counts until it ends: meanwhile there are fewer places.
@@ -150,26 +150,30 @@ pub fn plan_merge(manifest: &Manifest, settings: &CompactionSettings, busy: &Has
     if free.len() <= places {
         return None;
     }
-    let level = |run: &Vec<LayerDescriptor>| run.iter().map(|layer| layer.level).max().unwrap_or(0);
-    let may_rise = |number: &usize| *number == 0 || level(&free[*number]) < level(&free[*number - 1]);
+    let may_rise = |number: &usize| *number == 0 || free[*number].level < free[*number - 1].level;
     let mut first = (0..places).rev().find(may_rise).expect("the eldest may");
     // A large run is not rewritten for the sake of little.
-    let newer_bytes = |first: usize| free[first + 1..].iter().map(|run| bytes_of(run)).sum::<u64>();
-    while first + 2 < free.len() && bytes_of(&free[first]) > newer_bytes(first).saturating_mul(MERGE_RATIO) {
+    let newer_bytes = |first: usize| free[first + 1..].iter().map(|run| run.bytes).sum::<u64>();
+    while first + 2 < free.len() && free[first].bytes > newer_bytes(first).saturating_mul(MERGE_RATIO) {
         first += 1;
     }
-    let merged = free[first..].to_vec();
-    let highest = merged.iter().map(level).max().unwrap_or(0);
+    let merged = &free[first..];
+    let start_lsn = merged.first()?.lsns().0;
+    // No record of these runs lies below an image at or below their start.
+    let floors = match start_lsn < map.horizon() {
+        true => floors(Tiling::new(map.all(), map.horizon()).tiles()),
+        false => Vec::new(),
+    };
     Some(Job {
         kind: JobKind::Merge,
         pages: ALL_PAGES,
-        start_lsn: merged.first()?.first()?.start_lsn,
-        end_lsn: merged.last()?.first()?.visible_lsn,
-        runs: merged,
+        start_lsn,
+        end_lsn: merged.iter().map(|run| run.lsns().1).max()?,
+        runs: merged.iter().map(|run| run.layers.iter().map(|layer| (**layer).clone()).collect()).collect(),
         base: Vec::new(),
-        holds: (manifest.shard, manifest.layout),
-        floors: floors(Tiling::new(&manifest.layers, manifest.horizon).tiles()),
-        level: highest.saturating_add(1),
+        holds: map.holds(),
+        floors,
+        level: merged.iter().map(|run| run.level + 1).max()?.min(APPENDED_LEVEL - 1),
     })
 }
 
@@ -181,13 +185,13 @@ const MERGE_RATIO: u64 = 8;
 pub fn plan_images(manifest: &Manifest, settings: &CompactionSettings, loads: &[TileLoad]) -> Option<Job> {
     let due = |load: &TileLoad| {
         let enough = load.runs >= settings.run_trigger || load.record_bytes >= settings.layer_target_bytes;
-        enough && load.record_bytes.saturating_mul(settings.image_ratio) >= load.image_bytes()
+        enough && load.record_bytes.saturating_mul(settings.image_ratio) >= load.tile.image_bytes()
     };
     // Neighbours together, but not so many that others wait long for their turn.
     let mut groups: Vec<(&[TileLoad], u64, u64)> = Vec::new();
     let (mut first, mut records, mut all) = (0, 0, 0);
     for (number, load) in loads.iter().enumerate() {
-        let bytes = load.record_bytes + load.image_bytes();
+        let bytes = load.record_bytes + load.tile.image_bytes();
         if !due(load) || (number > first && all + bytes > settings.image_job_bytes) {
             groups.push((&loads[first..number], records, all));
             (first, records, all) = (number + usize::from(!due(load)), 0, 0);
@@ -199,24 +203,43 @@ pub fn plan_images(manifest: &Manifest, settings: &CompactionSettings, loads: &[
     groups.push((&loads[first..], records, all));
     let (group, ..) =
         groups.into_iter().filter(|(group, ..)| !group.is_empty()).max_by_key(|(_, records, _)| *records)?;
-    image_job(manifest, group.iter().map(|load| load.tile.clone()).collect())
+    let mut job = image_job(manifest, group.iter().map(|load| load.tile.clone()).collect())?;
+    // During a load the images end with the last record. Otherwise the next job would copy the last of them again.
+    let last_record = job.runs.iter().flatten().map(|layer| layer.last_page).max();
+    if let (Some(last_record), Some(tile)) = (last_record, job.base.last_mut())
+        && tile.last_page == *ALL_PAGES.end()
+        && tile.first_page <= last_record
+        && job.runs.iter().flatten().any(|layer| layer.level == APPENDED_LEVEL)
+    {
+        tile.last_page = last_record;
+        job.pages = *job.pages.start()..=last_record;
+    }
+    Some(job)
 }
 
 /// The job that makes neighbouring tiles anew; none if there are none.
 pub fn image_job(manifest: &Manifest, tiles: Vec<Tile>) -> Option<Job> {
+    image_job_at(manifest, tiles, manifest.durable_lsn)
+}
+
+/// The same as of an LSN, for tiles of images at or below it.
+pub(super) fn image_job_at(manifest: &Manifest, tiles: Vec<Tile>, at: Lsn) -> Option<Job> {
     let (first_page, last_page) = (tiles.first()?.first_page, tiles.last()?.last_page);
-    let mut runs = live_runs(manifest, &Tiling::new(&manifest.layers, Lsn::MAX));
-    runs.iter_mut().for_each(|run| run.retain(|layer| tiles.iter().any(|tile| tile.needs(layer))));
-    runs.retain(|run| !run.is_empty());
+    let concerns = |layer: &&LayerDescriptor| {
+        layer.kind == LayerKind::Delta && layer.start_lsn < at && layer.overlaps(first_page, last_page)
+    };
+    let up_to = |layer: &LayerDescriptor| LayerDescriptor { visible_lsn: layer.visible_lsn.min(at), ..layer.clone() };
+    let layers = manifest.layers.iter().filter(concerns).map(up_to);
+    let layers: Vec<_> = layers.filter(|layer| tiles.iter().any(|tile| tile.needs(layer))).collect();
     Some(Job {
         kind: JobKind::Image,
         pages: first_page..=last_page,
-        start_lsn: runs.first().and_then(|run| run.first()).map_or(manifest.durable_lsn, |layer| layer.start_lsn),
-        runs,
+        start_lsn: layers.iter().map(|layer| layer.start_lsn).min().unwrap_or(at),
+        runs: runs_of(&layers),
         floors: floors(&tiles),
         holds: (manifest.shard, manifest.layout),
         base: tiles,
-        end_lsn: manifest.durable_lsn,
+        end_lsn: at,
         level: 1,
     })
 }
@@ -233,8 +256,9 @@ pub fn keep_from(manifest: &Manifest, (bytes, by_time): (u64, Lsn), leases: &[(L
     held.map(|(lsn, _)| *lsn).chain([by_bytes, by_time]).min().expect("at least two")
 }
 
-/// History that cannot be read once no LSN below `keep_from` can be asked for.
-pub fn plan_garbage(manifest: &Manifest, keep_from: Lsn) -> Option<Garbage> {
+/// History that cannot be read once no LSN below `keep_from` can be asked for. The horizon advances to the newest image at or
+/// below that, or to `cutoff` if that is later and not above `keep_from`.
+pub fn plan_garbage(manifest: &Manifest, keep_from: Lsn, cutoff: Lsn) -> Option<Garbage> {
     let tiling = Tiling::new(&manifest.layers, keep_from);
     let gone = |layer: &&LayerDescriptor| match layer.kind {
         LayerKind::Image => layer.end_lsn < keep_from && tiling.supersedes(layer),
@@ -244,6 +268,7 @@ pub fn plan_garbage(manifest: &Manifest, keep_from: Lsn) -> Option<Garbage> {
     };
     let layers: HashSet<_> = manifest.layers.iter().filter(gone).map(LayerDescriptor::id).collect();
     // Merges leave out what lies below the horizon: so it moves even if no layer can go as a whole.
-    let horizon = tiling.tiles().iter().filter_map(Tile::lsn).max()?.max(manifest.horizon);
+    let candidates = tiling.tiles().iter().filter_map(Tile::lsn).chain((cutoff <= keep_from).then_some(cutoff));
+    let horizon = candidates.fold(manifest.horizon, Lsn::max);
     (!layers.is_empty() || horizon > manifest.horizon).then_some(Garbage { horizon, layers })
 }

@@ -1,12 +1,11 @@
 //! Rewrites that repair: an image made again from the history below it, and a hole of records filled from its source.
 
-use std::collections::BTreeMap;
-
 use storage::Lsn;
 use storage::layer::{Hole, LayerDescriptor, LayerKind};
 use storage::manifest::Manifest;
 
-use super::{Floor, Job, JobContext, JobError, JobKind, Tile, Tiling};
+use super::plan::image_job_at;
+use super::{Job, JobContext, JobError, Tile, Tiling};
 
 /// The job that makes an image again without reading it. None if the history below it may have been dropped.
 pub fn remake_image(manifest: &Manifest, image: &LayerDescriptor) -> Option<Job> {
@@ -21,26 +20,7 @@ pub fn remake_image(manifest: &Manifest, image: &LayerDescriptor) -> Option<Job>
     };
     let tiling = Tiling::new(&manifest.layers, Lsn(at.0 - 1));
     let base: Vec<Tile> = tiling.overlapping(image.first_page, image.last_page).iter().map(clip).collect();
-    let mut runs: BTreeMap<(Lsn, Lsn), Vec<LayerDescriptor>> = BTreeMap::new();
-    for layer in manifest.layers.iter().filter(|layer| layer.kind == LayerKind::Delta && layer.start_lsn < at) {
-        if base.iter().any(|tile| tile.needs(layer)) {
-            let seen = LayerDescriptor { visible_lsn: layer.visible_lsn.min(at), ..layer.clone() };
-            runs.entry((layer.start_lsn, layer.visible_lsn)).or_default().push(seen);
-        }
-    }
-    runs.values_mut().for_each(|run| run.sort_by_key(|layer| layer.first_page));
-    let floor = |tile: &Tile| Some(Floor { first_page: tile.first_page, last_page: tile.last_page, lsn: tile.lsn()? });
-    Some(Job {
-        kind: JobKind::Image,
-        pages: image.first_page..=image.last_page,
-        start_lsn: runs.keys().next().map_or(at, |(start_lsn, _)| *start_lsn),
-        runs: runs.into_values().collect(),
-        floors: base.iter().filter_map(floor).collect(),
-        base,
-        holds: (manifest.shard, manifest.layout),
-        end_lsn: at,
-        level: image.level,
-    })
+    Some(Job { level: image.level, ..image_job_at(manifest, base, at)? })
 }
 
 /// Writes a layer of records again, with the records that one source's holes lack. `holes` are those, at least one. None, and
@@ -77,6 +57,8 @@ pub async fn fill_holes(
         context.check_stopped()?;
         let of_kept = kept.head().map(|(page, lsn, _)| (page, lsn));
         match (lost.head(), kept.head()) {
+            // Expired: images cover it.
+            (Some((_, lsn, _)), _) if lsn <= layer.start_lsn => lost.advance().await?,
             (Some((page, lsn, bytes)), _) if of_kept.is_none_or(|of_kept| (page, lsn) <= of_kept) => {
                 writer.push(page, lsn, bytes).await?;
                 filled = Some((page, lsn));

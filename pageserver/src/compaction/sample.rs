@@ -7,6 +7,7 @@ mod tests;
 use std::collections::BTreeSet;
 
 use storage::layer::{LayerDescriptor, LayerError, LayerReader};
+use storage::page::image_entry;
 use storage::{BranchId, PageNo};
 
 use super::job::{MadePages, MergedScan, RunScan};
@@ -120,5 +121,5 @@ async fn same_image(
     let of_page = Job { pages: page..=page, base, ..job.clone() };
     let expected = MadePages::new(reader, branch, &of_page).await?.next().await?;
     let found = made_of(reader, made, page).await?;
-    Ok(expected.as_ref().map(|(page, lsn, bytes)| (*page, *lsn, &bytes[..])) == found.head())
+    Ok(expected.as_ref().map(|(page, lsn, bytes)| (*page, *lsn, image_entry(bytes))) == found.head())
 }

@@ -8,6 +8,7 @@ use storage::manifest::Manifest;
 use storage::{BranchId, Generation, Lsn, PageNo, ShardId};
 
 use super::*;
+use crate::layer_map::LayerMap;
 
 const SETTINGS: CompactionSettings = CompactionSettings {
     run_places: 3,
@@ -96,7 +97,7 @@ fn merges() {
         let id =
             |sequence: &u64| (BranchId(1), ShardId(0), LayerName { generation: Generation(1), sequence: *sequence });
         let busy: HashSet<_> = busy.iter().map(id).collect();
-        assert_eq!(describe(plan_merge(&manifest, &SETTINGS, &busy)), expected, "{layers:?} {busy:?}");
+        assert_eq!(describe(plan_merge(&LayerMap::new(&manifest), &SETTINGS, &busy)), expected, "{layers:?} {busy:?}");
     };
     let flush = |end: u64| ('d', 0, ALL, end - 1, end, 9);
     check(&[], &[], "nothing");
@@ -123,6 +124,13 @@ fn merges() {
     check(&partly, &[], "Merge of 0.. up to 4 from 0 1 3 4 at 1");
     let covered = [('d', 0, (5, 9), 0, 1, 9), flush(2), ('i', 1, (0, 99), 2, 2, 9), flush(3), flush(4)];
     check(&covered, &[], "nothing");
+    // Appended pages are not merged, and take no place.
+    let appended = ('d', storage::layer::APPENDED_LEVEL, (900, 999), 2, 3, 9);
+    check(&[flush(1), flush(2), flush(3), appended], &[], "nothing");
+    check(&[flush(1), flush(2), flush(3), appended, flush(4)], &[], "Merge of 0.. up to 4 from 0 1 2 4 at 1");
+    // A branch point hides an image, so a run from within a merged one counts again. The result ends with the longer one.
+    let nested = [run(1, 0, 8, 9), run(1, 1, 3, 9), run(1, 3, 5, 9), run(1, 5, 7, 9)];
+    check(&nested, &[], "Merge of 0.. up to 8 from 0 1 2 3 at 2");
 }
 
 #[test]
@@ -200,7 +208,7 @@ fn what_is_kept() {
 #[test]
 fn garbage() {
     let check = |layers: &[Sketch], keep_from: u64, horizon: Option<u64>, gone: &[u64]| {
-        let planned = plan_garbage(&manifest(layers), Lsn(keep_from));
+        let planned = plan_garbage(&manifest(layers), Lsn(keep_from), Lsn::ZERO);
         assert_eq!(planned.as_ref().map(|garbage| garbage.horizon.0), horizon, "{layers:?}");
         let mut found: Vec<_> = planned.into_iter().flat_map(|g| g.layers).map(|(.., name)| name.sequence).collect();
         found.sort_unstable();
@@ -237,4 +245,30 @@ fn garbage() {
     check(&layers, 55, Some(50), &[0]);
     check(&layers, 65, Some(60), &[0]);
     check(&layers, 75, Some(70), &[0, 2]);
+}
+
+/// A branch point cuts runs to the same range of LSNs. Scanned as one run, their pages would come out of order.
+#[test]
+fn layers_that_overlap_are_never_one_run() {
+    let manifest = manifest(&[('d', 1, (0, 30), 0, 40, 1), ('d', 0, (10, 20), 0, 40, 1), ('d', 1, (31, 50), 0, 40, 1)]);
+    for run in runs_of(&manifest.layers) {
+        assert!(run.windows(2).all(|pair| pair[0].last_page < pair[1].first_page), "{run:?}");
+    }
+    assert_eq!(runs_of(&manifest.layers).len(), 2);
+}
+
+#[test]
+fn the_cutoff_follows_the_window_in_steps() {
+    let day_us = 86_400_000_000;
+    let retention = Retention { bytes: 800, time_us: 8 * day_us };
+    let cutoffs: HashSet<_> = (0..240)
+        .map(|hour| {
+            let now_us = 100 * day_us + hour * day_us / 24;
+            let age_us = retention.cutoff_age_us(now_us, 12_345);
+            assert!((8 * day_us..9 * day_us).contains(&age_us), "{age_us}");
+            now_us - age_us
+        })
+        .collect();
+    assert_eq!(cutoffs.len(), 10);
+    assert_eq!([0, 899, 900, 1099].map(|end| retention.cutoff_by_bytes(Lsn(end)).0), [0, 0, 100, 200]);
 }

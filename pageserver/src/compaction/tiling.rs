@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use storage::layer::{LayerDescriptor, LayerKind};
+use storage::manifest::LayerSet;
 use storage::{Lsn, PageNo};
 
 /// Neighbouring pages with the same newest image.
@@ -22,6 +23,11 @@ impl Tile {
         self.image.as_ref().map(|image| image.end_lsn)
     }
 
+    /// Size of the image, which may also speak for other tiles.
+    pub fn image_bytes(&self) -> u64 {
+        self.image.as_ref().map_or(0, |image| image.size_bytes)
+    }
+
     /// Whether reading the newest state of some page takes a layer of records.
     pub fn needs(&self, records: &LayerDescriptor) -> bool {
         records.overlaps(self.first_page, self.last_page) && self.lsn().is_none_or(|lsn| lsn < records.visible_lsn)
@@ -37,7 +43,7 @@ pub struct Tiling {
 
 impl Tiling {
     /// By the newest images at or below `up_to`.
-    pub fn new(layers: &[LayerDescriptor], up_to: Lsn) -> Tiling {
+    pub fn new(layers: &LayerSet, up_to: Lsn) -> Tiling {
         let mut images: Vec<_> =
             layers.iter().filter(|layer| layer.kind == LayerKind::Image && layer.end_lsn <= up_to).collect();
         images.sort_by_key(|image| (image.end_lsn, image.name));
@@ -68,9 +74,14 @@ impl Tiling {
         &self.tiles
     }
 
+    /// The position in [`Tiling::tiles`] of a page's tile.
+    pub fn position(&self, page: PageNo) -> usize {
+        self.tiles.partition_point(|tile| tile.last_page < page)
+    }
+
     /// The tiles with pages of a range.
     pub fn overlapping(&self, first_page: PageNo, last_page: PageNo) -> &[Tile] {
-        let from = self.tiles.partition_point(|tile| tile.last_page < first_page);
+        let from = self.position(first_page);
         let to = self.tiles.partition_point(|tile| tile.first_page <= last_page);
         &self.tiles[from..to]
     }
@@ -88,10 +99,10 @@ impl Tiling {
 
     /// Layers of records that reading the newest state of a page takes, at most, among all pages. Layers of a run have
     /// no page in common.
-    pub fn depth(&self, layers: &[LayerDescriptor]) -> usize {
+    pub fn depth(&self, layers: &LayerSet) -> usize {
         let mut runs: Vec<BTreeSet<(Lsn, Lsn)>> = vec![BTreeSet::new(); self.tiles.len()];
         for layer in layers.iter().filter(|layer| layer.kind == LayerKind::Delta) {
-            let from = self.tiles.partition_point(|tile| tile.last_page < layer.first_page);
+            let from = self.position(layer.first_page);
             for (number, tile) in self.overlapping(layer.first_page, layer.last_page).iter().enumerate() {
                 if tile.needs(layer) {
                     runs[from + number].insert((layer.start_lsn, layer.visible_lsn));

@@ -55,6 +55,17 @@ struct State {
     is_resumed: bool,
 }
 
+impl State {
+    fn add_repaired(&mut self, damage: Damage, remedy: &str, now_us: u64) {
+        metrics::counter!(names::DAMAGED_OBJECTS, "outcome" => "repaired").increment(1);
+        tracing::warn!(object = damage.object, remedy, "a damaged object is repaired");
+        if self.repaired.len() == MAX_REPAIRS {
+            self.repaired.pop_front();
+        }
+        self.repaired.push_back((now_us, Damage { remedy: Some(remedy.to_owned()), ..damage }));
+    }
+}
+
 impl Findings {
     pub fn new(store: ObjectStore, copies: Vec<Arc<dyn LayerCopies>>) -> Findings {
         Findings {
@@ -119,15 +130,17 @@ impl Findings {
         };
         for damage in before.into_iter().flatten() {
             if state.lasting.values().flatten().all(|known| known.object != damage.object) {
-                metrics::counter!(names::DAMAGED_OBJECTS, "outcome" => "repaired").increment(1);
-                tracing::warn!(object = damage.object, remedy, "a damaged object is repaired");
-                if state.repaired.len() == MAX_REPAIRS {
-                    state.repaired.pop_front();
-                }
-                state.repaired.push_back((now_us, Damage { remedy: Some(remedy.to_owned()), ..damage }));
+                state.add_repaired(damage, remedy, now_us);
             }
         }
         self.due.notify_one();
+    }
+
+    /// Records damage that was repaired as soon as it was found.
+    pub fn note_repaired(&self, damage: Damage, remedy: &str) {
+        metrics::counter!(names::DAMAGED_OBJECTS, "outcome" => "found").increment(1);
+        let now_us = damage.found_us;
+        self.state.lock().add_repaired(damage, remedy, now_us);
     }
 
     /// Forgets the findings of a layer that the manifest no longer names.

@@ -13,7 +13,8 @@ use parking_lot::Mutex;
 use proto::pageserver::page_service_client::PageServiceClient;
 use proto::pageserver::{
     CommitAtRequest, CommitAtResponse, CommitTime, GetPagesRequest, GetPagesResponse, PageAnswer, ProbeRequest,
-    ReadLocalCopyRequest, RepairRequest, ScrubRequest, ScrubResponse, StatusRequest, commit_at_request,
+    ReadLocalCopyRequest, RepairRequest, ScrubRequest, ScrubResponse, StatusRequest, UsageRequest, UsageResponse,
+    commit_at_request,
 };
 use storage::commit::{Commit, Moment};
 use storage::{BranchId, Lsn, ShardId};
@@ -27,6 +28,7 @@ use super::MAX_PAGES_PER_REQUEST;
 use crate::client::{CommitAt, GetPage, PageClient, PageError, PageImage, PageServerStatus};
 use crate::damage::{Damage, ShardCheck};
 use crate::scrub::ScrubReport;
+use crate::usage::ShardUsage;
 
 /// Requests handed to the stream and not yet sent. More wait at the caller.
 const UNSENT_REQUESTS: usize = 64;
@@ -163,6 +165,16 @@ impl PageClient for GrpcPageClient {
         let request = RepairRequest { branch: branch.0, shard: shard.0 };
         let answer = self.client.clone().repair(request).await.map_err(|status| unavailable(status.message()))?;
         Ok(ShardCheck::decode(&answer.into_inner().damage).damage)
+    }
+
+    async fn usage(&self, branch: BranchId, shard: ShardId) -> Result<ShardUsage, PageError> {
+        let call = async { self.client.clone().usage(UsageRequest { branch: branch.0, shard: shard.0 }).await };
+        let late = |_| unavailable(format!("no answer within {} ms", self.timeout.as_millis()));
+        let answer = tokio::time::timeout(self.timeout, call).await.map_err(late)?;
+        let found = answer.map_err(|status| unavailable(status.message()))?.into_inner();
+        let UsageResponse { present_bytes, history_bytes, own_bytes, layers, garbage_objects, .. } = found;
+        let (durable_lsn, horizon_lsn) = (Lsn(found.durable_lsn), Lsn(found.horizon_lsn));
+        Ok(ShardUsage { present_bytes, history_bytes, own_bytes, layers, garbage_objects, durable_lsn, horizon_lsn })
     }
 
     async fn probe(&self, branch: BranchId, shard: ShardId) -> Result<Lsn, PageError> {

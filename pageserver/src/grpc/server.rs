@@ -9,7 +9,7 @@ use proto::pageserver::page_service_server::{self, PageServiceServer};
 use proto::pageserver::{
     CommitAtRequest, CommitAtResponse, CommitTime, GetPagesRequest, GetPagesResponse, ProbeRequest, ProbeResponse,
     ReadLocalCopyRequest, ReadLocalCopyResponse, RepairRequest, RepairResponse, ScrubRequest, ScrubResponse,
-    StatusRequest, StatusResponse, commit_at_request,
+    StatusRequest, StatusResponse, UsageRequest, UsageResponse, commit_at_request,
 };
 use storage::commit::{Commit, Moment};
 use storage::{BranchId, ShardId};
@@ -20,6 +20,7 @@ use super::MAX_PAGES_PER_REQUEST;
 use crate::client::{CommitAt, GetPage, PageClient, PageError, Priority};
 use crate::damage::ShardCheck;
 use crate::scrub::ScrubReport;
+use crate::usage::ShardUsage;
 
 /// Pages of one stream taken on and not yet answered, by the message's most urgent priority: the answers of a client that
 /// does not read take no more memory than that. Beyond it, messages are answered as overloaded, so that those of little
@@ -144,6 +145,23 @@ impl page_service_server::PageService for PageService {
         let report = report.map_err(|error| Status::unavailable(error.to_string()))?;
         let ScrubReport { layers, bytes, pages, damages, damaged } = report;
         Ok(Response::new(ScrubResponse { layers, bytes, pages, damages, damaged }))
+    }
+
+    async fn usage(&self, request: Request<UsageRequest>) -> Result<Response<UsageResponse>, Status> {
+        let UsageRequest { branch, shard } = request.into_inner();
+        let found = self.pages.usage(BranchId(branch), ShardId(shard)).await;
+        let found = found.map_err(|error| Status::unavailable(error.to_string()))?;
+        let ShardUsage { present_bytes, history_bytes, own_bytes, layers, garbage_objects, .. } = found;
+        let (durable_lsn, horizon_lsn) = (found.durable_lsn.0, found.horizon_lsn.0);
+        Ok(Response::new(UsageResponse {
+            present_bytes,
+            history_bytes,
+            own_bytes,
+            layers,
+            garbage_objects,
+            durable_lsn,
+            horizon_lsn,
+        }))
     }
 
     async fn probe(&self, request: Request<ProbeRequest>) -> Result<Response<ProbeResponse>, Status> {

@@ -1,15 +1,14 @@
 //! Rewriting layers, and dropping history.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use storage::layer::{LayerDescriptor, LayerError, LayerId};
+use storage::layer::{Hole, LayerDescriptor, LayerError, LayerId};
 use storage::manifest::Manifest;
 
-use super::after_failure;
 use super::garbage::{discard, drop_due_history};
 use super::local_copies::copy_new;
 use super::repair::{holes_of, note_holes};
+use super::{AGING, after_failure, next_review};
 use crate::compaction::{
     Job, JobContext, JobError, JobKind, apart, compare_samples, plan_images, plan_merge, run_job, tile_loads,
 };
@@ -31,27 +30,34 @@ impl Compactor {
     pub const ALL: [Compactor; 3] = [Compactor::Merges, Compactor::Merges, Compactor::Images];
 }
 
-/// How often the age of history is looked at.
-const AGING: Duration = Duration::from_secs(60);
-
 /// Rewrites layers whenever there is something to gain.
 pub(crate) async fn compact(shard: Arc<Shard>, compactor: Compactor) {
     let mut changes = shard.watch_changes();
     while !shard.stopping() && !shard.is_lost() {
         // Before the manifest is looked at: what changes from here on wakes the wait below.
-        changes.borrow_and_update();
+        let seen = *changes.borrow_and_update();
+        // Before images are planned: under a steady load there is always one to be made.
+        if compactor == Compactor::Images && drop_due_history(&shard).await {
+            continue;
+        }
         let outcome = match plan(&shard, compactor).await {
             Ok(Some((job, in_use))) => {
-                let outcome = compact_once(&shard, &job).await;
+                let outcome = compact_once(&shard, &job, |_| true).await;
                 drop(in_use);
                 // Merges that had to wait for these layers may begin.
                 shard.announce_change();
-                outcome
+                outcome.map(drop)
             }
-            Ok(None) if compactor == Compactor::Images && drop_due_history(&shard).await => Ok(()),
-            Ok(None) => {
+            Ok(None) if compactor == Compactor::Merges => {
                 tokio::select! {
                     _ = changes.changed() => {}
+                    () = shard.stopped() => {}
+                }
+                Ok(())
+            }
+            Ok(None) => {
+                tokio::select! {
+                    () = next_review(&shard, &mut changes, seen) => {}
                     // History grows old also while nothing changes.
                     () = shard.pause(AGING) => {}
                 }
@@ -75,17 +81,23 @@ pub(crate) async fn compact(shard: Arc<Shard>, compactor: Compactor) {
 /// What is worth to be done, with its layers marked as in use.
 async fn plan(shard: &Shard, compactor: Compactor) -> Result<Option<(Job, LayersInUse)>, JobError> {
     let settings = &shard.config.compaction;
-    let manifest = shard.manifest().await;
     if compactor == Compactor::Images {
-        let loads = tile_loads(&shard.reader, &manifest).await?;
+        shard.measure().await;
+        let manifest = shard.manifest().await;
+        let loads = tile_loads(&shard.reader, &shard.view().layers().updated(&manifest)).await?;
         let job = plan_images(&manifest, settings, &loads);
         return Ok(job.map(|job| (job.clone(), shard.use_layers(job.reads(), false))));
     }
     // Planned and marked in one step: no layer is merged twice.
-    Ok(shard.use_for_merge(|merging| plan_merge(&manifest, settings, merging)))
+    Ok(shard.use_for_merge(|merging| plan_merge(shard.view().layers(), settings, merging)))
 }
 
-async fn compact_once(shard: &Arc<Shard>, job: &Job) -> Result<(), JobError> {
+/// Runs a job and puts its result into the manifest, unless it has a hole that `accepts` refuses. Returns the bytes that it wrote.
+pub(super) async fn compact_once(
+    shard: &Arc<Shard>,
+    job: &Job,
+    accepts: impl Fn(&Hole) -> bool,
+) -> Result<u64, JobError> {
     let suspicions = shard.findings.suspicions();
     let layers = rewrite(shard, job).await?;
     let mut holes =
@@ -94,16 +106,18 @@ async fn compact_once(shard: &Arc<Shard>, job: &Job) -> Result<(), JobError> {
         JobKind::Merge => "merge",
         JobKind::Image => "image",
     };
-    metrics::counter!(names::WRITTEN_BYTES, "work" => work).increment(layer_bytes(&layers));
+    let written_bytes = layer_bytes(&layers);
+    metrics::counter!(names::WRITTEN_BYTES, "work" => work).increment(written_bytes);
     copy_new(shard, &layers, Some(&shard.throttle())).await;
     let replaced = job.replaced();
     let change = |manifest: &mut Manifest| {
-        let named = manifest.layers.iter().filter(|layer| replaced.contains(&layer.id())).count();
         // An input that was replaced since the plan may have been deleted: that is no loss.
         let is_gone = |source: LayerId| {
             job.reads().any(|read| read == source) && manifest.layers.iter().all(|layer| layer.id() != source)
         };
-        if named == replaced.len() && !holes.iter().flat_map(|(_, holes)| holes).any(|hole| is_gone(hole.source.id())) {
+        if manifest.layers.contains_all(&replaced)
+            && holes.iter().flat_map(|(_, holes)| holes).all(|hole| accepts(hole) && !is_gone(hole.source.id()))
+        {
             discard(manifest, &replaced);
             manifest.layers.extend(layers);
         } else {
@@ -114,7 +128,7 @@ async fn compact_once(shard: &Arc<Shard>, job: &Job) -> Result<(), JobError> {
     };
     shard.update_manifest(change).await.map_err(|_| JobError::Stopped)?;
     note_holes(shard, holes);
-    Ok(())
+    Ok(written_bytes)
 }
 
 async fn rewrite(shard: &Arc<Shard>, job: &Job) -> Result<Vec<LayerDescriptor>, JobError> {

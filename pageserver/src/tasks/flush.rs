@@ -13,7 +13,7 @@ use super::local_copies::copy_new;
 use super::write_buffer::write_buffer;
 use crate::buffer::RecordBuffer;
 use crate::commit_times::StoredTimes;
-use crate::compaction::{ALL_PAGES, Job, JobError, JobKind, depth, run_job};
+use crate::compaction::{ALL_PAGES, Job, JobError, JobKind, run_job};
 use crate::metrics as names;
 use crate::shard::{Shard, layer_bytes};
 use crate::spill::{SpilledBuffer, is_gone};
@@ -44,7 +44,8 @@ impl Oldest {
         match self {
             Oldest::Frozen(buffer) => {
                 let context = shard.job_context((&shard.reader, &shard.store), &next_name, &stopped);
-                write_buffer(shard, &context, buffer, None).await
+                let frontier = shard.view().layers().frontier();
+                write_buffer(shard, &context, buffer, None, Some(frontier)).await
             }
             Oldest::Spilled(buffers) => {
                 let Some(spill) = &shard.spill else { return Ok(Vec::new()) };
@@ -96,6 +97,16 @@ fn upload(shard: &Shard, buffers: &[Arc<SpilledBuffer>]) -> Job {
     }
 }
 
+/// Whether a read may touch as many runs as are allowed, and a merge will change that.
+fn must_wait(shard: &Shard) -> bool {
+    let (view, settings) = (shard.view(), &shard.config.compaction);
+    let mergeable = view.layers().mergeable_runs().len();
+    // A page is in at most one of the other runs.
+    let depth = mergeable + usize::from(view.layers().live_runs().len() > mergeable);
+    shard.note_depth(mergeable);
+    !shard.stopping() && depth >= settings.max_depth && mergeable > settings.run_places
+}
+
 /// Writes frozen buffers as layers, oldest first, and tells the log what it need not keep.
 pub(crate) async fn flush(shard: Arc<Shard>, log: Arc<dyn LogClient>) {
     let mut changes = shard.watch_changes();
@@ -114,9 +125,7 @@ pub(crate) async fn flush(shard: Arc<Shard>, log: Arc<dyn LogClient>) {
         if shard.is_lost() {
             return;
         }
-        let depth = depth(&shard.manifest().await);
-        shard.note_depth(depth);
-        if !shard.stopping() && depth >= shard.config.compaction.max_depth {
+        if must_wait(&shard) {
             // Until a compaction makes room.
             tokio::select! {
                 _ = changes.changed() => {}

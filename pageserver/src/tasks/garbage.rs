@@ -21,7 +21,7 @@ const DELETE_DELAY: Duration = Duration::from_secs(5);
 
 /// Takes layers off the manifest. Those of an ancestor, or of the shard that this one was split from, are theirs to delete.
 pub(super) fn discard(manifest: &mut Manifest, gone: &HashSet<LayerId>) {
-    manifest.layers.retain(|layer| !gone.contains(&layer.id()));
+    manifest.layers.remove(gone);
     let own = gone.iter().filter(|(branch, shard, _)| (*branch, *shard) == (manifest.branch, manifest.shard));
     manifest.garbage.extend(own.map(|(.., name)| *name));
 }
@@ -36,13 +36,13 @@ async fn needed_elsewhere(shard: &Shard) -> Option<HashSet<LayerName>> {
 
 /// What can be dropped now.
 fn due_garbage(shard: &Shard, manifest: &Manifest, keep_from: Lsn) -> Option<Garbage> {
-    let mut garbage = plan_garbage(manifest, keep_from)?;
+    let mut garbage = plan_garbage(manifest, keep_from, shard.cutoff())?;
     // A merge whose layers have gone is for nothing. It leaves out itself what is not needed any more.
     garbage.layers.retain(|layer| !shard.is_being_merged(*layer));
     (!garbage.layers.is_empty() || garbage.horizon > manifest.horizon).then_some(garbage)
 }
 
-async fn kept(shard: &Shard) -> Option<Kept> {
+pub(super) async fn kept(shard: &Shard) -> Option<Kept> {
     match &shard.config.descendants {
         Some(descendants) => descendants.kept(shard.config.branch).await,
         None => Some(Kept::default()),
@@ -109,7 +109,7 @@ async fn drop_history(shard: &Shard, intended: Lsn, now_us: u64) -> Result<bool,
         if let Some(garbage) = due_garbage(shard, manifest, keep_from) {
             discard(manifest, &garbage.layers);
             manifest.horizon = garbage.horizon;
-            let times = expire(manifest, now_us);
+            let times = expire(manifest, shard.cutoff(), now_us);
             discard(manifest, &times);
             dropped = true;
         }
@@ -174,7 +174,7 @@ async fn delete_strays(shard: &Shard) -> Result<(), storage::object::ObjectError
     let manifest = shard.manifest().await;
     let whose = (manifest.branch, manifest.shard);
     let own = manifest.layers.iter().filter(|layer| (layer.branch, layer.shard) == whose).map(|layer| layer.name);
-    let named: HashSet<_> = own.chain(manifest.garbage).collect();
+    let named: HashSet<_> = own.chain(manifest.layers.part_names()).chain(manifest.garbage.iter().copied()).collect();
     for key in shard.store.list(&shard.layers_prefix()).await? {
         let name = key.rsplit('/').next().and_then(LayerName::parse);
         let Some(name) = name.filter(|name| shard.is_stray(*name) && !named.contains(name)) else {

@@ -9,6 +9,7 @@ use logstore::client::{LogClient, LogError};
 use logstore::filter::unfiltered;
 use storage::Lsn;
 use storage::layer::DiskCache;
+use storage::page::PAGE_SIZE_BYTES;
 use tokio::time::Instant;
 
 use super::bursts::Bursts;
@@ -136,7 +137,10 @@ async fn ingest_stream(shard: &Shard, log: &dyn LogClient, stalls: &mut Stalls) 
                 let repairs = shard.disk.as_ref().map_or(0, DiskCache::repairs);
                 metrics::counter!(names::CACHE_REPAIRS).absolute(repairs);
                 let log_bytes = view.open().end_lsn().since(view.open().start_lsn());
-                let is_due = bursts.has_ended(log_bytes / u64::from(shard.config.layout.shards()), Instant::now())
+                // A freed page takes little log, but its space comes back only after a flush.
+                let freed_bytes = view.open().freed_pages() * PAGE_SIZE_BYTES as u64;
+                let burst_bytes = log_bytes / u64::from(shard.config.layout.shards()) + freed_bytes;
+                let is_due = bursts.has_ended(burst_bytes, Instant::now())
                     || opened.elapsed() >= shard.config.buffer_age
                     || log_bytes >= shard.config.buffer_log_bytes;
                 if log_bytes == 0 {

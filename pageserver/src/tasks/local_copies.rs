@@ -9,7 +9,7 @@ use std::sync::Arc;
 use futures::StreamExt;
 use storage::layer::{LayerDescriptor, LayerError, LayerKind, Recovery};
 
-use super::after_failure;
+use super::{after_failure, next_review};
 use crate::compaction::Throttle;
 use crate::shard::Shard;
 
@@ -45,20 +45,15 @@ pub(crate) async fn copy_all(shard: Arc<Shard>) {
     }
     let mut changes = shard.watch_changes();
     while !shard.stopping() && !shard.is_lost() {
-        changes.borrow_and_update();
-        let mut layers = shard.manifest().await.layers;
+        let seen = *changes.borrow_and_update();
+        let mut layers: Vec<_> = shard.manifest().await.layers.into_iter().collect();
         // A page is read from the newest layer back to an image: nothing below the images is among the first.
         layers.sort_by_key(|layer| std::cmp::Reverse((layer.visible_lsn, layer.kind == LayerKind::Image)));
         preload_indexes(&shard, &layers).await;
         let copied = copy_until_full(&shard, &layers).await;
         shard.set_layers_not_local(layers.len() - copied.as_ref().unwrap_or(&0));
         match copied {
-            Ok(_) => {
-                tokio::select! {
-                    _ = changes.changed() => {}
-                    () = shard.stopped() => {}
-                }
-            }
+            Ok(_) => next_review(&shard, &mut changes, seen).await,
             Err(error) => after_failure(&shard, "local copies", &error).await,
         }
     }

@@ -59,7 +59,7 @@ async fn merge_once(shard: &Arc<Shard>, layers: &[LayerDescriptor]) -> Result<()
     metrics::counter!(names::WRITTEN_BYTES, "work" => "merge").increment(layer_bytes(&merged));
     copy_new(shard, &merged, None).await;
     let change = |manifest: &mut Manifest| {
-        if manifest.layers.iter().filter(|layer| replaced.contains(&layer.id())).count() == replaced.len() {
+        if manifest.layers.contains_all(&replaced) {
             discard(manifest, &replaced);
             manifest.layers.extend(merged);
         } else {

@@ -3,6 +3,7 @@
 
 mod bursts;
 mod compact;
+mod expire;
 mod flush;
 mod garbage;
 mod ingest;
@@ -16,10 +17,13 @@ mod write_buffer;
 
 use std::time::Duration;
 
+use tokio::sync::watch;
+
 use crate::metrics as names;
 use crate::shard::Shard;
 
 pub(crate) use compact::{Compactor, compact};
+pub(crate) use expire::expire;
 pub(crate) use flush::{consumer_name, flush, report};
 pub(crate) use garbage::delete_garbage;
 pub(crate) use ingest::ingest;
@@ -32,6 +36,28 @@ pub(crate) use spill::spill;
 
 /// How often the age of the open buffer is looked at.
 const AGE_CHECK: Duration = Duration::from_millis(500);
+
+/// How often the age of history is looked at.
+const AGING: Duration = Duration::from_secs(60);
+/// Work that looks at all layers is repeated after one change for each so many layers, so its cost for a change is constant.
+const LAYERS_PER_CHANGE: u64 = 256;
+/// After fewer changes it is repeated this much later.
+const REVIEW_WITHIN: Duration = Duration::from_secs(10);
+
+/// Waits until work that looks at all layers is due again; it began when `changes` had the value `seen`.
+async fn next_review(shard: &Shard, changes: &mut watch::Receiver<u64>, seen: u64) {
+    let enough = seen + 1 + shard.view().layers().all().len() as u64 / LAYERS_PER_CHANGE;
+    let due = async {
+        // The sender lives in the shard.
+        let _ = changes.wait_for(|count| *count > seen).await.map(drop);
+        let more = async { changes.wait_for(|count| *count >= enough).await.map(drop) };
+        let _ = tokio::time::timeout(REVIEW_WITHIN, more).await;
+    };
+    tokio::select! {
+        () = due => {}
+        () = shard.stopped() => {}
+    }
+}
 
 /// Work that failed, for the log line and the pause before the next trial.
 pub(crate) async fn after_failure(shard: &Shard, work: &'static str, error: &(dyn std::fmt::Display + Sync)) {

@@ -54,11 +54,11 @@ pub(crate) async fn repair(shard: &Arc<Shard>, mut retries: bool) -> Result<(), 
         if keys.is_empty() && damaged.is_empty() {
             return Ok(());
         }
-        let mut layers = shard.manifest().await.layers;
-        let named: BTreeSet<String> = layers.iter().map(LayerDescriptor::key).collect();
+        let all = shard.manifest().await.layers;
+        let named: BTreeSet<String> = all.iter().map(LayerDescriptor::key).collect();
         damaged.difference(&named).for_each(|gone| shard.findings.forget(gone));
         keys.extend(damaged.into_iter().filter(|_| retries));
-        layers.retain(|layer| keys.contains(&layer.key()));
+        let mut layers: Vec<_> = all.iter().filter(|layer| keys.contains(&layer.key())).cloned().collect();
         // Images are made of records and of older images.
         layers.sort_by_key(|layer| (layer.kind == LayerKind::Image, layer.end_lsn));
         let mut has_repaired = false;

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use storage::layer::{LayerDescriptor, LayerKind};
+use storage::PageNo;
+use storage::layer::{APPENDED_LEVEL, LayerDescriptor, LayerKind};
 use tokio::time::Instant;
 
 use crate::buffer::{BufferScan, RecordBuffer};
@@ -10,7 +11,11 @@ use crate::compaction::{ALL_PAGES, JobContext, JobError};
 use crate::replay::{CatchUp, image_record, initializes_page};
 use crate::shard::Shard;
 
-/// Writes a frozen buffer as one layer of level 0; none if it holds no record.
+/// Pages beyond the layers' frontier get a layer of their own if they take this part (1/n) of a full buffer.
+const APPENDED_PART: usize = 4;
+
+/// Writes a frozen buffer as one layer of level 0; none if it holds no record. With `frontier`, many pages at or above it become a
+/// second layer, which no merge has to copy.
 ///
 /// A page with many records gets an image after them, a record that changes nothing: without it, reading such a page would mean to read
 /// all of these, in every layer since the last image run. What cannot be made, or not before `images_within` has passed since the
@@ -20,13 +25,19 @@ pub(super) async fn write_buffer(
     context: &JobContext<'_>,
     buffer: &RecordBuffer,
     images_within: Option<Duration>,
+    frontier: Option<PageNo>,
 ) -> Result<Vec<LayerDescriptor>, JobError> {
     let images_until = images_within.map(|within| Instant::now() + within);
     let lsns = (buffer.start_lsn(), buffer.end_lsn());
     let mut writer = context.writer(LayerKind::Delta, 0, lsns, ALL_PAGES, u64::MAX);
-    let mut scan = BufferScan::new(buffer);
+    let mut frontier = frontier.filter(|page| buffer.bytes_from(*page) >= shard.config.buffer_bytes / APPENDED_PART);
+    let (mut scan, mut layers) = (BufferScan::new(buffer), Vec::new());
     while let Some(page) = scan.next_page() {
         context.check_stopped()?;
+        if frontier.take_if(|frontier| page >= *frontier).is_some() {
+            let appended = context.writer(LayerKind::Delta, APPENDED_LEVEL, lsns, ALL_PAGES, u64::MAX);
+            layers = std::mem::replace(&mut writer, appended).finish().await?;
+        }
         let mut image = None;
         if scan.count() >= shard.config.compaction.hot_page_records {
             let before = async {
@@ -53,5 +64,6 @@ pub(super) async fn write_buffer(
             writer.push(page, page_lsn, &record).await?;
         }
     }
-    Ok(writer.finish().await?)
+    layers.extend(writer.finish().await?);
+    Ok(layers)
 }

@@ -49,7 +49,7 @@ async fn damaged_objects_are_named_and_never_shown() {
     for seed in 410..416 {
         let fixture = written(seed).await;
         let server = fixture.start(config()).await;
-        let layers = server.manifest().await.layers;
+        let layers: Vec<_> = server.manifest().await.layers.into_iter().collect();
         server.shutdown().await;
         let layer = &layers[random.below(layers.len() as u64) as usize];
         let prefix = storage::layer::shard_prefix(BRANCH, storage::ShardId(0));

@@ -3,8 +3,10 @@
 
 mod commit_times;
 mod damage;
+mod expiry;
 pub(crate) mod fake_log;
 mod filtered;
+mod manifests;
 mod over_s3;
 mod repair;
 mod spill;
@@ -39,6 +41,8 @@ pub(crate) fn config() -> PageServerConfig {
     // Images of a few pages each, of different ages.
     config.compaction.image_job_bytes = 40 << 10;
     config.compaction.hot_page_records = 4;
+    // The workload's commits are of 1970.
+    config.compaction.retention.bytes = 1 << 30;
     config.recent_commits = 16;
     config
 }
@@ -360,8 +364,9 @@ async fn layers_stay_few_and_history_goes() {
     eventually("compaction comes to rest", async || {
         let manifest = server.manifest().await;
         let keep_from = Lsn(manifest.durable_lsn.0 - config.compaction.retention.bytes);
-        crate::compaction::plan_merge(&manifest, &config.compaction, &HashSet::new()).is_none()
-            && crate::compaction::plan_garbage(&manifest, keep_from).is_none()
+        crate::compaction::plan_merge(&crate::layer_map::LayerMap::new(&manifest), &config.compaction, &HashSet::new())
+            .is_none()
+            && crate::compaction::plan_garbage(&manifest, keep_from, Lsn::ZERO).is_none()
     })
     .await;
     let manifest = server.manifest().await;

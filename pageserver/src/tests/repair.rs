@@ -112,7 +112,7 @@ async fn rewrites_carry_holes_and_a_late_copy_fills_them() {
         let mut merging = without_rewrites();
         merging.compaction.run_places = 1;
         let server = fixture.start(merging).await;
-        while server.manifest().await.layers.contains(&layer) {
+        while server.manifest().await.layers.contains_all(&[layer.id()].into()) {
             write(&mut fixture, &server, 10).await;
         }
         server.shutdown().await;
@@ -224,7 +224,7 @@ async fn an_image_is_made_again_from_its_history() {
         damage(&fixture.store, &image, fault).await;
         let server = fixture.start(without_rewrites()).await;
         damaged_reads(&fixture, &server, &[image.end_lsn], &image.key()).await;
-        eventually("it is replaced", async || !server.manifest().await.layers.contains(&image)).await;
+        eventually("it is replaced", async || !server.manifest().await.layers.contains_all(&[image.id()].into())).await;
         assert_eq!(damaged_reads(&fixture, &server, &from_layer_on(&fixture, &image), &image.key()).await, 0);
         fixture.check(server.client().as_ref(), 100).await;
     }
@@ -234,7 +234,7 @@ async fn an_image_is_made_again_from_its_history() {
 async fn the_scrubber_goes_on_where_the_last_owner_stopped() {
     let (fixture, _) = written(540, LayerKind::Delta).await;
     let server = fixture.start(without_rewrites()).await;
-    let mut layers = server.manifest().await.layers;
+    let mut layers: Vec<_> = server.manifest().await.layers.into_iter().collect();
     layers.sort_by_key(LayerDescriptor::key);
     let Some(ScrubPosition::Wait(first_due_us)) = server.check_record("").scrub else { panic!("it waits at first") };
     let record = server.check_record("").encode();

@@ -79,6 +79,30 @@ impl Workload {
             self.operation(page);
             touched.push(page);
         }
+        self.finish(touched);
+    }
+
+    /// Appends one transaction that applies the same operations to each of some pages.
+    pub fn commit(&mut self, log: &FakeLog, pages: std::ops::Range<u64>, ops: &[RedoOp<'_>]) {
+        self.encoder.begin();
+        for (page_no, op) in pages.clone().flat_map(|page| ops.iter().map(move |op| (PageNo(page), op))) {
+            redo(self.pages.entry(page_no).or_insert_with(Page::unused), op).expect("the operation suits the page");
+            self.encoder.push(page_no, op);
+        }
+        self.finish(pages.map(PageNo).collect());
+        let (start, bytes, _) = self.encoder.take(Vec::new());
+        log.push(self.branch, Lsn(start.since(self.begin)), Epoch(1), Bytes::from(bytes));
+    }
+
+    /// Appends one transaction that gives a page one row: `text` and 1,500 bytes that do not compress.
+    pub fn write_row(&mut self, log: &FakeLog, page: u64, text: &str) {
+        let value: Vec<_> = text.bytes().chain((0..1500).map(|_| self.random.below(256) as u8)).collect();
+        let format = RedoOp::Format { level: 0, flags: 0, tree: TreeId(PageNo(1)), prefix: b"" };
+        let insert = RedoOp::Insert { slot: 0, entry: EntryBytes { suffix: b"k", value: &value, out_of_line: false } };
+        self.commit(log, page..page + 1, &[format, insert]);
+    }
+
+    fn finish(&mut self, touched: Vec<PageNo>) {
         self.commit_time_us += 100_000;
         let span = self.encoder.finish(self.commit_time_us);
         self.end = span.end_lsn;
@@ -104,6 +128,7 @@ impl Workload {
             _ if !page.is_slotted() => format,
             0 => RedoOp::image_of(&copy),
             1 => format,
+            13 => RedoOp::Free,
             2..=9 if slots > 0 => {
                 let slot = self.random.below(slots) as u16;
                 RedoOp::Update { slot, value: &value, out_of_line: false }

@@ -130,7 +130,7 @@ impl ReplacementNeeds {
     pub fn log_bytes_bound(&self) -> usize {
         4 * self.separator_bytes
             + 64 * self.leaves
-            + 16 * self.freed_pages
+            + 24 * self.freed_pages
             + 2 * BODY_BYTES * self.inner_pages.min(1 << 20) / 8
     }
 }

@@ -81,6 +81,11 @@ impl LayerName {
 /// Branch, shard and name of a layer: no other has the same.
 pub type LayerId = (BranchId, ShardId, LayerName);
 
+/// The level of a delta layer of pages that were new when it was flushed. Such layers do not overlap, so they are never merged.
+pub const APPENDED_LEVEL: u8 = u8::MAX;
+/// The level of an image from before a split, which also holds pages of other shards.
+pub const UNSPLIT_LEVEL: u8 = 0;
+
 /// A layer as its manifest lists it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LayerDescriptor {
@@ -92,7 +97,7 @@ pub struct LayerDescriptor {
     pub name: LayerName,
     /// What it holds. The pages of [`LayerKind::Times`] are its first and last commit time.
     pub kind: LayerKind,
-    /// 0 for what a flush wrote, higher for what compaction wrote.
+    /// 0 for what a flush wrote, higher for what compaction wrote. See also [`APPENDED_LEVEL`] and [`UNSPLIT_LEVEL`].
     pub level: u8,
     /// First page of its range.
     pub first_page: PageNo,

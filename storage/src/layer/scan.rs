@@ -1,4 +1,6 @@
-//! Reading a layer from front to back, as rewrites do: past the cache, about 1 MiB at a time.
+//! Reading a layer from front to back, as rewrites do: past the memory cache, about 1 MiB at a time.
+//!
+//! Ranges that the local disk has are read from there. Others are not put there.
 
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
@@ -25,6 +27,8 @@ pub struct LayerScan {
     end_block: usize,
     /// Fetched and not yet decoded: block and its stored bytes.
     fetched: VecDeque<(usize, Bytes)>,
+    /// The fetched blocks are from the local disk.
+    is_local: bool,
     entries: Option<Entries>,
     head: Option<EntrySpan>,
     /// The block that is next and has failed its checksum.
@@ -44,7 +48,20 @@ impl LayerScan {
         let fetched = VecDeque::new();
         let holes = index.holes.iter().filter_map(|hole| hole.within(&pages)?.seen_through(&layer)).collect();
         let (entries, head, damaged) = (None, None, None);
-        LayerScan { reader, layer, index, pages, next_block, end_block, fetched, entries, head, damaged, holes }
+        LayerScan {
+            reader,
+            layer,
+            index,
+            pages,
+            next_block,
+            end_block,
+            fetched,
+            is_local: false,
+            entries,
+            head,
+            damaged,
+            holes,
+        }
     }
 
     /// The holes that were met since the last call. These include all that begin below the page of the entry at hand, and all that
@@ -71,7 +88,7 @@ impl LayerScan {
             match self.damaged.take() {
                 Some((number, error)) => Box::pin(self.recover(number, error)).await?,
                 None if self.next_block == self.end_block => return Ok(()),
-                None => self.fetch().await?,
+                None => self.fetch(true).await?,
             }
         }
         Ok(())
@@ -108,6 +125,13 @@ impl LayerScan {
     /// Goes on with another copy of a damaged block, or past it.
     async fn recover(&mut self, number: usize, error: LayerError) -> Result<(), LayerError> {
         let block = self.index.blocks[number];
+        if let Some(disk) = self.reader.disk.as_ref().filter(|_| self.is_local) {
+            disk.forget(&self.layer.key(), block.range());
+            disk.count_repair();
+            self.fetched.clear();
+            self.next_block = number;
+            return self.fetch(false).await;
+        }
         let decode =
             |stored: &Bytes| self.reader.decode_block(&self.layer, &self.index, number, stored, BytesMut::new());
         let Some(raw) = self.reader.spare(&self.layer, block.range(), decode).await else {
@@ -132,11 +156,20 @@ impl LayerScan {
         Ok(self.head().map(entry))
     }
 
-    async fn fetch(&mut self) -> Result<(), LayerError> {
+    async fn fetch(&mut self, tries_disk: bool) -> Result<(), LayerError> {
         let index = self.index.clone();
         let (numbers, range) = request_of(&index, self.next_block..self.end_block);
         self.next_block = numbers.end;
-        match self.reader.stored_or_spare(&self.layer, range.clone()).await {
+        let local = match self.reader.disk.as_ref().filter(|_| tries_disk) {
+            Some(disk) => disk.peek(&self.layer.key(), self.layer.size_bytes, range.clone()).await,
+            None => None,
+        };
+        self.is_local = local.is_some();
+        let read = match local {
+            Some(bytes) => Ok(bytes),
+            None => self.reader.stored_or_spare(&self.layer, range.clone()).await,
+        };
+        match read {
             Ok(stored) => {
                 self.fetched
                     .extend(numbers.map(|number| (number, stored.slice(block_range(&index, number, range.start)))));

@@ -31,7 +31,7 @@ fn sample(layers: Vec<LayerDescriptor>, garbage: Vec<u64>) -> Manifest {
     let mut manifest = Manifest::empty(BranchId(7), ShardId(1), layout()).taken_over(Uuid::from_u128(42));
     manifest.durable_lsn = Lsn(900);
     manifest.horizon = Lsn(100);
-    manifest.layers = layers;
+    manifest.layers.extend(layers);
     manifest.recent_commits = (0..3).map(|n| Commit { lsn: Lsn(n * 10), time_us: n * 1000 }).collect();
     manifest.dropped_time_us = 77;
     manifest.garbage = garbage.into_iter().map(|sequence| LayerName { generation: Generation(2), sequence }).collect();
@@ -46,7 +46,8 @@ proptest! {
     ) {
         let manifest = sample(layers.into_iter().map(|(n, image, level)| layer(n, image, level)).collect(), garbage);
         prop_assert_eq!(Manifest::decode(&manifest.encode()), Ok(manifest.clone()));
-        prop_assert_eq!(decode_layers(&encode_layers(&manifest.layers)), Ok(manifest.layers));
+        let layers: Vec<_> = manifest.layers.into_iter().collect();
+        prop_assert_eq!(decode_layers(&encode_layers(&layers)), Ok(layers));
     }
 }
 

@@ -37,7 +37,8 @@ impl Page {
             PageKind::Overflow => self.check_overflow(),
             PageKind::Meta => crate::meta::check_meta(self),
             PageKind::FreeList => crate::meta::check_free_list(self),
-            PageKind::Unused => Ok(()),
+            PageKind::Free if bytes[HEADER_BYTES..].iter().any(|&byte| byte != 0) => broken("free page is not empty"),
+            PageKind::Free | PageKind::Unused => Ok(()),
         }
     }
 

@@ -2,7 +2,8 @@
 //!
 //! Every operation is a function of the page's bytes and its arguments, checks its arguments before the
 //! first change, and leaves a page on which [`Page::check`] succeeds. Room is made by compaction where it
-//! is needed, which is part of the operation and so needs no record of its own.
+//! is needed, which is part of the operation and so needs no record of its own. Bytes of removed entries
+//! are zeroed at once, so that a deleted value is only in older versions of its page.
 
 use std::cmp::Ordering;
 use std::ops::Range;
@@ -82,7 +83,7 @@ impl Page {
         if !self.is_slotted() || end > self.slot_count() {
             return Err(RedoError("entries to remove do not exist"));
         }
-        let dead: usize = (slot..end).map(|slot| self.entry_len(self.slot(slot))).sum();
+        let dead: usize = (slot..end).map(|slot| self.erase_entry(self.slot(slot))).sum();
         let (start, slots_end) = (self.slots_start(), self.slots_end());
         let bytes = self.bytes_mut();
         bytes.copy_within(start + SLOT_BYTES * end..slots_end, start + SLOT_BYTES * slot);
@@ -111,6 +112,7 @@ impl Page {
             let start = old.offset + ENTRY_HEADER_BYTES + old.tail_len();
             self.put_u16(old.offset, new_len | mark);
             self.bytes_mut()[start..start + new_len].copy_from_slice(value);
+            self.bytes_mut()[start + new_len..start + old_len].fill(0);
             self.put_u16(DEAD, self.dead_bytes() + old_len - new_len);
             return Ok(());
         }
@@ -125,7 +127,8 @@ impl Page {
         if entry_bytes > self.heap_start() - self.slots_end() {
             self.compact(Some(slot));
         } else {
-            self.put_u16(DEAD, self.dead_bytes() + self.entry_len(old));
+            let dead = self.erase_entry(old);
+            self.put_u16(DEAD, self.dead_bytes() + dead);
         }
         let offset = self.push_heap(entry);
         self.put_slot(slot, Slot { offset, ..old });
@@ -216,6 +219,13 @@ impl Page {
         let count = self.slot_count();
         self.put_u16(SLOTS, count + 1);
         self.put_slot(count, Slot { offset, suffix_len: entry.suffix.len(), head: head_of(entry.suffix) });
+    }
+
+    /// Zeroes an entry in the heap, and returns its length.
+    fn erase_entry(&mut self, slot: Slot) -> usize {
+        let len = self.entry_len(slot);
+        self.bytes_mut()[slot.offset..slot.offset + len].fill(0);
+        len
     }
 
     fn put_slot(&mut self, slot: usize, content: Slot) {

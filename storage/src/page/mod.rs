@@ -99,6 +99,8 @@ pub enum PageKind {
     Meta = 4,
     /// Page numbers free for use, chained.
     FreeList = 5,
+    /// A page whose number is on the free list. Its body is zero.
+    Free = 6,
 }
 
 impl PageKind {
@@ -111,6 +113,7 @@ impl PageKind {
             3 => Self::Overflow,
             4 => Self::Meta,
             5 => Self::FreeList,
+            6 => Self::Free,
             _ => return None,
         })
     }
@@ -196,6 +199,16 @@ impl Page {
         let mut opened = Self::unused();
         opened.load(bytes, branch, page)?;
         Ok(opened)
+    }
+
+    /// [`Page::open`] for the entry of an image layer, which [`image_entry`] has made.
+    pub fn open_image_entry(entry: &[u8], branch: BranchId, page: PageNo) -> Result<Box<Self>, PageDamage> {
+        if entry.len() != HEADER_BYTES {
+            return Self::open(entry, branch, page);
+        }
+        let mut sealed = [0; PAGE_SIZE_BYTES];
+        sealed[..HEADER_BYTES].copy_from_slice(entry);
+        Self::open(&sealed, branch, page)
     }
 
     /// The bytes with their checksum, for leaving memory.
@@ -307,6 +320,12 @@ impl fmt::Debug for Page {
             .field("slots", &self.u16_at(SLOTS))
             .finish_non_exhaustive()
     }
+}
+
+/// The bytes that an image layer stores of a sealed page: all of them, or the header of a free page.
+pub fn image_entry(sealed: &[u8]) -> &[u8] {
+    let is_free = sealed.len() == PAGE_SIZE_BYTES && sealed[KIND] == PageKind::Free as u8;
+    if is_free { &sealed[..HEADER_BYTES] } else { sealed }
 }
 
 /// Checks the length and the checksum of bytes that came in as `page` of `branch`.

@@ -129,7 +129,7 @@ fn touch_everything(page: &Page) {
         PageKind::Overflow => assert!(page.overflow_data().len() + 8 * page.overflow_pages().len() <= PAGE_SIZE_BYTES),
         PageKind::Meta => assert!(page.meta_pages().len() < PAGE_SIZE_BYTES),
         PageKind::FreeList => assert!(page.free_list_pages().len() < PAGE_SIZE_BYTES),
-        PageKind::Unused => {}
+        PageKind::Free | PageKind::Unused => {}
     }
 }
 

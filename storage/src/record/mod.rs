@@ -63,6 +63,8 @@ pub enum RedoOp<'a> {
     MetaRefill { next: Option<PageNo>, pages: PageRun<'a> },
     /// Makes a free-list page. Earlier content does not matter.
     FreeList { next: Option<PageNo>, pages: PageRun<'a> },
+    /// Erases a page whose number goes to the free list. Earlier content does not matter.
+    Free,
 }
 
 const FORMAT: u8 = 1;
@@ -82,6 +84,7 @@ const META_PUSH: u8 = 19;
 const META_SPILL: u8 = 20;
 const META_REFILL: u8 = 21;
 const FREE_LIST: u8 = 22;
+const FREE: u8 = 23;
 
 impl<'a> RedoOp<'a> {
     /// The image of a page, borrowed from it.
@@ -101,6 +104,7 @@ impl<'a> RedoOp<'a> {
                 | RedoOp::Overflow { .. }
                 | RedoOp::MetaFormat { .. }
                 | RedoOp::FreeList { .. }
+                | RedoOp::Free
         )
     }
 
@@ -197,6 +201,7 @@ impl<'a> RedoOp<'a> {
                 put_optional(out, next);
                 put_bytes(out, pages.encoded);
             }
+            RedoOp::Free => out.push(FREE),
         }
     }
 
@@ -248,6 +253,7 @@ impl<'a> RedoOp<'a> {
                 RedoOp::MetaRefill { next: take_optional(input)?, pages: PageRun { encoded: input.bytes()? } }
             }
             FREE_LIST => RedoOp::FreeList { next: take_optional(input)?, pages: PageRun { encoded: input.bytes()? } },
+            FREE => RedoOp::Free,
             _ => return Err(DecodeError("unknown operation")),
         })
     }
@@ -276,7 +282,14 @@ impl<'a> Record<'a> {
     /// turn out not to decode.
     pub fn bytes_initialize_page(bytes: &[u8]) -> bool {
         let mut input = Input::new(bytes);
-        input.varint().is_ok() && matches!(input.byte(), Ok(FORMAT | IMAGE | OVERFLOW | META_FORMAT | FREE_LIST))
+        input.varint().is_ok() && matches!(input.byte(), Ok(FORMAT | IMAGE | OVERFLOW | META_FORMAT | FREE_LIST | FREE))
+    }
+
+    /// Whether a record that stands alone is [`RedoOp::Free`].
+    #[inline]
+    pub fn bytes_free_page(bytes: &[u8]) -> bool {
+        let mut input = Input::new(bytes);
+        bytes.last() == Some(&FREE) && input.varint().is_ok() && matches!(input.byte(), Ok(FREE))
     }
 
     /// A record that stands alone, as layers keep them.

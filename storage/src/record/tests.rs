@@ -42,6 +42,7 @@ impl Owned {
             14 => RedoOp::MetaPush { pages: PageRun::new(&self.first) },
             15 => RedoOp::MetaSpill { head: PageNo(self.page) },
             16 => RedoOp::MetaRefill { next, pages: PageRun::new(&self.first) },
+            17 => RedoOp::Free,
             _ => RedoOp::FreeList { next, pages: PageRun::new(&self.first) },
         }
     }
@@ -66,7 +67,7 @@ fn operation() -> impl Strategy<Value = Owned> {
     });
     let page = prop_oneof![4 => 0_u64..20, 1 => any::<u64>()];
     let numbers = (number(), number(), number());
-    (0_u8..18, numbers, page, bytes(), bytes(), any::<bool>(), run).prop_map(
+    (0_u8..19, numbers, page, bytes(), bytes(), any::<bool>(), run).prop_map(
         |(kind, numbers, page, first, second, flag, (run, run_count))| Owned {
             kind,
             numbers: numbers.into(),
@@ -89,6 +90,7 @@ proptest! {
         let mut bytes = Vec::new();
         record.encode(&mut bytes);
         prop_assert_eq!(Record::bytes_initialize_page(&bytes), record.op.initializes_page());
+        prop_assert_eq!(Record::bytes_free_page(&bytes), record.op == RedoOp::Free);
         prop_assert_eq!(Record::decode_exact(&bytes), Ok(record));
         for end in 0..bytes.len() {
             prop_assert!(Record::decode_exact(&bytes[..end]).is_err(), "cut at {}", end);

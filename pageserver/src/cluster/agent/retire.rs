@@ -14,7 +14,7 @@
 use std::collections::{HashMap, HashSet};
 
 use storage::layer::{LayerDescriptor, shard_prefix};
-use storage::manifest::{Manifest, manifest_key};
+use storage::manifest::{Head, Manifest, manifest_key};
 use storage::{BranchId, Generation, Lsn, ShardId};
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -95,16 +95,16 @@ impl Agent {
         if !manifests.iter().all(|manifest| is_settled(snapshot, branch, manifest)) {
             return Ok(false);
         }
+        // A restore must not bring it back as it was before either step: from the first on, it holds no layers of its ancestors.
+        if !self.directory.is_archived(branch).await? {
+            return Ok(false);
+        }
         if !record.retired {
             let retire = |found: BranchRecord| match found.hidden {
                 true => BranchRecord { retired: true, name: branch.to_string(), ..found },
                 false => found,
             };
             return self.directory.change_branch(branch, &|found| Ok(found.map(retire))).await.map(|()| false);
-        }
-        // A restore must not bring it back as a branch that is served.
-        if !self.directory.is_archived(branch).await? {
-            return Ok(false);
         }
         let Some(history) = snapshot.branch_history(branch) else { return Ok(false) };
         if self.retirements.0.get(&branch).is_none_or(|progress| progress.collected.is_none()) {
@@ -136,7 +136,7 @@ impl Agent {
         let (store, key) = (self.host.store(), manifest_key(&shard_prefix(record.branch, shard)));
         let (found, first) = (store.read_versioned(&key).await?, self.host.first_generation());
         let empty = Manifest { horizon: Lsn::MAX, ..Manifest::empty(record.branch, shard, record.layout) };
-        let before = match found.as_ref().map(|found| Manifest::decode(&found.bytes)) {
+        let before = match found.as_ref().map(|found| Head::decode(&found.bytes).map(|head| head.manifest)) {
             Some(Ok(before)) if before.generation.timeline() > first.timeline() => {
                 return Err(DirectoryError::Refused(
                     "the database was restored, and this cluster is fenced".to_owned(),

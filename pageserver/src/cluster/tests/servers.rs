@@ -100,6 +100,10 @@ impl PageClient for Reached {
         self.host()?.commit_at(branch, moment).await
     }
 
+    async fn usage(&self, branch: BranchId, shard: ShardId) -> Result<crate::usage::ShardUsage, PageError> {
+        self.host()?.usage(branch, shard).await
+    }
+
     async fn status(&self, branch: BranchId) -> Result<PageServerStatus, PageError> {
         self.host()?.status(branch).await
     }
@@ -113,6 +117,7 @@ pub struct Cluster {
     hosts: Hosts,
     /// For servers that are started from now on.
     pub retention_bytes: u64,
+    pub split_bytes: u64,
     agents: HashMap<String, (watch::Sender<bool>, tokio::task::JoinHandle<()>)>,
 }
 
@@ -129,6 +134,7 @@ impl Cluster {
             metadata,
             hosts: Hosts::default(),
             retention_bytes: 1 << 30,
+            split_bytes: u64::MAX,
             agents: HashMap::new(),
         }
     }
@@ -139,6 +145,7 @@ impl Cluster {
         let descendants = RegisteredDescendants::new(self.directory.clone(), store);
         let mut config = PageServerConfig { descendants: Some(Arc::new(descendants)), ..config() };
         config.compaction.retention.bytes = self.retention_bytes;
+        config.split_bytes = self.split_bytes;
         let host = Arc::new(PageHost::new(config, self.fixture.store.clone(), self.fixture.log.clone()));
         self.hosts.lock().insert(id.to_owned(), host.clone());
         let identity = Identity { id: id.to_owned(), address: id.to_owned(), incarnation: Uuid::new_v4() };
@@ -259,7 +266,9 @@ async fn a_name_belongs_to_one_process() {
 async fn siblings_hold_the_log_of_a_branch_that_begins_later() {
     let mut fixture = Fixture::new(403, 40);
     let layout = ShardLayout::new(3, 1).expect("within the limits");
-    let host = PageHost::new(config(), fixture.store.clone(), fixture.log.clone());
+    // The parent's log is let go by the flush of its last batch.
+    let config = PageServerConfig { buffer_age: Duration::from_millis(100), ..config() };
+    let host = PageHost::new(config, fixture.store.clone(), fixture.log.clone());
     let parent = crate::branch_history::BranchHistory::root(BRANCH);
     for shard in layout.ids() {
         host.attach(&parent, shard, layout).await.expect("free");

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use storage::layer::shard_prefix;
 use storage::layout::ShardLayout;
-use storage::manifest::{Manifest, manifest_key};
+use storage::manifest::{Head, Manifest, manifest_key};
 use storage::object::{ObjectStore, RetryPolicy};
 use storage::{BranchId, Lsn, ShardId};
 use uuid::Uuid;
@@ -40,7 +40,7 @@ async fn is_split(cluster: &Cluster, branch: BranchId, shards: u32) {
         for shard in layout.ids() {
             let key = manifest_key(&shard_prefix(branch, shard));
             let found = cluster.fixture.store.read_versioned(&key).await.expect("readable");
-            let manifest = found.map(|found| Manifest::decode(&found.bytes).expect("sound"));
+            let manifest = found.map(|found| Head::decode(&found.bytes).expect("sound").manifest);
             if manifest.is_none_or(|manifest| manifest.layout != layout || manifest.generation.0 == 0) {
                 return false;
             }
@@ -170,4 +170,24 @@ async fn shards_split_twice_at_once_keep_their_history() {
             assert_eq!(begins, whole.durable_lsn, "shard {shard}, in the order {order:?}");
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn shards_split_by_themselves_as_they_grow_and_no_further() {
+    let mut cluster = Cluster::new(533, 1).await;
+    cluster.split_bytes = 200 << 10;
+    let client = cluster.client();
+    cluster.start("a");
+    wait_until_served(&client, BRANCH).await;
+    let mut shards = Vec::new();
+    for pages in [0..50, 50..300, 300..1000, 0..0] {
+        pages.for_each(|page| cluster.fixture.workload.write_row(&cluster.fixture.log, page, ""));
+        tokio::time::sleep(Duration::from_secs(100)).await;
+        shards.push(cluster.directory.load().await.expect("readable").branches[&BRANCH].layout.shards());
+        cluster.fixture.check(&client, 50).await;
+    }
+    // 1.5 MB in the end, in 8 MB of page numbers.
+    assert!(shards[0] == 1 && shards[1] > 1 && (8..=64).contains(&shards[2]) && shards[3] == shards[2], "{shards:?}");
+    let usage = crate::client::PageClient::usage(&client, BRANCH, ShardId(0)).await.expect("served");
+    assert!(usage.present_bytes > 0 && usage.own_bytes == usage.present_bytes + usage.history_bytes, "{usage:?}");
 }

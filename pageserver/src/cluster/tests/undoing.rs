@@ -9,9 +9,8 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use logstore::client::{LogError, MetadataClient, MetadataSnapshot, MetadataValue, SwapOutcome};
 use parking_lot::Mutex;
-use storage::layer::shard_prefix;
 use storage::layout::ShardLayout;
-use storage::manifest::{Manifest, manifest_key};
+use storage::manifest::StoredManifest;
 use storage::{BranchId, Generation, Lsn, ShardId};
 
 use super::servers::{Cluster, Metadata, wait_until_served};
@@ -253,12 +252,12 @@ async fn no_branch_begins_with_history_that_a_new_owner_drops() {
     let (early, _) = fixture.workload.last_commit();
     new.attach(&BranchHistory::root(BRANCH), ShardId(0), layout).await.expect("taken over");
     // As far as there are newer images history can go.
-    let key = manifest_key(&shard_prefix(BRANCH, ShardId(0)));
+    let stored = StoredManifest::new(&fixture.store, BRANCH, ShardId(0));
     loop {
         fixture.workload.run(&fixture.log, 50);
         fixture.check(&*new, 10).await;
-        let manifest = Manifest::decode(&fixture.store.get(&key).await.expect("readable")).expect("sound");
-        if plan_garbage(&manifest, manifest.durable_lsn).is_some_and(|garbage| garbage.horizon > early) {
+        let manifest = stored.read(None).await.expect("sound").expect("attached").manifest;
+        if plan_garbage(&manifest, manifest.durable_lsn, Lsn::ZERO).is_some_and(|garbage| garbage.horizon > early) {
             break;
         }
     }

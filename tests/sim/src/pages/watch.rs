@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use storage::layer::LayerName;
 use storage::layout::ShardLayout;
-use storage::manifest::Manifest;
+use storage::manifest::{Head, Manifest};
 use storage::{BranchId, Lsn, ShardId};
 
 use crate::world::MAIN;
@@ -17,6 +17,8 @@ pub struct StoreWatch {
     /// Checksum of every object that ever was, by key.
     written: BTreeMap<String, u32>,
     present: BTreeSet<String>,
+    /// Parts of manifests, by key.
+    parts: BTreeMap<String, Bytes>,
     manifests: BTreeMap<(BranchId, ShardId), Manifest>,
     /// When keys came and went.
     changes: Vec<(u64, String, bool)>,
@@ -37,6 +39,8 @@ enum Key {
     /// Marks the store as that of one page service. It is written once and never deleted.
     Identity,
     Manifest(BranchId, ShardId),
+    /// A kept version of a manifest.
+    Version,
     Layer(BranchId, ShardId, LayerName),
 }
 
@@ -47,6 +51,7 @@ fn parse(key: &str) -> Key {
         ["branches", branch, "shards", shard, "manifest"] => {
             Key::Manifest(BranchId(number(branch)), ShardId(number(shard)))
         }
+        ["branches", _, "shards", _, "manifest-versions", _] => Key::Version,
         ["branches", branch, "shards", shard, "layers", name] => {
             let name = LayerName::parse(name).unwrap_or_else(|| panic!("object {key:?} is no layer"));
             Key::Layer(BranchId(number(branch)), ShardId(number(shard)), name)
@@ -63,6 +68,7 @@ impl StoreWatch {
             shards,
             written: BTreeMap::new(),
             present: BTreeSet::new(),
+            parts: BTreeMap::new(),
             manifests: BTreeMap::new(),
             changes: Vec::new(),
             made: BTreeSet::from([MAIN]),
@@ -80,12 +86,17 @@ impl StoreWatch {
             self.changes.push((now, key.to_owned(), true));
         }
         match parse(key) {
-            Key::Archive | Key::Identity => {}
+            Key::Archive | Key::Identity | Key::Version => {}
             Key::Manifest(branch, shard) => {
-                let manifest = Manifest::decode(bytes).unwrap_or_else(|error| panic!("{key} at {now}: {error}"));
+                let head = Head::decode(bytes).unwrap_or_else(|error| panic!("{key} at {now}: {error}"));
+                let parts: Vec<_> = head.missing_parts(None).iter().map(|key| self.parts[key].clone()).collect();
+                let manifest = head.complete(None, &parts).unwrap_or_else(|error| panic!("{key} at {now}: {error}"));
                 self.manifest(branch, shard, manifest);
             }
-            Key::Layer(..) => {
+            Key::Layer(.., name) => {
+                if name.sequence >= pageserver::owner::FIRST_PART {
+                    self.parts.insert(key.to_owned(), bytes.clone());
+                }
                 assert!(before.is_none_or(|before| before == crc), "{key}: written twice, with other bytes");
             }
         }
@@ -141,7 +152,7 @@ impl StoreWatch {
     /// An object is about to be deleted.
     pub fn delete(&mut self, now: u64, key: &str) {
         match parse(key) {
-            Key::Archive => {}
+            Key::Archive | Key::Version => {}
             Key::Identity => panic!("{key}, which tells the store from others, is deleted"),
             Key::Manifest(branch, shard) => {
                 assert!(!self.is_kept(branch), "the manifest of branch {branch} shard {shard} is deleted");
@@ -149,7 +160,9 @@ impl StoreWatch {
             }
             Key::Layer(branch, shard, name) => {
                 for (&(of, _), manifest) in &self.manifests {
-                    let names = manifest.layers.iter().any(|layer| layer.id() == (branch, shard, name));
+                    let is_own = (of, manifest.shard) == (branch, shard);
+                    let names = manifest.layers.iter().any(|layer| layer.id() == (branch, shard, name))
+                        || (is_own && manifest.layers.part_names().any(|part| part == name));
                     assert!(!names || !self.is_kept(of), "{key} is deleted, which branch {of} still needs");
                 }
                 self.deleted += 1;

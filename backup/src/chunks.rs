@@ -1,0 +1,68 @@
+//! Large descriptors as chunks that backups share, so that a backup writes what has changed and not a list of everything.
+//!
+//! The chunks' bounds depend on their contents (FastCDC; Xia et al., USENIX ATC 2016), so a change of the descriptor changes only
+//! the chunks around it. A chunk is named by its SHA-256. The descriptor's own object then is a frame of one part: these hashes.
+//! The object of a chunk holds it twice, because its loss would be that of many backups.
+
+use std::collections::HashSet;
+
+use bytes::Bytes;
+use fastcdc::v2020::FastCDC;
+use sha2::{Digest, Sha256};
+use storage::object::ObjectStore;
+
+use crate::copy::{SMALL_REQUESTS, concurrently};
+use crate::descriptor::{frame, unframe};
+use crate::error::BackupError;
+
+/// The least, the mean and the greatest size of a chunk. A descriptor up to the greatest is stored whole.
+const CHUNK_BYTES: [usize; 3] = [16 << 10, 64 << 10, 256 << 10];
+const HASH_BYTES: usize = 32;
+
+fn chunk_key(hash: &[u8]) -> String {
+    hash.iter().fold("backup/descriptors/chunks/".to_owned(), |key, byte| format!("{key}{byte:02x}"))
+}
+
+/// Stores a descriptor, which is a frame of several parts, under `key`. Chunks whose keys are in `stored` are not written again.
+/// Returns the keys of its chunks.
+pub(crate) async fn write(
+    store: &ObjectStore,
+    key: &str,
+    descriptor: Bytes,
+    stored: &HashSet<String>,
+) -> Result<HashSet<String>, BackupError> {
+    let [least, mean, greatest] = CHUNK_BYTES;
+    if descriptor.len() <= greatest {
+        store.put(key, descriptor).await?;
+        return Ok(HashSet::new());
+    }
+    let (mut hashes, mut keys, mut writes) = (Vec::new(), HashSet::new(), Vec::new());
+    for chunk in FastCDC::new(&descriptor, least, mean, greatest) {
+        let bytes = descriptor.slice(chunk.offset..chunk.offset + chunk.length);
+        let hash = Sha256::digest(&bytes);
+        hashes.extend_from_slice(&hash);
+        let key = chunk_key(&hash);
+        if keys.insert(key.clone()) && !stored.contains(&key) {
+            writes.push(async move { Ok(store.put(&key, bytes.repeat(2).into()).await?) });
+        }
+    }
+    concurrently(SMALL_REQUESTS, writes).await?;
+    store.put(key, frame(key, [hashes.into()])).await?;
+    Ok(keys)
+}
+
+/// The descriptor that [`write()`] has stored, and the keys of its chunks.
+pub(crate) async fn read(store: &ObjectStore, key: &str) -> Result<(Bytes, HashSet<String>), BackupError> {
+    let object = store.get(key).await?;
+    let [hashes] = &unframe(key, object.clone())?[..] else { return Ok((object, HashSet::new())) };
+    let chunks = concurrently(SMALL_REQUESTS, hashes.chunks(HASH_BYTES).map(|hash| read_chunk(store, hash)).collect());
+    Ok((chunks.await?.concat().into(), hashes.chunks(HASH_BYTES).map(chunk_key).collect()))
+}
+
+async fn read_chunk(store: &ObjectStore, hash: &[u8]) -> Result<Bytes, BackupError> {
+    let key = chunk_key(hash);
+    let mut first = store.get(&key).await?;
+    let second = first.split_off(first.len() / 2);
+    let sound = [first, second].into_iter().find(|bytes| Sha256::digest(bytes)[..] == *hash);
+    sound.ok_or_else(|| BackupError::damaged(&key, "it fails its checksum"))
+}

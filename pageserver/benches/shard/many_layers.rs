@@ -1,0 +1,136 @@
+//! Page reads and flushes in a shard of 100,000 small layers, against one of 100. The object store is in memory, so that its cost
+//! hides nothing.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use pageserver::client::{GetPage, Priority};
+use pageserver::layer_map::LayerMap;
+use pageserver::{PageServer, PageServerConfig};
+use storage::batch::{BatchEncoder, MIN_PART_BYTES};
+use storage::layer::format::LayerIdentity;
+use storage::layer::{LayerDescriptor, LayerKind, LayerName, RunSettings, RunWriter, shard_prefix};
+use storage::layout::ShardLayout;
+use storage::manifest::{Manifest, manifest_key};
+use storage::object::{ObjectStore, RetryPolicy};
+use storage::page::Page;
+use storage::record::{Record, RedoOp};
+use storage::redo::redo;
+use storage::{Generation, Lsn, PageNo, ShardId, TreeId};
+
+use super::log::FileLog;
+use super::meters::cpu_seconds;
+use super::workload::Random;
+use super::{BRANCH, config};
+
+const FORMAT: RedoOp<'static> = RedoOp::Format { level: 0, flags: 0, tree: TreeId(PageNo(1)), prefix: b"" };
+const READS: u64 = 100_000;
+const FLUSHES: u64 = 2_000;
+
+/// A layer of one page.
+async fn layer(
+    store: &ObjectStore,
+    sequence: u64,
+    page: PageNo,
+    (start_lsn, end_lsn): (Lsn, Lsn),
+) -> Vec<LayerDescriptor> {
+    let (mut kind, mut bytes) = (LayerKind::Delta, Vec::new());
+    if start_lsn == end_lsn {
+        let mut image = Page::unused();
+        redo(&mut image, &FORMAT).expect("any page can be formatted");
+        image.set_lsn(end_lsn);
+        image.seal_into(BRANCH, page, &mut bytes);
+        kind = LayerKind::Image;
+    } else {
+        Record { page, op: FORMAT }.encode(&mut bytes);
+    }
+    let identity = LayerIdentity { branch: BRANCH, kind, start_lsn, end_lsn };
+    let settings =
+        RunSettings { shard: ShardId(0), identity, level: 1, pages: page..=page, layer_target_bytes: u64::MAX };
+    let mut writer = RunWriter::new(store, settings, || LayerName { generation: Generation(0), sequence });
+    writer.push(page, end_lsn, &bytes).await.expect("written");
+    writer.finish().await.expect("written")
+}
+
+/// For each page an image, a layer of records, another one, and a newer image, all at LSNs of their own.
+async fn history(store: &ObjectStore, pages: u64) -> Manifest {
+    let mut manifest = Manifest::empty(BRANCH, ShardId(0), ShardLayout::SINGLE);
+    for page in 0..pages {
+        let [first, second, third] = [0, 1, 2].map(|round| Lsn(1 + round * pages + page));
+        for (number, lsns) in (0..).zip([(first, first), (first, second), (second, third), (third, third)]) {
+            manifest.layers.extend(layer(store, 4 * page + number, PageNo(page), lsns).await);
+        }
+    }
+    manifest.durable_lsn = Lsn(3 * pages);
+    store.put(&manifest_key(&shard_prefix(BRANCH, ShardId(0))), manifest.encode()).await.expect("written");
+    manifest
+}
+
+/// CPU microseconds of a read of the newest state, of a read of an old state, and of a flush with its share of the merges.
+async fn measure(directory: &Path, layers: u64) -> [f64; 3] {
+    let (store, pages, mut random) = (ObjectStore::memory(RetryPolicy::none()), layers / 4, Random(1));
+    let manifest = history(&store, pages).await;
+    let began = cpu_seconds();
+    drop(LayerMap::new(&manifest));
+    println!("{layers} layers: a new layer map, as after new images, takes {:.1} ms", (cpu_seconds() - began) * 1e3);
+
+    let log = Arc::new(FileLog::create(&directory.join(format!("log-{layers}"))));
+    log.push(Lsn::ZERO, &vec![0; manifest.durable_lsn.0 as usize]);
+    let mut encoder = BatchEncoder::new(manifest.durable_lsn, MIN_PART_BYTES);
+    let commit = |number: u64| {
+        encoder.begin();
+        (0..20).for_each(|_| encoder.push(PageNo(random.below(pages)), &FORMAT));
+        let end = encoder.finish(number).end_lsn;
+        let (start, bytes, _) = encoder.take(Vec::new());
+        log.push(start, &bytes);
+        end
+    };
+    let ends: Vec<_> = (0..=FLUSHES).map(commit).collect();
+    // Each commit is flushed, no image is ever due, and no read is answered from the cache of pages.
+    let mut config = PageServerConfig { buffer_bytes: 1, page_cache_bytes: 0, ..config() };
+    config.compaction.run_trigger = usize::MAX;
+    let server = PageServer::start(config, store, log.clone()).await.expect("starts");
+    let flush = async |end: Lsn| {
+        log.end_at(end);
+        while server.manifest().await.durable_lsn < end {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+    };
+    // The first change stores the manifest in parts.
+    flush(ends[0]).await;
+
+    let client = server.client();
+    let mut read = async |at: Lsn| {
+        let mut began = 0.0;
+        // The first half loads indexes and blocks.
+        for number in 0..2 * READS {
+            began = if number == READS { cpu_seconds() } else { began };
+            let request = GetPage {
+                page: PageNo(random.below(pages)),
+                at,
+                not_modified_since: at,
+                priority: Priority::Foreground,
+            };
+            client.get_pages(BRANCH, &[request]).await.remove(0).expect("a page");
+        }
+        (cpu_seconds() - began) * 1e6 / READS as f64
+    };
+    let reads = [read(manifest.durable_lsn).await, read(Lsn(2 * pages)).await];
+    let began = cpu_seconds();
+    for end in &ends[1..] {
+        flush(*end).await;
+    }
+    let flushes = (cpu_seconds() - began) * 1e6 / FLUSHES as f64;
+    server.shutdown().await;
+    [reads[0], reads[1], flushes]
+}
+
+pub async fn run(directory: &Path) {
+    let (few, many) = (measure(directory, 100).await, measure(directory, 100_000).await);
+    println!("{:<28}{:>12}{:>16}{:>8}", "CPU µs", "100 layers", "100,000 layers", "ratio");
+    for (number, name) in ["read of the newest state", "read of an old state", "flush, with merges"].iter().enumerate()
+    {
+        println!("{name:<28}{:>12.1}{:>16.1}{:>8.2}", few[number], many[number], many[number] / few[number]);
+    }
+}

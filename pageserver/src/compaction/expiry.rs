@@ -1,0 +1,158 @@
+//! Expiry: the rewrites that remove all history below a *cutoff* from the layers.
+//!
+//! Garbage collection drops whole layers, and only those that newer images happen to cover. So it keeps a dropped table, or the old
+//! versions of a page that is seldom written, for an unbounded time. A pass of the expiry bounds that time:
+//!
+//! 1. The horizon advances to the cutoff.
+//! 2. Each tile with records at or below the cutoff gets an image there. Tiles without such records are not read.
+//! 3. Delta layers that begin below the cutoff are dropped, or rewritten without those records.
+//!
+//! The cutoff follows the retention window in steps, and is a function of the clock alone. So a pass that a restart or a move has
+//! interrupted goes on without any stored state.
+
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+
+use storage::layer::{LayerDescriptor, LayerError, LayerKind, LayerReader, UNSPLIT_LEVEL};
+use storage::manifest::Manifest;
+use storage::{Lsn, PageNo};
+
+use super::plan::{ALL_PAGES, Job, JobKind, floors, image_job_at, runs_of};
+use super::tiling::{Tile, Tiling};
+use super::{CompactionSettings, Retention};
+
+/// Passes in the length of a window. History outlasts the window by at most one step, and a tile that is written all the time is
+/// rewritten once in each.
+pub(crate) const STEPS: u64 = 8;
+/// The shortest step, and the least age of a cutoff, in microseconds. Older snapshots have leases.
+const MIN_STEP_US: u64 = 5_000_000;
+/// Tiles of one job. Each may add runs, and each run takes memory.
+const MAX_JOB_TILES: usize = 64;
+/// A tile is small if its image has less than this part (1/n) of a layer's target size.
+const SMALL_TILE: u64 = 8;
+
+impl Retention {
+    /// The time between two passes, in microseconds.
+    pub fn step_us(&self) -> u64 {
+        (self.time_us / STEPS).max(MIN_STEP_US)
+    }
+
+    /// The age of the cutoff in microseconds. `phase` moves the steps, so that shards do not begin their passes together.
+    pub fn cutoff_age_us(&self, now_us: u64, phase: u64) -> u64 {
+        let (window_us, step_us) = (self.time_us.max(MIN_STEP_US), self.step_us());
+        window_us.saturating_add(now_us.saturating_sub(window_us).wrapping_add(phase % step_us) % step_us)
+    }
+
+    /// The highest cutoff that the distance in the log allows.
+    pub fn cutoff_by_bytes(&self, durable_lsn: Lsn) -> Lsn {
+        let kept_from = durable_lsn.0.saturating_sub(self.bytes);
+        Lsn(kept_from - kept_from % (self.bytes / STEPS).max(1))
+    }
+}
+
+/// The delta layers that may have records at or below `cutoff`.
+pub fn expired_layers(manifest: &Manifest, cutoff: Lsn) -> impl Iterator<Item = &LayerDescriptor> {
+    manifest.layers.iter().filter(move |layer| layer.kind == LayerKind::Delta && layer.start_lsn < cutoff)
+}
+
+/// Whether a tile's image is older than `cutoff` and holds more than the tile's own pages: older versions of other tiles' pages, or
+/// pages of another shard.
+fn holds_too_much(tile: &Tile, cutoff: Lsn) -> bool {
+    tile.image.as_ref().is_some_and(|image| {
+        let is_partly_covered = (image.first_page, image.last_page) != (tile.first_page, tile.last_page);
+        image.end_lsn < cutoff && (is_partly_covered || image.level == UNSPLIT_LEVEL)
+    })
+}
+
+/// Whether a pass up to `cutoff` has anything to do.
+pub fn has_expired_history(manifest: &Manifest, cutoff: Lsn) -> bool {
+    manifest.horizon < cutoff
+        || expired_layers(manifest, cutoff).next().is_some()
+        || Tiling::new(&manifest.layers, manifest.horizon).tiles().iter().any(|tile| holds_too_much(tile, cutoff))
+}
+
+/// The page ranges that need an image at `cutoff`, which is at or below the horizon, in ascending order. Reads the expired layers,
+/// as far as their tiles are not known to need one.
+pub async fn stale_ranges(
+    reader: &LayerReader,
+    manifest: &Manifest,
+    cutoff: Lsn,
+    settings: &CompactionSettings,
+) -> Result<Vec<RangeInclusive<PageNo>>, LayerError> {
+    let tiling = Tiling::new(&manifest.layers, manifest.horizon);
+    let tiles = tiling.tiles();
+    let mut stale: BTreeSet<usize> = (0..tiles.len()).filter(|at| holds_too_much(&tiles[*at], cutoff)).collect();
+    let layers: Vec<_> = expired_layers(manifest, cutoff).collect();
+    for layer in layers {
+        let up_to = layer.visible_lsn.min(cutoff);
+        let is_open = |at: &usize| tiles[*at].lsn() < Some(up_to) && !stale.contains(at);
+        let spanned = tiling.position(layer.first_page)..=tiling.position(layer.last_page);
+        let open: Vec<_> = spanned.filter(is_open).collect();
+        let (Some(first), Some(last)) = (open.first(), open.last()) else { continue };
+        let mut scan = reader.scan(layer, tiles[*first].first_page..=tiles[*last].last_page).await?;
+        let mut left = open.len();
+        while left > 0 {
+            scan.advance().await?;
+            let Some((page, lsn, _)) = scan.head() else { break };
+            let at = tiling.position(page);
+            let is_uncovered = lsn <= up_to && tiles[at].lsn() < Some(lsn);
+            left -= usize::from(is_uncovered && manifest.layout.shard_of(page) == manifest.shard && stale.insert(at));
+        }
+        // A hole may hide such records. An image must take it over before the layer is dropped.
+        for hole in scan.take_holes().into_iter().filter(|hole| hole.start_lsn < up_to) {
+            let spanned = tiling.position(hole.first_page)..=tiling.position(hole.last_page);
+            stale.extend(spanned.filter(|at| tiles[*at].lsn() < Some(hole.end_lsn.min(up_to))));
+        }
+    }
+    // Small neighbours are rewritten along, so that the number of images follows their size.
+    let is_small = |tile: &Tile| {
+        tile.lsn().is_some_and(|lsn| lsn < cutoff) && tile.image_bytes() < settings.layer_target_bytes / SMALL_TILE
+    };
+    for (at, tile) in tiles.iter().enumerate().skip(1) {
+        stale.extend((stale.contains(&(at - 1)) && is_small(tile)).then_some(at));
+    }
+    for at in (1..tiles.len()).rev() {
+        stale.extend((stale.contains(&at) && is_small(&tiles[at - 1])).then_some(at - 1));
+    }
+    Ok(stale.into_iter().map(|at| tiles[at].first_page..=tiles[at].last_page).collect())
+}
+
+/// The next job that makes images at `cutoff` for ranges of [`stale_ranges`]; none if all their pages have images there or later.
+pub fn plan_expiry_images(
+    manifest: &Manifest,
+    cutoff: Lsn,
+    stale: &[RangeInclusive<PageNo>],
+    settings: &CompactionSettings,
+) -> Option<Job> {
+    let is_due = |tile: &&Tile| {
+        let next = stale.get(stale.partition_point(|range| *range.end() < tile.first_page));
+        tile.lsn() < Some(cutoff) && next.is_some_and(|range| *range.start() <= tile.last_page)
+    };
+    let tiling = Tiling::new(&manifest.layers, manifest.horizon);
+    let mut bytes = 0;
+    let has_room = |tile: &&Tile| {
+        let is_first = bytes == 0;
+        bytes += tile.image_bytes();
+        is_first || bytes <= settings.image_job_bytes
+    };
+    let due = tiling.tiles().iter().skip_while(|tile| !is_due(tile)).take_while(is_due);
+    image_job_at(manifest, due.take(MAX_JOB_TILES).take_while(has_room).cloned().collect(), cutoff)
+}
+
+/// The job that rewrites one run without its records at or below `cutoff`, all of which images must cover. Layers for which
+/// `is_busy` holds are left out.
+pub fn plan_trim(manifest: &Manifest, cutoff: Lsn, is_busy: impl Fn(&LayerDescriptor) -> bool) -> Option<Job> {
+    let straddling = expired_layers(manifest, cutoff).filter(|layer| layer.visible_lsn > cutoff && !is_busy(layer));
+    let run = runs_of(straddling).into_iter().next()?;
+    Some(Job {
+        kind: JobKind::Merge,
+        pages: ALL_PAGES,
+        base: Vec::new(),
+        floors: floors(Tiling::new(&manifest.layers, manifest.horizon).tiles()),
+        holds: (manifest.shard, manifest.layout),
+        start_lsn: cutoff,
+        end_lsn: run[0].visible_lsn,
+        level: run.iter().map(|layer| layer.level).max()?,
+        runs: vec![run],
+    })
+}

@@ -1,0 +1,225 @@
+//! The layer map: an index of a manifest's layers by page and LSN. Pure.
+//!
+//! The newest state of a page is in its tile's image and in the *live* runs, which are few. Flushes and merges change only those
+//! runs, so the next map shares all else with the one before. Reads of older states use an index that is built when the first one
+//! comes. A lookup takes logarithmic time in both cases.
+
+mod interval_index;
+#[cfg(test)]
+mod tests;
+
+use std::collections::HashSet;
+use std::sync::{Arc, OnceLock};
+
+use storage::layer::{APPENDED_LEVEL, LayerDescriptor, LayerKind};
+use storage::layout::ShardLayout;
+use storage::manifest::{LayerSet, Manifest};
+use storage::{Lsn, PageNo, ShardId};
+
+use self::interval_index::IntervalIndex;
+use crate::compaction::{Tiling, runs_of};
+
+/// See the module. Immutable: a change makes a new one.
+#[derive(Clone, Debug)]
+pub struct LayerMap {
+    layers: LayerSet,
+    settled: Arc<Settled>,
+    /// Oldest first.
+    live: Vec<Arc<Run>>,
+    /// In the order of the log.
+    times: Arc<[LayerDescriptor]>,
+    holds: (ShardId, ShardLayout),
+    durable_lsn: Lsn,
+    horizon: Lsn,
+}
+
+/// The images, and the delta layers that only reads of older states need.
+#[derive(Debug)]
+struct Settled {
+    /// Has these layers, among others.
+    layers: LayerSet,
+    tiling: Tiling,
+    /// The image of each tile.
+    images: Vec<Option<Arc<LayerDescriptor>>>,
+    history: OnceLock<History>,
+}
+
+#[derive(Debug)]
+struct History {
+    images: IntervalIndex,
+    deltas: IntervalIndex,
+}
+
+/// Delta layers of one LSN range without a page in common.
+#[derive(Debug)]
+pub struct Run {
+    /// In page order; at least one.
+    pub layers: Vec<Arc<LayerDescriptor>>,
+    /// Their size.
+    pub bytes: u64,
+    /// Their highest level.
+    pub level: u8,
+}
+
+impl Run {
+    fn new(layers: Vec<LayerDescriptor>) -> Arc<Run> {
+        let bytes = layers.iter().map(|layer| layer.size_bytes).sum();
+        let level = layers.iter().map(|layer| layer.level).max().unwrap_or(0);
+        Arc::new(Run { layers: layers.into_iter().map(Arc::new).collect(), bytes, level })
+    }
+
+    /// Its records lie above the first LSN, and at or below the second.
+    pub fn lsns(&self) -> (Lsn, Lsn) {
+        (self.layers[0].start_lsn, self.layers[0].visible_lsn)
+    }
+
+    fn covering(&self, page: PageNo) -> Option<&Arc<LayerDescriptor>> {
+        self.layers.get(self.layers.partition_point(|layer| layer.last_page < page)).filter(|layer| layer.covers(page))
+    }
+}
+
+/// What has to be read for a page.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ReadPlan {
+    /// The page as of this layer's LSN, or no page at all.
+    pub image: Option<Arc<LayerDescriptor>>,
+    /// What is at hand takes the place of an image.
+    pub from_known: bool,
+    /// Records after that, oldest layer first.
+    pub deltas: Vec<Arc<LayerDescriptor>>,
+}
+
+impl Settled {
+    fn is_live(&self, layer: &LayerDescriptor) -> bool {
+        layer.kind == LayerKind::Delta && self.tiling.needs(layer)
+    }
+
+    fn history(&self) -> &History {
+        self.history.get_or_init(|| {
+            let of_kind = |kind| self.layers.iter().filter(move |layer| layer.kind == kind && !self.is_live(layer));
+            History {
+                images: IntervalIndex::new(of_kind(LayerKind::Image)),
+                deltas: IntervalIndex::new(of_kind(LayerKind::Delta)),
+            }
+        })
+    }
+}
+
+impl LayerMap {
+    /// Of a manifest. Takes O(n log n) for n layers.
+    pub fn new(manifest: &Manifest) -> LayerMap {
+        let tiling = Tiling::new(&manifest.layers, Lsn::MAX);
+        let images = tiling.tiles().iter().map(|tile| tile.image.clone().map(Arc::new)).collect();
+        let settled = Settled { layers: manifest.layers.clone(), tiling, images, history: OnceLock::new() };
+        let live = runs_of(manifest.layers.iter().filter(|layer| settled.is_live(layer)));
+        LayerMap {
+            layers: manifest.layers.clone(),
+            settled: Arc::new(settled),
+            live: live.into_iter().map(Run::new).collect(),
+            times: manifest.time_layers().into(),
+            holds: (manifest.shard, manifest.layout),
+            durable_lsn: manifest.durable_lsn,
+            horizon: manifest.horizon,
+        }
+    }
+
+    /// Of a later manifest of the same shard. After a flush or a merge this takes time in proportion to the change.
+    #[must_use]
+    pub fn updated(&self, manifest: &Manifest) -> LayerMap {
+        let is_time = |layer: &&LayerDescriptor| layer.kind == LayerKind::Times;
+        let (added, removed) = manifest.layers.changes_since(&self.layers);
+        let (added_times, added): (Vec<_>, Vec<_>) = added.into_iter().partition(is_time);
+        let (removed_times, removed): (Vec<_>, Vec<_>) = removed.into_iter().partition(is_time);
+        let gone: HashSet<_> = removed.iter().chain(&removed_times).map(|layer| layer.id()).collect();
+        let is_gone = |run: &Arc<Run>| run.layers.iter().all(|layer| gone.contains(&layer.id()));
+        let (replaced, mut live): (Vec<_>, Vec<_>) = self.live.iter().cloned().partition(is_gone);
+        let replaced: usize = replaced.iter().map(|run| run.layers.len()).sum();
+        if replaced != removed.len() || !added.iter().all(|layer| self.settled.is_live(layer)) {
+            return LayerMap::new(manifest);
+        }
+        live.extend(runs_of(added).into_iter().map(Run::new));
+        live.sort_by_key(|run| run.lsns());
+        let mut times = self.times.clone();
+        if !added_times.is_empty() || !removed_times.is_empty() {
+            let kept = self.times.iter().filter(|layer| !gone.contains(&layer.id()));
+            let mut layers: Vec<_> = kept.chain(added_times).cloned().collect();
+            layers.sort_by_key(|layer| layer.start_lsn);
+            times = layers.into();
+        }
+        LayerMap {
+            layers: manifest.layers.clone(),
+            settled: self.settled.clone(),
+            live,
+            times,
+            holds: (manifest.shard, manifest.layout),
+            durable_lsn: manifest.durable_lsn,
+            horizon: manifest.horizon,
+        }
+    }
+
+    /// Everything at or below is in the layers.
+    pub fn durable_lsn(&self) -> Lsn {
+        self.durable_lsn
+    }
+
+    /// Oldest LSN that can be answered.
+    pub fn horizon(&self) -> Lsn {
+        self.horizon
+    }
+
+    /// The shard, and how pages are distributed.
+    pub fn holds(&self) -> (ShardId, ShardLayout) {
+        self.holds
+    }
+
+    /// All layers.
+    pub fn all(&self) -> &LayerSet {
+        &self.layers
+    }
+
+    /// The time layers, in the order of the log.
+    pub fn times(&self) -> &[LayerDescriptor] {
+        &self.times
+    }
+
+    /// The newest image of each page.
+    pub fn tiling(&self) -> &Tiling {
+        &self.settled.tiling
+    }
+
+    /// The runs that reading the newest state of some page takes, oldest first.
+    pub fn live_runs(&self) -> &[Arc<Run>] {
+        &self.live
+    }
+
+    /// The live runs that merges deal with: all but those of appended pages.
+    pub fn mergeable_runs(&self) -> Vec<&Run> {
+        self.live.iter().map(|run| &**run).filter(|run| run.level != APPENDED_LEVEL).collect()
+    }
+
+    /// A page above those of all live runs and of all images but the last one.
+    pub fn frontier(&self) -> PageNo {
+        let ends =
+            self.live.iter().filter_map(|run| run.layers.last()).map(|layer| layer.last_page.0.saturating_add(1));
+        PageNo(ends.chain(self.tiling().tiles().last().map(|tile| tile.first_page.0)).max().unwrap_or(0))
+    }
+
+    /// Layers to read for `page` as of `at`. What is known of it as of `known` serves as the base if no newer image
+    /// does: records between the two may be gone, and would be more to read in any case.
+    pub fn plan(&self, page: PageNo, at: Lsn, known: Option<Lsn>) -> ReadPlan {
+        let newest = self.settled.images[self.tiling().position(page)].as_ref();
+        let history = newest.is_some_and(|image| image.end_lsn > at).then(|| self.settled.history());
+        let image = history.map_or(newest, |history| history.images.newest(page, at));
+        let from_known = known.is_some() && known >= image.map(|layer| layer.end_lsn);
+        let image = image.filter(|_| !from_known).cloned();
+        let above = if from_known { known } else { image.as_ref().map(|layer| layer.end_lsn) };
+        let concerns = |run: &&Arc<Run>| run.lsns().0 < at && Some(run.lsns().1) > above;
+        let mut deltas: Vec<_> =
+            self.live.iter().filter(concerns).filter_map(|run| run.covering(page).cloned()).collect();
+        if let Some(history) = history {
+            history.deltas.between(page, above, at, &mut deltas);
+        }
+        deltas.sort_by_key(|layer| (layer.visible_lsn, layer.start_lsn));
+        ReadPlan { image, from_known, deltas }
+    }
+}

@@ -1,0 +1,200 @@
+//! Passes of the expiry, which [`crate::compaction::stale_ranges`] and its neighbours plan.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use storage::commit::Moment;
+use storage::layer::{LayerDescriptor, LayerError};
+use storage::manifest::Manifest;
+use storage::{Lsn, stored_columns};
+use tokio::time::Instant;
+
+use super::compact::compact_once;
+use super::garbage::{discard, kept};
+use super::{AGING, after_failure, repair};
+use crate::commit_times;
+use crate::compaction::{
+    JobError, STEPS, apart, expired_layers, has_expired_history, keep_from, plan_expiry_images, plan_trim, stale_ranges,
+};
+use crate::damage::Damage;
+use crate::shard::Shard;
+
+/// The least time between two looks at the cutoff.
+const CHECK_DISTANCE: Duration = Duration::from_secs(2);
+/// A pass may copy this many bytes of unchanged pages at once.
+const BURST_BYTES: f64 = (256 << 20) as f64;
+/// Beyond that it copies at least this many a second.
+const MIN_BYTES_PER_SECOND: f64 = (1 << 20) as f64;
+/// It also copies the whole shard within a step, but no faster than within this time.
+const MIN_PASS: Duration = Duration::from_secs(3600);
+
+/// A token bucket for the bytes of images that passes write. With a short window they would otherwise never rest.
+struct Budget {
+    bytes: f64,
+    refilled: Instant,
+}
+
+impl Budget {
+    /// Waits until earlier jobs are paid for.
+    async fn wait(&mut self, shard: &Shard, bytes_per_second: f64) {
+        let earned = self.refilled.elapsed().as_secs_f64() * bytes_per_second;
+        self.bytes = self.bytes.max((self.bytes + earned).min(BURST_BYTES));
+        if self.bytes < 0.0 {
+            shard.pause(Duration::from_secs_f64(-self.bytes / bytes_per_second)).await;
+            self.bytes = 0.0;
+        }
+        self.refilled = Instant::now();
+    }
+}
+
+/// Removes history from the layers once the retention no longer asks for it, also while nothing is written.
+pub(crate) async fn expire(shard: Arc<Shard>) {
+    let mut changes = shard.watch_changes();
+    let mut budget = Budget { bytes: BURST_BYTES, refilled: Instant::now() };
+    // Nothing is left at or below this.
+    let mut done = Lsn::ZERO;
+    while !shard.stopping() && !shard.is_lost() {
+        shard.pause(CHECK_DISTANCE).await;
+        changes.borrow_and_update();
+        let manifest = shard.manifest().await;
+        if done == manifest.durable_lsn || !has_expired_history(&manifest, manifest.durable_lsn) {
+            tokio::select! {
+                _ = changes.changed() => {}
+                () = shard.stopped() => {}
+            }
+            continue;
+        }
+        let Some((cutoff, step)) = cutoff(&shard, &manifest).await else {
+            shard.pause(AGING).await;
+            continue;
+        };
+        shard.set_cutoff(cutoff);
+        if cutoff > done && cutoff <= manifest.horizon {
+            match pass(&shard, cutoff, (&mut budget, step)).await {
+                Ok(true) => done = cutoff,
+                Ok(false) => shard.pause(step.min(AGING)).await,
+                Err(JobError::Stopped) => {}
+                Err(error) => after_failure(&shard, "expiry", &error).await,
+            }
+            continue;
+        }
+        // Garbage collection announces a new horizon as a change.
+        tokio::select! {
+            _ = changes.changed() => {}
+            () = shard.pause(step.min(AGING)) => {}
+        }
+    }
+}
+
+/// The cutoff, which is the end of a commit or the LSN of a lease, and the length of a step. `None` while they are not known.
+async fn cutoff(shard: &Shard, manifest: &Manifest) -> Option<(Lsn, Duration)> {
+    let (config, kept) = (&shard.config, kept(shard).await?);
+    let (retention, now_us) = (kept.retention.unwrap_or(config.compaction.retention), config.clock.now_us());
+    let phase = (config.branch.0 << 8 ^ config.shard.0).wrapping_mul(0x9E37_79B9_7F4A_7C15);
+    let mut cutoff = shard.retained_from(retention.cutoff_age_us(now_us, phase), now_us).await;
+    let by_bytes = retention.cutoff_by_bytes(manifest.durable_lsn);
+    if retention.bytes > 0 && by_bytes < cutoff {
+        cutoff = shard.commit_at(Moment::Lsn(by_bytes)).await.ok()?.at.map_or(Lsn::ZERO, |commit| commit.lsn);
+    }
+    let cutoff = keep_from(manifest, (0, cutoff), &kept.leases, now_us);
+    // A branch that was never written copies pages of its parent in one pass at the end of the window, not in each step.
+    let is_unwritten =
+        config.branch_history.ancestors().last().is_some_and(|(_, begin)| manifest.durable_lsn <= *begin);
+    let cutoff = if is_unwritten && cutoff < manifest.durable_lsn { Lsn::ZERO } else { cutoff };
+    Some((cutoff, Duration::from_micros(retention.step_us())))
+}
+
+/// The damaged objects whose holes a pass may put into images; `None` while one was found less than a window ago. Such an image
+/// has no history below it, so a sound copy that turns up later could not repair it.
+async fn given_up(shard: &Arc<Shard>, step: Duration) -> Result<Option<HashSet<String>>, JobError> {
+    repair(shard, false).await?;
+    let now_us = shard.config.clock.now_us();
+    let is_old = |damage: &Damage| Duration::from_micros(now_us.saturating_sub(damage.found_us) / STEPS) >= step;
+    let lasting = shard.findings.lasting().into_iter().filter(|damage| !damage.pages.is_empty());
+    Ok(lasting.map(|damage| is_old(&damage).then_some(damage.object)).collect())
+}
+
+/// Steps 2 and 3 of a pass. `cutoff` is at or below the horizon. False if it waits for the repair of damage.
+async fn pass(shard: &Arc<Shard>, cutoff: Lsn, (budget, step): (&mut Budget, Duration)) -> Result<bool, JobError> {
+    if given_up(shard, step).await?.is_none() {
+        return Ok(false);
+    }
+    let (settings, manifest) = (&shard.config.compaction, shard.manifest().await);
+    // Images that take the place of as many bytes of records cost nothing extra.
+    let dropped = expired_layers(&manifest, cutoff).filter(|layer| layer.visible_lsn <= cutoff);
+    budget.bytes = budget.bytes.min(BURST_BYTES) + dropped.map(|layer| layer.size_bytes as f64).sum::<f64>();
+    let shard_bytes: u64 = shard.view().layers().tiling().tiles().iter().map(|tile| tile.image_bytes()).sum();
+    let rate = (shard_bytes as f64 / step.max(MIN_PASS).as_secs_f64()).max(MIN_BYTES_PER_SECOND);
+
+    // Merges move records between layers, but no record at or below the cutoff is new. So this holds for the whole pass.
+    let stale = {
+        let _in_use = shard.use_layers(expired_layers(&manifest, cutoff).map(LayerDescriptor::id), false);
+        let owned = shard.clone();
+        let survey = move || async move {
+            tokio::select! {
+                stale = stale_ranges(&owned.reader, &manifest, cutoff, &owned.config.compaction) => Ok(stale?),
+                () = owned.stopped() => Err(JobError::Stopped),
+            }
+        };
+        apart(survey).await?
+    };
+    while plan_expiry_images(&shard.manifest().await, cutoff, &stale, settings).is_some() {
+        budget.wait(shard, rate).await;
+        let Some(lost) = given_up(shard, step).await? else { return Ok(false) };
+        let Some(job) = plan_expiry_images(&shard.manifest().await, cutoff, &stale, settings) else { break };
+        let _in_use = shard.use_layers(job.reads(), false);
+        budget.bytes -= compact_once(shard, &job, |hole| lost.contains(&hole.source.key())).await? as f64;
+    }
+    remove_records(shard, cutoff).await?;
+    remove_times(shard, cutoff).await?;
+    let prefix = stored_columns::prefix(shard.config.branch, shard.generation().timeline());
+    stored_columns::expire(&shard.store, &prefix, cutoff).await.map_err(LayerError::Object)?;
+    Ok(true)
+}
+
+/// Drops the expired time layers. Garbage collection does so only when it has something else to do.
+async fn remove_times(shard: &Shard, cutoff: Lsn) -> Result<(), JobError> {
+    let expired = |manifest: &mut Manifest| commit_times::expire(manifest, cutoff, shard.config.clock.now_us());
+    if !expired(&mut shard.manifest().await).is_empty() {
+        let change = |manifest: &mut Manifest| {
+            let layers = expired(manifest);
+            discard(manifest, &layers);
+        };
+        shard.update_manifest(change).await.map_err(|_| JobError::Stopped)?;
+    }
+    Ok(())
+}
+
+/// Drops and trims the expired layers. Those that a merge is rewriting are dealt with in its result.
+async fn remove_records(shard: &Arc<Shard>, cutoff: Lsn) -> Result<(), JobError> {
+    let mut changes = shard.watch_changes();
+    let droppable = |manifest: &Manifest| -> HashSet<_> {
+        let whole = expired_layers(manifest, cutoff).filter(|layer| layer.visible_lsn <= cutoff);
+        whole.map(LayerDescriptor::id).filter(|layer| !shard.is_being_merged(*layer)).collect()
+    };
+    while !shard.stopping() && !shard.is_lost() {
+        changes.borrow_and_update();
+        let manifest = shard.manifest().await;
+        if expired_layers(&manifest, cutoff).next().is_none() {
+            return Ok(());
+        }
+        if !droppable(&manifest).is_empty() {
+            let change = |manifest: &mut Manifest| discard(manifest, &droppable(manifest));
+            shard.update_manifest(change).await.map_err(|_| JobError::Stopped)?;
+        } else if let Some((job, in_use)) =
+            shard.use_for_merge(|merging| plan_trim(&manifest, cutoff, |layer| merging.contains(&layer.id())))
+        {
+            let outcome = compact_once(shard, &job, |_| true).await;
+            drop(in_use);
+            shard.announce_change();
+            outcome?;
+        } else {
+            tokio::select! {
+                _ = changes.changed() => {}
+                () = shard.stopped() => {}
+            }
+        }
+    }
+    Err(JobError::Stopped)
+}

@@ -1,0 +1,175 @@
+//! History leaves the object store once the window has passed, also while nothing is written.
+
+use storage::layer::{APPENDED_LEVEL, LayerKind};
+use storage::record::RedoOp;
+
+use super::*;
+use crate::client::{GetPage, PageError, Priority};
+
+const WINDOW_US: u64 = 80_000_000;
+
+/// A shard whose wall clock stands still until it is set.
+struct Aging {
+    fixture: Fixture,
+    config: PageServerConfig,
+    now_us: Arc<AtomicU64>,
+}
+
+impl Aging {
+    fn new(seed: u64, pages: u64) -> Aging {
+        let (mut config, now_us) = (config(), Arc::new(AtomicU64::new(0)));
+        config.compaction.retention = Retention { bytes: 0, time_us: WINDOW_US };
+        let clock = now_us.clone();
+        config.clock = WallClock(Arc::new(move || clock.load(Ordering::SeqCst)));
+        Aging { fixture: Fixture::new(seed, pages), config, now_us }
+    }
+
+    fn write(&mut self, pages: std::ops::Range<u64>, text: &str) {
+        pages.for_each(|page| self.fixture.workload.write_row(&self.fixture.log, page, text));
+    }
+
+    /// Sets the clock to some time after the last commit, and lets the background work come to rest.
+    async fn rest(&self, after_us: u64) {
+        self.now_us.store(self.fixture.workload.last_commit().1 + after_us, Ordering::SeqCst);
+        tokio::time::sleep(Duration::from_secs(200)).await;
+    }
+
+    async fn objects(&self) -> Vec<bytes::Bytes> {
+        let mut objects = Vec::new();
+        for key in self.fixture.store.list("branches/3/shards/0/layers").await.unwrap() {
+            objects.push(self.fixture.store.get(&key).await.unwrap());
+        }
+        objects
+    }
+
+    async fn holds(&self, text: &str) -> bool {
+        self.objects().await.iter().any(|bytes| bytes.windows(text.len()).any(|window| window == text.as_bytes()))
+    }
+
+    async fn bytes(&self) -> usize {
+        self.objects().await.iter().map(bytes::Bytes::len).sum()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn freed_pages_and_old_versions_leave_an_idle_store() {
+    let mut aging = Aging::new(1, 300);
+    let server = aging.fixture.start(aging.config.clone()).await;
+    aging.write(1..10, "KEPT-ROW");
+    aging.write(10..11, "OLD-VERSION");
+    aging.write(11..300, "DROPPED-ROW");
+    aging.rest(0).await;
+    let before = aging.bytes().await;
+    aging.write(10..11, "NEW-VERSION");
+    aging.fixture.workload.commit(&aging.fixture.log, 11..300, &[RedoOp::Free]);
+    aging.rest(WINDOW_US - 1_000_000).await;
+    assert!(aging.holds("DROPPED-ROW").await && aging.holds("OLD-VERSION").await, "they are within the window");
+    aging.fixture.check(server.client().as_ref(), 300).await;
+
+    drop(server);
+    let server = aging.fixture.start(aging.config.clone()).await;
+    aging.rest(WINDOW_US + WINDOW_US / 8).await;
+    assert!(!aging.holds("DROPPED-ROW").await && !aging.holds("OLD-VERSION").await);
+    assert!(aging.holds("KEPT-ROW").await);
+    let (after, objects) = (aging.bytes().await, aging.objects().await.len());
+    assert!(after < before / 10 && objects <= 20, "{after} of {before} bytes are left, in {objects} objects");
+    aging.fixture.check(server.client().as_ref(), 600).await;
+    let change = server.manifest().await.change;
+    aging.rest(10 * WINDOW_US).await;
+    assert_eq!(server.manifest().await.change, change, "nothing is left to do");
+}
+
+#[tokio::test(start_paused = true)]
+async fn tiles_without_changes_are_not_rewritten() {
+    let mut aging = Aging::new(2, 300);
+    let server = aging.fixture.start(aging.config.clone()).await;
+    aging.write(1..300, "ROW");
+    aging.rest(2 * WINDOW_US).await;
+    let before = server.manifest().await.layers;
+    // One flush whose layer spans all tiles.
+    aging.write(1..2, "FIRST");
+    aging.write(299..300, "LAST");
+    aging.rest(2 * WINDOW_US).await;
+    let after = server.manifest().await.layers;
+    assert!(after.iter().all(|layer| layer.kind != LayerKind::Delta), "{after:?}");
+    let (_, replaced) = after.changes_since(&before);
+    assert!(before.len() > 15 && replaced.len() <= 4, "{} of {} layers were replaced", replaced.len(), before.len());
+    aging.fixture.check(server.client().as_ref(), 600).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn pages_equal_replay_while_the_window_moves() {
+    let mut aging = Aging::new(3, 150);
+    aging.config.compaction.retention.time_us = 20_000_000;
+    let mut server = aging.fixture.start(aging.config.clone()).await;
+    for round in 0..12 {
+        aging.fixture.workload.run(&aging.fixture.log, 60);
+        let now_us = aging.fixture.workload.last_commit().1;
+        aging.now_us.store(now_us, Ordering::SeqCst);
+        tokio::time::sleep(Duration::from_secs(70)).await;
+        let committed = |age_us| aging.fixture.workload.committed(now_us.saturating_sub(age_us)).unwrap_or_default();
+        let (manifest, window, cutoff) = (server.manifest().await, committed(20_000_000), committed(25_000_000));
+        assert!((cutoff..=window).contains(&manifest.horizon), "round {round}: the horizon is {}", manifest.horizon);
+        assert_eq!(crate::compaction::expired_layers(&manifest, cutoff).count(), 0, "round {round}");
+        aging.fixture.check(server.client().as_ref(), 300).await;
+        if round % 3 == 2 {
+            drop(server);
+            server = aging.fixture.start(aging.config.clone()).await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_load_is_written_as_records_and_as_images_but_not_merged() {
+    let mut aging = Aging::new(4, 1500);
+    (aging.config.buffer_bytes, aging.config.frozen_bytes) = (400 << 10, 400 << 10);
+    aging.config.compaction.layer_target_bytes = 300 << 10;
+    let server = aging.fixture.start(aging.config.clone()).await;
+    for first in (1..1500).step_by(100) {
+        aging.write(0..1, "META");
+        aging.write(first..first + 100, "ROW");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    tokio::time::sleep(Duration::from_secs(100)).await;
+    let layers = server.manifest().await.layers;
+    let deltas = || layers.iter().filter(|layer| layer.kind == LayerKind::Delta);
+    let appended: u64 = deltas().filter(|layer| layer.level == APPENDED_LEVEL).map(|layer| layer.size_bytes).sum();
+    assert!(appended > deltas().map(|layer| layer.size_bytes).sum::<u64>() * 9 / 10, "{layers:#?}");
+    assert!(aging.bytes().await < 1500 * 1500 * 23 / 10, "{layers:#?}");
+    aging.fixture.check(server.client().as_ref(), 300).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn damage_delays_the_expiry_by_one_window_and_stays_damage() {
+    for is_repaired in [true, false] {
+        let mut aging = Aging::new(5, 20);
+        let server = aging.fixture.start(aging.config.clone()).await;
+        aging.write(1..20, "ROW");
+        aging.rest(2 * WINDOW_US).await;
+        aging.write(3..4, "CHANGED");
+        aging.rest(0).await;
+        let layers = server.manifest().await.layers;
+        let key = layers.iter().find(|layer| layer.kind == LayerKind::Delta).expect("it is in no image").key();
+        drop(server);
+        let (store, at) = (aging.fixture.store.clone(), aging.fixture.workload.end);
+        let sound = store.get(&key).await.unwrap();
+        store.put(&key, [&sound[..20], &[!sound[20]], &sound[21..]].concat().into()).await.unwrap();
+
+        let server = aging.fixture.start(aging.config.clone()).await;
+        aging.rest(2 * WINDOW_US).await;
+        let has_records = async || server.manifest().await.layers.iter().any(|layer| layer.kind == LayerKind::Delta);
+        assert!(has_records().await && !server.damage().is_empty());
+        if is_repaired {
+            store.put(&format!("{}{key}", crate::damage::STAGED_PREFIX), sound).await.unwrap();
+            assert_eq!(server.repair().await.unwrap(), []);
+        }
+        aging.rest(4 * WINDOW_US).await;
+        assert!(!has_records().await);
+        let request = |page| GetPage { page: PageNo(page), at, not_modified_since: at, priority: Priority::Foreground };
+        match &server.client().get_pages(workload::BRANCH, &[request(3), request(4)]).await[..] {
+            [Ok(_), Ok(_)] if is_repaired => aging.fixture.check(server.client().as_ref(), 100).await,
+            [Err(PageError::Damaged { .. }), Ok(_)] if !is_repaired => {}
+            answers => panic!("{answers:?}"),
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! A damaged or missing manifest, with and without an owner.
+
+use storage::manifest::Head;
+
+use super::*;
+
+const KEY: &str = "branches/3/shards/0/manifest";
+
+async fn flip(store: &ObjectStore) {
+    let mut bytes = store.get(KEY).await.unwrap().to_vec();
+    bytes[40] ^= 1;
+    store.put(KEY, bytes.into()).await.unwrap();
+}
+
+async fn flushed(fixture: &mut Fixture, server: &PageServer) {
+    fixture.workload.run(&fixture.log, 100);
+    tokio::time::sleep(Duration::from_secs(100)).await;
+    assert_eq!(server.manifest().await.durable_lsn, fixture.workload.end);
+    fixture.log.trim();
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_owner_rewrites_its_damaged_manifest() {
+    let mut fixture = Fixture::new(1, 30);
+    let server = fixture.start(config()).await;
+    flushed(&mut fixture, &server).await;
+    flip(&fixture.store).await;
+    flushed(&mut fixture, &server).await;
+    assert!(!server.is_lost());
+    assert!(Head::decode(&fixture.store.get(KEY).await.unwrap()).is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_owner_begins_with_the_kept_version() {
+    let mut fixture = Fixture::new(2, 30);
+    for is_deleted in [false, true] {
+        let server = fixture.start(config()).await;
+        flushed(&mut fixture, &server).await;
+        drop(server);
+        if is_deleted {
+            fixture.store.delete(KEY).await.unwrap()
+        } else {
+            flip(&fixture.store).await
+        }
+        let server = fixture.start(config()).await;
+        // Time to delete what the manifest does not name.
+        tokio::time::sleep(Duration::from_secs(30)).await;
+        fixture.check(server.client().as_ref(), 200).await;
+        assert!(Head::decode(&fixture.store.get(KEY).await.unwrap()).is_ok());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_overtaken_owner_does_not_take_damage_for_its_own() {
+    let mut fixture = Fixture::new(3, 30);
+    let history = config().branch_history;
+    let old = crate::owner::ManifestOwner::attach(
+        &fixture.store,
+        &history,
+        (config().shard, config().layout),
+        (uuid::Uuid::from_u128(1), storage::Generation(0)),
+    );
+    let old = old.await.unwrap();
+    let new = fixture.start(config()).await;
+    flushed(&mut fixture, &new).await;
+    drop(new);
+    flip(&fixture.store).await;
+    assert_eq!(old.is_current().await, Ok(false));
+    let outcome = old.update(|_| {}, |_| async { false }, |_| {}).await;
+    assert!(matches!(outcome, Err(crate::owner::OwnerError::Lost { .. })), "{outcome:?}");
+    let server = fixture.start(config()).await;
+    fixture.check(server.client().as_ref(), 200).await;
+}

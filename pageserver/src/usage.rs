@@ -1,0 +1,61 @@
+//! The space that a shard takes in the object store. Pure.
+
+use std::collections::HashSet;
+
+use storage::Lsn;
+use storage::layer::{LayerDescriptor, UNSPLIT_LEVEL};
+use storage::manifest::Manifest;
+use storage::page::PAGE_SIZE_BYTES;
+
+use crate::layer_map::LayerMap;
+
+/// Sizes of a shard's layers, in bytes as stored.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ShardUsage {
+    /// The layers that reading the newest state takes.
+    pub present_bytes: u64,
+    /// All other layers.
+    pub history_bytes: u64,
+    /// Of both, the layers that this branch has written.
+    pub own_bytes: u64,
+    /// The number of layers.
+    pub layers: u64,
+    /// Objects that wait for deletion, or that only other branches read.
+    pub garbage_objects: u64,
+    /// Everything at or below is in the layers.
+    pub durable_lsn: Lsn,
+    /// The oldest LSN that can be read.
+    pub horizon_lsn: Lsn,
+}
+
+impl ShardUsage {
+    /// Of a manifest and its map. A layer from before a split counts in each shard that reads it.
+    pub fn of(manifest: &Manifest, map: &LayerMap) -> ShardUsage {
+        let images = map.tiling().tiles().iter().filter_map(|tile| tile.image.as_ref());
+        let deltas = map.live_runs().iter().flat_map(|run| run.layers.iter().map(|layer| &**layer));
+        let present: HashSet<_> = images.chain(deltas).map(LayerDescriptor::id).collect();
+        let bytes = |counts: &dyn Fn(&LayerDescriptor) -> bool| {
+            manifest.layers.iter().filter(|layer| counts(layer)).map(|layer| layer.size_bytes).sum()
+        };
+        ShardUsage {
+            present_bytes: bytes(&|layer| present.contains(&layer.id())),
+            history_bytes: bytes(&|layer| !present.contains(&layer.id())),
+            own_bytes: bytes(&|layer| layer.branch == manifest.branch),
+            layers: manifest.layers.len() as u64,
+            garbage_objects: manifest.garbage.len() as u64,
+            durable_lsn: manifest.durable_lsn,
+            horizon_lsn: manifest.horizon,
+        }
+    }
+}
+
+/// The size of a shard's own pages, which decides about a split.
+///
+/// Images from before a split also hold other shards' pages, and page numbers also count free pages. So each of the two overstates
+/// it, and a split lowers both.
+pub(crate) fn size_for_split(map: &LayerMap) -> u64 {
+    let images = map.tiling().tiles().iter().filter_map(|tile| tile.image.as_ref());
+    let by_images = images.map(|image| image.size_bytes >> u32::from(image.level == UNSPLIT_LEVEL)).sum::<u64>();
+    let by_numbers = map.frontier().0.saturating_mul(PAGE_SIZE_BYTES as u64) / u64::from(map.holds().1.shards());
+    by_images.min(by_numbers)
+}

@@ -1,0 +1,172 @@
+//! Manifests in the object store, and the kept versions that stand in for a damaged one.
+//!
+//! After each change of a manifest, and before acting on it, the writer stores the same head as one of [`KEPT_VERSIONS`] objects,
+//! in rotation. So the newest kept version is either the manifest, or the one before a change that has had no effect yet.
+
+use bytes::Bytes;
+use futures::future::try_join_all;
+use futures::{StreamExt, TryStreamExt, stream};
+
+use super::{Head, Manifest, ManifestError, manifest_key};
+use crate::layer::shard_prefix;
+use crate::object::{ObjectError, ObjectStore, SwapError, Versioned};
+use crate::{BranchId, ShardId};
+
+/// Versions of a manifest that are kept beside it, the current one included.
+pub const KEPT_VERSIONS: usize = 4;
+/// Parts that are read at a time.
+const PARTS_AT_ONCE: usize = 16;
+/// Reads of a manifest whose parts its owner keeps replacing.
+const READ_ATTEMPTS: usize = 4;
+
+/// Why a manifest cannot be read.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ReadError {
+    /// The object store failed. Retry.
+    #[error(transparent)]
+    Object(#[from] ObjectError),
+    /// Tell the operator: neither the manifest nor a kept version can be used.
+    #[error(transparent)]
+    Manifest(#[from] ManifestError),
+}
+
+/// A manifest as it was read.
+#[derive(Clone, Debug)]
+pub struct Found {
+    /// The manifest.
+    pub manifest: Manifest,
+    /// Its object, for a swap; `None` if that is missing.
+    pub object: Option<Versioned>,
+    /// What is wrong with that object, if the manifest comes from a kept version.
+    pub damage: Option<ManifestError>,
+}
+
+/// The objects of one shard's manifest.
+#[derive(Debug)]
+pub struct StoredManifest {
+    store: ObjectStore,
+    key: String,
+    /// The kept versions as this value last saw them.
+    versions: [Option<Versioned>; KEPT_VERSIONS],
+}
+
+fn slot_of(change: u64) -> usize {
+    (change % KEPT_VERSIONS as u64) as usize
+}
+
+fn age(head: &Head) -> impl Ord + use<> {
+    (head.manifest.generation, head.manifest.change)
+}
+
+impl StoredManifest {
+    /// Asks the store nothing yet.
+    pub fn new(store: &ObjectStore, branch: BranchId, shard: ShardId) -> StoredManifest {
+        let key = manifest_key(&shard_prefix(branch, shard));
+        StoredManifest { store: store.clone(), key, versions: Default::default() }
+    }
+
+    /// Key of the manifest's object.
+    pub fn key(&self) -> &str {
+        &self.key
+    }
+
+    fn version_key(&self, slot: usize) -> String {
+        format!("{}-versions/{slot}", self.key)
+    }
+
+    /// The manifest, or its newest kept version if it is damaged. Parts that `known` has are not read again.
+    pub async fn read(&self, known: Option<&Manifest>) -> Result<Option<Found>, ReadError> {
+        let mut object = self.store.read_versioned(&self.key).await?;
+        for _ in 0..READ_ATTEMPTS {
+            let Some(found) = object else { return Ok(None) };
+            let (head, damage) = match Head::decode(&found.bytes) {
+                Ok(head) => (head, None),
+                Err(damage @ ManifestError::Damaged(_)) => {
+                    (self.newest_version().await?.ok_or_else(|| damage.clone())?, Some(damage))
+                }
+                Err(error) => return Err(error.into()),
+            };
+            let missing = match self.complete(head, known).await {
+                Err(ReadError::Object(ObjectError::NotFound { key, .. })) => key,
+                outcome => return Ok(Some(Found { manifest: outcome?, object: Some(found), damage })),
+            };
+            object = self.store.read_versioned(&self.key).await?;
+            if object.as_ref() == Some(&found) {
+                return Err(ManifestError::Damaged(format!("its part {missing} is missing")).into());
+            }
+        }
+        Err(ObjectError::Transient { key: self.key.clone(), reason: "its parts keep changing".to_owned() }.into())
+    }
+
+    /// [`StoredManifest::read`] for a caller that takes a shard without a manifest for an empty one. The newest kept version also
+    /// stands in for a missing object.
+    pub async fn read_or_recover(&self) -> Result<Option<Found>, ReadError> {
+        if let Some(found) = self.read(None).await? {
+            return Ok(Some(found));
+        }
+        let Some(head) = self.newest_version().await? else { return Ok(None) };
+        // The shard may have been attached between the two reads.
+        if let Some(found) = self.read(None).await? {
+            return Ok(Some(found));
+        }
+        let damage = Some(ManifestError::Damaged("it is missing".to_owned()));
+        Ok(Some(Found { manifest: self.complete(head, None).await?, object: None, damage }))
+    }
+
+    async fn complete(&self, head: Head, known: Option<&Manifest>) -> Result<Manifest, ReadError> {
+        let reads: Vec<_> = head.missing_parts(known).into_iter().map(|key| self.get(key)).collect();
+        let objects: Vec<_> = stream::iter(reads).buffered(PARTS_AT_ONCE).try_collect().await?;
+        Ok(head.complete(known, &objects)?)
+    }
+
+    async fn get(&self, key: String) -> Result<Bytes, ObjectError> {
+        self.store.get(&key).await
+    }
+
+    async fn read_version(&self, slot: usize) -> Result<Option<Versioned>, ObjectError> {
+        self.store.read_versioned(&self.version_key(slot)).await
+    }
+
+    /// The head of the newest kept version; `None` if there is none.
+    ///
+    /// # Errors
+    /// [`ManifestError::Damaged`] if the newest one may be among those that are damaged. An older one must not stand in: the log
+    /// after it may have been trimmed.
+    pub async fn newest_version(&self) -> Result<Option<Head>, ReadError> {
+        let objects = try_join_all((0..KEPT_VERSIONS).map(|slot| self.read_version(slot))).await?;
+        let heads: Vec<_> = objects.iter().map(|object| Some(Head::decode(&object.as_ref()?.bytes))).collect();
+        let newest = heads.iter().flatten().flatten().max_by_key(|head| age(head));
+        let is_damaged = |slot: usize| matches!(heads[slot], Some(Err(_)));
+        let is_in_doubt = match newest {
+            Some(newest) => is_damaged(slot_of(newest.manifest.change + 1)),
+            None => (0..KEPT_VERSIONS).any(is_damaged),
+        };
+        if is_in_doubt {
+            return Err(ManifestError::Damaged("it and its newest kept version are unreadable".to_owned()).into());
+        }
+        Ok(newest.cloned())
+    }
+
+    /// Keeps a version of the manifest, whose object now holds `head`. A writer that was overtaken leaves newer versions alone.
+    pub async fn keep_version(&mut self, manifest: &Manifest, head: &Bytes) -> Result<(), SwapError> {
+        let slot = slot_of(manifest.change);
+        let key = self.version_key(slot);
+        let is_older =
+            |found: &Head| (found.manifest.generation, found.manifest.change) < (manifest.generation, manifest.change);
+        loop {
+            let expected = &mut self.versions[slot];
+            if expected.as_ref().is_some_and(|found| Head::decode(&found.bytes).is_ok_and(|found| !is_older(&found))) {
+                return Ok(());
+            }
+            match self.store.swap(&key, expected.as_ref(), head.clone()).await {
+                Ok(written) => {
+                    *expected = Some(written);
+                    return Ok(());
+                }
+                // Each round has a winner, whose version is newer than the one before, so this ends.
+                Err(SwapError::Conflict { current, .. }) => *expected = current,
+                Err(error) => return Err(error),
+            }
+        }
+    }
+}
