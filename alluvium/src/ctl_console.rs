@@ -114,6 +114,8 @@ pub enum ConsoleCommand {
         #[arg(long, default_value_t = 50)]
         count: u32,
     },
+    /// Shows the space that each branch takes in the object store, and the state of each shard.
+    Storage(Common),
     /// Shows the connection strings of a branch.
     Connection(OfBranch),
     /// Shows the sessions of a branch.
@@ -191,6 +193,9 @@ pub async fn run(command: ConsoleCommand) -> Result<(), String> {
         }
         ConsoleCommand::Events { common, count } => {
             common.show(Method::GET, &format!("events?pageSize={count}"), Value::Null, print::events).await.map(drop)
+        }
+        ConsoleCommand::Storage(common) => {
+            common.show(Method::GET, "storage", Value::Null, print::storage).await.map(drop)
         }
         ConsoleCommand::Connection(of) => {
             let api = of.common.api.connect().await?;

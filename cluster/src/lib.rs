@@ -40,6 +40,7 @@ mod retention;
 mod role;
 pub mod scaling;
 mod storage;
+pub mod usage;
 mod view;
 
 pub use computes::Computes;

@@ -14,12 +14,14 @@ import { insights, monitoring } from "./insights.js";
 import { nodes, processStatus } from "./nodes.js";
 import { overview } from "./overview.js";
 import { sessions } from "./sessions.js";
+import { storage } from "./storage.js";
 import { tables } from "./tables.js";
 import { badge, field, fill, h, icon, refill, select } from "./widgets.js";
 
 const CLUSTER_PAGES = {
   overview: ["Overview", overview],
   branches: ["Branches", branches],
+  storage: ["Storage", storage],
   backups: ["Backups", backups],
   nodes: ["Nodes", nodes],
   events: ["Events", events],

@@ -34,6 +34,7 @@ export function refill(element, ...children) {
 const ICONS = {
   overview: "M3 3h6v8H3zM11 3h6v4h-6zM11 9h6v8h-6zM3 13h6v4H3z",
   branches: "M6 7v6M14 8q0 4-8 4M4 5a2 2 0 1 0 4 0a2 2 0 1 0-4 0M4 15a2 2 0 1 0 4 0a2 2 0 1 0-4 0M12 6a2 2 0 1 0 4 0a2 2 0 1 0-4 0",
+  storage: "M4 5a6 2 0 1 0 12 0A6 2 0 1 0 4 5M4 5v10a6 2 0 0 0 12 0V5M4 10a6 2 0 0 0 12 0",
   backups: "M3 4h14v4H3zM4.5 8v8h11V8M8 11h4",
   nodes: "M3 4h14v5H3zM3 11h14v5H3zM6 6.5h1M6 13.5h1",
   events: "M3 10a7 7 0 1 0 14 0a7 7 0 1 0-14 0M10 6v4l3 2",

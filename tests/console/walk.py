@@ -99,7 +99,7 @@ def long_names(browser):
 
 
 def other_pages(browser):
-    for page, text in [("Events", "branch.created"), ("Nodes", "Durable up to"), ("Backups", "Archive lag"), ("Monitoring", "Hit rate by cache tier")]:
+    for page, text in [("Events", "branch.created"), ("Nodes", "Durable up to"), ("Storage", "Shards of"), ("Backups", "Archive lag"), ("Monitoring", "Hit rate by cache tier")]:
         browser.click(page)
         browser.wait_for("main", text)
 

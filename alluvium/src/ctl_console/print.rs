@@ -77,6 +77,29 @@ pub fn events(found: &Value) {
     table(&["time", "severity", "kind", "message"], list(&found["events"]).iter().rev().map(row));
 }
 
+pub fn storage(found: &Value) {
+    let branches = list(&found["branches"]);
+    let of_branch = |branch: &Value| {
+        let sizes = ["presentBytes", "historyBytes", "ownBytes"].map(|field| size(&branch[field]));
+        [cell(&branch["branch"])].into_iter().chain(sizes).collect()
+    };
+    table(&["branch", "present", "history", "own"], branches.iter().map(of_branch));
+    println!();
+    let of_shard = |branch: &Value, shard: &Value| {
+        let names = [&branch["branch"], &shard["shard"], &shard["state"], &shard["owner"]].map(cell);
+        let sizes = ["presentBytes", "historyBytes"].map(|field| size(&shard[field]));
+        let rest = ["layers", "garbageObjects", "horizonLsn", "durableLsn", "detail"].map(|field| cell(&shard[field]));
+        [&names[..], &sizes, &rest].concat()
+    };
+    table(
+        &[
+            "branch", "shard", "state", "owner", "present", "history", "layers", "garbage", "horizon", "durable",
+            "detail",
+        ],
+        branches.iter().flat_map(|branch| list(&branch["shards"]).iter().map(|shard| of_shard(branch, shard))),
+    );
+}
+
 pub fn connection(found: &Value) {
     println!("writes  {}", found["connectionString"].as_str().unwrap_or("unknown: set --write-address"));
     if let Some(reads) = found["readConnectionString"].as_str() {

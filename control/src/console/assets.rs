@@ -31,6 +31,7 @@ const FILES: &[(&str, &str)] = &files![
     "plan.js",
     "preview.js",
     "sessions.js",
+    "storage.js",
     "tables.js",
     "widgets.js"
 ];

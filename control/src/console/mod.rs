@@ -16,6 +16,7 @@ mod parameters;
 mod sessions;
 mod sql;
 mod tables;
+mod usage;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -127,6 +128,7 @@ impl Console {
             .route("/v1/clusters/{cluster}/health", get(health::get_health))
             .route("/v1/clusters/{cluster}/health/{tier}/{process}", delete(health::forget_process))
             .route("/v1/clusters/{cluster}/events", get(events::list_events))
+            .route("/v1/clusters/{cluster}/storage", get(usage::get_storage))
             .route("/v1/clusters/{cluster}/endpoints", get(sql::get_endpoints))
             .route(&branch("sessions"), get(sessions::list_sessions))
             .route(&branch("sessions:cancel"), post(sessions::cancel_statement))
@@ -203,6 +205,7 @@ pub fn time_text(time_us: u64) -> String {
     health::get_health,
     health::forget_process,
     events::list_events,
+    usage::get_storage,
     sql::get_endpoints,
     sessions::list_sessions,
     sessions::cancel_statement,

@@ -1,0 +1,103 @@
+//! The space in the object store, and the state of each shard, over HTTP.
+
+use axum::extract::{Path, State};
+use axum::http::HeaderMap;
+use cluster::usage::{ShardState, ShardUsage};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::{Answer, Shared};
+use crate::admin::{Failures, Scope, json};
+
+/// A shard and its layers. Sizes are as stored, and zero if its owner does not answer.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct ShardStorage {
+    /// Its number within the branch.
+    shard: u64,
+    /// `SERVING`, `MOVING` or `UNSERVED`.
+    state: &'static str,
+    /// The page server that it is assigned to.
+    owner: String,
+    /// Where it moves, or why it is not served.
+    detail: String,
+    /// The layers that reading the newest state takes.
+    present_bytes: u64,
+    /// All other layers.
+    history_bytes: u64,
+    /// The number of layers.
+    layers: u64,
+    /// Objects that wait for deletion, or that only other branches read.
+    garbage_objects: u64,
+    /// The log up to here is in layers.
+    durable_lsn: String,
+    /// The oldest LSN that can be read.
+    horizon_lsn: String,
+}
+
+/// The layers of a branch.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct BranchStorage {
+    /// Its name.
+    branch: String,
+    /// The layers that reading the newest state takes.
+    present_bytes: u64,
+    /// All other layers.
+    history_bytes: u64,
+    /// Of both, the layers that the branch has written. It shares the rest with its ancestors.
+    own_bytes: u64,
+    /// All shards have answered. Otherwise the sizes are too low.
+    complete: bool,
+    shards: Vec<ShardStorage>,
+}
+
+/// The layers of all branches.
+#[derive(Serialize, ToSchema)]
+pub(super) struct ClusterStorage {
+    branches: Vec<BranchStorage>,
+}
+
+fn of_shard(found: &ShardState) -> ShardStorage {
+    let (state, detail) = match &found.usage {
+        Err(reason) => ("UNSERVED", reason.clone()),
+        Ok(_) if !found.moving_to.is_empty() => ("MOVING", format!("to {}", found.moving_to)),
+        Ok(_) => ("SERVING", String::new()),
+    };
+    let usage = found.usage.clone().unwrap_or_default();
+    ShardStorage {
+        shard: found.shard,
+        state,
+        owner: found.owner.clone(),
+        detail,
+        present_bytes: usage.present_bytes,
+        history_bytes: usage.history_bytes,
+        layers: usage.layers,
+        garbage_objects: usage.garbage_objects,
+        durable_lsn: usage.durable_lsn.to_string(),
+        horizon_lsn: usage.horizon_lsn.to_string(),
+    }
+}
+
+fn of_branch(shards: &[ShardState]) -> BranchStorage {
+    let sum = |bytes: fn(&ShardUsage) -> u64| shards.iter().flat_map(|shard| &shard.usage).map(bytes).sum();
+    BranchStorage {
+        branch: shards[0].branch.clone(),
+        present_bytes: sum(|usage| usage.present_bytes),
+        history_bytes: sum(|usage| usage.history_bytes),
+        own_bytes: sum(|usage| usage.own_bytes),
+        complete: shards.iter().all(|shard| shard.usage.is_ok()),
+        shards: shards.iter().map(of_shard).collect(),
+    }
+}
+
+/// The space that each branch takes in the object store, and the state of its shards.
+#[utoipa::path(get, path = "/v1/clusters/{cluster}/storage", params(("cluster" = String, Path)),
+    responses((status = 200, body = ClusterStorage), Failures))]
+pub(super) async fn get_storage(State(console): Shared, Path(cluster): Path<String>, headers: HeaderMap) -> Answer {
+    console.check(&headers, Scope::Read, &cluster)?;
+    let shards = console.storage.shard_states().await?;
+    Ok(json(&ClusterStorage {
+        branches: shards.chunk_by(|one, next| one.branch == next.branch).map(of_branch).collect(),
+    }))
+}
