@@ -488,6 +488,15 @@ impl Store for Compute {
         last_key(&self.engine.sequencer, tree)
     }
 
+    fn is_freed(&self, tree: TreeId) -> Result<bool> {
+        // A freed root cannot be loaded until that is durable, which is not waited for.
+        let mut attempts = 0;
+        self.engine.sequencer.read_newest(|reader| {
+            attempts += 1;
+            Ok(attempts <= 2 && storage::btree::PageReader::page(reader, tree.0)?.tree() != tree)
+        })
+    }
+
     fn catalog_tree(&self) -> TreeId {
         self.engine.sequencer.catalog_tree
     }

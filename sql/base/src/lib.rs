@@ -13,6 +13,7 @@ pub mod interrupt;
 pub mod memory;
 pub mod page_reads;
 pub mod priority;
+pub mod pruning;
 pub mod scram;
 pub mod stack;
 pub mod store;

@@ -511,6 +511,8 @@ pub trait Store: Send + Sync {
     fn get_newest(&self, tree: TreeId, key: &[u8]) -> Result<Option<Bytes>>;
     /// The newest committed last row of a tree (its greatest key), for row id counters.
     fn last_key(&self, tree: TreeId) -> Result<Option<Bytes>>;
+    /// Whether a tree is known to be dropped, with its pages freed. Its id is never used again.
+    fn is_freed(&self, tree: TreeId) -> Result<bool>;
     /// The tree that holds the SQL catalog; exists from the first start.
     fn catalog_tree(&self) -> TreeId;
     /// The LSN of the newest *applied* commit that wrote to the catalog tree (at start: any LSN not below

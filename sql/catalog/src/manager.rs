@@ -171,6 +171,11 @@ impl CatalogManager {
         };
         let read = self.read(database, known, version)?;
         let mut cached = self.cached.lock();
+        if !cached.contains_key(&database) {
+            // The catalogs of dropped databases.
+            let present: std::collections::HashSet<Oid> = read.databases().map(|database| database.oid).collect();
+            cached.retain(|known, catalog| present.contains(known) || catalog.version() > read.version());
+        }
         // Another session may have read it at the same time: all go on with the same one.
         let newest = cached.entry(database).or_insert_with(|| Arc::clone(&read));
         if newest.version() < read.version() {

@@ -7,6 +7,7 @@
 use hashbrown::HashMap;
 use std::sync::Arc;
 
+use base::pruning::Pruning;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use storage::TreeId;
@@ -36,6 +37,7 @@ struct State {
 pub struct Sequences {
     /// By [`Sequence::state`].
     states: Mutex<HashMap<u64, Arc<Mutex<State>>>>,
+    pruning: Pruning,
 }
 
 /// What a session remembers of sequences: for `currval`, `lastval` and CACHE.
@@ -69,7 +71,7 @@ impl Sequences {
         let value = match cached.1.pop() {
             Some(value) => value,
             None => {
-                let state = self.state(sequence);
+                let state = self.state(store, counters, sequence);
                 let mut state = state.lock();
                 let first = state.advance(store, counters, sequence)?;
                 // The rest of the cache is a convenience: running into the limit is the next call's error.
@@ -103,7 +105,7 @@ impl Sequences {
             let message = format!("setval: value {value} is out of bounds for sequence \"{name}\" ({min}..{max})");
             return Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message));
         }
-        let state = self.state(sequence);
+        let state = self.state(store, counters, sequence);
         let mut state = state.lock();
         let lsn = store.put_immediate(counters, &key(sequence), encode(position))?;
         store.block_until_durable(lsn)?;
@@ -128,11 +130,37 @@ impl Sequences {
 
     /// Where the sequence stands.
     pub fn position(&self, store: &dyn Store, counters: TreeId, sequence: &Sequence) -> Result<SequencePosition> {
-        self.state(sequence).lock().position(store, counters, sequence)
+        self.state(store, counters, sequence).lock().position(store, counters, sequence)
     }
 
-    fn state(&self, sequence: &Sequence) -> Arc<Mutex<State>> {
-        Arc::clone(self.states.lock().entry(sequence.state).or_default())
+    /// The number of sequences that have a state in memory.
+    pub fn states_in_memory(&self) -> usize {
+        self.states.lock().len()
+    }
+
+    fn state(&self, store: &dyn Store, counters: TreeId, sequence: &Sequence) -> Arc<Mutex<State>> {
+        let (state, entries) = {
+            let mut states = self.states.lock();
+            (Arc::clone(states.entry(sequence.state).or_default()), states.len())
+        };
+        if self.pruning.is_due(entries) {
+            self.prune(store, counters);
+        }
+        state
+    }
+
+    /// Forgets the states without a stored position: those of dropped sequences, and those that have given out no value.
+    fn prune(&self, store: &dyn Store, counters: TreeId) {
+        let mut unstored: Vec<u64> = self.states.lock().keys().copied().collect();
+        unstored.retain(|state| matches!(store.get_newest(counters, &key_of(*state)), Ok(None)));
+        let mut states = self.states.lock();
+        for state in unstored {
+            // A state that was first used meanwhile has stored the end of its block. Forgetting it leaves a gap, as a restart does.
+            if states.get(&state).is_some_and(|known| Arc::strong_count(known) == 1) {
+                states.remove(&state);
+            }
+        }
+        self.pruning.done(states.len());
     }
 }
 
@@ -238,8 +266,12 @@ impl SequenceSession {
 
 /// Key of a sequence's position in the counters tree.
 pub fn key(sequence: &Sequence) -> [u8; 9] {
+    key_of(sequence.state)
+}
+
+fn key_of(state: u64) -> [u8; 9] {
     let mut key = [b's'; 9];
-    key[1..].copy_from_slice(&sequence.state.to_be_bytes());
+    key[1..].copy_from_slice(&state.to_be_bytes());
     key
 }
 

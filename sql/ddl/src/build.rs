@@ -196,7 +196,7 @@ impl DdlTransaction<'_> {
         })?;
         long_values.finish()?;
         if new.primary_key.is_none() {
-            self.context.row_ids.raise(new.tree, last_id + 1);
+            self.context.row_ids.raise(&**self.context.manager.store(), new.tree, last_id + 1);
         }
         match loader {
             Some(loader) => loader.finish()?,

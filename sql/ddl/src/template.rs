@@ -94,7 +94,7 @@ fn copy_tree(work: &DdlTransaction<'_>, from: TreeId, is_numbered: bool) -> Resu
     };
     loader.finish()?;
     if let Some(last_id) = last_id.filter(|_| is_numbered) {
-        work.context.row_ids.raise(tree, last_id + 1);
+        work.context.row_ids.raise(&**work.context.manager.store(), tree, last_id + 1);
     }
     Ok(tree)
 }

@@ -36,6 +36,9 @@ use object_store::{
 };
 use parking_lot::Mutex;
 
+/// Directories that are remembered as durable.
+const MAX_KNOWN_DIRECTORIES: usize = 4096;
+
 /// File that updates lock. Its name is no object's: ours have no leading dot.
 const LOCK_FILE: &str = ".swap-lock";
 
@@ -124,7 +127,12 @@ impl Root {
             }
         }
         chain.into_iter().rev().chain([&*self.path]).try_for_each(|made| syncs.placed(made))?;
-        known.lock().insert(directory.to_owned());
+        let mut known = known.lock();
+        // Each branch has directories of its own. One that is forgotten is only synced again.
+        if known.len() >= MAX_KNOWN_DIRECTORIES {
+            known.clear();
+        }
+        known.insert(directory.to_owned());
         Ok(())
     }
 }

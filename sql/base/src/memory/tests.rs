@@ -1,3 +1,5 @@
+//! Accounts of sessions, and the order in which statements are refused memory.
+
 use std::hint::black_box;
 
 use super::*;

@@ -220,6 +220,11 @@ impl Store for MemoryStore {
         Ok(live.next().map(|(key, _)| key.clone()))
     }
 
+    /// Dropped trees are kept.
+    fn is_freed(&self, _: TreeId) -> Result<bool> {
+        Ok(false)
+    }
+
     fn catalog_tree(&self) -> TreeId {
         CATALOG_TREE
     }

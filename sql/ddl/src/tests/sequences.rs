@@ -100,3 +100,22 @@ fn definitions_are_checked() {
         ],
     );
 }
+
+#[test]
+fn dropped_sequences_are_forgotten_and_others_go_on_without_a_gap() {
+    let mut kept = Sequences::new("");
+    let first = kept.sequence();
+    for round in 1..=700 {
+        run(&mut kept.session, &["create sequence brief"]);
+        let (catalog, sequences) = (kept.session.catalog(), kept.session.manager.sequences());
+        let values = catalog.sequences().map(|sequence| {
+            (
+                sequence.oid == first.oid,
+                sequences.nextval(&*kept.session.store, catalog.counters(), sequence, &mut kept.values).unwrap(),
+            )
+        });
+        assert!(values.into_iter().all(|(is_kept, value)| value == if is_kept { round } else { 1 }));
+        run(&mut kept.session, &["drop sequence brief"]);
+    }
+    assert!(kept.session.manager.sequences().states_in_memory() <= 256);
+}

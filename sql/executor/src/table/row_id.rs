@@ -4,6 +4,7 @@ use hashbrown::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use base::pruning::Pruning;
 use parking_lot::RwLock;
 use storage::TreeId;
 
@@ -18,6 +19,7 @@ pub(crate) const ROW_ID_BYTES: usize = 8;
 #[derive(Default)]
 pub struct RowIds {
     next: RwLock<HashMap<TreeId, Arc<AtomicU64>>>,
+    pruning: Pruning,
 }
 
 impl RowIds {
@@ -28,10 +30,25 @@ impl RowIds {
     }
 
     /// Lets a tree's ids go on at `next` or later, after a load has chosen ids of its own, which no
-    /// committed row shows yet. A counter left from a dropped tree of the same number is raised.
-    pub fn raise(&self, tree: TreeId, next: u64) {
+    /// committed row shows yet.
+    pub fn raise(&self, store: &dyn Store, tree: TreeId, next: u64) {
+        self.prune(store);
         let mut counters = self.next.write();
         counters.entry(tree).or_default().fetch_max(next, Ordering::Relaxed);
+    }
+
+    /// Forgets the counters of dropped trees, now and then.
+    fn prune(&self, store: &dyn Store) {
+        if !self.pruning.is_due(self.next.read().len()) {
+            return;
+        }
+        let mut freed: Vec<TreeId> = self.next.read().keys().copied().collect();
+        freed.retain(|tree| store.is_freed(*tree).unwrap_or(false));
+        let mut counters = self.next.write();
+        for tree in freed {
+            counters.remove(&tree);
+        }
+        self.pruning.done(counters.len());
     }
 
     /// The counter of a tree: `fetch_add` allocates.
@@ -39,6 +56,7 @@ impl RowIds {
         if let Some(counter) = self.next.read().get(&tree) {
             return Ok(Arc::clone(counter));
         }
+        self.prune(store);
         let mut counters = self.next.write();
         if let Some(counter) = counters.get(&tree) {
             return Ok(Arc::clone(counter));
