@@ -155,16 +155,17 @@ async fn timeouts_take_effect() {
         eventually(idle, async || client.is_closed()).await;
     }
 
-    // The session that closes a cycle would be the victim, if it looked for deadlocks.
+    // Neither session looks for the deadlock before the lock timeout ends it.
     let two = connect(&config).await;
-    run(&one, "BEGIN; SELECT pg_advisory_xact_lock(1)").await;
+    run(&one, "SET deadlock_timeout = '1h'; BEGIN; SELECT pg_advisory_xact_lock(1)").await;
     run(&two, "SET deadlock_timeout = '1h'; SELECT pg_advisory_lock(2)").await;
     let (waited, ()) = tokio::join!(one.batch_execute("SELECT pg_advisory_lock(2)"), async {
         let waiters = "SELECT count(*) FROM pg_locks WHERE NOT granted";
         eventually(waiters, async || value(&two, waiters).await == "1").await;
-        run(&two, "SELECT pg_sleep(0.1); SELECT pg_advisory_lock(1)").await;
+        assert_eq!(state(two.batch_execute("SET lock_timeout = 200; SELECT pg_advisory_lock(1)").await), "55P03");
+        run(&two, "SELECT pg_advisory_unlock(2)").await;
     });
-    assert_eq!(state(waited), "40P01");
+    waited.expect("the lock is granted");
 
     let copy = two.prepare("COPY t FROM STDIN").await.expect("a valid statement");
     run(&two, "SET statement_timeout = 200").await;
