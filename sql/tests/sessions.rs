@@ -9,6 +9,8 @@
 
 #[path = "sessions/frames.rs"]
 mod frames;
+#[path = "sessions/limits.rs"]
+mod limits;
 
 use std::fmt::Write as _;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! The limits of one value: its size, and the depth of a jsonb.
+//! The limits of one value: its size, the dimensions of an array, and the depth of a jsonb.
 //!
 //! Comparing, hashing, encoding and dropping a value cannot fail and do not poll, so they rely on these limits. Shared parts count each
 //! time that they occur: `ROW(r, r)` doubles the work of a walk, although it takes no memory. The results of functions, casts,
@@ -8,12 +8,12 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use crate::error::Result;
+use crate::error::{Result, SqlError, SqlState};
 use crate::memory::{self, Reserved};
-use crate::{Datum, json};
+use crate::{Array, Datum, json};
 
 impl Datum {
-    /// 54000 for a new value beyond [`memory::max_value_bytes`], and 54001 for a jsonb beyond [`json::MAX_DEPTH`].
+    /// 54000 for a new value beyond [`memory::max_value_bytes`] or with too many dimensions, and 54001 for a jsonb beyond [`json::MAX_DEPTH`].
     #[inline]
     pub fn check_limits(&self) -> Result<()> {
         match self {
@@ -41,6 +41,11 @@ impl Datum {
         // A shared value is not new. Measuring it again would make reading a field as slow as copying it.
         let bytes = match self {
             Datum::Jsonb(document) if Arc::strong_count(document) > 1 => 0,
+            Datum::Array(array) if array.dimensions.len() > Array::MAX_DIMENSIONS => {
+                let (found, most) = (array.dimensions.len(), Array::MAX_DIMENSIONS);
+                let message = format!("number of array dimensions ({found}) exceeds the maximum allowed ({most})");
+                return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+            }
             Datum::Array(array) if Arc::strong_count(array) > 1 => 0,
             Datum::Record(record) if Arc::strong_count(record) > 1 => 0,
             Datum::Jsonb(document) => document_bytes(document, 0).ok_or_else(json::too_deep)?,
@@ -79,7 +84,7 @@ pub(crate) fn reserve_elements(count: usize) -> Result<Reserved> {
     memory::reserve(bytes)
 }
 
-impl crate::Array {
+impl Array {
     /// 54000 unless `element` may be stored in this array in place. Mostly the array is not walked: if no element is larger than
     /// its share of the limit, their sum stays within a small multiple of it.
     #[inline]

@@ -151,6 +151,7 @@ impl Binder<'_> {
         for (number, row) in rows.iter().enumerate() {
             let values = self.value_list(row, &scope)?;
             if number == 0 {
+                super::select::check_width(values.width)?;
                 columns.resize_with(values.width, || Vec::with_capacity(rows.len()));
             }
             if values.width != columns.len() {

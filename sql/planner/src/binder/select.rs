@@ -13,6 +13,17 @@ use crate::error::{Result, SqlError, SqlState};
 use crate::plan::JoinKind;
 use crate::store::{RowLockMode, TableLockMode, WaitPolicy};
 
+/// The most columns of a query, as in PostgreSQL (`MaxTupleAttributeNumber`).
+const MAX_TARGETS: usize = 1664;
+
+/// 54011 for a select list or a row of VALUES with too many columns.
+pub(super) fn check_width(columns: usize) -> Result<()> {
+    if columns <= MAX_TARGETS {
+        return Ok(());
+    }
+    Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, format!("target lists can have at most {MAX_TARGETS} entries")))
+}
+
 /// An item of a select list, bound.
 pub(super) struct Item {
     pub name: String,
@@ -260,6 +271,7 @@ impl Binder<'_> {
                     scalar,
                 });
             }
+            check_width(items.len())?;
         }
         Ok(items)
     }

@@ -115,7 +115,7 @@ impl AggregateState for Arrays {
         let length = self.arrays.len() as u32;
         let dimensions = [(length, 1)].into_iter().chain(first.dimensions.iter().copied()).collect();
         let elements = self.arrays.drain(..).flat_map(|array| array.elements.clone()).collect();
-        Ok(Datum::Array(Arc::new(Array { element: first.element, dimensions, elements })))
+        Datum::Array(Arc::new(Array { element: first.element, dimensions, elements })).within_limits()
     }
 
     fn memory_bytes(&self) -> usize {
