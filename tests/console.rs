@@ -64,7 +64,7 @@ async fn an_operator_walks_through_the_console() {
 
     let url = format!("http://{}/", program.address_of("watch"));
     let mut walk = Command::new("python3");
-    walk.arg("-B").arg(repository().join("tests/console/walk.py")).args([&url, &operator]);
+    walk.arg("-B").arg(repository().join("tests/console/walk.py")).args([&url, &operator, &free_port().to_string()]);
     succeeded("the walk in Chromium", tokio::task::block_in_place(|| walk.output()).expect("python3 starts"));
     assert_eq!(state(waiting.await.unwrap()), "57014");
 }

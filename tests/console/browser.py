@@ -30,9 +30,13 @@ def program(name):
 
 
 class Browser:
+    def __init__(self, port):
+        """`port` is a free one for the driver. Given 0, it takes a port of IPv6 and exits if IPv4 has that number in use."""
+        self.port = port
+
     def __enter__(self):
         self.profile = tempfile.TemporaryDirectory(ignore_cleanup_errors=True)
-        self.driver = subprocess.Popen([program("chromedriver"), "--port=0"], stdout=subprocess.PIPE, text=True, start_new_session=True)
+        self.driver = subprocess.Popen([program("chromedriver"), f"--port={self.port}"], stdout=subprocess.PIPE, text=True, start_new_session=True)
         try:
             ports = (re.search(r"successfully on port (\d+)", line) for line in self.driver.stdout)
             self.url = f"http://127.0.0.1:{next(filter(None, ports)).group(1)}/session"

@@ -1,4 +1,4 @@
-"""An operator's walk through the console of `alluvium dev --tokens …`. Arguments: its URL, and a token that may operate.
+"""An operator's walk through the console of `alluvium dev --tokens …`. Arguments: its URL, a token that may operate, and a free port.
 
 tests/console.rs has made the role `app`, a table whose name is markup, and a session that waits for a lock of another one.
 """
@@ -7,7 +7,7 @@ import sys
 
 from browser import Browser
 
-URL, TOKEN = sys.argv[1:]
+URL, TOKEN, DRIVER_PORT = sys.argv[1:]
 MARKUP = "<img src=x onerror=alert(1)>"
 DIALOG = "//dialog"
 
@@ -104,7 +104,7 @@ def other_pages(browser):
         browser.wait_for("main", text)
 
 
-with Browser() as browser:
+with Browser(DRIVER_PORT) as browser:
     for step in [sign_in, editor, tables_and_insights, sessions, branches, long_names, other_pages]:
         step(browser)
         assert browser.evaluate("document.querySelectorAll('img[onerror]').length") == 0, step.__name__

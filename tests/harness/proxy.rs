@@ -69,7 +69,7 @@ impl Wires {
     }
 
     async fn connection(self, client: TcpStream, peer: SocketAddr, server: String, to: SocketAddr) {
-        let caller = self.caller(peer);
+        let caller = self.caller(peer, client.local_addr().expect("a connected socket"));
         let _ = client.set_nodelay(true);
         // Even its handshake does not get through.
         while self.is_cut(&caller, &server) || self.is_cut(&server, &caller) {
@@ -103,8 +103,9 @@ impl Wires {
     }
 
     /// The name of the process that connected from an address; empty for one without a name.
-    fn caller(&self, peer: SocketAddr) -> String {
-        let Some(inode) = inode_of(peer) else { return String::new() };
+    fn caller(&self, peer: SocketAddr, listener: SocketAddr) -> String {
+        // The kernel's table is no snapshot, so one reading may miss a socket.
+        let Some(inode) = (0..3).find_map(|_| inode_of(peer, listener)) else { return String::new() };
         let names = self.state.lock().names.clone();
         let wanted = format!("socket:[{inode}]");
         let owns = |process: &u32| {
@@ -117,12 +118,15 @@ impl Wires {
     }
 }
 
-/// The socket at a local address of a connection, as the kernel numbers it.
-fn inode_of(address: SocketAddr) -> Option<String> {
-    let SocketAddr::V4(v4) = address else { return None };
-    // Written as the kernel does: the address's bytes as a number of this machine.
-    let local = format!("{:08X}:{:04X}", u32::from_ne_bytes(v4.ip().octets()), v4.port());
+/// The inode of the socket of a connection. Both addresses count: connections to different servers share local ports.
+fn inode_of(local: SocketAddr, remote: SocketAddr) -> Option<String> {
+    // The kernel writes the bytes of an address as a number of this machine.
+    let written = |address| match address {
+        SocketAddr::V4(v4) => Some(format!("{:08X}:{:04X}", u32::from_ne_bytes(v4.ip().octets()), v4.port())),
+        SocketAddr::V6(_) => None,
+    };
+    let addresses = format!(" {} {} ", written(local)?, written(remote)?);
     let table = std::fs::read_to_string("/proc/net/tcp").ok()?;
-    let line = table.lines().skip(1).find(|line| line.split_whitespace().nth(1) == Some(&local))?;
+    let line = table.lines().find(|line| line.contains(&addresses))?;
     line.split_whitespace().nth(9).map(str::to_owned)
 }
