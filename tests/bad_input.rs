@@ -122,7 +122,11 @@ async fn statements_beyond_the_limits_are_refused_and_the_session_lives() {
     let many: Vec<String> = (1..=70_000).map(|number| format!("${number}")).collect();
     for (what, statement, wanted) in [
         ("deep nesting", nested, &["54001", "54000"][..]),
-        ("70,000 parameters", format!("SELECT {}", many.join(",")), &["54023", "54000", "42P02", "42601", "08P01"]),
+        (
+            "70,000 parameters",
+            format!("SELECT ARRAY[{}]", many.join(",")),
+            &["54023", "54000", "42P02", "42601", "08P01"],
+        ),
         ("garbage", "SELEC 1".to_owned(), &["42601"]),
         ("an unknown table", "SELECT * FROM missing".to_owned(), &["42P01"]),
         ("an unknown column", "SELECT z FROM t".to_owned(), &["42703"]),

@@ -222,7 +222,9 @@ fn is_expected(found: &Answer, expected: &str) -> bool {
 
 fn run_script(path: &Path, exemptions: &str, report: &mut Report) {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let program = Program::start_with(directory.path(), &["--replicas", "1", "--read-listen", "127.0.0.1:0"]);
+    // The scripts expect the limits of the stack and of one value, which a small `--memory` would lower.
+    let options = ["--memory", "2GiB", "--replicas", "1", "--read-listen", "127.0.0.1:0"];
+    let program = Program::start_with(directory.path(), &options);
     let (primary, mut replica) = (Client::connect(program.address), Client::connect(program.address_of("reads")));
     assert_eq!(replica.rows("SELECT pg_is_in_recovery()"), ["t"]);
     let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
