@@ -44,7 +44,7 @@ impl Sequencer {
             let mut inner = self.enter()?;
             let outcome = self.validate(&inner, batch.commit).and_then(|()| {
                 inner.writes_catalog = self.writes_catalog(batch.commit);
-                let lsn = self.batch(&mut inner, &mut [], |writer| {
+                self.batch(&mut inner, Some(batch.commit), &mut [], |writer| {
                     // Leaves that are freed go there.
                     writer.latest(storage::meta::META_PAGE)?;
                     let mut needs = vec![ReplacementNeeds::default(); batch.rebuilt.len()];
@@ -82,9 +82,7 @@ impl Sequencer {
                         btree::apply_sorted_afresh(writer, prepared, tree.pairs())?;
                     }
                     storage::meta::free(writer, batch.unused)
-                })?;
-                self.committed(&mut inner, batch.commit, lsn);
-                Ok(lsn)
+                })
             });
             std::mem::swap(&mut replaced, &mut inner.replaced);
             outcome

@@ -229,7 +229,7 @@ impl Sequencer {
     ) -> Result<Lsn, SequencerError> {
         self.validate(inner, commit)?;
         inner.writes_catalog = self.writes_catalog(commit);
-        let lsn = self.batch(inner, &mut supplies.copies, |writer| {
+        self.batch(inner, Some(commit), &mut supplies.copies, |writer| {
             let mut prepared: SmallVec<[Prepared; 8]> = SmallVec::new();
             for tree in &commit.trees {
                 prepared.push(btree::prepare(writer, tree.tree, tree.pairs()).map_err(refused)?);
@@ -240,9 +240,7 @@ impl Sequencer {
                 btree::apply_sorted(writer, prepared, tree.pairs())?;
             }
             Ok(())
-        })?;
-        self.committed(inner, commit, lsn);
-        Ok(lsn)
+        })
     }
 
     /// Whether replicas must look at the catalog again.
@@ -260,8 +258,8 @@ impl Sequencer {
         validation.map_or(Ok(()), |reads| reads.run(&self.serializable_writes).map_err(SequencerError::Refused))
     }
 
-    /// What a commit changes besides pages. By the sequencer's holder.
-    pub(super) fn committed(&self, inner: &mut Inner, commit: &Commit, lsn: Lsn) {
+    /// Applies the changes of a commit besides pages. It precedes the seal, after which snapshots may see the commit at any moment.
+    fn committed(&self, inner: &mut Inner, commit: &Commit, lsn: Lsn) {
         if let Some(cell) = &commit.lsn {
             cell.get_or_init(|| lsn);
         }
@@ -317,6 +315,7 @@ impl Sequencer {
     pub(super) fn batch(
         &self,
         inner: &mut Inner,
+        commit: Option<&Commit>,
         copies: &mut [CopiedPage],
         change: impl FnOnce(&mut BatchWriter<'_>) -> Result<(), SequencerError>,
     ) -> Result<Lsn, SequencerError> {
@@ -342,7 +341,9 @@ impl Sequencer {
             // Deletes of what is not there.
             inner.encoder.abandon();
             inner.applying = false;
-            return Ok(self.positions.applied());
+            let lsn = self.positions.applied();
+            commit.inspect(|commit| self.committed(inner, commit, lsn));
+            return Ok(lsn);
         }
         // A small step back of the clock is smoothed over. A larger one must show in the log: dating commits by the clock as it was
         // before would give a restore to a time another state than that of the time.
@@ -365,6 +366,7 @@ impl Sequencer {
         self.positions.set_applied(lsn);
         self.unsealed_bytes.store(inner.encoder.buffered_bytes() as u64, Ordering::Relaxed);
         inner.gathered += 1;
+        commit.inspect(|commit| self.committed(inner, commit, lsn));
         self.seal(inner);
         Ok(lsn)
     }

@@ -49,7 +49,7 @@ impl Sequencer {
             let mut replaced = Vec::new();
             let outcome = {
                 let mut inner = self.enter()?;
-                let outcome = self.batch(&mut inner, &mut [], |writer| {
+                let outcome = self.batch(&mut inner, None, &mut [], |writer| {
                     made = Some(change(writer)?);
                     Ok(())
                 });
