@@ -30,11 +30,14 @@ pub(crate) struct StoredObject {
     /// For a piece: its stream, its first position and its end.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) piece: Option<(u64, u64, u64)>,
+    /// A layer that was damaged when it was copied. A later backup replaces the copy, so its checksum does not last.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_damaged: bool,
 }
 
 impl StoredObject {
     pub(crate) fn expected(&self) -> Expected<'_> {
-        Expected { key: &self.key, size_bytes: self.size_bytes, crc: Some(self.crc) }
+        Expected { key: &self.key, size_bytes: self.size_bytes, crc: (!self.is_damaged).then_some(self.crc) }
     }
 }
 

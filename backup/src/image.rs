@@ -135,10 +135,10 @@ impl Image {
     }
 
     /// Keys and sizes of all layers. Those that compaction will replace soonest come last.
-    pub(crate) fn layers(&self) -> Vec<(String, u64)> {
+    pub(crate) fn layers(&self) -> Vec<&storage::layer::LayerDescriptor> {
         let layers = self.manifests.iter().flat_map(|manifest| &manifest.layers);
-        let sorted: BTreeSet<_> = layers.map(|layer| (layer.end_lsn, layer.key(), layer.size_bytes)).collect();
-        sorted.into_iter().map(|(_, key, size_bytes)| (key, size_bytes)).collect()
+        let sorted: BTreeMap<_, _> = layers.map(|layer| ((layer.end_lsn, layer.id()), layer)).collect();
+        sorted.into_values().collect()
     }
 
     /// The log that the shards need. Every branch of the image has an entry.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use logstore::archive::{Lineage, LogState, RecoveryObject, RecoveryPoint, Stage};
+use logstore::archive::{Lineage, LogState, RECOVERY_OBJECT, RecoveryObject, RecoveryPoint, Stage};
 use logstore::client::MetadataClient;
 use logstore::survivor::Survivor;
 use logstore::{LogStore, LogStoreConfig};
@@ -14,7 +14,8 @@ use pageserver::cluster::agent::{MAIN_BRANCH, MAIN_NAME};
 use pageserver::cluster::record::{BranchRecord, LeaseRecord};
 use pageserver::cluster::restored::IDENTITY_OBJECT;
 use serde_json::{Value, json};
-use storage::layer::{LayerDescriptor, LayerKind, LayerName};
+use storage::layer::format::LayerIdentity;
+use storage::layer::{LayerKind, LayerName, RunSettings, RunWriter};
 use storage::layout::ShardLayout;
 use storage::manifest::Manifest;
 use storage::object::{ObjectStore, RetryPolicy};
@@ -52,21 +53,17 @@ async fn database(keys: &[(&str, Value)]) -> Stores {
 
 /// Replaces the database's layer, as compaction does.
 async fn set_layer(store: &ObjectStore, number: u64) {
-    let layer = LayerDescriptor {
-        branch: MAIN_BRANCH,
+    let identity = LayerIdentity { branch: MAIN_BRANCH, kind: LayerKind::Delta, start_lsn: Lsn::ZERO, end_lsn: END };
+    let settings = RunSettings {
         shard: ShardId(0),
-        name: LayerName { generation: Generation(0), sequence: number },
-        kind: LayerKind::Delta,
+        identity,
         level: 0,
-        first_page: PageNo(0),
-        last_page: PageNo(0),
-        start_lsn: Lsn::ZERO,
-        end_lsn: END,
-        visible_lsn: END,
-        size_bytes: 5,
-        entries: 1,
+        pages: PageNo(0)..=PageNo(0),
+        layer_target_bytes: 1 << 20,
     };
-    store.put(&layer.key(), Bytes::from_static(b"layer")).await.unwrap();
+    let mut writer = RunWriter::new(store, settings, || LayerName { generation: Generation(0), sequence: number });
+    writer.push(PageNo(0), END, b"record").await.unwrap();
+    let layer = writer.finish().await.unwrap().remove(0);
     let empty = Manifest::empty(MAIN_BRANCH, ShardId(0), ShardLayout::SINGLE);
     let (key, manifest) = (
         key_of(MAIN_BRANCH, ShardId(0)),
@@ -174,4 +171,34 @@ async fn a_survivor_with_later_commits_is_not_ignored_after_a_restore() {
             Err(error) => assert!(!is_covered && error.to_string().contains("their only copy"), "{error}"),
         }
     }
+}
+
+#[tokio::test]
+async fn a_flipped_bit_in_the_recovery_point_loses_nothing() {
+    let store = database(&[]).await.archive;
+    let (sound, stored) = RecoveryObject::read(&store).await.unwrap().unwrap();
+    for at in 0..stored.bytes.len() {
+        let mut flipped = stored.bytes.to_vec();
+        flipped[at] ^= 1;
+        store.put(RECOVERY_OBJECT, flipped.into()).await.unwrap();
+        assert_eq!(RecoveryObject::read(&store).await.unwrap().unwrap().0, sound, "byte {at}");
+    }
+}
+
+#[tokio::test]
+async fn a_layer_that_was_damaged_when_it_was_copied_is_copied_again() {
+    let (source, target) = (database(&[]).await, ObjectStore::memory(RetryPolicy::none()));
+    let key = source.objects.list("branches/1/shards/0/layers").await.unwrap().remove(0);
+    let sound = source.objects.get(&key).await.unwrap();
+    let mut flipped = sound.to_vec();
+    flipped[20] ^= 1;
+    source.objects.put(&key, flipped.into()).await.unwrap();
+    let first = back_up(&source, &target, 1).await;
+    let backups = BackupStore::new(target.clone(), 3);
+    assert!(backups.open(Some(first), false).await.unwrap().1.objects[0].is_damaged);
+
+    source.objects.put(&key, sound.clone()).await.unwrap();
+    back_up(&source, &target, 2).await;
+    assert_eq!(target.get(&key).await.unwrap(), sound);
+    verify_objects(&backups, Some(first), &Progress::default()).await.unwrap();
 }

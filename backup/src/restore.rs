@@ -180,7 +180,12 @@ impl Restore {
         let log = LogSource::archived(backups.objects(), descriptor.image.point.clone());
         let summary = summarize(&descriptor.image, &log, &BTreeMap::new()).await?;
         let summary = Summary { backup: Some(record.id), consumes_backups: copies.is_none(), ..summary };
-        let checksums = descriptor.objects.into_iter().map(|object| (object.key, object.crc)).collect();
+        let checksums = descriptor
+            .objects
+            .into_iter()
+            .filter(|object| !object.is_damaged)
+            .map(|object| (object.key, object.crc))
+            .collect();
         let layers = (copies == Some(true)).then(|| backups.objects().clone());
         let import = Import { image: descriptor.image, log, layers, checksums, found };
         Restore::import(target, import, backups.objects(), summary).await
@@ -220,7 +225,7 @@ impl Restore {
                 }
             }
         }
-        let layers = import.image.layers();
+        let layers: Vec<_> = import.image.layers().iter().map(|layer| (layer.key(), layer.size_bytes)).collect();
         let finds =
             layers.iter().map(|(key, size)| Expected { key, size_bytes: *size, crc: None }.find(source)).collect();
         concurrently(SMALL_REQUESTS, finds).await?;
@@ -492,7 +497,7 @@ async fn copy_layers(
     progress: &Progress,
 ) -> Result<(), BackupError> {
     let present: HashSet<String> = to.list("branches").await?.into_iter().collect();
-    let mut layers = image.layers();
+    let mut layers: Vec<_> = image.layers().iter().map(|layer| (layer.key(), layer.size_bytes)).collect();
     layers.retain(|(key, _)| !present.contains(key));
     progress.expect(layers.iter().map(|(_, size_bytes)| size_bytes).sum());
     let mut copies = Vec::new();

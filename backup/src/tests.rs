@@ -50,7 +50,13 @@ fn a_recovery_object_is_read_back_and_refused_when_damaged() {
 #[test]
 fn a_descriptor_is_read_back_and_named_when_damaged_or_misplaced() {
     let manifests = vec![Manifest::empty(BranchId(1), ShardId(0), ShardLayout::SINGLE)];
-    let objects = vec![StoredObject { key: "log/a".to_owned(), size_bytes: 3, crc: 4, piece: Some((1, 1, 900)) }];
+    let objects = vec![StoredObject {
+        key: "log/a".to_owned(),
+        size_bytes: 3,
+        crc: 4,
+        piece: Some((1, 1, 900)),
+        is_damaged: false,
+    }];
     let descriptor = Descriptor { image: Image { point: point(), manifests }, objects };
     let bytes = descriptor.encode("one");
     assert_eq!(Descriptor::decode("one", bytes.clone()), Ok(descriptor));
@@ -94,7 +100,13 @@ async fn the_next_descriptor_of_a_large_database_writes_few_chunks() {
     let descriptor = |numbers: std::ops::Range<u64>| {
         let object = |number: u64| {
             let key = format!("branches/1/shards/0/layers/{number:016x}");
-            StoredObject { crc: crc32fast::hash(key.as_bytes()), key, size_bytes: number, piece: None }
+            StoredObject {
+                crc: crc32fast::hash(key.as_bytes()),
+                key,
+                size_bytes: number,
+                piece: None,
+                is_damaged: false,
+            }
         };
         Descriptor { image: Image { point: point(), manifests: Vec::new() }, objects: numbers.map(object).collect() }
     };

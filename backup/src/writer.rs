@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use logstore::archive::{ArchivedRange, RECOVERY_OBJECT, RecoveryObject, RecoveryPoint, Stage, find_piece, piece_key};
 use metrics::counter;
+use storage::layer::{LayerCache, LayerDescriptor, LayerError, LayerReader};
+use storage::object::ObjectStore;
 use storage::{BranchId, Lsn};
 use tokio::time::Instant;
 
@@ -179,13 +181,15 @@ impl BackupWriter {
             (_, Some((at, _))) if at.elapsed() < COLLECT_EVERY => return Ok(()),
             _ => self.collected.replace((Instant::now(), HashSet::new())).map(|(_, suspects)| suspects),
         };
+        // Page servers may have repaired these meanwhile.
+        self.inventory.iter_mut().for_each(|inventory| inventory.known.retain(|_, object| !object.is_damaged));
         let left = self.backups.collect_garbage(Some(&suspects.unwrap_or_default())).await?;
         self.collected = Some((Instant::now(), left));
         Ok(())
     }
 }
 
-/// An object of the newest backup that has gone missing is not in the inventory, so it is copied again.
+/// An object of the newest backup that has gone missing, or was damaged, is not in the inventory, so it is copied again.
 async fn take_inventory(backups: &BackupStore, catalog: &Catalog) -> Result<Inventory, BackupError> {
     let mut inventory = Inventory { deletions: catalog.deletions, ..Inventory::default() };
     for prefix in ["branches", "log"] {
@@ -207,7 +211,7 @@ async fn take_inventory(backups: &BackupStore, catalog: &Catalog) -> Result<Inve
         },
     };
     for object in objects {
-        if inventory.others.remove(&object.key) {
+        if inventory.others.remove(&object.key) && !object.is_damaged {
             inventory.known.insert(object.key.clone(), object);
         }
     }
@@ -253,7 +257,7 @@ impl Copier<'_> {
                     self.backups.objects().put(&key, bytes).await?;
                     self.count(size_bytes);
                     let piece = Some((stream.0, piece.start_lsn().0, piece.end_lsn().0));
-                    let object = StoredObject { key: key.clone(), size_bytes, crc, piece };
+                    let object = StoredObject { key: key.clone(), size_bytes, crc, piece, is_damaged: false };
                     self.inventory.known.insert(key, object.clone());
                     object
                 }
@@ -268,35 +272,62 @@ impl Copier<'_> {
     /// Copies the layers of an image. One that is missing does not keep the others from being copied.
     async fn copy_layers(&mut self, image: &Image, progress: &Progress) -> Result<Vec<StoredObject>, BackupError> {
         let layers = image.layers();
-        let wanted: Vec<_> = layers.iter().filter(|(key, _)| !self.inventory.known.contains_key(key)).collect();
-        progress.expect(wanted.iter().map(|(_, size_bytes)| size_bytes).sum());
+        let wanted: Vec<_> = layers.iter().filter(|layer| !self.inventory.known.contains_key(&layer.key())).collect();
+        progress.expect(wanted.iter().map(|layer| layer.size_bytes).sum());
         let (source, target) = (&self.source.objects, self.backups.objects());
         let mut copies = Vec::new();
-        for (key, size_bytes) in wanted {
-            let expected = Expected { key, size_bytes: *size_bytes, crc: None };
-            let is_there = self.inventory.others.contains(key);
+        for layer in wanted {
+            let is_there = self.inventory.others.contains(&layer.key());
             copies.push(async move {
-                // One that is there is read for its checksum.
-                if is_there && let Ok(crc) = expected.copy(target, None, progress).await {
-                    return Ok((expected, Ok(crc), false));
+                if is_there
+                    && let Ok(object) = copy_layer(layer, None, target, progress).await
+                    && !object.is_damaged
+                {
+                    return Ok((Ok(object), false));
                 }
-                Ok((expected, expected.copy(source, Some(target), progress).await, true))
+                Ok((copy_layer(layer, Some(source), target, progress).await, true))
             });
         }
         let mut failure = None;
-        for (Expected { key, size_bytes, .. }, outcome, is_copied) in concurrently(COPIES, copies).await? {
+        for (outcome, is_copied) in concurrently(COPIES, copies).await? {
             match outcome {
-                Ok(crc) => {
-                    self.count(if is_copied { size_bytes } else { 0 });
-                    let object = StoredObject { key: key.to_owned(), size_bytes, crc, piece: None };
-                    self.inventory.known.insert(key.to_owned(), object);
+                Ok(object) => {
+                    self.count(if is_copied { object.size_bytes } else { 0 });
+                    self.inventory.known.insert(object.key.clone(), object);
                 }
                 Err(error) => failure = failure.or(Some(error)),
             }
         }
         match failure {
             Some(error) => Err(error),
-            None => Ok(layers.iter().map(|(key, _)| self.inventory.known[key].clone()).collect()),
+            None => Ok(layers.iter().map(|layer| self.inventory.known[&layer.key()].clone()).collect()),
         }
     }
+}
+
+/// Copies a layer from `source`, or takes the copy that `target` has, and checks that copy against the layer's own checksums.
+/// A damaged layer is kept: its other blocks are still needed for a restore.
+async fn copy_layer(
+    layer: &LayerDescriptor,
+    source: Option<&ObjectStore>,
+    target: &ObjectStore,
+    progress: &Progress,
+) -> Result<StoredObject, BackupError> {
+    let (key, size_bytes) = (layer.key(), layer.size_bytes);
+    let expected = Expected { key: &key, size_bytes, crc: None };
+    let crc = expected.copy(source.unwrap_or(target), source.and(Some(target)), progress).await?;
+    let fault = match LayerReader::new(target.clone(), LayerCache::new(0, 0)).inspect(layer).await {
+        Ok(inspection) => inspection.fault,
+        Err(LayerError::Object(error)) => return Err(error.into()),
+        Err(error) => return Err(BackupError::Refused(error.to_string())),
+    };
+    if let Some(fault) = fault.as_ref().filter(|_| source.is_some()) {
+        counter!("alluvium_backup_damaged_layers_total").increment(1);
+        tracing::warn!(
+            key,
+            fault,
+            "the backup has a damaged layer, and copies it again later: run `alluvium ctl repair --scrub`"
+        );
+    }
+    Ok(StoredObject { key, size_bytes, crc, piece: None, is_damaged: fault.is_some() })
 }

@@ -5,7 +5,8 @@
 //! ranges u32 · (branch u64 · archive u64 · begin u64 · end u64)* · state machine · crc32 of everything before
 //! ```
 //!
-//! Little-endian. A store has one such object, which changes by compare-and-swap only. A restore raises its fence, and so ends the
+//! Little-endian. The object has these bytes twice, so that a flipped bit loses neither the point nor the fence. A store has one,
+//! which changes by compare-and-swap only. A restore raises its fence, and so ends the
 //! archiver of the cluster before it.
 
 use std::collections::BTreeMap;
@@ -126,15 +127,19 @@ impl RecoveryObject {
     /// Reads a store's object, with the version that a swap needs. `None` if it has none.
     pub async fn read(store: &ObjectStore) -> Result<Option<(RecoveryObject, Versioned)>, RecoveryError> {
         let Some(found) = store.read_versioned(RECOVERY_OBJECT).await? else { return Ok(None) };
-        Ok(Some((RecoveryObject::decode(found.bytes.clone())?, found)))
+        let (bytes, half) = (&found.bytes, found.bytes.len() / 2);
+        let object =
+            RecoveryObject::decode(bytes.slice(..half)).or_else(|_| RecoveryObject::decode(bytes.slice(half..)));
+        // An older store has one copy. It is refused later, for the version of its pages.
+        Ok(Some((object.or_else(|_| RecoveryObject::decode(bytes.clone()))?, found)))
     }
 
     /// Replaces the version `expected`.
     pub async fn swap(&self, store: &ObjectStore, expected: Option<&Versioned>) -> Result<Versioned, SwapError> {
-        store.swap(RECOVERY_OBJECT, expected, self.encode()).await
+        store.swap(RECOVERY_OBJECT, expected, self.encode().repeat(2).into()).await
     }
 
-    /// The object's bytes.
+    /// The bytes of one copy.
     pub fn encode(&self) -> Bytes {
         let (stage, claimant) = match self.stage {
             Stage::Live => (0, 0),
