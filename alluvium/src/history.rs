@@ -15,7 +15,7 @@ use crate::shell;
 /// 2000-01-01 in microseconds since 1970.
 const POSTGRES_EPOCH_US: i64 = 946_684_800_000_000;
 /// `snapshot_too_old`
-const SNAPSHOT_TOO_OLD: SqlState = SqlState("72000");
+const SNAPSHOT_TOO_OLD: SqlState = SqlState::new("72000");
 
 /// See the module.
 pub struct BranchHistory {

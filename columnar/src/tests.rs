@@ -106,7 +106,7 @@ fn columns_and_groups_beyond_memory_go_to_disk() {
     assert!(table.memory_bytes <= 20_000 && table.bytes > 4 * 20_000, "{table:?}");
 
     let refused = try_run(session, &format!("SET temp_file_limit = '100kB'; {groups}")).unwrap_err();
-    assert_eq!(refused.state().0, "53400", "{refused}");
+    assert_eq!(refused.code(), "53400", "{refused}");
 }
 
 #[test]

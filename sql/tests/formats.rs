@@ -257,10 +257,10 @@ const FORMAT_1_ANSWERS: &[(&str, &str)] = &[
     ("TABLE kinds", "cat|ok"),
 ];
 
-fn state(session: &mut Session, text: &str) -> &'static str {
+fn state(session: &mut Session, text: &str) -> String {
     let error = try_query(session, text).expect_err(text);
     session.statement_failed();
-    error.state().0
+    error.code().to_owned()
 }
 
 /// `definitions_1.txt` is what the last version with catalog format 1 wrote for `definitions_1.sql`.

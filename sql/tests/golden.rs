@@ -183,7 +183,7 @@ impl Client {
         result.unwrap_or_else(|error| {
             let fields = error.fields();
             let detail = fields.detail.as_ref().map_or(String::new(), |detail| format!("\nDETAIL:  {detail}"));
-            format!("ERROR:  {}: {}{detail}", fields.state.0, fields.message)
+            format!("ERROR:  {}: {}{detail}", fields.state.as_str(), fields.message)
         })
     }
 }

@@ -102,7 +102,7 @@ fn answer(session: &mut Session, statement: &str) -> String {
         Err(error) => {
             session.statement_failed();
             let fields = error.fields();
-            _ = writeln!(answer, "ERROR:  {}: {}", fields.state.0, fields.message);
+            _ = writeln!(answer, "ERROR:  {}: {}", fields.state.as_str(), fields.message);
             answer.push_str(&detail(fields));
         }
     }

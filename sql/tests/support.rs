@@ -71,7 +71,7 @@ fn run_one(session: &mut Session, statement: &str) -> Result<()> {
 fn run(session: &mut Session, statements: &[String]) -> Result<()> {
     let outcome = statements.iter().try_for_each(|statement| {
         run_one(session, statement).inspect_err(|error| {
-            let state = error.state().0;
+            let state = error.code();
             assert_ne!(state, "XX000", "{statement}: {error}");
             session.statement_failed();
         })
@@ -97,7 +97,7 @@ fn outcome(result: &Result<()>, is_hint: bool, warning: Option<String>) -> Strin
     match result {
         Ok(()) if is_hint => "accepted, no effect".to_owned(),
         Ok(()) => warning.map_or("yes".to_owned(), |message| format!("WARNING: {message}")),
-        Err(error) => format!("{}: {}", error.state().0, error.message()),
+        Err(error) => format!("{}: {}", error.code(), error.message()),
     }
 }
 
@@ -158,7 +158,7 @@ fn types(session: &mut Session, page: &mut String) {
 
 /// Whether a refusal names the command: its message is the name and "is not supported".
 fn is_refusal(error: &SqlError) -> bool {
-    error.state().0 == "0A000" && error.message().ends_with("is not supported")
+    error.code() == "0A000" && error.message().ends_with("is not supported")
 }
 
 #[test]
@@ -179,7 +179,7 @@ fn every_command_of_postgres_runs_or_is_refused_by_name() {
             if several { text.split("; ").map(str::to_owned).collect() } else { vec![text.to_owned()] };
         match run(&mut session, &statements) {
             Err(error) if setup || !is_refusal(&error) => {
-                let _ = writeln!(failures, "{name}: {text}\n    {}: {}", error.state().0, error.message());
+                let _ = writeln!(failures, "{name}: {text}\n    {}: {}", error.code(), error.message());
             }
             _ => {}
         }

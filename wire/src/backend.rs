@@ -186,7 +186,7 @@ fn fields(out: &mut Vec<u8>, severity: Severity, fields: &ErrorFields, encoding:
     };
     field(b'S', severity.as_str());
     field(b'V', severity.as_str());
-    field(b'C', fields.state.0);
+    field(b'C', fields.state.as_str());
     field(b'M', &fields.message);
     let optional = [
         (b'D', &fields.detail),

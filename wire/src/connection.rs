@@ -275,7 +275,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         let typed = settings.typed();
         if self.session.transaction_status() == TransactionStatus::Idle {
             return (typed.idle_session_timeout_ms, || {
-                SqlError::new(SqlState("57P05"), "terminating connection due to idle-session timeout")
+                SqlError::new(SqlState::new("57P05"), "terminating connection due to idle-session timeout")
             });
         }
         let idle_ms = typed.idle_in_transaction_session_timeout_ms;

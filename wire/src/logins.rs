@@ -30,7 +30,7 @@ impl Attempt {
             client = self.client.to_string(),
             user,
             database,
-            sqlstate = error.state().0,
+            sqlstate = error.code(),
             reason = clipped(error.message(), MAX_MESSAGE_BYTES),
             "login failed"
         );
@@ -50,6 +50,6 @@ pub(crate) fn count_accepted() {
 pub(crate) fn count_error(error: &SqlError) {
     const CLASSES: [&str; 17] =
         ["08", "0A", "22", "23", "25", "28", "3D", "40", "42", "53", "54", "55", "57", "58", "72", "P0", "XX"];
-    let class = CLASSES.into_iter().find(|class| error.state().0.starts_with(class)).unwrap_or("other");
+    let class = CLASSES.into_iter().find(|class| error.code().starts_with(class)).unwrap_or("other");
     metrics::counter!("alluvium_sql_errors_total", "class" => class).increment(1);
 }

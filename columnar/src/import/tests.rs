@@ -48,7 +48,7 @@ impl Bed {
     fn fails(&mut self, rest: &str, state: &str, context: &str) {
         let error = try_run(&mut self.session, &format!("COPY t {rest}")).expect_err(rest);
         let found = error.fields().context.as_deref().unwrap_or_default();
-        assert_eq!((error.state().0, found), (state, context), "{rest}: {error:?}");
+        assert_eq!((error.code(), found), (state, context), "{rest}: {error:?}");
         assert_eq!(self.run("SELECT count(*) FROM t"), ["0"]);
     }
 }
@@ -227,7 +227,7 @@ fn errors_do_not_show_the_directory_of_the_store() {
         ("TO 'store://file/below'", "58030"),
     ] {
         let error = try_run(&mut bed.session, &format!("COPY t {rest}")).expect_err(rest);
-        assert!(error.state().0 == state && !format!("{error:?}").contains(path), "{rest}: {error:?}");
+        assert!(error.code() == state && !format!("{error:?}").contains(path), "{rest}: {error:?}");
     }
 }
 

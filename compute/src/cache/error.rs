@@ -65,7 +65,7 @@ pub(crate) fn tree_error(error: TreeError) -> SqlError {
 }
 
 /// PostgreSQL's code for a snapshot whose rows are gone.
-const SNAPSHOT_TOO_OLD: SqlState = SqlState("72000");
+const SNAPSHOT_TOO_OLD: SqlState = SqlState::new("72000");
 
 fn page_error(error: PageError) -> SqlError {
     let text = error.to_string();

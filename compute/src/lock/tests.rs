@@ -393,7 +393,7 @@ fn a_cycle_through_an_edge_that_a_grant_has_made_is_found() {
     assert!(first.join().expect("no panic").is_ok());
     // The new holder runs, so only a wait of its own can close a cycle.
     let error = take(&table, 1, other, EXCLUSIVE, WaitPolicy::Block).expect_err("it is a deadlock");
-    assert_eq!(error.state().0, "40P01");
+    assert_eq!(error.code(), "40P01");
     table.release(OwnerId(1), [hot]);
     assert!(second.join().expect("no panic").is_ok());
 }

@@ -6,11 +6,26 @@ use storage::spill::SpillError;
 
 /// A five-character SQLSTATE of PostgreSQL's Appendix A.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub struct SqlState(pub &'static str);
+pub struct SqlState([u8; 5]);
+
+impl SqlState {
+    /// The state of a code of five ASCII characters. Panics for other text; see [`SqlState::is_code`].
+    pub const fn new(code: &str) -> Self {
+        match code.as_bytes() {
+            &[a, b, c, d, e] if code.is_ascii() => Self([a, b, c, d, e]),
+            _ => panic!("an SQLSTATE has five characters"),
+        }
+    }
+
+    /// The five characters.
+    pub fn as_str(&self) -> &str {
+        std::str::from_utf8(&self.0).expect("the characters are ASCII")
+    }
+}
 
 impl fmt::Debug for SqlState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.0)
+        f.write_str(self.as_str())
     }
 }
 
@@ -19,7 +34,7 @@ macro_rules! states {
         /// The codes in use, named as in PostgreSQL's Appendix A.
         #[allow(missing_docs)]
         impl SqlState {
-            $(pub const $name: SqlState = SqlState($code);)*
+            $(pub const $name: SqlState = SqlState::new($code);)*
         }
     };
 }
@@ -213,8 +228,8 @@ pub struct ErrorFields {
 /// Shorthand for results of this crate.
 pub type Result<T, E = SqlError> = std::result::Result<T, E>;
 
-/// Stays within the server.
-const BEYOND_ALLOWANCE: SqlState = SqlState("AL001");
+/// Stays within the server. RAISE takes no code in lower case.
+const BEYOND_ALLOWANCE: SqlState = SqlState::new("al001");
 
 impl SqlError {
     /// A statement has read more rows than it may where it runs. It is repeated elsewhere, and no client hears of it.
@@ -300,6 +315,11 @@ impl SqlError {
     /// All fields, for the wire.
     pub fn fields(&self) -> &ErrorFields {
         &self.0
+    }
+
+    /// The SQLSTATE as text.
+    pub fn code(&self) -> &str {
+        self.0.state.as_str()
     }
 
     /// The SQLSTATE.
@@ -404,7 +424,7 @@ impl fmt::Debug for SqlError {
 
 impl fmt::Display for SqlError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.0.state.0, self.0.message)?;
+        write!(f, "{}: {}", self.0.state.as_str(), self.0.message)?;
         self.0.detail.iter().try_for_each(|detail| write!(f, " ({detail})"))
     }
 }

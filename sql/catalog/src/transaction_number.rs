@@ -85,7 +85,7 @@ impl TransactionNumbers {
         refill(&mut block, store, counters)?;
         let states = self.states.lock();
         if states.forgotten > at.0 {
-            return Err(SqlError::new(SqlState("72000"), "snapshot too old"));
+            return Err(SqlError::new(SqlState::new("72000"), "snapshot too old"));
         }
         let running = states.running.iter().filter(|(_, commit)| commit.get().is_none_or(|lsn| *lsn > at));
         let mut unseen: BTreeSet<u64> = running.map(|(number, _)| *number).collect();

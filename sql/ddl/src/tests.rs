@@ -134,7 +134,7 @@ impl Session {
             Err(error) => {
                 let fields = error.fields();
                 let more = fields.detail.iter().chain(&fields.hint).map(|text| format!(" ({text})"));
-                format!("{} {}{}", fields.state.0, fields.message, more.collect::<String>())
+                format!("{} {}{}", fields.state.as_str(), fields.message, more.collect::<String>())
             }
         }
     }

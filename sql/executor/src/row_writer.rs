@@ -137,7 +137,7 @@ impl InsertBuffer {
     /// load is not searched for one, since that would take as long as completing it.
     #[cold]
     pub(super) fn first_error(self, error: SqlError, cx: &Context) -> SqlError {
-        let of_values = ["22", "23", "44"].iter().any(|class| error.state().0.starts_with(class));
+        let of_values = ["22", "23", "44"].iter().any(|class| error.code().starts_with(class));
         match self {
             Self::Batch(mut batch) if of_values && error.state() != SqlState::UNIQUE_VIOLATION => {
                 batch.flush(cx.write_context()).err().map_or(error, |failure| failure.error)

@@ -48,7 +48,7 @@ impl Interpreter<'_> {
         }
         self.interrupt.recheck_memory();
         self.refresh();
-        self.values[block.sqlstate] = Datum::text(error.state().0);
+        self.values[block.sqlstate] = Datum::text(error.code());
         self.values[block.sqlstate + 1] = Datum::text(error.message());
         let error = self.in_context(error);
         self.caught.push(error);

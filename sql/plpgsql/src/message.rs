@@ -14,7 +14,7 @@ pub(crate) fn setting_of(level: RaiseLevel) -> &'static str {
 /// The state of a code or of a condition name.
 fn state_of(condition: &str) -> Result<SqlState> {
     if SqlState::is_code(condition) {
-        return SqlState::of_code(condition);
+        return Ok(SqlState::new(condition));
     }
     SqlState::of_condition(condition).next().ok_or_else(|| {
         SqlError::new(SqlState::UNDEFINED_OBJECT, format!("unrecognized exception condition \"{condition}\""))
@@ -66,7 +66,7 @@ impl Interpreter<'_> {
             (None, RaiseLevel::Warning) => SqlState::WARNING,
             (None, _) => SqlState::SUCCESSFUL_COMPLETION,
         };
-        let mut error = SqlError::new(state, find("MESSAGE").or(find("ERRCODE")).unwrap_or(state.0));
+        let mut error = SqlError::new(state, find("MESSAGE").or(find("ERRCODE")).unwrap_or(state.as_str()));
         for (option, value) in given {
             error = match option {
                 "DETAIL" => error.with_detail(value),
@@ -121,7 +121,7 @@ impl Interpreter<'_> {
             PlDiagnostic::RowCount => return Ok((Datum::Int8(self.row_count.cast_signed()), DataType::INT8)),
             PlDiagnostic::RoutineOid => return Ok((Datum::Oid(self.instance.oid), DataType::OID)),
             PlDiagnostic::Context => Some(self.host.call_stack().lines(0).join("\n")),
-            PlDiagnostic::State => Some(fields()?.state.0.to_owned()),
+            PlDiagnostic::State => Some(fields()?.state.as_str().to_owned()),
             PlDiagnostic::Message => Some(fields()?.message.clone()),
             PlDiagnostic::Detail => fields()?.detail.clone(),
             PlDiagnostic::Hint => fields()?.hint.clone(),

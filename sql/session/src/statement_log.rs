@@ -80,8 +80,8 @@ impl Session {
                 text.len() + 4 < MAX_LOGGED_BYTES && matches!(without_passwords(text), Cow::Borrowed(_))
             });
             let event = match is_safe {
-                true => format!("error {}: {:?}", error.state().0, clipped(error.message())),
-                false => format!("error {}", error.state().0),
+                true => format!("error {}: {:?}", error.code(), clipped(error.message())),
+                false => format!("error {}", error.code()),
             };
             self.write_log(&event, text.as_deref());
         }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::{ConnectionRequest, Fetched, Format, RowSink, SchedulingClass, Server, Session, TransactionStatus};
 use crate::error::Result;
+use crate::error::SqlState;
 use crate::functions::EvalContext;
 use crate::plan::OutputColumn;
 use crate::store::{Direction, KeyRange};
@@ -74,7 +75,7 @@ fn query(session: &mut Session, text: &str) -> String {
     };
     run(session).unwrap_or_else(|error| {
         session.statement_failed();
-        error.state().0.to_owned()
+        error.code().to_owned()
     })
 }
 
@@ -246,7 +247,10 @@ fn a_suspended_portal_keeps_its_snapshot() {
     assert!(matches!(session.fetch("p", &mut limit, &mut lines), Ok(Fetched::Complete(tag)) if tag == "SELECT 2"));
     assert_eq!(lines.0, ["1", "2", "3"]);
     // Running the finished DELETE again must not repeat it.
-    assert_eq!(session.fetch("", &mut limit, &mut lines).err().map(|error| error.state().0), Some("55000"));
+    assert_eq!(
+        session.fetch("", &mut limit, &mut lines).err().map(|error| error.state()),
+        Some(SqlState::new("55000"))
+    );
     session.statement_failed();
     assert_eq!(session.transaction_status(), TransactionStatus::Idle);
     assert_eq!(query(&mut session, "SELECT count(*) FROM t"), "3 SELECT 1");
@@ -272,16 +276,16 @@ fn a_suspended_portal_runs_no_further_than_it_is_fetched() {
     let mut lines = Lines::default();
     let mut fetch = |session: &mut Session| {
         let fetched = session.fetch("p", &mut 1, &mut lines).inspect_err(|_| session.statement_failed());
-        fetched.err().map(|error| error.state().0)
+        fetched.err().map(|error| error.state())
     };
     assert_eq!(fetch(&mut session), None);
     assert_eq!(query(&mut session, "SAVEPOINT s; DELETE FROM t"), "DELETE 4");
     assert_eq!(query(&mut session, "DROP TABLE t"), "55006");
     query(&mut session, "ROLLBACK TO s");
     assert_eq!(fetch(&mut session), None);
-    assert_eq!(fetch(&mut session), Some("22012"));
+    assert_eq!(fetch(&mut session), Some(SqlState::new("22012")));
     query(&mut session, "ROLLBACK TO s");
-    assert_eq!(fetch(&mut session), Some("55000"));
+    assert_eq!(fetch(&mut session), Some(SqlState::new("55000")));
     assert_eq!(lines.0, ["3", "6"]);
 }
 
@@ -379,7 +383,7 @@ fn unnamed(session: &mut Session, text: &str, hints: &[u32], parameters: &[Optio
     };
     run(session).unwrap_or_else(|error| {
         session.statement_failed();
-        error.state().0.to_owned()
+        error.code().to_owned()
     })
 }
 

@@ -50,7 +50,7 @@ fn bad_values_and_names_are_refused() {
     ];
     for (name, value, state) in cases {
         let error = Settings::default().set(name, value, Scope::Session).expect_err(name);
-        assert_eq!(error.state().0, state, "{name} = {value}: {error}");
+        assert_eq!(error.code(), state, "{name} = {value}: {error}");
     }
 }
 

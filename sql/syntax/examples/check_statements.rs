@@ -25,7 +25,7 @@ fn verdict(text: &str) -> String {
             let is_same = trees(&printed).is_ok_and(|again| again == statements);
             format!("{} {printed}", if is_same { "ok" } else { "changed" })
         }
-        Err(error) => format!("{} {} {}", error.state().0, error.fields().position.unwrap_or(0), error.message()),
+        Err(error) => format!("{} {} {}", error.code(), error.fields().position.unwrap_or(0), error.message()),
     }
 }
 

@@ -44,7 +44,7 @@ impl Engine {
             _ => Err(SqlError::internal("one statement at a time")),
         }) {
             Ok(rows) => rows.join("\n"),
-            Err(error) => format!("ERROR {}: {}", error.state().0, error.message()),
+            Err(error) => format!("ERROR {}: {}", error.code(), error.message()),
         }
     }
 

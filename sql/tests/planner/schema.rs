@@ -98,7 +98,7 @@ impl Database {
             Err(error) => {
                 let fields = error.fields();
                 let position = fields.position.map_or(String::new(), |position| format!(" @{position}"));
-                format!("{} {}{position}", fields.state.0, fields.message)
+                format!("{} {}{position}", fields.state.as_str(), fields.message)
             }
         }
     }

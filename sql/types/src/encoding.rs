@@ -177,8 +177,8 @@ mod tests {
             assert_eq!(find(name).encode(text).as_deref(), Ok(bytes), "{name}");
             assert_eq!(find(name).decode(bytes).expect("it is text").as_deref(), Some(text), "{name}");
         }
-        assert_eq!(find("latin1").encode("€").expect_err("not there").state().0, "22P05");
-        assert_eq!(find("win1252").decode(b"\x81").expect_err("not there").state().0, "22P05");
+        assert_eq!(find("latin1").encode("€").expect_err("not there").code(), "22P05");
+        assert_eq!(find("win1252").decode(b"\x81").expect_err("not there").code(), "22P05");
         assert_eq!(&*find("latin1").encode_lossy("€ é"), b"? \xE9");
         assert!(Encoding::find("EUC_JP").is_none());
     }

@@ -23,7 +23,7 @@ pub(crate) fn check(file: &str, answer: impl Fn(&[&str]) -> Result<Option<String
         let expected = fields.pop().expect("a line has fields");
         let found = match answer(&fields) {
             Ok(text) => text.unwrap_or_else(|| "<NULL>".into()).replace('\n', "\\n"),
-            Err(error) => format!("!{} {}", error.state().0, error.message()),
+            Err(error) => format!("!{} {}", error.code(), error.message()),
         };
         if found != expected {
             differences.push(format!("{fields:?}\n    expected {expected}\n    found    {found}"));

@@ -135,7 +135,7 @@ impl Span {
     pub fn continuous(lower: Bound<Datum>, upper: Bound<Datum>) -> Result<Option<Self>> {
         if value(&lower).zip(value(&upper)).is_some_and(|(low, high)| low.compare(high).is_gt()) {
             let message = "range lower bound must be less than or equal to range upper bound";
-            return Err(SqlError::new(SqlState("22000"), message));
+            return Err(SqlError::new(SqlState::new("22000"), message));
         }
         Ok(Self::between(lower, upper))
     }

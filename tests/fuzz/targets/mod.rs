@@ -52,7 +52,7 @@ fn header_and_body(input: &[u8]) -> Option<(&str, &[u8])> {
 #[track_caller]
 fn accepted<T>(result: Result<T>) -> Option<T> {
     if let Err(error) = &result {
-        assert!(!error.state().0.starts_with("XX"), "internal error: {error}");
+        assert!(!error.code().starts_with("XX"), "internal error: {error}");
     }
     result.ok()
 }

@@ -155,5 +155,5 @@ fn a_check_can_be_cancelled_and_ended_by_whom_it_tells() {
     transaction.interrupt().raise(InterruptReason::UserCancel);
     let cancelled =
         transaction.statement().expect("statement").check_pages(&[tree], false, &mut refuse).expect_err("cancelled");
-    assert_eq!(cancelled.state().0, "57014");
+    assert_eq!(cancelled.code(), "57014");
 }

@@ -61,7 +61,7 @@ fn ends_soon(
     let raised = Instant::now();
     interrupt.raise(reason);
     let error = worker.join().expect("no panic").expect_err("it was interrupted");
-    assert_eq!(error.state().0, state, "{reason:?}: {error}");
+    assert_eq!(error.code(), state, "{reason:?}: {error}");
     // Far less than any deadline of the engine's own.
     assert!(raised.elapsed() < Duration::from_secs(10), "{reason:?}: {:?}", raised.elapsed());
 }

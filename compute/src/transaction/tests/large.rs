@@ -248,7 +248,7 @@ fn a_limit_on_disk_is_told_and_leaves_nothing() {
     let value = Bytes::from(vec![1; 100]);
     let error = (0..10_000).find_map(|row| transaction.put(tree, &key(row), value.clone()).err());
     let error = error.expect("ten thousand rows are more than fit");
-    assert_eq!((error.state().0, error.message()), ("54000", "transaction is too large"));
+    assert_eq!((error.code(), error.message()), ("54000", "transaction is too large"));
     assert!(error.fields().detail.is_some() && error.fields().hint.is_some());
     transaction.end_statement(StatementOutcome::Discard);
     // The transaction goes on without the statement.

@@ -67,5 +67,5 @@ fn damaged_keys_are_refused() {
         assert!(ObjectKey::decode(bytes).is_err(), "{bytes:?} was taken as a key");
     }
     let key = ObjectKey::new(ObjectKind::Table, 5, 1);
-    assert_eq!(decode_row(key, b"\x01\x00\x00\x00\x02{}").unwrap_err().state().0, "XX001");
+    assert_eq!(decode_row(key, b"\x01\x00\x00\x00\x02{}").unwrap_err().code(), "XX001");
 }

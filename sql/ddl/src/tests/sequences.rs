@@ -24,7 +24,7 @@ impl Sequences {
         let (sequence, catalog) = (self.sequence(), self.session.catalog());
         let manager = &self.session.manager;
         let result = manager.sequences().nextval(&*self.session.store, catalog.counters(), &sequence, &mut self.values);
-        result.map_or_else(|error| format!("{} {}", error.state().0, error.message()), |value| value.to_string())
+        result.map_or_else(|error| format!("{} {}", error.code(), error.message()), |value| value.to_string())
     }
 
     fn set(&mut self, last_value: i64, is_called: bool) {

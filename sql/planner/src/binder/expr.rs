@@ -213,7 +213,7 @@ impl Binder<'_> {
     pub(super) fn place_call(&self, error: SqlError, args: &[&Expr], pos: Pos) -> SqlError {
         let mut strings = args.iter().filter(|arg| matches!(arg.as_literal(), Some(Literal::String(_))));
         match (strings.next(), strings.next()) {
-            (Some(only), None) if error.state().0.starts_with("22") || error.state() == SqlState::UNDEFINED_TABLE => {
+            (Some(only), None) if error.code().starts_with("22") || error.state() == SqlState::UNDEFINED_TABLE => {
                 self.place(error, only.pos)
             }
             _ => self.place(error, pos),

@@ -220,8 +220,8 @@ impl PlCondition {
         match self {
             Self::Others => state != SqlState::QUERY_CANCELED && state != SqlState::ASSERT_FAILURE,
             Self::State(code) => match code.strip_suffix("000") {
-                Some(class) => state.0.starts_with(class),
-                None => state.0 == code,
+                Some(class) => state.as_str().starts_with(class),
+                None => state.as_str() == code,
             },
         }
     }

@@ -16,7 +16,7 @@ fn outcome(text: &str) -> String {
         Ok(statements) => statements,
         Err(error) => {
             let position = error.fields().position.map_or(String::new(), |position| format!(" @{position}"));
-            return format!("{} {}{position}", error.state().0, error.message());
+            return format!("{} {}{position}", error.code(), error.message());
         }
     };
     let printed = statements.iter().map(|statement| statement.ast.to_sql()).collect::<Vec<_>>().join("; ");

@@ -49,7 +49,7 @@ pub static TABLE_FUNCTIONS: &[TableFunction] = &[TableFunction {
                 Some(error.message()),
                 error.fields().detail.as_deref(),
                 error.fields().hint.as_deref(),
-                Some(error.state().0),
+                Some(error.code()),
             ]
         });
         let row = fields.unwrap_or_default().map(|field| field.map_or(Datum::Null, Datum::text));
@@ -72,7 +72,7 @@ fn input_error(context: &EvalContext, args: &[Datum]) -> Result<Option<SqlError>
     let to = text::type_by_name(string(&args[1])?, context)?;
     let read = text::parse(string(&args[0])?, to, context).and_then(|value| context.check_domain(&value, to));
     match read {
-        Err(error) if !["22", "23", "3F", "42"].iter().any(|class| error.state().0.starts_with(class)) => Err(error),
+        Err(error) if !["22", "23", "3F", "42"].iter().any(|class| error.code().starts_with(class)) => Err(error),
         read => Ok(read.err()),
     }
 }

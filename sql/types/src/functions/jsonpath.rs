@@ -139,7 +139,7 @@ fn evaluate<R>(
 
 /// Errors of the data, not of the path, may be kept silent.
 fn is_suppressible(error: &SqlError) -> bool {
-    let state = error.state().0;
+    let state = error.code();
     state.starts_with("22") && error.state() != SqlState::INVALID_PARAMETER_VALUE
 }
 

@@ -26,7 +26,7 @@ fn construct(range: T, subtype: T, args: &[Datum]) -> Result<Datum> {
         None => "[)",
         Some(Datum::Null) => {
             let message = "range constructor flags argument must not be null";
-            return Err(SqlError::new(SqlState("22000"), message));
+            return Err(SqlError::new(SqlState::new("22000"), message));
         }
         Some(flags) => string(flags)?,
     };
@@ -79,7 +79,7 @@ pub fn construct_range(result: T, args: &[Datum], context: &EvalContext) -> Resu
 fn contiguous(value: Ranges, what: &str) -> Result<Datum> {
     if value.spans.len() > 1 {
         let message = format!("result of range {what} would not be contiguous");
-        return Err(SqlError::new(SqlState("22000"), message));
+        return Err(SqlError::new(SqlState::new("22000"), message));
     }
     datum(value)
 }

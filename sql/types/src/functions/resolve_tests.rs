@@ -48,7 +48,7 @@ fn operators_that_do_not_fit_are_refused() {
     ];
     for (symbol, left, right, state, message) in cases {
         let error = Overloads::builtin(symbol).operator(Some(left), right).expect_err(message);
-        assert_eq!((error.state().0, error.message()), (state, message));
+        assert_eq!((error.code(), error.message()), (state, message));
     }
 }
 

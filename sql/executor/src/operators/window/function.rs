@@ -93,7 +93,10 @@ impl CallState {
                 let frame = self.frames.of(call, current, cx)?;
                 let Some(place) = integer(call, 1, row, cx)? else { return Ok(Datum::Null) };
                 if place <= 0 {
-                    return Err(SqlError::new(SqlState("22016"), "argument of nth_value must be greater than zero"));
+                    return Err(SqlError::new(
+                        SqlState::new("22016"),
+                        "argument of nth_value must be greater than zero",
+                    ));
                 }
                 nth(frame, place as usize - 1)
             }
@@ -107,7 +110,7 @@ impl CallState {
         }
         let Some(buckets) = self.buckets else { return Ok(Datum::Null) };
         if buckets <= 0 {
-            return Err(SqlError::new(SqlState("22014"), "argument of ntile must be greater than zero"));
+            return Err(SqlError::new(SqlState::new("22014"), "argument of ntile must be greater than zero"));
         }
         let (count, number) = (current.partition.len() as i64, current.number as i64);
         let (size, larger) = (count / buckets, count % buckets);

@@ -193,7 +193,9 @@ impl PlParser<'_> {
                 "sqlstate" => conditions.push(PlCondition::State(self.sqlstate()?)),
                 name => {
                     check_condition(name)?;
-                    conditions.extend(SqlState::of_condition(name).map(|state| PlCondition::State(state.0.to_owned())));
+                    conditions.extend(
+                        SqlState::of_condition(name).map(|state| PlCondition::State(state.as_str().to_owned())),
+                    );
                 }
             }
         }

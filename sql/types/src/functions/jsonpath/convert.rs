@@ -16,7 +16,7 @@ pub(super) fn string_of(item: &Value) -> Option<&str> {
 /// The string that a method of dates and times is applied to.
 pub(super) fn moment_text(item: &Value, method: PathMethod) -> Result<&str> {
     let message = || format!("jsonpath item method .{}() can only be applied to a string", method.name());
-    string_of(item).ok_or_else(|| SqlError::new(SqlState("22031"), message()))
+    string_of(item).ok_or_else(|| SqlError::new(SqlState::new("22031"), message()))
 }
 
 pub(super) fn convert(method: PathMethod, item: &Value, zone: Option<&EvalContext>) -> Result<Value> {

@@ -88,7 +88,8 @@ impl Moment {
     /// The result of `.datetime()`, `.date()` and the like for a string in a format of ISO 8601.
     pub fn by_method(text: &str, method: PathMethod, zone: Option<&EvalContext>) -> Result<Self> {
         let name = method.name();
-        let unrecognized = || SqlError::new(SqlState("22031"), format!("{name} format is not recognized: \"{text}\""));
+        let unrecognized =
+            || SqlError::new(SqlState::new("22031"), format!("{name} format is not recognized: \"{text}\""));
         let dates = ["", "YYYY-MM-DD ", "YYYY-MM-DD\"T\""].into_iter();
         let times = dates.flat_map(|date| ["", ".US"].map(|fraction| format!("{date}HH24:MI:SS{fraction}")));
         let templates = times.flat_map(|time| ["TZH:TZM", "TZH", ""].map(|offset| format!("{time}{offset}")));

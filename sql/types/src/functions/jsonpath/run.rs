@@ -93,7 +93,7 @@ impl Run<'_> {
         }
         let mut found = Vec::new();
         match self.collect(expr, place, &mut found) {
-            Err(error) if self.strict || found.is_empty() || error.state().0.starts_with('5') => Err(error),
+            Err(error) if self.strict || found.is_empty() || error.code().starts_with('5') => Err(error),
             _ => Ok(!found.is_empty()),
         }
     }

@@ -74,7 +74,7 @@ static FUNCTIONS: [[ScalarFunction; 2]; 9] = [
     both("JSON_QUERY", false, query::query),
 ];
 
-const DUPLICATE_KEY: SqlState = SqlState("22030");
+const DUPLICATE_KEY: SqlState = SqlState::new("22030");
 
 impl Form {
     /// The function, as a stable or an immutable one.

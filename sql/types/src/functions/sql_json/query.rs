@@ -57,10 +57,10 @@ fn answer(
         Ok(Some(value)) => Ok(value),
         Ok(None) if flags.fails_on_empty => {
             let column = args[4].as_str().map_or_else(String::new, |name| format!(" of column \"{name}\""));
-            Err(SqlError::new(SqlState("22035"), format!("no SQL/JSON item found for specified path{column}")))
+            Err(SqlError::new(SqlState::new("22035"), format!("no SQL/JSON item found for specified path{column}")))
         }
         Ok(None) => Ok(args[6].clone()),
-        Err(error) if !flags.fails_on_error && ["22", "23"].iter().any(|class| error.state().0.starts_with(class)) => {
+        Err(error) if !flags.fails_on_error && ["22", "23"].iter().any(|class| error.code().starts_with(class)) => {
             Ok(args[7].clone())
         }
         Err(error) => Err(error),
@@ -70,7 +70,7 @@ fn answer(
 /// The error for a result of the wrong shape.
 fn misshapen(args: &[Datum], state: &'static str, function: &str, wanted: &str) -> SqlError {
     let place = args[4].as_str().map_or_else(|| format!("in {function}"), |name| format!("for column \"{name}\""));
-    SqlError::new(SqlState(state), format!("JSON path expression {place} must return {wanted}"))
+    SqlError::new(SqlState::new(state), format!("JSON path expression {place} must return {wanted}"))
 }
 
 fn printed(item: &Value) -> String {

@@ -66,7 +66,7 @@ fn open(_: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
 impl Rows {
     fn open_path(&mut self, path: usize, document: Datum) -> Result<()> {
         let items = match jsonpath::found(&[document, self.paths[path].clone(), self.variables.clone()], false, None) {
-            Err(error) if !self.fails && error.state().0.starts_with("22") => Vec::new(),
+            Err(error) if !self.fails && error.code().starts_with("22") => Vec::new(),
             items => items?,
         };
         let opened = self.children[path].len();
