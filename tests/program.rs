@@ -47,6 +47,7 @@ mod migrations;
 mod options;
 mod outage;
 mod parquet;
+mod patterns;
 mod pgbench;
 mod plan_oracle;
 mod pool;

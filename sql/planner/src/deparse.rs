@@ -1,7 +1,7 @@
 //! [`Expr`] → SQL text, as EXPLAIN shows it.
 
 use crate::functions::EvalContext;
-use crate::functions::collation::{KEY_VALUE, SORT_KEY};
+use crate::functions::collation::{ASCII_PATTERN, KEY_VALUE, SORT_KEY, unmarked};
 use crate::plan::{AggregateCall, Expr, SortKey, SubqueryKind};
 use crate::types::{DataType, Datum, text};
 
@@ -23,7 +23,8 @@ pub(super) fn deparse(expr: &Expr, names: &Names<'_>) -> String {
     let list = |exprs: &[Expr]| exprs.iter().map(show).collect::<Vec<_>>().join(", ");
     match expr {
         Expr::Literal { value: Datum::Collated(key), .. } => literal(&key.value, DataType::TEXT, names.eval),
-        Expr::Literal { value, data_type } => literal(value, *data_type, names.eval),
+        Expr::Literal { value, data_type } => literal(&unmarked(value), *data_type, names.eval),
+        Expr::Call { function, args, .. } if function.is(&ASCII_PATTERN) => show(&args[0]),
         Expr::Call { function, args, .. } if function.is(&SORT_KEY) || function.is(&KEY_VALUE) => match args.get(1) {
             Some(Expr::Literal { value: Datum::Collated(rule), .. }) if let Some(name) = rule.value.as_str() => {
                 format!("{} COLLATE {name}", show(&args[0]))

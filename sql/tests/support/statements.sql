@@ -181,7 +181,7 @@ CREATE TABLE bytewise (text text COLLATE "C");
 = Case under a collation
 SELECT upper('é' COLLATE "C"), upper('i' COLLATE "tr-x-icu");
 
-~ COLLATE for the character classes of regular expressions, which follow Unicode
+= COLLATE for the character classes of regular expressions
 SELECT 'é' COLLATE "C" ~ '[[:alpha:]]';
 
 = Columns of a language's collation

@@ -134,10 +134,12 @@ impl TermClass {
                 trigram::of_pattern(pattern.as_str().unwrap_or_default()).iter().map(of_trigram).collect(),
             ),
             (Self::Trigrams, I::RegexMatch | I::RegexIMatch, expression) => TermSearch::all(
-                trigram::of_regular_expression(expression.as_str().unwrap_or_default())
-                    .iter()
-                    .map(of_trigram)
-                    .collect(),
+                trigram::of_regular_expression(
+                    crate::functions::collation::unmarked(expression).as_str().unwrap_or_default(),
+                )
+                .iter()
+                .map(of_trigram)
+                .collect(),
             ),
             // Texts that are similar at all share a trigram.
             (Self::Trigrams, ..) if let Some(measure) = Measure::of_operator(operator) => {

@@ -115,7 +115,7 @@ pub fn plain(value: &Datum) -> Datum {
     }
 }
 
-fn map_elements(array: &Array, map: impl Fn(&Datum) -> Datum) -> Datum {
+pub(crate) fn map_elements(array: &Array, map: impl Fn(&Datum) -> Datum) -> Datum {
     let elements = array.elements.iter().map(map).collect();
     Datum::Array(Arc::new(Array { element: array.element, dimensions: array.dimensions.clone(), elements }))
 }

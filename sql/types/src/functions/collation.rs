@@ -1,8 +1,9 @@
 //! The functions that the binder puts into expressions under a collation, and the built-in functions that depend on one.
 
 use super::define::{scalar, string, typed, unexpected};
+use super::pattern::ASCII_MARK;
 use super::{AggregateRef, AggregateState, Builtin, Comparison, EvalContext, FunctionRef, Intrinsic, ScalarFunction};
-use crate::collation::{Rule, case, plain};
+use crate::collation::{Rule, case, map_elements, plain};
 use crate::error::{Result, SqlError, SqlState};
 use crate::types::{BaseType, DataType as T, Datum};
 
@@ -25,6 +26,27 @@ pub static NONDETERMINISTIC: ScalarFunction = scalar("nondeterministic collation
     let message = format!("nondeterministic collations are not supported for {}", string(&args[1])?);
     Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
 });
+
+/// The pattern of a regular expression, or an array of them, under a collation that knows only ASCII characters.
+pub static ASCII_PATTERN: ScalarFunction = scalar("ascii pattern", &[ANY], ANY, |_, args| Ok(marked(&args[0])));
+
+fn marked(pattern: &Datum) -> Datum {
+    match pattern {
+        Datum::Array(patterns) => map_elements(patterns, marked),
+        Datum::Citext(text) => Datum::Citext(format!("{ASCII_MARK}{}", &**text).into()),
+        _ => pattern.as_str().map_or(Datum::Null, |text| Datum::text(format!("{ASCII_MARK}{text}"))),
+    }
+}
+
+/// The inverse of [`ASCII_PATTERN`]. Other values stay as they are.
+pub fn unmarked(pattern: &Datum) -> Datum {
+    match pattern {
+        Datum::Array(patterns) => map_elements(patterns, unmarked),
+        _ => {
+            pattern.as_str().and_then(|text| text.strip_prefix(ASCII_MARK)).map_or_else(|| pattern.clone(), Datum::text)
+        }
+    }
+}
 
 /// The functions that map case. The second argument names the rules.
 pub static LOWER: ScalarFunction = scalar("lower", &[T::TEXT; 2], T::TEXT, |_, args| map_case(args, case::lower));
@@ -77,6 +99,8 @@ pub enum CollationUse {
     Case(&'static ScalarFunction),
     /// It matches parts of texts, which a nondeterministic collation does not allow. The text is the noun for messages.
     Match(&'static str),
+    /// It matches the regular expression of its second argument, whose character classes and case follow the collation.
+    Pattern,
     /// It returns the name of the collation.
     Name,
 }
@@ -93,10 +117,8 @@ impl<F: Builtin> FunctionRef<F> {
             Some(I::Contains | I::ContainedBy | I::Overlaps) if is_array() => CollationUse::Equality,
             Some(I::Like | I::NotLike) => CollationUse::Match("LIKE"),
             Some(I::ILike | I::NotILike) => CollationUse::Match("ILIKE"),
-            Some(I::RegexMatch | I::RegexIMatch | I::NotRegexMatch | I::NotRegexIMatch) => {
-                CollationUse::Match("regular expressions")
-            }
-            Some(I::Substring) if self.args().get(1) == Some(&T::TEXT) => CollationUse::Match("regular expressions"),
+            Some(I::RegexMatch | I::RegexIMatch | I::NotRegexMatch | I::NotRegexIMatch) => CollationUse::Pattern,
+            Some(I::Substring) if self.args().get(1) == Some(&T::TEXT) => CollationUse::Pattern,
             _ => match self.name() {
                 "array_sort" | "width_bucket" | "citext_cmp" | "citext_larger" | "citext_smaller" => {
                     CollationUse::Order
@@ -109,7 +131,7 @@ impl<F: Builtin> FunctionRef<F> {
                 "position" | "strpos" | "replace" | "split_part" | "starts_with" | "^@" | "string_to_array"
                 | "string_to_table" => CollationUse::Match("substring searches"),
                 "pg_collation_for" => CollationUse::Name,
-                name if name.starts_with("regexp_") => CollationUse::Match("regular expressions"),
+                name if name.starts_with("regexp_") => CollationUse::Pattern,
                 _ => return None,
             },
         })

@@ -103,9 +103,8 @@ pub fn path_pattern(pattern: &str, flags: &str) -> Result<Arc<Pattern>> {
         ignore_case: flags.contains('i'),
         dots_end_at_newline: !flags.contains('s'),
         anchors_at_lines: flags.contains('m'),
-        expanded: false,
-        basic: false,
         literal: flags.contains('q'),
+        ..Options::default()
     };
     Pattern::new(pattern, options)
 }

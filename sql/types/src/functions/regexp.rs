@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::define::{int4, scalar, string};
-use super::pattern::{Found, Options, Pattern};
+use super::pattern::{ASCII_MARK, Found, Options, Pattern};
 use super::{EvalContext, FunctionRows, ScalarFunction, TableFunction};
 use crate::error::{Result, SqlError, SqlState};
 use crate::supervision::Polled;
@@ -139,18 +139,20 @@ impl Brackets {
 
 /// A pattern of SIMILAR TO as a regular expression. Two escaped quotes enclose the part that SUBSTRING gives.
 fn similar(pattern: &str, escape: Option<char>) -> Result<String> {
-    let mut out = String::from("^(?:");
+    let (mut out, pattern) = match pattern.strip_prefix(ASCII_MARK) {
+        Some(rest) => (format!("{ASCII_MARK}^(?:"), rest),
+        None => (String::from("^(?:"), pattern),
+    };
     let (mut chars, mut brackets, mut quotes) = (pattern.chars(), Brackets::default(), 0);
-    // What stands before the part that SUBSTRING gives takes as little as it can.
-    let has_parts = escape.is_some_and(|escape| pattern.contains(&format!("{escape}\"")));
     while let Some(next) = chars.next() {
         match next {
             _ if Some(next) == escape => match chars.next() {
                 Some('"') if brackets.depth == 0 => {
                     quotes += 1;
                     out.push_str(match quotes {
-                        1 => ")(",
-                        2 => ")(?:",
+                        // The text before the part takes as little as it can.
+                        1 => "){1,1}?(",
+                        2 => "){1,1}(?:",
                         _ => {
                             let message =
                                 "SQL regular expression may not contain more than two escape-double-quote separators";
@@ -172,11 +174,7 @@ fn similar(pattern: &str, escape: Option<char>) -> Result<String> {
                 out.push(next);
                 brackets.take(next);
             }
-            '%' => out.push_str(if has_parts && quotes == 0 { ".*?" } else { ".*" }),
-            '*' | '+' | '?' | '}' if has_parts && quotes == 0 => {
-                out.push(next);
-                out.push('?');
-            }
+            '%' => out.push_str(".*"),
             '_' => out.push('.'),
             '(' => out.push_str("(?:"),
             '\\' | '.' | '^' | '$' => {
@@ -267,11 +265,10 @@ pub(super) fn replace(args: &[Datum], flags: &str, start: i32, wanted: Option<i3
     };
     let (pattern, text, replacement) =
         (Pattern::new(string(&args[1])?, options)?, string(&args[0])?, string(&args[2])?);
-    let (mut out, mut copied, mut at, mut number) = (String::new(), 0, start_at(text, start)?, 0);
-    while at <= text.len() {
-        let Some(found) = pattern.find(text, at)? else { break };
+    let (mut out, mut copied) = (String::new(), 0);
+    for (number, found) in (1..).zip(pattern.matches(text, start_at(text, start)?)) {
+        let found = found?;
         let Some((from, to)) = found[0] else { break };
-        number += 1;
         if wanted == 0 || number == wanted {
             out.push_str(&text[copied..from]);
             fill(text, &found, replacement, &mut out)?;
@@ -280,7 +277,6 @@ pub(super) fn replace(args: &[Datum], flags: &str, start: i32, wanted: Option<i3
         if number == wanted {
             break;
         }
-        at = if to > from { to } else { to + text[to..].chars().next().map_or(1, char::len_utf8) };
     }
     out.push_str(&text[copied..]);
     Ok(Datum::text(out))
@@ -312,7 +308,7 @@ fn count(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let pattern = compile("regexp_count", &args[1], args.get(3).map_or(Ok(""), string)?)?;
     let text = string(&args[0])?;
     let from = start_at(text, args.get(2).map_or(Ok(1), int4)?)?;
-    Ok(Datum::Int4(pattern.find_all(text, from)?.len() as i32))
+    pattern.matches(text, from).try_fold(0, |count, found| found.map(|_| count + 1)).map(Datum::Int4)
 }
 
 /// The match and the group that `regexp_instr` and `regexp_substr` are asked for; `rest` begins at the flags.
@@ -328,8 +324,10 @@ fn chosen(function: &str, args: &[Datum], rest: usize) -> Result<Option<(usize, 
     }
     let pattern = compile(function, &args[1], args.get(rest).map_or(Ok(""), string)?)?;
     let from = start_at(text, args.get(2).map_or(Ok(1), int4)?)?;
-    let all = pattern.find_all(text, from)?;
-    Ok(all.get(number as usize - 1).and_then(|found| found.get(part as usize).copied().flatten()))
+    // An error ends the matches, so it must not be skipped.
+    let mut matches = (1..).zip(pattern.matches(text, from));
+    let found = matches.find(|(at, found)| *at == number || found.is_err()).map(|(_, found)| found).transpose()?;
+    Ok(found.and_then(|found| found.get(part as usize).copied().flatten()))
 }
 
 fn instr(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
@@ -353,8 +351,8 @@ pub(super) fn split(args: &[Datum], function: &str) -> Result<Vec<Datum>> {
     let text = string(&args[0])?;
     let pattern = compile(function, &args[1], args.get(2).map_or(Ok(""), string)?)?;
     let (mut parts, mut copied, mut previous_end) = (Vec::new(), 0, 0);
-    for found in pattern.find_all(text, 0)? {
-        let Some((from, to)) = found[0] else { continue };
+    for found in pattern.matches(text, 0) {
+        let Some((from, to)) = found?[0] else { continue };
         if from < text.len() && to > previous_end {
             parts.push(Datum::text(&text[copied..from]));
             copied = to;
@@ -371,7 +369,7 @@ pub(super) fn matches(_: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
     }
     let (options, all) = options(args.get(2).map_or(Ok(""), string)?)?;
     let (text, pattern) = (string(&args[0])?, Pattern::new(string(&args[1])?, options)?);
-    let found = if all { pattern.find_all(text, 0)? } else { pattern.find(text, 0)?.into_iter().collect() };
+    let found: Vec<_> = pattern.matches(text, 0).take(if all { usize::MAX } else { 1 }).collect::<Result<_>>()?;
     let text = args[0].clone();
     Ok(Box::new(found.into_iter().map(move |found| Ok(vec![groups(string(&text)?, &found)?]))))
 }

@@ -12,7 +12,7 @@ use crate::catalog::collation::{self, Rules};
 use crate::catalog::{Catalog, Oid};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::collation::{
-    CollationUse, INDETERMINATE, KEY_VALUE, LOWER, NONDETERMINISTIC, SORT_KEY, is_collatable,
+    ASCII_PATTERN, CollationUse, INDETERMINATE, KEY_VALUE, LOWER, NONDETERMINISTIC, SORT_KEY, is_collatable,
 };
 use crate::functions::operand::{OPERAND, WITH_OPERAND};
 use crate::functions::{Builtin, FunctionRef, Intrinsic, Overloads, Routine, ScalarFunction, field_function};
@@ -197,6 +197,10 @@ impl<'a> Pass<'a> {
             refuse(operand, &INDETERMINATE, "string comparison");
             return false;
         }
+        // The equality of citext compares lower case by its bytes, under any collation.
+        if need == Need::Equality && operand.data_type().base == BaseType::Citext {
+            return false;
+        }
         let Some(rule) = self.rule(derived, need) else { return false };
         let name = derived.chosen().and_then(|oid| self.catalog.collation_name(oid, self.context.search_path));
         let rule = Scalar::Literal { value: rule.constant(name.as_deref()), data_type: DataType::BYTEA };
@@ -346,15 +350,28 @@ impl<'a> Pass<'a> {
             Some(CollationUse::Order) => return self.keys(operands, input, Need::Order),
             Some(CollationUse::Equality) => return self.keys(operands, input, Need::Equality),
             Some(CollationUse::Match(operation)) if !operands.is_empty() => {
-                if input.conflict().is_some() {
-                    refuse(operands[0], &INDETERMINATE, operation.trim_end_matches('s'));
-                } else if self.rules(input).nondeterministic().is_some() {
-                    refuse(operands[0], &NONDETERMINISTIC, operation);
+                self.require_deterministic(operands[0], input, operation);
+            }
+            Some(CollationUse::Pattern) if let [text, pattern, ..] = &mut operands[..] => {
+                self.require_deterministic(text, input, "regular expressions");
+                let data_type = pattern.data_type();
+                if self.rules(input).case == Some(case::ASCII) && is_collatable(data_type) {
+                    let function = FunctionRef::builtin(&ASCII_PATTERN);
+                    let marked = Scalar::Call { function, args: vec![take(pattern)], data_type };
+                    **pattern = constant::fold(marked, &self.context.eval);
                 }
             }
             _ => {}
         }
         false
+    }
+
+    fn require_deterministic(&mut self, operand: &mut Scalar, input: &Derivation, operation: &str) {
+        if input.conflict().is_some() {
+            refuse(operand, &INDETERMINATE, operation.trim_end_matches('s'));
+        } else if self.rules(input).nondeterministic().is_some() {
+            refuse(operand, &NONDETERMINISTIC, operation);
+        }
     }
 
     /// ILIKE as LIKE of lower case, where the collation pairs other letters than Unicode does.
@@ -390,7 +407,8 @@ impl<'a> Pass<'a> {
         for ((value, operator), id) in left.iter_mut().zip(operators).zip(output) {
             let (own, other) = (self.scalar(value), self.column(*id).weakened(Strength::Implicit));
             let (input, mut read) = (self.merge(own, other), self.columns.scalar(*id));
-            if self.operands(operator, vec![value, &mut read], &input) {
+            self.operands(operator, vec![value, &mut read], &input);
+            if !matches!(read, Scalar::Column { .. }) {
                 *id = self.columns.add(read.data_type(), &self.columns.name(*id));
                 keys.push((*id, read));
             }

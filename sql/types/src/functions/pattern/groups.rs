@@ -1,329 +1,169 @@
-//! The groups of a match, for patterns with alternatives or with a quantifier on parentheses.
+//! Division of a match among its groups.
 //!
-//! The libraries report the path that they tried first, and keep a group from an earlier repetition. PostgreSQL divides the match
-//! from the outside in: each part takes the longest text that lets the rest match, and only the last repetition sets groups. This
-//! module does the same for a match that the libraries have found. It handles greedy quantifiers without back references.
+//! A match is divided from the outside in and from left to right: each part takes the longest text, or if it is lazy the shortest,
+//! that lets the rest match. Only the last repetition sets groups. The automaton says which divisions are possible, so the first
+//! one succeeds unless a back reference rejects it.
 
 use std::ops::Range;
-use std::sync::OnceLock;
 
-use regex_automata::nfa::thompson::{self, NFA, State, WhichCaptures};
-use regex_automata::util::primitives::StateID;
-use regex_syntax::ast::{self, Ast, RepetitionKind, RepetitionRange};
+use hashbrown::HashSet;
 
-use super::{Found, invalid};
-use crate::error::{Result, SqlError};
-use crate::supervision::poll;
+use super::Found;
+use super::automaton::{Fragment, Part, Structure};
+use super::classes::cases;
+use super::simulation::Simulation;
+use super::tree::{Bounds, Direction};
+use crate::error::Result;
+use crate::supervision::descend;
 
-/// The most memory of all automata of one pattern.
-const MAX_BYTES: usize = 16 << 20;
-/// The flag that the translation puts at the beginning of a pattern.
-const IGNORE_CASE: &str = "(?i)";
-
-/// How the text of a subexpression is divided among its groups.
-enum Groups {
-    None,
-    Capture(usize, Box<Groups>),
-    Sequence(Vec<Part>),
-    Alternatives(Vec<Part>),
-    /// From zero repetitions up to a limit.
-    Counted(Box<Part>, u32),
-    /// Any number of repetitions. The second part is the whole.
-    Unlimited(Box<[Part; 2]>),
-}
-
-/// A subexpression, with automata for both directions.
-struct Part {
-    forward: NFA,
-    backward: NFA,
-    groups: Groups,
-}
-
-fn too_complex<E>(_: E) -> SqlError {
-    invalid("regular expression is too complex")
-}
-
-/// The least and the most repetitions.
-fn bounds(repetition: &ast::Repetition) -> (u32, Option<u32>) {
-    match repetition.op.kind {
-        RepetitionKind::ZeroOrOne => (0, Some(1)),
-        RepetitionKind::ZeroOrMore => (0, None),
-        RepetitionKind::OneOrMore => (1, None),
-        RepetitionKind::Range(RepetitionRange::Exactly(count)) => (count, Some(count)),
-        RepetitionKind::Range(RepetitionRange::AtLeast(least)) => (least, None),
-        RepetitionKind::Range(RepetitionRange::Bounded(least, most)) => (least, Some(most)),
-    }
-}
-
-/// Whether an expression has a capturing group.
-fn captures(ast: &Ast) -> bool {
-    match ast {
-        Ast::Group(group) => group.is_capturing() || captures(&group.ast),
-        Ast::Repetition(repetition) => captures(&repetition.ast),
-        Ast::Concat(all) => all.asts.iter().any(captures),
-        Ast::Alternation(any) => any.asts.iter().any(captures),
-        _ => false,
-    }
-}
-
-struct Builder<'p> {
-    flags: &'p str,
-    pattern: &'p str,
-    bytes_left: usize,
-}
-
-impl<'p> Builder<'p> {
-    fn text(&self, first: &Ast, last: &Ast) -> &'p str {
-        &self.pattern[first.span().start.offset..last.span().end.offset]
-    }
-
-    fn part(&mut self, text: &str, groups: Groups) -> Result<Part> {
-        let mut compile = |reverse| {
-            poll()?;
-            let config = thompson::Config::new().which_captures(WhichCaptures::None).reverse(reverse);
-            let config = config.nfa_size_limit(Some(self.bytes_left));
-            let nfa = NFA::compiler().configure(config).build(&format!("{}{text}", self.flags)).map_err(too_complex)?;
-            self.bytes_left = self.bytes_left.saturating_sub(nfa.memory_usage());
-            Ok::<_, SqlError>(nfa)
-        };
-        Ok(Part { forward: compile(false)?, backward: compile(true)?, groups })
-    }
-
-    fn part_of(&mut self, ast: &Ast) -> Result<Part> {
-        let groups = self.groups(ast)?;
-        self.part(self.text(ast, ast), groups)
-    }
-
-    fn groups(&mut self, ast: &Ast) -> Result<Groups> {
-        crate::stack::check()?;
-        Ok(match ast {
-            _ if !captures(ast) => Groups::None,
-            Ast::Group(group) => match (group.capture_index(), self.groups(&group.ast)?) {
-                (Some(number), inner) => Groups::Capture(number as usize, Box::new(inner)),
-                (None, inner) => inner,
-            },
-            // Neighbours without groups count as one part.
-            Ast::Concat(all) => {
-                let runs = all.asts.chunk_by(|left, right| !captures(left) && !captures(right));
-                let parts = runs.map(|run| match run {
-                    [first, .., last] => self.part(self.text(first, last), Groups::None),
-                    _ => self.part_of(&run[0]),
-                });
-                Groups::Sequence(parts.collect::<Result<_>>()?)
+impl Simulation<'_> {
+    /// Fills in the match that starts at a position. Returns false if there is none.
+    pub fn match_at(&mut self, start: usize, found: &mut Found) -> Result<bool> {
+        let (root, may_fail) = (&self.automaton.root, self.automaton.has_back_references);
+        let mut ends = Vec::new();
+        self.run(root.fragment, Direction::Forward, start, self.text.len(), &mut |end| {
+            if !may_fail {
+                ends.clear();
             }
-            Ast::Alternation(any) => {
-                Groups::Alternatives(any.asts.iter().map(|ast| self.part_of(ast)).collect::<Result<_>>()?)
-            }
-            Ast::Repetition(repetition) => {
-                let (once, text) = (self.part_of(&repetition.ast)?, self.text(&repetition.ast, &repetition.ast));
-                match bounds(repetition) {
-                    (0, Some(0)) => Groups::None,
-                    (0, Some(most)) => Groups::Counted(Box::new(once), most),
-                    (0, None) => Groups::Unlimited(Box::new([once, self.part(self.text(ast, ast), Groups::None)?])),
-                    // The earlier repetitions together take as much as they can.
-                    (least, most) => {
-                        let most = most.map(|most| (most - 1).to_string()).unwrap_or_default();
-                        let earlier = self.part(&format!("{text}{{{},{most}}}", least - 1), Groups::None)?;
-                        Groups::Sequence(vec![earlier, once])
-                    }
-                }
-            }
-            _ => Groups::None,
+            ends.push(end);
+            may_fail || !root.is_lazy
+        })?;
+        self.first_of(ends, root.is_lazy, found, |this, end, found| {
+            found[0] = Some((start, end));
+            this.assign(root, start..end, found)
         })
     }
-}
 
-/// Finds the groups in the matches of one pattern.
-pub(super) struct GroupFinder {
-    /// The pattern in the syntax of the `regex` crate.
-    translated: String,
-    /// Compiled for the first match, because a mere test needs none.
-    groups: OnceLock<Groups>,
-}
-
-impl GroupFinder {
-    pub fn new(translated: String) -> Self {
-        Self { translated, groups: OnceLock::new() }
-    }
-
-    /// Replaces the groups of a match.
-    pub fn correct(&self, text: &str, found: &mut Found) -> Result<()> {
-        let [Some((start, end)), _, ..] = found[..] else { return Ok(()) };
-        let groups = match self.groups.get() {
-            Some(groups) => groups,
-            None => {
-                let flags = if self.translated.starts_with(IGNORE_CASE) { IGNORE_CASE } else { "" };
-                let pattern = &self.translated[flags.len()..];
-                let ast = ast::parse::Parser::new().parse(pattern).map_err(too_complex)?;
-                let groups = Builder { flags, pattern, bytes_left: MAX_BYTES }.groups(&ast)?;
-                self.groups.get_or_init(|| groups)
-            }
-        };
-        found[1..].fill(None);
-        groups.assign(text.as_bytes(), start..end, found)
-    }
-}
-
-impl Groups {
-    /// Sets the groups of the subexpression, which matches exactly the bytes `span` of the text.
-    fn assign(&self, text: &[u8], span: Range<usize>, found: &mut Found) -> Result<()> {
-        let (start, end) = (span.start, span.end);
-        // A set of positions has a flag for each from `start` to `end`.
-        let only_end = || (start..=end).map(|at| at == end).collect::<Vec<_>>();
-        match self {
-            Self::None => Ok(()),
-            Self::Capture(number, inner) => {
-                found[*number] = Some((start, end));
-                inner.assign(text, span, found)
-            }
-            Self::Sequence(parts) => {
-                let mut ends = vec![only_end()];
-                for part in parts[1..].iter().rev() {
-                    ends.push(part.starts(text, start, &ends[ends.len() - 1])?);
-                }
-                let mut at = start;
-                for (part, ends) in parts.iter().zip(ends.iter().rev()) {
-                    let next = part.longest(text, at..end, |at| ends[at - start])?.ok_or_else(lost)?;
-                    part.groups.assign(text, at..next, found)?;
-                    at = next;
-                }
-                Ok(())
-            }
-            Self::Alternatives(parts) => {
-                for part in parts {
-                    if part.longest(text, start..end, |at| at == end)?.is_some() {
-                        return part.groups.assign(text, span, found);
-                    }
-                }
-                Err(lost())
-            }
-            Self::Counted(once, most) => {
-                // The fewest repetitions that lead from each position to the end.
-                let mut reached = only_end();
-                let mut needed: Vec<u32> = reached.iter().map(|is_end| if *is_end { 0 } else { u32::MAX }).collect();
-                for count in 1..*most {
-                    if !reached.contains(&true) {
-                        break;
-                    }
-                    reached = once.starts(text, start, &reached)?;
-                    for (is_new, needed) in reached.iter_mut().zip(&mut needed) {
-                        *is_new &= *needed > count;
-                        *needed = if *is_new { count } else { *needed };
-                    }
-                }
-                once.assign_last(text, span, found, |done, at| needed[at - start] < most.saturating_sub(done))
-            }
-            Self::Unlimited(parts) => {
-                let [once, whole] = &**parts;
-                let reached = whole.starts(text, start, &only_end())?;
-                once.assign_last(text, span, found, |_, at| reached[at - start])
-            }
-        }
-    }
-}
-
-fn lost() -> SqlError {
-    SqlError::internal("a match of a regular expression cannot be divided among its groups")
-}
-
-impl Part {
-    /// Repeats the part over a span, and sets the groups of the last repetition. `may_end` is given the number of earlier
-    /// repetitions and a position.
-    fn assign_last(
-        &self,
-        text: &[u8],
-        span: Range<usize>,
+    /// Tries ascending positions in the order of preference. An attempt that fails leaves no groups behind.
+    fn first_of(
+        &mut self,
+        mut positions: Vec<usize>,
+        is_lazy: bool,
         found: &mut Found,
-        may_end: impl Fn(u32, usize) -> bool,
-    ) -> Result<()> {
-        let (mut at, mut done) = (span.start, 0u32);
-        loop {
-            match self.longest(text, at..span.end, |next| may_end(done, next))? {
-                Some(next) if next == span.end => return self.groups.assign(text, at..next, found),
-                Some(next) if next > at => (at, done) = (next, done.saturating_add(1)),
-                None if span.is_empty() => return Ok(()),
-                _ => return Err(lost()),
+        mut attempt: impl FnMut(&mut Self, usize, &mut Found) -> Result<bool>,
+    ) -> Result<bool> {
+        if !is_lazy {
+            positions.reverse();
+        }
+        let before = self.automaton.has_back_references.then(|| found.clone());
+        for position in positions {
+            if attempt(self, position, found)? {
+                return Ok(true);
+            }
+            before.iter().for_each(|before| found.clone_from(before));
+        }
+        Ok(false)
+    }
+
+    /// The positions between `from` and `limit` at which a match of a fragment is complete, in the order of reading.
+    fn ends(&mut self, fragment: Fragment, direction: Direction, from: usize, limit: usize) -> Result<Vec<usize>> {
+        let mut ends = Vec::new();
+        self.run(fragment, direction, from, limit, &mut |end| {
+            ends.push(end);
+            true
+        })?;
+        Ok(ends)
+    }
+
+    /// Sets the groups of a part whose fragment matches exactly `span`. Returns whether its back references hold.
+    fn assign(&mut self, part: &Part, span: Range<usize>, found: &mut Found) -> Result<bool> {
+        descend()?;
+        match &part.structure {
+            Structure::Plain => Ok(true),
+            Structure::Capture(number, inner) => {
+                found[*number] = Some((span.start, span.end));
+                self.assign(inner, span, found)
+            }
+            Structure::Sequence(parts) => self.sequence(parts, span, found),
+            Structure::Alternatives(parts) => {
+                self.first_of((0..parts.len()).collect(), true, found, |this, at, found| {
+                    let ends = this.ends(parts[at].fragment, Direction::Forward, span.start, span.end)?;
+                    Ok(ends.last() == Some(&span.end) && this.assign(&parts[at], span.clone(), found)?)
+                })
+            }
+            Structure::Repetition(bounds, once) => self.repetition(once, *bounds, span, found),
+            Structure::BackReference(bounds, number) => {
+                Ok(found[*number].is_some_and(|(start, end)| self.repeats(start..end, *bounds, span)))
             }
         }
     }
 
-    /// The last accepted position within `span` at which a match from the start of the span ends.
-    fn longest(&self, text: &[u8], span: Range<usize>, accepts: impl Fn(usize) -> bool) -> Result<Option<usize>> {
-        let (mut run, mut longest) = (Run::new(&self.forward, text), None);
-        run.pending.push(self.forward.start_anchored());
-        for at in span.start..=span.end {
-            if run.settle(at)? && accepts(at) {
-                longest = Some(at);
-            }
-            if text[..span.end].get(at).is_none_or(|byte| !run.step(*byte)) {
-                break;
-            }
+    fn sequence(&mut self, parts: &[Part], span: Range<usize>, found: &mut Found) -> Result<bool> {
+        let (first, rest) = (&parts[0], &parts[1..]);
+        let (Some(second), Some(last)) = (rest.first(), rest.last()) else { return self.assign(first, span, found) };
+        let mut splits = self.ends(first.fragment, Direction::Forward, span.start, span.end)?;
+        if let [earliest, _, ..] = splits[..] {
+            let fragment = Fragment { entry: second.fragment.entry, exit: last.fragment.exit };
+            let starts = self.ends(fragment, Direction::Backward, span.end, earliest)?;
+            splits.retain(|split| starts.binary_search_by(|start| split.cmp(start)).is_ok());
         }
-        Ok(longest)
+        self.first_of(splits, first.is_lazy, found, |this, split, found| {
+            Ok(this.assign(first, span.start..split, found)? && this.sequence(rest, split..span.end, found)?)
+        })
     }
 
-    /// The positions at which a match begins that ends at one of `ends`. Both sets begin at the position `first`.
-    fn starts(&self, text: &[u8], first: usize, ends: &[bool]) -> Result<Vec<bool>> {
-        let (mut run, mut starts) = (Run::new(&self.backward, text), vec![false; ends.len()]);
-        for offset in (0..ends.len()).rev() {
-            run.pending.extend(ends[offset].then(|| self.backward.start_anchored()));
-            starts[offset] = run.settle(first + offset)?;
-            if offset > 0 {
-                run.step(text[first + offset - 1]);
-            }
+    /// A depth-first search for the end of each repetition, which has the preference of the repeated part.
+    fn repetition(&mut self, once: &Part, bounds: Bounds, span: Range<usize>, found: &mut Found) -> Result<bool> {
+        let may_be_absent = bounds.least == 0 && span.is_empty();
+        if may_be_absent && once.is_lazy {
+            return Ok(true);
         }
-        Ok(starts)
-    }
-}
-
-/// The simulation of an automaton, with all its states at once (Thompson, *Regular expression search algorithm*, 1968).
-struct Run<'r> {
-    nfa: &'r NFA,
-    text: &'r [u8],
-    /// The states reached, whose empty transitions have not been followed.
-    pending: Vec<StateID>,
-    /// The states that wait for a byte.
-    active: Vec<StateID>,
-    /// For each state, the last position at which it was reached.
-    reached_at: Vec<usize>,
-}
-
-impl<'r> Run<'r> {
-    fn new(nfa: &'r NFA, text: &'r [u8]) -> Self {
-        Self { nfa, text, pending: Vec::new(), active: Vec::new(), reached_at: vec![usize::MAX; nfa.states().len()] }
-    }
-
-    /// Follows the empty transitions at a position. Returns whether a match is complete there.
-    fn settle(&mut self, at: usize) -> Result<bool> {
-        poll()?;
-        let mut is_match = false;
-        while let Some(id) = self.pending.pop() {
-            if std::mem::replace(&mut self.reached_at[id.as_usize()], at) == at {
+        let (least, most) = (bounds.least.max(1) as usize, bounds.most.map_or(usize::MAX, |most| most as usize));
+        // Positions from which the end cannot be reached, each with the repetitions before it as far as their number matters.
+        let mut dead_ends = HashSet::new();
+        let key = |at: usize, done: usize| (at, if bounds.most.is_some() { done } else { done.min(least) });
+        let (text, before) = (self.text, found.clone());
+        let (mut starts, mut rejected) = (vec![span.start], None);
+        while let Some(&start) = starts.last() {
+            let count = starts.len();
+            // A repetition is empty only where too few characters are left for the least number.
+            let may_be_empty = count < least && text[start..span.end].chars().nth(least - count).is_none();
+            let mut chosen = None;
+            self.run(once.fragment, Direction::Forward, start, span.end, &mut |end| {
+                let is_new = rejected.is_none_or(|last| if once.is_lazy { end > last } else { end < last });
+                let is_possible = match end == span.end {
+                    true => count >= least,
+                    false => count < most && (end > start || may_be_empty) && !dead_ends.contains(&key(end, count)),
+                };
+                chosen = (is_new && is_possible).then_some(end).or(chosen);
+                !once.is_lazy || chosen.is_none()
+            })?;
+            let Some(end) = chosen else {
+                dead_ends.insert(key(start, count - 1));
+                rejected = starts.pop();
                 continue;
-            }
-            match self.nfa.state(id) {
-                State::Look { look, next } => {
-                    let look = if self.nfa.is_reverse() { look.reversed() } else { *look };
-                    self.pending.extend(self.nfa.look_matcher().matches(look, self.text, at).then_some(*next));
+            };
+            if end == span.end || self.automaton.has_back_references {
+                found.clone_from(&before);
+                if !self.assign(once, start..end, found)? {
+                    rejected = Some(end);
+                    continue;
                 }
-                State::Union { alternates } => self.pending.extend_from_slice(alternates),
-                State::BinaryUnion { alt1, alt2 } => self.pending.extend([*alt1, *alt2]),
-                State::Capture { next, .. } => self.pending.push(*next),
-                State::Match { .. } => is_match = true,
-                State::ByteRange { .. } | State::Sparse(_) | State::Dense(_) | State::Fail => self.active.push(id),
             }
+            if end == span.end {
+                return Ok(true);
+            }
+            starts.push(end);
+            rejected = None;
         }
-        Ok(is_match)
+        found.clone_from(&before);
+        Ok(may_be_absent)
     }
 
-    /// Reads a byte. Returns whether any state is left.
-    fn step(&mut self, byte: u8) -> bool {
-        self.pending.extend(self.active.drain(..).filter_map(|id| match self.nfa.state(id) {
-            State::ByteRange { trans } => trans.matches_byte(byte).then_some(trans.next),
-            State::Sparse(transitions) => transitions.matches_byte(byte),
-            State::Dense(transitions) => transitions.matches_byte(byte),
-            _ => None,
-        }));
-        !self.pending.is_empty()
+    /// Whether `span` consists of repetitions of the text of a group.
+    fn repeats(&self, group: Range<usize>, Bounds { least, most }: Bounds, span: Range<usize>) -> bool {
+        let (group, text) = (&self.text[group], &self.text[span]);
+        if group.is_empty() {
+            return text.is_empty();
+        }
+        let fold = |character| if self.options.ignore_case { cases(character, self.options)[0] } else { character };
+        let (mut rest, mut count) = (text.chars(), 0u32);
+        while !rest.as_str().is_empty() {
+            if !group.chars().all(|expected| rest.next().map(fold) == Some(fold(expected))) {
+                return false;
+            }
+            count += 1;
+        }
+        count >= least && most.is_none_or(|most| count <= most)
     }
 }

@@ -1,0 +1,71 @@
+//! Options of a regular expression: the flags of functions, and the prefixes of the pattern.
+
+use super::invalid;
+use crate::error::{Result, SqlError};
+
+/// The prefix that the binder gives a pattern under the collation "C". No text of a client contains it.
+pub const ASCII_MARK: char = '\0';
+
+/// Options of the functions' flags and of `(?…)` at the beginning of a pattern.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Options {
+    /// `i`
+    pub ignore_case: bool,
+    /// `.` and negated brackets do not match a newline (`n`, `p`).
+    pub dots_end_at_newline: bool,
+    /// `^` and `$` match at each line (`n`, `w`).
+    pub anchors_at_lines: bool,
+    /// Blanks and comments in the pattern are left out (`x`).
+    pub expanded: bool,
+    /// No character is special (`q`).
+    pub literal: bool,
+    /// POSIX basic or extended syntax (`b`, `e`), which is refused.
+    pub posix: bool,
+    /// Only ASCII characters belong to classes and have a case.
+    pub ascii: bool,
+}
+
+impl Options {
+    /// Takes one letter; false when it is none.
+    pub fn take(&mut self, letter: char) -> bool {
+        match letter {
+            'i' => self.ignore_case = true,
+            'c' => self.ignore_case = false,
+            'n' | 'm' => (self.dots_end_at_newline, self.anchors_at_lines) = (true, true),
+            'p' => (self.dots_end_at_newline, self.anchors_at_lines) = (true, false),
+            'w' => (self.dots_end_at_newline, self.anchors_at_lines) = (false, true),
+            's' => (self.dots_end_at_newline, self.anchors_at_lines) = (false, false),
+            'x' => self.expanded = true,
+            't' => self.expanded = false,
+            'q' => (self.literal, self.posix) = (true, false),
+            'b' | 'e' => (self.literal, self.posix) = (false, true),
+            _ => return false,
+        }
+        true
+    }
+
+    /// Takes the mark, the director and the embedded options of a pattern, and returns the rest of it.
+    pub(super) fn take_prefixes<'p>(&mut self, mut pattern: &'p str) -> Result<&'p str> {
+        if let Some(rest) = pattern.strip_prefix(ASCII_MARK) {
+            (pattern, self.ascii) = (rest, true);
+        }
+        if self.literal {
+            return Ok(pattern);
+        }
+        if let Some(rest) = pattern.strip_prefix("***=") {
+            self.take('q');
+            return Ok(rest);
+        }
+        if let Some(rest) = pattern.strip_prefix("***:") {
+            (pattern, self.posix) = (rest, false);
+        }
+        if let Some(rest) = pattern.strip_prefix("(?").filter(|rest| rest.starts_with(char::is_alphabetic)) {
+            let known = rest.split_once(')').filter(|(letters, _)| letters.chars().all(|letter| self.take(letter)));
+            pattern = known.ok_or_else(|| invalid("invalid embedded option"))?.1;
+        }
+        match self.posix {
+            true => Err(SqlError::unsupported("a basic or extended regular expression (flags \"b\" and \"e\")")),
+            false => Ok(pattern),
+        }
+    }
+}

@@ -1,0 +1,194 @@
+//! Searches by the `regex-automata` crate, for small patterns without look-around and back references.
+//!
+//! Whether and where a match starts does not depend on the matching rules. Nor do its end and its groups, if the pattern only
+//! repeats single characters and has one preference. A search of the library cannot be interrupted, so it gets a short text, or the
+//! part of a long one in which a lazy DFA that polls has found a match.
+
+use std::sync::OnceLock;
+
+use parking_lot::Mutex;
+use regex_automata::hybrid::dfa::{Cache, DFA};
+use regex_automata::nfa::thompson::{self, NFA, WhichCaptures};
+use regex_automata::{Input, meta};
+use regex_syntax::hir::{Capture, Class, Hir, Look, Repetition};
+
+use super::Found;
+use super::tree::{Anchor, Kind, Node};
+use crate::error::Result;
+use crate::supervision::poll;
+
+/// The product of text bytes and states that is searched without polling: about 100 ms at worst.
+const UNPOLLED_STEPS: usize = 1 << 23;
+/// Bounds that keep the library's compiler to milliseconds: nodes and ranges of characters in the tree, its depth, and the result.
+const MAX_TREE_SIZE: usize = 1 << 14;
+const MAX_TREE_DEPTH: usize = 64;
+const MAX_NFA_BYTES: usize = 1 << 20;
+
+/// The result of a search.
+pub(super) enum Outcome {
+    /// The library cannot tell without a long search.
+    Unknown,
+    NoMatch,
+    StartsAt(usize),
+    /// The match and its groups have been filled in.
+    Complete,
+}
+
+pub(super) struct Prefilter {
+    expression: Hir,
+    regex: meta::Regex,
+    /// Whether the library finds the same end and groups as PostgreSQL.
+    is_exact: bool,
+    /// The library is told that only ASCII characters form words.
+    pub has_word_anchors: bool,
+    unpolled_bytes: usize,
+    /// Built for the first long text.
+    dfa: OnceLock<Option<Box<DFA>>>,
+    /// The states that the last search of the DFA has computed.
+    cache: Mutex<Option<Box<Cache>>>,
+}
+
+#[derive(Default)]
+struct Translation {
+    size: usize,
+    is_ambiguous: bool,
+}
+
+impl Translation {
+    fn node(&mut self, node: &Node, depth: usize) -> Option<Hir> {
+        self.size += if let Kind::Set(set) = &node.kind { set.class.ranges().len() } else { 1 };
+        if self.size > MAX_TREE_SIZE || depth > MAX_TREE_DEPTH {
+            return None;
+        }
+        let mut all = |nodes: &[Node]| nodes.iter().map(|node| self.node(node, depth + 1)).collect::<Option<Vec<_>>>();
+        Some(match &node.kind {
+            Kind::Around { .. } | Kind::BackReference(..) => return None,
+            Kind::Char(character) => Hir::literal(character.to_string().into_bytes()),
+            Kind::Set(set) => Hir::class(Class::Unicode(set.class.clone())),
+            Kind::Anchor(anchor) => Hir::look(match anchor {
+                Anchor::TextStart => Look::Start,
+                Anchor::TextEnd => Look::End,
+                Anchor::LineStart => Look::StartLF,
+                Anchor::LineEnd => Look::EndLF,
+                Anchor::WordStart => Look::WordStartAscii,
+                Anchor::WordEnd => Look::WordEndAscii,
+                Anchor::WordBoundary => Look::WordAscii,
+                // The library would also find it inside a character.
+                Anchor::NoWordBoundary => return None,
+            }),
+            Kind::Sequence(nodes) => Hir::concat(all(nodes)?),
+            Kind::Alternatives(nodes) => {
+                let alternatives = Hir::alternation(all(nodes)?);
+                self.is_ambiguous = true;
+                alternatives
+            }
+            Kind::Group(None, inner) => self.node(inner, depth + 1)?,
+            Kind::Group(Some(number), inner) => {
+                Hir::capture(Capture { index: *number as u32, name: None, sub: Box::new(self.node(inner, depth + 1)?) })
+            }
+            Kind::Repetition(bounds, inner) => {
+                self.is_ambiguous |= matches!(inner.kind, Kind::Group(..));
+                let (greedy, sub) = (node.traits.greedy != Some(false), Box::new(self.node(inner, depth + 1)?));
+                Hir::repetition(Repetition { min: bounds.least, max: bounds.most, greedy, sub })
+            }
+        })
+    }
+}
+
+impl Prefilter {
+    /// `None` for a pattern that the library cannot match, or that is large. `states` are those of its automaton.
+    pub fn new(tree: &Node, states: usize) -> Option<Self> {
+        let mut translation = Translation::default();
+        let expression = translation.node(tree, 0)?;
+        // The library copies the slots of all groups with each state.
+        let groups = expression.properties().explicit_captures_len();
+        let is_exact = !translation.is_ambiguous && !tree.traits.mixed && groups <= 32;
+        let captures = if is_exact { WhichCaptures::All } else { WhichCaptures::Implicit };
+        let config = meta::Config::new().which_captures(captures).nfa_size_limit(Some(MAX_NFA_BYTES));
+        Some(Self {
+            regex: meta::Builder::new().configure(config).build_from_hir(&expression).ok()?,
+            is_exact,
+            has_word_anchors: expression.properties().look_set().contains_word(),
+            unpolled_bytes: UNPOLLED_STEPS / states,
+            expression,
+            dfa: OnceLock::new(),
+            cache: Mutex::new(None),
+        })
+    }
+
+    #[cfg(test)]
+    pub fn poll_beyond(&mut self, bytes: usize) {
+        self.unpolled_bytes = bytes;
+    }
+
+    pub fn memory_bytes(&self) -> usize {
+        self.regex.memory_usage()
+    }
+
+    /// Whether the pattern matches anywhere; `None` if the library cannot tell.
+    pub fn is_match(&self, text: &str) -> Result<Option<bool>> {
+        match text.len() <= self.unpolled_bytes {
+            true => Ok(Some(self.regex.is_match(text))),
+            false => Ok(self.polled_end(text, 0, true)?.map(|end| end.is_some())),
+        }
+    }
+
+    /// Searches from the byte `from` on.
+    pub fn find(&self, text: &str, from: usize, found: &mut Found) -> Result<Outcome> {
+        let mut input = Input::new(text).range(from..);
+        if text.len() - from > self.unpolled_bytes {
+            match self.polled_end(text, from, false)? {
+                Some(None) => return Ok(Outcome::NoMatch),
+                Some(Some(end)) if end - from <= self.unpolled_bytes => input.set_end(end),
+                _ => return Ok(Outcome::Unknown),
+            }
+        }
+        if self.is_exact && found.len() > 1 {
+            let mut groups = self.regex.create_captures();
+            self.regex.search_captures(&input, &mut groups);
+            found.iter_mut().zip(groups.iter()).for_each(|(own, group)| *own = group.map(|it| (it.start, it.end)));
+            return Ok(if groups.is_match() { Outcome::Complete } else { Outcome::NoMatch });
+        }
+        Ok(match self.regex.search(&input) {
+            None => Outcome::NoMatch,
+            Some(first) if !self.is_exact => Outcome::StartsAt(first.start()),
+            Some(first) => {
+                found[0] = Some((first.start(), first.end()));
+                Outcome::Complete
+            }
+        })
+    }
+
+    /// The end of the library's first match, or with `earliest` of any. `None` if the DFA gives up.
+    fn polled_end(&self, text: &str, from: usize, earliest: bool) -> Result<Option<Option<usize>>> {
+        let build = || {
+            let config = thompson::Config::new().which_captures(WhichCaptures::None);
+            let nfa = NFA::compiler().configure(config).build_from_hir(&self.expression).ok()?;
+            DFA::builder().build_from_nfa(nfa).ok().map(Box::new)
+        };
+        let Some(dfa) = self.dfa.get_or_init(build) else { return Ok(None) };
+        let kept = self.cache.lock().take();
+        let mut cache = kept.unwrap_or_else(|| Box::new(dfa.create_cache()));
+        let end = scan(dfa, &mut cache, text, from, earliest);
+        *self.cache.lock() = Some(cache);
+        end
+    }
+}
+
+fn scan(dfa: &DFA, cache: &mut Cache, text: &str, from: usize, earliest: bool) -> Result<Option<Option<usize>>> {
+    let Ok(mut state) = dfa.start_state_forward(cache, &Input::new(text).range(from..)) else { return Ok(None) };
+    let mut end = None;
+    for (at, byte) in (from..).zip(&text.as_bytes()[from..]) {
+        poll()?;
+        let Ok(next) = dfa.next_state(cache, state, *byte) else { return Ok(None) };
+        state = next;
+        // A match shows one byte late.
+        if state.is_match() {
+            end = Some(at);
+        }
+        if state.is_dead() || earliest && end.is_some() {
+            return Ok(Some(end));
+        }
+    }
+    Ok(dfa.next_eoi_state(cache, state).ok().map(|last| last.is_match().then_some(text.len()).or(end)))
+}

@@ -1,0 +1,36 @@
+//! The library's answers against those of the simulation. `tests/patterns.rs` compares both with PostgreSQL.
+
+use super::*;
+
+fn all(pattern: &Pattern, text: &str) -> (bool, Vec<Found>) {
+    (pattern.is_match(text).unwrap(), pattern.matches(text, 0).collect::<Result<_>>().unwrap())
+}
+
+#[test]
+fn the_prefilter_changes_no_answer() {
+    let items = ["a", "b*", "([ab]?)", "(.+)", "a*?", "(.{1,2}?)", "(a|ab)", "(b?a)*", r"\y", r"\M", "^", "$", "é"];
+    for first in items {
+        for rest in items.iter().flat_map(|second| ["", "(b*)", "b??"].map(|third| format!("{second}{third}"))) {
+            let source = format!("{first}{rest}");
+            let mut pattern = Pattern::compile(&source, Options::default()).unwrap();
+            let texts = ["", "ab", "aabba b", "bééab a"];
+            let fast = texts.map(|text| all(&pattern, text));
+            pattern.prefilter.as_mut().expect("a small pattern").poll_beyond(3);
+            assert_eq!(texts.map(|text| all(&pattern, text)), fast, "{source}, polled");
+            pattern.prefilter = None;
+            assert_eq!(texts.map(|text| all(&pattern, text)), fast, "{source}, simulated");
+        }
+    }
+}
+
+#[test]
+fn large_patterns_match_or_are_refused() {
+    let compile = |source: &str| Pattern::compile(source, Options::default());
+    assert!(compile(r"^\w{1,255}@\w{1,255}$").unwrap().is_match("é@b").unwrap());
+    let nested = |levels| format!("{}a{}", "(".repeat(levels), ")+".repeat(levels));
+    assert_eq!(compile(&nested(100)).unwrap().find("aa", 0).unwrap().unwrap()[100], Some((1, 2)));
+    for source in [nested(2500), "((a{255}){255}){255}".into(), r"[\w]".repeat(15_000), "(((){255}){255}){255}".into()]
+    {
+        assert_eq!(compile(&source).err(), Some(too_complex()), "{}", &source[..20]);
+    }
+}
