@@ -23,10 +23,35 @@ pub fn hmac(key: &[u8], parts: &[&[u8]]) -> [u8; 32] {
     outer.finalize().into()
 }
 
+/// SASLprep as libpq has it: the prohibited characters and the rules for right-to-left text apply before normalization, not after
+/// it as in RFC 4013. `None` if the password is refused or becomes empty.
+fn sasl_prepared(password: &str) -> Option<String> {
+    use stringprep::tables as is;
+    const PROHIBITED: [fn(char) -> bool; 9] = [
+        is::ascii_control_character,
+        is::non_ascii_control_character,
+        is::private_use,
+        is::non_character_code_point,
+        is::inappropriate_for_plain_text,
+        is::inappropriate_for_canonical_representation,
+        is::change_display_properties_or_deprecated,
+        is::tagging_character,
+        is::unassigned_code_point,
+    ];
+    let spaced = password.chars().map(|next| if is::non_ascii_space_character(next) { ' ' } else { next });
+    let mapped: String = spaced.filter(|next| !is::commonly_mapped_to_nothing(*next)).collect();
+    let is_right_to_left =
+        || mapped.starts_with(is::bidi_r_or_al) && mapped.ends_with(is::bidi_r_or_al) && !mapped.contains(is::bidi_l);
+    let is_valid = !mapped.is_empty()
+        && !PROHIBITED.iter().any(|prohibited| mapped.contains(*prohibited))
+        && (!mapped.contains(is::bidi_r_or_al) || is_right_to_left());
+    is_valid.then(|| icu_normalizer::ComposingNormalizerBorrowed::new_nfkc().normalize(&mapped).into_owned())
+}
+
 /// The salted password: `Hi` of RFC 5802, after SASLprep (RFC 4013). As in PostgreSQL and libpq, a password that SASLprep refuses
 /// or leaves empty is taken as it is.
 pub fn salted_password(password: &str, salt: &[u8], iterations: u32) -> [u8; 32] {
-    let prepared = stringprep::saslprep(password).ok().filter(|prepared| !prepared.is_empty());
+    let prepared = sasl_prepared(password);
     let password = prepared.as_deref().unwrap_or(password);
     let mut block = hmac(password.as_bytes(), &[salt, &1u32.to_be_bytes()]);
     let mut result = block;
@@ -91,6 +116,9 @@ mod tests {
             ("secret", "SECRET", false),
             ("bell\u{7}\u{a0}", "bell\u{7} ", false),
             ("\u{ad}", "", false),
+            // Unicode 3.2 does not have the first, and the second mixes directions only after normalization.
+            ("a\u{1d2c}", "aA", false),
+            ("\u{627}\u{2122}\u{628}", "\u{627}TM\u{628}", true),
         ] {
             let salted = |password| salted_password(password, b"salt", 2);
             assert_eq!(salted(one) == salted(other), are_same, "{one:?} and {other:?}");
