@@ -56,8 +56,8 @@ fn cases() -> Vec<(&'static str, String)> {
         ("labels of an `ltree`", "select (repeat('a.', 655350) || 'a')::ltree".into()),
         ("payload", "select pg_notify('a', repeat('a', 80000))".into()),
         ("payload", "select pg_notify(repeat('a', 640), 'a')".into()),
-        ("primary key", "insert into keyed values (repeat('a', 25000), '')".into()),
-        ("key of another", "insert into keyed values ('a', repeat('a', 10485760))".into()),
+        ("primary key", "insert into keyed values (repeat('a', 10 << 20), '')".into()),
+        ("primary key", "insert into keyed values ('a', repeat('a', 10485760))".into()),
     ]
 }
 

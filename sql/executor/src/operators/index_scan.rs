@@ -8,7 +8,9 @@ use crate::error::{Result, SqlError, SqlState};
 use crate::executor::read_ahead::Window;
 use crate::executor::{CompiledExpr, Context};
 use crate::store::{Cursor, Direction, KeyBatch, KeyRange};
-use crate::table::{IndexAccess, IndexCursor, KeyColumn, RunContext, TableAccess, ValueRange, key_range, stored_key};
+use crate::table::{
+    IndexAccess, IndexCursor, KeyColumn, RunContext, TableAccess, ValueRange, key_range, scan_in_key_order, stored_key,
+};
 use crate::types::{Datum, Place, Row, SearchEnd, place};
 
 /// A compiled [`crate::plan::IndexRange`].
@@ -182,7 +184,13 @@ impl Searched {
     }
 
     /// Starts a search over `row`.
-    pub(crate) fn start(&self, access: &TableAccess, row: &[Datum], cx: &Context, search: &mut Search) -> Result<()> {
+    pub(crate) fn start(
+        &self,
+        access: &Arc<TableAccess>,
+        row: &[Datum],
+        cx: &Context,
+        search: &mut Search,
+    ) -> Result<()> {
         if self.point {
             let mut key = Vec::with_capacity(32);
             let found = self.point_key(access, row, cx, &mut key)?;
@@ -193,7 +201,7 @@ impl Searched {
         let window = Window::new(self.is_limited);
         *search = match (self.key_range(access, row, cx)?, &self.index) {
             (None, _) => Search::Ended,
-            (Some(range), None) => Search::Range(cx.statement().scan(access.tree(), range, direction)?, window),
+            (Some(range), None) => Search::Range(scan_in_key_order(access, range, direction, cx)?, window),
             (Some(range), Some(index)) => {
                 Search::Entries(IndexCursor::open(cx.statement(), index, range, direction)?, window)
             }
@@ -216,6 +224,7 @@ impl Searched {
             Search::Point(_) => {
                 let Search::Point(key) = std::mem::replace(search, Search::Ended) else { return Ok(false) };
                 let Some(index) = &self.index else {
+                    let key = stored_key(&key);
                     let found = cx.statement().get(access.tree(), &key)?;
                     return found.map_or(Ok(false), |value| each(&key, &value));
                 };

@@ -8,7 +8,7 @@ use crate::executor::read_ahead::{RowLoader, Window};
 use crate::executor::{CompiledExpr, Context};
 use crate::plan::ScanOutput;
 use crate::store::{Cursor, Direction, KeyRange};
-use crate::table::{ColumnDecoder, TableAccess, decode_columns};
+use crate::table::{ColumnDecoder, TableAccess, decode_columns, scan_in_key_order};
 use crate::types::{Datum, Row};
 
 /// Rows of a scan between two looks for long values.
@@ -154,7 +154,7 @@ impl Operator for SeqScan {
         let output = &self.code.output;
         let cursor = match &mut self.cursor {
             Some(cursor) => cursor,
-            empty => empty.insert(cx.statement().scan(output.access.tree(), KeyRange::ALL, Direction::Forward)?),
+            empty => empty.insert(scan_in_key_order(&output.access, KeyRange::ALL, Direction::Forward, cx)?),
         };
         while cursor.advance()? {
             cx.poll()?;

@@ -11,6 +11,7 @@ use super::codec::{RowCodec, check_key_length};
 use super::computed::GeneratedColumns;
 use super::constraint::unique_violation;
 use super::index::{Entry, IndexAccess, KeyColumn, primary_key_columns};
+use super::long_key::{MAX_FULL_KEY_BYTES, abbreviate};
 use super::long_value::LongValues;
 use super::row_id::RowIds;
 use crate::catalog::Table;
@@ -92,15 +93,24 @@ impl TableAccess {
         &self.key
     }
 
-    /// Appends the row's key by its primary key; false when the table has none and the key is a row id.
+    /// Appends the row's key by its primary key, as it is stored; false when the table has none and the key is a row id.
     pub fn primary_key(&self, row: &[Datum], out: &mut Vec<u8>) -> Result<bool> {
         let Some(primary) = &self.table.primary_key else { return Ok(false) };
         let start = out.len();
         for column in &self.key {
             encode_key(&row[column.column], column.data_type, column.order, out)?;
         }
-        check_key_length(&out[start..], MAX_KEY_BYTES, &primary.name)?;
+        if out.len() - start > MAX_KEY_BYTES {
+            let full = out.split_off(start);
+            check_key_length(&full, MAX_FULL_KEY_BYTES, &primary.name)?;
+            out.extend(abbreviate(&full));
+        }
         Ok(true)
+    }
+
+    /// Whether the primary key has a column of variable length.
+    pub(super) fn may_have_long_keys(&self) -> bool {
+        self.key.iter().any(|column| column.data_type.length() < 0)
     }
 
     /// Positions in [`TableAccess::indexes`] of those whose constraint is deferrable, or is an EXCLUDE constraint.

@@ -303,7 +303,7 @@ impl IndexAccess {
         let mut last = Vec::new();
         while let Some((key, value)) = cursor.next(self, context)? {
             context.statement.interrupt().check()?;
-            let own = &key[..key.len() - self.row_key(key, value)?.len()];
+            let own = &key[..key.len() - self.row_key(key, &[])?.len()];
             if own != last {
                 last.clear();
                 last.extend_from_slice(own);

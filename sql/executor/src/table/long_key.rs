@@ -1,13 +1,13 @@
-//! Index keys that are longer than a tree allows.
+//! Keys of indexes and of tables that are longer than a tree allows.
 //!
-//! Such a key is stored *abbreviated*, and its entry's value is always the row's key:
+//! Such a key is stored *abbreviated*. In an index, its entry's value is always the row's key.
 //!
 //! ```text
 //! the first 2404 bytes · marker, 64 bytes · SHA-256 of the full key
 //! ```
 //!
 //! Equal keys have equal abbreviations, so lookups, locks and uniqueness checks use them like any key. Order is lost only
-//! within a *run*: the entries that share their first 2404 bytes. [`IndexCursor`] restores it. It reads a whole run,
+//! within a *run*: the entries that share their first 2404 bytes. [`Runs`] restores it. It reads a whole run,
 //! computes the full keys from the rows, and sorts them.
 
 use std::borrow::Cow;
@@ -16,8 +16,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
+use storage::TreeId;
 use storage::spill::SpillSpace;
 
+use super::index::primary_key_columns;
 use super::{IndexAccess, MAX_KEY_BYTES, RowCodec};
 use crate::catalog::Table;
 use crate::entry_sorter::{EntrySorter, SortedEntries};
@@ -64,31 +66,55 @@ pub struct RunContext<'a> {
 }
 
 /// A scan of a secondary index that returns full keys, in their order.
-pub(crate) struct IndexCursor {
-    stored: Box<dyn Cursor>,
-    /// The requested range, if `stored` reads more because a bound lies inside a run.
-    exact: Option<Box<KeyRange>>,
-    backward: bool,
-    run: Option<Box<Run>>,
-}
-
-/// A sorted run and its current entry.
-struct Run {
-    sorted: SortedEntries,
-    key: Vec<u8>,
-    value: Vec<u8>,
-    /// Whether the stored cursor is on the entry after the run, rather than at its end.
-    has_successor: bool,
-}
+pub(crate) struct IndexCursor(Runs);
 
 impl IndexCursor {
     /// Opens a scan of a range of full keys.
     pub(crate) fn open(
         statement: &Statement,
         index: &IndexAccess,
-        mut range: KeyRange,
+        range: KeyRange,
         direction: Direction,
     ) -> Result<Self> {
+        Runs::open(statement, index.tree(), range, direction).map(Self)
+    }
+
+    /// [`Cursor::peek`] at the stored entries.
+    pub(crate) fn peek(&self, visit: &mut PeekVisitor<'_>) -> Result<()> {
+        self.0.peek(visit)
+    }
+
+    /// The next entry's full key and its value.
+    #[inline]
+    pub(crate) fn next(&mut self, index: &IndexAccess, context: &RunContext<'_>) -> Result<Option<(&[u8], &[u8])>> {
+        let found = self.0.advance(context, &|key, value| full_key(index, key, value, context))?;
+        Ok(found.then(|| self.0.entry()))
+    }
+}
+
+/// Computes the full key of an abbreviated one, given it and its value.
+type Expand<'a> = dyn Fn(&[u8], &[u8]) -> Result<Vec<u8>> + 'a;
+
+/// A scan of a tree that sorts each run by its full keys.
+pub(super) struct Runs {
+    stored: Box<dyn Cursor>,
+    /// The requested range, if `stored` reads more because a bound lies inside a run.
+    exact: Option<Box<KeyRange>>,
+    backward: bool,
+    pub run: Option<Box<Run>>,
+}
+
+/// A sorted run and its current entry.
+pub(super) struct Run {
+    sorted: SortedEntries,
+    pub key: Vec<u8>,
+    value: Vec<u8>,
+    /// Whether the stored cursor is on the entry after the run, rather than at its end.
+    has_successor: bool,
+}
+
+impl Runs {
+    pub fn open(statement: &Statement, tree: TreeId, mut range: KeyRange, direction: Direction) -> Result<Self> {
         let (first, last) = (run_around(&range.lower), run_around(&range.upper));
         let exact = (first.is_some() || last.is_some()).then(|| Box::new(range.clone()));
         if let Some(run) = first {
@@ -98,36 +124,38 @@ impl IndexCursor {
             range.upper = run.upper;
         }
         let backward = matches!(direction, Direction::Backward);
-        Ok(Self { stored: statement.scan(index.tree(), range, direction)?, exact, backward, run: None })
+        Ok(Self { stored: statement.scan(tree, range, direction)?, exact, backward, run: None })
     }
 
-    /// [`Cursor::peek`] at the stored entries.
-    pub(crate) fn peek(&self, visit: &mut PeekVisitor<'_>) -> Result<()> {
+    pub fn peek(&self, visit: &mut PeekVisitor<'_>) -> Result<()> {
         self.stored.peek(visit)
     }
 
-    /// The next entry's full key and its value.
+    /// The current full key and its value.
     #[inline]
-    pub(crate) fn next(&mut self, index: &IndexAccess, context: &RunContext<'_>) -> Result<Option<(&[u8], &[u8])>> {
+    pub fn entry(&self) -> (&[u8], &[u8]) {
+        match &self.run {
+            Some(run) => (&run.key, &run.value),
+            None => (self.stored.key(), self.stored.value()),
+        }
+    }
+
+    /// Steps to the next entry; false at the end.
+    #[inline]
+    pub fn advance(&mut self, context: &RunContext<'_>, expand: &Expand<'_>) -> Result<bool> {
         if self.run.is_none() {
             if !self.stored.advance()? {
-                return Ok(None);
+                return Ok(false);
             }
             if self.stored.key().len() < PREFIX_BYTES {
-                return Ok(Some((self.stored.key(), self.stored.value())));
+                return Ok(true);
             }
         }
-        if !self.advance_in_runs(index, context)? {
-            return Ok(None);
-        }
-        Ok(Some(match &self.run {
-            Some(run) => (&run.key[..], &run.value[..]),
-            None => (self.stored.key(), self.stored.value()),
-        }))
+        self.advance_in_runs(context, expand)
     }
 
     #[cold]
-    fn advance_in_runs(&mut self, index: &IndexAccess, context: &RunContext<'_>) -> Result<bool> {
+    fn advance_in_runs(&mut self, context: &RunContext<'_>, expand: &Expand<'_>) -> Result<bool> {
         loop {
             if let Some(run) = self.run.as_deref_mut() {
                 if let Some((key, value)) = run.sorted.next_entry()? {
@@ -143,21 +171,22 @@ impl IndexCursor {
             if self.stored.key().len() < PREFIX_BYTES {
                 return Ok(true);
             }
-            self.run = Some(Box::new(self.read_run(index, context)?));
+            self.run = Some(Box::new(self.read_run(context, expand)?));
         }
     }
 
     /// Reads and sorts the run that begins at the stored cursor's entry.
-    fn read_run(&mut self, index: &IndexAccess, context: &RunContext<'_>) -> Result<Run> {
+    fn read_run(&mut self, context: &RunContext<'_>, expand: &Expand<'_>) -> Result<Run> {
         let prefix = self.stored.key()[..PREFIX_BYTES].to_vec();
         let mut sorter = EntrySorter::new(context.work_mem_bytes, context.spill_space);
         let mut has_successor = true;
         while has_successor && self.stored.key().starts_with(&prefix) {
             context.statement.interrupt().check()?;
             (context.on_entry)()?;
-            let key = full_key(index, self.stored.key(), self.stored.value(), context)?;
+            let (key, value) = (self.stored.key(), self.stored.value());
+            let key = Bytes::from(if is_abbreviated(key) { expand(key, value)? } else { key.to_vec() });
             if self.exact.as_ref().is_none_or(|range| (range.lower.clone(), range.upper.clone()).contains(&key)) {
-                sorter.push(&directed(&key, self.backward), self.stored.value())?;
+                sorter.push(&directed(&key, self.backward), value)?;
             }
             has_successor = self.stored.advance()?;
         }
@@ -177,29 +206,35 @@ fn directed(key: &[u8], backward: bool) -> Vec<u8> {
     if backward { key.iter().map(|byte| !byte).collect() } else { key.to_vec() }
 }
 
-/// The full key of a stored entry.
-fn full_key(index: &IndexAccess, key: &[u8], value: &[u8], context: &RunContext<'_>) -> Result<Bytes> {
-    if !is_abbreviated(key) {
-        return Ok(Bytes::copy_from_slice(key));
-    }
+/// The full key of an abbreviated entry. If it ends with the row's key, that is in full too.
+fn full_key(index: &IndexAccess, key: &[u8], value: &[u8], context: &RunContext<'_>) -> Result<Vec<u8>> {
+    let RunContext { statement, table, eval, .. } = context;
     let damaged = || {
         let message = format!("index \"{}\" has an entry without a matching row", index.index().name);
         SqlError::new(SqlState::DATA_CORRUPTED, message)
     };
-    let stored = context.statement.get(context.table.tree, value)?.ok_or_else(damaged)?;
+    let stored = statement.get(table.tree, value)?.ok_or_else(damaged)?;
+    let row_key = if is_abbreviated(value) { full_primary_key(table, &stored, statement)? } else { value.to_vec() };
     let mut full = Vec::new();
-    index.full_key(
-        context.eval,
-        &indexed_columns(index, context.table, &stored, context.statement)?,
-        value,
-        &mut full,
-    )?;
-    if full.starts_with(&key[..PREFIX_BYTES]) { Ok(full.into()) } else { Err(damaged()) }
+    index.full_key(eval, &indexed_columns(index, table, &stored, statement)?, &row_key, &mut full)?;
+    if full.starts_with(&key[..PREFIX_BYTES]) { Ok(full) } else { Err(damaged()) }
+}
+
+/// The primary key of a stored row, not abbreviated.
+pub(super) fn full_primary_key(table: &Table, stored: &[u8], statement: &Statement) -> Result<Vec<u8>> {
+    let (columns, mut key) = (primary_key_columns(table), Vec::new());
+    let row = some_columns(table, stored, statement, |at| columns.iter().any(|column| column.column == at))?;
+    columns.iter().try_for_each(|column| column.encode(&row[column.column], &mut key))?;
+    Ok(key)
 }
 
 /// Decodes the columns of a stored row that an index reads. The others are NULL.
 pub(super) fn indexed_columns(index: &IndexAccess, table: &Table, stored: &[u8], statement: &Statement) -> Result<Row> {
-    let columns: Vec<usize> = (0..table.columns.len()).filter(|column| index.reads(*column)).collect();
+    some_columns(table, stored, statement, |column| index.reads(column))
+}
+
+fn some_columns(table: &Table, stored: &[u8], statement: &Statement, is_read: impl Fn(usize) -> bool) -> Result<Row> {
+    let columns: Vec<usize> = (0..table.columns.len()).filter(|column| is_read(*column)).collect();
     let codec = RowCodec::new(table);
     let reader = codec.reader(stored)?;
     let mut row = vec![Datum::Null; table.columns.len()];

@@ -81,7 +81,9 @@ fn keys_have_a_longest() {
     let mut key = Vec::new();
     access.primary_key(&[Datum::text("x".repeat(MAX_KEY_BYTES - 3))], &mut key).expect("fits");
     assert_eq!(key.len(), MAX_KEY_BYTES);
-    let error = access.primary_key(&[Datum::text("x".repeat(MAX_KEY_BYTES))], &mut key).expect_err("too long");
+    let error = access
+        .primary_key(&[Datum::text("x".repeat(super::long_key::MAX_FULL_KEY_BYTES))], &mut key)
+        .expect_err("too long");
     assert_eq!(error.state(), SqlState::PROGRAM_LIMIT_EXCEEDED);
 }
 

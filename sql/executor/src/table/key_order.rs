@@ -1,0 +1,65 @@
+//! Scans of a table in the order of its primary key, which may be [abbreviated](super::long_key).
+
+use std::sync::Arc;
+
+use super::TableAccess;
+use super::long_key::{Run, RunContext, Runs, full_primary_key, stored_key};
+use crate::error::Result;
+use crate::executor::Context;
+use crate::functions::EvalContext;
+use crate::store::{Cursor, Direction, KeyRange, PeekVisitor, Statement};
+
+/// Opens a scan of a range of full keys. The cursor returns keys as they are stored.
+#[inline]
+pub(crate) fn scan_in_key_order(
+    access: &Arc<TableAccess>,
+    range: KeyRange,
+    direction: Direction,
+    cx: &Context,
+) -> Result<Box<dyn Cursor>> {
+    if !access.may_have_long_keys() {
+        return cx.statement().scan(access.tree(), range, direction);
+    }
+    Ok(Box::new(KeyOrderCursor {
+        runs: Runs::open(cx.statement(), access.tree(), range, direction)?,
+        access: access.clone(),
+        statement: cx.statement().clone(),
+        eval: cx.exec().eval.clone(),
+        work_mem_bytes: cx.exec().work_mem_bytes,
+        spill_space: cx.spill_space().clone(),
+    }))
+}
+
+struct KeyOrderCursor {
+    runs: Runs,
+    access: Arc<TableAccess>,
+    statement: Statement,
+    eval: Arc<EvalContext>,
+    work_mem_bytes: usize,
+    spill_space: Arc<storage::spill::SpillSpace>,
+}
+
+impl Cursor for KeyOrderCursor {
+    fn advance(&mut self) -> Result<bool> {
+        let Self { runs, access, statement, eval, work_mem_bytes, spill_space } = self;
+        let (table, work_mem_bytes) = (&**access.table(), *work_mem_bytes);
+        let context = RunContext { statement, table, eval, work_mem_bytes, spill_space, on_entry: &|| Ok(()) };
+        let found = runs.advance(&context, &|_, row| full_primary_key(table, row, statement))?;
+        if let Some(Run { key, .. }) = runs.run.as_deref_mut() {
+            *key = stored_key(key).into_owned();
+        }
+        Ok(found)
+    }
+
+    fn key(&self) -> &[u8] {
+        self.runs.entry().0
+    }
+
+    fn value(&self) -> &[u8] {
+        self.runs.entry().1
+    }
+
+    fn peek(&self, visit: &mut PeekVisitor<'_>) -> Result<()> {
+        self.runs.peek(visit)
+    }
+}
