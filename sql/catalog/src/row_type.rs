@@ -112,8 +112,9 @@ impl Catalog {
     pub fn objects_in(&self, types: impl IntoIterator<Item = DataType>) -> Vec<Oid> {
         let (mut open, mut found): (Vec<Oid>, _) =
             (types.into_iter().filter_map(DataType::defining_object).collect(), Vec::new());
+        let mut seen = std::collections::BTreeSet::new();
         while let Some(object) = open.pop() {
-            if found.contains(&object) {
+            if !seen.insert(object) {
                 continue;
             }
             found.push(object);

@@ -11,10 +11,11 @@ use crate::store::TableLockMode;
 
 /// `CREATE TYPE name AS ENUM ('label', …)`
 pub(super) fn create(work: &mut DdlTransaction<'_>, name: QualifiedName, written: &[String]) -> Result<()> {
-    let mut labels: Vec<EnumLabel> = Vec::new();
-    for (number, name) in written.iter().enumerate() {
-        let name = checked_label(name)?;
-        if labels.iter().any(|known| known.name == name) {
+    let (mut labels, mut seen) = (Vec::new(), std::collections::BTreeSet::new());
+    for (number, written) in written.iter().enumerate() {
+        base::supervision::poll()?;
+        let name = checked_label(written)?;
+        if !seen.insert(written) {
             return Err(repeated_label(&name));
         }
         labels.push(EnumLabel { oid: work.allocate_oid()?, position: EnumLabel::first_position(number), name });

@@ -139,10 +139,11 @@ impl DdlTransaction<'_> {
             self.put_table(Table::clone(&table))?;
         }
         // The conditions of a domain are compiled with the positions of fields.
-        let contains = |found: &&Arc<CustomType>| {
-            found.domain().is_some() && self.catalog.objects_in([found.data_type()]).contains(&object)
-        };
-        let domains: Vec<Arc<CustomType>> = self.catalog.custom_types().filter(contains).cloned().collect();
+        let mut domains = Vec::new();
+        for found in self.catalog.custom_types().filter(|found| found.domain().is_some()) {
+            base::supervision::poll()?;
+            domains.extend(self.catalog.objects_in([found.data_type()]).contains(&object).then(|| found.clone()));
+        }
         domains.iter().try_for_each(|domain| self.put(Object::Type(CustomType::clone(domain))))
     }
 

@@ -127,6 +127,7 @@ impl Planner<'_> {
         }
         for (at, predicate) in predicates.iter().enumerate() {
             let Scalar::Or(branches) = predicate else { continue };
+            base::supervision::poll()?;
             if branches.len() > MOST_SEARCHES {
                 continue;
             }

@@ -11,6 +11,8 @@ use crate::types::{DataType, Datum};
 /// Whether every row that meets all of `known` meets `wanted`.
 pub(crate) fn implies(known: &[Scalar], wanted: &Scalar) -> bool {
     match wanted {
+        // The next poll of the statement repeats the error.
+        _ if base::supervision::poll().is_err() => false,
         Scalar::Literal { value: Datum::Bool(true), .. } => true,
         Scalar::And(terms) => terms.iter().all(|term| implies(known, term)),
         _ if known.iter().any(|predicate| one_implies(predicate, wanted)) => true,
@@ -44,6 +46,9 @@ fn as_list(predicate: &Scalar) -> Option<Scalar> {
 }
 
 fn one_implies(known: &Scalar, wanted: &Scalar) -> bool {
+    if base::supervision::poll().is_err() {
+        return false;
+    }
     let (known_list, wanted_list) = (as_list(known), as_list(wanted));
     let (known, wanted) = (known_list.as_ref().unwrap_or(known), wanted_list.as_ref().unwrap_or(wanted));
     if known.same(wanted) {

@@ -3,7 +3,7 @@
 
 use super::column_set::ColumnSet;
 use super::decorrelate::pull_up;
-use super::simplify::{equality, rejects_null, substitute};
+use super::simplify::{equality, may_substitute, rejects_null, substitute};
 use crate::binder::logical::Rel;
 use crate::binder::scalar::{ColumnId, Scalar};
 use crate::plan::JoinKind;
@@ -30,6 +30,9 @@ pub(super) fn pull_up_lateral(kind: JoinKind, left: &Rel, right: &Rel, on: &[Sca
         return None;
     }
     if right.is_volatile() || exprs.iter().any(|(_, expr)| expr.has_subquery() || expr.is_group_value()) {
+        return None;
+    }
+    if !on.iter().all(|condition| may_substitute(condition, exprs)) {
         return None;
     }
     let mut pulled = Vec::new();

@@ -31,7 +31,8 @@ pub(super) fn may_substitute(scalar: &Scalar, definitions: &[(ColumnId, Scalar)]
             if used.contains(&id) { repeated_size += definition.size() - 1 } else { used.push(id) }
         }
     });
-    repeated_size <= Scalar::MAX_COPIED_SIZE
+    let replacements = definitions.iter().filter(|(id, _)| used.contains(id)).map(|(_, definition)| definition);
+    repeated_size <= Scalar::MAX_COPIED_SIZE && scalar.stays_shallow_with(replacements)
 }
 
 /// Flattens ANDs, and takes out of an OR what all its branches demand: `(a AND b) OR (a AND c)` is

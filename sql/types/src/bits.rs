@@ -38,6 +38,23 @@ impl BitString {
         Self { length, bytes }
     }
 
+    /// As [`BitString::from_bits`], for any number of bits: it polls the interrupt. 54000 beyond 2³¹ bits.
+    pub fn collect(mut bits: impl Iterator<Item = bool>) -> Result<Self> {
+        const PIECE_BITS: usize = 1 << 16;
+        let mut all = Self { length: 0, bytes: Vec::new() };
+        while let piece @ Self { length: 1.., .. } = Self::from_bits(bits.by_ref().take(PIECE_BITS)) {
+            crate::supervision::poll()?;
+            all.length = Self::checked_length(all.length as usize + piece.length as usize)?;
+            all.bytes.extend(piece.bytes);
+        }
+        Ok(all)
+    }
+
+    fn checked_length(bits: usize) -> Result<u32> {
+        let too_long = |_| SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "bit string is too long");
+        i32::try_from(bits).map(i32::cast_unsigned).map_err(too_long)
+    }
+
     /// Number of bits.
     pub fn len(&self) -> u32 {
         self.length
@@ -74,24 +91,18 @@ impl BitString {
         let invalid = |digit: char, what: &str| {
             SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, format!("\"{digit}\" is not a valid {what} digit"))
         };
-        if let Some(digits) = text.strip_prefix(['x', 'X']) {
-            let digits: Result<Vec<u32>> =
-                digits.chars().map(|digit| digit.to_digit(16).ok_or_else(|| invalid(digit, "hexadecimal"))).collect();
-            return Ok(Self::from_bits(
-                digits?.iter().flat_map(|digit| (0..4).rev().map(move |at| digit >> at & 1 == 1)),
-            ));
+        let (digits, width, what) = match text.strip_prefix(['x', 'X']) {
+            Some(digits) => (digits, 4, "hexadecimal"),
+            None => (text.strip_prefix(['b', 'B']).unwrap_or(text), 1, "binary"),
+        };
+        let length = Self::checked_length(digits.len() * width)?;
+        let mut bytes = vec![0; length.div_ceil(8) as usize];
+        for (at, digit) in digits.char_indices() {
+            crate::supervision::poll()?;
+            let (value, bit) = (digit.to_digit(1 << width).ok_or_else(|| invalid(digit, what))?, at * width);
+            bytes[bit / 8] |= (value as u8) << (8 - width - bit % 8);
         }
-        let bits: Result<Vec<bool>> = text
-            .strip_prefix(['b', 'B'])
-            .unwrap_or(text)
-            .chars()
-            .map(|digit| match digit {
-                '0' => Ok(false),
-                '1' => Ok(true),
-                other => Err(invalid(other, "binary")),
-            })
-            .collect();
-        Ok(Self::from_bits(bits?.into_iter()))
+        Ok(Self { length, bytes })
     }
 
     /// Appends `1010`.

@@ -204,7 +204,7 @@ impl Binder<'_> {
         };
         let is_as_declared = (function.volatility == Volatility::Volatile || !body.is_volatile())
             && (!function.strict || is_strict(&body));
-        if !is_as_declared || !ids.iter().zip(args).all(keeps_meaning) {
+        if !is_as_declared || !ids.iter().zip(args).all(keeps_meaning) || !body.stays_shallow_with(args.iter()) {
             return None;
         }
         let eval = &self.context.eval;

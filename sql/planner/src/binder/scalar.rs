@@ -221,6 +221,24 @@ impl Scalar {
         size
     }
 
+    /// The levels of its tree, those inside subqueries included.
+    fn depth(&self) -> usize {
+        let mut below = 0;
+        self.for_each_child(&mut |child| below = below.max(child.depth()));
+        if let Scalar::Subquery(subquery) = self {
+            subquery.query.for_each_scalar_deep(&mut |scalar| below = below.max(scalar.depth()));
+        }
+        below + 1
+    }
+
+    /// Whether its columns may be replaced by these expressions without a deep result. Such a rewrite adds depths without
+    /// recursing, so the stack guard does not bound what it builds.
+    pub fn stays_shallow_with<'a>(&self, replacements: impl IntoIterator<Item = &'a Scalar>) -> bool {
+        const MAX_DEPTH: usize = 1000;
+        let added = replacements.into_iter().map(|replacement| replacement.depth() - 1).max().unwrap_or(0);
+        added == 0 || self.depth() + added <= MAX_DEPTH
+    }
+
     /// Whether it holds a subquery.
     pub fn has_subquery(&self) -> bool {
         self.any(&|scalar| matches!(scalar, Scalar::Subquery(_)))

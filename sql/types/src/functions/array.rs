@@ -51,8 +51,9 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
         }
         let from = array(&args[0])?;
         let lower = one_dimension(from)?;
-        let found = from.elements.iter().enumerate().filter(|(_, item)| same(item, &args[1]));
-        let found = found.map(|(index, _)| Datum::Int4(lower + index as i32)).collect();
+        let position = |(index, item)| same(item, &args[1]).then(|| Datum::Int4(lower + index as i32));
+        let found = from.elements.iter().enumerate().map_polled(position).filter_map(Result::transpose);
+        let found = found.collect::<Result<_>>()?;
         Ok(Datum::Array(Arc::new(Array::one_dimensional(T::INT4, found))))
     })
     .nullable(),
@@ -67,7 +68,8 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
                 "removing elements from multidimensional arrays is not supported",
             ));
         }
-        let kept: Vec<Datum> = from.elements.iter().filter(|item| !same(item, &args[1])).cloned().collect();
+        let kept = from.elements.iter().map_polled(|item| (!same(item, &args[1])).then(|| item.clone()));
+        let kept: Vec<Datum> = kept.filter_map(Result::transpose).collect::<Result<_>>()?;
         let lower = from.dimensions.first().map_or(1, |dimension| dimension.1);
         let dimensions = if kept.is_empty() { Vec::new() } else { vec![(kept.len() as u32, lower)] };
         Ok(Datum::Array(Arc::new(Array { element: from.element, dimensions, elements: kept })))
@@ -79,7 +81,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
         }
         let from = array(&args[0])?;
         let change = |item: &Datum| if same(item, &args[1]) { args[2].clone() } else { item.clone() };
-        let elements = from.elements.iter().map(change).collect();
+        let elements = from.elements.iter().map_polled(change).collect::<Result<_>>()?;
         Ok(Datum::Array(Arc::new(Array { element: from.element, dimensions: from.dimensions.clone(), elements })))
     })
     .nullable(),
@@ -242,8 +244,13 @@ fn position(args: &[Datum]) -> Result<Datum> {
         Some(start) => int4(start)?,
     };
     let skipped = (i64::from(start) - i64::from(lower)).max(0) as usize;
-    let found = from.elements.iter().skip(skipped).position(|item| same(item, &args[1]));
-    Ok(found.map_or(Datum::Null, |index| Datum::Int4(lower + (skipped + index) as i32)))
+    for (index, item) in from.elements.iter().enumerate().skip(skipped) {
+        crate::supervision::poll()?;
+        if same(item, &args[1]) {
+            return Ok(Datum::Int4(lower + index as i32));
+        }
+    }
+    Ok(Datum::Null)
 }
 
 fn join(context: &EvalContext, args: &[Datum]) -> Result<Datum> {

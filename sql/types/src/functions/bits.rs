@@ -24,14 +24,14 @@ fn combine(args: &[Datum], name: &str, with: fn(bool, bool) -> bool) -> Result<D
         let message = format!("cannot {name} bit strings of different sizes");
         return Err(SqlError::new(SqlState::STRING_DATA_LENGTH_MISMATCH, message));
     }
-    datum(BitString::from_bits(left.bits().zip(right.bits()).map(|(a, b)| with(a, b))))
+    datum(BitString::collect(left.bits().zip(right.bits()).map(|(a, b)| with(a, b)))?)
 }
 
 /// Moves the bits to the left, or to the right by a negative number; the length stays.
 fn shift(value: &BitString, by: i64) -> Result<Datum> {
     let length = i64::from(value.len());
     let bit = |at: i64| (0..length).contains(&(at + by)) && value.get((at + by) as u32);
-    datum(BitString::from_bits((0..length).map(bit)))
+    datum(BitString::collect((0..length).map(bit))?)
 }
 
 /// `start` counts from 1; what lies outside is left out.
@@ -58,7 +58,7 @@ fn place(value: &BitString, at: i32) -> Result<u32> {
 }
 
 fn join(parts: &[&BitString]) -> Result<Datum> {
-    datum(BitString::from_bits(parts.iter().flat_map(|part| part.bits())))
+    datum(BitString::collect(parts.iter().flat_map(|part| part.bits()))?)
 }
 
 fn overlay(args: &[Datum]) -> Result<Datum> {
@@ -86,7 +86,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("&", &[T::BIT, T::BIT], T::BIT, |_, args| combine(args, "AND", |a, b| a & b)).infix(),
     scalar("|", &[T::BIT, T::BIT], T::BIT, |_, args| combine(args, "OR", |a, b| a | b)).infix(),
     scalar("#", &[T::BIT, T::BIT], T::BIT, |_, args| combine(args, "XOR", |a, b| a ^ b)).infix(),
-    scalar("~", &[T::BIT], T::BIT, |_, args| datum(BitString::from_bits(bits(&args[0])?.bits().map(|bit| !bit))))
+    scalar("~", &[T::BIT], T::BIT, |_, args| datum(BitString::collect(bits(&args[0])?.bits().map(|bit| !bit))?))
         .infix(),
     scalar("<<", &[T::BIT, T::INT4], T::BIT, |_, args| shift(bits(&args[0])?, int4(&args[1])?.into())).infix(),
     scalar(">>", &[T::BIT, T::INT4], T::BIT, |_, args| shift(bits(&args[0])?, -i64::from(int4(&args[1])?))).infix(),
@@ -116,6 +116,6 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
         if !matches!(new, 0 | 1) {
             return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, "new bit must be 0 or 1"));
         }
-        datum(BitString::from_bits((0..value.len()).map(|i| if i == at { new == 1 } else { value.get(i) })))
+        datum(BitString::collect((0..value.len()).map(|i| if i == at { new == 1 } else { value.get(i) }))?)
     }),
 ];

@@ -139,8 +139,12 @@ fn index(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
 /// The longest path that is a proper ancestor of all; NULL if there is none.
 fn common_ancestor(paths: &[Datum]) -> Result<Datum> {
     let paths = paths.iter().map(bytes).collect::<Result<Vec<_>>>()?;
-    let is_common =
-        |ancestor: &&[u8]| paths.iter().all(|path| path.len() > ancestor.len() && path.starts_with(ancestor));
-    let found = paths.first().and_then(|first| super::ancestors(first).take_while(is_common).last());
+    let Some(first) = paths.first() else { return Ok(Datum::Null) };
+    // An ancestor is shorter than each path. `None`: one is empty.
+    let shared = |path: &&[u8]| {
+        let same = path.iter().zip(*first).take_while(|(own, other)| own == other).count();
+        path.len().checked_sub(1).map(|longest| longest.min(same))
+    };
+    let found = paths.iter().map(shared).min().flatten().and_then(|length| super::ancestors(&first[..length]).last());
     Ok(found.map_or(Datum::Null, |ancestor| LTREE.datum(ancestor)))
 }

@@ -146,6 +146,8 @@ impl<'a> Tokens<'a> {
 
     /// The offset of the first character from `at` on that fails a test.
     fn end_of(&self, at: usize, test: impl Fn(char) -> bool) -> usize {
+        // A token can be as long as a value, and bytes are scanned several times faster than characters.
+        let at = at + self.text[at..].bytes().take_while(|byte| byte.is_ascii() && test(char::from(*byte))).count();
         self.text[at..].find(|next| !test(next)).map_or(self.text.len(), |length| at + length)
     }
 

@@ -67,10 +67,10 @@ impl<'a> Scanner<'a> {
 
     /// A lexeme, with or without quotes.
     pub fn lexeme(&mut self) -> Result<String> {
-        crate::supervision::poll()?;
         let notation = self.notation;
         let (quoted, mut lexeme) = (notation != Notation::Web && self.eat("'"), String::new());
         loop {
+            crate::supervision::poll()?;
             let is_first = lexeme.is_empty();
             let ends = |next: char| {
                 next.is_whitespace()
@@ -180,6 +180,9 @@ impl Part {
     }
 }
 
+/// The deepest nesting of negations and parentheses in the text of a query.
+const MAX_PENDING: usize = 1 << 20;
+
 /// An operator or a parenthesis that waits for its right operand.
 enum Pending {
     Open,
@@ -195,6 +198,7 @@ fn reduce(pending: &mut Vec<Pending>, mut right: Part, precedence: u8) -> Result
         Pending::Binary(_, operator) => operator.precedence() >= precedence,
     };
     while let Some(last) = pending.pop_if(binds) {
+        crate::supervision::poll()?;
         right = match last {
             Pending::Binary(left, operator) => left.join(operator, right)?,
             _ => Part { stored: negate(right.stored), ..right },
@@ -210,10 +214,14 @@ pub(super) type Normalize<'a> = dyn FnMut(&str, u8, bool) -> Result<Part> + 'a;
 pub(super) fn standard(text: &str, normalize: &mut Normalize<'_>) -> Result<Part> {
     let (mut scanner, mut pending) = (Scanner::new(text, Notation::Query), Vec::new());
     loop {
+        crate::supervision::poll()?;
         if !scanner.skip_spaces() {
             return if pending.is_empty() { Ok(Part::default()) } else { Err(scanner.error("no operand in tsquery")) };
         }
         if let Some(opening) = scanner.next_if(|next| matches!(next, '!' | '(')) {
+            if pending.len() >= MAX_PENDING {
+                return Err(crate::stack::exhausted());
+            }
             pending.push(if opening == '!' { Pending::Not } else { Pending::Open });
             continue;
         }
