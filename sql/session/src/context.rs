@@ -146,7 +146,7 @@ impl SessionContext {
             lock_space,
             tables_in_use: Mutex::default(),
             announcements: Mutex::default(),
-            inbox: Arc::new(Inbox::new(activity.interrupt.clone(), server.new_spill_space())),
+            inbox: Arc::new(Inbox::new(activity.interrupt.clone(), server.new_spill_space(), server.clock.clone())),
             interrupt: activity.interrupt.clone(),
             temporary: TemporaryObjects::new(activity.process),
             spill_space: server.new_spill_space(),

@@ -16,7 +16,7 @@
 mod inbox;
 mod spool;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -29,7 +29,7 @@ use super::{Server, Session, SessionContext};
 use crate::catalog::Oid;
 use crate::error::{Result, SqlError, SqlState};
 pub(super) use inbox::Inbox;
-use spool::{Entry, Spool};
+use spool::{CurrentFile, Entry, Spool};
 
 /// The longest payload is a byte shorter, as in PostgreSQL.
 const PAYLOAD_LIMIT_BYTES: usize = 8000;
@@ -86,7 +86,8 @@ impl Announcements {
 #[derive(Default)]
 struct Batch {
     notifications: Spool,
-    channels: BTreeSet<String>,
+    /// For each channel, the numbers of the blocks that have its notifications, ascending.
+    channels: BTreeMap<String, Vec<usize>>,
 }
 
 /// Listeners of all sessions, and notifications whose commit is not durable yet.
@@ -95,6 +96,8 @@ pub(super) struct Channels {
     state: Mutex<ChannelsState>,
     /// Commits under way and in the queue: mostly none, so that others need not lock the state.
     commits: AtomicUsize,
+    /// All commits spill to one file at a time, so that listeners keep few files open.
+    file: CurrentFile,
 }
 
 #[derive(Default)]
@@ -161,7 +164,7 @@ impl ChannelsState {
         let listeners = |channel: &str| self.listeners.get(&(database, channel.to_owned())).into_iter().flatten();
         if notifications.has_spilled() {
             let mut seen = HashSet::new();
-            let inboxes = channels.iter().flat_map(|channel| listeners(channel));
+            let inboxes = channels.keys().flat_map(|channel| listeners(channel));
             let inboxes = inboxes.filter(|inbox| seen.insert(Arc::as_ptr(inbox)));
             return inboxes.for_each(|inbox| inbox.add_shared(&notifications, &channels));
         }
@@ -208,19 +211,19 @@ impl SessionContext {
 
     /// Begins the commit of a transaction that has something to announce.
     pub(super) fn begin_announcing(&self) -> Result<Option<Announcing>> {
-        let announcements = std::mem::take(&mut *self.announcements.lock());
-        if announcements.subscriptions.is_empty() && announcements.notifications.bytes() == 0 {
-            return Ok(None);
-        }
+        let announcements = match &mut *self.announcements.lock() {
+            none if none.subscriptions.is_empty() && none.notifications.bytes() == 0 => return Ok(None),
+            announcements => std::mem::take(announcements),
+        };
         let channels = &self.server.channels;
         let batch = self.batch_of(announcements.notifications)?;
-        let mut listening = Vec::new();
-        for subscription in announcements.subscriptions {
+        let (mut listening, mut subscriptions) = (Vec::new(), announcements.subscriptions);
+        let last_reset = subscriptions.iter().rposition(|found| matches!(found, Subscription::Unlisten(None)));
+        for subscription in subscriptions.drain(last_reset.unwrap_or(0)..) {
             match subscription {
                 Subscription::Listen(channel) => listening.push((channel, true)),
                 Subscription::Unlisten(Some(channel)) => listening.push((channel, false)),
                 Subscription::Unlisten(None) => {
-                    listening.clear();
                     listening.extend(self.listening().into_iter().map(|channel| (channel, false)));
                 }
             }
@@ -235,15 +238,19 @@ impl SessionContext {
 
     /// Drops repeated notifications, which are recognised by 128 bits of keyed hashes.
     fn batch_of(&self, mut notifications: Spool) -> Result<Batch> {
-        let (mut batch, mut seen) = (Batch::default(), HashSet::new());
+        let mut batch = Batch { notifications: Spool::writing_to(&self.server.channels.file), ..Batch::default() };
+        let mut seen = HashSet::new();
         let keys = [RandomState::new(), RandomState::new()];
         // Listeners may keep these files for long, so they do not count against this session.
         let space = self.server.new_spill_space();
         let mut add = |entry: Entry<'_>| {
             if seen.insert(keys.each_ref().map(|key| key.hash_one(entry))) {
                 batch.notifications.push(entry, || space.clone())?;
-                if !batch.channels.contains(entry.channel) {
-                    batch.channels.insert(entry.channel.to_owned());
+                let block = batch.notifications.blocks();
+                match batch.channels.get_mut(entry.channel) {
+                    Some(blocks) if blocks.last() == Some(&block) => {}
+                    Some(blocks) => blocks.push(block),
+                    None => drop(batch.channels.insert(entry.channel.to_owned(), vec![block])),
                 }
             }
             Ok(())

@@ -1,10 +1,11 @@
 //! Sessions on the in-memory engine: blocks, savepoints, failure, prepared statements, cursors, settings.
 
+mod notifications;
+
 use std::sync::Arc;
 
 use super::{ConnectionRequest, Fetched, Format, RowSink, SchedulingClass, Server, Session, TransactionStatus};
-use crate::error::Result;
-use crate::error::SqlState;
+use crate::error::{Result, SqlState};
 use crate::functions::EvalContext;
 use crate::plan::OutputColumn;
 use crate::store::{Direction, KeyRange};
@@ -28,9 +29,13 @@ impl RowSink for Lines {
 }
 
 fn server() -> Arc<Server> {
+    server_with_clock(Arc::new(|| 0))
+}
+
+fn server_with_clock(clock: Arc<dyn Fn() -> i64 + Send + Sync>) -> Arc<Server> {
     let directory = tempfile::tempdir().expect("a temporary directory").keep();
     let store = Arc::new(MemoryStore::default());
-    Arc::new(Server::open(store, directory, Arc::new(|| 0)).expect("an empty store opens"))
+    Arc::new(Server::open(store, directory, clock).expect("an empty store opens"))
 }
 
 fn connect(server: &Arc<Server>) -> Session {
@@ -177,58 +182,6 @@ fn settings_follow_the_transaction() {
         ("COMMIT", "COMMIT"),
         ("VACUUM", "VACUUM"),
     ]);
-}
-
-#[test]
-fn notifications_follow_the_commit() {
-    let server = server();
-    let (mut sender, mut listener) = (connect(&server), connect(&server));
-    let told = |session: &Session| {
-        let told = session.take_notifications();
-        told.iter().map(|told| format!("{}:{}", told.channel, told.payload)).collect::<Vec<_>>().join(" ")
-    };
-    let mut run = |statements: &[&str]| statements.iter().for_each(|text| drop(query(&mut sender, text)));
-    query(&mut listener, "LISTEN a; LISTEN \"B\"");
-    assert_eq!(query(&mut listener, "SELECT * FROM pg_listening_channels()"), "B a SELECT 2");
-    run(&["BEGIN", "NOTIFY a, '1'", "SAVEPOINT s", "NOTIFY a, '2'", "ROLLBACK TO s", "SELECT pg_notify('B', NULL)"]);
-    run(&["NOTIFY a, '1'", "NOTIFY b, '3'"]);
-    assert_eq!(told(&listener), "", "nothing is told before the commit");
-    run(&["COMMIT", "BEGIN", "NOTIFY a", "ROLLBACK", "NOTIFY a, '4'; SELECT 1 / 0"]);
-    query(&mut listener, "BEGIN");
-    assert_eq!(told(&listener), "", "nothing is told amid a transaction");
-    query(&mut listener, "UNLISTEN a");
-    query(&mut listener, "COMMIT");
-    run(&["NOTIFY a, '5'", "NOTIFY \"B\", '6'"]);
-    assert_eq!(told(&listener), "a:1 B: B:6");
-    assert_eq!(query(&mut listener, "SELECT pg_notification_queue_usage()"), "0 SELECT 1");
-    assert_eq!(query(&mut listener, "SELECT pg_notify('', 'x')"), "22023");
-    assert_eq!(query(&mut listener, "SELECT pg_notify('a', repeat('x', 8000))"), "22023");
-}
-
-#[test]
-fn notifications_spill_and_only_a_listener_pays_for_its_backlog() {
-    let server = server();
-    let (mut sender, mut reader, mut idle) = (connect(&server), connect(&server), connect(&server));
-    query(&mut reader, "LISTEN a");
-    query(&mut idle, "LISTEN a; LISTEN b");
-    query(&mut idle, "BEGIN");
-    let notify = |channel: &str, first: u32, last: u32| {
-        format!("SELECT count(pg_notify('{channel}', rpad(n::text, 1000))) FROM generate_series({first}, {last}) n")
-    };
-    // Small commits around a large one, which repeats itself and rolls back into a block on disk.
-    let large = [notify("a", 2, 1500), "SAVEPOINT s".into(), notify("a", 7000, 7200), "ROLLBACK TO s".into()];
-    let large = format!("BEGIN; {}; {}; {}; COMMIT", large.join(";"), notify("b", 1, 99), notify("a", 1400, 2000));
-    query(&mut sender, &notify("a", 1, 1));
-    query(&mut sender, &large);
-    (0..4).for_each(|round| drop(query(&mut sender, &notify("a", 2001 + 50 * round, 2050 + 50 * round))));
-    let taken = std::iter::repeat_with(|| reader.take_notifications()).take_while(|taken| !taken.is_empty());
-    assert!(taken.flatten().map(|told| told.payload.trim().parse::<u32>().unwrap()).eq(1..=2200));
-
-    assert!(!idle.context().interrupt.ends_session());
-    for _ in 0..2 {
-        assert_eq!(query(&mut sender, &notify("b", 1, 2500)), "2500 SELECT 1");
-    }
-    assert!(idle.context().interrupt.ends_session() && !reader.context().interrupt.ends_session());
 }
 
 #[test]

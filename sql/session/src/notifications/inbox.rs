@@ -3,8 +3,9 @@
 //! Only the listener pays for falling behind. Its backlog goes to disk, in a space of its own, and when that fails or the backlog
 //! is beyond its limit, its session is terminated. A client that reconnects knows that it may have missed notifications.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 
 use parking_lot::Mutex;
 use storage::spill::SpillSpace;
@@ -14,22 +15,37 @@ use super::spool::{Entry, Spool};
 use crate::error::{Result, SqlError, SqlState};
 use crate::interrupt::{Interrupt, InterruptReason};
 
-/// The backlog beyond which a listener is given no further commit.
+/// The disk space beyond which a listener that has stopped reading is given no further commit.
 const MAX_BACKLOG_BYTES: usize = if cfg!(test) { 4 << 20 } else { 1 << 30 };
+/// A listener that has read within this time may have [`READER_FACTOR`] times as much: a large commit takes it a while.
+const READ_WITHIN_US: i64 = 10_000_000;
+const READER_FACTOR: usize = 8;
 /// The blocks that are taken at a time.
 const TAKEN_BLOCKS: usize = 16;
+
+type Clock = Arc<dyn Fn() -> i64 + Send + Sync>;
 
 /// The backlog of a session, and the channels that it listens to.
 pub(crate) struct Inbox {
     interrupt: Arc<Interrupt>,
     space: Arc<SpillSpace>,
     backlog: Mutex<Spool>,
+    clock: Clock,
+    /// The last time at which the listener took notifications, or had none.
+    read_at_us: AtomicI64,
     pub(super) channels: Mutex<BTreeSet<String>>,
 }
 
 impl Inbox {
-    pub fn new(interrupt: Arc<Interrupt>, space: Arc<SpillSpace>) -> Self {
-        Self { interrupt, space, backlog: Mutex::default(), channels: Mutex::default() }
+    pub fn new(interrupt: Arc<Interrupt>, space: Arc<SpillSpace>, clock: Clock) -> Self {
+        Self {
+            interrupt,
+            space,
+            clock,
+            read_at_us: AtomicI64::new(0),
+            backlog: Mutex::default(),
+            channels: Mutex::default(),
+        }
     }
 
     /// Adds a copy of one notification.
@@ -38,11 +54,20 @@ impl Inbox {
     }
 
     /// Adds the notifications of a large commit, if it has any for this listener. They stay in the commit's files.
-    pub(super) fn add_shared(&self, commit: &Spool, notified: &BTreeSet<String>) {
-        let channels = Arc::new(self.channels.lock().intersection(notified).cloned().collect::<BTreeSet<_>>());
-        if !channels.is_empty() {
-            self.deliver(|backlog| backlog.spill(|| self.space.clone()).map(|()| backlog.share(commit, &channels)));
+    pub(super) fn add_shared(&self, commit: &Spool, notified: &BTreeMap<String, Vec<usize>>) {
+        let channels: BTreeSet<_> =
+            self.channels.lock().iter().filter(|channel| notified.contains_key(*channel)).cloned().collect();
+        let blocks: BTreeSet<usize> = channels.iter().flat_map(|channel| &notified[channel]).copied().collect();
+        if !blocks.is_empty() {
+            let share = |backlog: &mut Spool| backlog.share(commit, &blocks, &Arc::new(channels));
+            self.deliver(|backlog| backlog.spill(|| self.space.clone()).map(|()| share(backlog)));
         }
+    }
+
+    fn is_too_far_behind(&self, backlog: &Spool) -> bool {
+        let has_stopped = || (self.clock)() - self.read_at_us.load(Ordering::Relaxed) > READ_WITHIN_US;
+        let bytes = backlog.pinned_bytes();
+        bytes > READER_FACTOR * MAX_BACKLOG_BYTES || bytes > MAX_BACKLOG_BYTES && has_stopped()
     }
 
     fn deliver(&self, add: impl FnOnce(&mut Spool) -> Result<()>) {
@@ -50,9 +75,12 @@ impl Inbox {
         if self.interrupt.ends_session() {
             return;
         }
-        let added = match backlog.bytes() {
-            ..=MAX_BACKLOG_BYTES => add(&mut backlog),
-            _ => Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "too many notifications in the NOTIFY queue")),
+        if backlog.bytes() == 0 {
+            self.read_at_us.store((self.clock)(), Ordering::Relaxed);
+        }
+        let added = match self.is_too_far_behind(&backlog) {
+            false => add(&mut backlog),
+            true => Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "too many notifications in the NOTIFY queue")),
         };
         match added {
             Ok(()) => self.interrupt.wake_idle(),
@@ -75,6 +103,7 @@ impl Inbox {
                 self.terminate(&mut backlog, &error);
             }
         }
+        self.read_at_us.store((self.clock)(), Ordering::Relaxed);
         self.interrupt.wake_idle();
         taken
     }
@@ -88,6 +117,6 @@ impl Inbox {
 
     /// The part of its limit that the backlog takes, from 0 to 1.
     pub(super) fn usage(&self) -> f64 {
-        (self.backlog.lock().bytes() as f64 / MAX_BACKLOG_BYTES as f64).min(1.0)
+        (self.backlog.lock().pinned_bytes() as f64 / MAX_BACKLOG_BYTES as f64).min(1.0)
     }
 }

@@ -4,9 +4,10 @@
 //!   entry   process u32 · channel length u16 · payload length u16 · channel · payload     (little-endian)
 //! ```
 
-use std::collections::{BTreeSet, VecDeque};
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use storage::spill::{BlockFile, BlockPlace, SpillSpace};
 
 use crate::error::{Result, SqlError};
@@ -14,7 +15,7 @@ use crate::error::{Result, SqlError};
 /// The memory of a spool. Beyond it, the entries become a block on disk.
 const BLOCK_BYTES: usize = 64 << 10;
 /// The blocks of one file. A file is removed when all of them have been read.
-const FILE_BLOCKS: usize = 256;
+const FILE_BLOCKS: usize = if cfg!(test) { 8 } else { 256 };
 const HEADER_BYTES: usize = 8;
 
 /// One notification in a spool.
@@ -48,18 +49,46 @@ struct Block {
     channels: Option<Arc<BTreeSet<String>>>,
 }
 
+/// The file that spools append their blocks to, and its blocks so far. It lasts as long as a spool has one of these.
+#[derive(Clone, Default)]
+pub(super) struct CurrentFile(Arc<Mutex<(Weak<BlockFile>, usize)>>);
+
+impl CurrentFile {
+    /// The file for one more block.
+    fn with_room(&self, space: impl FnOnce() -> Arc<SpillSpace>) -> Result<Arc<BlockFile>> {
+        let (current, blocks) = &mut *self.0.lock();
+        let file = match current.upgrade().filter(|_| *blocks < FILE_BLOCKS) {
+            Some(file) => file,
+            None => {
+                let file = BlockFile::new(&space()).map_err(SqlError::of_spill)?;
+                (*current, *blocks) = (Arc::downgrade(&file), 0);
+                file
+            }
+        };
+        *blocks += 1;
+        Ok(file)
+    }
+}
+
 /// See the module.
 #[derive(Default)]
 pub(super) struct Spool {
     blocks: VecDeque<Block>,
+    /// The number of these in each file, by the file's address.
+    files: BTreeMap<usize, usize>,
     /// The sum of their bytes.
     block_bytes: usize,
     tail: Vec<u8>,
-    /// The file that is being written, and its blocks so far.
-    file: Option<(Arc<BlockFile>, usize)>,
+    /// `None` until it is needed.
+    file: Option<CurrentFile>,
 }
 
 impl Spool {
+    /// An empty spool that shares its files with others.
+    pub fn writing_to(file: &CurrentFile) -> Self {
+        Self { file: Some(file.clone()), ..Self::default() }
+    }
+
     /// The size of its entries, in memory and on disk.
     pub fn bytes(&self) -> usize {
         self.block_bytes + self.tail.len()
@@ -67,6 +96,30 @@ impl Spool {
 
     pub fn has_spilled(&self) -> bool {
         !self.blocks.is_empty()
+    }
+
+    /// The number of its blocks on disk.
+    pub fn blocks(&self) -> usize {
+        self.blocks.len()
+    }
+
+    /// The disk space that it may keep from being freed: a block keeps its whole file.
+    pub fn pinned_bytes(&self) -> usize {
+        self.files.len() * FILE_BLOCKS * BLOCK_BYTES
+    }
+
+    fn add_block(&mut self, block: Block) {
+        *self.files.entry(Arc::as_ptr(&block.file).addr()).or_default() += 1;
+        self.block_bytes += block.bytes;
+        self.blocks.push_back(block);
+    }
+
+    fn forget_block(&mut self, block: &Block) {
+        self.block_bytes -= block.bytes;
+        let file = Arc::as_ptr(&block.file).addr();
+        if let Some(others @ 1..) = self.files.remove(&file).map(|blocks| blocks - 1) {
+            self.files.insert(file, others);
+        }
     }
 
     /// Appends an entry. `space` is asked for when a file is needed.
@@ -88,24 +141,20 @@ impl Spool {
         if self.tail.is_empty() {
             return Ok(());
         }
-        let (file, blocks) = match &mut self.file {
-            Some(open) if open.1 < FILE_BLOCKS => open,
-            other => other.insert((BlockFile::new(&space()).map_err(SqlError::of_spill)?, 0)),
-        };
+        let file = self.file.get_or_insert_default().with_room(space)?;
         let place = file.append(&self.tail).map_err(SqlError::of_spill)?;
-        *blocks += 1;
-        self.blocks.push_back(Block { file: file.clone(), place, bytes: self.tail.len(), channels: None });
-        self.block_bytes += self.tail.len();
+        let block = Block { file, place, bytes: self.tail.len(), channels: None };
+        self.add_block(block);
         self.tail.clear();
         Ok(())
     }
 
-    /// Appends the entries of `other` on some channels without copying them. Neither spool may have entries in memory.
-    pub fn share(&mut self, other: &Spool, channels: &Arc<BTreeSet<String>>) {
-        assert!(self.tail.is_empty() && other.tail.is_empty(), "entries in memory would lose their order");
-        self.blocks
-            .extend(other.blocks.iter().map(|block| Block { channels: Some(channels.clone()), ..block.clone() }));
-        self.block_bytes += other.block_bytes;
+    /// Appends the entries on some channels in some blocks of `other`, without copying them. This spool must have none in memory.
+    pub fn share(&mut self, other: &Spool, blocks: &BTreeSet<usize>, channels: &Arc<BTreeSet<String>>) {
+        assert!(self.tail.is_empty(), "entries in memory would lose their order");
+        for number in blocks {
+            self.add_block(Block { channels: Some(channels.clone()), ..other.blocks[*number].clone() });
+        }
     }
 
     /// Goes back to an earlier size.
@@ -117,8 +166,8 @@ impl Spool {
             let cut = last.bytes.min(self.block_bytes - bytes);
             last.bytes -= cut;
             self.block_bytes -= cut;
-            if last.bytes == 0 {
-                self.blocks.pop_back();
+            if let Some(emptied) = self.blocks.pop_back_if(|last| last.bytes == 0) {
+                self.forget_block(&emptied);
             }
         }
     }
@@ -129,7 +178,7 @@ impl Spool {
             let tail = std::mem::take(self).tail;
             return entries(&tail).try_for_each(visit).map(|()| !tail.is_empty());
         };
-        self.block_bytes -= block.bytes;
+        self.forget_block(&block);
         let mut bytes = Vec::new();
         block.file.read(block.place, &mut bytes).map_err(SqlError::of_spill)?;
         let counts =
