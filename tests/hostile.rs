@@ -1,6 +1,7 @@
 //! No statement of an ordinary role takes the server down. A generator feeds every function and operator large and deep values,
 //! inside handlers and recursions, beside a bystander. See `docs/generated-tests.md`.
 
+mod bystanders;
 mod known;
 mod statements;
 mod values;
@@ -19,6 +20,8 @@ use crate::harness::{Program, connect};
 use statements::Generator;
 
 const GATE_SEEDS: u64 = 25;
+/// The bystander fails if one of its transactions takes longer.
+const BYSTANDER_PATIENCE: Duration = Duration::from_secs(if cfg!(debug_assertions) { 30 } else { 10 });
 /// How often the server's memory and processor time are read.
 const SAMPLE_EVERY: Duration = Duration::from_millis(5);
 
@@ -63,7 +66,7 @@ struct Server {
     program: Program,
     hostile: Client,
     /// Ends only with an error.
-    bystander: JoinHandle<tokio_postgres::Error>,
+    bystander: JoinHandle<String>,
     bystander_commits: Arc<AtomicU64>,
     allowed_bytes: u64,
     peak_bytes: u64,
@@ -85,8 +88,9 @@ impl Server {
         let bystander = tokio::spawn(async move {
             loop {
                 let work = "UPDATE account SET n = n + 1; SELECT length(repeat('x', 100000)); NOTIFY changes";
-                if let Err(error) = owner.batch_execute(work).await {
-                    return error;
+                match tokio::time::timeout(BYSTANDER_PATIENCE, owner.batch_execute(work)).await {
+                    Ok(Ok(())) => {}
+                    failed => return format!("{failed:?}"),
                 }
                 commits.fetch_add(1, Ordering::Relaxed);
                 tokio::time::sleep(Duration::from_millis(200)).await;

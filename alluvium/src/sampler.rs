@@ -106,9 +106,11 @@ impl Sampled {
     fn sample(&mut self, observed: &Observed, seconds: f64) -> u32 {
         let statements = observed.server.running_statements();
         let count = statements.len() as u32;
-        for running in statements {
-            let key = (running.database, statement_text(&running.text), wait_name(running.wait));
-            *self.load.entry(key).or_default() += seconds;
+        for equal in statements
+            .chunk_by(|one, next| (&one.text, &one.database, one.wait) == (&next.text, &next.database, next.wait))
+        {
+            let key = (equal[0].database.clone(), statement_text(&equal[0].text), wait_name(equal[0].wait));
+            *self.load.entry(key).or_default() += seconds * equal.len() as f64;
         }
         count
     }

@@ -44,6 +44,7 @@ pub fn run_with<F: Future<Output = Result<(), String>>>(
     blocking_threads: usize,
     work: F,
 ) -> Result<(), String> {
+    raise_file_limit();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(workers)
         .enable_all()
@@ -54,6 +55,19 @@ pub fn run_with<F: Future<Output = Result<(), String>>>(
     let result = runtime.block_on(work);
     runtime.shutdown_timeout(Duration::from_secs(5));
     result
+}
+
+/// Raises the limit of open files to its hard limit. All sessions share it, and the usual 1,024 are meant for `select(2)`.
+fn raise_file_limit() {
+    let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
+    // SAFETY: both calls get a valid structure that outlives them.
+    let is_raised = unsafe {
+        libc::getrlimit(libc::RLIMIT_NOFILE, &mut limit) == 0
+            && libc::setrlimit(libc::RLIMIT_NOFILE, &libc::rlimit { rlim_cur: limit.rlim_max, ..limit }) == 0
+    };
+    if !is_raised {
+        tracing::warn!(files = limit.rlim_cur, "the limit of open files cannot be raised");
+    }
 }
 
 /// Refuses a `--memory` below `least_bytes`.

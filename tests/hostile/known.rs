@@ -45,6 +45,10 @@ async fn values_and_variables_count_against_the_memory_limit() {
         ),
         ("SELECT 1 / (length(format('%2000000s', 'x')) = 2000000)::int", "00000"),
         ("SELECT 1 / (md5(sqrt(2 + 1e-3000)::text) = '38db443347cfe007f366606742fca719')::int", "00000"),
+        (
+            &format!("SELECT {} FROM (SELECT repeat('x', 20000000 + n) s FROM few OFFSET 0) t", ["s"; 400].join(",")),
+            "53200",
+        ),
         (hoard, "00000"),
         // Each value is small, and nothing asks for its memory.
         ("SELECT pg_temp.hoard(repeat('x', 500000))", "53200"),
@@ -60,6 +64,9 @@ async fn values_and_variables_count_against_the_memory_limit() {
 async fn long_calls_obey_the_timeout() {
     let cases = [
         "SELECT regexp_replace(repeat('a', 200000), 'a*b|a', 'x', 'g')",
+        r"SELECT repeat('a', 999) ~ '^(a*)(a*)(a*)(a*)\1\2\3\4$'",
+        "SELECT repeat('a', 1000000) ~ '(?=a*b)'",
+        "SELECT array_position(array_fill(7::numeric, ARRAY[900000]), ('1.' || repeat('3', 16000))::numeric)",
         "SELECT repeat('a', 1000000) LIKE '%' || repeat('a', 100000) || 'b'",
         "SELECT jsonb_path_exists((repeat('[', 900) || repeat(']', 900))::jsonb, 'strict $.**.**.**.**.** ? (@ == 1)')",
         "SELECT (repeat('a.', 60000) || 'a')::ltree ~ (repeat('*.a.', 30000) || 'b')::lquery",
@@ -92,4 +99,20 @@ async fn nested_constructs_do_not_double_with_each_level() {
         statements.push(format!("SELECT n FROM ({}) s WHERE n >= 0 ORDER BY n", nest(layer, "SELECT n FROM few")));
     }
     check(LONG, &statements.iter().map(|statement| (statement.as_str(), "00000")).collect::<Vec<_>>()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn inlining_builds_no_tree_deeper_than_the_stack() {
+    let function = |level, body| {
+        format!("CREATE FUNCTION pg_temp.f{level}(x int) RETURNS int LANGUAGE sql IMMUTABLE AS 'SELECT {body}';")
+    };
+    let mut setup = function(0, format!("x{}", "+1".repeat(600)));
+    (0..4).for_each(|level| setup += &function(level + 1, format!("pg_temp.f{level}(pg_temp.f{level}(x))")));
+    let server = Server::start().await;
+    server.hostile.batch_execute(&setup).await.expect("the functions are made");
+    let plan = server.hostile.query("EXPLAIN SELECT FROM few WHERE pg_temp.f4(n) > 0", &[]).await.expect("a plan");
+    let additions: usize = plan.iter().map(|line| line.get::<_, &str>(0).matches('+').count()).sum();
+    assert!(additions <= 1000, "{additions} additions in one expression");
+    let sum = server.hostile.query_one("SELECT pg_temp.f4(n) FROM few", &[]).await.expect("the sum");
+    assert_eq!(sum.get::<_, i32>(0), 9600);
 }

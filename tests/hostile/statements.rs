@@ -106,7 +106,16 @@ impl Generator<'_> {
             _ => {
                 let signature = pick(&mut self.random, self.signatures);
                 let call = self.call(signature, &mut |generator, data_type| generator.argument(data_type));
-                format!("SELECT count(v) FROM (SELECT {call} AS v FROM few OFFSET 0) s")
+                match self.random.below(12) {
+                    // The value goes to the client, many times in one row.
+                    0 => {
+                        let columns = vec!["v"; 1 + magnitude(&mut self.random, 3) as usize].join(", ");
+                        format!("SELECT {columns} FROM (SELECT {call} AS v FROM few OFFSET 0) s")
+                    }
+                    // The value is stored.
+                    1 => format!("CREATE TEMP TABLE kept ON COMMIT DROP AS SELECT {call} AS v FROM few"),
+                    _ => format!("SELECT count(v) FROM (SELECT {call} AS v FROM few OFFSET 0) s"),
+                }
             }
         };
         match self.random.below(40) {

@@ -11,7 +11,7 @@
 use std::io;
 use std::os::fd::AsRawFd;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -25,6 +25,11 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
 /// Between two looks. A client is noticed within two of them: within a second, on a busy machine too.
 const PERIOD: Duration = Duration::from_millis(250);
+
+/// The pause before the next look at so many sessions. It grows beyond a thousand, so that waiting costs little.
+pub(super) fn pause(usual: Duration, sessions: usize) -> Duration {
+    (Duration::from_micros(200) * sessions as u32).clamp(usual, Duration::from_millis(700))
+}
 
 /// A connection's socket. The watching task looks at it through its sending half.
 pub(super) struct ClientStream {
@@ -83,12 +88,31 @@ impl AsyncWrite for ClientStream {
 /// One session, as the watching task sees it.
 pub(super) struct Watched {
     socket: Arc<OwnedWriteHalf>,
-    interrupt: Arc<Interrupt>,
-    /// Whether it is running something now, and so not reading.
-    running: AtomicBool,
+    pub(super) interrupt: Arc<Interrupt>,
+    /// [`IDLE`], or the place where it is running something. It does not read its socket then.
+    state: AtomicU8,
 }
 
+const IDLE: u8 = 0;
+const IN_BLOCKING_SECTION: u8 = 1;
+const ON_WORKER: u8 = 2;
+/// As [`ON_WORKER`], since the last call of [`Watched::stays_on_worker`] or before.
+const SEEN_ON_WORKER: u8 = 3;
+
 impl Watched {
+    pub(super) fn is_running(&self) -> bool {
+        self.state.load(Ordering::Relaxed) != IDLE
+    }
+
+    /// Whether one piece of work has been computing on a worker of the runtime since the last call.
+    pub(super) fn stays_on_worker(&self) -> bool {
+        let (from, to) = match self.interrupt.wait() {
+            Some(_) => (SEEN_ON_WORKER, ON_WORKER),
+            None => (ON_WORKER, SEEN_ON_WORKER),
+        };
+        self.state.compare_exchange(from, to, Ordering::Relaxed, Ordering::Relaxed) == Err(SEEN_ON_WORKER)
+    }
+
     pub(super) fn socket(&self) -> &TcpStream {
         (*self.socket).as_ref()
     }
@@ -100,15 +124,15 @@ pub(super) struct Running<'w>(Option<&'w Watched>);
 impl Drop for Running<'_> {
     fn drop(&mut self) {
         if let Some(watched) = self.0 {
-            watched.running.store(false, Ordering::Relaxed);
+            watched.state.store(IDLE, Ordering::Relaxed);
         }
     }
 }
 
 /// Marks a session as running, if it is watched at all.
-pub(super) fn running(watched: Option<&Arc<Watched>>) -> Running<'_> {
+pub(super) fn running(watched: Option<&Arc<Watched>>, is_on_worker: bool) -> Running<'_> {
     if let Some(watched) = watched {
-        watched.running.store(true, Ordering::Relaxed);
+        watched.state.store(if is_on_worker { ON_WORKER } else { IN_BLOCKING_SECTION }, Ordering::Relaxed);
     }
     Running(watched.map(|watched| &**watched))
 }
@@ -122,20 +146,25 @@ pub(super) struct Watchers {
 impl Watchers {
     /// Watches a session until the answer is dropped.
     pub(super) fn add(&self, stream: &ClientStream, interrupt: Arc<Interrupt>) -> Arc<Watched> {
-        let watched = Arc::new(Watched { socket: stream.write.clone(), interrupt, running: AtomicBool::new(false) });
+        let watched = Arc::new(Watched { socket: stream.write.clone(), interrupt, state: AtomicU8::new(IDLE) });
         self.sessions.lock().push(Arc::downgrade(&watched));
         watched
+    }
+
+    /// The sessions that are connected.
+    pub(super) fn sessions(&self) -> Vec<Arc<Watched>> {
+        self.sessions.lock().iter().filter_map(Weak::upgrade).collect()
     }
 
     /// Looks, for ever.
     pub(super) async fn watch(&self) {
         loop {
-            tokio::time::sleep(PERIOD).await;
+            let sessions = self.sessions.lock().len();
+            tokio::time::sleep(pause(PERIOD, sessions)).await;
             self.sessions.lock().retain(|session| {
                 let Some(watched) = session.upgrade() else { return false };
-                if watched.running.load(Ordering::Relaxed) && is_closed_by_client(&watched.socket) {
+                if watched.is_running() && is_closed_by_client(&watched.socket) {
                     watched.interrupt.raise(InterruptReason::ClientGone);
-                    return false;
                 }
                 true
             });

@@ -9,6 +9,7 @@
 //! all but point work. What the plan cache knows, and short, stays on the task, which yields now and then.
 
 mod copy;
+mod flush;
 #[cfg(test)]
 mod tests;
 
@@ -24,7 +25,7 @@ use sql::store::{Interrupt, InterruptReason};
 use sql::syntax::ast::ParsedStatement;
 use sql::table::MAX_ROW_BYTES;
 use sql::types::encoding::Encoding;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::sync::Notify;
 
 use super::client_gone::{self, Watched};
@@ -129,6 +130,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                 Err(End::Fatal(error)) => {
                     // The client may be gone already: then nobody is left to tell.
                     backend::error(&mut self.output, Severity::Fatal, &error, self.encoding);
+                    self.hooks.interrupt.raise(InterruptReason::Shutdown);
                     let _ = self.flush().await;
                     return End::Fatal(error);
                 }
@@ -572,7 +574,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         let durable = self.session.context().server.store.wait_durable(lsn);
         let interrupt = &self.hooks.interrupt;
         let _wait = interrupt.waiting(Wait::Log);
-        let _running = client_gone::running(self.hooks.watched.as_ref());
+        let _running = client_gone::running(self.hooks.watched.as_ref(), false);
         tokio::select! {
             biased;
             durable = durable => {
@@ -704,36 +706,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                 context.interrupt.raise(reason);
             }))
         })
-    }
-
-    async fn flush(&mut self) -> Result<(), End> {
-        self.has_answer = false;
-        if !self.output.is_empty() || self.stream.is_holding() {
-            self.stream.write_all(&self.output).await?;
-            self.stream.flush().await?;
-            self.output.clear();
-            if self.output.capacity() > 4 * limits::OUTPUT_FLUSH_BYTES {
-                self.output = Vec::new();
-            }
-        }
-        Ok(())
-    }
-
-    /// Writes result rows out. A client that has gone ends the statement; the next read ends the session.
-    async fn flush_rows(&mut self) -> Result<()> {
-        let interrupt = self.session.context().interrupt.clone();
-        let _wait = interrupt.waiting(Wait::Client);
-        tokio::select! {
-            flushed = self.flush() => flushed.map_err(|_| {
-                SqlError::new(SqlState::CONNECTION_FAILURE, "connection to client lost")
-            }),
-            () = async {
-                // A client that does not read must not hold its snapshot against a shutdown.
-                while !interrupt.ends_session() {
-                    tokio::time::sleep(Duration::from_millis(100)).await;
-                }
-            } => Err(shutdown_error()),
-        }
     }
 }
 

@@ -40,7 +40,7 @@ impl Hooks {
     /// Runs on this thread, telling the runtime first when it may take long; or on one of low priority while this one waits. Until it is
     /// done, interrupts end its waits, and the client is watched.
     pub fn run<T: Send>(&self, class: SchedulingClass, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
-        let _running = client_gone::running(self.watched.as_ref());
+        let _running = client_gone::running(self.watched.as_ref(), class == SchedulingClass::Point);
         let work = || {
             let _scope = interruptible(&self.interrupt);
             sql::supervision::supervise(&self.interrupt, || guarded(&self.has_panicked, work))

@@ -25,6 +25,7 @@ mod scram;
 mod startup;
 mod tls;
 mod trusted_proxies;
+mod watchdog;
 
 #[cfg(test)]
 mod tests;
@@ -120,7 +121,7 @@ struct Front {
     /// Relayed connections. They have not authenticated here, so they must not use up the slots of `sessions`.
     relays: AtomicUsize,
     opening: Openings,
-    watchers: Watchers,
+    watchers: Arc<Watchers>,
     proxies: Arc<TrustedProxies>,
     stop: watch::Receiver<Option<Duration>>,
 }
@@ -202,9 +203,12 @@ pub async fn serve(
         sessions: AtomicUsize::new(0),
         relays: AtomicUsize::new(0),
         opening: Openings::default(),
-        watchers: Watchers::default(),
+        watchers: Arc::default(),
         stop: stop.clone(),
     });
+    if let Err(error) = watchdog::start(Arc::downgrade(&front.watchers)) {
+        tracing::error!(%error, "the watchdog of sessions has no thread");
+    }
     let watching = {
         let front = front.clone();
         tokio::spawn(async move { front.watchers.watch().await })

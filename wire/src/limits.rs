@@ -27,3 +27,6 @@ const _: () = assert!(OUTPUT_FLUSH_BYTES < LARGE_MESSAGE_BYTES);
 pub const QUICK_TEXT_BYTES: usize = 2 << 10;
 /// Messages that a connection works off before others have their turn.
 pub const MESSAGES_BEFORE_YIELD: u32 = 16;
+
+/// How often a write that the client does not take checks whether its session is to end.
+pub const END_CHECK: std::time::Duration = std::time::Duration::from_millis(250);

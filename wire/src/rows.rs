@@ -4,7 +4,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 
 use bytes::BufMut;
-use sql::error::{Result, SqlError, SqlState};
+use sql::error::Result;
 use sql::functions::EvalContext;
 use sql::plan::OutputColumn;
 use sql::session::{Format, RowSink, SessionContext};
@@ -13,9 +13,6 @@ use sql::types::encoding::Encoding;
 use tokio::io::AsyncWrite;
 
 use super::{backend, limits};
-
-/// Longest DataRow, bytes: the protocol's lengths are signed 32-bit numbers.
-const LONGEST_ROW_BYTES: usize = 1 << 30;
 
 /// Writes rows into the output buffer; asks for a pause when it is full.
 pub struct Rows<'a> {
@@ -95,14 +92,10 @@ impl RowSink for Rows<'_> {
             }
             let length = out.len() - length_at - 4;
             out[length_at..length_at + 4].copy_from_slice(&(length as u32).to_be_bytes());
-        }
-        let length = out.len() - start;
-        if length > LONGEST_ROW_BYTES {
-            out.truncate(start - 1);
-            return Err(SqlError::new(
-                SqlState::PROGRAM_LIMIT_EXCEEDED,
-                format!("result row of {length} bytes exceeds the limit of {LONGEST_ROW_BYTES} bytes"),
-            ));
+            if let Err(error) = sql::memory::check_output_row(out.len() - start) {
+                out.truncate(start - 1);
+                return Err(error);
+            }
         }
         backend::finish(out, start);
         Ok(out.len() < limits::OUTPUT_FLUSH_BYTES)

@@ -2,7 +2,7 @@
 //! mechanism.
 
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
@@ -10,8 +10,8 @@ use crate::error::{Result, SqlError, SqlState};
 use crate::memory::{self, Account};
 pub use crate::wait::Wait;
 
-/// A state of the flag below all reasons: the session's memory has grown, and the next poll examines the limit.
-const MEMORY_GROWN: u8 = 1;
+/// A state of the flag below all reasons: the next poll examines the memory limit, and whether the statement is overdue.
+const EXAMINE: u8 = 1;
 /// The statement is beyond the memory limit.
 const OUT_OF_MEMORY: u8 = 2;
 
@@ -48,6 +48,9 @@ pub struct Interrupt {
     /// Wakes the session while it waits for its client.
     idle_waker: OnceLock<Box<dyn Fn() + Send + Sync>>,
     wait_observer: OnceLock<Box<dyn Fn() + Send + Sync>>,
+    /// The function that the next poll calls, if `is_overdue`.
+    overdue_handler: OnceLock<fn()>,
+    is_overdue: AtomicBool,
 }
 
 impl Default for Interrupt {
@@ -63,6 +66,8 @@ impl Default for Interrupt {
             waker: Mutex::new(None),
             idle_waker: OnceLock::new(),
             wait_observer: OnceLock::new(),
+            overdue_handler: OnceLock::new(),
+            is_overdue: AtomicBool::new(false),
         }
     }
 }
@@ -112,6 +117,18 @@ impl Interrupt {
     /// Sets the function that [`Interrupt::announce_wait`] and every wait event call. It must not block. Later calls change nothing.
     pub fn set_wait_observer(&self, observer: Box<dyn Fn() + Send + Sync>) {
         let _ = self.wait_observer.set(observer);
+    }
+
+    /// Has the statement call `handler` at its next poll, because it has run for longer than was expected. It then continues.
+    pub fn note_overdue(&self, handler: fn()) {
+        self.overdue_handler.get_or_init(|| handler);
+        self.is_overdue.store(true, Ordering::Relaxed);
+        self.replace_state(0, EXAMINE);
+    }
+
+    /// The estimated memory of the session, without what a running statement has added.
+    pub fn retained_bytes(&self, is_running: bool) -> usize {
+        self.account.held_bytes().saturating_sub(if is_running { self.account.statement_bytes() } else { 0 })
     }
 
     /// Shows a wait event until the result is dropped.
@@ -169,13 +186,13 @@ impl Interrupt {
 
     /// Lets a statement go on that has caught 53200, provided that it is within the memory limit again.
     pub fn recheck_memory(&self) {
-        self.replace_state(OUT_OF_MEMORY, MEMORY_GROWN);
+        self.replace_state(OUT_OF_MEMORY, EXAMINE);
     }
 
     /// Counts memory for the session. Neither allocates nor locks.
     pub(crate) fn charge(&self, bytes: usize) {
         if self.account.charge(bytes) {
-            self.replace_state(0, MEMORY_GROWN);
+            self.replace_state(0, EXAMINE);
         }
     }
 
@@ -194,8 +211,14 @@ impl Interrupt {
 
     #[cold]
     fn check_raised(&self) -> Result<()> {
-        if self.replace_state(MEMORY_GROWN, 0) && self.account.examine() {
-            self.reason.fetch_max(OUT_OF_MEMORY, Ordering::AcqRel);
+        if self.replace_state(EXAMINE, 0) {
+            if self.is_overdue.swap(false, Ordering::Relaxed) {
+                self.announce_wait();
+                self.overdue_handler.get().into_iter().for_each(|handler| handler());
+            }
+            if self.account.examine() {
+                self.reason.fetch_max(OUT_OF_MEMORY, Ordering::AcqRel);
+            }
         }
         let cancelled = |message| SqlError::new(SqlState::QUERY_CANCELED, message);
         Err(match self.reason() {

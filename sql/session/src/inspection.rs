@@ -58,12 +58,15 @@ pub struct TableSize {
 impl Server {
     /// The statements that are running now. Cheap enough for sampling: reads neither the lock table nor a page.
     pub fn running_statements(&self) -> Vec<RunningStatement> {
+        // Thousands of sessions may wait in the same statement.
+        let mut redacted = hashbrown::HashMap::new();
         let running = self.activity.sessions().into_iter().filter_map(|session| {
             let (query, wait) = {
                 let now = session.now.lock();
                 (now.state == ActivityState::Active).then(|| (now.query.clone(), session.interrupt.wait()))?
             };
-            Some(RunningStatement { database: session.database.clone(), text: syntax::without_literals(&query), wait })
+            let text = redacted.entry(query).or_insert_with_key(|query| syntax::without_literals(query)).clone();
+            Some(RunningStatement { database: session.database.clone(), text, wait })
         });
         running.collect()
     }

@@ -71,6 +71,20 @@ pub fn check_value_bytes(bytes: usize) -> Result<()> {
     if bytes < LARGE_BYTES || bytes <= max_value_bytes() { Ok(()) } else { Err(value_too_large()) }
 }
 
+/// To be called after each column of a row for a client, which may repeat a large value many times. 54000 beyond 1 GB, and the
+/// error of an interrupt.
+#[inline]
+pub fn check_output_row(bytes: usize) -> Result<()> {
+    match bytes {
+        ..LARGE_BYTES => Ok(()),
+        LARGE_BYTES..=LARGEST_VALUE_BYTES => supervision::poll(),
+        _ => Err(SqlError::new(
+            SqlState::PROGRAM_LIMIT_EXCEEDED,
+            format!("result row exceeds the limit of {LARGEST_VALUE_BYTES} bytes"),
+        )),
+    }
+}
+
 #[cold]
 fn value_too_large() -> SqlError {
     SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "requested length too large")
@@ -124,15 +138,24 @@ pub(crate) fn is_refused(account: &Account, wanted_bytes: usize, untouched_bytes
     if !is_beyond_guarantee() {
         return false;
     }
-    let measured = RESIDENT_BYTES.get().and_then(|read| read()).map_or(0, |bytes| bytes as usize);
     let usage = Usage {
-        process_bytes: (measured + untouched_bytes).max(account::total_bytes()) + RESERVED_BYTES.load(Relaxed),
+        process_bytes: (resident_bytes() + untouched_bytes).max(account::total_bytes()) + RESERVED_BYTES.load(Relaxed),
         session_bytes: account.held_bytes() + wanted_bytes,
         statement_bytes: account.statement_bytes() + wanted_bytes,
     };
     let is_refused = Limit(LIMIT_BYTES.load(Relaxed)).refuses(usage);
     REFUSALS.fetch_add(is_refused.into(), Relaxed);
     is_refused
+}
+
+/// Whether memory that sessions keep between statements holds the process beyond its limit. No statement that fails can free it.
+pub fn is_hoarded(retained_bytes: usize) -> bool {
+    let limit = Limit(LIMIT_BYTES.load(Relaxed));
+    retained_bytes > limit.guaranteed_bytes() && resident_bytes() > limit.0 + limit.0 / 20
+}
+
+fn resident_bytes() -> usize {
+    RESIDENT_BYTES.get().and_then(|read| read()).map_or(0, |bytes| bytes as usize)
 }
 
 /// 53200.

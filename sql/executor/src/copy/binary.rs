@@ -22,7 +22,8 @@ pub(super) fn write_header(out: &mut Vec<u8>) {
 }
 
 /// Appends one row.
-pub(super) fn write_tuple(row: &[Datum], types: &[DataType], eval: &EvalContext, out: &mut Vec<u8>) {
+pub(super) fn write_tuple(row: &[Datum], types: &[DataType], eval: &EvalContext, out: &mut Vec<u8>) -> Result<()> {
+    let start = out.len();
     out.extend_from_slice(&(row.len() as i16).to_be_bytes());
     for (datum, data_type) in row.iter().zip(types) {
         if datum.is_null() {
@@ -34,7 +35,9 @@ pub(super) fn write_tuple(row: &[Datum], types: &[DataType], eval: &EvalContext,
         crate::types::binary::encode(datum, *data_type, eval, out);
         let length = (out.len() - at - 4) as i32;
         out[at..at + 4].copy_from_slice(&length.to_be_bytes());
+        base::memory::check_output_row(out.len() - start)?;
     }
+    Ok(())
 }
 
 /// Appends the end marker.

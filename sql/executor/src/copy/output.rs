@@ -54,9 +54,9 @@ impl CopyOut {
     /// Appends a row.
     pub fn row(&mut self, row: &[Datum], eval: &EvalContext, out: &mut Vec<u8>) -> Result<()> {
         if self.options.format == CopyFormat::Binary {
-            write_tuple(row, &self.types, eval, out);
-            return Ok(());
+            return write_tuple(row, &self.types, eval, out);
         }
+        let start = out.len();
         for (position, datum) in row.iter().enumerate() {
             self.delimit(position, out);
             if datum.is_null() {
@@ -71,6 +71,7 @@ impl CopyOut {
                 _ => self.write_text(&value, out),
             }
             self.scratch = value;
+            base::memory::check_output_row(out.len() - start)?;
         }
         out.push(b'\n');
         Ok(())

@@ -1,0 +1,62 @@
+//! A thread outside the runtime that protects the process from single sessions.
+//!
+//! - Work that was taken for point work may run long. It would hold a worker of the runtime, and with it timeouts, cancel requests
+//!   and other connections. It is told to hand its worker over.
+//! - Idle sessions may keep so much memory that the statements of others fail. The session that keeps the most is terminated.
+
+use std::sync::Weak;
+use std::time::Duration;
+
+use compute::blocking::blocking;
+use sql::store::InterruptReason;
+
+use super::client_gone::{Watchers, pause};
+
+/// The time between two rounds. Work is handed over after one to two of them.
+const PERIOD: Duration = Duration::from_millis(100);
+/// The same with thousands of sessions.
+const LONGEST_PERIOD: Duration = Duration::from_millis(400);
+/// The time that another thread gets to take a worker over. If it is too slow, the next round repeats the offer.
+const HAND_OVER: Duration = Duration::from_millis(2);
+
+/// Starts the thread, which ends with the last reference to the sessions.
+pub(super) fn start(watchers: Weak<Watchers>) -> std::io::Result<()> {
+    #[expect(clippy::disallowed_methods, reason = "the runtime's timers stop when all its workers are held")]
+    let watch = move || {
+        while let Some(watchers) = watchers.upgrade() {
+            let sessions = round(&watchers);
+            drop(watchers);
+            std::thread::sleep(pause(PERIOD, sessions).min(LONGEST_PERIOD));
+        }
+    };
+    std::thread::Builder::new().name("watchdog".to_owned()).spawn(watch).map(drop)
+}
+
+/// Returns the number of sessions.
+fn round(watchers: &Watchers) -> usize {
+    let sessions = watchers.sessions();
+    for session in sessions.iter().filter(|session| session.stays_on_worker()) {
+        session.interrupt.note_overdue(hand_over_worker);
+    }
+    let retained = sessions.iter().map(|session| (session.interrupt.retained_bytes(session.is_running()), session));
+    if sql::memory::is_hoarded(sql::memory::session_bytes())
+        && sql::memory::is_hoarded(retained.clone().map(|(bytes, _)| bytes).sum())
+        && let Some((bytes, largest)) = retained.max_by_key(|(bytes, _)| *bytes)
+        && !largest.interrupt.ends_session()
+    {
+        let process = largest.interrupt.process();
+        tracing::warn!(
+            process,
+            bytes,
+            "terminating the session that keeps the most memory: the server is beyond its limit"
+        );
+        largest.interrupt.raise(InterruptReason::Shutdown);
+    }
+    sessions.len()
+}
+
+/// A blocking section offers the worker to another thread. Once that has taken it, this thread continues without one.
+#[expect(clippy::disallowed_methods, reason = "the other thread must have time to start")]
+fn hand_over_worker() {
+    blocking(|| std::thread::sleep(HAND_OVER));
+}
