@@ -135,6 +135,7 @@ impl Catalog {
         };
         let named = |name: &str| match schema {
             Some("pg_temp") => in_schema(temporary?, name),
+            Some(schema) if schema.starts_with(TEMPORARY_SCHEMA_PREFIX) && Some(schema) != temporary => None,
             Some(schema) => in_schema(schema, name),
             None => {
                 let implied = (!search_path.iter().any(|schema| schema == "pg_catalog")).then_some("pg_catalog");

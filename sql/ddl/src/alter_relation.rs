@@ -78,8 +78,7 @@ pub(super) fn set_schema(work: &mut DdlTransaction<'_>, name: &QualifiedName, sc
         return Ok(());
     }
     if work.is_temporary(found.schema()) {
-        let message = "cannot move objects into or out of temporary schemas";
-        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        return Err(super::temporary::cannot_move());
     }
     let to = work.creation_schema(&target)?;
     let mut names = vec![found.name().to_owned()];

@@ -28,7 +28,7 @@ impl DdlTransaction<'_> {
 
     /// Locks the name of a new type, and returns its schema.
     pub fn claim_type_name(&mut self, name: &QualifiedName) -> Result<Oid> {
-        let schema = self.creation_schema(name)?;
+        let schema = self.relation_schema(name, false)?;
         self.lock_name(schema, &name.name)?;
         self.require_new_type_name(schema, &name.name)?;
         Ok(schema)
@@ -130,6 +130,7 @@ pub(super) fn alter(
             new.name.clone_from(&to.name);
         }
         ObjectAction::SetSchema(schema) if work.catalog.schema_oid(&schema.name) == Some(old.schema) => return Ok(()),
+        ObjectAction::SetSchema(_) if work.is_temporary(old.schema) => return Err(super::temporary::cannot_move()),
         ObjectAction::SetSchema(schema) => {
             new.schema =
                 work.creation_schema(&QualifiedName { schema: Some(schema.name.clone()), name: old.name.clone() })?;
@@ -158,7 +159,9 @@ pub(super) fn find_root(
     domains: bool,
     if_exists: bool,
 ) -> Result<Option<Target>> {
-    if let Some(schema) = name.schema.as_ref().filter(|schema| work.catalog.schema_oid(schema).is_none()) {
+    if let Some(schema) =
+        name.schema.as_ref().filter(|schema| *schema != "pg_temp" && work.catalog.schema_oid(schema).is_none())
+    {
         return missing(work, if_exists, SqlState::INVALID_SCHEMA_NAME, "schema", schema).map(|()| None);
     }
     let not_domain = || SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{name}\" is not a domain"));

@@ -10,7 +10,7 @@ use super::expression::domain_scope;
 use super::transaction::{DdlTransaction, qualified};
 use crate::binder::{ScalarColumns, bind_scalar};
 use crate::catalog::object::Object;
-use crate::catalog::stored::Definition;
+use crate::catalog::stored::{Definition, Dependency};
 use crate::catalog::{Check, Column, CustomType, CustomTypeKind, Domain, Table, class};
 use crate::error::{Result, SqlError, SqlState};
 use crate::plan::Expr;
@@ -139,6 +139,9 @@ pub(super) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterDomain) -> R
         let found = domain.checks.iter().position(|check| check.name == name.name);
         found.ok_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, missing(name)))
     };
+    if matches!(statement.action, DomainAction::SetNotNull(true) | DomainAction::AddConstraint(_)) {
+        refuse_index_casts(work, &old)?;
+    }
     match &statement.action {
         DomainAction::SetDefault(value) => {
             domain.default =
@@ -229,4 +232,21 @@ impl DdlTransaction<'_> {
         }
         Ok(())
     }
+}
+
+/// 0A000 if an index casts to a domain, or to one over it. The entry of a row is computed again when the row is deleted, so a
+/// stricter domain would make that fail.
+fn refuse_index_casts(work: &DdlTransaction<'_>, domain: &CustomType) -> Result<()> {
+    let catalog = &work.catalog;
+    let casts = |on: &Dependency| {
+        let Dependency::Type(oid) = on else { return false };
+        catalog.objects_in(catalog.type_of_oid(*oid)).contains(&domain.oid)
+    };
+    let mut indexes = catalog.tables().flat_map(|table| &table.indexes);
+    let Some(index) = indexes.find(|index| index.definitions().any(|found| found.dependencies().iter().any(casts)))
+    else {
+        return Ok(());
+    };
+    Err(SqlError::unsupported("a new constraint on a domain that an index casts to")
+        .with_hint(format!("Drop the index \"{}\" first.", index.name)))
 }

@@ -43,9 +43,7 @@ impl DdlTransaction<'_> {
     /// The routine of a signature. 42883, 42725, and 42809 for one of another kind.
     pub fn find_routine(&mut self, kind: ObjectKind, signature: &RoutineSignature) -> Result<Found> {
         let name = qualified(&signature.name.0, self)?;
-        if name.schema.as_deref() != Some("pg_temp") {
-            self.require_named_schema(&signature.name.0)?;
-        }
+        self.require_named_schema(&signature.name.0)?;
         self.require_usage(&name)?;
         let noun = if kind == ObjectKind::Routine { "function".to_owned() } else { kind.noun() };
         let Some(written) = &signature.parameters else { return self.only_routine(kind, &name, &noun) };

@@ -46,6 +46,11 @@ pub fn drop_temporary_schema(context: &DdlContext<'_>, schema: &str) -> Result<(
     dropped
 }
 
+/// 0A000 for SET SCHEMA with a temporary schema.
+pub(super) fn cannot_move() -> SqlError {
+    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot move objects into or out of temporary schemas")
+}
+
 fn invalid(message: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message)
 }

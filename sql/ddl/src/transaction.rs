@@ -306,7 +306,8 @@ impl<'a> DdlTransaction<'a> {
 
     /// 3F000 if a name is qualified by a schema that does not exist.
     pub fn require_named_schema(&self, name: &ast::QualifiedName) -> Result<()> {
-        qualified(name, self)?.schema.iter().try_for_each(|schema| self.schema(schema).map(drop))
+        let schema = qualified(name, self)?.schema.filter(|schema| schema != "pg_temp");
+        schema.map_or(Ok(()), |schema| self.schema(&schema).map(drop))
     }
 
     /// As [`Self::require_named_schema`], and 42501 unless the role may look into the schema.
@@ -318,10 +319,7 @@ impl<'a> DdlTransaction<'a> {
     /// The schema that a new object goes to, locked against being dropped.
     pub fn creation_schema(&mut self, name: &QualifiedName) -> Result<Oid> {
         let schema = match &name.schema {
-            Some(schema) if schema.starts_with("pg_temp") => {
-                let message = "cannot move objects into or out of temporary schemas";
-                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
-            }
+            Some(schema) if schema.starts_with("pg_temp") => return Err(super::temporary::cannot_move()),
             Some(schema) => self.schema(schema)?,
             None => {
                 let lasting = self.context.search_path.iter().filter(|name| !name.starts_with(TEMPORARY_SCHEMA_PREFIX));

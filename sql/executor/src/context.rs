@@ -34,6 +34,8 @@ pub(super) struct Shape {
     pub(super) routines: Option<Volatility>,
     /// A check that the plan does not show calls a user-defined function: that of a domain or of a partition.
     pub(super) has_hidden_routines: bool,
+    /// It casts to a domain, whose checks need the session.
+    pub(super) checks_domains: bool,
     /// RETURNING reads the locators of written rows.
     pub(super) returns_locators: bool,
     /// It calls `set_config` or fires triggers.
@@ -50,7 +52,9 @@ impl Shape {
 
     /// Whether rows may be computed before the earlier ones have been used, because using them changes nothing that the plan reads.
     fn allows_read_ahead(&self) -> bool {
-        self.routines != Some(Volatility::Volatile) && !(self.may_change_settings && self.may_read_settings)
+        self.routines != Some(Volatility::Volatile)
+            && !self.has_hidden_routines
+            && !(self.may_change_settings && self.may_read_settings)
     }
 }
 

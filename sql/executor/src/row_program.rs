@@ -30,13 +30,13 @@ impl RowProgram {
         Ok(Self { codes, shape, eval })
     }
 
-    /// Calls `run` with the expressions and a context to evaluate them in. Only user-defined functions need the `caller`.
+    /// Calls `run` with the expressions and a context to evaluate them in. Only user-defined functions and domains need the `caller`.
     pub(crate) fn run<T>(
         &self,
         caller: &EvalContext,
         run: impl FnOnce(&[CompiledExpr], &Context) -> Result<T>,
     ) -> Result<T> {
-        if self.shape.routines.is_some() {
+        if self.shape.routines.is_some() || self.shape.checks_domains {
             return self.run_with(caller, run);
         }
         run(&self.codes, &Context::detached(&self.eval, &self.shape))

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::{Compiler, Scope};
+use crate::catalog::Catalog;
 use crate::error::{Result, SqlError};
 use crate::executor::expr::{
     Arithmetic, CompiledExpr, ConstantList, IntegerTree, ListSource, SubqueryCode, SubqueryQuestion,
@@ -17,6 +18,7 @@ const HASHED_LIST: usize = 8;
 impl Compiler {
     pub(super) fn expr(&mut self, expr: &Expr) -> Result<CompiledExpr> {
         base::supervision::descend()?;
+        self.note_type(expr.data_type());
         Ok(match expr {
             Expr::Literal { value, .. } => CompiledExpr::Literal(value.clone()),
             Expr::Column { index, .. } => CompiledExpr::Column(*index),
@@ -72,6 +74,14 @@ impl Compiler {
         })
     }
 
+    /// A type of which the plan may make values, and so run the checks of its domains.
+    pub(super) fn note_type(&mut self, data_type: DataType) {
+        if data_type.custom != 0 && !self.shape.has_hidden_routines {
+            self.shape.has_hidden_routines =
+                Catalog::of_types(&self.eval).is_some_and(|types| types.checks_may_call_routines(data_type));
+        }
+    }
+
     fn boxed_expr(&mut self, expr: &Expr) -> Result<Box<CompiledExpr>> {
         self.expr(expr).map(Box::new)
     }
@@ -108,6 +118,14 @@ impl Compiler {
 
     fn call(&mut self, function: &FunctionRef, args: &[Expr]) -> Result<CompiledExpr> {
         self.note_call(function);
+        // The binder may have given the call the type beneath the domain.
+        if let [_, Expr::Literal { value: Datum::Oid(oid), .. }] = args
+            && function.is_domain_cast()
+        {
+            self.shape.checks_domains = true;
+            let domain = Catalog::of_types(&self.eval).and_then(|types| types.type_of_oid(*oid));
+            domain.into_iter().for_each(|domain| self.note_type(domain));
+        }
         self.shape.may_change_settings |= function.changes_settings();
         self.shape.may_read_settings |= function.is_session() && function.volatility() == Volatility::Stable;
         if operand::takes_slot(function)

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use super::Compiler;
 use super::lookups::is_single;
-use crate::catalog::Catalog;
 use crate::catalog::stored::Definition;
 use crate::error::{Result, SqlError};
 use crate::executor::RowWriter;
@@ -39,10 +38,8 @@ impl Compiler {
         self.shape.may_change_settings |=
             !relation.triggers.is_empty() || relation.members.as_ref().is_some_and(|members| members.have_triggers);
         let table = &relation.table;
-        self.shape.has_hidden_routines |= relation.members.as_ref().is_some_and(|members| members.checks_call_routines)
-            || table.columns.iter().filter(|column| column.data_type.custom != 0).any(|column| {
-                Catalog::of_types(&self.eval).is_some_and(|types| types.checks_may_call_routines(column.data_type))
-            });
+        self.shape.has_hidden_routines |= relation.members.as_ref().is_some_and(|members| members.checks_call_routines);
+        table.columns.iter().for_each(|column| self.note_type(column.data_type));
         let generated = table.columns.iter().flat_map(|column| &column.generated);
         if table.indexes.iter().flat_map(|index| index.definitions()).chain(generated).any(Definition::calls_routines) {
             self.shape.routines = self.shape.routines.max(Some(Volatility::Immutable));

@@ -96,7 +96,8 @@ impl GeneratedColumns {
 pub fn require_immutable(expr: &Expr, what: &str) -> Result<()> {
     let fixed = match expr {
         Expr::Call { function, .. } | Expr::Quantified { operator: function, .. } => {
-            function.volatility() == Volatility::Immutable && !function.is_session()
+            // As in PostgreSQL, the checks of a domain are assumed to be immutable.
+            function.is_domain_cast() || function.volatility() == Volatility::Immutable && !function.is_session()
         }
         Expr::Cast { expr, to, .. } => crate::types::cast::is_immutable(expr.data_type(), *to),
         Expr::Subquery(_) => {
