@@ -38,10 +38,10 @@ impl Zone {
     }
 
     fn of_session(eval: &EvalContext) -> Zone {
-        if is_always_utc(&eval.time_zone) {
+        if is_always_utc(&eval.time_zone()) {
             return Zone::utc();
         }
-        let (zone, again) = (eval.time_zone.clone(), eval.time_zone.clone());
+        let (zone, again) = (eval.time_zone().into_owned(), eval.time_zone().into_owned());
         Zone {
             name: "the session's zone".to_owned(),
             to_local: Shift::new(move |us| Some(local_from_utc(&zone, us))),

@@ -25,7 +25,7 @@ pub(super) fn same_instants(from: DataType, to: DataType, eval: &EvalContext) ->
     matches!((from.base, to.base), (Timestamp, Timestamptz) | (Timestamptz, Timestamp))
         && !(from.array || to.array || to.has_domain())
         && widens(from, to)
-        && is_always_utc(&eval.time_zone)
+        && is_always_utc(&eval.time_zone())
 }
 
 /// Whether the modifier of `to` admits, unchanged, all values that the one of `from` does.

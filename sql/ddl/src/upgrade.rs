@@ -72,8 +72,7 @@ impl Upgrade<'_, '_> {
         let mut eval = EvalContext::detached_with(Some(types));
         if definer.upgrades {
             let usual = self.work.context.eval;
-            (eval.date_order, eval.interval_style) = (usual.date_order, usual.interval_style);
-            eval.time_zone = usual.time_zone.clone();
+            eval.formats = usual.formats.now().for_input().into();
         }
         let eval = Arc::new(eval);
         match bind(definition, &PlanContext { search_path: &search_path, eval, ..self.work.plan_context() }) {

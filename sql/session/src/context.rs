@@ -97,8 +97,10 @@ struct KnownEnvironment {
     changes: u64,
     /// Whether the session had temporary objects.
     has_temporary: bool,
-    /// Where the role's rights stood; none for a superuser, who may look into every schema.
+    /// The catalog that has the role's rights; none if the role was a superuser and no catalog was at hand.
     rights: Option<Arc<Catalog>>,
+    /// The version of the committed catalog in which the role is known to be a superuser.
+    superuser_at: Option<u64>,
     now: Arc<PlanEnvironment>,
 }
 
@@ -124,7 +126,8 @@ impl SessionContext {
     ) -> Self {
         let (database, lock_space) = (database.oid, database.lock_space());
         let now = Arc::new(PlanEnvironment { database, ..PlanEnvironment::default() });
-        let environment = KnownEnvironment { changes: u64::MAX, has_temporary: false, rights: None, now };
+        let environment =
+            KnownEnvironment { changes: u64::MAX, has_temporary: false, rights: None, superuser_at: None, now };
         Self {
             environment: Mutex::new(environment),
             planning: Mutex::default(),
@@ -287,19 +290,32 @@ impl SessionContext {
 
     /// What planning reads of this session beside the catalog. The same `Arc` comes back as long as it is the same.
     pub(super) fn environment(&self) -> Arc<PlanEnvironment> {
-        let (changes, is_superuser) = {
+        let (changes, was_superuser) = {
             let frame_role = self.frames.role().map(|frame| frame.role);
             let settings = self.settings.lock();
             (settings.changes(), frame_role.unwrap_or(settings.typed().role).superuser)
         };
         let has_temporary = self.temporary.is_used();
-        let at_hand = if is_superuser { None } else { self.catalog_at_hand() };
+        // A superuser may look into every schema, until a change of the catalog takes the attribute away.
+        let version = (was_superuser && !self.has_changed_catalog()).then(|| self.server.store.catalog_version());
+        if version.is_some()
+            && let known = self.environment.lock()
+            && (known.changes, known.has_temporary, known.superuser_at) == (changes, has_temporary, version)
+        {
+            return known.now.clone();
+        }
+        let at_hand = self.catalog_at_hand();
+        let superuser_at =
+            version.filter(|_| at_hand.as_ref().is_some_and(|catalog| catalog.is_superuser(self.role())));
         let mut known = self.environment.lock();
+        known.superuser_at = superuser_at;
         // While the newest catalog has not been read yet, the rights known so far count: planning reads the catalog first.
-        let has_same_rights = is_superuser == known.rights.is_none()
-            && at_hand.as_ref().zip(known.rights.as_ref()).is_none_or(|(now, known)| Arc::ptr_eq(now, known));
+        let has_same_rights = match (&at_hand, &known.rights) {
+            (Some(now), known) => known.as_ref().is_some_and(|known| Arc::ptr_eq(now, known)),
+            (None, known) => known.is_some() || was_superuser,
+        };
         if !has_same_rights || (known.changes, known.has_temporary) != (changes, has_temporary) {
-            let rights = if is_superuser { None } else { at_hand.or_else(|| self.catalog().ok()) };
+            let rights = at_hand.or_else(|| if was_superuser { None } else { self.catalog().ok() });
             let settings = self.settings.lock().read_by_planning();
             let search_path = self.effective_search_path(rights.as_deref());
             let now = PlanEnvironment {
@@ -347,6 +363,17 @@ impl SessionContext {
         self.server.catalogs.is_current(self.database).then(|| self.catalog().ok()).flatten()
     }
 
+    /// Runs a routine. Settings that it changes apply to the rest of the calling statement.
+    pub(crate) fn with_formats_followed<T>(&self, caller: &EvalContext, run: impl FnOnce() -> T) -> T {
+        let before = self.settings.lock().changes();
+        let result = run();
+        let settings = self.settings.lock();
+        if settings.changes() != before {
+            caller.formats.change(formats_of(settings.typed()));
+        }
+        result
+    }
+
     /// What functions of a statement that starts now may ask.
     pub fn eval_context(self: &Arc<Self>) -> Arc<EvalContext> {
         let now = (self.server.clock)();
@@ -362,13 +389,8 @@ impl SessionContext {
             transaction_timestamp_us: started,
             statement_timestamp_us: now,
             clock: self.server.clock.clone(),
-            time_zone: typed.time_zone.clone(),
-            date_order: typed.date_order,
-            date_format: typed.date_format,
-            interval_style: typed.interval_style,
+            formats: formats_of(typed).into(),
             encoding: typed.client_encoding,
-            extra_float_digits: typed.extra_float_digits,
-            escapes_bytea: typed.escapes_bytea,
             known_catalog: OnceLock::new(),
             statement: None,
             session: self.clone(),
@@ -426,5 +448,17 @@ impl SessionContext {
     pub fn take_notices(&self) -> Vec<Notice> {
         let mut notices = self.notices.lock();
         if notices.0.is_empty() { Vec::new() } else { std::mem::take(&mut *notices).0 }
+    }
+}
+
+/// The settings that the text of values depends on.
+pub(super) fn formats_of(typed: &crate::settings::Typed) -> crate::functions::Formats {
+    crate::functions::Formats {
+        time_zone: typed.time_zone.clone(),
+        date_order: typed.date_order,
+        date_format: typed.date_format,
+        interval_style: typed.interval_style,
+        extra_float_digits: typed.extra_float_digits,
+        escapes_bytea: typed.escapes_bytea,
     }
 }

@@ -676,11 +676,16 @@ fn parsed_statement(prepared: &Prepared) -> &ParsedStatement {
 }
 
 fn complete_tag(tag: &str, rows: u64) -> String {
-    match tag {
-        "INSERT" => format!("INSERT 0 {rows}"),
-        "SELECT" | "UPDATE" | "DELETE" | "MERGE" | "FETCH" | "MOVE" => format!("{tag} {rows}"),
-        other => other.to_owned(),
-    }
+    let separator = match tag {
+        "INSERT" => " 0 ",
+        "SELECT" | "UPDATE" | "DELETE" | "MERGE" | "FETCH" | "MOVE" => " ",
+        other => return other.to_owned(),
+    };
+    // `format!` would take 2 % of the instructions of a point query.
+    let mut text = String::with_capacity(32);
+    text.extend([tag, separator]);
+    crate::types::text::put_integer(rows.cast_signed(), &mut text);
+    text
 }
 
 pub(super) fn cannot_run(name: &str) -> SqlError {

@@ -25,11 +25,11 @@ impl SessionFunctions for SessionContext {
     }
 
     fn call_routine(self: Arc<Self>, routine: &Routine, args: &[Datum], context: &EvalContext) -> Result<Datum> {
-        self.call_function(routine, args, context)
+        self.with_formats_followed(context, || self.clone().call_function(routine, args, context))
     }
 
     fn open_routine(self: Arc<Self>, routine: &Routine, args: &[Datum], context: &EvalContext) -> Result<FunctionRows> {
-        self.open_function(routine, args, context)
+        self.with_formats_followed(context, || self.clone().open_function(routine, args, context))
     }
 
     fn open_query(self: Arc<Self>, sql: &str, context: &EvalContext) -> Result<(Vec<DataType>, FunctionRows)> {
@@ -127,7 +127,9 @@ impl SessionFunctions for SessionContext {
                 let scope = if matches!(local, Datum::Bool(true)) { Scope::Local } else { Scope::Session };
                 self.set_setting(name, string(value).ok(), scope)?;
                 self.settings_changed();
-                self.settings.lock().show(name).map(Datum::text)
+                let settings = self.settings.lock();
+                context.formats.change(crate::context::formats_of(settings.typed()));
+                settings.show(name).map(Datum::text)
             }
             (F::TxidCurrent | F::PgCurrentXactId | F::TxidCurrentIfAssigned | F::PgCurrentXactIdIfAssigned, [])
             | (F::TxidCurrentSnapshot | F::PgCurrentSnapshot | F::TxidStatus | F::PgXactStatus, _) => {

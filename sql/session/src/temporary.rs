@@ -93,8 +93,7 @@ impl Server {
             let _ = settings.set(name, value, Scope::Startup);
         }
         let typed = settings.typed();
-        let (time_zone, date_order, interval_style) = (typed.time_zone.clone(), typed.date_order, typed.interval_style);
-        Ok(EvalContext { time_zone, date_order, interval_style, ..EvalContext::detached() })
+        Ok(EvalContext { formats: crate::context::formats_of(typed).for_input().into(), ..EvalContext::detached() })
     }
 
     /// Runs DDL without a session, and commits it.

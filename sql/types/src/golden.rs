@@ -9,7 +9,8 @@ use crate::functions::EvalContext;
 /// The settings under which the golden files were made.
 pub(crate) fn context() -> EvalContext {
     let zone = parse_zone("America/New_York", When::Utc(0)).expect("in the database");
-    EvalContext { time_zone: zone, clock: Arc::new(|| 0), ..EvalContext::detached() }
+    let formats = crate::functions::Formats { time_zone: zone, ..Default::default() }.into();
+    EvalContext { formats, clock: Arc::new(|| 0), ..EvalContext::detached() }
 }
 
 /// Runs `answer` over each line's fields but the last, and compares with the last: the text of the value,

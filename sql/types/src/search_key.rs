@@ -141,7 +141,7 @@ pub fn place(value: &Datum, column: DataType, end: SearchEnd, eval: &EvalContext
             let local = if datetime::is_infinite(*instant) {
                 *instant
             } else {
-                datetime::local_from_utc(&eval.time_zone, *instant)
+                datetime::local_from_utc(&eval.time_zone(), *instant)
             };
             // Where clocks are set back or forward, local times are not in the order of their instants: a range is
             // searched with a day to spare.
@@ -192,7 +192,7 @@ fn midnight(value: &Datum) -> i64 {
 }
 
 fn utc(local: i64, eval: &EvalContext) -> i64 {
-    if datetime::is_infinite(local) { local } else { datetime::utc_from_local(&eval.time_zone, local) }
+    if datetime::is_infinite(local) { local } else { datetime::utc_from_local(&eval.time_zone(), local) }
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use crate::engine::EngineUse;
 use crate::error::{Result, SqlError};
 use crate::executor::{ExecContext, Execution, HashMemory, Prepared};
 use crate::functions::{
-    AggregateFunction, AggregateState, Body, DateOrder, EvalContext, FunctionRef, ScalarFunction, SessionFunction,
+    AggregateFunction, AggregateState, Body, EvalContext, FunctionRef, ScalarFunction, SessionFunction,
     SessionFunctions, Volatility,
 };
 use crate::interrupt::Interrupt;
@@ -36,13 +36,8 @@ pub(crate) fn eval_context() -> Arc<EvalContext> {
         transaction_timestamp_us: 0,
         statement_timestamp_us: 0,
         clock: Arc::new(|| 0),
-        time_zone: jiff::tz::TimeZone::UTC,
-        date_order: DateOrder::Mdy,
-        date_format: Default::default(),
-        interval_style: Default::default(),
+        formats: Default::default(),
         encoding: Default::default(),
-        extra_float_digits: 1,
-        escapes_bytea: false,
         known_catalog: Default::default(),
         statement: None,
         session: Arc::new(NoSession),

@@ -371,12 +371,14 @@ impl Scope<'_> {
             }
             scope = level.parent;
         }
-        for item in &self.namespace.items {
-            if let Some(scalar) = item.system_column(name)? {
-                return Ok(Some(Found::Column(scalar)));
-            }
-        }
-        Ok(None)
+        self.item_with_system_column(name).map_or(Ok(None), |item| Ok(item.system_column(name)?.map(Found::Column)))
+    }
+
+    /// The innermost FROM entry that an unqualified system column belongs to.
+    pub fn item_with_system_column(&self, name: &str) -> Option<&Item> {
+        let mut items =
+            std::iter::successors(Some(self), |level| level.parent).flat_map(|level| &level.namespace.items);
+        items.find(|item| !matches!(item.system_column(name), Ok(None)))
     }
 
     /// The key of the table whose system column a name may mean. `relation` is the name's qualifier, with its schema.
@@ -391,7 +393,7 @@ impl Scope<'_> {
                 if levels.any(|level| !matches!(level.namespace.column(name), Ok(None))) {
                     return None;
                 }
-                self.namespace.items.iter().find(|item| matches!(item.system_column(name), Ok(Some(_))))?
+                self.item_with_system_column(name)?
             }
         };
         item.scan().map(Scan::key)

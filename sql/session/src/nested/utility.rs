@@ -41,7 +41,10 @@ impl Nested<'_> {
             Statement::Transaction(_) => {
                 return Err(SqlError::unsupported(format!("{} as a statement of a routine", command_name(parsed))));
             }
-            Statement::Do(code) => self.inner(true).run_do(code, &parsed.source)?,
+            Statement::Do(code) => {
+                let _frame = context.enter(crate::frames::FrameKind::Routine(None));
+                self.inner(true).run_do(code, &parsed.source)?;
+            }
             Statement::Call(_) => return self.call(statement, values.clone()).map(|(_, rows)| rows),
             Statement::Prepare(prepare) if self.session.is_none() => runner.prepare_by_sql(prepare, parsed)?,
             Statement::Deallocate(None) if self.session.is_none() => context.sql_statements.lock().clear(),

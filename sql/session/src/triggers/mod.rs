@@ -46,7 +46,7 @@ impl Runner {
         let _frame = self.context.enter(FrameKind::Trigger(running));
         match BuiltinTrigger::of(trigger.function) {
             Some(function) => self.call_builtin_trigger(function, call),
-            None => self.call_trigger_function(call),
+            None => self.context.with_formats_followed(call.eval, || self.call_trigger_function(call)),
         }
     }
 

@@ -101,11 +101,11 @@ fn convert(value: &Datum, from: DataType, to: DataType, explicit: bool, context:
         B::Timetz => match value {
             Datum::Time(us) => {
                 let now = context.transaction_timestamp_us;
-                Ok(Datum::Timetz(*us, -offset_at(&context.time_zone, now)))
+                Ok(Datum::Timetz(*us, -offset_at(&context.time_zone(), now)))
             }
             Datum::Timestamptz(us) if *us != i64::MIN && *us != i64::MAX => {
-                let local = local_from_utc(&context.time_zone, *us);
-                Ok(Datum::Timetz(local.rem_euclid(DAY_US), -offset_at(&context.time_zone, *us)))
+                let local = local_from_utc(&context.time_zone(), *us);
+                Ok(Datum::Timetz(local.rem_euclid(DAY_US), -offset_at(&context.time_zone(), *us)))
             }
             Datum::Timestamptz(_) => Ok(Datum::Null),
             _ => through_text(value, from, to, context),
@@ -319,7 +319,7 @@ fn timestamp_out_of_range() -> SqlError {
 
 fn to_time(value: &Datum, from: DataType, to: DataType, context: &EvalContext) -> Result<Datum> {
     use BaseType as B;
-    let zone = &context.time_zone;
+    let zone = &context.time_zone();
     let is_finite = |us: i64| us != i64::MIN && us != i64::MAX;
     let in_range = |us: i64| match us {
         MIN_TIMESTAMP_US..=MAX_TIMESTAMP_US => Ok(us),

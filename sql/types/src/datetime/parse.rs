@@ -449,7 +449,7 @@ enum Moment {
 
 fn parse_moment(text: &str, context: &EvalContext) -> Result<Moment, Problem> {
     let tokens = tokenize(text).filter(|tokens| !tokens.is_empty()).ok_or(Problem::Syntax)?;
-    let fields = Fields::read(&tokens, context.date_order, false)?;
+    let fields = Fields::read(&tokens, context.formats.now().date_order, false)?;
     if matches!(fields.special, Some(Special::Now | Special::Day(_))) {
         context.session.clock_was_read();
     }
@@ -460,7 +460,7 @@ fn parse_moment(text: &str, context: &EvalContext) -> Result<Moment, Problem> {
         Some(Special::Epoch) => Ok(Moment::Utc(-946_684_800 * SECOND_US)),
         Some(Special::Now) => Ok(Moment::Utc(context.transaction_timestamp_us)),
         Some(Special::Day(shift)) => {
-            let local = local_from_utc(&context.time_zone, context.transaction_timestamp_us);
+            let local = local_from_utc(&context.time_zone(), context.transaction_timestamp_us);
             let time_us = fields.time()?;
             Ok(Moment::Local { days: local.div_euclid(DAY_US) + shift, time_us, zone: fields.zone })
         }
@@ -484,7 +484,7 @@ pub fn parse_timestamp(text: &str, context: &EvalContext) -> Result<i64> {
     match parse_moment(text, context).map_err(|problem| problem.error(text, "timestamp"))? {
         Moment::Infinity(positive) => Ok(infinity(positive)),
         Moment::Utc(utc_us) if text.trim().eq_ignore_ascii_case("epoch") => Ok(utc_us),
-        Moment::Utc(utc_us) => Ok(local_from_utc(&context.time_zone, utc_us)),
+        Moment::Utc(utc_us) => Ok(local_from_utc(&context.time_zone(), utc_us)),
         Moment::Local { days, time_us, .. } => timestamp_from_parts(days, time_us).ok_or_else(|| timestamp_range(text)),
     }
 }
@@ -503,7 +503,7 @@ pub fn parse_timestamptz(text: &str, context: &EvalContext) -> Result<i64> {
                 Some(Zone::Offset(seconds)) => local.saturating_sub(i64::from(seconds) * SECOND_US),
                 Some(Zone::Abbreviated(abbreviation)) => abbreviation.utc_from_local(local),
                 Some(Zone::Named(zone)) => utc_from_local(&zone, local),
-                None => utc_from_local(&context.time_zone, local),
+                None => utc_from_local(&context.time_zone(), local),
             };
             timestamp_from_parts(0, utc).ok_or_else(|| timestamp_range(text))
         }
@@ -518,7 +518,7 @@ pub fn parse_date(text: &str, context: &EvalContext) -> Result<i32> {
     let days = match parse_moment(text, context).map_err(|problem| problem.error(text, "date"))? {
         Moment::Infinity(positive) => return Ok(if positive { i32::MAX } else { i32::MIN }),
         Moment::Utc(utc_us) if text.trim().eq_ignore_ascii_case("epoch") => utc_us.div_euclid(DAY_US),
-        Moment::Utc(utc_us) => local_from_utc(&context.time_zone, utc_us).div_euclid(DAY_US),
+        Moment::Utc(utc_us) => local_from_utc(&context.time_zone(), utc_us).div_euclid(DAY_US),
         Moment::Local { days, .. } => days,
     };
     let range = || SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, format!("date out of range: \"{text}\""));
@@ -545,12 +545,12 @@ pub fn parse_timetz(text: &str, context: &EvalContext) -> Result<(i64, i32)> {
     let read = || -> Result<(i64, i32), Problem> {
         let tokens = tokenize(text).filter(|tokens| !tokens.is_empty()).ok_or(Problem::Syntax)?;
         let dated = tokens.iter().any(|token| matches!(token, Token::Date(_)));
-        let fields = Fields::read(&tokens, context.date_order, !dated)?;
+        let fields = Fields::read(&tokens, context.formats.now().date_order, !dated)?;
         let now = context.transaction_timestamp_us;
         match fields.special {
             Some(Special::Now) => {
-                let local = local_from_utc(&context.time_zone, now);
-                return Ok((local.rem_euclid(DAY_US), -offset_at(&context.time_zone, now)));
+                let local = local_from_utc(&context.time_zone(), now);
+                return Ok((local.rem_euclid(DAY_US), -offset_at(&context.time_zone(), now)));
             }
             Some(_) => return Err(Problem::Syntax),
             None => {}
@@ -568,7 +568,7 @@ pub fn parse_timetz(text: &str, context: &EvalContext) -> Result<(i64, i32)> {
             let local = day * DAY_US + time_us;
             ((local - utc_from_local(zone, local)) / SECOND_US) as i32
         };
-        let today = || local_from_utc(&context.time_zone, now).div_euclid(DAY_US);
+        let today = || local_from_utc(&context.time_zone(), now).div_euclid(DAY_US);
         let east = match (fields.zone, day) {
             (Some(Zone::Offset(seconds)), _) => seconds,
             (Some(Zone::Abbreviated(abbreviation)), day) => {
@@ -577,7 +577,7 @@ pub fn parse_timetz(text: &str, context: &EvalContext) -> Result<(i64, i32)> {
             (Some(Zone::Named(zone)), Some(day)) => offset(&zone, day),
             // The zone's offset depends on the date.
             (Some(Zone::Named(_)), None) => return Err(Problem::Syntax),
-            (None, day) => offset(&context.time_zone, day.unwrap_or_else(today)),
+            (None, day) => offset(&context.time_zone(), day.unwrap_or_else(today)),
         };
         Ok((time_us, -east))
     };
@@ -589,11 +589,15 @@ pub fn parse_time(text: &str, context: &EvalContext) -> Result<i64> {
     let read = || -> Result<i64, Problem> {
         let tokens = tokenize(text).filter(|tokens| !tokens.is_empty()).ok_or(Problem::Syntax)?;
         let dated = tokens.iter().any(|token| matches!(token, Token::Date(_)));
-        let fields = Fields::read(&tokens, context.date_order, !dated)?;
+        let fields = Fields::read(&tokens, context.formats.now().date_order, !dated)?;
         match fields.special {
             Some(Special::Now) => {
                 context.session.clock_was_read();
-                return Ok(civil_from_timestamp(local_from_utc(&context.time_zone, context.transaction_timestamp_us)).1);
+                return Ok(civil_from_timestamp(local_from_utc(
+                    &context.time_zone(),
+                    context.transaction_timestamp_us,
+                ))
+                .1);
             }
             Some(_) => return Err(Problem::Syntax),
             None => {}

@@ -49,7 +49,7 @@ pub static CLOCK: &[ScalarFunction] = &[
 ];
 
 fn current_time(context: &EvalContext, digits: i32) -> Datum {
-    let west = -offset_at(&context.time_zone, context.transaction_timestamp_us);
+    let west = -offset_at(&context.time_zone(), context.transaction_timestamp_us);
     Datum::Timetz(round_to_digits(local_now(context).rem_euclid(DAY_US), digits.clamp(0, 6)), west)
 }
 
@@ -69,7 +69,7 @@ fn now(context: &EvalContext) -> Datum {
 }
 
 fn local_now(context: &EvalContext) -> i64 {
-    local_from_utc(&context.time_zone, context.transaction_timestamp_us)
+    local_from_utc(&context.time_zone(), context.transaction_timestamp_us)
 }
 
 /// The microseconds of a timestamp of either kind.
@@ -122,7 +122,7 @@ pub static MOMENTS: &[ScalarFunction] = &[
     scalar("age", &[T::TIMESTAMP, T::TIMESTAMP], T::INTERVAL, |_, args| age(moment(&args[0])?, moment(&args[1])?)),
     scalar("age", &[T::TIMESTAMPTZ, T::TIMESTAMPTZ], T::INTERVAL, |context, args| {
         let local =
-            |value| moment(value).map(|us| if is_infinite(us) { us } else { local_from_utc(&context.time_zone, us) });
+            |value| moment(value).map(|us| if is_infinite(us) { us } else { local_from_utc(&context.time_zone(), us) });
         age(local(&args[0])?, local(&args[1])?)
     })
     .stable(),
@@ -131,7 +131,7 @@ pub static MOMENTS: &[ScalarFunction] = &[
     })
     .stable(),
     scalar("age", &[T::TIMESTAMPTZ], T::INTERVAL, |context, args| {
-        let local = local_from_utc(&context.time_zone, moment(&args[0])?);
+        let local = local_from_utc(&context.time_zone(), moment(&args[0])?);
         age(local_now(context).div_euclid(DAY_US) * DAY_US, local)
     })
     .stable(),
@@ -139,7 +139,7 @@ pub static MOMENTS: &[ScalarFunction] = &[
     scalar("justify_hours", &[T::INTERVAL], T::INTERVAL, |_, args| justify(*interval(&args[0])?, true, false)),
     scalar("justify_interval", &[T::INTERVAL], T::INTERVAL, |_, args| justify(*interval(&args[0])?, true, true)),
     scalar("date_add", &[T::TIMESTAMPTZ, T::INTERVAL], T::TIMESTAMPTZ, |context, args| {
-        add_interval_in_zone(moment(&args[0])?, interval(&args[1])?, &context.time_zone).map(Datum::Timestamptz)
+        add_interval_in_zone(moment(&args[0])?, interval(&args[1])?, &context.time_zone()).map(Datum::Timestamptz)
     })
     .stable(),
     scalar("overlaps", &[T::TIMESTAMP, T::TIMESTAMP, T::TIMESTAMP, T::TIMESTAMP], T::BOOL, |_, args| overlaps(args))

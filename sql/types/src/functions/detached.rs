@@ -2,9 +2,8 @@
 
 use std::sync::{Arc, OnceLock};
 
-use super::{DateOrder, EvalContext, SessionFunction, SessionFunctions};
+use super::{EvalContext, SessionFunction, SessionFunctions};
 use crate::error::{Result, SqlError};
-use crate::types::datetime::{DateFormat, IntervalStyle};
 use crate::types::encoding::Encoding;
 use crate::types::{Datum, TypeLookup};
 
@@ -48,13 +47,8 @@ impl EvalContext {
             transaction_timestamp_us: 0,
             statement_timestamp_us: 0,
             clock: Arc::new(|| 0),
-            time_zone: jiff::tz::TimeZone::UTC,
-            date_order: DateOrder::default(),
-            date_format: DateFormat::default(),
-            interval_style: IntervalStyle::default(),
+            formats: Default::default(),
             encoding: Encoding::default(),
-            extra_float_digits: 1,
-            escapes_bytea: false,
             known_catalog: OnceLock::new(),
             statement: None,
             session: Arc::new(NoSession { types }),

@@ -79,12 +79,13 @@ pub(super) fn pieces(template: &str) -> Result<Vec<Piece>> {
             rest = &rest[2..];
             continue;
         }
-        let (mut fill, mut body) = (true, rest);
+        let (mut fill, mut is_translated, mut body) = (true, false, rest);
         loop {
             let prefix = body.get(..2).map(str::to_ascii_uppercase);
             match prefix.as_deref() {
                 Some("FM") => (fill, body) = (false, &body[2..]),
-                Some("FX" | "TM") => body = &body[2..],
+                Some("TM") => (is_translated, body) = (true, &body[2..]),
+                Some("FX") => body = &body[2..],
                 _ => break,
             }
         }
@@ -105,6 +106,7 @@ pub(super) fn pieces(template: &str) -> Result<Vec<Piece>> {
         if ordinal.is_some() {
             rest = &rest[2..];
         }
+        fill &= !(is_translated && matches!(*name, "MONTH" | "DAY"));
         pieces.push(Piece::Field { name, written, fill, ordinal });
     }
     Ok(pieces)
@@ -158,8 +160,8 @@ pub(super) fn to_char_timestamp(context: &EvalContext, args: &[Datum]) -> Result
     if us == i64::MIN || us == i64::MAX {
         return Ok(Datum::Null);
     }
-    let zone = zoned.then(|| (offset_at(&context.time_zone, us), zone_abbreviation(&context.time_zone, us)));
-    let local = if zoned { local_from_utc(&context.time_zone, us) } else { us };
+    let zone = zoned.then(|| (offset_at(&context.time_zone(), us), zone_abbreviation(&context.time_zone(), us)));
+    let local = if zoned { local_from_utc(&context.time_zone(), us) } else { us };
     let (date, time_us) = civil_from_timestamp(local);
     let parts = Parts {
         year: date.year.into(),

@@ -173,7 +173,7 @@ fn plain(context: &EvalContext, value: &Datum, data_type: T) -> Result<String> {
         }
         Datum::Timestamp(us) => format_timestamp(*us, DateStyle::default(), &mut out),
         Datum::Timestamptz(us) => {
-            format_timestamptz(*us, &context.time_zone, DateStyle::default(), &mut out);
+            format_timestamptz(*us, &context.time_zone(), DateStyle::default(), &mut out);
             // Minutes of the offset are always written.
             let end = out.trim_end_matches(" BC").len();
             let short = end >= 3 && matches!(out.as_bytes()[end - 3], b'+' | b'-');

@@ -25,6 +25,7 @@ mod enumeration;
 pub mod extensions;
 mod format_datetime;
 mod format_number;
+mod format_settings;
 #[cfg(test)]
 mod golden_tests;
 mod hash;
@@ -71,11 +72,13 @@ mod unicode;
 mod uuids;
 pub mod variadic;
 
+use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 
 pub use administration::{NAME_CHARACTER, ROW_POSITION};
 pub use datetime::extract::unit_name;
 pub use document_path::DocumentPath;
+pub use format_settings::{FormatSettings, Formats};
 pub use hash::{has_partition_hash, partition_hash};
 pub use hierarchy::{
     MEMBER_LOCATOR, MEMBER_POSITION, MEMBER_TABLE, member_locator, member_locator_of, split_member_locator,
@@ -100,7 +103,7 @@ pub use session::IDENTITY_NEXT;
 pub use session_function::SessionFunction;
 
 use crate::error::Result;
-use crate::types::datetime::{DateFormat, DateStyle, IntervalStyle};
+use crate::types::datetime::DateStyle;
 use crate::types::encoding::Encoding;
 use crate::types::{BaseType, DataType, Datum, Row, TypeLookup};
 
@@ -113,20 +116,10 @@ pub struct EvalContext {
     pub statement_timestamp_us: i64,
     /// Reads the clock (`clock_timestamp()`), microseconds since 2000-01-01 UTC.
     pub clock: Arc<dyn Fn() -> i64 + Send + Sync>,
-    /// TimeZone setting.
-    pub time_zone: jiff::tz::TimeZone,
-    /// Order of fields in dates: the second word of DateStyle.
-    pub date_order: DateOrder,
-    /// How dates are printed: the first word of DateStyle.
-    pub date_format: DateFormat,
-    /// IntervalStyle setting.
-    pub interval_style: IntervalStyle,
+    /// The settings that the text of values depends on.
+    pub formats: FormatSettings,
     /// The client's encoding, which text is converted from and to.
     pub encoding: Encoding,
-    /// extra_float_digits setting.
-    pub extra_float_digits: i32,
-    /// Whether the bytea_output setting is `escape`.
-    pub escapes_bytea: bool,
     /// The catalog, once it has been asked for: see [`EvalContext::types`].
     pub known_catalog: OnceLock<Option<Arc<dyn TypeLookup>>>,
     /// What needs the session, the catalog or the store (nextval, current_user, pg_get_indexdef …).
@@ -136,9 +129,19 @@ pub struct EvalContext {
 }
 
 impl EvalContext {
+    /// TimeZone setting.
+    #[inline]
+    pub fn time_zone(&self) -> Cow<'_, jiff::tz::TimeZone> {
+        match self.formats.now() {
+            Cow::Borrowed(formats) => Cow::Borrowed(&formats.time_zone),
+            Cow::Owned(formats) => Cow::Owned(formats.time_zone),
+        }
+    }
+
     /// DateStyle setting.
     pub fn date_style(&self) -> DateStyle {
-        DateStyle { format: self.date_format, order: self.date_order }
+        let formats = self.formats.now();
+        DateStyle { format: formats.date_format, order: formats.date_order }
     }
 
     /// The same context with the settings of a later one: for a query that goes on in another statement, as a cursor does.

@@ -30,7 +30,7 @@ fn to_timestamp(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let local = timestamp_from_parts(days, time_us).ok_or_else(|| out_of_range(text))?;
     let utc = match fields.offset(text)? {
         Some(seconds) => local - i64::from(seconds) * SECOND_US,
-        None => utc_from_local(&context.time_zone, local),
+        None => utc_from_local(&context.time_zone(), local),
     };
     let utc = fields.precision.map_or(utc, |digits| round_to_digits(utc, digits));
     check_timestamp(Some(utc)).map(Datum::Timestamptz)

@@ -82,7 +82,7 @@ fn timestamps(context: &EvalContext, args: &[Datum]) -> Result<Rows> {
     let (start, stop, step, zone) = match args {
         [Datum::Timestamp(start), Datum::Timestamp(stop), Datum::Interval(step)] => (*start, *stop, step.clone(), None),
         [Datum::Timestamptz(start), Datum::Timestamptz(stop), Datum::Interval(step)] => {
-            (*start, *stop, step.clone(), Some(context.time_zone.clone()))
+            (*start, *stop, step.clone(), Some(context.time_zone().into_owned()))
         }
         _ => return Err(mistyped("generate_series", args)),
     };

@@ -57,7 +57,7 @@ fn version_7(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
     LAST_STEP.fetch_max(now, Ordering::Relaxed);
     let mut step = i128::from(LAST_STEP.fetch_add(1, Ordering::Relaxed));
     if let Some(shift) = args.first() {
-        step += steps(add_interval_in_zone(now_us, interval(shift)?, &context.time_zone)?) - steps(now_us);
+        step += steps(add_interval_in_zone(now_us, interval(shift)?, &context.time_zone())?) - steps(now_us);
     }
     let Some(step) = u64::try_from(step).ok().filter(|step| step >> 60 == 0) else {
         return Err(SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, "timestamp out of range for UUID version 7"));

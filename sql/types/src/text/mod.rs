@@ -82,9 +82,11 @@ fn parse_bare(text: &str, data_type: DataType, context: &EvalContext) -> Result<
         Time => Datum::Time(datetime::parse_time(text, context)?),
         Timestamp => Datum::Timestamp(datetime::parse_timestamp(text, context)?),
         Timestamptz => Datum::Timestamptz(datetime::parse_timestamptz(text, context)?),
-        Interval => {
-            Datum::Interval(Arc::new(datetime::parse_interval(text, context.interval_style, data_type.modifier)?))
-        }
+        Interval => Datum::Interval(Arc::new(datetime::parse_interval(
+            text,
+            context.formats.now().interval_style,
+            data_type.modifier,
+        )?)),
         Uuid => Datum::Uuid(Arc::new(parse_uuid(text)?)),
         Json => {
             json::validate(checked(text)?)?;
@@ -194,19 +196,19 @@ pub fn format(value: &Datum, data_type: DataType, context: &EvalContext, out: &m
         Datum::Text(text) | Datum::Bpchar(text) | Datum::Citext(text) | Datum::Json(text) => out.push_str(text),
         Datum::Bool(value) => out.push(if *value { 't' } else { 'f' }),
         Datum::Int2(value) => put_integer((*value).into(), out),
-        Datum::Float4(value) => format_float4(*value, context.extra_float_digits, out),
-        Datum::Float8(value) => format_float8(*value, context.extra_float_digits, out),
+        Datum::Float4(value) => format_float4(*value, context.formats.now().extra_float_digits, out),
+        Datum::Float8(value) => format_float8(*value, context.formats.now().extra_float_digits, out),
         Datum::Numeric(value) => {
             let _ = write!(out, "{value}");
         }
         Datum::Bytea(key) if data_type.base == BaseType::Tid => super::tid::format(key, out),
-        Datum::Bytea(bytes) if context.escapes_bytea => bytea::format_escape(bytes, out),
+        Datum::Bytea(bytes) if context.formats.now().escapes_bytea => bytea::format_escape(bytes, out),
         Datum::Bytea(bytes) => format_hex(bytes, out),
         Datum::Date(days) => datetime::format_date(*days, context.date_style(), out),
         Datum::Time(us) => datetime::format_time(*us, out),
         Datum::Timestamp(us) => datetime::format_timestamp(*us, context.date_style(), out),
-        Datum::Timestamptz(us) => datetime::format_timestamptz(*us, &context.time_zone, context.date_style(), out),
-        Datum::Interval(value) => datetime::format_interval(value, context.interval_style, out),
+        Datum::Timestamptz(us) => datetime::format_timestamptz(*us, &context.time_zone(), context.date_style(), out),
+        Datum::Interval(value) => datetime::format_interval(value, context.formats.now().interval_style, out),
         Datum::Uuid(value) => {
             let mut buffer = uuid::Uuid::encode_buffer();
             out.push_str(uuid::Uuid::from_bytes(**value).hyphenated().encode_lower(&mut buffer));
@@ -244,7 +246,8 @@ pub fn to_string(value: &Datum, data_type: DataType, context: &EvalContext) -> R
 }
 
 /// Appends an integer; about a third of the time of `write!`.
-fn put_integer(value: i64, out: &mut String) {
+/// Appends an integer in decimal, faster than `write!` does.
+pub fn put_integer(value: i64, out: &mut String) {
     let (mut buffer, mut start) = ([0u8; 20], 20);
     let mut rest = value.unsigned_abs();
     loop {

@@ -201,9 +201,9 @@ fn upgraded_time(text: &str, data_type: DataType, eval: &EvalContext) -> Option<
     if ["now", "today", "tomorrow", "yesterday"].iter().any(|word| lower.contains(word)) {
         return None;
     }
-    [eval.date_order, DateOrder::Dmy, DateOrder::Mdy, DateOrder::Ymd].into_iter().find_map(|date_order| {
-        let (time_zone, interval_style) = (eval.time_zone.clone(), eval.interval_style);
-        let eval = EvalContext { date_order, time_zone, interval_style, ..EvalContext::detached() };
+    [eval.formats.now().date_order, DateOrder::Dmy, DateOrder::Mdy, DateOrder::Ymd].into_iter().find_map(|date_order| {
+        let formats = crate::functions::Formats { date_order, ..eval.formats.now().for_input() }.into();
+        let eval = EvalContext { formats, ..EvalContext::detached() };
         crate::types::text::parse(text, data_type, &eval).ok()
     })
 }
@@ -494,8 +494,7 @@ impl Binder<'_> {
                 recorder.whole_row(entry(parts), scalar)?
             }
             (None, [parts @ .., name]) if matches!(name.name.as_str(), "tableoid" | "ctid" | "xmin") => {
-                let first =
-                    || scope.namespace.items.iter().find(|item| matches!(item.system_column(&name.name), Ok(Some(_))));
+                let first = || scope.item_with_system_column(&name.name);
                 reference(vec![recorder.alias_of(entry(parts).or_else(first))?, Ident::new(&name.name)], false)
             }
             (None, _) => recorder.column(scalar)?,

@@ -201,7 +201,7 @@ fn moment_field(
     if us == i64::MIN || us == i64::MAX {
         return infinite_field(unit, name, value, us == i64::MAX);
     }
-    let local = zoned.map_or(us, |context| local_from_utc(&context.time_zone, us));
+    let local = zoned.map_or(us, |context| local_from_utc(&context.time_zone(), us));
     let (days, time_us) = (local.div_euclid(DAY_US), local.rem_euclid(DAY_US));
     if let Some(found) = time_field(unit, time_us).or_else(|| day_field(unit, days)) {
         return Ok(Some(found));
@@ -214,7 +214,7 @@ fn moment_field(
             Ok(Some(if time_us == 0 { day } else { day.add(&fraction)? }))
         }
         ("timezone" | "timezone_hour" | "timezone_minute", Some(context)) => {
-            let offset = i64::from(offset_at(&context.time_zone, us));
+            let offset = i64::from(offset_at(&context.time_zone(), us));
             Ok(whole(match unit {
                 "timezone" => offset,
                 "timezone_hour" => offset / 3_600,

@@ -20,7 +20,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("make_time", &[I, I, F], T::TIME, |_, args| time(args).map(Datum::Time)),
     scalar("make_timestamp", &[I, I, I, I, I, F], T::TIMESTAMP, |_, args| local(args).map(Datum::Timestamp)),
     scalar("make_timestamptz", &[I, I, I, I, I, F], T::TIMESTAMPTZ, |context, args| {
-        check_timestamp(Some(utc_from_local(&context.time_zone, local(args)?))).map(Datum::Timestamptz)
+        check_timestamp(Some(utc_from_local(&context.time_zone(), local(args)?))).map(Datum::Timestamptz)
     })
     .stable(),
     scalar("make_timestamptz", &[I, I, I, I, I, F, T::TEXT], T::TIMESTAMPTZ, |_, args| {

@@ -44,7 +44,7 @@ signatures! {
         cast(&args[0], T::TIMESTAMP, T::TIMESTAMPTZ, true, context)
     }).stable(),
     scalar("timezone", &[T::TIMETZ], T::TIMETZ, |context, args| {
-        let east = crate::types::datetime::offset_at(&context.time_zone, context.transaction_timestamp_us);
+        let east = crate::types::datetime::offset_at(&context.time_zone(), context.transaction_timestamp_us);
         super::in_zone(&args[0], -i64::from(east))
     }).stable(),
     scalar("timestamptz", &[T::DATE, T::TIME], T::TIMESTAMPTZ, at_time).stable(),
@@ -57,7 +57,7 @@ fn with_lengths(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
         Ok(match start {
             Datum::Time(us) => Datum::Time((us + length.microseconds % DAY_US).rem_euclid(DAY_US)),
             Datum::Timestamp(us) => Datum::Timestamp(add_interval(*us, length)?),
-            Datum::Timestamptz(us) => Datum::Timestamptz(add_interval_in_zone(*us, length, &context.time_zone)?),
+            Datum::Timestamptz(us) => Datum::Timestamptz(add_interval_in_zone(*us, length, &context.time_zone())?),
             _ => Datum::Null,
         })
     };
@@ -68,7 +68,7 @@ fn with_lengths(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
 fn shift(context: &EvalContext, args: &[Datum], by: &Interval) -> Result<Datum> {
     let utc = moment(&args[0])?;
     let named = args.get(2).map(|name| calendar_zone(string(name)?)).transpose()?;
-    add_interval_in_zone(utc, by, named.as_ref().unwrap_or(&context.time_zone)).map(Datum::Timestamptz)
+    add_interval_in_zone(utc, by, named.as_ref().unwrap_or(&context.time_zone())).map(Datum::Timestamptz)
 }
 
 /// A date with a time of day.

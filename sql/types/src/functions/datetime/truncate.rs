@@ -22,7 +22,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
         truncate(string(&args[0])?, us, "timestamp without time zone").map(Datum::Timestamp)
     }),
     scalar("date_trunc", &[T::TEXT, T::TIMESTAMPTZ], T::TIMESTAMPTZ, |context: &EvalContext, args| {
-        in_zone(string(&args[0])?, moment(&args[1])?, &context.time_zone).map(Datum::Timestamptz)
+        in_zone(string(&args[0])?, moment(&args[1])?, &context.time_zone()).map(Datum::Timestamptz)
     })
     .stable(),
     scalar("date_trunc", &[T::TEXT, T::TIMESTAMPTZ, T::TEXT], T::TIMESTAMPTZ, |_, args| {

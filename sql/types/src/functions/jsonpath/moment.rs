@@ -66,7 +66,9 @@ impl Moment {
     pub fn iso_text(&self) -> Result<String> {
         let offset =
             jiff::tz::Offset::from_seconds(self.east).map_err(|error| SqlError::internal(error.to_string()))?;
-        let context = EvalContext { time_zone: jiff::tz::TimeZone::fixed(offset), ..EvalContext::detached() };
+        let formats =
+            crate::functions::Formats { time_zone: jiff::tz::TimeZone::fixed(offset), ..Default::default() }.into();
+        let context = EvalContext { formats, ..EvalContext::detached() };
         let text = crate::functions::json_build::key(&context, &self.value, self.data_type())?;
         Ok(if matches!(self.value, Datum::Timetz(..)) && self.east % 3600 == 0 { text + ":00" } else { text })
     }
@@ -134,7 +136,7 @@ impl Moment {
         let value = cast(&self.value, from, to, true, context)?;
         let east = match value {
             Datum::Timetz(_, west) => -west,
-            Datum::Timestamptz(us) => offset_at(&context.time_zone, us),
+            Datum::Timestamptz(us) => offset_at(&context.time_zone(), us),
             _ => 0,
         };
         Ok(Self { value, east })
@@ -153,7 +155,8 @@ impl Moment {
             (T::DATE, T::TIMESTAMP) => Some(local.cmp(&theirs.1)),
             (from @ (T::DATE | T::TIMESTAMP), T::TIMESTAMPTZ) => {
                 let context = require_zone(from, T::TIMESTAMPTZ, zone)?;
-                let utc = check_timestamp(Some(local)).map_or(local, |local| utc_from_local(&context.time_zone, local));
+                let utc =
+                    check_timestamp(Some(local)).map_or(local, |local| utc_from_local(&context.time_zone(), local));
                 Some(utc.cmp(&theirs.1))
             }
             _ => None,

@@ -48,7 +48,7 @@ pub(super) fn common(left: &Datum, right: &Datum, context: &EvalContext) -> Resu
             Datum::Timestamptz(if datetime::is_infinite(local) {
                 local
             } else {
-                datetime::utc_from_local(&context.time_zone, local)
+                datetime::utc_from_local(&context.time_zone(), local)
             })
         } else {
             Datum::Timestamp(local)
@@ -133,7 +133,7 @@ fn shift(moment: &Datum, interval: &Interval, context: &EvalContext) -> Result<D
         Datum::Date(days) => datetime::add_interval(date_to_timestamp(*days)?, interval).map(Datum::Timestamp),
         Datum::Timestamp(local) => datetime::add_interval(*local, interval).map(Datum::Timestamp),
         Datum::Timestamptz(instant) => {
-            datetime::add_interval_in_zone(*instant, interval, &context.time_zone).map(Datum::Timestamptz)
+            datetime::add_interval_in_zone(*instant, interval, &context.time_zone()).map(Datum::Timestamptz)
         }
         Datum::Timetz(time, west) => {
             Ok(Datum::Timetz((time + interval.microseconds % DAY_US).rem_euclid(DAY_US), *west))
