@@ -83,11 +83,16 @@ fn silent(args: &[Datum]) -> Result<bool> {
 /// A path from its text; those used lately are kept.
 fn compiled(text: &str) -> Result<Arc<JsonPath>> {
     const KEPT: usize = 256;
+    /// The cache outlives sessions, so the memory limit cannot take its memory back.
+    const LONGEST_KEPT_BYTES: usize = 4 << 10;
     static COMPILED: Mutex<Option<HashMap<String, Arc<JsonPath>>>> = Mutex::new(None);
     if let Some(found) = COMPILED.lock().as_ref().and_then(|compiled| compiled.get(text)) {
         return Ok(found.clone());
     }
     let path = Arc::new(parse(text)?);
+    if text.len() > LONGEST_KEPT_BYTES {
+        return Ok(path);
+    }
     let mut compiled = COMPILED.lock();
     let compiled = compiled.get_or_insert_default();
     if compiled.len() >= KEPT {
@@ -167,4 +172,15 @@ fn query(args: &[Datum], zone: Option<&EvalContext>) -> Result<FunctionRows> {
     }
     let items = found(args, silent(args)?, zone)?;
     Ok(Box::new(items.into_iter().map(|item| Ok(vec![document(item)]))))
+}
+
+#[cfg(test)]
+mod cache_tests {
+    use super::*;
+
+    #[test]
+    fn a_long_path_is_not_kept() {
+        let path = compiled(&format!("$.{}", "a".repeat(40 << 10))).unwrap();
+        assert_eq!(Arc::strong_count(&path), 1);
+    }
 }
