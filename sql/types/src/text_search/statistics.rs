@@ -26,7 +26,11 @@ pub(super) fn count_lexemes(context: &EvalContext, args: &[Datum]) -> Result<Fun
     if args.iter().any(Datum::is_null) {
         return Ok(Box::new(std::iter::empty()));
     }
-    let weights: Vec<usize> = args.get(1).map_or(Ok(""), string)?.chars().filter_map(weight_of).collect();
+    let mut weights = Vec::new();
+    for letter in args.get(1).map_or(Ok(""), string)?.chars() {
+        crate::supervision::poll()?;
+        weights.extend(weight_of(letter).filter(|weight| !weights.contains(weight)));
+    }
     let (memory_bytes, space) = context.session.sort_space()?;
     let mut counts = LexemeCounts::new(memory_bytes, space);
     for row in rows_of(&args[0], (1, BaseType::Tsvector), "ts_stat query must return one tsvector column", context)? {
