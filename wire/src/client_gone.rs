@@ -23,7 +23,7 @@ use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
-/// Between two looks. A client is noticed within two of them: within a second, on a busy machine too.
+/// Between two looks. A client is noticed within two of them: within a second, or 1.4 s with thousands of sessions.
 const PERIOD: Duration = Duration::from_millis(250);
 
 /// The pause before the next look at so many sessions. It grows beyond a thousand, so that waiting costs little.
