@@ -28,7 +28,7 @@ pub fn parse(text: &str) -> Result<i64> {
             false
         }
         ('0'..='9', places) => {
-            cents = cents.saturating_mul(10).saturating_add(i128::from(c as u32 - '0' as u32));
+            cents = (cents * 10 + i128::from(c as u32 - '0' as u32)).min(1 << 100);
             places.iter_mut().for_each(|places| *places += 1);
             false
         }

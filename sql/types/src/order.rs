@@ -189,7 +189,11 @@ fn compare_ignoring_case(a: &str, b: &str) -> Ordering {
     if a.is_ascii() && b.is_ascii() {
         return a.bytes().map(|byte| byte.to_ascii_lowercase()).cmp(b.bytes().map(|byte| byte.to_ascii_lowercase()));
     }
-    a.to_lowercase().as_bytes().cmp(b.to_lowercase().as_bytes())
+    // Only the lower case of a sigma depends on its neighbours.
+    if a.contains('Σ') || b.contains('Σ') {
+        return a.to_lowercase().cmp(&b.to_lowercase());
+    }
+    a.chars().flat_map(char::to_lowercase).cmp(b.chars().flat_map(char::to_lowercase))
 }
 
 /// NaN equals itself and is the greatest; -0 equals 0.

@@ -304,6 +304,7 @@ fn gcd_numeric(args: &[Datum]) -> Result<Numeric> {
     let scale = i32::from(a.scale().max(b.scale()).unwrap_or(0));
     let (mut a, mut b) = (a.abs(), b.abs());
     while !b.is_zero() {
+        crate::supervision::poll()?;
         (a, b) = (b.clone(), a.rem(&b)?);
     }
     Ok(a.round(scale))

@@ -42,6 +42,11 @@ pub fn to_numeric(number: &Number) -> Numeric {
 
 /// An object of pairs in any order; the last of equal keys wins.
 pub fn object(mut pairs: Vec<(String, Value)>) -> Value {
+    // Many keys are ordered by their first bytes first, which takes no access to their text and leaves little to do.
+    if pairs.len() > 4096 {
+        let byte = |key: &str, at: usize| key.as_bytes().get(at).copied().unwrap_or(0);
+        pairs.sort_by_cached_key(|(key, _)| (key.len(), u64::from_be_bytes(std::array::from_fn(|at| byte(key, at)))));
+    }
     pairs.sort_by(|a, b| compare_keys(&a.0, &b.0));
     let mut map = Map::with_capacity(pairs.len());
     for (key, value) in pairs {

@@ -360,13 +360,16 @@ impl Numeric {
             }
             Parts::Big(mantissa, scale) => {
                 let (mut mantissa, mut scale) = (mantissa.clone(), scale);
-                let ten = BigInt::from(10);
-                while scale > 0 {
-                    let (quotient, remainder) = num_integer::Integer::div_rem(&mantissa, &ten);
-                    if !remainder.is_zero() {
-                        break;
+                // A multiple of a power of ten is one of the same power of two.
+                let most = mantissa.trailing_zeros().unwrap_or(0);
+                for zeros in (0..u16::BITS).rev().map(|bit| 1_u16 << bit).filter(|zeros| u64::from(*zeros) <= most) {
+                    if zeros <= scale {
+                        let power = big_power_of_ten(zeros.into());
+                        let (quotient, remainder) = num_integer::Integer::div_rem(&mantissa, &power);
+                        if remainder.is_zero() {
+                            (mantissa, scale) = (quotient, scale - zeros);
+                        }
                     }
-                    (mantissa, scale) = (quotient, scale - 1);
                 }
                 Some((mantissa, scale))
             }
@@ -418,6 +421,15 @@ impl Ord for Numeric {
 }
 
 fn compare_big(a: &BigInt, x: u16, b: &BigInt, y: u16) -> Ordering {
+    if a.sign() != b.sign() || a.is_zero() {
+        return a.sign().cmp(&b.sign());
+    }
+    // Scaling is slow, and most values differ in magnitude. Each logarithm is too large by less than 1.
+    let log2 = |mantissa: &BigInt, scale: u16| mantissa.bits() as f64 - f64::from(scale) * std::f64::consts::LOG2_10;
+    let distance = log2(a, x) - log2(b, y);
+    if distance.abs() > 2.0 {
+        return if (distance > 0.0) == a.is_positive() { Ordering::Greater } else { Ordering::Less };
+    }
     match x.cmp(&y) {
         Ordering::Equal => a.cmp(b),
         Ordering::Less => (a * big_power_of_ten(u32::from(y - x))).cmp(b),

@@ -68,3 +68,22 @@ proptest! {
         prop_assert_eq!(square.sqrt().unwrap(), Numeric::from(root));
     }
 }
+
+#[test]
+fn long_values_compare_and_lose_their_zeros() {
+    let number = |text: &str| Numeric::parse(text).expect("a number");
+    let zeros = "0".repeat(1000);
+    let near_one = [format!("0.{}", "9".repeat(900)), format!("1.{zeros}"), format!("1.{zeros}1")];
+    let positive = ["1e-16000", "3e-50", &near_one[0], &near_one[1], &near_one[2], "2", "7.9", "1e60", "1e9000"];
+    let negative = positive.iter().rev().map(|text| number(&format!("-{text}")));
+    let ascending: Vec<_> = negative.chain([number(&format!("0.{zeros}"))]).chain(positive.map(number)).collect();
+    for (at, a) in ascending.iter().enumerate() {
+        assert!(ascending.iter().enumerate().all(|(other, b)| a.cmp(b) == at.cmp(&other)), "value {at}");
+    }
+    assert_eq!(number(&near_one[1]), number("1"));
+    for count in [1, 37, 64, 999] {
+        let digits = format!("{}00.25", "7".repeat(50));
+        assert_eq!(number(&format!("{digits}{}", &zeros[..count])).trim_scale().to_string(), digits);
+        assert_eq!(number(&format!("1{zeros}.{}", &zeros[..count])).trim_scale().to_string(), format!("1{zeros}"));
+    }
+}

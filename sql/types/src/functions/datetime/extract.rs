@@ -69,7 +69,7 @@ fn unknown(name: &str, value: &Datum) -> SqlError {
 
 /// The standard name of a unit of `extract` or `date_trunc`, given any of its synonyms.
 pub fn unit_name(text: &str) -> String {
-    let lower = text.to_ascii_lowercase();
+    let lower = text[..text.floor_char_boundary(crate::types::text::MAX_NAME_BYTES)].to_ascii_lowercase();
     match lower.as_str() {
         "microsecond" | "usec" | "usecs" | "us" | "useconds" => "microseconds",
         "millisecond" | "msec" | "msecs" | "ms" | "mseconds" => "milliseconds",
