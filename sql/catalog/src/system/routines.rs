@@ -124,14 +124,19 @@ fn window_functions() -> impl Iterator<Item = (&'static str, Vec<DataType>, Data
 
 /// The functions that read and write values of a type, and its modifiers.
 fn functions_of_type(name: &str, functions: oids::TypeFunctions) -> Vec<Routine> {
-    // All enums are read and written by the same.
-    let type_name = if name == "enum" { "anyenum" } else { name };
+    // All enums are read and written by the same, and so are all ranges and all multiranges.
+    let type_name = match functions.stem {
+        "enum_" => "anyenum",
+        "range_" => "anyrange",
+        "multirange_" => "anymultirange",
+        _ => name,
+    };
     let pseudo = types::PSEUDO_TYPES.iter().map(|(oid, name, _)| (*oid, *name)).chain([(ANY_ARRAY, "array")]);
     let mut known = TYPES.iter().map(|info| (info.base as u32, info.name)).chain(pseudo);
     let Some((data_type, _)) = known.find(|(_, known)| *known == type_name) else { return Vec::new() };
     let stem = functions.stem;
     // Types with a modifier, and those made of other types, are told their own type and modifier.
-    let told = functions.modifier_input != 0 || matches!(name, "record" | "array");
+    let told = functions.modifier_input != 0 || matches!(type_name, "record" | "array" | "anyrange" | "anymultirange");
     let reader = |source: u32| match name {
         "enum" => vec![source, 26],
         _ if told => vec![source, 26, 23],

@@ -123,9 +123,11 @@ pub fn type_functions(name: &str) -> TypeFunctions {
     if name.starts_with('_') { array } else { TYPES.get(name).copied().unwrap_or_default() }
 }
 
-/// All types with their functions.
+/// All types with their functions, by name.
 pub fn all_type_functions() -> impl Iterator<Item = (&'static str, TypeFunctions)> {
-    TYPES.iter().map(|(name, functions)| (*name, *functions))
+    let mut all: Vec<_> = TYPES.iter().map(|(name, functions)| (*name, *functions)).collect();
+    all.sort_unstable_by_key(|(name, _)| *name);
+    all.into_iter()
 }
 
 #[cfg(test)]
