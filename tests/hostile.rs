@@ -20,10 +20,19 @@ use crate::harness::{Program, connect};
 use statements::Generator;
 
 const GATE_SEEDS: u64 = 25;
-/// The bystander fails if one of its transactions takes longer.
-const BYSTANDER_PATIENCE: Duration = Duration::from_secs(if cfg!(debug_assertions) { 30 } else { 10 });
 /// How often the server's memory and processor time are read.
 const SAMPLE_EVERY: Duration = Duration::from_millis(5);
+
+/// Whether the server is the unoptimised one that was built with the tests. It gets more time and more stack.
+fn is_unoptimised() -> bool {
+    cfg!(debug_assertions) && std::env::var_os("ALLUVIUM_BINARY").is_none()
+}
+
+/// The beginning and the end of a long statement.
+fn abridged(statement: &str) -> String {
+    let end = statement.floor_char_boundary(statement.len().saturating_sub(500));
+    if end <= 200 { statement.to_owned() } else { format!("{statement:.200} … {}", &statement[end..]) }
+}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_generated_statement_harms_the_server() {
@@ -37,6 +46,7 @@ async fn no_generated_statement_harms_the_server() {
     signatures.retain(|signature| signature.name.contains(&only));
     let (mut peak_bytes, mut most_late) = (0, Duration::ZERO);
     let (mut findings, mut outcomes) = (Vec::new(), std::collections::BTreeMap::<String, u64>::new());
+    let mut previous = String::new();
     for seed in seeds.iter() {
         let (statement, is_deep) = Generator { random: Random(seed), signatures: &signatures, digits }.statement();
         let patience = Duration::from_millis(if is_deep && !seeds.is_gate { 5000 } else { patience_ms });
@@ -46,7 +56,8 @@ async fn no_generated_statement_harms_the_server() {
                 (peak_bytes, most_late) = (peak_bytes.max(server.peak_bytes), most_late.max(server.most_late));
             }
             Err(finding) => {
-                eprintln!("ALLUVIUM_HOSTILE_SEED={seed}: {finding}: {statement:.500}");
+                eprintln!("ALLUVIUM_HOSTILE_SEED={seed}: {finding}: {}", abridged(&statement));
+                eprintln!("    after: {}", abridged(&previous));
                 findings.push(seed);
                 if findings.len() >= setting("ALLUVIUM_HOSTILE_FAILURES", 1) {
                     break;
@@ -55,6 +66,7 @@ async fn no_generated_statement_harms_the_server() {
                 server = Server::start().await;
             }
         }
+        previous = statement;
     }
     eprintln!("outcomes: {outcomes:?}; peak {} MiB; {most_late:?} late at most", peak_bytes >> 20);
     assert!(findings.is_empty(), "seeds {findings:?}");
@@ -85,10 +97,11 @@ impl Server {
         owner.batch_execute(table).await.expect("the table is made");
         let bystander_commits = Arc::new(AtomicU64::new(0));
         let commits = bystander_commits.clone();
+        let patience = Duration::from_secs(if is_unoptimised() { 30 } else { 10 });
         let bystander = tokio::spawn(async move {
             loop {
                 let work = "UPDATE account SET n = n + 1; SELECT length(repeat('x', 100000)); NOTIFY changes";
-                match tokio::time::timeout(BYSTANDER_PATIENCE, owner.batch_execute(work)).await {
+                match tokio::time::timeout(patience, owner.batch_execute(work)).await {
                     Ok(Ok(())) => {}
                     failed => return format!("{failed:?}"),
                 }
@@ -98,7 +111,7 @@ impl Server {
         });
         let hostile = connect(program.config().user("hostile")).await;
         // Unoptimised code takes more stack than is counted.
-        let stack_bytes = if cfg!(debug_assertions) { sql::stack::DEPTH_BYTES as u64 } else { 0 };
+        let stack_bytes = if is_unoptimised() { sql::stack::DEPTH_BYTES as u64 } else { 0 };
         let allowed_bytes = (memory_mib << 20) / 4 * 5 + stack_bytes;
         let (peak_bytes, most_late) = (0, Duration::ZERO);
         Server {
@@ -116,7 +129,7 @@ impl Server {
     /// Runs a statement, which is stopped after `patience` by a cancel request or by its timeout. Returns its SQLSTATE, or what went
     /// wrong. Lateness is the server's processor time after the stop, which a busy machine does not change.
     async fn run(&mut self, statement: &str, patience: Duration, cancels: bool) -> Result<String, String> {
-        let allowed_ms = setting("ALLUVIUM_HOSTILE_LATE_MS", if cfg!(debug_assertions) { 10_000 } else { 1000 });
+        let allowed_ms = setting("ALLUVIUM_HOSTILE_LATE_MS", if is_unoptimised() { 10_000 } else { 1000 });
         let timeout = format!("SET statement_timeout = {}", if cancels { 0 } else { patience.as_millis() });
         // A cancel request for the last statement may arrive now.
         while let Err(error) = self.hostile.batch_execute(&timeout).await {

@@ -1,5 +1,6 @@
 //! Attacks that take several statements or sessions, and what other sessions see of them.
 
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -58,4 +59,33 @@ async fn sessions_that_hoard_memory_between_statements_are_terminated() {
         assert!(resident_bytes < 640 << 20, "{} MiB are resident", resident_bytes >> 20);
     }
     assert!(hoarders.iter().any(|client| client.is_closed()) && !server.bystander.is_finished());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_role_that_fills_the_catalog_is_refused_and_others_are_not() {
+    let server = Server::start().await;
+    let roles = "CREATE ROLE modest LOGIN; GRANT CREATE ON SCHEMA public TO hostile, modest";
+    server.program.connect().await.batch_execute(roles).await.expect("the roles are made");
+    let create = async |role: &str, number: usize, bytes: usize| {
+        let body = format!("'SELECT 1 /*' || repeat(',', {}) || '*/'", bytes / 49);
+        let head = format!("CREATE FUNCTION f{number}() RETURNS int LANGUAGE sql AS %L");
+        let create = format!("SET check_function_bodies = off; DO $$ BEGIN EXECUTE format('{head}', {body}); END $$");
+        connect(server.program.config().user(role)).await.batch_execute(&create).await
+    };
+    // A quarter of 512 MiB. A comma counts like an element of a list.
+    for number in 0..7 {
+        create("hostile", number, 18_000_000).await.expect("there is room");
+    }
+    assert_eq!(state(create("hostile", 7, 18_000_000).await), "53200");
+    create("postgres", 8, 18_000_000).await.expect("a superuser is not limited");
+    assert_eq!(state(create("hostile", 7, 1000).await), "53200");
+    create("modest", 9, 100_000).await.expect("a role that owns little goes on");
+    server.hostile.batch_execute("DROP FUNCTION f0, f1, f2").await.expect("dropping takes no room");
+    // A statement of the bystander may still hold the old catalog.
+    let before = server.bystander_commits.load(Relaxed);
+    while server.bystander_commits.load(Relaxed) == before && !server.bystander.is_finished() {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    create("hostile", 7, 1000).await.expect("there is room again");
+    assert!(!server.bystander.is_finished());
 }

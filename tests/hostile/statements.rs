@@ -22,7 +22,7 @@ pub async fn signatures(client: &Client) -> Vec<Signature> {
             AND oid NOT IN (SELECT oprcode::oid FROM pg_operator)
         UNION ALL SELECT oprname::text, 'o', array_remove(ARRAY[format_type(nullif(oprleft, 0), NULL), format_type(oprright, NULL)], NULL),
             format_type(oprresult, NULL) FROM pg_operator
-        ORDER BY 1, 3";
+        ORDER BY 1, 3, 2, 4";
     let rows = client.query(query, &[]).await.expect("the catalog is read");
     let all = rows.iter().map(|row| Signature {
         name: row.get(0),

@@ -73,8 +73,16 @@ impl RowSink for Rows<'_> {
             match Format::of_column(formats, position) {
                 Format::Text => {
                     self.text.clear();
-                    let shown = sql::types::text::format(value, column.data_type, eval, &mut self.text);
-                    match shown.and_then(|()| eval.encoding.encode(&self.text)) {
+                    let shown = match sql::types::text::long_text(value) {
+                        Some(text) => {
+                            // So that the messages behind it do not double the buffer.
+                            out.reserve(text.len() + limits::OUTPUT_FLUSH_BYTES);
+                            Ok(text)
+                        }
+                        None => sql::types::text::format(value, column.data_type, eval, &mut self.text)
+                            .map(|()| &*self.text),
+                    };
+                    match shown.and_then(|text| eval.encoding.encode(text)) {
                         Ok(text) => out.put_slice(&text),
                         Err(error) => {
                             out.truncate(start - 1);

@@ -3,6 +3,7 @@
 //! - Work that was taken for point work may run long. It would hold a worker of the runtime, and with it timeouts, cancel requests
 //!   and other connections. It is told to hand its worker over.
 //! - Idle sessions may keep so much memory that the statements of others fail. The session that keeps the most is terminated.
+//! - Sessions that have ended may have left compiled definitions in the catalog. They are dropped when memory is short.
 
 use std::sync::Weak;
 use std::time::Duration;
@@ -16,6 +17,8 @@ use super::client_gone::{Watchers, pause};
 const PERIOD: Duration = Duration::from_millis(100);
 /// The same with thousands of sessions.
 const LONGEST_PERIOD: Duration = Duration::from_millis(400);
+/// Rounds between two reports of a shortage of memory.
+const SHORTAGE_ROUNDS: u64 = 5;
 /// The time that another thread gets to take a worker over. If it is too slow, the next round repeats the offer.
 const HAND_OVER: Duration = Duration::from_millis(2);
 
@@ -23,7 +26,10 @@ const HAND_OVER: Duration = Duration::from_millis(2);
 pub(super) fn start(watchers: Weak<Watchers>) -> std::io::Result<()> {
     #[expect(clippy::disallowed_methods, reason = "the runtime's timers stop when all its workers are held")]
     let watch = move || {
-        while let Some(watchers) = watchers.upgrade() {
+        for (number, watchers) in (0_u64..).map_while(|number| Some((number, watchers.upgrade()?))) {
+            if number % SHORTAGE_ROUNDS == 0 {
+                sql::memory::note_shortage();
+            }
             let sessions = round(&watchers);
             drop(watchers);
             std::thread::sleep(pause(PERIOD, sessions).min(LONGEST_PERIOD));

@@ -248,7 +248,7 @@ impl SqlError {
     pub fn new(state: SqlState, message: impl Into<String>) -> Self {
         Self(Box::new(ErrorFields {
             state,
-            message: message.into(),
+            message: bounded(message.into()),
             detail: None,
             hint: None,
             position: None,
@@ -333,13 +333,24 @@ impl SqlError {
     }
 }
 
+/// The longest text in one field of an error. Many messages quote their input, and an error is copied on its way to the client.
+const MAX_FIELD_BYTES: usize = 1 << 20;
+
+fn bounded(text: String) -> String {
+    if text.len() <= MAX_FIELD_BYTES {
+        text
+    } else {
+        format!("{}...", &text[..text.floor_char_boundary(MAX_FIELD_BYTES)])
+    }
+}
+
 macro_rules! setters {
     ($($(#[$doc:meta])* $name:ident => $field:ident),* $(,)?) => {
         impl SqlError {
             $($(#[$doc])*
             #[must_use]
             pub fn $name(mut self, text: impl Into<String>) -> Self {
-                self.0.$field = Some(text.into());
+                self.0.$field = Some(bounded(text.into()));
                 self
             })*
         }
@@ -391,7 +402,7 @@ impl SqlError {
     /// Makes the error one of a nested statement: the client is shown `query` with a position in it.
     #[must_use]
     pub fn in_query(mut self, query: &str, position: u32) -> Self {
-        self.0.internal_query = Some((query.to_owned(), position));
+        self.0.internal_query = (query.len() <= MAX_FIELD_BYTES).then(|| (query.to_owned(), position));
         self.without_position()
     }
 
@@ -408,8 +419,8 @@ impl SqlError {
         /// Length beyond which outer callers add nothing.
         const MAX_CONTEXT_BYTES: usize = 16 << 10;
         match &mut self.0.context {
-            None => self.0.context = Some(line.into()),
-            Some(inner) if inner.len() < MAX_CONTEXT_BYTES => inner.extend(["\n", &line.into()]),
+            None => self.0.context = Some(bounded(line.into())),
+            Some(inner) if inner.len() < MAX_CONTEXT_BYTES => inner.extend(["\n", &bounded(line.into())]),
             Some(_) => {}
         }
         self

@@ -33,6 +33,18 @@ pub fn supervise<T>(interrupt: &Interrupt, work: impl FnOnce() -> T) -> T {
     work()
 }
 
+/// Runs work whose result all sessions share. Its memory counts for no session, and [`poll`] does not stop it.
+pub fn unsupervised<T>(work: impl FnOnce() -> T) -> T {
+    struct Restore(*const Interrupt);
+    impl Drop for Restore {
+        fn drop(&mut self) {
+            CURRENT.set(self.0);
+        }
+    }
+    let _restore = Restore(CURRENT.replace(std::ptr::null()));
+    work()
+}
+
 /// Calls `read` with the interrupt of this thread's statement, if there is one.
 #[inline]
 pub(crate) fn with_current<T>(read: impl FnOnce(&Interrupt) -> T) -> Option<T> {

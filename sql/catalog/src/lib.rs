@@ -29,6 +29,7 @@ mod derived;
 mod descriptor;
 pub mod extended_statistics;
 mod extension;
+mod footprint;
 mod function;
 pub mod information_functions;
 mod inheritance;
@@ -77,6 +78,7 @@ pub use descriptor::{
     ForeignKeyAction, Grant, Identity, Index, IndexColumn, IndexExpression, IndexMethod, Materialized, Oid, PrimaryKey,
     Privilege, Schema, Sequence, Table, TableStatistics, View,
 };
+pub use footprint::catalog_bytes;
 pub use function::{Aggregate, AggregateMode, Function, Language, Parameter, ParameterMode, RoutineKind, SqlBody};
 pub use inheritance::{
     BoundValue, Inheritance, KeyInterval, KeyPart, KeySource, MAX_HIERARCHY_DEPTH, PartitionBound, PartitionKey,

@@ -12,6 +12,7 @@
 use hashbrown::HashMap;
 use std::sync::Arc;
 
+use base::supervision::unsupervised;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use storage::Lsn;
@@ -164,12 +165,13 @@ impl CatalogManager {
 
     /// The newest committed catalog of a database. The same `Arc` comes back as long as nothing has changed.
     pub fn committed(&self, database: Oid) -> Result<Arc<Catalog>> {
+        super::derived::drop_if_short();
         let version = self.store.catalog_version();
         let known = match self.cached.lock().get(&database).cloned() {
             Some(catalog) if catalog.version() >= version => return Ok(catalog),
             known => known,
         };
-        let read = self.read(database, known, version)?;
+        let read = unsupervised(|| self.read(database, known, version))?;
         let mut cached = self.cached.lock();
         if !cached.contains_key(&database) {
             // The catalogs of dropped databases.

@@ -68,6 +68,8 @@ pub struct Catalog {
     schema_names: SharedMap<Arc<str>, Oid>,
     /// Versions of what plans are made from.
     versions: SharedMap<(ObjectKind, Oid), RowVersion>,
+    /// The memory of each row.
+    pub(super) charges: SharedMap<ObjectKey, Arc<super::footprint::Charge>>,
     /// The committed catalog below a transaction's own changes; none if this one is committed.
     pub committed: Option<Arc<Catalog>>,
     /// Only in a catalog of the past: the tables whose present policies need objects that it lacks.
@@ -128,13 +130,13 @@ impl Catalog {
         }
         match value {
             Some(value) => {
-                self.insert(decode_row(key, value)?);
+                self.insert_row(decode_row(key, value)?, value);
                 if let Some(version) = version::of_row(key, value) {
                     self.versions.insert((key.kind, key.oid), version);
                 }
             }
             None => {
-                self.remove(key);
+                self.remove_row(key);
                 self.versions.remove(&(key.kind, key.oid));
             }
         }

@@ -84,7 +84,7 @@ fn key_values(
     let eval = &Arc::new(work.context.eval.without_session());
     let mut types: Vec<DataType> = object.columns.iter().map(|at| table.columns[*at].data_type).collect();
     let mut expressions = Vec::new();
-    for (_, expr) in statistics_expressions(object, table, eval)? {
+    for (_, expr) in statistics_expressions(object, table, eval)?.iter() {
         types.push(if expr.data_type().is_unknown() { DataType::TEXT } else { expr.data_type() });
         let simple = SimpleExpr::new(expr, eval)?;
         expressions.push(simple.ok_or_else(|| SqlError::internal("an immutable expression needs a statement"))?);

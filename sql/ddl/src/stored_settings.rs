@@ -4,7 +4,10 @@ use settings::{AS_OF, Definition, Scope, Settings, assignment};
 use syntax::ast::{OptionValue, SettingClause, SettingValue};
 
 use super::transaction::DdlTransaction;
-use crate::error::{Result, SqlError};
+use crate::error::{Result, SqlError, SqlState};
+
+/// Most bytes of the names and values of one list. Each new session copies those of its role and database.
+const MAX_BYTES: usize = 256 << 10;
 
 /// Applies the clause to a stored list. Names, values and privileges are checked as SET checks them.
 pub(super) fn change(
@@ -43,6 +46,10 @@ pub(super) fn change(
     match stored.iter_mut().find(|(known, _)| known.eq_ignore_ascii_case(&name)) {
         Some(entry) => *entry = (name, value),
         None => stored.push((name, value)),
+    }
+    if stored.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>() > MAX_BYTES {
+        let message = format!("stored settings exceed the limit of {MAX_BYTES} bytes");
+        return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
     }
     Ok(())
 }

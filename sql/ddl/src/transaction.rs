@@ -130,13 +130,14 @@ impl<'a> DdlTransaction<'a> {
         if database == self.context.database {
             self.add_initial_privileges(&mut object)?;
         }
-        let key = object.key(database).encode();
-        let value = object.encode()?;
+        let (key, value) = (object.key(database), object.encode()?);
+        self.catalog.require_room(self.context.role, key, &object, &value)?;
+        let key = key.encode();
         let tree = self.context.manager.store().catalog_tree();
         self.statement().put(tree, &key, value.clone())?;
-        self.context.changes.lock().push(key, Some(value));
+        self.context.changes.lock().push(key, Some(value.clone()));
         if database == self.context.database {
-            Arc::make_mut(&mut self.catalog).insert(object);
+            Arc::make_mut(&mut self.catalog).insert_row(object, &value);
         }
         Ok(())
     }
@@ -198,7 +199,7 @@ impl<'a> DdlTransaction<'a> {
         self.statement().delete(tree, &bytes)?;
         self.context.changes.lock().push(bytes, None);
         if key.database == 0 || key.database == self.context.database {
-            Arc::make_mut(&mut self.catalog).remove(key);
+            Arc::make_mut(&mut self.catalog).remove_row(key);
         }
         Ok(())
     }

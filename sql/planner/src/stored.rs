@@ -56,7 +56,7 @@ pub struct BoundIndex {
 
 impl BoundIndex {
     /// Binds an index once; the descriptor keeps the result.
-    pub fn of<'a>(index: &'a Index, table: &Table, eval: &EvalContext) -> Result<&'a Self> {
+    pub fn of(index: &Index, table: &Table, eval: &EvalContext) -> Result<Arc<Self>> {
         index.program.get_or_compute(|| {
             let texts = index.expressions.iter().map(|expression| (&expression.definition, Some(expression.data_type)));
             let texts = texts.chain(index.predicate.iter().map(|predicate| (predicate, None)));
@@ -77,13 +77,13 @@ impl BoundIndex {
 }
 
 /// The expressions of a statistics object, as [`bind`] gives them. The descriptor keeps the result.
-pub fn statistics_expressions<'a>(
-    object: &'a StatisticsObject,
+pub fn statistics_expressions(
+    object: &StatisticsObject,
     table: &Table,
     eval: &EvalContext,
-) -> Result<&'a [(Scalar, Expr)]> {
+) -> Result<Arc<Vec<(Scalar, Expr)>>> {
     let bind_all = || object.expressions.iter().map(|definition| bind(definition, table, None, eval)).collect();
-    object.program.get_or_compute::<Vec<(Scalar, Expr)>>(bind_all).map(Vec::as_slice)
+    object.program.get_or_compute(bind_all)
 }
 
 /// Whether a row's index entry depends on a column.

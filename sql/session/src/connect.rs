@@ -70,6 +70,8 @@ impl Server {
         if !own.has_database_privilege(role.oid, database, Privilege::Connect) {
             return Err(denied("database", &database.name).with_detail("User does not have CONNECT privilege."));
         }
+        let process = self.activity.next_process();
+        let interrupt = Arc::new(Interrupt::of_process(process));
         let mut settings = Settings::default();
         if self.store.is_standby() {
             settings.overwrite("in_hot_standby", "on");
@@ -91,7 +93,8 @@ impl Server {
         // Those of the server, the database, then the role: one that is not valid must not keep anyone out. What the client asks
         // for comes last and wins.
         let kept = self.defaults.iter().chain(&database.settings).chain(&role.settings);
-        let invalid: Vec<_> = kept.filter_map(|(name, value)| set(&mut settings, name, value).err()).collect();
+        let set_all = || kept.filter_map(|(name, value)| set(&mut settings, name, value).err()).collect();
+        let invalid: Vec<_> = base::supervision::supervise(&interrupt, set_all);
         for (name, value) in &request.settings {
             assignment::require_privilege(name, role.superuser)?;
             set(&mut settings, name, value)?;
@@ -100,7 +103,6 @@ impl Server {
         let application_name = settings.show("application_name")?;
 
         let now_us = (self.clock)();
-        let process = self.activity.next_process();
         let activity = Arc::new(SessionActivity {
             process,
             secret: request.secret,
@@ -112,7 +114,7 @@ impl Server {
             server: request.server,
             encryption: request.encryption,
             started_us: now_us,
-            interrupt: Arc::new(Interrupt::of_process(process)),
+            interrupt,
             now: Mutex::new(Now {
                 state: ActivityState::Idle,
                 query: Arc::from(""),

@@ -97,8 +97,9 @@ struct KnownEnvironment {
     changes: u64,
     /// Whether the session had temporary objects.
     has_temporary: bool,
-    /// The catalog that has the role's rights; none if the role was a superuser and no catalog was at hand.
-    rights: Option<Arc<Catalog>>,
+    /// The catalog that has the role's rights; none if the role was a superuser and no catalog was at hand. Only its identity
+    /// counts: an idle session must not keep dropped definitions in memory.
+    rights: Option<std::sync::Weak<Catalog>>,
     /// The version of the committed catalog in which the role is known to be a superuser.
     superuser_at: Option<u64>,
     now: Arc<PlanEnvironment>,
@@ -311,7 +312,7 @@ impl SessionContext {
         known.superuser_at = superuser_at;
         // While the newest catalog has not been read yet, the rights known so far count: planning reads the catalog first.
         let has_same_rights = match (&at_hand, &known.rights) {
-            (Some(now), known) => known.as_ref().is_some_and(|known| Arc::ptr_eq(now, known)),
+            (Some(now), known) => known.as_ref().is_some_and(|known| known.as_ptr() == Arc::as_ptr(now)),
             (None, known) => known.is_some() || was_superuser,
         };
         if !has_same_rights || (known.changes, known.has_temporary) != (changes, has_temporary) {
@@ -328,7 +329,8 @@ impl SessionContext {
             if *known.now != now {
                 known.now = Arc::new(now);
             }
-            (known.changes, known.has_temporary, known.rights) = (changes, has_temporary, rights);
+            (known.changes, known.has_temporary, known.rights) =
+                (changes, has_temporary, rights.as_ref().map(Arc::downgrade));
         }
         known.now.clone()
     }

@@ -69,8 +69,16 @@ impl CopyTo {
                     }
                     writer.row(&row, eval, line)?;
                     writer.convert(line, eval)?;
+                    // A long line is in memory twice at most, and only until it is sent.
+                    let is_long = line.len() >= base::memory::LARGE_BYTES;
+                    if is_long {
+                        row.clear();
+                    }
                     let more = take(line);
                     line.clear();
+                    if is_long {
+                        line.shrink_to_fit();
+                    }
                     if !more {
                         return Ok(None);
                     }

@@ -149,7 +149,7 @@ impl PlanCache {
 
     /// Counts a new plan, which may enter the cache. The shards are trimmed to half of the budget whenever the other half has been made.
     pub fn note_plan(&self, bytes: usize) {
-        let half_bytes = base::memory::max_value_bytes() / 4;
+        let half_bytes = (base::memory::limit_bytes() / 16).min(256 << 20);
         if bytes > 0 && self.made_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > half_bytes {
             self.made_bytes.store(0, Ordering::Relaxed);
             self.shards.iter().for_each(|shard| shard.lock().trim(half_bytes / SHARDS));

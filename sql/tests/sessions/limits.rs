@@ -48,6 +48,12 @@ fn cases() -> Vec<(&'static str, String)> {
         ("digits of a hexadecimal", format!("select 0x{}", "f".repeat(40_960))),
         ("last `date`", "select '58748970-01-01'::date".into()),
         ("last `date`", "select '2942760-01-01'::timestamp".into()),
+        ("nesting in the text of a `tsquery`", "select (repeat('(', 10 << 20) || 'a')::tsquery".into()),
+        ("text of a regular", "select 'a' ~ repeat('a', 2560 << 10)".into()),
+        ("a regular expression with", "select 'a' ~ '((a{255}){255}){40}'".into()),
+        ("a regular expression with", "select 'a' ~ (repeat('(', 2500) || repeat(')', 2500))".into()),
+        ("labels of an `ltree`", "select repeat('a', 10000)::ltree".into()),
+        ("settings stored", format!("alter role postgres set search_path = '{}'", "a".repeat(2560 << 10))),
         ("lexeme", "select repeat('a', 20460)::tsvector".into()),
         (
             "`tsvector`",
@@ -80,4 +86,11 @@ fn statements_beyond_a_limit_get_the_documented_error() {
         }
     }
     assert!(failures.is_empty(), "\n{failures}");
+}
+
+#[test]
+fn a_long_message_is_cut() {
+    let temporary = tempfile::tempdir().expect("a temporary directory");
+    let found = answer(&mut connect(&server(temporary.path())), "select repeat('é', 5 << 20)::int");
+    assert!(found.contains("22P02") && found.contains("é...") && found.len() < (1 << 20) + 100, "{found:.100}");
 }

@@ -59,6 +59,8 @@ pub(crate) struct Account {
     baseline_bytes: AtomicUsize,
     /// The bytes allocated beyond the guarantee since the limit was last examined.
     unexamined_bytes: AtomicUsize,
+    /// The largest allocation of the running statement.
+    largest_bytes: AtomicUsize,
 }
 
 impl Account {
@@ -99,11 +101,22 @@ impl Account {
     #[inline]
     pub fn begin_statement(&self) {
         self.baseline_bytes.store(self.held_bytes(), Relaxed);
+        self.forget_largest();
+    }
+
+    #[inline]
+    pub(super) fn forget_largest(&self) {
+        self.largest_bytes.store(0, Relaxed);
+    }
+
+    pub(super) fn largest_bytes(&self) -> usize {
+        self.largest_bytes.load(Relaxed)
     }
 
     /// Adds whole granules to an open account. True if the limit should be examined.
     pub fn charge(&self, bytes: usize) -> bool {
         TOTAL.fetch_add(bytes >> GRANULE_BITS, Relaxed);
+        self.largest_bytes.fetch_max(bytes, Relaxed);
         self.key().slot().fetch_add((bytes >> GRANULE_BITS) as u64, Relaxed);
         super::is_beyond_guarantee() && self.unexamined_bytes.fetch_add(bytes, Relaxed) + bytes >= LARGE_BYTES
     }

@@ -9,6 +9,7 @@
 //! - An allocation cannot fail. A statement beyond the limit stops at its next poll of the interrupt.
 //! - Code that allocates much in one step asks first, with [`reserve`].
 //! - One value has at most [`max_value_bytes`], which bounds the work and the memory of a step that does not poll.
+//! - A statement with large values stops early enough to leave room for such a step.
 
 mod account;
 mod allocator;
@@ -28,6 +29,8 @@ use crate::supervision;
 pub const LARGE_BYTES: usize = 1 << 20;
 /// The largest value in PostgreSQL (`MaxAllocSize`).
 const LARGEST_VALUE_BYTES: usize = 0x3FFF_FFFF;
+/// A step that does not poll takes up to about this many times the largest allocation before it: a larger result, and its copies.
+const STEP_FACTOR: usize = 4;
 /// The lowest limit. Below it, the fixed costs of the process would leave nothing for statements.
 const LEAST_LIMIT_BYTES: usize = 256 << 20;
 
@@ -36,12 +39,18 @@ static RESIDENT_BYTES: OnceLock<fn() -> Option<u64>> = OnceLock::new();
 /// The sum of all [`Reserved`].
 static RESERVED_BYTES: AtomicUsize = AtomicUsize::new(0);
 static REFUSALS: AtomicU64 = AtomicU64::new(0);
+static SHORTAGES: AtomicU64 = AtomicU64::new(0);
 
 /// Sets the memory of the process, and the function that reads its resident size. Without a call there is no limit.
 pub fn set_limit(limit_bytes: u64, resident_bytes: fn() -> Option<u64>) {
     RESIDENT_BYTES.get_or_init(|| resident_bytes);
     LIMIT_BYTES
         .store(usize::try_from(limit_bytes).unwrap_or(usize::MAX).clamp(LEAST_LIMIT_BYTES, usize::MAX / 2), Relaxed);
+}
+
+/// The memory of the process, as [`set_limit`] has set it.
+pub fn limit_bytes() -> usize {
+    LIMIT_BYTES.load(Relaxed)
 }
 
 /// The estimated bytes that all sessions hold.
@@ -59,10 +68,10 @@ pub fn refusals() -> u64 {
     REFUSALS.load(Relaxed)
 }
 
-/// The most memory of one value: a quarter of the limit, and at most 1 GB.
+/// The most memory of one value: a sixth of the limit, so that it and one copy fit what sessions may always hold; at most 1 GB.
 #[inline]
 pub fn max_value_bytes() -> usize {
-    (LIMIT_BYTES.load(Relaxed) / 4).min(LARGEST_VALUE_BYTES)
+    (LIMIT_BYTES.load(Relaxed) / 6).min(LARGEST_VALUE_BYTES)
 }
 
 /// 54000 if a value of this size is beyond [`max_value_bytes`].
@@ -77,7 +86,11 @@ pub fn check_value_bytes(bytes: usize) -> Result<()> {
 pub fn check_output_row(bytes: usize) -> Result<()> {
     match bytes {
         ..LARGE_BYTES => Ok(()),
-        LARGE_BYTES..=LARGEST_VALUE_BYTES => supervision::poll(),
+        LARGE_BYTES..=LARGEST_VALUE_BYTES => {
+            // Nothing is computed from the row any more.
+            supervision::with_current(|interrupt| interrupt.account.forget_largest());
+            supervision::poll()
+        }
         _ => Err(SqlError::new(
             SqlState::PROGRAM_LIMIT_EXCEEDED,
             format!("result row exceeds the limit of {LARGEST_VALUE_BYTES} bytes"),
@@ -138,10 +151,14 @@ pub(crate) fn is_refused(account: &Account, wanted_bytes: usize, untouched_bytes
     if !is_beyond_guarantee() {
         return false;
     }
+    let resident_bytes = resident_bytes();
+    // A reservation says what the next step takes. An allocation beyond the largest value is a buffer that is not full.
+    let step_bytes = if wanted_bytes > 0 { 0 } else { STEP_FACTOR * account.largest_bytes().min(max_value_bytes()) };
     let usage = Usage {
-        process_bytes: (resident_bytes() + untouched_bytes).max(account::total_bytes()) + RESERVED_BYTES.load(Relaxed),
+        process_bytes: (resident_bytes + untouched_bytes).max(account::total_bytes()) + RESERVED_BYTES.load(Relaxed),
         session_bytes: account.held_bytes() + wanted_bytes,
         statement_bytes: account.statement_bytes() + wanted_bytes,
+        peak_bytes: resident_bytes + step_bytes,
     };
     let is_refused = Limit(LIMIT_BYTES.load(Relaxed)).refuses(usage);
     REFUSALS.fetch_add(is_refused.into(), Relaxed);
@@ -150,8 +167,22 @@ pub(crate) fn is_refused(account: &Account, wanted_bytes: usize, untouched_bytes
 
 /// Whether memory that sessions keep between statements holds the process beyond its limit. No statement that fails can free it.
 pub fn is_hoarded(retained_bytes: usize) -> bool {
-    let limit = Limit(LIMIT_BYTES.load(Relaxed));
-    retained_bytes > limit.guaranteed_bytes() && resident_bytes() > limit.0 + limit.0 / 20
+    retained_bytes > Limit(limit_bytes()).guaranteed_bytes() && is_short()
+}
+
+fn is_short() -> bool {
+    resident_bytes() > limit_bytes() + limit_bytes() / 20
+}
+
+/// Raises [`shortages`] if the process is beyond its limit. To be called about once a second.
+pub fn note_shortage() {
+    SHORTAGES.fetch_add(is_short().into(), Relaxed);
+}
+
+/// A number that rises while the process is beyond its limit. A shared cache without a bound of its own empties itself then.
+#[inline]
+pub fn shortages() -> u64 {
+    SHORTAGES.load(Relaxed)
 }
 
 fn resident_bytes() -> usize {
@@ -176,6 +207,8 @@ struct Usage {
     session_bytes: usize,
     /// The part of `session_bytes` that the running statement has added.
     statement_bytes: usize,
+    /// What may be resident before the statement's next poll.
+    peak_bytes: usize,
 }
 
 impl Limit {
@@ -188,7 +221,7 @@ impl Limit {
     fn refuses(self, usage: Usage) -> bool {
         let Self(limit) = self;
         match usage.process_bytes.saturating_sub(limit) {
-            0 => false,
+            0 => usage.statement_bytes > limit / 4 && usage.peak_bytes > limit + limit / 5,
             excess if excess <= limit / 10 => usage.statement_bytes > limit / 4,
             _ if usage.session_bytes > limit / 4 => true,
             excess if excess <= limit / 5 => usage.statement_bytes > limit / 32,

@@ -53,8 +53,22 @@ fn the_largest_statements_fail_first() {
         (1250, 20, 20, true),
         (1250, 20, 1, false),
     ] {
-        let usage =
-            Usage { process_bytes: process * MIB, session_bytes: session * MIB, statement_bytes: statement * MIB };
-        assert_eq!(Limit(1024 * MIB).refuses(usage), is_refused, "{process} {session} {statement}");
+        assert_eq!(refuses([process, session, statement, 0]), is_refused, "{process} {session} {statement}");
     }
+}
+
+#[test]
+fn a_large_statement_leaves_room_for_its_next_step() {
+    assert!(refuses([800, 500, 500, 500]));
+    assert!(!refuses([800, 500, 500, 400]) && !refuses([800, 500, 200, 500]));
+}
+
+fn refuses(mib: [usize; 4]) -> bool {
+    let [process_bytes, session_bytes, statement_bytes, step_bytes] = mib.map(|mib| mib * MIB);
+    Limit(1024 * MIB).refuses(Usage {
+        process_bytes,
+        session_bytes,
+        statement_bytes,
+        peak_bytes: process_bytes + step_bytes,
+    })
 }

@@ -65,12 +65,17 @@ impl CopyOut {
             }
             let mut value = std::mem::take(&mut self.scratch);
             value.clear();
-            text::format(datum, self.types[position], eval, &mut value)?;
+            let shown = match text::long_text(datum) {
+                Some(text) => text,
+                None => text::format(datum, self.types[position], eval, &mut value).map(|()| &*value)?,
+            };
+            // With room for some escapes, so that a long line is not doubled.
+            out.reserve(shown.len() + shown.len() / 16 + 1);
             match self.options.format {
-                CopyFormat::Csv => self.write_csv(&value, self.force_quote[position], out),
-                _ => self.write_text(&value, out),
+                CopyFormat::Csv => self.write_csv(shown, self.force_quote[position], out),
+                _ => self.write_text(shown, out),
             }
-            self.scratch = value;
+            self.scratch = Some(value).filter(|value| value.len() < base::memory::LARGE_BYTES).unwrap_or_default();
             base::memory::check_output_row(out.len() - start)?;
         }
         out.push(b'\n');

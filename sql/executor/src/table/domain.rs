@@ -9,7 +9,7 @@ use crate::planner::stored::detached_context;
 use crate::types::{DataType, Datum, custom};
 
 /// The conditions of a domain, compiled on first use.
-fn program<'a>(domain: &'a Domain, eval: &EvalContext) -> Result<&'a RowProgram> {
+fn program(domain: &Domain, eval: &EvalContext) -> Result<std::sync::Arc<RowProgram>> {
     domain.program.get_or_compute(|| {
         let columns = [("value".to_owned(), domain.data_type)];
         let columns = ScalarColumns { relation: "", columns: &columns };

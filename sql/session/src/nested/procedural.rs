@@ -26,13 +26,20 @@ const MAX_INSTANCES: usize = 16;
 /// the checks of a domain that one role has put there must not run for another.
 type KeptInstance = (Arc<PlanEnvironment>, Arc<Instance>);
 
-/// The instances that a session has called, by routine and result type.
+/// The instances that a session has called, by routine and result type. They hold programs that other sessions have compiled, so they
+/// are dropped with those when memory is short.
 #[derive(Default)]
-pub(crate) struct Instances(Mutex<HashMap<(Oid, DataType), Vec<KeptInstance>>>);
+pub(crate) struct Instances(catalog::Derived);
+
+type InstanceMap = Mutex<HashMap<(Oid, DataType), Vec<KeptInstance>>>;
 
 impl Instances {
+    fn map(&self) -> Result<Arc<InstanceMap>> {
+        self.0.get_or_compute(|| Ok(Mutex::default()))
+    }
+
     pub fn clear(&self) {
-        self.0.lock().clear();
+        self.0.clear();
     }
 }
 
@@ -41,7 +48,7 @@ fn is_trigger(function: &Function) -> bool {
 }
 
 /// The parsed body of this version of a routine.
-fn program_of(function: &Function) -> Result<&Arc<Program>> {
+fn program_of(function: &Function) -> Result<Arc<Program>> {
     function.compiled.get_or_compute(|| {
         if is_trigger(function) && !function.parameters.is_empty() {
             let hint = "The arguments of the trigger can be accessed through TG_NARGS and TG_ARGV instead.";
@@ -61,7 +68,7 @@ fn program_of(function: &Function) -> Result<&Arc<Program>> {
         };
         let (name, parameters) = (function.name.clone(), function.parameters.iter().map(parameter).collect());
         let declaration = Declaration { name, kind, parameters, result, returns_set: function.returns_set };
-        Program::parse(&function.source, declaration).map(Arc::new)
+        Program::parse(&function.source, declaration)
     })
 }
 
@@ -91,7 +98,7 @@ impl Nested<'_> {
     fn new_instance(&self, function: &Function, types: Types) -> Result<Instance> {
         let signature = self.catalog()?.function_signature(function.oid, &self.search_path());
         let signature = signature.unwrap_or_else(|| function.name.clone());
-        Instance::new(program_of(function)?.clone(), signature, function.oid, types, self)
+        Instance::new(program_of(function)?, signature, function.oid, types, self)
     }
 
     /// The session's instance of a routine for these types.
@@ -103,11 +110,11 @@ impl Nested<'_> {
         collation: Option<catalog::Oid>,
     ) -> Result<Arc<Instance>> {
         let (program, key, instances) =
-            (program_of(function)?, (function.oid, result), &self.runner.context.instances.0);
+            (program_of(function)?, (function.oid, result), self.runner.context.instances.map()?);
         let environment = self.runner.context.environment();
         let is_wanted = |(made_in, known): &&KeptInstance| {
             (Arc::ptr_eq(made_in, &environment) || made_in.search_path == environment.search_path)
-                && known.is_for(program, parameters, result, collation)
+                && known.is_for(&program, parameters, result, collation)
         };
         let known = instances.lock().get(&key).and_then(|known| Some(known.iter().find(is_wanted)?.1.clone()));
         if let Some(known) = known
@@ -122,7 +129,7 @@ impl Nested<'_> {
             instances.clear();
         }
         let known = instances.entry(key).or_default();
-        known.retain(|known| known.1.is_of(program) && !is_wanted(&known));
+        known.retain(|known| known.1.is_of(&program) && !is_wanted(&known));
         known.truncate(MAX_INSTANCES - 1);
         known.insert(0, (Arc::clone(&environment), instance.clone()));
         Ok(instance)

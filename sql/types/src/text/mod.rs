@@ -182,6 +182,15 @@ fn parse_uuid(text: &str) -> Result<[u8; 16]> {
     if digits == 32 && !after_hyphen { Ok(uuid) } else { Err(invalid()) }
 }
 
+/// The text of a long value that [`format()`] would only copy.
+#[inline]
+pub fn long_text(value: &Datum) -> Option<&str> {
+    let (Datum::Text(text) | Datum::Bpchar(text) | Datum::Citext(text) | Datum::Json(text)) = value else {
+        return None;
+    };
+    (text.len() >= base::memory::LARGE_BYTES).then_some(&**text)
+}
+
 /// Appends a value as the type's output function prints it. NULL appends nothing. 54000 where the text of nested rows or
 /// arrays is too long.
 pub fn format(value: &Datum, data_type: DataType, context: &EvalContext, out: &mut String) -> Result<()> {
