@@ -34,7 +34,8 @@ pub async fn publish(source: Arc<dyn StatusSource>) {
         };
         let labels = name.map(|name| (assignment.branch, name));
         if labels != shown {
-            for (labels, value) in [(&labels, 1.0), (&shown, 0.0)] {
+            // NaN ends a series.
+            for (labels, value) in [(&labels, 1.0), (&shown, f64::NAN)] {
                 if let Some((branch, role)) = labels {
                     metrics::gauge!("alluvium_compute_role", "branch" => branch.clone(), "role" => *role).set(value);
                 }
@@ -42,6 +43,7 @@ pub async fn publish(source: Arc<dyn StatusSource>) {
             shown = labels;
         }
         metrics::gauge!("alluvium_session_memory_bytes").set(sql::memory::session_bytes() as f64);
+        metrics::gauge!("alluvium_catalog_memory_bytes").set(sql::catalog::catalog_bytes() as f64);
         metrics::counter!("alluvium_memory_refusals_total").absolute(sql::memory::refusals());
         // A disk that hangs must not hold a worker of the runtime.
         let _ = tokio::task::spawn_blocking(publish_disk).await;

@@ -7,10 +7,10 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use metrics_exporter_prometheus::PrometheusHandle;
 
 use crate::admin::{Access, ErrorBody, Scope, decoded};
 use crate::balancer;
+use crate::metrics::Metrics;
 use crate::status::{Assignment, ClusterStatus, Role, StatusSource};
 
 /// The branch that a role route selects when its query names neither a branch nor an instance.
@@ -19,12 +19,12 @@ const DEFAULT_BRANCH: &str = "main";
 #[derive(Clone)]
 struct Shared {
     source: Arc<dyn StatusSource>,
-    metrics: PrometheusHandle,
+    metrics: Metrics,
     access: Access,
 }
 
 /// All routes. `/v1/status` shows only the version and the health to a request that lacks the scope `read`.
-pub fn router(source: Arc<dyn StatusSource>, metrics_handle: PrometheusHandle, access: Access) -> Router {
+pub fn router(source: Arc<dyn StatusSource>, metrics_handle: Metrics, access: Access) -> Router {
     Router::new()
         .route("/healthz", get(healthz))
         .route("/primary", get(|state, uri, headers| role(state, uri, headers, &[Role::Primary, Role::Suspended])))

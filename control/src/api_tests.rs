@@ -57,7 +57,7 @@ async fn ask(state: ClusterStatus, path: &str) -> (StatusCode, String) {
 }
 
 async fn ask_with(state: ClusterStatus, path: &str, access: Access) -> (StatusCode, String) {
-    let handle = PrometheusBuilder::new().build_recorder().handle();
+    let handle = crate::metrics::Metrics::of(PrometheusBuilder::new().build_recorder().handle());
     let request = Request::get(path).body(Body::empty()).expect("a request without a body is valid");
     let answer = router(Arc::new(Fixed(state)), handle, access).oneshot(request).await.expect("the router never fails");
     let status = answer.status();

@@ -1,11 +1,61 @@
 //! The process's metrics: one recorder, rendered for Prometheus.
 
+mod branch_gauges;
+
+use std::sync::Arc;
 use std::time::Duration;
 
-use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
+use branch_gauges::BranchGauges;
+use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit};
+use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle, PrometheusRecorder};
 
 /// Renders what the recorder has gathered.
-pub type Metrics = PrometheusHandle;
+#[derive(Clone, Debug)]
+pub struct Metrics {
+    prometheus: PrometheusHandle,
+    of_branches: Arc<BranchGauges>,
+}
+
+impl Metrics {
+    pub(crate) fn of(prometheus: PrometheusHandle) -> Metrics {
+        Metrics { prometheus, of_branches: Arc::default() }
+    }
+
+    /// All series, in Prometheus' text format.
+    pub fn render(&self) -> String {
+        let mut text = self.prometheus.render();
+        self.of_branches.render(&mut text);
+        text
+    }
+}
+
+struct ProcessRecorder(PrometheusRecorder, Arc<BranchGauges>);
+
+impl Recorder for ProcessRecorder {
+    fn describe_counter(&self, name: KeyName, unit: Option<Unit>, description: SharedString) {
+        self.0.describe_counter(name, unit, description);
+    }
+
+    fn describe_gauge(&self, name: KeyName, unit: Option<Unit>, description: SharedString) {
+        self.0.describe_gauge(name, unit, description);
+    }
+
+    fn describe_histogram(&self, name: KeyName, unit: Option<Unit>, description: SharedString) {
+        self.0.describe_histogram(name, unit, description);
+    }
+
+    fn register_counter(&self, key: &Key, metadata: &Metadata<'_>) -> Counter {
+        self.0.register_counter(key, metadata)
+    }
+
+    fn register_gauge(&self, key: &Key, metadata: &Metadata<'_>) -> Gauge {
+        self.1.register(key).unwrap_or_else(|| self.0.register_gauge(key, metadata))
+    }
+
+    fn register_histogram(&self, key: &Key, metadata: &Metadata<'_>) -> Histogram {
+        self.0.register_histogram(key, metadata)
+    }
+}
 
 /// Upper bounds of latency buckets, in seconds: from a memory access of some length to a request that is lost.
 const LATENCY_SECONDS: [f64; 16] =
@@ -35,7 +85,11 @@ pub fn install() -> Result<Metrics, String> {
     for suffix in COUNTING {
         builder = builder.set_buckets_for_metric(Matcher::Suffix(suffix.to_owned()), &COUNTS).map_err(failed)?;
     }
-    builder.install_recorder().map_err(failed)
+    let prometheus = builder.build_recorder();
+    let metrics = Metrics::of(prometheus.handle());
+    let recorder = ProcessRecorder(prometheus, metrics.of_branches.clone());
+    metrics::set_global_recorder(recorder).map_err(|error| format!("cannot install the metrics recorder: {error}"))?;
+    Ok(metrics)
 }
 
 /// Folds what histograms gather, for as long as the process runs; without it their memory grows until metrics are read.
@@ -43,6 +97,7 @@ pub async fn keep_up(metrics: Metrics) {
     let mut interval = tokio::time::interval(UPKEEP);
     loop {
         interval.tick().await;
-        metrics.run_upkeep();
+        metrics.prometheus.run_upkeep();
+        metrics.of_branches.prune();
     }
 }
