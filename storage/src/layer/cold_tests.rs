@@ -109,3 +109,59 @@ async fn long_histories_are_read_together() {
     let cold = Cold::new(8, 100).await;
     assert_eq!(cold.read(&cold.reader(), &[(0..8).collect()]).await.0, 3);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_index_that_is_not_in_memory_costs_no_request() {
+    let (cold, directory) = (Cold::new(PAGES, 1).await, tempfile::tempdir().expect("directory"));
+    // No memory for indexes, and disk for a sixth of the layer.
+    let open = |limit| {
+        let disk = DiskCache::open(directory.path(), limit).expect("opens");
+        LayerReader::new(cold.store.clone(), LayerCache::new(0, 0)).with_disk_cache(disk)
+    };
+    assert_eq!(open(1 << 20).keep_index(&cold.layer).await, Ok(false));
+    let reader = open(2 << 20);
+    assert_eq!(reader.keep_index(&cold.layer).await, Ok(true));
+    cold.read(&reader, &[(0..PAGES).collect()]).await;
+    // Pieces have not displaced it, and it outlives the process.
+    let files = || std::fs::read_dir(directory.path()).expect("listed").map(|file| file.expect("a file").path());
+    let drop_pieces = || {
+        let pieces = files().filter(|path| path.extension().is_some_and(|suffix| suffix == "piece"));
+        pieces.for_each(|path| std::fs::remove_file(path).expect("removed"));
+    };
+    drop(reader);
+    drop_pieces();
+    assert_eq!(cold.read(&open(2 << 20), &[vec![0]]).await, (1, 1));
+
+    drop_pieces();
+    let index = files().next().expect("the index");
+    let mut bytes = std::fs::read(&index).expect("read");
+    bytes[9] ^= 1;
+    std::fs::write(index, bytes).expect("written");
+    assert_eq!(cold.read(&open(2 << 20), &[vec![0]]).await.0, 2);
+    drop_pieces();
+    assert_eq!(cold.read(&open(2 << 20), &[vec![0]]).await, (1, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_layer_is_copied_to_local_disk_as_it_is_written() {
+    let (mut cold, directory) = (Cold::new(1, 1).await, tempfile::tempdir().expect("directory"));
+    let disk = DiskCache::open(directory.path(), 1 << 30).expect("opens");
+    let files = || std::fs::read_dir(directory.path()).expect("listed").count();
+    for (sequence, is_finished) in [(1, false), (2, true)] {
+        let identity =
+            LayerIdentity { branch: BranchId(1), kind: LayerKind::Delta, start_lsn: Lsn(0), end_lsn: Lsn(1) };
+        let pages = PageNo(0)..=PageNo(u64::MAX);
+        let settings = RunSettings { shard: ShardId(0), identity, level: 1, pages, layer_target_bytes: u64::MAX };
+        let writer = RunWriter::new(&cold.store, settings, || LayerName { generation: Generation(1), sequence });
+        let mut writer = writer.with_disk_cache(Some(disk.clone()));
+        assert_eq!(files(), 0, "an upload that was given up has left pieces");
+        for page in 0..100 {
+            writer.push(PageNo(page), Lsn(1), &content(page, 1)).await.expect("memory takes it");
+        }
+        assert_eq!(files(), 3);
+        if is_finished {
+            cold.layer = writer.finish().await.expect("memory takes it").remove(0);
+        }
+    }
+    assert_eq!(cold.read(&cold.reader().with_disk_cache(disk), &[(0..100).collect()]).await, (0, 0));
+}

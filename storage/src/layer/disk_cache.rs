@@ -2,6 +2,9 @@
 //!
 //! Nothing but speed depends on this: the directory may be deleted at any time, also while it is used, and what fails
 //! its checksum is fetched anew. A piece is a file of its own: the bytes and their CRC32, bound to the piece's name.
+//!
+//! The index of a layer is a file of the same form. Indexes have a share of the space that pieces cannot take, so a read whose index is
+//! not in memory still costs one request to the object store.
 
 use std::collections::HashSet;
 use std::fs::File;
@@ -31,6 +34,9 @@ const GROUPS_AT_ONCE: usize = 4;
 const PIECES_AT_ONCE: usize = 128;
 const CRC_BYTES: usize = 4;
 const SUFFIX: &str = "piece";
+const INDEX_SUFFIX: &str = "index";
+/// Indexes get one part in this many of the space. They take about 1.3 GB for a terabyte of pages.
+const INDEX_SHARE: u64 = 16;
 
 /// A bounded cache in a directory of its own. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -38,6 +44,8 @@ pub struct DiskCache {
     directory: Arc<PathBuf>,
     /// File name to length. An entry that goes takes its file along.
     pieces: Cache<Arc<str>, u32>,
+    /// The same for indexes.
+    indexes: Cache<Arc<str>, u32>,
     /// Damage that was found and mended.
     repairs: Arc<AtomicU64>,
     /// The pieces that are being read, by name.
@@ -57,6 +65,10 @@ enum Piece {
 
 fn piece_name(key: &str, number: u64) -> String {
     format!("{}.{number:x}.{SUFFIX}", object_name(key))
+}
+
+fn index_name(key: &str) -> String {
+    format!("{}.{INDEX_SUFFIX}", object_name(key))
 }
 
 /// What the names of an object's pieces begin with. Keys consist of digits, letters, dashes and slashes.
@@ -110,28 +122,40 @@ fn start_writeback(file: &File) {
 #[cfg(not(target_os = "linux"))]
 fn start_writeback(_: &File) {}
 
+/// The names and lengths of files, below a limit of bytes. An entry that is evicted takes its file along.
+fn files_in(directory: &Arc<PathBuf>, limit_bytes: u64) -> Cache<Arc<str>, u32> {
+    let directory = directory.clone();
+    Cache::builder()
+        .max_capacity(limit_bytes)
+        .weigher(|_, bytes: &u32| *bytes)
+        .eviction_listener(move |name: Arc<Arc<str>>, _, cause| {
+            if cause.was_evicted() {
+                // Gone already, or the directory is: as wanted.
+                let _ = std::fs::remove_file(directory.join(&**name));
+            }
+        })
+        .build()
+}
+
+fn has_room(files: &Cache<Arc<str>, u32>, more_bytes: u64) -> bool {
+    files.run_pending_tasks();
+    files.policy().max_capacity().is_none_or(|limit| files.weighted_size() + more_bytes <= limit)
+}
+
 impl DiskCache {
     /// Uses a directory, and what an earlier run left in it, below a limit of bytes.
     pub fn open(directory: &Path, limit_bytes: u64) -> std::io::Result<DiskCache> {
         std::fs::create_dir_all(directory)?;
         let (directory, repairs) = (Arc::new(directory.to_owned()), Arc::default());
-        let evicted_from = directory.clone();
-        let pieces: Cache<Arc<str>, u32> = Cache::builder()
-            .max_capacity(limit_bytes)
-            .weigher(|_, bytes: &u32| *bytes)
-            .eviction_listener(move |name: Arc<Arc<str>>, _, cause| {
-                if cause.was_evicted() {
-                    // Gone already, or the directory is: as wanted.
-                    let _ = std::fs::remove_file(evicted_from.join(&**name));
-                }
-            })
-            .build();
+        let index_bytes = limit_bytes / INDEX_SHARE;
+        let (pieces, indexes) = (files_in(&directory, limit_bytes - index_bytes), files_in(&directory, index_bytes));
         for file in std::fs::read_dir(&*directory)? {
             let file = file?;
             match file.file_name().to_str() {
-                Some(name) if name.ends_with(SUFFIX) => {
+                Some(name) if name.ends_with(SUFFIX) || name.ends_with(INDEX_SUFFIX) => {
                     let bytes = u32::try_from(file.metadata()?.len()).unwrap_or(u32::MAX);
-                    pieces.insert(Arc::from(name), bytes);
+                    let files = if name.ends_with(SUFFIX) { &pieces } else { &indexes };
+                    files.insert(Arc::from(name), bytes);
                 }
                 Some(name) if name.ends_with(".staged") => std::fs::remove_file(file.path())?,
                 // Not ours.
@@ -139,7 +163,7 @@ impl DiskCache {
             }
         }
         let requests = Arc::new(Semaphore::new(PIECES_AT_ONCE));
-        Ok(DiskCache { directory, pieces, repairs, reads: Arc::default(), requests })
+        Ok(DiskCache { directory, pieces, indexes, repairs, reads: Arc::default(), requests })
     }
 
     /// How often damage was found here, and mended from the object store.
@@ -168,6 +192,39 @@ impl DiskCache {
             self.pieces.invalidate(&**piece);
             let _ = std::fs::remove_file(self.directory.join(&**piece));
         }
+        for index in names.iter().map(|name| index_name(name)) {
+            if self.indexes.remove(index.as_str()).is_some() {
+                let _ = std::fs::remove_file(self.directory.join(index));
+            }
+        }
+    }
+
+    /// What [`DiskCache::keep_index`] was given for an object, if it is here and sound.
+    pub(super) async fn index(&self, key: &str) -> Option<Bytes> {
+        let (directory, name) = (self.directory.clone(), index_name(key));
+        let (bytes, wanted) = ((self.indexes.get(name.as_str())? as usize).saturating_sub(CRC_BYTES), name.clone());
+        match blocking(move || read_piece(&directory, &wanted, bytes)).await? {
+            Piece::Sound(found) => return Some(found),
+            Piece::Damaged => self.count_repair(),
+            Piece::Missing => {}
+        }
+        self.indexes.invalidate(name.as_str());
+        None
+    }
+
+    /// Whether an object's index is here.
+    pub(super) fn has_index(&self, key: &str) -> bool {
+        self.indexes.contains_key(index_name(key).as_str())
+    }
+
+    /// Whether an index of this size would evict no other.
+    pub(super) fn has_room_for_index(&self, bytes: u64) -> bool {
+        has_room(&self.indexes, bytes)
+    }
+
+    /// Stores the encoded index of an object. False: the disk does not take it.
+    pub(super) async fn keep_index(&self, key: &str, content: Bytes) -> bool {
+        self.keep_file(&self.indexes, Arc::from(index_name(key)), content).await
     }
 
     /// Copies the first `prefix_bytes` of an immutable object, so that they can be read while the store is away. False: there is no
@@ -185,9 +242,7 @@ impl DiskCache {
         if missing.is_empty() {
             return Ok(true);
         }
-        self.pieces.run_pending_tasks();
-        let more_bytes = missing.len() as u64 * PIECE_BYTES;
-        if self.pieces.policy().max_capacity().is_some_and(|limit| self.pieces.weighted_size() + more_bytes > limit) {
+        if !has_room(&self.pieces, missing.len() as u64 * PIECE_BYTES) {
             return Ok(false);
         }
         let groups = missing.chunk_by(|one, next| one + 1 == *next && next % PIECES_TOGETHER != 0);
@@ -214,7 +269,7 @@ impl DiskCache {
         for (number, piece) in numbers.iter().zip(0..) {
             let from = piece * PIECE_BYTES as usize;
             let content = fetched.slice(from..(from + PIECE_BYTES as usize).min(fetched.len()));
-            if !self.keep_piece(Arc::from(piece_name(key, *number)), content).await {
+            if !self.keep_file(&self.pieces, Arc::from(piece_name(key, *number)), content).await {
                 return Ok(false);
             }
         }
@@ -222,11 +277,11 @@ impl DiskCache {
     }
 
     /// A full or missing disk only means that the piece is fetched again. False: it is not kept.
-    async fn keep_piece(&self, name: Arc<str>, content: Bytes) -> bool {
+    async fn keep_file(&self, files: &Cache<Arc<str>, u32>, name: Arc<str>, content: Bytes) -> bool {
         let (directory, wanted, bytes) = (self.directory.clone(), name.clone(), content.len() + CRC_BYTES);
         let is_written = blocking(move || write_piece(&directory, &wanted, &content).ok()).await.flatten().is_some();
         if is_written {
-            self.pieces.insert(name, u32::try_from(bytes).expect("a piece is small"));
+            files.insert(name, u32::try_from(bytes).expect("a piece is small"));
         }
         is_written
     }
@@ -306,7 +361,59 @@ impl DiskCache {
         if damaged {
             self.count_repair();
         }
-        self.keep_piece(name, fetched.clone()).await;
+        self.keep_file(&self.pieces, name, fetched.clone()).await;
         Ok(fetched)
+    }
+}
+
+/// The copy of an object that is being uploaded, so that it need not be read back. It ends where there is no room. Dropping it
+/// before [`WriteThrough::finish`] removes it.
+pub(super) struct WriteThrough {
+    disk: DiskCache,
+    key: String,
+    /// The bytes after the last piece.
+    pub pending: BytesMut,
+    pieces: u64,
+    has_ended: bool,
+}
+
+impl WriteThrough {
+    pub fn new(disk: &DiskCache, key: &str) -> WriteThrough {
+        WriteThrough { disk: disk.clone(), key: key.to_owned(), pending: BytesMut::new(), pieces: 0, has_ended: false }
+    }
+
+    /// Writes the whole pieces among the pending bytes.
+    pub async fn write_pieces(&mut self) {
+        while self.pending.len() >= PIECE_BYTES as usize {
+            let piece = self.pending.split_to(PIECE_BYTES as usize);
+            self.write(piece.freeze()).await;
+        }
+    }
+
+    async fn write(&mut self, piece: Bytes) {
+        let (disk, name) = (&self.disk, Arc::from(piece_name(&self.key, self.pieces)));
+        if !self.has_ended {
+            self.pieces += 1;
+            self.has_ended = !has_room(&disk.pieces, PIECE_BYTES) || !disk.keep_file(&disk.pieces, name, piece).await;
+        }
+    }
+
+    /// The object exists, and has ended with the pending bytes.
+    pub async fn finish(mut self) {
+        self.write_pieces().await;
+        let last = self.pending.split().freeze();
+        if !last.is_empty() {
+            self.write(last).await;
+        }
+        self.pieces = 0;
+    }
+}
+
+impl Drop for WriteThrough {
+    fn drop(&mut self) {
+        for name in (0..self.pieces).map(|number| piece_name(&self.key, number)) {
+            self.disk.pieces.invalidate(name.as_str());
+            let _ = std::fs::remove_file(self.disk.directory.join(name));
+        }
     }
 }

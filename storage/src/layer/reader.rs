@@ -14,6 +14,8 @@ use crate::{Lsn, PageNo};
 
 /// Neighbouring blocks are fetched with one request, up to this many bytes.
 const FETCH_BYTES: u64 = 1 << 20;
+/// The least that is read from the end of a layer to find its index.
+const TAIL_BYTES: u64 = 64 << 10;
 /// Most bytes between two blocks that are read in vain to save a request.
 const GAP_BYTES: u64 = 64 << 10;
 /// Requests that one read of a layer has under way.
@@ -152,11 +154,41 @@ impl LayerReader {
     pub(super) async fn stored_index(&self, layer: &LayerDescriptor) -> Result<Arc<LayerIndex>, LayerError> {
         match self.cache.index(layer.id()) {
             Some(index) => Ok(index),
-            None => self.cache.index_reads.run(layer.id(), self.fetch_index(layer)).await,
+            None => self.cache.index_reads.run(layer.id(), self.load_index(layer)).await,
         }
     }
 
-    async fn fetch_index(&self, layer: &LayerDescriptor) -> Result<Arc<LayerIndex>, LayerError> {
+    /// Brings an index into memory, from local disk or else from the object store.
+    async fn load_index(&self, layer: &LayerDescriptor) -> Result<Arc<LayerIndex>, LayerError> {
+        let local = if let Some(disk) = &self.disk { disk.index(&layer.key()).await } else { None };
+        let index = match local.map(|tail| format::decode_tail(layer, &tail)) {
+            Some(Ok(Tail::Index(index, _))) => index,
+            _ => {
+                // One request suffices for most: the index lies before the footer.
+                let index = self.fetch_index(layer, (layer.size_bytes / 128).clamp(TAIL_BYTES, 2 << 20)).await?;
+                if let Some(disk) = &self.disk {
+                    disk.keep_index(&layer.key(), format::encode_tail(layer, &index).into()).await;
+                }
+                index
+            }
+        };
+        let index = Arc::new(index);
+        self.cache.keep_index(layer.id(), index.clone());
+        Ok(index)
+    }
+
+    /// Copies a layer's index to local disk, past the caches of pieces and in memory. False: there is no room for it.
+    pub async fn keep_index(&self, layer: &LayerDescriptor) -> Result<bool, LayerError> {
+        let Some(disk) = self.disk.as_ref().filter(|disk| !disk.has_index(&layer.key())) else { return Ok(true) };
+        if !disk.has_room_for_index(layer.size_bytes / 512 + TAIL_BYTES) {
+            return Ok(false);
+        }
+        let index = LayerReader { disk: None, ..self.clone() }.fetch_index(layer, TAIL_BYTES).await?;
+        Ok(disk.keep_index(&layer.key(), format::encode_tail(layer, &index).into()).await)
+    }
+
+    /// Reads the last `guess_bytes` of a layer, and more if its index is longer.
+    async fn fetch_index(&self, layer: &LayerDescriptor, guess_bytes: u64) -> Result<LayerIndex, LayerError> {
         let least = (format::HEAD_BYTES + format::FOOTER_BYTES) as u64;
         if layer.size_bytes < least {
             return Err(self.damaged(layer, &format!("a layer of {} bytes", layer.size_bytes)));
@@ -166,15 +198,12 @@ impl LayerReader {
             (Ok(Tail::Index(_, true)), None) => Err(self.damaged(layer, "its index or footer fails its checksum")),
             (tail, _) => tail,
         };
-        // One request suffices for most: the index lies before the footer.
-        let mut from = layer.size_bytes.saturating_sub((layer.size_bytes / 128).clamp(64 << 10, 2 << 20));
+        let mut from = layer.size_bytes.saturating_sub(guess_bytes);
         loop {
             match self.fetch_decoded(layer, from..layer.size_bytes, decode).await? {
                 Tail::BeginsAt(earlier) => from = earlier,
                 Tail::Index(index, has_damaged_copy) => {
                     self.recovery.iter().filter(|_| has_damaged_copy).for_each(|recovery| recovery.suspect(layer));
-                    let index = Arc::new(index);
-                    self.cache.keep_index(layer.id(), index.clone());
                     return Ok(index);
                 }
             }

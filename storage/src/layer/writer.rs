@@ -4,6 +4,7 @@ use std::ops::RangeInclusive;
 
 use lz4_flex::block::CompressTable;
 
+use super::disk_cache::{DiskCache, WriteThrough};
 use super::format::{self, BlockBuilder, BlockHandle, LayerIdentity, LayerIndex};
 use super::{Hole, LayerDescriptor, LayerError, LayerKind, LayerName, PageEntries, layer_key, shard_prefix};
 use crate::object::{ObjectStore, Upload};
@@ -28,13 +29,22 @@ pub struct RunSettings {
 struct OpenLayer {
     name: LayerName,
     upload: Upload,
+    local: Option<WriteThrough>,
     blocks: Vec<BlockHandle>,
     entries: u64,
+}
+
+impl OpenLayer {
+    async fn write(&mut self, bytes: &[u8]) -> Result<(), LayerError> {
+        self.local.iter_mut().for_each(|local| local.pending.extend_from_slice(bytes));
+        Ok(self.upload.write(bytes).await?)
+    }
 }
 
 /// Takes entries in order, makes layers of them.
 pub struct RunWriter<N> {
     store: ObjectStore,
+    disk: Option<DiskCache>,
     settings: RunSettings,
     next_name: N,
     open: Option<OpenLayer>,
@@ -54,6 +64,7 @@ impl<N: FnMut() -> LayerName> RunWriter<N> {
     pub fn new(store: &ObjectStore, settings: RunSettings, next_name: N) -> RunWriter<N> {
         RunWriter {
             store: store.clone(),
+            disk: None,
             uncovered: *settings.pages.start(),
             block: BlockBuilder::new(settings.identity.start_lsn),
             table: CompressTable::default(),
@@ -65,6 +76,12 @@ impl<N: FnMut() -> LayerName> RunWriter<N> {
             holes: Vec::new(),
             finished: Vec::new(),
         }
+    }
+
+    /// The same writer, which also puts its layers into a cache on local disk, as far as there is room.
+    #[must_use]
+    pub fn with_disk_cache(self, disk: Option<DiskCache>) -> RunWriter<N> {
+        RunWriter { disk, ..self }
     }
 
     fn check_order(&self, page: PageNo, lsn: Lsn) {
@@ -131,14 +148,15 @@ impl<N: FnMut() -> LayerName> RunWriter<N> {
 
     async fn begin_layer(&mut self, page: PageNo) -> Result<(), LayerError> {
         let name = (self.next_name)();
-        let mut upload =
-            self.store.upload(&layer_key(&shard_prefix(self.settings.identity.branch, self.settings.shard), name));
-        upload.write(&format::head(format::VERSION, self.settings.identity.kind)).await?;
+        let key = layer_key(&shard_prefix(self.settings.identity.branch, self.settings.shard), name);
+        let (upload, local) = (self.store.upload(&key), self.disk.as_ref().map(|disk| WriteThrough::new(disk, &key)));
+        let mut open = OpenLayer { name, upload, local, blocks: Vec::new(), entries: 0 };
+        open.write(&format::head(format::VERSION, self.settings.identity.kind)).await?;
         self.layer_first = match self.settings.identity.kind {
             LayerKind::Delta | LayerKind::Times => page,
             LayerKind::Image => self.uncovered,
         };
-        self.open = Some(OpenLayer { name, upload, blocks: Vec::new(), entries: 0 });
+        self.open = Some(open);
         Ok(())
     }
 
@@ -152,8 +170,15 @@ impl<N: FnMut() -> LayerName> RunWriter<N> {
         let offset = open.upload.written_bytes();
         let longest = format::longest_block(self.block.raw().len());
         let (identity, block, table) = (&self.settings.identity, &self.block, &mut self.table);
-        let encode = |place: &mut [u8]| format::encode_block(identity, number, block, table, place);
+        let encode = |place: &mut [u8]| {
+            let length = format::encode_block(identity, number, block, table, place);
+            open.local.iter_mut().for_each(|local| local.pending.extend_from_slice(&place[..length]));
+            length
+        };
         open.upload.write_with(longest, encode).await?;
+        if let Some(local) = &mut open.local {
+            local.write_pieces().await;
+        }
         let stored_bytes = u32::try_from(open.upload.written_bytes() - offset).expect("blocks are limited in length");
         open.blocks.push(BlockHandle { first_page, last_page, offset, stored_bytes });
         self.block.clear();
@@ -179,11 +204,14 @@ impl<N: FnMut() -> LayerName> RunWriter<N> {
             size_bytes: 0,
             entries: open.entries,
         };
-        let index = LayerIndex { version: format::VERSION, blocks: open.blocks, holes };
-        open.upload.write(&format::encode_tail(&layer, &index)).await?;
+        let index = LayerIndex { version: format::VERSION, blocks: std::mem::take(&mut open.blocks), holes };
+        open.write(&format::encode_tail(&layer, &index)).await?;
         self.finished.push(LayerDescriptor { size_bytes: open.upload.written_bytes(), ..layer });
         self.uncovered = PageNo(range_end.0.saturating_add(1));
         open.upload.finish().await?;
+        if let Some(local) = open.local {
+            local.finish().await;
+        }
         Ok(())
     }
 

@@ -160,9 +160,17 @@ impl ObjectStore {
     async fn get_own_range(&self, key: &str, range: Range<u64>) -> Result<Bytes, ObjectError> {
         let path = self.path(key)?;
         let wanted = range.end.saturating_sub(range.start);
+        let trials = std::sync::atomic::AtomicU32::new(0);
         let bytes = self
             .retry
             .run(|| async {
+                // Stores answer a range beyond the end as they do an outage. Repeating that would only delay the repair.
+                if trials.fetch_add(1, std::sync::atomic::Ordering::Relaxed) == 1
+                    && self.is_shorter_than(key, range.end).await
+                {
+                    let reason = format!("it ends before byte {}", range.end);
+                    return Err(ObjectError::Permanent { key: key.to_owned(), reason });
+                }
                 let options = GetOptions { range: Some(GetRange::Bounded(range.clone())), ..Default::default() };
                 let found = self.inner.get_opts(&path, options).await.map_err(|e| ObjectError::from_get(key, e))?;
                 found.bytes().await.map_err(|e| ObjectError::from_get(key, e))
@@ -198,13 +206,15 @@ impl ObjectStore {
     /// Keys below a prefix, for finding what a crash left behind. May be stale: never decide by absence.
     pub async fn list(&self, below: &str) -> Result<Vec<String>, ObjectError> {
         let path = self.path(below)?;
-        let mut keys = Vec::new();
-        let mut found = self.inner.list(Some(&path));
         let skip = self.prefix.parts().count();
-        while let Some(object) = found.next().await {
-            let object = object.map_err(|e| ObjectError::from_get(below, e))?;
-            keys.push(object.location.parts().skip(skip).collect::<Path>().to_string());
-        }
-        Ok(keys)
+        let list = || async {
+            let (mut keys, mut found) = (Vec::new(), self.inner.list(Some(&path)));
+            while let Some(object) = found.next().await {
+                let object = object.map_err(|e| ObjectError::from_get(below, e))?;
+                keys.push(object.location.parts().skip(skip).collect::<Path>().to_string());
+            }
+            Ok(keys)
+        };
+        self.retry.run(list).await
     }
 }
