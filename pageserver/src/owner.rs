@@ -3,7 +3,7 @@
 use std::future::Future;
 
 use bytes::Bytes;
-use storage::layer::LayerName;
+use storage::layer::{LayerName, shard_prefix};
 use storage::layout::ShardLayout;
 use storage::manifest::{Found, Head, Manifest, ManifestError, ReadError, StoredManifest};
 use storage::object::{ObjectError, ObjectStore, SwapError, Versioned};
@@ -98,6 +98,14 @@ impl ManifestOwner {
         let mut stored = StoredManifest::new(store, branch, shard);
         loop {
             let found = stored.read_or_recover().await?;
+            if found.is_none() && has_layers(store, (branch, shard), first).await? {
+                // Unless another server has attached it meanwhile. Beginning empty would have these layers deleted as strays.
+                if stored.read_or_recover().await?.is_some() {
+                    continue;
+                }
+                let reason = "it and its kept versions are missing, though the shard has layers: put it back, or restore a backup";
+                return Err(ManifestError::Damaged(reason.to_owned()).into());
+            }
             let (object, damage) =
                 found.as_ref().map_or((None, None), |found| (found.object.clone(), found.damage.clone()));
             let mut manifest = match of_timeline(found, first)? {
@@ -178,10 +186,11 @@ impl ManifestOwner {
     }
 
     /// Compares the stored manifest with the one in memory, and rewrites the parts that differ. Returns whether the head or its
-    /// newest kept version is damaged, which the next [`ManifestOwner::update`] repairs.
+    /// newest kept version is damaged, which the next [`ManifestOwner::update`] repairs. If the head is missing, that loses the shard,
+    /// whose branch may have been deleted. The next owner begins with the kept version.
     pub async fn verify(&self) -> Result<bool, OwnerError> {
         let current = self.current.lock().await;
-        let Some(object) = self.store.read_versioned(self.key()).await? else { return Ok(false) };
+        let Some(object) = self.store.read_versioned(self.key()).await? else { return Ok(true) };
         let (found, damage) = self.head_of(&object).await?;
         if !self.is_ours(&found) {
             return Ok(false);
@@ -269,6 +278,17 @@ impl ManifestOwner {
         }
         current.stored.keep_version(next, head).await.map_err(transient)
     }
+}
+
+/// Whether an owner of the timeline that begins with the generation `first` has written layers of a shard.
+async fn has_layers(
+    store: &ObjectStore,
+    (branch, shard): (BranchId, ShardId),
+    first: Generation,
+) -> Result<bool, ObjectError> {
+    let keys = store.list(&format!("{}/layers", shard_prefix(branch, shard))).await?;
+    let mut names = keys.iter().filter_map(|key| LayerName::parse(key.rsplit('/').next()?));
+    Ok(names.any(|name| name.generation.timeline() >= first.timeline()))
 }
 
 /// A stored manifest for a server of the timeline that begins with the generation `first`.

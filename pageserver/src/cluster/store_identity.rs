@@ -45,6 +45,11 @@ pub fn identity_key(identity: &str) -> String {
     format!("identity/{identity}")
 }
 
+/// Whether the content of [`CURRENT`] is an identity, perhaps with one damaged byte. Identities are random, so no other is that near.
+pub fn is_identity(stored: &[u8], identity: &str) -> bool {
+    stored.len() == identity.len() && stored.iter().zip(identity.bytes()).filter(|(a, b)| *a != b).count() <= 1
+}
+
 pub(super) fn text(bytes: &Bytes) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
@@ -143,8 +148,15 @@ impl Directory {
         log: &Arc<dyn LogClient>,
         new: Uuid,
     ) -> Result<String, DirectoryError> {
-        let current = read_if_present(store, CURRENT).await?.as_ref().map(text);
-        let snapshot = self.load().await?;
+        let stored = read_if_present(store, CURRENT).await?;
+        let (mut current, snapshot) = (stored.as_ref().map(text), self.load().await?);
+        if let Some((stored, recorded)) = stored.zip(snapshot.store.as_ref())
+            && stored != recorded.as_bytes()
+            && is_identity(&stored, recorded)
+        {
+            tracing::warn!(object = CURRENT, "an object is damaged, and is written again");
+            current = None;
+        }
         match (&current, &snapshot.store) {
             (Some(current), Some(recorded)) if current == recorded => {}
             (Some(current), Some(recorded)) => {

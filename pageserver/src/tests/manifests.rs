@@ -71,3 +71,18 @@ async fn an_overtaken_owner_does_not_take_damage_for_its_own() {
     let server = fixture.start(config()).await;
     fixture.check(server.client().as_ref(), 200).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_shard_that_has_layers_does_not_begin_empty() {
+    let mut fixture = Fixture::new(4, 30);
+    let server = fixture.start(config()).await;
+    flushed(&mut fixture, &server).await;
+    server.shutdown().await;
+    for key in fixture.store.list("branches").await.unwrap().iter().filter(|key| key.starts_with(KEY)) {
+        fixture.store.delete(key).await.unwrap();
+    }
+    let before = fixture.store.list("branches").await.unwrap();
+    let refused = PageServer::start(config(), fixture.store.clone(), fixture.log.clone()).await;
+    assert!(refused.is_err_and(|error| format!("{error:?}").contains("though the shard has layers")));
+    assert_eq!(fixture.store.list("branches").await.unwrap(), before);
+}

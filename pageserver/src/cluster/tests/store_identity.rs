@@ -130,3 +130,17 @@ async fn a_cluster_without_an_identity_gets_it_from_the_store_that_has_its_layer
     ));
     assert_eq!(directory.join_store(&ours, &log(&[]), Uuid::from_u128(2)).await.map(drop), Ok(()));
 }
+
+#[tokio::test]
+async fn a_flipped_bit_in_the_identity_is_repaired() {
+    let (store, directory) = (store(), empty_directory());
+    check(&directory, &store, &[], None).await;
+    let sound = store.get("identity/current").await.unwrap();
+    for bit in 0..sound.len() * 8 {
+        let mut flipped = sound.to_vec();
+        flipped[bit / 8] ^= 1 << (bit % 8);
+        store.put("identity/current", flipped.into()).await.unwrap();
+        check(&directory, &store, &[], None).await;
+        assert_eq!(store.get("identity/current").await.unwrap(), sound);
+    }
+}
