@@ -140,6 +140,7 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
         credentials: credentials.clone(),
         peers,
         filtering: Some(Arc::new(PageFiltering)),
+        clock: Some(shell::clock_since_1970),
         archive: archive.as_ref().map(|archive| archive.store().clone()),
     };
     let member = tokio::task::block_in_place(|| LogMember::start(config))

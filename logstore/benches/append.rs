@@ -147,7 +147,8 @@ async fn start_cluster(directory: &Path, count: u64) -> (Vec<LogMember>, RemoteL
             ..LogStoreConfig::new(data_dir)
         };
         let credentials = Credentials { cluster: "bench".to_owned(), token: Secret::default(), node_id };
-        let config = MemberConfig { store, credentials, peers: peers.clone(), filtering: None, archive: None };
+        let config =
+            MemberConfig { store, credentials, peers: peers.clone(), filtering: None, clock: None, archive: None };
         let member = tokio::task::block_in_place(|| LogMember::start(config)).expect("a member");
         let serving = tonic::transport::Server::builder().add_routes(member.services());
         tokio::spawn(serving.serve_with_incoming(member.incoming(listener)));

@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 use futures::stream::{BoxStream, StreamExt};
 use storage::{BranchId, Epoch, Lsn};
 
-use crate::client::{Asker, BranchStatus, EpochGrant, LogChunk, LogClient, LogError};
+use crate::client::{Asker, BranchStatus, EpochGrant, LogChunk, LogClient, LogError, StreamLengths};
 use crate::filter::{Pieces, StreamFilter, StreamPiece};
 
 /// A log seen in the LSNs of branches.
@@ -137,6 +137,10 @@ impl LogClient for ShiftedLog {
         let begin = self.begin(branch);
         let reported = self.inner.report_consumer(branch, consumer, position(begin, durable_lsn)).await;
         reported.map_err(|failed| error(begin, failed))
+    }
+
+    async fn stream_lengths(&self) -> Result<StreamLengths, LogError> {
+        self.inner.stream_lengths().await
     }
 
     async fn drop_branch(&self, branch: BranchId) -> Result<(), LogError> {

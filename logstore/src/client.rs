@@ -1,5 +1,6 @@
 //! [`LogClient`]: the log service as compute and page servers see it, in process or over gRPC.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -40,6 +41,9 @@ pub struct BranchStatus {
     /// Addresses of log nodes whose disks are full.
     pub full_nodes: Vec<String>,
 }
+
+/// The bytes that were ever appended to each branch's stream.
+pub type StreamLengths = BTreeMap<BranchId, u64>;
 
 /// What a read replica says of itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -163,6 +167,12 @@ pub trait MetadataClient: Send + Sync {
     /// seen as one, and a state may be older than what [`MetadataClient::get`] shows.
     async fn watch(&self, prefix: &str) -> Result<BoxStream<'static, Result<MetadataSnapshot, LogError>>, LogError>;
 
+    /// The wall clock of a log node in microseconds since 1970 UTC, for callers that must not rely on their own alone. `None` if it
+    /// has none, or runs in the caller's process.
+    async fn remote_time_us(&self) -> Result<Option<u64>, LogError> {
+        Ok(None)
+    }
+
     /// Sets (or with `None` removes) a key if its version is `expected`; `None` expects that it is absent. After
     /// [`LogError::Unavailable`] the outcome is unknown: read the key again.
     async fn compare_and_swap(
@@ -211,6 +221,9 @@ pub trait LogClient: Send + Sync {
         let _ = asker;
         self.status(branch).await
     }
+
+    /// The durable lengths of all streams: one request, however many branches the caller follows.
+    async fn stream_lengths(&self) -> Result<StreamLengths, LogError>;
 
     /// Tells that `consumer` (a shard, the archiver, …) holds everything below `durable_lsn` elsewhere. The
     /// log may be trimmed below the minimum over all consumers; a branch without consumers is never trimmed.

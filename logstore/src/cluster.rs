@@ -53,6 +53,8 @@ pub struct MemberConfig {
     pub peers: BTreeMap<u64, String>,
     /// Understands filters of subscriptions; without it these carry everything.
     pub filtering: Option<Arc<dyn Filtering>>,
+    /// The wall clock in microseconds since 1970 UTC, which the node only passes on to its clients.
+    pub clock: Option<fn() -> u64>,
     /// The store that the log is archived to. Beside one that holds a database, a cluster begins only with the state of a restore.
     pub archive: Option<ObjectStore>,
 }
@@ -62,6 +64,7 @@ pub struct LogMember {
     store: Arc<LogStore>,
     credentials: Credentials,
     filtering: Option<Arc<dyn Filtering>>,
+    clock: Option<fn() -> u64>,
     refused: watch::Receiver<Option<String>>,
     joining: JoinHandle<()>,
 }
@@ -105,7 +108,14 @@ impl LogMember {
             let reason = joining.run().await;
             refuse.send_replace(Some(reason));
         });
-        Ok(LogMember { store, credentials: config.credentials, filtering: config.filtering, refused, joining })
+        Ok(LogMember {
+            store,
+            credentials: config.credentials,
+            filtering: config.filtering,
+            clock: config.clock,
+            refused,
+            joining,
+        })
     }
 
     /// The node's store.
@@ -115,7 +125,7 @@ impl LogMember {
 
     /// The node's gRPC services, for connections of [`LogMember::incoming`].
     pub fn services(&self) -> tonic::service::Routes {
-        let log = LogServer::service(self.store.client(), self.store.metadata(), self.filtering.clone());
+        let log = LogServer::service(self.store.client(), self.store.metadata(), self.filtering.clone(), self.clock);
         tonic::service::Routes::new(self.credentials.token.asked_by(log))
             .add_service(RaftServer::service(self.store.clone(), self.credentials.clone()))
     }

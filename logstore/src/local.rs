@@ -15,7 +15,7 @@ use tokio::sync::{oneshot, watch};
 use crate::archive::{ArchiveReader, ArchivedRange, archived_range, range_key};
 use crate::client::{
     Asker, BranchStatus, EpochGrant, LogChunk, LogClient, LogError, MetadataClient, MetadataSnapshot, MetadataValue,
-    SwapOutcome,
+    StreamLengths, SwapOutcome,
 };
 use crate::command::Command;
 use crate::committed_tail::CommittedTail;
@@ -195,6 +195,10 @@ impl LogClient for LocalClient {
     async fn report_consumer(&self, branch: BranchId, consumer: &str, durable_lsn: Lsn) -> Result<(), LogError> {
         let consumer = consumer.to_owned();
         self.propose(Command::ReportConsumer { branch, consumer, durable_lsn }, 0).await.map(|_| ())
+    }
+
+    async fn stream_lengths(&self) -> Result<StreamLengths, LogError> {
+        self.read(Read::Lengths).await
     }
 
     async fn drop_branch(&self, branch: BranchId) -> Result<(), LogError> {

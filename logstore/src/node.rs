@@ -457,6 +457,7 @@ impl Node {
                 (Ok(_), Some(Command::DropBranch { branch })) => {
                     self.committed_tail.remove(branch);
                     self.log.forget_branch(branch);
+                    self.metrics.forget(|known| known == branch);
                     may_trim = true;
                 }
                 (Ok(Outcome::Swapped { .. }), _) => self.committed_tail.metadata_changed(index),
@@ -552,6 +553,7 @@ impl Node {
             doing: "decoding a checkpoint",
             source: std::io::Error::other(error),
         })?;
+        self.metrics.forget(|branch| self.machine.branch(branch).is_none());
         for (branch, state) in self.machine.branches() {
             self.committed_tail.reset(branch, state.end_lsn);
             self.metrics.durable(branch, state.end_lsn);

@@ -63,6 +63,14 @@ impl NodeMetrics {
         self.durable[position].1.set(end_lsn.0 as f64);
     }
 
+    /// Ends the series of the branches that `is_dropped` names.
+    pub(crate) fn forget(&mut self, is_dropped: impl Fn(BranchId) -> bool) {
+        for (branch, gauge) in self.durable.extract_if(.., |(branch, _)| is_dropped(*branch)) {
+            gauge.set(f64::NAN);
+            gauge!("alluvium_log_archived_lsn", "branch" => branch.to_string()).set(f64::NAN);
+        }
+    }
+
     /// Whether the disk is full.
     pub(crate) fn disk_full(&self, is_full: bool) {
         self.disk_full.set(f64::from(u8::from(is_full)));

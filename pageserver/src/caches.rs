@@ -7,6 +7,7 @@ use crate::compaction::ThrottleBudget;
 use crate::config::PageServerConfig;
 use crate::page_cache::PageCache;
 use crate::spill::SpillSpace;
+use crate::stream_lengths::SharedLengths;
 
 /// Caches, each below its own limit, and admission control. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -17,6 +18,7 @@ pub struct Caches {
     pub(crate) spill: Option<SpillSpace>,
     pub(crate) admission: Admission,
     pub(crate) throttle_budget: ThrottleBudget,
+    pub(crate) stream_lengths: SharedLengths,
 }
 
 impl Caches {
@@ -39,6 +41,7 @@ impl Caches {
             spill: SpillSpace::new(config),
             admission: Admission::new(config.admission),
             throttle_budget: ThrottleBudget::default(),
+            stream_lengths: SharedLengths::default(),
         }
     }
 }

@@ -44,6 +44,7 @@ mod secondary;
 mod shard;
 mod shard_version;
 mod spill;
+mod stream_lengths;
 mod tasks;
 
 #[cfg(test)]

@@ -53,6 +53,7 @@ pub(crate) struct Shard {
     merges_lag: AtomicBool,
     throttle_budget: ThrottleBudget,
     pub admission: Admission,
+    pub stream_lengths: crate::stream_lengths::SharedLengths,
     pub meters: ReadMeters,
     prefix: String,
     labels: Vec<metrics::Label>,
@@ -145,6 +146,7 @@ impl Shard {
             merges_lag: AtomicBool::new(false),
             throttle_budget: caches.throttle_budget.clone(),
             admission: caches.admission.clone(),
+            stream_lengths: caches.stream_lengths.clone(),
             meters: ReadMeters::new(),
             prefix: shard_prefix(config.branch, config.shard),
             config,
@@ -293,7 +295,7 @@ impl Shard {
         let map = self.view().layers().updated(&manifest);
         self.split_size_bytes.store(size_for_split(&map), Ordering::Relaxed);
         let usage = ShardUsage::of(&manifest, &map);
-        self.set_usage_gauges(usage);
+        self.set_usage_gauges(usage, |bytes| bytes as f64);
         usage
     }
 
@@ -302,12 +304,12 @@ impl Shard {
         self.split_size_bytes.load(Ordering::Relaxed) > self.config.split_bytes
     }
 
-    fn set_usage_gauges(&self, usage: ShardUsage) {
+    fn set_usage_gauges(&self, usage: ShardUsage, shown: impl Fn(u64) -> f64) {
         for (kind, bytes) in
             [("present", usage.present_bytes), ("history", usage.history_bytes), ("own", usage.own_bytes)]
         {
             let labels = [self.labels(), vec![metrics::Label::new("kind", kind)]].concat();
-            metrics::gauge!(names::STORED_BYTES, labels).set(bytes as f64);
+            metrics::gauge!(names::STORED_BYTES, labels).set(shown(bytes));
         }
     }
 
@@ -410,6 +412,11 @@ impl Shard {
             let damage = Damage { found_us, object, fault: fault.to_string(), ..Damage::default() };
             self.findings.note_repaired(damage, "its owner has written it again");
         }
+    }
+
+    /// Whether it is a read-only copy of another server's shard.
+    pub fn is_secondary(&self) -> bool {
+        matches!(self.role, Role::Secondary(_))
     }
 
     /// Whether the stored manifest is still this server's. False if that is not known.
@@ -584,6 +591,8 @@ impl Shard {
     ) -> JobContext<'a> {
         JobContext {
             store,
+            // Buffers that are set aside are on local disk anyway.
+            disk: self.disk.as_ref().filter(|_| std::ptr::eq(store, &self.store)),
             reader,
             branch: self.config.branch,
             shard: self.config.shard,
@@ -686,13 +695,12 @@ impl Drop for Shard {
     /// A shard that is served elsewhere must not look as if it stood still here. Where it is served here again, its gauges
     /// are set anew within half a second.
     fn drop(&mut self) {
-        self.set_gauges(0.0, 0.0, |_| f64::NAN);
-        if let Role::Owner(_) = self.role {
-            self.set_usage_gauges(ShardUsage::default());
+        // NaN ends a series.
+        self.set_gauges(f64::NAN, f64::NAN, |_| f64::NAN);
+        self.set_usage_gauges(ShardUsage::default(), |_| f64::NAN);
+        for name in [names::SPILLED_BUFFERS, names::SPILLED_BYTES, names::LAYERS_NOT_LOCAL] {
+            metrics::gauge!(name, self.labels()).set(f64::NAN);
         }
-        metrics::gauge!(names::SPILLED_BUFFERS, self.labels()).set(0.0);
-        metrics::gauge!(names::SPILLED_BYTES, self.labels()).set(0.0);
-        metrics::gauge!(names::LAYERS_NOT_LOCAL, self.labels()).set(0.0);
     }
 }
 

@@ -319,7 +319,11 @@ impl Work {
         }
         match self.config.store.get(&identity_key(noted)).await {
             Ok(identity) if identity == noted.encode() => {}
-            Ok(_) => return Err(Trouble::Store(format!("{:?} is damaged", identity_key(noted)))),
+            // Its key already says which archive it is.
+            Ok(_) => {
+                tracing::warn!(object = identity_key(noted), "an object is damaged, and is written again");
+                self.config.store.put(&identity_key(noted), noted.encode()).await?;
+            }
             Err(ObjectError::NotFound { .. }) => {
                 let reason =
                     format!("this store does not hold the cluster's archive {noted}: another node uses another");
@@ -444,7 +448,10 @@ impl Work {
             return Ok(());
         }
         self.log.report_consumer(branch, ARCHIVE_CONSUMER, end).await?;
-        gauge!("alluvium_log_archived_lsn", "branch" => branch.to_string()).set(end.0 as f64);
+        // The node ends the series when the stream is dropped, if it was ever written.
+        if end > Lsn::ZERO {
+            gauge!("alluvium_log_archived_lsn", "branch" => branch.to_string()).set(end.0 as f64);
+        }
         self.reported.lock().insert(branch, end);
         Ok(())
     }

@@ -144,7 +144,13 @@ async fn load(
         log.compare_and_swap(LINEAGE_KEY, None, Some(first.encode())).await?;
     }
     let lineage = Lineage::read(log).await?;
-    let stored = RecoveryObject::read(&config.store).await.map_err(|error| Trouble::Store(error.to_string()))?;
+    let stored = RecoveryObject::read(&config.store).await.map_err(|error| match error {
+        // It may have been a fence, so only an operator can give it up.
+        super::RecoveryError::Damaged(_) => Trouble::Store(format!(
+            "{error}. Unless a disaster recovery or a newer version has written it, delete it: it is written again after the next commit"
+        )),
+        error => Trouble::Store(error.to_string()),
+    })?;
     match &stored {
         Some((found, _)) if found.point.lineage.log != lineage.log || found.stage == Stage::Backup => {
             Err(Trouble::Store(format!("object {RECOVERY_OBJECT:?} belongs to another log, or to backups")))

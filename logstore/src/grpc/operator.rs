@@ -88,6 +88,11 @@ impl Operator {
         })
     }
 
+    /// Whether the node at `address` knows of a leader. An error if it does not answer, or rejects the caller.
+    pub async fn knows_leader(&self, address: &str) -> Result<bool, LogError> {
+        Ok(ask_view(address, &self.credentials).await?.leader_raft_id != 0)
+    }
+
     /// Makes a node a member. It gets its vote once it runs and has caught up.
     pub async fn add(&self, node_id: u64, address: &str) -> Result<(), LogError> {
         let (leader, _) = self.leader().await?;

@@ -26,7 +26,7 @@ use super::follow::follow;
 use super::watch::watch;
 use crate::client::{
     Asker, BranchStatus, EpochGrant, LogChunk, LogClient, LogError, MetadataClient, MetadataSnapshot, MetadataValue,
-    SwapOutcome,
+    StreamLengths, SwapOutcome,
 };
 use crate::filter::{Pieces, StreamFilter, StreamPiece};
 use crate::secret::Secret;
@@ -292,6 +292,14 @@ impl LogClient for RemoteLog {
         .await
     }
 
+    async fn stream_lengths(&self) -> Result<StreamLengths, LogError> {
+        self.call(Repeat::Always, |mut client| async move {
+            let answer = client.stream_lengths(wire::StreamLengthsRequest {}).await?.into_inner();
+            Ok((answer.lengths.into_iter().map(|(branch, bytes)| (BranchId(branch), bytes)).collect(), answer.failure))
+        })
+        .await
+    }
+
     async fn drop_branch(&self, branch: BranchId) -> Result<(), LogError> {
         self.call(Repeat::Always, |mut client| async move {
             Ok(((), client.drop_branch(wire::DropBranchRequest { branch: branch.0 }).await?.into_inner().failure))
@@ -302,6 +310,14 @@ impl LogClient for RemoteLog {
 
 #[async_trait]
 impl MetadataClient for RemoteLog {
+    async fn remote_time_us(&self) -> Result<Option<u64>, LogError> {
+        self.call(Repeat::Always, |mut client| async move {
+            let answer = client.clock(wire::ClockRequest {}).await?.into_inner();
+            Ok((Some(answer.time_us).filter(|time_us| *time_us > 0), answer.failure))
+        })
+        .await
+    }
+
     async fn get(&self, key: &str) -> Result<Option<MetadataValue>, LogError> {
         self.call(Repeat::Always, |mut client| async move {
             let answer = client.list(wire::ListRequest { prefix: key.to_owned(), exact: true }).await?.into_inner();

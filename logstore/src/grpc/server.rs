@@ -21,17 +21,19 @@ pub struct LogServer {
     metadata: Arc<dyn MetadataClient>,
     /// Understands filters of subscriptions.
     filtering: Option<Arc<dyn Filtering>>,
+    clock: Option<fn() -> u64>,
 }
 
 impl LogServer {
     /// A tonic service, to be added to a server. It leaves out appends: see [`crate::stream::incoming`]. With `filtering`,
-    /// subscriptions carry only what is wanted.
+    /// subscriptions carry only what is wanted. `clock` is only passed on: see [`MetadataClient::remote_time_us`].
     pub fn service(
         log: Arc<dyn LogClient>,
         metadata: Arc<dyn MetadataClient>,
         filtering: Option<Arc<dyn Filtering>>,
+        clock: Option<fn() -> u64>,
     ) -> Versioned<LogServiceServer<LogServer>> {
-        let server = LogServer { log, metadata, filtering };
+        let server = LogServer { log, metadata, filtering, clock };
         checking(LogServiceServer::new(server).max_decoding_message_size(MAX_MESSAGE_BYTES))
     }
 }
@@ -109,6 +111,18 @@ impl LogService for LogServer {
             Err(error) => wire::StatusResponse { failure: Some(to_failure(error)), ..Default::default() },
         };
         Ok(Response::new(answer))
+    }
+
+    async fn clock(&self, _: Request<wire::ClockRequest>) -> Answered<wire::ClockResponse> {
+        Ok(Response::new(wire::ClockResponse { time_us: self.clock.map_or(0, |now_us| now_us()), failure: None }))
+    }
+
+    async fn stream_lengths(&self, _: Request<wire::StreamLengthsRequest>) -> Answered<wire::StreamLengthsResponse> {
+        let (lengths, failure) = match self.log.stream_lengths().await {
+            Ok(lengths) => (lengths.into_iter().map(|(branch, bytes)| (branch.0, bytes)).collect(), None),
+            Err(error) => (Default::default(), Some(to_failure(error))),
+        };
+        Ok(Response::new(wire::StreamLengthsResponse { lengths, failure }))
     }
 
     async fn report_consumer(

@@ -8,12 +8,14 @@ use tokio::sync::oneshot;
 
 use super::{ClusterView, Node};
 use crate::archive::LogState;
-use crate::client::{BranchStatus, LogError, MetadataSnapshot, MetadataValue};
+use crate::client::{BranchStatus, LogError, MetadataSnapshot, MetadataValue, StreamLengths};
 
 /// A read, linearizable unless it says otherwise, and where its answer goes.
 pub enum Read {
     /// State of a branch.
     Status(BranchId, oneshot::Sender<Result<BranchStatus, LogError>>),
+    /// The lengths of all streams.
+    Lengths(oneshot::Sender<Result<StreamLengths, LogError>>),
     /// A metadata key.
     Get(String, oneshot::Sender<Result<Option<MetadataValue>, LogError>>),
     /// Metadata keys with a prefix.
@@ -33,6 +35,7 @@ impl Read {
     fn is_abandoned(&self) -> bool {
         match self {
             Read::Status(_, reply) => reply.is_closed(),
+            Read::Lengths(reply) => reply.is_closed(),
             Read::Get(_, reply) => reply.is_closed(),
             Read::List(_, reply) => reply.is_closed(),
             Read::Consumers(_, reply) => reply.is_closed(),
@@ -46,6 +49,7 @@ impl Read {
         // A reader that has gone away needs no answer; so below.
         match self {
             Read::Status(_, reply) => drop(reply.send(Err(error))),
+            Read::Lengths(reply) => drop(reply.send(Err(error))),
             Read::Get(_, reply) => drop(reply.send(Err(error))),
             Read::List(_, reply) => drop(reply.send(Err(error))),
             Read::Consumers(_, reply) => drop(reply.send(Err(error))),
@@ -168,6 +172,10 @@ impl Node {
         for id in ready {
             match self.reads.waiting.remove(&id).map(|waiting| waiting.read) {
                 Some(Read::Status(branch, reply)) => drop(reply.send(Ok(self.status(branch)))),
+                Some(Read::Lengths(reply)) => {
+                    let lengths = self.machine.branches().map(|(branch, state)| (branch, state.end_lsn.0));
+                    drop(reply.send(Ok(lengths.collect())));
+                }
                 Some(Read::Get(key, reply)) => drop(reply.send(Ok(self.machine.metadata(&key).cloned()))),
                 Some(Read::List(prefix, reply)) => {
                     let found = self.list(&prefix);

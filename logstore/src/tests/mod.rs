@@ -40,7 +40,7 @@ fn connect(addresses: Vec<String>, patience: Duration) -> RemoteLog {
 async fn serve(store: &LogStore, filtering: Option<Arc<dyn Filtering>>) -> (String, JoinHandle<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
     let address = listener.local_addr().expect("bound").to_string();
-    let service = LogServer::service(store.client(), store.metadata(), filtering);
+    let service = LogServer::service(store.client(), store.metadata(), filtering, None);
     let server = tonic::transport::Server::builder().add_service(service);
     let incoming = crate::stream::incoming(listener, store, None);
     let serving = tokio::spawn(async move { server.serve_with_incoming(incoming).await.expect("serve") });

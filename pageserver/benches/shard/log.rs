@@ -106,6 +106,10 @@ impl LogClient for FileLog {
         Ok(())
     }
 
+    async fn stream_lengths(&self) -> Result<logstore::client::StreamLengths, LogError> {
+        Err(LogError::Invalid { reason: "this log has one stream, whose branch it does not know".to_owned() })
+    }
+
     async fn drop_branch(&self, branch: BranchId) -> Result<(), LogError> {
         Err(LogError::Invalid { reason: format!("this log has one stream, and cannot drop branch {branch}") })
     }

@@ -30,6 +30,7 @@ pub async fn run(directory: &Path, manifest: Manifest) {
     let mut settings = config().compaction;
     settings.run_places = 1;
     let context = JobContext {
+        disk: None,
         store: &store,
         reader: &reader,
         branch: manifest.branch,

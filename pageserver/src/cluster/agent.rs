@@ -275,7 +275,7 @@ impl Agent {
 
     async fn round(&mut self, database: &str) -> Result<(), DirectoryError> {
         let last_round = self.last_round.take();
-        let snapshot = self.directory.load().await?;
+        let snapshot = self.directory.load_shared().await?;
         if snapshot.store.as_deref() != Some(database) {
             return Err(other_log(&format!("the store holds database {database}, of which the log has no record")));
         }

@@ -23,6 +23,14 @@ pub trait Descendants: fmt::Debug + Send + Sync {
     async fn named(&self, branch: BranchId, shard: ShardId) -> Option<HashSet<LayerName>>;
     /// What is to be kept of a branch for other reasons than branches. `None` as long as that is not known.
     async fn kept(&self, branch: BranchId) -> Option<Kept>;
+    /// The last result of [`Descendants::named`], if the heirs have not changed of late. Makes no request, and may be out of date.
+    fn named_of_late(&self, _branch: BranchId, _shard: ShardId) -> Option<HashSet<LayerName>> {
+        None
+    }
+    /// [`Descendants::kept`] without the recovery point, as it was of late. Makes no request, and may be out of date.
+    fn kept_of_late(&self, _branch: BranchId) -> Option<Kept> {
+        None
+    }
     /// Tells from where on the owner of a shard, of a generation, keeps history, where everybody who wants to hold an LSN looks.
     /// False if that could not be told, or a later owner has told something: nothing may be dropped then.
     async fn tell_horizon(&self, branch: BranchId, shard: ShardId, generation: Generation, horizon: Lsn) -> bool;
@@ -37,6 +45,24 @@ pub struct Kept {
     pub retention: Option<Retention>,
     /// Leases: an LSN each, and the wall clock at its end in microseconds since 1970 UTC.
     pub leases: Vec<(Lsn, u64)>,
+    /// The wall clock of a log node, if that is another than this process's.
+    pub log_time_us: Option<u64>,
+}
+
+/// A clock that is further ahead of a log node's is reported.
+const CLOCK_TOLERANCE_US: u64 = 60_000_000;
+
+impl Kept {
+    /// The time by which history expires: the earlier of the two clocks. One that is ahead must not drop the retention window.
+    pub fn now_us(&self, own_us: u64) -> u64 {
+        let now_us = self.log_time_us.map_or(own_us, |log_us| log_us.min(own_us));
+        if own_us - now_us > CLOCK_TOLERANCE_US {
+            let seconds = (own_us - now_us) / 1_000_000;
+            tracing::warn!(seconds, "this server's clock is ahead of a log node's; history expires by the earlier one");
+            metrics::counter!(crate::metrics::BACKGROUND_FAILURES, "work" => "clock").increment(1);
+        }
+        now_us
+    }
 }
 
 /// What the directory says.
@@ -90,18 +116,34 @@ fn shards_that_come_from(snapshot: &Snapshot, branch: BranchId, shard: ShardId) 
     heirs.map(|heir| (heir, snapshot.inherited.get(&heir).copied())).collect()
 }
 
+fn kept_in(snapshot: &Snapshot, branch: BranchId) -> Kept {
+    let leases = snapshot.leases.range((branch, String::new())..).take_while(|((of, _), _)| *of == branch);
+    Kept {
+        retention: snapshot.branches.get(&branch).and_then(|record| record.retention),
+        leases: leases.map(|(_, lease)| (lease.lsn, lease.until_us)).collect(),
+        log_time_us: None,
+    }
+}
+
 #[async_trait]
 impl Descendants for RegisteredDescendants {
     async fn kept(&self, branch: BranchId) -> Option<Kept> {
         let snapshot = self.load().await?;
-        let leases = snapshot.leases.range((branch, String::new())..).take_while(|((of, _), _)| *of == branch);
-        let leases = leases.map(|(_, lease)| (lease.lsn, lease.until_us));
+        let mut kept = kept_in(&snapshot, branch);
         // A restore must be able to go back to the recovery point.
         let recoverable = self.directory.recoverable_lsn(&snapshot, branch).await.ok()?;
-        Some(Kept {
-            retention: snapshot.branches.get(&branch).and_then(|record| record.retention),
-            leases: leases.chain(recoverable.map(|lsn| (lsn, u64::MAX))).collect(),
-        })
+        kept.leases.extend(recoverable.map(|lsn| (lsn, u64::MAX)));
+        kept.log_time_us = self.directory.metadata.remote_time_us().await.ok()?;
+        Some(kept)
+    }
+
+    fn kept_of_late(&self, branch: BranchId) -> Option<Kept> {
+        Some(kept_in(&*self.directory.recent()?, branch))
+    }
+
+    fn named_of_late(&self, branch: BranchId, shard: ShardId) -> Option<HashSet<LayerName>> {
+        let now = shards_that_come_from(&*self.directory.recent()?, branch, shard);
+        self.named.lock().get(&(branch, shard)).filter(|(heirs, _)| *heirs == now).map(|(_, names)| names.clone())
     }
 
     async fn tell_horizon(&self, branch: BranchId, shard: ShardId, generation: Generation, lsn: Lsn) -> bool {

@@ -156,6 +156,8 @@ fn parse_shard(name: &str) -> Option<(BranchId, ShardId)> {
 #[derive(Clone)]
 pub struct Directory {
     pub(super) metadata: Arc<dyn MetadataClient>,
+    /// See [`Directory::recent`]. Clones share it.
+    recent: Arc<parking_lot::Mutex<Option<Arc<Snapshot>>>>,
 }
 
 /// A change to a record: what it becomes (`None`: it goes), or why not.
@@ -164,7 +166,19 @@ type Change<'a, T> = &'a (dyn Fn(Option<T>) -> Result<Option<T>, DirectoryError>
 impl Directory {
     /// In a metadata map.
     pub fn new(metadata: Arc<dyn MetadataClient>) -> Directory {
-        Directory { metadata }
+        Directory { metadata, recent: Arc::default() }
+    }
+
+    /// [`Directory::load`] for the rounds of an agent. The result is kept for [`Directory::recent`].
+    pub(super) async fn load_shared(&self) -> Result<Arc<Snapshot>, DirectoryError> {
+        let snapshot = Arc::new(self.load().await?);
+        *self.recent.lock() = Some(snapshot.clone());
+        Ok(snapshot)
+    }
+
+    /// What an agent of this process has read last, without a request. It may be old, so it can tell only that work is not due.
+    pub(super) fn recent(&self) -> Option<Arc<Snapshot>> {
+        self.recent.lock().clone()
     }
 
     /// Reads everything.

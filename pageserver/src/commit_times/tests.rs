@@ -91,6 +91,7 @@ async fn a_lookup_is_exact_and_reads_few_blocks() {
     let reader = LayerReader::new(store.clone(), LayerCache::new(0, 0));
     let next_name = || LayerName { generation: Generation(1), sequence: names.fetch_add(1, Ordering::Relaxed) };
     let context = JobContext {
+        disk: None,
         store: &store,
         reader: &reader,
         branch: BranchId(1),

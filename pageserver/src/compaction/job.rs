@@ -21,6 +21,8 @@ use crate::replay::{Replay, ReplayError, initializes_page};
 pub struct JobContext<'a> {
     /// Where layers go.
     pub store: &'a ObjectStore,
+    /// Where they are kept as well, while they are written.
+    pub disk: Option<&'a storage::layer::DiskCache>,
     /// Where layers come from.
     pub reader: &'a LayerReader,
     /// The branch.
@@ -66,7 +68,7 @@ impl JobContext<'_> {
     ) -> RunWriter<impl FnMut() -> LayerName> {
         let identity = LayerIdentity { branch: self.branch, kind, start_lsn, end_lsn };
         let settings = RunSettings { shard: self.shard, identity, level, pages, layer_target_bytes };
-        RunWriter::new(self.store, settings, self.next_name)
+        RunWriter::new(self.store, settings, self.next_name).with_disk_cache(self.disk.cloned())
     }
 
     /// An error if the work is to be given up.

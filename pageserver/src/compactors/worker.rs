@@ -128,6 +128,7 @@ impl Worker {
                 };
                 let stopped = || given_up.load(Ordering::Relaxed) || *stop.borrow();
                 let context = JobContext {
+                    disk: None,
                     store: &store,
                     reader: &reader,
                     branch: assignment.lease.branch,

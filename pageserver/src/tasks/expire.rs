@@ -11,8 +11,9 @@ use storage::{Lsn, stored_columns};
 use tokio::time::Instant;
 
 use super::compact::compact_once;
-use super::garbage::{discard, kept};
+use super::garbage::{discard, kept, kept_of_late};
 use super::{AGING, after_failure, repair};
+use crate::cluster::descendants::Kept;
 use crate::commit_times;
 use crate::compaction::{
     JobError, STEPS, apart, expired_layers, has_expired_history, keep_from, plan_expiry_images, plan_trim, stale_ranges,
@@ -54,6 +55,7 @@ pub(crate) async fn expire(shard: Arc<Shard>) {
     let mut budget = Budget { bytes: BURST_BYTES, refilled: Instant::now() };
     // Nothing is left at or below this.
     let mut done = Lsn::ZERO;
+    let mut known = None;
     while !shard.stopping() && !shard.is_lost() {
         shard.pause(CHECK_DISTANCE).await;
         changes.borrow_and_update();
@@ -65,7 +67,11 @@ pub(crate) async fn expire(shard: Arc<Shard>) {
             }
             continue;
         }
-        let Some((cutoff, step)) = cutoff(&shard, &manifest).await else {
+        // The directory is asked only when the result would be another.
+        if known.is_none() || cutoff(&shard, &manifest, kept_of_late(&shard)).await != known {
+            known = cutoff(&shard, &manifest, kept(&shard).await).await;
+        }
+        let Some((cutoff, step)) = known else {
             shard.pause(AGING).await;
             continue;
         };
@@ -88,9 +94,10 @@ pub(crate) async fn expire(shard: Arc<Shard>) {
 }
 
 /// The cutoff, which is the end of a commit or the LSN of a lease, and the length of a step. `None` while they are not known.
-async fn cutoff(shard: &Shard, manifest: &Manifest) -> Option<(Lsn, Duration)> {
-    let (config, kept) = (&shard.config, kept(shard).await?);
-    let (retention, now_us) = (kept.retention.unwrap_or(config.compaction.retention), config.clock.now_us());
+async fn cutoff(shard: &Shard, manifest: &Manifest, kept: Option<Kept>) -> Option<(Lsn, Duration)> {
+    let (config, kept) = (&shard.config, kept?);
+    let (retention, now_us) =
+        (kept.retention.unwrap_or(config.compaction.retention), kept.now_us(config.clock.now_us()));
     let phase = (config.branch.0 << 8 ^ config.shard.0).wrapping_mul(0x9E37_79B9_7F4A_7C15);
     let mut cutoff = shard.retained_from(retention.cutoff_age_us(now_us, phase), now_us).await;
     let by_bytes = retention.cutoff_by_bytes(manifest.durable_lsn);
@@ -109,7 +116,11 @@ async fn cutoff(shard: &Shard, manifest: &Manifest) -> Option<(Lsn, Duration)> {
 /// has no history below it, so a sound copy that turns up later could not repair it.
 async fn given_up(shard: &Arc<Shard>, step: Duration) -> Result<Option<HashSet<String>>, JobError> {
     repair(shard, false).await?;
-    let now_us = shard.config.clock.now_us();
+    let mut now_us = shard.config.clock.now_us();
+    if !shard.findings.lasting().is_empty() {
+        let Some(kept) = kept(shard).await else { return Ok(None) };
+        now_us = kept.now_us(now_us);
+    }
     let is_old = |damage: &Damage| Duration::from_micros(now_us.saturating_sub(damage.found_us) / STEPS) >= step;
     let lasting = shard.findings.lasting().into_iter().filter(|damage| !damage.pages.is_empty());
     Ok(lasting.map(|damage| is_old(&damage).then_some(damage.object)).collect())

@@ -49,6 +49,19 @@ pub(super) async fn kept(shard: &Shard) -> Option<Kept> {
     }
 }
 
+/// [`kept`] without a request. It can show only that nothing is due.
+pub(super) fn kept_of_late(shard: &Shard) -> Option<Kept> {
+    shard.config.descendants.as_ref()?.kept_of_late(shard.config.branch)
+}
+
+/// The LSN from which history is to be kept, if something before it can be dropped.
+async fn due_horizon(shard: &Shard, manifest: &Manifest, kept: &Kept, now_us: u64) -> Option<Lsn> {
+    let retention = kept.retention.unwrap_or(shard.config.compaction.retention);
+    let by_time = shard.retained_from(retention.time_us, now_us).await;
+    let intended = keep_from(manifest, (retention.bytes, by_time), &kept.leases, now_us);
+    due_garbage(shard, manifest, intended).map(|_| intended)
+}
+
 /// Drops history that is old enough; tells whether there was any.
 ///
 /// Creators of a lease or a branch first write it to the directory, and then read there how far history reaches.
@@ -70,13 +83,14 @@ pub(super) async fn drop_due_history(shard: &Shard) -> bool {
         return false;
     }
     let now_us = shard.config.clock.now_us();
-    let Some(before) = kept(shard).await else { return false };
-    let retention = before.retention.unwrap_or(shard.config.compaction.retention);
-    let by_time = shard.retained_from(retention.time_us, now_us).await;
-    let intended = keep_from(&manifest, (retention.bytes, by_time), &before.leases, now_us);
-    if due_garbage(shard, &manifest, intended).is_none() {
+    if let Some(kept) = kept_of_late(shard)
+        && due_horizon(shard, &manifest, &kept, now_us).await.is_none()
+    {
         return false;
     }
+    let Some(before) = kept(shard).await else { return false };
+    let now_us = before.now_us(now_us);
+    let Some(intended) = due_horizon(shard, &manifest, &before, now_us).await else { return false };
     if !tell_horizon(shard, intended.max(manifest.horizon)).await {
         return false;
     }
@@ -136,10 +150,14 @@ pub(crate) async fn delete_garbage(shard: Arc<Shard>) {
         if garbage.is_empty() || shard.stopping() || shard.is_lost() {
             continue;
         }
+        let (branch, id) = (shard.config.branch, shard.config.shard);
+        let pinned = shard.config.descendants.as_ref().and_then(|descendants| descendants.named_of_late(branch, id));
+        if pinned.is_some_and(|pinned| garbage.iter().all(|name| pinned.contains(name))) {
+            continue;
+        }
         // What is garbage here was so before these were asked for: no branch made since can have inherited it.
         let Some(needed) = needed_elsewhere(&shard).await else { continue };
         let mut deleted = HashSet::new();
-        let (branch, id) = (shard.config.branch, shard.config.shard);
         let free = |name: &LayerName| !needed.contains(name) && !shard.is_in_use((branch, id, *name));
         let free: Vec<LayerName> = garbage.into_iter().filter(free).collect();
         // After a restore, branches that this server's directory does not know may need them.

@@ -23,6 +23,7 @@ use crate::stream_filter::filter_of;
 /// After so long without log it is asked whether there is any, and after as long again it is looked for elsewhere.
 const SILENCE: Duration = Duration::from_secs(2);
 /// While the answer is that there is none and no request waits for log, the pause between two such questions doubles up to this.
+/// From then on the shard asks only when the length of its stream has changed, which the process learns for all shards at once.
 const IDLE_SILENCE: Duration = Duration::from_secs(32);
 
 /// Streams that were given up for their silence. A stream that comes from a slow archive is silent on every node, and each new one
@@ -77,6 +78,8 @@ async fn ingest_stream(shard: &Shard, log: &dyn LogClient, stalls: &mut Stalls) 
     // read, the leader knows.
     let (mut read_until, mut heard, mut owed) = (from_lsn, Instant::now(), None);
     let mut silence = SILENCE;
+    // A length of the stream that is known to have been read.
+    let mut read_length = None;
     let mut age_check = tokio::time::interval(AGE_CHECK);
     let mut opened = Instant::now();
     let mut bursts = Bursts::new(shard.config.burst_bytes, opened);
@@ -123,9 +126,13 @@ async fn ingest_stream(shard: &Shard, log: &dyn LogClient, stalls: &mut Stalls) 
                         *stalls = Stalls { count: stalls.count.saturating_add(1), owed: end };
                         return Err(format!("the stream of log stands at {read_until}, and the log ends at {end}"));
                     }
-                    let end = log.status(stream).await.ok().map(|status| status.durable_lsn);
-                    owed = end.filter(|end| *end > read_until);
-                    silence = if end.is_some() { IDLE_SILENCE.min(silence * 2) } else { SILENCE };
+                    let length = if silence == IDLE_SILENCE { shard.stream_lengths.of(log, stream).await } else { None };
+                    if length.is_none() || length != read_length {
+                        let end = log.status(stream).await.ok().map(|status| status.durable_lsn);
+                        owed = end.filter(|end| *end > read_until);
+                        read_length = length.filter(|_| end.is_some() && owed.is_none());
+                        silence = if end.is_some() { IDLE_SILENCE.min(silence * 2) } else { SILENCE };
+                    }
                     heard = Instant::now();
                 }
                 let view = shard.view();

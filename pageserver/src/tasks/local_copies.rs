@@ -1,13 +1,17 @@
 //! Copies of layers on local disk, as far as there is room, so that pages can be had while the object store is away.
 //!
 //! What this server writes is copied before the manifest names it: an outage may begin at any moment, and then the manifest does
-//! not change any more. What others wrote (the owner before, compactors, a parent branch) is fetched beside. Copies are made by
-//! reading back what was stored, not of what is being written: one way for all layers.
+//! not change any more. It is copied as it is uploaded. What others wrote (the owner before, compactors, a parent branch) is fetched.
+//!
+//! A secondary leaves out the layers of a bulk load, which images replace within seconds, unless they are still needed after [`SETTLE`].
 
+use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::StreamExt;
-use storage::layer::{LayerDescriptor, LayerError, LayerKind, Recovery};
+use storage::layer::{APPENDED_LEVEL, LayerDescriptor, LayerError, LayerId, LayerKind, Recovery};
+use tokio::time::Instant;
 
 use super::{after_failure, next_review};
 use crate::compaction::Throttle;
@@ -20,7 +24,10 @@ const INDEXES_AT_ONCE: usize = 32;
 /// Bytes that a throttled rewrite copies between two pauses.
 const THROTTLED_PART_BYTES: u64 = 2 << 20;
 
-/// Copies layers that are about to be named. What fails or finds no room costs only that the store is asked later.
+/// See the module.
+const SETTLE: Duration = Duration::from_secs(20);
+
+/// Copies layers that are about to be named, unless they are on local disk. What fails or finds no room costs only that the store is asked later.
 pub(super) async fn copy_new(shard: &Shard, layers: &[LayerDescriptor], throttle: Option<&Throttle>) {
     for layer in layers {
         let mut copied = 0;
@@ -43,20 +50,39 @@ pub(crate) async fn copy_all(shard: Arc<Shard>) {
     if shard.disk.is_none() {
         return;
     }
-    let mut changes = shard.watch_changes();
+    let (mut changes, mut appended) = (shard.watch_changes(), HashMap::new());
     while !shard.stopping() && !shard.is_lost() {
         let seen = *changes.borrow_and_update();
         let mut layers: Vec<_> = shard.manifest().await.layers.into_iter().collect();
+        let unsettled = if shard.is_secondary() { leave_out_loads(&shard, &mut layers, &mut appended) } else { 0 };
         // A page is read from the newest layer back to an image: nothing below the images is among the first.
         layers.sort_by_key(|layer| std::cmp::Reverse((layer.visible_lsn, layer.kind == LayerKind::Image)));
         preload_indexes(&shard, &layers).await;
         let copied = copy_until_full(&shard, &layers).await;
-        shard.set_layers_not_local(layers.len() - copied.as_ref().unwrap_or(&0));
+        shard.set_layers_not_local(unsettled + layers.len() - copied.as_ref().unwrap_or(&0));
+        // The index of a layer that is on local disk is there, too.
+        copy_indexes(&shard, &layers[*copied.as_ref().unwrap_or(&layers.len())..]).await;
         match copied {
+            Ok(_) if unsettled > 0 => drop(tokio::time::timeout(SETTLE, next_review(&shard, &mut changes, seen)).await),
             Ok(_) => next_review(&shard, &mut changes, seen).await,
             Err(error) => after_failure(&shard, "local copies", &error).await,
         }
     }
+}
+
+/// Removes the layers of appended pages that the newest state does not need, or that were first seen less than [`SETTLE`] ago.
+/// Returns the number of the latter. `first_seen` has the times.
+fn leave_out_loads(
+    shard: &Shard,
+    layers: &mut Vec<LayerDescriptor>,
+    first_seen: &mut HashMap<LayerId, Instant>,
+) -> usize {
+    let (view, now) = (shard.view(), Instant::now());
+    let live = view.layers().live_runs().iter().filter(|run| run.level == APPENDED_LEVEL).flat_map(|run| &run.layers);
+    *first_seen = live.map(|layer| (layer.id(), first_seen.get(&layer.id()).copied().unwrap_or(now))).collect();
+    let has_settled = |seen: &Instant| now - *seen >= SETTLE;
+    layers.retain(|layer| layer.level != APPENDED_LEVEL || first_seen.get(&layer.id()).is_some_and(has_settled));
+    first_seen.values().filter(|seen| !has_settled(seen)).count()
 }
 
 /// Loads the indexes of layers, so that a read waits for one request and not for two. A failure is left to that read to report.
@@ -64,6 +90,16 @@ async fn preload_indexes(shard: &Shard, layers: &[LayerDescriptor]) {
     let loads: Vec<_> = layers.iter().take(PRELOADED_INDEXES).map(|layer| shard.reader.index(layer)).collect();
     let mut loads = futures::stream::iter(loads).buffer_unordered(INDEXES_AT_ONCE);
     while !shard.stopping() && matches!(loads.next().await, Some(Ok(_))) {}
+}
+
+/// Copies the indexes of layers to local disk, as far as there is room. A failure is left to a read to report.
+async fn copy_indexes(shard: &Shard, layers: &[LayerDescriptor]) {
+    for layers in layers.chunks(INDEXES_AT_ONCE).take_while(|_| !shard.stopping() && !shard.is_lost()) {
+        let copied = futures::future::join_all(layers.iter().map(|layer| shard.reader.keep_index(layer))).await;
+        if !copied.contains(&Ok(true)) {
+            return;
+        }
+    }
 }
 
 /// How many of the layers are on local disk now. The first are copied first.

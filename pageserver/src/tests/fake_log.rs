@@ -34,6 +34,8 @@ pub struct FakeLog {
     pub deaf: AtomicUsize,
     /// The time before the first chunk of each subscription, as when it comes from a slow archive.
     pub delay: Mutex<Duration>,
+    /// Requests for a status or for the lengths.
+    pub requests: AtomicUsize,
     /// Sent to subscribers that wanted only some of it.
     pub filtered_bytes: Arc<AtomicUsize>,
 }
@@ -143,6 +145,7 @@ impl LogClient for FakeLog {
     }
 
     async fn status(&self, branch: BranchId) -> Result<BranchStatus, LogError> {
+        self.requests.fetch_add(1, Ordering::SeqCst);
         let stream = self.stream(branch);
         let (first_lsn, durable_lsn) = (*stream.first.lock(), *stream.end.borrow());
         Ok(BranchStatus { epoch: Epoch(1), first_lsn, durable_lsn, ..BranchStatus::default() })
@@ -163,6 +166,11 @@ impl LogClient for FakeLog {
             *position = durable_lsn.max(*position);
         }
         Ok(())
+    }
+
+    async fn stream_lengths(&self) -> Result<logstore::client::StreamLengths, LogError> {
+        self.requests.fetch_add(1, Ordering::SeqCst);
+        Ok(self.streams.lock().iter().map(|(branch, stream)| (*branch, stream.end.borrow().0)).collect())
     }
 
     async fn drop_branch(&self, branch: BranchId) -> Result<(), LogError> {

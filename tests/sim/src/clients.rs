@@ -27,6 +27,7 @@ pub enum Ask {
     Command(Command),
     Get(String),
     Status(BranchId, Asker),
+    Lengths,
     List(String),
 }
 
@@ -41,6 +42,7 @@ pub enum Asked {
     Outcome(Outcome),
     Value(Option<MetadataValue>),
     Status(BranchStatus),
+    Lengths(logstore::client::StreamLengths),
     List(Vec<(String, MetadataValue)>),
 }
 

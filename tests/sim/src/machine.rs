@@ -82,6 +82,7 @@ enum Waiting {
     Status(Pending<BranchStatus>),
     /// A call of the node's own client, polled after each round.
     Call(BoxFuture<'static, Result<BranchStatus, LogError>>),
+    Lengths(Pending<logstore::client::StreamLengths>),
     List(Pending<Vec<(String, MetadataValue)>>),
 }
 
@@ -330,6 +331,7 @@ impl Machine {
                     .now_or_never()
                     .map(|status| status.map(Asked::Status))
                     .ok_or(oneshot::error::TryRecvError::Empty),
+                Waiting::Lengths(lengths) => lengths.try_recv().map(|lengths| lengths.map(Asked::Lengths)),
                 Waiting::List(list) => list.try_recv().map(|list| list.map(Asked::List)),
             };
             match reply {
@@ -389,6 +391,11 @@ fn take_request(node: &mut Node, hosted: Option<&Hosted>, statuses: &StepDriver,
             assert!((&mut call).now_or_never().is_none(), "a status needs the node");
             statuses.serve(node, |_| true);
             Waiting::Call(call)
+        }
+        Ask::Lengths => {
+            let (reply, lengths) = oneshot::channel();
+            node.read(Read::Lengths(reply));
+            Waiting::Lengths(lengths)
         }
         Ask::List(prefix) => {
             let (reply, list) = oneshot::channel();

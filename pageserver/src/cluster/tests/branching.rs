@@ -230,3 +230,46 @@ async fn branches_leave_room_in_the_metadata() {
     let refused = create(&cluster, "more", "main", BranchPoint::Now).await.expect_err("refused");
     assert!(refused.contains("delete some branches"), "{refused}");
 }
+
+/// The branches keep layers that `main` has dropped, and each has history of its own that is not yet due.
+#[tokio::test(start_paused = true)]
+async fn idle_branches_cause_no_requests() {
+    use std::sync::atomic::Ordering::SeqCst;
+    let mut cluster = Cluster::new(505, 1).await;
+    cluster.retention_bytes = 200 << 10;
+    let (client, log, metadata) = (cluster.client(), cluster.fixture.log.clone(), cluster.metadata.clone());
+    cluster.start("a");
+    wait_until_served(&client, BRANCH).await;
+    let requests_when_idle = async || {
+        let requests = || log.requests.load(SeqCst) + metadata.reads.load(SeqCst);
+        tokio::time::sleep(Duration::from_secs(200)).await;
+        let before = requests();
+        tokio::time::sleep(Duration::from_secs(320)).await;
+        requests() - before
+    };
+    cluster.fixture.workload.run(&log, 40);
+    let alone = requests_when_idle().await;
+    let mut workloads = Vec::new();
+    for number in 0..6 {
+        let (branch, lsn) = create(&cluster, &format!("idle-{number}"), "main", BranchPoint::Now).await.expect("made");
+        wait_until_served(&client, branch).await;
+        workloads.push(cluster.fixture.workload.branched(branch, lsn, number));
+        workloads[number as usize].run(&log, 5);
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        cluster.fixture.workload.run(&log, 40);
+    }
+    let with_branches = requests_when_idle().await;
+    let stored = storage::manifest::StoredManifest::new(&cluster.fixture.store, BRANCH, storage::ShardId(0));
+    assert!(!stored.read(None).await.expect("readable").expect("it exists").manifest.garbage.is_empty());
+    // The shared request for the lengths of the streams is made at least 16 s after the last, and at most 32 s.
+    assert!(with_branches <= alone + 10, "{with_branches} requests, and {alone} without branches");
+
+    // An idle shard whose stream hears nothing still finds new log, without a read that asks for it.
+    log.deaf.store(1, SeqCst);
+    workloads[1].run(&log, 1);
+    tokio::time::sleep(Duration::from_secs(200)).await;
+    workloads[1].run(&log, 1);
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    let reached = cluster.host("a").reached();
+    assert!(reached.iter().any(|(history, lsn)| history.branch() == workloads[1].branch && *lsn == workloads[1].end));
+}

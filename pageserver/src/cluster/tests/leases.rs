@@ -104,3 +104,20 @@ async fn a_branch_may_have_a_retention_of_its_own() {
     })
     .await;
 }
+
+/// The workload's commits are of 1970, so the server's own clock is decades ahead of them.
+#[tokio::test(start_paused = true)]
+async fn one_clock_that_is_ahead_drops_no_history() {
+    let mut cluster = Cluster::new(522, 1).await;
+    let client = cluster.client();
+    *cluster.metadata.time_us.lock() = Some(HOUR_US);
+    cluster.start("a");
+    wait_until_served(&client, BRANCH).await;
+    branches(&cluster).retain("main", Some(Retention { bytes: 0, time_us: 24 * HOUR_US })).await.expect("set");
+    cluster.fixture.workload.run(&cluster.fixture.log, 200);
+    tokio::time::sleep(std::time::Duration::from_secs(200)).await;
+    assert_eq!(horizon(&client).await, Lsn::ZERO);
+    *cluster.metadata.time_us.lock() = Some(u64::MAX);
+    tokio::time::sleep(std::time::Duration::from_secs(200)).await;
+    assert!(horizon(&client).await > Lsn::ZERO);
+}

@@ -31,15 +31,25 @@ use crate::tests::{Fixture, config, eventually};
 #[derive(Default)]
 pub struct Metadata {
     values: Mutex<(u64, BTreeMap<String, MetadataValue>)>,
+    /// The clock of the log.
+    pub time_us: Mutex<Option<u64>>,
+    /// The number of reads.
+    pub reads: std::sync::atomic::AtomicUsize,
 }
 
 #[async_trait]
 impl MetadataClient for Metadata {
+    async fn remote_time_us(&self) -> Result<Option<u64>, LogError> {
+        Ok(*self.time_us.lock())
+    }
+
     async fn get(&self, key: &str) -> Result<Option<MetadataValue>, LogError> {
+        self.reads.fetch_add(1, std::sync::atomic::Ordering::SeqCst);
         Ok(self.values.lock().1.get(key).cloned())
     }
 
     async fn list(&self, prefix: &str) -> Result<Vec<(String, MetadataValue)>, LogError> {
+        self.reads.fetch_add(1, std::sync::atomic::Ordering::SeqCst);
         let values = self.values.lock();
         Ok(values.1.iter().filter(|(key, _)| key.starts_with(prefix)).map(|(k, v)| (k.clone(), v.clone())).collect())
     }

@@ -80,6 +80,7 @@ impl Workshop {
     async fn made(&self, job: &Job) -> Vec<LayerDescriptor> {
         let next_name = || self.next_name();
         let context = JobContext {
+            disk: None,
             store: &self.store,
             reader: &self.reader,
             branch: BRANCH,

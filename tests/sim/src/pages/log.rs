@@ -209,6 +209,13 @@ impl LogClient for SimLog {
         self.order(Command::ReportConsumer { branch, consumer, durable_lsn }, true).await.map(|_| ())
     }
 
+    async fn stream_lengths(&self) -> Result<logstore::client::StreamLengths, LogError> {
+        match self.ask(Ask::Lengths, true).await? {
+            Asked::Lengths(lengths) => Ok(lengths),
+            _ => panic!("the lengths were asked for, something else was answered"),
+        }
+    }
+
     async fn drop_branch(&self, branch: BranchId) -> Result<(), LogError> {
         self.process.sim.with(|world| world.trimming.drop_stream(branch));
         self.order(Command::DropBranch { branch }, true).await.map(|_| ())
