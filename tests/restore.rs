@@ -104,6 +104,14 @@ async fn the_bucket_is_enough_and_the_old_log_is_fenced() {
     tokio::time::sleep(Duration::from_secs(3)).await;
     assert_refused(&["disaster-recovery", "--store", &store, "--log", &log, "--yes"], "the log is running");
     assert_refused(&["disaster-recovery", "--store", &store, "--yes"], "Name its log nodes with --log");
+    // A wrong address, and a node that ctl cannot talk to.
+    let mute = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+    for (address, expected) in [
+        ("127.0.0.1:1".to_owned(), "no node of --log answers"),
+        (mute.local_addr().expect("bound").to_string(), "cannot be asked"),
+    ] {
+        assert_refused(&["disaster-recovery", "--store", &store, "--log", &address, "--yes"], expected);
+    }
     // The page server stores what it has read, which is mostly ahead of the archive. The compute runs on.
     cluster.pages.remove("a").expect("it runs").stop();
     cluster.log.kill(1);

@@ -5,7 +5,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use backup::{BackupError, BackupStore, Progress, Restore, Source, Summary, refuse_running_log, verify_for_restore};
+use backup::{
+    BackupError, BackupStore, Progress, Restore, Source, Summary, refuse_running_log, repair_archive,
+    verify_for_restore,
+};
 use clap::Args;
 use logstore::survivor::Survivor;
 use storage::object::ObjectStore;
@@ -19,6 +22,8 @@ use crate::shell;
 
 /// Between two lines about progress.
 const PROGRESS_EVERY: Duration = Duration::from_secs(2);
+/// A log node that takes no connection within this time is down.
+const CONNECT_WITHIN: Duration = Duration::from_secs(2);
 
 /// Settings of `alluvium ctl disaster-recovery`.
 #[derive(Args)]
@@ -52,9 +57,15 @@ pub struct RecoveryArguments {
     #[arg(long, conflicts_with = "yes")]
     dry_run: bool,
 
-    /// Nodes of the cluster's log service, host:port,host:port. A recovery that would fence them is refused while they have a leader.
+    /// Nodes of the cluster's log service, host:port,host:port. A recovery that would fence them is refused unless they say that
+    /// they have no leader.
     #[arg(long, env = "ALLUVIUM_LOG_SERVICE", value_delimiter = ',')]
     log: Vec<String>,
+
+    /// First replace the objects of the archive that are damaged by their copies in the newest backup of this store. They
+    /// stay repaired whether or not the recovery follows.
+    #[arg(long, value_name = "URL", conflicts_with_all = ["from", "from_dev", "backup", "dry_run"])]
+    repair_from: Option<String>,
 
     /// Do not ask the log service. A cluster or an `alluvium dev` that still runs on --store is then fenced, and loses its last commits.
     #[arg(long)]
@@ -126,8 +137,32 @@ async fn check_log_is_down(arguments: &RecoveryArguments) -> Result<(), String> 
                     runs. For a lost `alluvium dev`, which has none, use --force. Nothing was changed."
             .to_owned());
     }
-    let log = ClusterArguments::new(arguments.log.clone(), arguments.secret.clone()).cluster()?.log()?;
-    refuse_running_log(&*log).await.map_err(|error| format!("{error}. Nothing was changed."))
+    let cluster = ClusterArguments::new(arguments.log.clone(), arguments.secret.clone()).cluster()?;
+    refuse_running_log(&*cluster.log()?).await.map_err(|error| format!("{error}. Nothing was changed."))?;
+    // Silence proves nothing: the addresses or the certificates may be wrong. A survivor is a stopped node of this log.
+    let (observer, mut is_known) = (cluster.log_observer(), arguments.survivor.is_some());
+    for address in &arguments.log {
+        let listens = tokio::time::timeout(CONNECT_WITHIN, tokio::net::TcpStream::connect(address)).await;
+        if !matches!(listens, Ok(Ok(_))) {
+            continue;
+        }
+        match observer.knows_leader(address).await {
+            Ok(false) => is_known = true,
+            Ok(true) => return Err(format!("the log is running: {address} knows a leader. Nothing was changed.")),
+            Err(error) => {
+                return Err(format!(
+                    "the log may be running: {address} takes connections, but cannot be asked ({error}). Check the token and the \
+                     options for TLS. Nothing was changed."
+                ));
+            }
+        }
+    }
+    if !is_known {
+        return Err("the log may be running: no node of --log answers. Check the addresses, and start the lost nodes with empty \
+                    directories first. Nothing was changed."
+            .to_owned());
+    }
+    Ok(())
 }
 
 /// Plans, asks, and restores.
@@ -145,11 +180,25 @@ pub async fn run(arguments: RecoveryArguments) -> Result<(), String> {
         (None, _, None) => arguments.backup.map_or(Source::Own, Source::OwnBackup),
     };
     let target = arguments.stores.open_checked().await?;
+    if let Some(url) = &arguments.repair_from {
+        check_log_is_down(&arguments).await?;
+        let backups = open_backups(&arguments.backup_s3.or(&arguments.stores.s3), url)?;
+        for key in repair_archive(&target.archive, &backups).await.map_err(text)? {
+            println!("Object {key:?} is repaired from the backup.");
+        }
+    }
+    let is_own_archive = matches!(source, Source::Own);
     let backups = match &source {
         Source::Backup(backups, _) => backups.clone(),
         _ => BackupStore::new(target.objects.clone(), 0),
     };
-    let restore = Restore::plan(target, source).await.map_err(|error| format!("{error}. Nothing was changed."))?;
+    let restore = Restore::plan(target, source).await.map_err(|error| match error {
+        BackupError::Damaged(reason) if is_own_archive && reason.contains("archive") => format!(
+            "{reason}. Nothing was changed. Take that object from a backup with --repair-from or from a log node's disk with \
+             --survivor, or restore a backup into an empty store with --from."
+        ),
+        error => format!("{error}. Nothing was changed."),
+    })?;
     let (planned, is_in_place) = (restore.summary.clone(), restore.fences_a_log());
     if is_in_place && !arguments.dry_run {
         check_log_is_down(&arguments).await?;

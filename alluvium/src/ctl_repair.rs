@@ -9,7 +9,7 @@ use storage::object::{ObjectError, ObjectStore};
 
 use crate::archive::StoreOptions;
 use crate::backup_options::BackupS3Arguments;
-use crate::ctl_api::{ApiArguments, text};
+use crate::ctl_api::{Api, ApiArguments, short_name, text};
 use crate::ctl_console::printable;
 
 /// Settings of `alluvium ctl repair`.
@@ -18,9 +18,9 @@ pub struct RepairArguments {
     #[command(flatten)]
     api: ApiArguments,
 
-    /// The branch.
-    #[arg(long, default_value = "main")]
-    branch: String,
+    /// Only this branch. Branches share objects, so by default all are repaired.
+    #[arg(long)]
+    branch: Option<String>,
 
     /// Read all layers first, to find damage that is not known yet. The admin API is given two minutes: use --log for a large database.
     #[arg(long)]
@@ -44,7 +44,23 @@ fn list<'a>(outcome: &'a Value, field: &str) -> &'a [Value] {
 /// Repairs. Fails if damage is left.
 pub async fn run(arguments: RepairArguments) -> Result<(), String> {
     let api = arguments.api.connect().await?;
-    let path = format!("branches/{}/damage:repair", percent_encoded(&arguments.branch));
+    let branches = match &arguments.branch {
+        Some(branch) => vec![branch.clone()],
+        None => {
+            let listed = api.call(Method::GET, "branches", Value::Null).await?;
+            let kept = list(&listed, "branches").iter().filter(|branch| branch["state"] != "DELETING");
+            kept.map(|branch| short_name(branch).to_owned()).collect()
+        }
+    };
+    let mut failures = Vec::new();
+    for branch in &branches {
+        failures.extend(repair(&arguments, &api, branch).await.err().map(|error| format!("branch {branch}: {error}")));
+    }
+    if failures.is_empty() { Ok(()) } else { Err(failures.join("\n")) }
+}
+
+async fn repair(arguments: &RepairArguments, api: &Api, branch: &str) -> Result<(), String> {
+    let path = format!("branches/{}/damage:repair", percent_encoded(branch));
     let mut outcome =
         api.call(Method::POST, &format!("{path}?scrub={}", u8::from(arguments.scrub)), Value::Null).await?;
     let mut repaired: Vec<String> =
@@ -74,7 +90,7 @@ pub async fn run(arguments: RepairArguments) -> Result<(), String> {
     repaired.iter().for_each(|key| println!("object {key} is repaired"));
     let damaged = list(&outcome, "damaged");
     if damaged.is_empty() {
-        println!("Branch {} has no known damage.", arguments.branch);
+        println!("Branch {branch} has no known damage.");
         return Ok(());
     }
     damaged.iter().for_each(|damage| println!("{}", printable(text(damage, "message"))));

@@ -1,7 +1,7 @@
 //! A store of backups, and its catalog: the one object that says which backups exist.
 //!
 //! ```text
-//! backup/catalog            changes by compare-and-swap; a backup exists once it is listed here
+//! backup/catalog            changes by compare-and-swap; a backup exists once it is listed here. It holds two copies
 //! backup/descriptors/<id>   one for each backup
 //! branches/…, log/<archive>/…   layers and pieces under the keys of the source, shared by all backups
 //! log/recovery, identity/current   say that the store holds backups, so that no cluster takes it for an empty one
@@ -86,7 +86,7 @@ pub(crate) struct Catalog {
     pub(crate) deleters: BTreeSet<u64>,
     /// Objects that a verification found damaged, latest first. They may have been repaired since.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    suspects: Vec<String>,
+    pub(crate) suspects: Vec<String>,
     /// The store has become that of a cluster.
     is_closed: bool,
     /// By [`BackupRecord::recovery_us`], oldest first.
@@ -142,7 +142,11 @@ impl BackupStore {
 
     async fn read(&self) -> Result<Option<(Catalog, Versioned)>, BackupError> {
         let Some(found) = self.objects.read_versioned(CATALOG).await? else { return Ok(None) };
-        let parts = unframe(CATALOG, found.bytes.clone())?;
+        let half = found.bytes.len() / 2;
+        let parts =
+            unframe(CATALOG, found.bytes.slice(..half)).or_else(|_| unframe(CATALOG, found.bytes.slice(half..)));
+        // Earlier versions wrote one copy.
+        let parts = parts.or_else(|_| unframe(CATALOG, found.bytes.clone()))?;
         let catalog = serde_json::from_slice(parts.first().map_or(&[][..], |part| &part[..]));
         Ok(Some((catalog.map_err(|error| BackupError::damaged(CATALOG, error))?, found)))
     }
@@ -158,7 +162,7 @@ impl BackupStore {
 
     async fn swap(&self, catalog: &Catalog, expected: Option<&Versioned>) -> Result<Versioned, SwapError> {
         let json = serde_json::to_vec(catalog).expect("texts and numbers are JSON");
-        self.objects.swap(CATALOG, expected, frame(CATALOG, [json.into()])).await
+        self.objects.swap(CATALOG, expected, frame(CATALOG, [json.into()]).repeat(2).into()).await
     }
 
     /// Changes the catalog, and returns the new one. `change` may be called several times, also after it has taken effect.

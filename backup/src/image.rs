@@ -41,6 +41,16 @@ pub(crate) type Consumers = BTreeMap<BranchId, BTreeMap<String, Lsn>>;
 /// Manifests as they were last read.
 pub(crate) type KnownManifests = BTreeMap<(BranchId, ShardId), Manifest>;
 
+/// The purpose for which manifests are read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reading {
+    Backup,
+    /// The plan of a restore.
+    Plan,
+    /// A restore, which takes each manifest from its owner for this generation.
+    Fence(Generation),
+}
+
 pub(crate) fn key_of(branch: BranchId, shard: ShardId) -> String {
     manifest_key(&shard_prefix(branch, shard))
 }
@@ -61,15 +71,16 @@ impl Image {
         trusted: &BTreeMap<BranchId, Lsn>,
         fence: Option<Generation>,
     ) -> Result<(Image, BTreeMap<BranchId, Lsn>), BackupError> {
-        Image::capture_again(store, point, trusted, fence, &mut KnownManifests::new()).await
+        let reading = fence.map_or(Reading::Plan, Reading::Fence);
+        Image::capture_as(store, point, trusted, reading, &mut KnownManifests::new()).await
     }
 
-    /// [`Image::capture`] without reading the parts of manifests again that an earlier call has left in `known`.
-    pub(crate) async fn capture_again(
+    /// [`Image::capture`] for any purpose. A backup does not read the parts of manifests again that an earlier call has left in `known`.
+    pub(crate) async fn capture_as(
         store: &ObjectStore,
         point: &RecoveryPoint,
         trusted: &BTreeMap<BranchId, Lsn>,
-        fence: Option<Generation>,
+        reading: Reading,
         known: &mut KnownManifests,
     ) -> Result<(Image, BTreeMap<BranchId, Lsn>), BackupError> {
         let before = std::mem::take(known);
@@ -97,7 +108,7 @@ impl Image {
             let inherited = record.parent.and_then(|(parent, _)| layouts.get(&parent).copied());
             let least = inherited.filter(|layout: &ShardLayout| layout.is_split_of(record.layout));
             let least = least.unwrap_or(record.layout);
-            let (layout, found) = read_shards((store, &before), branch, least, point.lineage.timeline, fence).await?;
+            let (layout, found) = read_shards((store, &before), branch, least, point.lineage.timeline, reading).await?;
             layouts.insert(branch, layout);
             let position = trusted.get(&branch).copied().unwrap_or(point.state.end(branch));
             let lsn = position.advance(begin_of(record).0);
@@ -187,7 +198,7 @@ async fn read_shards(
     branch: BranchId,
     mut layout: ShardLayout,
     timeline: u32,
-    fence: Option<Generation>,
+    reading: Reading,
 ) -> Result<(ShardLayout, Vec<Manifest>), BackupError> {
     let (mut found, mut read) = (Vec::new(), 0);
     loop {
@@ -196,7 +207,7 @@ async fn read_shards(
         if shards <= read {
             return Ok((layout, found));
         }
-        let reads = (read..shards).map(|shard| read_shard(store, branch, ShardId(shard), timeline, fence)).collect();
+        let reads = (read..shards).map(|shard| read_shard(store, branch, ShardId(shard), timeline, reading)).collect();
         for manifest in concurrently(SMALL_REQUESTS, reads).await?.into_iter().flatten() {
             if manifest.layout.is_split_of(layout) {
                 layout = manifest.layout;
@@ -212,12 +223,12 @@ async fn read_shard(
     branch: BranchId,
     shard: ShardId,
     timeline: u32,
-    fence: Option<Generation>,
+    reading: Reading,
 ) -> Result<Option<Manifest>, BackupError> {
     let (key, mut stored) = (key_of(branch, shard), StoredManifest::new(store, branch, shard));
     for _ in 0..SWAPS {
         // A backup fails without a manifest that the point needs. A restore must not take the shard for an empty one.
-        let found = if fence.is_some() {
+        let found = if reading != Reading::Backup {
             stored.read_or_recover().await
         } else {
             stored.read(known.get(&(branch, shard))).await
@@ -236,7 +247,7 @@ async fn read_shard(
                 .filter(|_| object.is_some())
                 .map_or(Ok(None), |error| Err(BackupError::damaged(&key, error)));
         }
-        let Some(generation) = fence else { return Ok(Some(manifest)) };
+        let Reading::Fence(generation) = reading else { return Ok(Some(manifest)) };
         refuse_later(&key, &manifest, generation)?;
         let fenced = Manifest { generation, writer: Uuid::nil(), ..manifest.successor() };
         match store.swap(&key, object.as_ref(), fenced.encode_head()).await {

@@ -202,3 +202,46 @@ async fn a_layer_that_was_damaged_when_it_was_copied_is_copied_again() {
     assert_eq!(target.get(&key).await.unwrap(), sound);
     verify_objects(&backups, Some(first), &Progress::default()).await.unwrap();
 }
+
+/// Flips one bit of an object. Returns its sound bytes.
+async fn flip(store: &ObjectStore, key: &str, at: usize) -> Bytes {
+    let sound = store.get(key).await.unwrap();
+    let mut flipped = sound.to_vec();
+    flipped[at] ^= 1;
+    store.put(key, flipped.into()).await.unwrap();
+    sound
+}
+
+#[tokio::test]
+async fn a_flipped_bit_in_the_catalog_loses_no_backup() {
+    let (source, target) = (database(&[]).await, ObjectStore::memory(RetryPolicy::none()));
+    back_up(&source, &target, 1).await;
+    for at in 0..target.get("backup/catalog").await.unwrap().len() {
+        let sound = flip(&target, "backup/catalog", at).await;
+        assert_eq!(BackupStore::new(target.clone(), 2).list().await.unwrap().len(), 1, "byte {at}");
+        target.put("backup/catalog", sound).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn the_next_backup_replaces_a_copy_that_was_found_damaged() {
+    let (source, target) = (database(&[]).await, ObjectStore::memory(RetryPolicy::none()));
+    let (first, backups) = (back_up(&source, &target, 1).await, BackupStore::new(target.clone(), 3));
+    flip(&target, &target.list("branches/1/shards/0/layers").await.unwrap()[0], 20).await;
+    assert!(verify_objects(&backups, Some(first), &Progress::default()).await.is_err());
+    back_up(&source, &target, 2).await;
+    assert_eq!(backups.suspects().await.unwrap(), Vec::<String>::new());
+    verify_objects(&backups, None, &Progress::default()).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_restore_gets_past_a_damaged_identity_and_a_missing_manifest() {
+    let store = database(&[]).await;
+    let mut stored = storage::manifest::StoredManifest::new(&store.objects, MAIN_BRANCH, ShardId(0));
+    let found = stored.read(None).await.unwrap().unwrap();
+    stored.keep_version(&found.manifest, &found.object.unwrap().bytes).await.unwrap();
+    store.objects.delete(stored.key()).await.unwrap();
+    flip(&store.objects, IDENTITY_OBJECT, 3).await;
+    assert_eq!(restore(&store, Source::Own).await.unwrap().branches[0].end_lsn, END);
+    assert_eq!(stored.read(None).await.unwrap().unwrap().manifest.layers.len(), 1);
+}

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use logstore::archive::{LINEAGE_KEY, Lineage, RECOVERY_OBJECT, RecoveryObject, RecoveryPoint, Stage};
 use logstore::survivor::Survivor;
 use pageserver::cluster::agent::MAIN_BRANCH;
-use pageserver::cluster::restored::{IDENTITY_OBJECT, first_unused_number};
+use pageserver::cluster::restored::{IDENTITY_OBJECT, first_unused_number, is_identity};
 use storage::batch::BatchDecoder;
 use storage::object::{ObjectStore, SwapError, Versioned};
 use storage::{BranchId, Lsn, ShardId, stored_columns};
@@ -338,10 +338,10 @@ async fn check_covered(prepared: &RecoveryPoint, survivor: &Survivor) -> Result<
 /// Refuses a log that is not the store's own.
 async fn check_pairing(objects: &ObjectStore, point: &RecoveryPoint) -> Result<(), BackupError> {
     let stored = objects.read_versioned(IDENTITY_OBJECT).await?;
-    let stored = stored.map(|found| String::from_utf8_lossy(&found.bytes).into_owned());
     match (stored, identity_of(point).await?) {
-        (Some(stored), Some(logged)) if stored == logged => Ok(()),
+        (Some(stored), Some(logged)) if is_identity(&stored.bytes, &logged) => Ok(()),
         (stored, logged) => {
+            let stored = stored.map(|found| String::from_utf8_lossy(&found.bytes).into_owned());
             let [stored, logged] = [stored, logged].map(|name| name.unwrap_or_else(|| "none".to_owned()));
             refused(&format!("the log is of database {logged}, but object {IDENTITY_OBJECT:?} names {stored}"))
         }

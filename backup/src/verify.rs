@@ -1,5 +1,7 @@
 //! The first half of verifying a backup: every object is read and compared with its descriptor.
 
+use storage::object::{ObjectError, ObjectStore};
+
 use crate::catalog::{BackupRecord, BackupStore};
 use crate::copy::{COPIES, Progress, concurrently};
 use crate::descriptor::Descriptor;
@@ -31,6 +33,35 @@ pub async fn verify_for_restore(backups: &BackupStore, id: u64, progress: &Progr
     let (record, descriptor) = backups.open(Some(id), true).await?;
     progress.expect(record.size_bytes);
     refuse_damage(&record, &find_damage(backups, &descriptor, |_| true, progress).await?.1)
+}
+
+/// Replaces the pieces of a log's archive that differ from their sound copies in the newest backup, or are missing. A piece never
+/// changes, and its key names its archive. Returns their keys.
+pub async fn repair_archive(archive: &ObjectStore, backups: &BackupStore) -> Result<Vec<String>, BackupError> {
+    let Some((found, _)) = logstore::archive::RecoveryObject::read(archive).await? else { return Ok(Vec::new()) };
+    let (_, descriptor) = backups.open(None, false).await?;
+    let mut repaired = Vec::new();
+    for object in descriptor.objects {
+        let Some((stream, start, end)) = object.piece else { continue };
+        let range = found.point.ranges.get(&storage::BranchId(stream));
+        let key = |archive| logstore::archive::piece_key(archive, storage::BranchId(stream), storage::Lsn(start));
+        if !range.is_some_and(|range| range.begin.0 < end && key(range.archive) == object.key) {
+            continue;
+        }
+        let is_sound = |bytes: &[u8]| bytes.len() as u64 == object.size_bytes && crc32fast::hash(bytes) == object.crc;
+        match archive.get(&object.key).await {
+            Ok(bytes) if is_sound(&bytes) => continue,
+            Ok(_) | Err(ObjectError::NotFound { .. }) => {}
+            Err(error) => return Err(error.into()),
+        }
+        let copy = backups.objects().get(&object.key).await?;
+        if !is_sound(&copy) {
+            return Err(BackupError::damaged(&object.key, "its copy in the backup fails its checksum, too"));
+        }
+        archive.put(&object.key, copy).await?;
+        repaired.push(object.key);
+    }
+    Ok(repaired)
 }
 
 /// Reads those objects of a backup that a verification found damaged, and fails unless they have been repaired.

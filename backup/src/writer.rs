@@ -19,7 +19,7 @@ use crate::chunks;
 use crate::copy::{COPIES, Expected, Progress, concurrently};
 use crate::descriptor::{Descriptor, StoredObject, descriptor_key};
 use crate::error::BackupError;
-use crate::image::{Image, KnownManifests};
+use crate::image::{Image, KnownManifests, Reading};
 use crate::log_source::range_with;
 
 /// Images that one backup tries.
@@ -137,8 +137,13 @@ impl BackupWriter {
             return Err(BackupError::Refused("the source is now another database than that of the backups".to_owned()));
         }
         let (mut image, _) =
-            Image::capture_again(&self.source.objects, &point, &Default::default(), None, &mut self.manifests).await?;
+            Image::capture_as(&self.source.objects, &point, &Default::default(), Reading::Backup, &mut self.manifests)
+                .await?;
         let inventory = self.inventory.as_mut().expect("taken above");
+        // Copies that a verification found damaged are checked again, and replaced.
+        for key in &catalog.suspects {
+            inventory.others.extend(inventory.known.remove(key).map(|object| object.key));
+        }
         let mut copier = Copier { source: &self.source, backups: &self.backups, inventory, copied_bytes };
         // The log first: the archive drops it soon.
         let mut objects = Vec::new();
@@ -166,6 +171,9 @@ impl BackupWriter {
         let list = |now: &mut Catalog| {
             if now.deletions == catalog.deletions {
                 now.add(record.clone(), retention);
+                let is_sound =
+                    |key: &String| descriptor.objects.iter().any(|object| object.key == *key && !object.is_damaged);
+                now.suspects.retain(|key| !catalog.suspects.contains(key) || !is_sound(key));
             }
             Ok(())
         };
