@@ -1,6 +1,7 @@
 """Starts Alluvium and a local PostgreSQL for the benchmarks, drives them, and measures what they use."""
 
 import argparse
+import contextlib
 import glob
 import os
 import pwd
@@ -167,6 +168,34 @@ def arguments(description):
     parser.add_argument("--binary", default=os.path.join(ROOT, "target/release/alluvium"))
     parser.add_argument("--postgres", default="/usr/lib/postgresql/15/bin", help="directory of PostgreSQL's programs")
     return parser
+
+
+class Minio:
+    """MinIO with one bucket, behind a proxy that adds `delay_ms` to each request. `options` name it to the tiers."""
+
+    def __init__(self, directory, program, delay_ms):
+        self.directory, port = directory, free_port()
+        os.environ |= {"AWS_ACCESS_KEY_ID": "bench", "AWS_SECRET_ACCESS_KEY": "bench-secret"}
+        environment = os.environ | {"MINIO_ROOT_USER": "bench", "MINIO_ROOT_PASSWORD": "bench-secret", "MINIO_BROWSER": "off"}
+        # MinIO takes a directory that exists at its start for a bucket.
+        self.bucket = self.path("minio/bench")
+        os.makedirs(self.bucket)
+        command = [program, "server", "--quiet", "--address", f"127.0.0.1:{port}", self.path("minio")]
+        self.running = {"minio": subprocess.Popen(command, env=environment, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)}
+        for _ in range(300):
+            with contextlib.suppress(OSError), urllib.request.urlopen(f"http://127.0.0.1:{port}/minio/health/cluster", timeout=1):
+                break
+            time.sleep(0.1)
+        endpoint = f"http://127.0.0.1:{delay(self, port, delay_ms * 1000) if delay_ms else port}"
+        self.options = ["--store", "s3://bench/database", "--store-endpoint", endpoint, "--store-region", "us-east-1"]
+
+    def path(self, name):
+        return os.path.join(self.directory, name)
+
+    def stop(self):
+        for process in self.running.values():
+            process.kill()
+            process.wait()
 
 
 class Cluster:
