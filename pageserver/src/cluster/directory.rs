@@ -176,7 +176,7 @@ impl Directory {
         Ok(snapshot)
     }
 
-    /// What an agent of this process has read last, without a request. It may be old, so it can tell only that work is not due.
+    /// The snapshot of the agent's last round. Makes no request. It may be stale: use it to skip work, never to delete.
     pub(super) fn recent(&self) -> Option<Arc<Snapshot>> {
         self.recent.lock().clone()
     }

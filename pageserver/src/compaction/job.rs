@@ -21,7 +21,7 @@ use crate::replay::{Replay, ReplayError, initializes_page};
 pub struct JobContext<'a> {
     /// Where layers go.
     pub store: &'a ObjectStore,
-    /// Where they are kept as well, while they are written.
+    /// The local disk cache that new layers are written through to.
     pub disk: Option<&'a storage::layer::DiskCache>,
     /// Where layers come from.
     pub reader: &'a LayerReader,

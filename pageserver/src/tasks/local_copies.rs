@@ -24,7 +24,7 @@ const INDEXES_AT_ONCE: usize = 32;
 /// Bytes that a throttled rewrite copies between two pauses.
 const THROTTLED_PART_BYTES: u64 = 2 << 20;
 
-/// See the module.
+/// The age at which a secondary copies a layer of appended pages.
 const SETTLE: Duration = Duration::from_secs(20);
 
 /// Copies layers that are about to be named, unless they are on local disk. What fails or finds no room costs only that the store is asked later.

@@ -199,7 +199,7 @@ impl DiskCache {
         }
     }
 
-    /// What [`DiskCache::keep_index`] was given for an object, if it is here and sound.
+    /// The encoded index of an object; `None` if its file is missing or fails its checksum.
     pub(super) async fn index(&self, key: &str) -> Option<Bytes> {
         let (directory, name) = (self.directory.clone(), index_name(key));
         let (bytes, wanted) = ((self.indexes.get(name.as_str())? as usize).saturating_sub(CRC_BYTES), name.clone());

@@ -207,7 +207,7 @@ struct Usage {
     session_bytes: usize,
     /// The part of `session_bytes` that the running statement has added.
     statement_bytes: usize,
-    /// What may be resident before the statement's next poll.
+    /// The estimated peak of resident memory until the statement's next poll.
     peak_bytes: usize,
 }
 
