@@ -26,8 +26,8 @@ const LISTS: u64 = 3_000;
 /// A statement without an answer for this long is given up, and its session too.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Numbers of replicas begin here, those of primaries are below.
-const REPLICAS: u64 = 1_000_000;
+/// The number of a replica in a history. Several replicas may share an address.
+const REPLICA_NUMBER: &str = "SELECT (extract(epoch FROM pg_postmaster_start_time()) * 1000000)::bigint";
 
 /// The lists' table.
 pub async fn prepare(address: SocketAddr) {
@@ -43,7 +43,11 @@ pub async fn prepare(address: SocketAddr) {
 
 /// Panics with what is wrong with a history.
 pub fn check(history: &History) {
-    let findings: Vec<_> = history.check().iter().map(ToString::to_string).collect();
+    let describe = |finding: &history::Finding| {
+        let servers: Vec<_> = finding.transactions.iter().map(|at| history.transactions[*at].primary).collect();
+        format!("{finding}, on servers {servers:?}")
+    };
+    let findings: Vec<_> = history.check().iter().map(describe).collect();
     assert!(
         findings.is_empty(),
         "{} findings in {} transactions: {findings:#?}",
@@ -128,9 +132,7 @@ impl Appenders {
     pub fn read_from(&self, replica: SocketAddr, count: u64) {
         for client in 0..count {
             let random = Random(self.seed ^ (u64::from(replica.port()) << 32) ^ client);
-            // Whoever waits is as good as the primary; of the others each replica's are for themselves.
-            let primary = if client % 2 == 0 { 0 } else { REPLICAS + u64::from(replica.port()) };
-            self.running.lock().spawn(read(self.shared.clone(), replica, primary, random));
+            self.running.lock().spawn(read(self.shared.clone(), replica, client % 2 == 0, random));
         }
     }
 
@@ -394,19 +396,18 @@ async fn run(shared: Arc<Shared>, server: Server, primary: u64, mut random: Rand
 async fn look(
     shared: &Arc<Shared>,
     replica: &Client,
-    primary: u64,
+    number: u64,
     after: Option<(u64, String)>,
     random: &mut Random,
 ) -> Result<(), Error> {
-    let mut isolation = random_level(random);
+    let isolation = random_level(random);
     let mut begun = shared.tick();
-    if let Some((before, lsn)) = after {
+    if let Some((_, lsn)) = &after {
         replica.batch_execute(&format!("SET alluvium.read_after = '{lsn}'")).await?;
-        // Later snapshots of READ COMMITTED would be held to what has been committed since.
-        (begun, isolation) = (before, Isolation::RepeatableRead);
     }
     replica.batch_execute(begin(isolation)).await?;
-    let mut session = Session::begun(shared, primary, isolation);
+    let mut session = Session::begun(shared, number, isolation);
+    session.with(|transaction| transaction.read_after = after.map(|(before, _)| (0, before)));
     for _ in 0..1 + random.below(4) {
         session.select(begun, replica, random).await?;
         begun = session.tick();
@@ -418,7 +419,7 @@ async fn look(
 }
 
 /// Reads until it is stopped; connects again whenever it has to.
-async fn read(shared: Arc<Shared>, replica: SocketAddr, primary: u64, mut random: Random) {
+async fn read(shared: Arc<Shared>, replica: SocketAddr, waits: bool, mut random: Random) {
     let connect = async |address: SocketAddr| {
         let config = config(address);
         let connecting = tokio::time::timeout(Duration::from_secs(10), config.connect(tokio_postgres::NoTls));
@@ -433,13 +434,14 @@ async fn read(shared: Arc<Shared>, replica: SocketAddr, primary: u64, mut random
             continue;
         };
         let reads = async {
+            let number = reader.query_one(REPLICA_NUMBER, &[]).await?.get::<_, i64>(0) as u64;
             while !shared.stop.load(Ordering::Relaxed) {
                 let before = shared.tick();
-                let after = match primary {
-                    0 => Some((before, writer.query_one("SELECT pg_current_wal_lsn()::text", &[]).await?.get(0))),
-                    _ => None,
+                let after = match waits {
+                    true => Some((before, writer.query_one("SELECT pg_current_wal_lsn()::text", &[]).await?.get(0))),
+                    false => None,
                 };
-                look(&shared, &reader, primary, after, &mut random).await?;
+                look(&shared, &reader, number, after, &mut random).await?;
             }
             Ok::<(), Error>(())
         };

@@ -299,12 +299,19 @@ impl Graph {
                 self.after(&everywhere, span.from, *point);
             }
         }
+        let clocks: BTreeMap<_, _> =
+            by_primary.iter().map(|(number, spans)| (*number, self.clock(spans.iter().copied()))).collect();
         for (number, spans) in by_primary {
-            let clock = self.clock(spans.iter().copied());
             let starts = history.primaries.get(&number).copied();
             for (point, span) in spans {
                 if !is_in_log(self.points[point]) {
-                    self.after(&clock, span.from, point);
+                    self.after(&clocks[&number], span.from, point);
+                    let transaction = self.points[point].transaction().map(|at| &history.transactions[at]);
+                    if let Some((primary, asked)) = transaction.and_then(|transaction| transaction.read_after)
+                        && let Some(clock) = clocks.get(&primary)
+                    {
+                        self.after(clock, asked, point);
+                    }
                     starts.into_iter().for_each(|starts| self.after(&everywhere, starts, point));
                 }
             }

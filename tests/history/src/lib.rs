@@ -49,6 +49,9 @@ pub struct History {
 pub struct Transaction {
     /// Where it ran.
     pub primary: u64,
+    /// On a replica: the primary whose LSN this transaction waited for, and a time before that LSN was read. It sees what
+    /// had ended there by then. It may also see a commit that the log has confirmed to the replica and not yet to the primary.
+    pub read_after: Option<(u64, u64)>,
     pub isolation: Isolation,
     pub statements: Vec<Statement>,
     /// When its commit was asked for, if ever.
@@ -119,7 +122,8 @@ impl History {
 impl Transaction {
     /// One that has just begun.
     pub fn begun(primary: u64, isolation: Isolation) -> Transaction {
-        Transaction { primary, isolation, statements: Vec::new(), asked: None, outcome: Outcome::Aborted }
+        let (statements, outcome) = (Vec::new(), Outcome::Aborted);
+        Transaction { primary, read_after: None, isolation, statements, asked: None, outcome }
     }
 
     /// Whether it has appended anything that it did not take back.

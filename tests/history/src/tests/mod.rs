@@ -10,6 +10,7 @@ use crate::{History, Isolation, Operation, Outcome, Transaction};
 /// Reads a history from events in the order of time: `A rr` or `A rc` begins, `A x+1` appends, `A x=1,2` reads, `A x!1,2` reads the newest
 /// under a lock, `A xy=1;2` reads two keys in one statement, `A commit`, `A abort`, `A lost` (nobody knows), `A undo 0` takes back what
 /// came from that statement on. `A@2 rr` begins on another primary, `primary 2` starts that.
+/// `A after 1` waits for the position of primary 1.
 fn parse(text: &str) -> History {
     let (mut history, mut names, mut now) = (History::default(), BTreeMap::<&str, usize>::new(), 0);
     for event in text.lines().flat_map(|line| line.split('|')).map(str::trim).filter(|event| !event.is_empty()) {
@@ -43,6 +44,9 @@ fn parse(text: &str) -> History {
             "lost" => {
                 transaction.asked = Some(now);
                 transaction.outcome = Outcome::Unknown;
+            }
+            _ if what.starts_with("after ") => {
+                transaction.read_after = Some((what[6..].parse().expect("a number"), now));
             }
             _ if what.starts_with("undo ") => transaction.undo_from(what[5..].parse().expect("a number")),
             _ => {
@@ -161,6 +165,18 @@ fn primaries_that_follow_each_other_lose_nothing() {
     check(&[StaleRead], &format!("{text} | C@2 rr | C x=1 | C commit"));
     // The old one goes on, and nobody may have read what it had not been asked to commit.
     check(&[EarlyRead], "A@1 rr | A x+1 | primary 2 | B@2 rr | B x=1 | B commit | A commit");
+}
+
+#[test]
+fn a_replica_shows_the_position_that_was_waited_for_and_may_show_more() {
+    let of =
+        |wait: &str| format!("A rr | A x+1 | A commit | B@9 rr | {wait} B x= | B commit | C rr | C x=1 | C commit");
+    check(&[], &of(""));
+    check(&[StaleRead], &of("B after 1 |"));
+    let ahead =
+        |last: &str| format!("A rr | A x+1 | A lost | B@9 rr | B after 1 | B x=1 | {last} rr | C x= | C commit");
+    check(&[], &ahead("C"));
+    check(&[StaleRead], &ahead("C@9"));
 }
 
 /// The same reads are right at one level and wrong at the other.
