@@ -184,6 +184,40 @@ async fn one_surviving_log_node_has_what_the_archive_lacks() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_damaged_piece_of_the_archive_is_repaired_from_the_log_or_a_backup() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let (objects, backups) = (directory.path().join("objects"), url(&directory.path().join("backups")));
+    let mut cluster = archiving(directory.path(), 1).await;
+    cluster.start_pages("a");
+    cluster.start_compute();
+    cluster.query("CREATE TABLE written AS SELECT key, md5(key::text) FROM generate_series(1, 3000) key");
+    cluster.kill_compute();
+    // Before it has flushed the table.
+    cluster.kill_pages("a");
+    let (store, log) = (url(&objects), cluster.log.address(1));
+    // It waits for the archive.
+    ctl(&["backup", "create", "--store", &store, "--backup-to", &url(&directory.path().join("first")), "--log", &log]);
+    let piece = crate::damage::largest_file(&objects.join("log")).1;
+    let sound = std::fs::read(&piece).expect("it is ours");
+    let damage = || std::fs::write(&piece, &sound[1..]).expect("it is ours");
+    damage();
+    ctl(&["backup", "create", "--store", &store, "--backup-to", &backups, "--log", &log]);
+    assert!(std::fs::read(&piece).is_ok_and(|bytes| bytes == sound));
+    assert!(cluster.ctl(&["events"]).contains("it was written again from the log"));
+
+    cluster.log.kill(1);
+    std::fs::remove_dir_all(cluster.log.data_dir(1)).expect("it is ours");
+    cluster.log.start_node(1);
+    damage();
+    let recovery = ["disaster-recovery", "--store", &store, "--force", "--yes"];
+    assert_refused(&recovery, "--repair-from");
+    assert!(ctl(&[&recovery[..], &["--repair-from", &backups]].concat()).contains("is repaired from the backup"));
+    cluster.start_pages("b");
+    cluster.start_compute();
+    assert_eq!(gapless_rows(cluster.address()), 3000);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn backups_are_incremental_verified_and_restored() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let path = |name: &str| directory.path().join(name);

@@ -114,11 +114,14 @@ pub async fn run(arguments: BackupCommandArguments) -> Result<(), String> {
 async fn create(arguments: &BackupCommandArguments, backups: BackupStore, continuous: bool) -> Result<(), String> {
     let source = arguments.stores.open()?.ok_or("--backup-to needs --store, the store that is backed up")?;
     let mut writer = BackupWriter::new(source, backups, arguments.backups.backup_retention);
-    if !continuous {
-        if arguments.api.has_log() {
-            let log = arguments.api.cluster()?.log()?;
+    if arguments.api.has_log() {
+        let log = arguments.api.cluster()?.log()?;
+        if !continuous {
             wait_until_archived(&*log, &*log).await.map_err(told)?;
         }
+        writer = writer.with_log(log);
+    }
+    if !continuous {
         return back_up(&mut writer, BackupKind::OnDemand).await.map(drop);
     }
     // A mistake in the options ends the command; later failures do not.

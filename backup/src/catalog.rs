@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::chunks;
 use crate::copy::{SMALL_REQUESTS, concurrently};
-use crate::descriptor::{Descriptor, descriptor_key, frame, unframe};
+use crate::descriptor::{Descriptor, descriptor_key, frame, sound_copy, unframe};
 use crate::error::BackupError;
 
 const CATALOG: &str = "backup/catalog";
@@ -142,11 +142,7 @@ impl BackupStore {
 
     async fn read(&self) -> Result<Option<(Catalog, Versioned)>, BackupError> {
         let Some(found) = self.objects.read_versioned(CATALOG).await? else { return Ok(None) };
-        let half = found.bytes.len() / 2;
-        let parts =
-            unframe(CATALOG, found.bytes.slice(..half)).or_else(|_| unframe(CATALOG, found.bytes.slice(half..)));
-        // Earlier versions wrote one copy.
-        let parts = parts.or_else(|_| unframe(CATALOG, found.bytes.clone()))?;
+        let parts = unframe(CATALOG, sound_copy(CATALOG, &found.bytes)?)?;
         let catalog = serde_json::from_slice(parts.first().map_or(&[][..], |part| &part[..]));
         Ok(Some((catalog.map_err(|error| BackupError::damaged(CATALOG, error))?, found)))
     }

@@ -2,7 +2,7 @@
 //!
 //! The chunks' bounds depend on their contents (FastCDC; Xia et al., USENIX ATC 2016), so a change of the descriptor changes only
 //! the chunks around it. A chunk is named by its SHA-256. The descriptor's own object then is a frame of one part: these hashes.
-//! The object of a chunk holds it twice, because its loss would be that of many backups.
+//! Each of these objects holds its contents twice, because its loss would be that of a whole backup, or of many.
 
 use std::collections::HashSet;
 
@@ -12,7 +12,7 @@ use sha2::{Digest, Sha256};
 use storage::object::ObjectStore;
 
 use crate::copy::{SMALL_REQUESTS, concurrently};
-use crate::descriptor::{frame, unframe};
+use crate::descriptor::{frame, sound_copy, unframe};
 use crate::error::BackupError;
 
 /// The least, the mean and the greatest size of a chunk. A descriptor up to the greatest is stored whole.
@@ -33,7 +33,7 @@ pub(crate) async fn write(
 ) -> Result<HashSet<String>, BackupError> {
     let [least, mean, greatest] = CHUNK_BYTES;
     if descriptor.len() <= greatest {
-        store.put(key, descriptor).await?;
+        store.put(key, descriptor.repeat(2).into()).await?;
         return Ok(HashSet::new());
     }
     let (mut hashes, mut keys, mut writes) = (Vec::new(), HashSet::new(), Vec::new());
@@ -47,13 +47,13 @@ pub(crate) async fn write(
         }
     }
     concurrently(SMALL_REQUESTS, writes).await?;
-    store.put(key, frame(key, [hashes.into()])).await?;
+    store.put(key, frame(key, [hashes.into()]).repeat(2).into()).await?;
     Ok(keys)
 }
 
 /// The descriptor that [`write()`] has stored, and the keys of its chunks.
 pub(crate) async fn read(store: &ObjectStore, key: &str) -> Result<(Bytes, HashSet<String>), BackupError> {
-    let object = store.get(key).await?;
+    let object = sound_copy(key, &store.get(key).await?)?;
     let [hashes] = &unframe(key, object.clone())?[..] else { return Ok((object, HashSet::new())) };
     let chunks = concurrently(SMALL_REQUESTS, hashes.chunks(HASH_BYTES).map(|hash| read_chunk(store, hash)).collect());
     Ok((chunks.await?.concat().into(), hashes.chunks(HASH_BYTES).map(chunk_key).collect()))

@@ -93,6 +93,12 @@ pub(crate) fn frame(key: &str, parts: impl IntoIterator<Item = Bytes>) -> Bytes 
     buffer.into()
 }
 
+/// A sound frame of an object that holds it twice. Earlier versions wrote one copy.
+pub(crate) fn sound_copy(key: &str, object: &Bytes) -> Result<Bytes, BackupError> {
+    let (checked, half) = (|copy: Bytes| unframe(key, copy.clone()).map(|_| copy), object.len() / 2);
+    checked(object.slice(..half)).or_else(|_| checked(object.slice(half..))).or_else(|_| checked(object.clone()))
+}
+
 pub(crate) fn unframe(key: &str, mut bytes: Bytes) -> Result<Vec<Bytes>, BackupError> {
     if bytes.len() < MAGIC.len() + 5 || bytes[..MAGIC.len()] != MAGIC {
         return Err(BackupError::damaged(key, "it has no header"));

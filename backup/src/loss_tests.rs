@@ -224,6 +224,17 @@ async fn a_flipped_bit_in_the_catalog_loses_no_backup() {
 }
 
 #[tokio::test]
+async fn a_flipped_bit_in_a_descriptor_loses_no_backup() {
+    let (source, target) = (database(&[]).await, ObjectStore::memory(RetryPolicy::none()));
+    let key = format!("backup/descriptors/{}", back_up(&source, &target, 1).await);
+    for at in 0..target.get(&key).await.unwrap().len() {
+        let sound = flip(&target, &key, at).await;
+        verify_objects(&BackupStore::new(target.clone(), 2), None, &Progress::default()).await.unwrap();
+        target.put(&key, sound).await.unwrap();
+    }
+}
+
+#[tokio::test]
 async fn the_next_backup_replaces_a_copy_that_was_found_damaged() {
     let (source, target) = (database(&[]).await, ObjectStore::memory(RetryPolicy::none()));
     let (first, backups) = (back_up(&source, &target, 1).await, BackupStore::new(target.clone(), 3));

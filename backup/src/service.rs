@@ -94,7 +94,7 @@ impl Service {
         inspector: Arc<dyn Inspector>,
     ) -> Arc<Service> {
         let backups = stores.clone().zip(backups).map(|(source, backups)| {
-            let writer = BackupWriter::new(source, backups.store.clone(), backups.retention);
+            let writer = BackupWriter::new(source, backups.store.clone(), backups.retention).with_log(metadata.clone());
             (backups, tokio::sync::Mutex::new(writer))
         });
         // A series that first appears with the value 1 has not increased, and would raise no alert.

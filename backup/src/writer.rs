@@ -4,9 +4,15 @@
 //! image, and keeps what it has copied. The oldest layers are copied first, so each round has less to do than the one before.
 
 use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
 use std::time::Duration;
 
-use logstore::archive::{ArchivedRange, RECOVERY_OBJECT, RecoveryObject, RecoveryPoint, Stage, find_piece, piece_key};
+use cluster::events::{self, Event};
+use logstore::archive::{
+    ArchivedRange, Piece, RECOVERY_OBJECT, ReadError, RecoveryObject, RecoveryPoint, Stage, find_piece, piece_key,
+    request_repair,
+};
+use logstore::client::MetadataClient;
 use metrics::counter;
 use storage::layer::{LayerCache, LayerDescriptor, LayerError, LayerReader};
 use storage::object::ObjectStore;
@@ -48,6 +54,7 @@ struct Inventory {
 /// Copies a database to a store of backups, once or again and again.
 pub struct BackupWriter {
     source: Stores,
+    log: Option<Arc<dyn MetadataClient>>,
     backups: BackupStore,
     retention: Duration,
     inventory: Option<Inventory>,
@@ -59,7 +66,13 @@ pub struct BackupWriter {
 impl BackupWriter {
     /// Backups older than `retention` are deleted when a new one is complete.
     pub fn new(source: Stores, backups: BackupStore, retention: Duration) -> BackupWriter {
-        BackupWriter { source, backups, retention, inventory: None, manifests: KnownManifests::new(), collected: None }
+        let manifests = KnownManifests::new();
+        BackupWriter { source, log: None, backups, retention, inventory: None, manifests, collected: None }
+    }
+
+    /// The same writer with the source's log, which it asks to repair the damaged pieces of the archive that it meets.
+    pub fn with_log(self, log: Arc<dyn MetadataClient>) -> BackupWriter {
+        BackupWriter { log: Some(log), ..self }
     }
 
     /// The newest recovery point of the source.
@@ -144,7 +157,14 @@ impl BackupWriter {
         for key in &catalog.suspects {
             inventory.others.extend(inventory.known.remove(key).map(|object| object.key));
         }
-        let mut copier = Copier { source: &self.source, backups: &self.backups, inventory, copied_bytes };
+        let mut copier = Copier {
+            source: &self.source,
+            log: self.log.as_deref(),
+            now_us,
+            backups: &self.backups,
+            inventory,
+            copied_bytes,
+        };
         // The log first: the archive drops it soon.
         let mut objects = Vec::new();
         image.point.ranges.clear();
@@ -228,6 +248,8 @@ async fn take_inventory(backups: &BackupStore, catalog: &Catalog) -> Result<Inve
 
 struct Copier<'a> {
     source: &'a Stores,
+    log: Option<&'a dyn MetadataClient>,
+    now_us: u64,
     backups: &'a BackupStore,
     inventory: &'a mut Inventory,
     copied_bytes: &'a mut u64,
@@ -237,6 +259,28 @@ impl Copier<'_> {
     fn count(&mut self, bytes: u64) {
         *self.copied_bytes += bytes;
         counter!("alluvium_backup_copied_bytes_total").increment(bytes);
+    }
+
+    /// [`find_piece`] in the source. The log is asked to write a damaged or missing piece again.
+    async fn piece(
+        &self,
+        stream: BranchId,
+        range: &ArchivedRange,
+        position: Lsn,
+        hint: Option<Lsn>,
+    ) -> Result<Piece, BackupError> {
+        let find = || find_piece(&self.source.archive, stream, range, position, hint);
+        let (log, damage) = match (self.log, find().await) {
+            (Some(log), Err(damage @ (ReadError::Damaged(_) | ReadError::Missing(_)))) => (log, damage),
+            (_, found) => return Ok(found?),
+        };
+        if let Err(error) = request_repair(log, stream, position).await {
+            tracing::warn!(%error, "the log cannot be asked to repair its archive");
+        }
+        let piece = find().await?;
+        let message = format!("{damage}; it was written again from the log");
+        events::record(log, self.now_us, Event::warning("storage.repaired", "archive", message)).await;
+        Ok(piece)
     }
 
     /// Adds the pieces that hold a stream from `from` to `end` to `objects`, and returns their range.
@@ -259,7 +303,7 @@ impl Copier<'_> {
             let object = match next.and_then(|start| self.inventory.known.get(&key_at(start))).cloned() {
                 Some(object) => object,
                 None => {
-                    let piece = find_piece(&self.source.archive, stream, &range, copied.end, next.map(Lsn)).await?;
+                    let piece = self.piece(stream, &range, copied.end, next.map(Lsn)).await?;
                     let (key, bytes) = (key_at(piece.start_lsn().0), piece.encode(range.archive));
                     let (size_bytes, crc) = (bytes.len() as u64, crc32fast::hash(&bytes));
                     self.backups.objects().put(&key, bytes).await?;

@@ -56,7 +56,7 @@ const RESIGN_POLL: Duration = Duration::from_millis(5);
 /// Largest setting of the longest append.
 const MAX_APPEND_BYTES: usize = 32 << 20;
 /// Of writers and peers; those beyond are closed.
-const MAX_CONNECTIONS: usize = 1024;
+pub(crate) const MAX_CONNECTIONS: usize = if cfg!(test) { 32 } else { 1024 };
 /// Requests for old entries that wait; Raft repeats what finds no room.
 const MAX_FETCHES: usize = 64;
 

@@ -5,11 +5,12 @@
 //! back everything catches up by itself.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt;
-use futures::stream::FuturesUnordered;
+use futures::stream::{BoxStream, FuturesUnordered};
 use metrics::{Counter, Gauge, counter, gauge};
 use parking_lot::Mutex;
 use storage::object::{ObjectError, ProbeError, SwapError};
@@ -22,6 +23,7 @@ use super::hedge::hedged;
 use super::reader::{ReadError, read_piece};
 use super::recorder::{Recorder, Sample, check_fence, measure_lag};
 use super::relief::relieve_leader;
+use super::repair::serve_request;
 use super::retention::delete_old_pieces;
 use super::{
     ARCHIVE_CONSUMER, ARCHIVE_KEY, ArchiveConfig, ArchiveId, ArchivedRange, Piece, RANGE_PREFIX, archived_ranges,
@@ -124,6 +126,28 @@ impl From<crate::wire::Malformed> for Trouble {
 
 fn taken_over() -> Trouble {
     Trouble::Log(LogError::Unavailable { reason: "another node archives this branch".to_owned() })
+}
+
+/// Takes the groups of one piece from a subscription that stands at the start of `wanted`, whose end is that of a group.
+pub(super) async fn next_piece(
+    groups: &mut BoxStream<'static, Result<LogChunk, LogError>>,
+    branch: BranchId,
+    wanted: Range<Lsn>,
+    config: &ArchiveConfig,
+) -> Result<Piece, LogError> {
+    let (mut chunks, mut bytes, mut position) = (Vec::new(), 0, wanted.start);
+    while position < wanted.end && bytes < config.piece_bytes {
+        let Some(chunk) = groups.next().await.transpose()? else { break };
+        position = chunk.start_lsn.advance(chunk.bytes.len() as u64);
+        bytes += chunk.bytes.len() + GROUP_OVERHEAD_BYTES;
+        chunks.push(chunk);
+    }
+    if chunks.is_empty() {
+        return Err(LogError::Unavailable { reason: "the log has stopped".to_owned() });
+    }
+    let piece = Piece { branch, chunks };
+    assert_eq!(piece.start_lsn(), wanted.start, "pieces begin where the one before ends");
+    Ok(piece)
 }
 
 struct Metrics {
@@ -267,11 +291,12 @@ impl Work {
             self.metrics.lag_bytes.set(lag_bytes as f64);
         }
         drop(under_way);
+        let repaired = serve_request((&self.log, &self.config), |branch| archived.get(&branch).copied()).await;
         // The ranges were listed first, so one without a stream is that of a dropped branch.
         ranges.retain(|branch, _| !sample.state.streams.contains_key(branch));
         self.reported.lock().retain(|branch, _| sample.state.streams.contains_key(branch));
         let due = (is_due && last.is_ok()).then_some((sample, archived));
-        self.recorder.record((&self.log, &self.config), archive, due).await.and(last)?;
+        self.recorder.record((&self.log, &self.config), archive, due).await.and(last).and(repaired)?;
         let deletions = ranges.iter().take(BRANCHES_AT_ONCE).map(|(branch, known)| {
             delete_dropped((&self.log, &self.config), (known.range.archive, *branch), known.version)
         });
@@ -362,22 +387,7 @@ impl Work {
         while known.range.end < target {
             let mut groups = self.log.subscribe_to_log(branch, known.range.end)?;
             while known.range.end < target {
-                let from = known.range.end;
-                let mut chunks: Vec<LogChunk> = Vec::new();
-                let mut bytes = 0;
-                let mut position = from;
-                while position < target && bytes < self.config.piece_bytes {
-                    let Some(chunk) = groups.next().await else { break };
-                    let chunk = chunk?;
-                    position = chunk.start_lsn.advance(chunk.bytes.len() as u64);
-                    bytes += chunk.bytes.len() + GROUP_OVERHEAD_BYTES;
-                    chunks.push(chunk);
-                }
-                if chunks.is_empty() {
-                    return Err(Trouble::Log(LogError::Unavailable { reason: "the log has stopped".to_owned() }));
-                }
-                let ours = Piece { branch, chunks };
-                assert_eq!(ours.start_lsn(), from, "pieces begin where the one before ends");
+                let ours = next_piece(&mut groups, branch, known.range.end..target, &self.config).await?;
                 let end = self.create(archive, &ours).await?;
                 known = self.extend(branch, known, end).await?;
                 self.report(branch, end).await?;

@@ -9,7 +9,7 @@
 //!
 //! A piece holds whole groups of one branch and is named by where it starts; the next one starts where it ends. So the
 //! pieces of a branch are a chain that is found without LIST, which is only a short cut. Pieces are created by
-//! conditional PUT and never changed. They consist of committed groups only. So when two nodes both
+//! conditional PUT and never changed, except that a damaged one is written again (`repair`). They consist of committed groups only. So when two nodes both
 //! believe to lead, each adds correct pieces, and the second to create a piece adopts the first one's.
 //!
 //! Order, for each piece: object durable → range in the metadata map (compare and swap) → report as consumer. The log is
@@ -30,6 +30,7 @@ mod reader;
 mod recorder;
 mod recovery_point;
 mod relief;
+mod repair;
 mod retention;
 
 use std::time::Duration;
@@ -49,6 +50,7 @@ pub use reader::{ReadError, find_piece};
 pub use recovery_point::{
     LogState, RECOVERY_OBJECT, RecoveryError, RecoveryObject, RecoveryPoint, Stage, starting_state,
 };
+pub use repair::request_repair;
 
 /// The archive's name among the consumers of a branch.
 pub const ARCHIVE_CONSUMER: &str = "archive";

@@ -140,13 +140,27 @@ pub async fn find_piece(
     position: Lsn,
     hint: Option<Lsn>,
 ) -> Result<Piece, ReadError> {
+    walk_to(store, branch, range, position, hint).await.map_err(|(_, error)| error)
+}
+
+/// [`find_piece`], whose error comes with the start of the piece that could not be read.
+pub(super) async fn walk_to(
+    store: &ObjectStore,
+    branch: BranchId,
+    range: &ArchivedRange,
+    position: Lsn,
+    hint: Option<Lsn>,
+) -> Result<Piece, (Lsn, ReadError)> {
     let mut start = match hint.filter(|hint| *hint <= position && *hint >= range.begin) {
         Some(hint) => hint,
-        None => listed_before(store, branch, range, position).await?.unwrap_or(range.begin),
+        None => listed_before(store, branch, range, position)
+            .await
+            .map_err(|error| (position, error))?
+            .unwrap_or(range.begin),
     };
     // A listing that lags behind costs some more steps along the chain.
     loop {
-        let piece = read_piece(store, range.archive, branch, start).await?;
+        let piece = read_piece(store, range.archive, branch, start).await.map_err(|error| (start, error))?;
         if piece.end_lsn() > position {
             return Ok(piece);
         }
@@ -169,6 +183,23 @@ async fn listed_before(
         let starts = keys.iter().filter_map(|key| parse_piece_key(key));
         if let Some(best) = starts.filter(|start| *start >= range.begin && *start <= position).max() {
             return Ok(Some(best));
+        }
+    }
+    Ok(None)
+}
+
+/// The first piece of `range` that is listed as starting after `start`.
+pub(super) async fn listed_after(
+    store: &ObjectStore,
+    branch: BranchId,
+    range: &ArchivedRange,
+    start: Lsn,
+) -> Result<Option<Lsn>, ObjectError> {
+    for stretch in (start.0 >> STRETCH_BITS..=range.end.0 >> STRETCH_BITS).take(2) {
+        let keys = store.list(&stretch_folder(range.archive, branch, stretch)).await?;
+        let starts = keys.iter().filter_map(|key| parse_piece_key(key));
+        if let Some(next) = starts.filter(|next| *next > start && *next <= range.end).min() {
+            return Ok(Some(next));
         }
     }
     Ok(None)

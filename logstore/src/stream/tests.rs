@@ -304,3 +304,23 @@ async fn survive_a_reset() {
     transport.send(heartbeat);
     tokio::time::sleep(Duration::from_millis(100)).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn connections_beyond_the_limit_are_closed_until_others_end() {
+    let directory = tempfile::tempdir().expect("tempdir");
+    let (_store, address, _others) = node(directory.path()).await;
+    let writer = async || {
+        let mut stream = TcpStream::connect(&address).await.expect("it listens");
+        let hello =
+            wire::StreamHello { introduction: Some(credentials("c", "t").introduction()), ..Default::default() };
+        greet(&mut stream, &hello).await.ok().map(|_| stream)
+    };
+    let mut welcomed = Vec::new();
+    for _ in 0..10 * crate::store::MAX_CONNECTIONS {
+        welcomed.extend(writer().await);
+    }
+    assert_eq!(welcomed.len(), crate::store::MAX_CONNECTIONS);
+    welcomed.pop();
+    let again = async { while writer().await.is_none() {} };
+    tokio::time::timeout(Duration::from_secs(30), again).await.expect("a place is free again");
+}

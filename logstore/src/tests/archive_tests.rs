@@ -13,7 +13,8 @@ use storage::object::{ObjectStore, RetryPolicy};
 use super::node_tests::Cluster;
 use super::store_tests::{BRANCH, check_read, fill, pattern, small};
 use crate::archive::{
-    ARCHIVE_CONSUMER, ARCHIVE_KEY, ArchiveConfig, ArchivedRange, Archiver, RANGE_PREFIX, archived_ranges,
+    ARCHIVE_CONSUMER, ARCHIVE_KEY, ArchiveConfig, ArchivedRange, Archiver, RANGE_PREFIX, archived_ranges, find_piece,
+    piece_key, request_repair,
 };
 use crate::client::{LogError, SwapOutcome};
 use crate::disk::simulated::SeededChoice;
@@ -395,4 +396,35 @@ fn a_follower_does_not_call_gone_what_it_has_not_heard_of() {
         }
     });
     assert!(matches!(refused, Some(LogError::Unavailable { .. })), "{refused:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn damaged_pieces_and_the_identity_are_written_again() {
+    let (directory, store) = (tempfile::tempdir().expect("tempdir"), memory());
+    let log = LogStore::open(small(&directory)).expect("open");
+    let archiver = Archiver::start(&log, config(&store));
+    let epoch = log.client().acquire_epoch(BRANCH).await.expect("epoch").epoch;
+    let end = fill(&*log.client(), epoch, Lsn(0), 300, 1000).await;
+    let range = wait_archived(&log, end).await;
+    drop(archiver);
+    let identity = format!("log/{}/identity", range.archive);
+    let start_of =
+        async |position| find_piece(&store, BRANCH, &range, Lsn(position), None).await.map(|piece| piece.start_lsn());
+    let key_of = async |position| piece_key(range.archive, BRANCH, start_of(position).await.expect("archived"));
+    let keys = [key_of(0).await, key_of(100_000).await, key_of(range.end.0 - 1).await, identity];
+    let mut sound = Vec::new();
+    for key in &keys {
+        let bytes = store.get(key).await.expect("written");
+        store.put(key, [&bytes[..bytes.len() - 1], &[!bytes[bytes.len() - 1]]].concat().into()).await.expect("memory");
+        sound.push(bytes);
+    }
+    store.delete(&keys[1]).await.expect("memory");
+    let _archiver = Archiver::start(&log, config(&store));
+    // The last position is beyond the archive.
+    for position in [0, 100_000, range.end.0 - 1, u64::MAX] {
+        request_repair(&*log.metadata(), BRANCH, Lsn(position)).await.expect("the log answers");
+    }
+    for (key, bytes) in keys.iter().zip(sound) {
+        assert!(store.get(key).await.is_ok_and(|found| found == bytes), "{key}");
+    }
 }

@@ -1,0 +1,82 @@
+//! Repair of a damaged piece from the log, which keeps every group until page servers have stored it.
+//!
+//! A backup that meets damage writes the stream and the position to the metadata map. The leader's next round writes the piece again
+//! and removes the request. The archive is not read without a request, which would double its traffic.
+
+use std::time::Duration;
+
+use storage::{BranchId, Lsn};
+
+use super::archiver::{Trouble, next_piece};
+use super::reader::{ReadError, listed_after, walk_to};
+use super::{ArchiveConfig, ArchivedRange, piece_key};
+use crate::client::{LogError, MetadataClient};
+use crate::local::LocalClient;
+use crate::wire::{get_u64, put_u64};
+
+/// The request: branch u64 · position u64.
+const REQUEST_KEY: &str = "log/repair";
+const POLL: Duration = Duration::from_millis(100);
+const POLLS: u32 = 100;
+
+/// Asks the log's leader to write the piece that holds `position` again if it is damaged or missing, and waits up to 10 s for that.
+/// One request is served at a time, so the caller reads the piece again to learn the outcome.
+pub async fn request_repair(metadata: &dyn MetadataClient, branch: BranchId, position: Lsn) -> Result<(), LogError> {
+    let mut request = Vec::new();
+    [branch.0, position.0].into_iter().for_each(|number| put_u64(&mut request, number));
+    metadata.compare_and_swap(REQUEST_KEY, None, Some(request.into())).await?;
+    for _ in 0..POLLS {
+        tokio::time::sleep(POLL).await;
+        if metadata.get(REQUEST_KEY).await?.is_none() {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// Serves the request, if there is one. It is removed also after a failure, which must not hold up later rounds.
+pub(super) async fn serve_request(
+    (log, config): (&LocalClient, &ArchiveConfig),
+    range_of: impl Fn(BranchId) -> Option<ArchivedRange>,
+) -> Result<(), Trouble> {
+    let Some(mut request) = log.get(REQUEST_KEY).await? else { return Ok(()) };
+    let mut number = || get_u64(&mut request.bytes, "request for a repair");
+    let outcome = match (number().map(BranchId), number().map(Lsn)) {
+        (Ok(branch), Ok(position)) => {
+            match range_of(branch).filter(|range| (range.begin..range.end).contains(&position)) {
+                Some(range) => repair((log, config), branch, range, position).await,
+                None => Ok(()),
+            }
+        }
+        (Err(error), _) | (_, Err(error)) => Err(error.into()),
+    };
+    log.compare_and_swap(REQUEST_KEY, Some(request.version), None).await?;
+    outcome
+}
+
+async fn repair(
+    (log, config): (&LocalClient, &ArchiveConfig),
+    branch: BranchId,
+    range: ArchivedRange,
+    position: Lsn,
+) -> Result<(), Trouble> {
+    let (mut start, damage) = match walk_to(&config.store, branch, &range, position, None).await {
+        Ok(_) => return Ok(()),
+        Err((_, ReadError::Object(error))) => return Err(error.into()),
+        Err(damaged) => damaged,
+    };
+    if start < log.first_lsn(branch) {
+        tracing::warn!(%damage, "a piece of the archive cannot be repaired: the log does not reach back to it");
+        return Ok(());
+    }
+    // Any later piece will do, so a listing that lacks some only makes more work.
+    let end = listed_after(&config.store, branch, &range, start).await?.unwrap_or(range.end);
+    let mut groups = log.subscribe_to_log(branch, start)?;
+    while start < end {
+        let piece = next_piece(&mut groups, branch, start..end, config).await?;
+        config.store.put(&piece_key(range.archive, branch, start), piece.encode(range.archive)).await?;
+        start = piece.end_lsn();
+    }
+    tracing::warn!(%damage, "a piece of the archive was written again from the log");
+    Ok(())
+}
