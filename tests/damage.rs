@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::harness::cluster::{Cluster, query};
 use crate::harness::log_nodes::LogNodes;
-use crate::harness::{Program, binary, state, wait_for};
+use crate::harness::{Program, binary, connect, state, wait_for};
 
 const COLD: &str = "CREATE TABLE cold AS SELECT n, md5(n::text) AS v FROM generate_series(1, 8000) n";
 const COUNT: &str = "SELECT count(v) FROM cold";
@@ -64,6 +64,9 @@ async fn a_damaged_table_harms_no_other_and_is_repaired_by_hand() {
         program.stop();
     }
     let program = Program::start_with(&data, &["--no-archive"]);
+    assert!(ctl(&program, &["branch", "create", "child"]).0);
+    let child = connect(program.config().options("-c alluvium.branch=child")).await;
+    assert_eq!(state(child.simple_query(COUNT).await), "XX001");
     assert_eq!(state(program.connect().await.simple_query(COUNT).await), "XX001");
     assert_eq!(query(program.address, "SELECT count(*) FROM hot"), "24000");
     let told = format!("object {key} of branch main is damaged");
@@ -80,6 +83,7 @@ async fn a_damaged_table_harms_no_other_and_is_repaired_by_hand() {
     let (succeeded, said) = ctl(&program, &["repair", "--scrub", "--from", &backups, "--store", &store]);
     assert!(succeeded && said.contains(&format!("object {key} is repaired")), "{said}");
     assert_eq!((query(program.address, COUNT).as_str(), program.check().as_str()), ("8000", ""));
+    child.simple_query(COUNT).await.expect("the branch is repaired, too");
     wait_for("all is well", || ctl(&program, &["overview"]).0);
 }
 

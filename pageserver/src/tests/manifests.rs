@@ -31,6 +31,19 @@ async fn an_owner_rewrites_its_damaged_manifest() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_idle_owner_notices_a_missing_manifest_and_the_next_one_writes_it_again() {
+    let mut fixture = Fixture::new(5, 30);
+    let server = fixture.start(config()).await;
+    flushed(&mut fixture, &server).await;
+    let layers = server.manifest().await.layers;
+    fixture.store.delete(KEY).await.unwrap();
+    let _ = server.scrub(u64::MAX).await;
+    assert!(server.is_lost());
+    assert_eq!(fixture.start(config()).await.manifest().await.layers, layers);
+    assert!(Head::decode(&fixture.store.get(KEY).await.unwrap()).is_ok());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_new_owner_begins_with_the_kept_version() {
     let mut fixture = Fixture::new(2, 30);
     for is_deleted in [false, true] {

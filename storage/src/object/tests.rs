@@ -293,3 +293,10 @@ async fn a_failed_sync_acknowledges_nothing() {
     }
     assert!(of_directories >= 4 && of_files >= 3, "{of_directories} of directories, {of_files} of files");
 }
+
+#[tokio::test]
+async fn a_range_beyond_the_end_is_not_retried_like_an_outage() {
+    let store = ObjectStore::memory(RetryPolicy::new(10, |retry| Box::pin(async move { assert!(retry <= 1) })));
+    store.put("short", vec![0; 10].into()).await.expect("memory");
+    assert!(matches!(store.get_range("short", 20..30).await, Err(ObjectError::Permanent { .. })));
+}

@@ -1,6 +1,6 @@
 //! A database that grows old, from one seed.
 //!
-//! The wall clock is put forward between commits, so a day takes some seconds of simulated time. There are busy days and idle ones,
+//! The wall clock is put forward between commits, so a day takes some seconds of simulated time. There are a rush, busy days and idle ones,
 //! commits under a wrong clock, dropped tables, short-lived branches, restores in place, and flipped bits. Three seeds of four restart
 //! the cluster every day; the fourth never does, so that its memory can grow.
 //!
@@ -34,6 +34,8 @@ const DAY_US: u64 = 24 * HOUR_US;
 const BEGINNING_US: u64 = 20_820 * DAY_US;
 /// Simulated time at the end of each day for flushes, garbage collection and sweeps.
 const NIGHT_MS: u64 = 7_000;
+/// The commits of the first day's rush: more than a manifest could list. They have left the window before sizes are compared.
+const RUSH_COMMITS: usize = 6_000;
 /// How long a restarted cluster may take to serve.
 const PATIENCE_MS: u64 = 30_000;
 
@@ -92,6 +94,9 @@ async fn simulate(seed: u64, days: u64) -> Ageing {
         (Run { dice, site, cluster, branches, report: Ageing::default() }, Footprints::default());
     for day in 0..days {
         run.wait_until_served().await;
+        if day == 0 {
+            run.commit(MAIN_NAME, &[0; RUSH_COMMITS]).await;
+        }
         // Weekends, and pauses that are longer than the window.
         if day % 7 < 5 && day % (9 * window_days) < 8 * window_days - 1 {
             run.work(day % 9 == 4).await;
@@ -147,8 +152,9 @@ impl Run {
     async fn commit(&mut self, name: &str, errors_us: &[i64]) {
         let (model, _) = self.branches.get_mut(name).expect("it exists");
         let epoch = self.cluster.log.acquire_epoch(model.branch).await.expect("the log answers").epoch;
+        let longest_pause_us = (HOUR_US / 12).min(HOUR_US / errors_us.len() as u64);
         for error_us in errors_us {
-            skip(self.dice.between(1, if self.dice.percent(50) { 1_000 } else { HOUR_US / 12 }));
+            skip(self.dice.between(1, if self.dice.percent(50) { 1_000 } else { longest_pause_us }));
             let (true_us, dated_us) = (now_us(), now_us().saturating_add_signed(*error_us));
             let mut state = model.commits.back().map(|last| last.state.clone()).unwrap_or_default();
             let position = Lsn(state.lsn.since(model.begin));
