@@ -28,6 +28,7 @@ use datafusion_functions_aggregate_common::aggregate::groups_accumulator::accumu
 use datafusion_functions_aggregate_common::aggregate::groups_accumulator::prim_op::PrimitiveGroupsAccumulator;
 use datafusion_functions_aggregate_common::min_max::{MaxAccumulator, MinAccumulator};
 
+use custom::States;
 pub(crate) use fold::Fold;
 pub(crate) use primitive::Primitive;
 
@@ -158,9 +159,6 @@ impl AggregateUDFImpl for Function {
             (Kind::Count, DataType::Int16) => Box::new(PrimitiveDistinctCountGroupsAccumulator::<Int16Type>::new()),
             (Kind::Count, DataType::Int32) => Box::new(PrimitiveDistinctCountGroupsAccumulator::<Int32Type>::new()),
             (Kind::Count, DataType::Int64) => Box::new(PrimitiveDistinctCountGroupsAccumulator::<Int64Type>::new()),
-            (Kind::Min | Kind::Max, DataType::Utf8View) => {
-                Box::new(Texts { is_max: self.kind == Kind::Max, ..Texts::default() })
-            }
             (Kind::Min, of) => with_number!(of, least, return not_impl_err!("min of type {of}")),
             (Kind::Max, of) => with_number!(of, greatest, return not_impl_err!("max of type {of}")),
             (Kind::Count, of) => return not_impl_err!("count of different values of type {of}"),
@@ -247,18 +245,14 @@ struct Texts {
     bytes: usize,
 }
 
-impl GroupsAccumulator for Texts {
-    fn update_batch(
-        &mut self,
-        values: &[ArrayRef],
-        groups: &[usize],
-        filter: Option<&BooleanArray>,
-        total: usize,
-    ) -> Result<()> {
+impl States for Texts {
+    fn resize(&mut self, total: usize) {
         self.found.resize(total, None);
-        for (row, (text, group)) in values[0].as_string_view().iter().zip(groups).enumerate() {
-            let is_wanted = filter.is_none_or(|filter| filter.is_valid(row) && filter.value(row));
-            let Some(text) = text.filter(|_| is_wanted) else { continue };
+    }
+
+    fn update(&mut self, arguments: &[ArrayRef], groups: &[usize]) -> Result<()> {
+        for (text, group) in arguments[0].as_string_view().iter().zip(groups) {
+            let Some(text) = text else { continue };
             let known = &mut self.found[*group];
             if known.as_deref().is_none_or(|known| if self.is_max { text > known } else { text < known }) {
                 self.bytes += text.len();
@@ -268,22 +262,10 @@ impl GroupsAccumulator for Texts {
         Ok(())
     }
 
-    fn evaluate(&mut self, emit_to: EmitTo) -> Result<ArrayRef> {
-        let found = emit_to.take_needed(&mut self.found);
+    fn emit(&mut self, groups: EmitTo) -> Result<ArrayRef> {
+        let found = groups.take_needed(&mut self.found);
         self.bytes -= found.iter().flatten().map(|text| text.len()).sum::<usize>();
         Ok(Arc::new(StringViewArray::from_iter(found)))
-    }
-
-    fn state(&mut self, emit_to: EmitTo) -> Result<Vec<ArrayRef>> {
-        Ok(vec![self.evaluate(emit_to)?])
-    }
-
-    fn merge_batch(&mut self, states: &[ArrayRef], groups: &[usize], total: usize) -> Result<()> {
-        self.update_batch(states, groups, None, total)
-    }
-
-    fn convert_to_state(&self, values: &[ArrayRef], filter: Option<&BooleanArray>) -> Result<Vec<ArrayRef>> {
-        Ok(vec![filtered(&values[0], filter)?])
     }
 
     fn size(&self) -> usize {
@@ -315,12 +297,13 @@ mod tests {
         assert_eq!(counts.0, [2, 3, 1]);
         for (is_max, expected) in [(false, "a"), (true, "é")] {
             let mut found = Texts { is_max, ..Texts::default() };
-            found.update_batch(&texts, &groups, Some(&filter), 3).expect("compared");
+            found.resize(3);
+            found.update(&[filtered(&texts[0], Some(&filter)).expect("filtered")], &groups).expect("compared");
             assert_eq!(found.bytes, 3);
-            let state = found.state(EmitTo::First(1)).expect("a state");
-            found.merge_batch(&state, &[1], 2).expect("joined");
+            let state = found.emit(EmitTo::First(1)).expect("a state");
+            found.merge(&state, &[1]).expect("joined");
             let expected: ArrayRef = Arc::new(StringViewArray::from(vec![None, Some(expected)]));
-            assert_eq!(&found.evaluate(EmitTo::All).expect("texts"), &expected);
+            assert_eq!(&found.emit(EmitTo::All).expect("texts"), &expected);
             assert_eq!(found.bytes, 0);
         }
     }

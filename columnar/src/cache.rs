@@ -17,6 +17,7 @@ use arrow::datatypes::DataType;
 use metrics::{counter, gauge};
 use parking_lot::Mutex;
 use sql::error::{Result, SqlError, SqlState};
+use sql::supervision::unsupervised;
 
 use crate::packed::Column;
 use crate::stored::{decode_column, encode_column};
@@ -126,7 +127,9 @@ impl CachedColumn {
         };
         let bytes = self.cache.file.read(&extent).map_err(|error| lost(&error))?;
         counter!("alluvium_columnar_disk_read_bytes_total").increment(bytes.len() as u64);
-        let column = Arc::new(decode_column(bytes.into(), &self.of).map_err(|error| lost(&error))?);
+        // The cache has a limit of its own.
+        let column = unsupervised(|| decode_column(bytes.into(), &self.of));
+        let column = Arc::new(column.map_err(|error| lost(&error))?);
         // Without room the reader still gets its values, but they are not cached.
         if self.cache.make_room(self.bytes).is_ok() {
             let mut places = self.places.lock();

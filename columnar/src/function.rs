@@ -20,6 +20,8 @@ use datafusion_common::Result;
 use datafusion_expr::ColumnarValue;
 use datafusion_physical_expr_common::physical_expr::PhysicalExpr;
 
+use crate::supervised::reserve_copy;
+
 /// An expression over arrays.
 pub(crate) type Physical = Arc<dyn PhysicalExpr>;
 
@@ -100,9 +102,11 @@ impl fmt::Debug for Function {
     }
 }
 
-/// The values of expressions in a batch.
+/// The values of expressions in a batch. Fails if there is no memory for a result of their size.
 pub(crate) fn arrays_of(exprs: &[Physical], batch: &RecordBatch) -> Result<Vec<ArrayRef>> {
-    exprs.iter().map(|expr| expr.evaluate(batch)?.into_array(batch.num_rows())).collect()
+    let arrays = exprs.iter().map(|expr| expr.evaluate(batch)?.into_array(batch.num_rows()));
+    let arrays = arrays.collect::<Result<Vec<_>>>()?;
+    reserve_copy(&arrays).map(|_| arrays)
 }
 
 impl PhysicalExpr for Function {

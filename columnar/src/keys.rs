@@ -20,6 +20,7 @@ use storage::key::KeyOrder;
 
 use crate::copy::refused;
 use crate::forms::is_number;
+use crate::function::arrays_of;
 use crate::values::{BYTES, datum};
 pub(crate) use number::number_keys;
 
@@ -129,7 +130,7 @@ impl PhysicalExpr for Key {
     }
 
     fn evaluate(&self, batch: &RecordBatch) -> Result<ColumnarValue> {
-        Ok(ColumnarValue::Array(self.of_array(&self.value.evaluate(batch)?.into_array(batch.num_rows())?)?))
+        Ok(ColumnarValue::Array(self.of_array(&arrays_of(std::slice::from_ref(&self.value), batch)?[0])?))
     }
 
     fn children(&self) -> Vec<&Physical> {

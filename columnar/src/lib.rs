@@ -17,6 +17,7 @@
 //!   columns are computed by the row engine, once for each distinct value where there are few (`memo`). Floating-point numbers are added in any
 //!   order, as in PostgreSQL's parallel plans.
 //! - Sorts and groups spill. A part whose joins do not fit in memory runs again with merge joins, which spill too.
+//! - A part's memory counts against the limit of statements (`supervised`).
 //! - Operators run on threads of a lower priority, so that transactions go first.
 //!
 //! COPY in Parquet is written (`parquet.rs`) and read (`import`) here, too, because Arrow is.
@@ -63,6 +64,7 @@ mod spill;
 mod stoppable;
 mod stored;
 mod streaming;
+mod supervised;
 mod tables;
 #[cfg(test)]
 mod tests;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::panic::AssertUnwindSafe;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread::Thread;
@@ -21,6 +21,7 @@ use sql::catalog::Table;
 use sql::engine::{Part, PartOptions, PlannedPart, Rows};
 use sql::error::{Result, SqlError, SqlState};
 use sql::executor::{ExecContext, HashMemory};
+use sql::interrupt::InterruptReason;
 use sql::plan::Plan;
 use sql::priority::lower_priority;
 use sql::store::Interrupt;
@@ -38,6 +39,7 @@ use crate::join_filters::push_down;
 use crate::operator_memory::OperatorMemory;
 use crate::result::{PartResult, ResultLimits};
 use crate::streaming::FRUGAL_BATCH_ROWS;
+use crate::supervised::{supervise_spawned_tasks, supervised};
 use crate::tables::{Schedule, Tables};
 use crate::translate::{Source, Translator};
 use crate::yielding::with_yields;
@@ -66,6 +68,7 @@ pub(crate) struct Workers {
 
 impl Workers {
     pub(crate) fn new(limits: &Limits, peers: Option<Arc<dyn Peers>>) -> std::io::Result<Workers> {
+        supervise_spawned_tasks();
         let partitions = std::thread::available_parallelism().map_or(1, usize::from);
         let runtime = Builder::new_multi_thread()
             .worker_threads(partitions)
@@ -308,13 +311,14 @@ pub(crate) struct Batches {
     interrupt: Arc<Interrupt>,
     batches: mpsc::Receiver<std::result::Result<RecordBatch, DataFusionError>>,
     task: AbortHandle,
-    has_ended: Arc<AtomicBool>,
+    /// The interrupt of the operators; `interrupt` is that of the statement.
+    part: Arc<Interrupt>,
 }
 
 impl Drop for Batches {
     fn drop(&mut self) {
         self.task.abort();
-        self.has_ended.store(true, Ordering::Relaxed);
+        self.part.raise(InterruptReason::UserCancel);
     }
 }
 
@@ -327,7 +331,8 @@ impl Batches {
     ) -> Batches {
         let task_context = workers.task(translator.is_frugal, &context.spill_space);
         let (sender, batches) = mpsc::channel(READY_BATCHES);
-        let task = workers.runtime().spawn(async move {
+        let part = Arc::new(Interrupt::default());
+        let task = workers.runtime().spawn(supervised(part.clone(), async move {
             let run = async {
                 let mut stream = execute_stream(operators, task_context?)?;
                 while let Some(batch) = stream.next().await
@@ -340,13 +345,13 @@ impl Batches {
             if let Err(error) = AssertUnwindSafe(run).catch_unwind().await.unwrap_or_else(panicked) {
                 let _ = sender.send(Err(error)).await;
             }
-        });
+        }));
         Batches {
             workers: workers.clone(),
             interrupt: context.statement.interrupt().clone(),
             batches,
             task: task.abort_handle(),
-            has_ended: translator.has_ended.clone(),
+            part,
         }
     }
 

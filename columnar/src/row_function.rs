@@ -11,11 +11,13 @@ use arrow::datatypes::{DataType, Schema};
 use datafusion_common::{DataFusionError, Result};
 use datafusion_expr::ColumnarValue;
 use datafusion_physical_expr_common::physical_expr::PhysicalExpr;
+use sql::error::SqlState;
 use sql::executor::RowExpr;
 use sql::types::Row;
 
 use crate::function::{Physical, arrays_of};
 use crate::memo::Memo;
+use crate::supervised::{external, poll};
 use crate::values::{Builder, datum};
 
 /// The most memory of the results of one batch. Beyond it the part falls back to the row engine, which holds one value at a time.
@@ -58,11 +60,15 @@ impl RowFunction {
         let mut bytes = 0;
         self.program.run(|compute| {
             (0..rows).try_for_each(|row| {
+                poll()?;
                 values.clear();
                 for (array, of) in arrays.iter().zip(&*self.types) {
                     values.push(datum(array, row, *of).ok_or_else(|| failed("a value beyond its type"))?);
                 }
-                let value = compute(&values).map_err(failed)?;
+                let value = compute(&values).map_err(|error| match error.state() {
+                    SqlState::OUT_OF_MEMORY => external(error),
+                    _ => failed(error),
+                })?;
                 bytes += value.heap_bytes();
                 if bytes > MOST_BATCH_BYTES {
                     return Err(failed("values too large for a batch"));

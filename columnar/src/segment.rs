@@ -9,6 +9,7 @@ use bytes::Bytes;
 use sql::catalog::Table;
 use sql::error::{Result, SqlError};
 use sql::store::{Direction, KeyRange, Statement};
+use sql::supervision::supervise;
 use sql::table::RowCodec;
 use sql::types::Row;
 
@@ -206,12 +207,19 @@ impl<'t> SegmentWriter<'t> {
         if filling.keys.is_empty() {
             filling.builders = types.iter().map(|of| ColumnBuilder::new(of.data_type)).collect();
         }
-        let mut at = 0;
+        let (mut at, mut path_bytes) = (0, 0);
         for (builder, column) in filling.builders.iter_mut().zip(columns) {
             at += usize::from(self.positions[at] != column.position);
             filling.bytes += match &column.path {
                 None => builder.push(&self.row[at])?,
-                Some(path) => builder.push(&path.value_in(&self.row[at]))?,
+                Some(path) => {
+                    // Copies are also built in the background, and any number of paths may lead to one long value.
+                    if path_bytes > SEGMENT_BYTES {
+                        return Err(refused("the values at the paths of a row are too large"));
+                    }
+                    let found = supervise(self.statement.interrupt(), || path.value_in(&self.row[at]))?;
+                    builder.push(&found).inspect(|bytes| path_bytes += bytes)?
+                }
             };
         }
         filling.keys.append_value(key);

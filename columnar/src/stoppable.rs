@@ -1,22 +1,31 @@
-//! A join condition that fails once its query has ended. A join whose condition rejects every pair makes no batches, so it does not
-//! yield and its task cannot be aborted.
+//! A condition that fails once its query has ended. DataFusion's expressions do not poll, and a join whose condition rejects every pair
+//! makes no batches, so it does not yield and its task cannot be aborted.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use arrow::array::RecordBatch;
 use arrow::datatypes::{DataType, Schema};
-use datafusion_common::{DataFusionError, Result};
+use datafusion_common::Result;
 use datafusion_expr::ColumnarValue;
 use datafusion_physical_expr_common::physical_expr::PhysicalExpr;
 
+use crate::function::{Physical, no_result};
+use crate::supervised::{poll, viewed_bytes};
+
+/// The most text that one evaluation may have to read, which bounds its time. The row engine takes over beyond it.
+const MOST_VIEWED_BYTES: usize = 256 << 20;
+
+/// The condition, with a poll before each evaluation.
+pub(crate) fn stoppable(condition: Physical) -> Physical {
+    Arc::new(Stoppable { condition })
+}
+
 /// See the module.
 #[derive(Debug)]
-pub(crate) struct Stoppable {
-    pub(crate) condition: Arc<dyn PhysicalExpr>,
-    pub(crate) has_ended: Arc<AtomicBool>,
+struct Stoppable {
+    condition: Arc<dyn PhysicalExpr>,
 }
 
 impl PartialEq for Stoppable {
@@ -49,8 +58,9 @@ impl PhysicalExpr for Stoppable {
     }
 
     fn evaluate(&self, batch: &RecordBatch) -> Result<ColumnarValue> {
-        if self.has_ended.load(Ordering::Relaxed) {
-            return Err(DataFusionError::Execution("the query has ended".to_owned()));
+        poll()?;
+        if batch.columns().iter().map(viewed_bytes).sum::<usize>() > MOST_VIEWED_BYTES {
+            return Err(no_result().into());
         }
         self.condition.evaluate(batch)
     }
@@ -60,7 +70,7 @@ impl PhysicalExpr for Stoppable {
     }
 
     fn with_new_children(self: Arc<Self>, mut children: Vec<Arc<dyn PhysicalExpr>>) -> Result<Arc<dyn PhysicalExpr>> {
-        Ok(Arc::new(Stoppable { condition: children.remove(0), has_ended: self.has_ended.clone() }))
+        Ok(Arc::new(Stoppable { condition: children.remove(0) }))
     }
 
     fn fmt_sql(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {

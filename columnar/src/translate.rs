@@ -21,7 +21,7 @@ mod window;
 use std::cell::RefCell;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::atomic::AtomicUsize;
 
 use arrow::datatypes::SchemaRef;
 use datafusion_common::DataFusionError;
@@ -82,8 +82,6 @@ pub(crate) struct Translator<'s> {
     pub(crate) cost_by_rows: f64,
     /// The aggregate whose rows are not all read here.
     pub(crate) divided: Option<Divided>,
-    /// Stops the joins that were made, once it is set.
-    pub(crate) has_ended: Arc<AtomicBool>,
     /// Operators that can spill are used in place of faster ones that cannot.
     pub(crate) is_frugal: bool,
     /// The plan has such a faster one, or a large sort, which needs less memory then.
@@ -232,7 +230,6 @@ impl<'s> Translator<'s> {
             reads: Vec::new(),
             cost_by_rows: 0.0,
             divided: None,
-            has_ended: Arc::default(),
             is_frugal: false,
             can_be_frugal: false,
             computed_by_rows: Arc::default(),

@@ -66,17 +66,25 @@ async fn a_role_that_fills_the_catalog_is_refused_and_others_are_not() {
     let server = Server::start().await;
     let roles = "CREATE ROLE modest LOGIN; GRANT CREATE ON SCHEMA public TO hostile, modest";
     server.program.connect().await.batch_execute(roles).await.expect("the roles are made");
-    let create = async |role: &str, number: usize, bytes: usize| {
-        let body = format!("'SELECT 1 /*' || repeat(',', {}) || '*/'", bytes / 49);
+    let begin = async |role: &str, number: usize, bytes: usize| {
         let head = format!("CREATE FUNCTION f{number}() RETURNS int LANGUAGE sql AS %L");
-        let create = format!("SET check_function_bodies = off; DO $$ BEGIN EXECUTE format('{head}', {body}); END $$");
-        connect(server.program.config().user(role)).await.batch_execute(&create).await
+        let create = format!("DO $$ BEGIN EXECUTE format('{head}', repeat(',', {bytes})); END $$");
+        let client = connect(server.program.config().user(role)).await;
+        client.batch_execute(&format!("BEGIN; SET check_function_bodies = off; {create}")).await.map(|()| client)
     };
-    // A quarter of 512 MiB. A comma counts like an element of a list.
+    let create = async |role: &str, number, bytes| begin(role, number, bytes).await?.batch_execute("COMMIT").await;
+    // A quarter of 512 MiB. Open transactions count, too.
+    let mut open = Vec::new();
     for number in 0..7 {
-        create("hostile", number, 18_000_000).await.expect("there is room");
+        match number {
+            ..4 => create("hostile", number, 18_000_000).await.expect("there is room"),
+            _ => open.push(begin("hostile", number, 18_000_000).await.expect("there is room")),
+        }
     }
     assert_eq!(state(create("hostile", 7, 18_000_000).await), "53200");
+    for client in open {
+        client.batch_execute("COMMIT").await.expect("it was admitted");
+    }
     create("postgres", 8, 18_000_000).await.expect("a superuser is not limited");
     assert_eq!(state(create("hostile", 7, 1000).await), "53200");
     create("modest", 9, 100_000).await.expect("a role that owns little goes on");

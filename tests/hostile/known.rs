@@ -117,3 +117,83 @@ async fn inlining_builds_no_tree_deeper_than_the_stack() {
     let sum = server.hostile.query_one("SELECT pg_temp.f4(n) FROM few", &[]).await.expect("the sum");
     assert_eq!(sum.get::<_, i32>(0), 9600);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_text_of_a_value_counts_against_the_memory_limit() {
+    let cases = [
+        ("SELECT to_jsonb(repeat(chr(1), 80000000))", "53200"),
+        ("SELECT length(to_json(repeat(chr(1), 80000000))::text)", "53200"),
+        ("SET bytea_output = escape; SELECT convert_to(repeat(chr(1), 70000000), 'UTF8')", "53200"),
+    ];
+    check(LONG, &cases).await;
+}
+
+/// Each statement has batches whose views point to several times the server's memory.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn values_of_the_columnar_engine_count_against_the_memory_limit() {
+    let mut server = Server::start().await;
+    let tables = "CREATE TABLE long AS SELECT repeat('x', 700000) AS s;
+        CREATE TABLE document AS SELECT jsonb_build_array(repeat('x', 9000000)) AS d; GRANT SELECT ON long, document TO hostile";
+    server.program.connect().await.batch_execute(tables).await.expect("the tables are made");
+    server.hostile.batch_execute("SET alluvium.columnar = force").await.expect("the setting exists");
+    let keys: Vec<_> = (0..120).map(|key| format!("coalesce(nothing, '{key}' || repeat('x', 1700))")).collect();
+    let paths: Vec<_> = (1..600).map(|zeros| format!("count(d #>> '{{{}}}')", "0".repeat(zeros))).collect();
+    let statements = [
+        "SELECT count(DISTINCT s) FROM (SELECT l.s FROM many, long l ORDER BY l.s, m LIMIT 2) t".to_owned(),
+        "SELECT max(coalesce(nothing, repeat('x', 700000))) FROM many GROUP BY m LIMIT 1".to_owned(),
+        "SELECT max(length(v)) FROM (SELECT m, max(CASE m WHEN 1 THEN repeat('x', 700000) END) OVER () v FROM many) t"
+            .to_owned(),
+        "SELECT m FROM many ORDER BY repeat(coalesce(nothing, 'x'), 700000), m LIMIT 1".to_owned(),
+        "SELECT string_agg(m::text, repeat('x', 1000000) ORDER BY m) FROM many GROUP BY m / 2 ORDER BY 1 LIMIT 1"
+            .to_owned(),
+        format!("SELECT count(*) FROM many GROUP BY m, {} LIMIT 1", keys.join(", ")),
+    ];
+    let refused_parts = |server: &Server| {
+        let metrics = server.program.admin_get("/metrics");
+        metrics.lines().find_map(|line| line.strip_prefix("alluvium_columnar_out_of_memory_total ")).map(str::to_owned)
+    };
+    for statement in statements {
+        // The row engine then takes long. On a busy machine the timeout may come before the refusal.
+        let (before, mut patience) = (refused_parts(&server), Duration::from_millis(500));
+        while refused_parts(&server) == before {
+            assert!(patience < LONG, "its part was not refused: {statement:.300}");
+            let outcome = server.run(&statement, patience, false).await;
+            let is_bounded = outcome.as_ref().is_ok_and(|state| ["00000", "53200", "57014"].contains(&state.as_str()));
+            assert!(is_bounded, "{outcome:?}: {statement:.300}");
+            patience *= 2;
+        }
+    }
+    let by_paths = format!("SELECT {} FROM document", paths.join(", "));
+    let outcome = server.run(&by_paths, Duration::from_secs(2), false).await;
+    assert!(outcome.is_ok(), "{outcome:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_columnar_engine_does_not_run_on_after_a_timeout() {
+    let mut server = Server::start().await;
+    let table = "CREATE TABLE long AS SELECT 0 AS n, repeat('x', 4000000) AS s; GRANT SELECT ON long TO hostile";
+    server.program.connect().await.batch_execute(table).await.expect("the table is made");
+    let prepare = "SET alluvium.columnar = force; SELECT max(n), min(length(s)), max(m) FROM long, many";
+    server.hostile.batch_execute(prepare).await.expect("the columns are read");
+    let keys: Vec<_> = (0..1280).map(|key| format!("m + {key}")).collect();
+    for statement in [
+        "SELECT count(*) FROM long WHERE s LIKE '%' || repeat('x_', 2000) || 'b%'",
+        "SELECT count(*) FROM many JOIN long ON m / 9000 = n AND (s LIKE '%x_y%' OR m < 0)",
+        "SELECT percentile_disc(array_fill(0.5, ARRAY[100000])) WITHIN GROUP (ORDER BY m) IS NULL FROM many GROUP BY m",
+        &format!("SELECT count(*) FROM many, many again GROUP BY {}", keys.join(", ").replace('m', "many.m")),
+    ] {
+        let outcome = server.run(statement, Duration::from_millis(500), false).await;
+        assert_eq!(outcome.as_deref(), Ok("57014"), "{statement:.200}");
+        let used = || super::usage(server.program.id()).expect("it runs").1;
+        let stopped_at = used();
+        // The server is idle once half a second costs it next to nothing.
+        loop {
+            let before = used();
+            tokio::time::sleep(Duration::from_millis(500)).await;
+            assert!(used() - stopped_at < Duration::from_secs(5), "it runs on: {statement:.200}");
+            if used() - before < Duration::from_millis(100) {
+                break;
+            }
+        }
+    }
+}

@@ -78,7 +78,8 @@ pub const SETUP: &str = "
     CREATE EXTENSION pgcrypto; CREATE EXTENSION unaccent;
     CREATE ROLE hostile LOGIN;
     CREATE TABLE few AS SELECT 0 AS n, true AS b;
-    GRANT SELECT ON few TO hostile;
+    CREATE TABLE many AS SELECT m, NULL::text AS nothing FROM generate_series(1, 8192) m;
+    GRANT SELECT ON few, many TO hostile;
     CREATE FUNCTION twice(x boolean) RETURNS boolean LANGUAGE sql IMMUTABLE AS 'SELECT x = x';
     CREATE FUNCTION deepest(work text) RETURNS int LANGUAGE plpgsql AS $$
     BEGIN
@@ -114,6 +115,14 @@ impl Generator<'_> {
                     }
                     // The value is stored.
                     1 => format!("CREATE TEMP TABLE kept ON COMMIT DROP AS SELECT {call} AS v FROM few"),
+                    // The value is written as text, in the longer of the forms.
+                    2 => format!(
+                        "SET LOCAL bytea_output = escape; SELECT v, ROW(v) FROM (SELECT {call} AS v FROM few OFFSET 0) s"
+                    ),
+                    // The value is in each row of a batch of the columnar engine.
+                    3 => format!(
+                        "SET LOCAL alluvium.columnar = force; SELECT count(*) FROM (SELECT CASE WHEN m > 0 THEN ({call})::text END v, m FROM few, many ORDER BY 1, 2 LIMIT 1) s"
+                    ),
                     _ => format!("SELECT count(v) FROM (SELECT {call} AS v FROM few OFFSET 0) s"),
                 }
             }

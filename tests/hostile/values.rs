@@ -13,6 +13,7 @@ const RECIPES: &[(&str, &[&str])] = &[
             "repeat('a,', #)",
             "repeat('%a', #)",
             "repeat('9', #)",
+            "repeat(chr(1), #)",
             "repeat('\\1\\&', #)",
             "repeat('(', ~~) || 'a' || repeat(')', ~~)",
             "repeat('(a*)', ~~) || 'b'",
@@ -32,7 +33,7 @@ const RECIPES: &[(&str, &[&str])] = &[
     ("double precision", &["#", "1e308", "0.5", "'NaN'"]),
     ("boolean", &["true", "false"]),
     ("numeric", &["#", "repeat('9', least(#, 131000))", "'1.' || repeat('3', least(#, 16000))", "1e-16000", "0.5"]),
-    ("bytea", &["convert_to(repeat('a', #), 'UTF8')", "convert_to(repeat('a', #) || 'b', 'UTF8')"]),
+    ("bytea", &["convert_to(repeat('a', #), 'UTF8')", "convert_to(repeat(chr(1), #) || 'b', 'UTF8')"]),
     ("bit varying", &["repeat('10', #)"]),
     ("bit", &["repeat('10', #)::varbit"]),
     (

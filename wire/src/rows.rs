@@ -70,42 +70,42 @@ impl RowSink for Rows<'_> {
             }
             let length_at = out.len();
             out.put_u32(0);
-            match Format::of_column(formats, position) {
-                Format::Text => {
-                    self.text.clear();
-                    let shown = match sql::types::text::long_text(value) {
-                        Some(text) => {
-                            // So that the messages behind it do not double the buffer.
-                            out.reserve(text.len() + limits::OUTPUT_FLUSH_BYTES);
-                            Ok(text)
-                        }
-                        None => sql::types::text::format(value, column.data_type, eval, &mut self.text)
-                            .map(|()| &*self.text),
-                    };
-                    match shown.and_then(|text| eval.encoding.encode(text)) {
-                        Ok(text) => out.put_slice(&text),
-                        Err(error) => {
-                            out.truncate(start - 1);
-                            return Err(error);
-                        }
-                    }
-                }
-                Format::Binary => {
-                    if let Err(error) = eval.encoding.require(value) {
-                        out.truncate(start - 1);
-                        return Err(error);
-                    }
-                    sql::types::binary::encode(value, column.data_type, eval, out);
-                }
-            }
-            let length = out.len() - length_at - 4;
-            out[length_at..length_at + 4].copy_from_slice(&(length as u32).to_be_bytes());
-            if let Err(error) = sql::memory::check_output_row(out.len() - start) {
+            let written = match Format::of_column(formats, position) {
+                Format::Text => put_text(value, column, eval, &mut self.text, out),
+                Format::Binary => (eval.encoding.require(value))
+                    .and_then(|()| sql::types::binary::encode(value, column.data_type, eval, out)),
+            };
+            if let Err(error) = written.and_then(|()| sql::memory::check_output_row(out.len() - start)) {
                 out.truncate(start - 1);
                 return Err(error);
             }
+            let length = out.len() - length_at - 4;
+            out[length_at..length_at + 4].copy_from_slice(&(length as u32).to_be_bytes());
         }
         backend::finish(out, start);
         Ok(out.len() < limits::OUTPUT_FLUSH_BYTES)
     }
+}
+
+/// Appends a value's text in the client's encoding. `scratch` is reused between values, unless it has become large.
+#[inline]
+fn put_text(
+    value: &Datum,
+    column: &OutputColumn,
+    eval: &EvalContext,
+    scratch: &mut String,
+    out: &mut Vec<u8>,
+) -> Result<()> {
+    scratch.clear();
+    let text = match sql::types::text::long_text(value) {
+        Some(text) => text,
+        None => sql::types::text::format(value, column.data_type, eval, scratch).map(|()| &**scratch)?,
+    };
+    let text = eval.encoding.encode(text)?;
+    let _reserved = sql::memory::grow(out, text.len())?;
+    out.put_slice(&text);
+    if scratch.len() >= sql::memory::LARGE_BYTES {
+        *scratch = String::new();
+    }
+    Ok(())
 }

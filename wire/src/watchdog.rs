@@ -2,14 +2,15 @@
 //!
 //! - Work that was taken for point work may run long. It would hold a worker of the runtime, and with it timeouts, cancel requests
 //!   and other connections. It is told to hand its worker over.
-//! - Idle sessions may keep so much memory that the statements of others fail. The session that keeps the most is terminated.
+//! - Idle sessions may keep so much memory that the statements of others fail. The sessions that keep the most are terminated.
 //! - Sessions that have ended may have left compiled definitions in the catalog. They are dropped when memory is short.
 
+use std::cmp::Reverse;
 use std::sync::Weak;
 use std::time::Duration;
 
 use compute::blocking::blocking;
-use sql::store::InterruptReason;
+use sql::store::{Interrupt, InterruptReason};
 
 use super::client_gone::{Watchers, pause};
 
@@ -44,21 +45,35 @@ fn round(watchers: &Watchers) -> usize {
     for session in sessions.iter().filter(|session| session.stays_on_worker()) {
         session.interrupt.note_overdue(hand_over_worker);
     }
-    let retained = sessions.iter().map(|session| (session.interrupt.retained_bytes(session.is_running()), session));
-    if sql::memory::is_hoarded(sql::memory::session_bytes())
-        && sql::memory::is_hoarded(retained.clone().map(|(bytes, _)| bytes).sum())
-        && let Some((bytes, largest)) = retained.max_by_key(|(bytes, _)| *bytes)
-        && !largest.interrupt.ends_session()
-    {
-        let process = largest.interrupt.process();
-        tracing::warn!(
-            process,
-            bytes,
-            "terminating the session that keeps the most memory: the server is beyond its limit"
-        );
-        largest.interrupt.raise(InterruptReason::Shutdown);
+    if sql::memory::hoarded_bytes(sql::memory::session_bytes()) > 0 {
+        let retained = sessions
+            .iter()
+            .map(|session| (session.interrupt.retained_bytes(session.is_running()), &*session.interrupt));
+        terminate_largest(retained.collect());
     }
     sessions.len()
+}
+
+/// Terminates as many sessions as it takes to get within the memory limit, given the bytes that each keeps. Those that are ending
+/// already count towards that.
+fn terminate_largest(mut sessions: Vec<(usize, &Interrupt)>) {
+    let mut excess_bytes = sql::memory::hoarded_bytes(sessions.iter().map(|(bytes, _)| bytes).sum());
+    sessions.sort_unstable_by_key(|(bytes, interrupt)| Reverse((interrupt.ends_session(), *bytes)));
+    for (bytes, interrupt) in sessions {
+        if excess_bytes == 0 {
+            break;
+        }
+        excess_bytes = excess_bytes.saturating_sub(bytes);
+        if !interrupt.ends_session() {
+            let process = interrupt.process();
+            tracing::warn!(
+                process,
+                bytes,
+                "terminating the session that keeps the most memory: the server is beyond its limit"
+            );
+            interrupt.raise(InterruptReason::Shutdown);
+        }
+    }
 }
 
 /// A blocking section offers the worker to another thread. Once that has taken it, this thread continues without one.

@@ -14,6 +14,8 @@ use datafusion_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, EmitTo, GroupsAccumulator, Signature, Volatility};
 use parking_lot::Mutex;
 
+use crate::supervised::reserve_copy;
+
 /// The states of an aggregate, one for each group. `groups` has the number of the group for each row.
 pub(crate) trait States: Send {
     /// Adds empty states up to a total.
@@ -113,6 +115,7 @@ impl fmt::Debug for Ungrouped {
 
 impl Accumulator for Ungrouped {
     fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
+        let _reserved = reserve_copy(values)?;
         self.0.get_mut().update(values, &vec![0; values[0].len()])
     }
 
@@ -148,6 +151,7 @@ impl GroupsAccumulator for Grouped {
         wanted: Option<&BooleanArray>,
         total: usize,
     ) -> Result<()> {
+        let _reserved = reserve_copy(values)?;
         self.states.resize(total);
         let Some(wanted) = wanted else { return self.states.update(values, groups) };
         let values = values.iter().map(|values| Ok(filter(values, wanted)?)).collect::<Result<Vec<_>>>()?;

@@ -15,6 +15,7 @@ use super::collect::{element, list_of};
 use super::semigroups::sums_at;
 use crate::function::{Function, Physical, no_result};
 use crate::keys::number_keys;
+use crate::supervised::poll;
 use crate::values::{BYTES, Builder, datum};
 
 /// The rows of each list of an array, in the array of their elements.
@@ -113,6 +114,7 @@ pub(crate) fn statistic(function: AggregateRef, sums: Vec<Physical>, result: Dat
         use sql::types::DataType as Sql;
         let (eval, mut results) = (EvalContext::detached(), Builder::new(&result));
         for row in 0..arrays[0].len() {
+            poll()?;
             let mut state = function.state();
             if arrays.iter().all(|array| array.is_valid(row)) {
                 let sums = match arrays[0].as_fixed_size_binary_opt() {
@@ -163,6 +165,7 @@ impl Replay {
         let types: Vec<_> = self.arguments.iter().map(|(of, _)| *of).collect();
         let (mut results, mut rows, mut values) = (Builder::new(&self.result), Vec::new(), Vec::new());
         for list in lists(&arrays[0]) {
+            poll()?;
             rows.clear();
             rows.extend(list.start - start..list.end - start);
             rows.sort_by(order);
@@ -172,6 +175,7 @@ impl Replay {
             let mut state = self.function.state();
             state.declare(&types);
             for row in &rows {
+                poll()?;
                 let mut columns = columns.iter();
                 values.clear();
                 for (of, constant) in &self.arguments {

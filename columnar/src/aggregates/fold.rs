@@ -43,7 +43,11 @@ pub(crate) trait Fold: Send + Sync {
 fn append<S: Semigroup>(semigroup: &S, earlier: &mut Option<S::Value>, later: Option<&S::Value>) -> Result<()> {
     match (earlier.as_mut(), later) {
         (Some(earlier), Some(later)) => semigroup.combine(earlier, later)?,
-        (None, Some(later)) => *earlier = Some(later.clone()),
+        (None, Some(later)) => {
+            // A window copies one value for each of its rows.
+            crate::supervised::poll()?;
+            *earlier = Some(later.clone());
+        }
         (_, None) => {}
     }
     Ok(())

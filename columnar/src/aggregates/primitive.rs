@@ -6,6 +6,7 @@ use std::sync::Arc;
 use arrow::datatypes::DataType;
 use datafusion_expr::AggregateUDF;
 
+use super::Texts;
 use super::collect::{Collect, First, list_of};
 use super::custom::custom;
 use super::fold::Fold;
@@ -75,6 +76,9 @@ impl Primitive {
         match (self, self.fold(form)) {
             (Primitive::Count | Primitive::CountDistinct, _) => super::count(),
             (Primitive::Sum(_), _) if matches!(result, DataType::Decimal128(..)) => exact_sum(),
+            (Primitive::Extreme(wanted, _), _) if *form == DataType::Utf8View => {
+                custom(result, move || Ok(Box::new(Texts { is_max: wanted.is_gt(), ..Texts::default() })))
+            }
             (Primitive::Extreme(Ordering::Less, _), _) if is_own_key => super::min(),
             (Primitive::Extreme(..), _) if is_own_key => super::max(),
             (Primitive::Collect { is_distinct }, _) => {

@@ -170,6 +170,7 @@ impl Semigroup for Datums {
     fn write(&self, values: Vec<Option<Datum>>) -> Result<ArrayRef> {
         let mut array = Builder::new(&self.form);
         for value in values {
+            crate::supervised::poll()?;
             array.push(&value.unwrap_or(Datum::Null)).map_err(|_| no_result())?;
         }
         Ok(array.finish())

@@ -116,7 +116,7 @@ pub(super) fn value(shape: &Shape, array: &dyn Array, row: usize, to: DataType, 
             Ok(Datum::Array(Arc::new(sql::types::Array { element, dimensions, elements })))
         }
         _ if is(to, BaseType::Jsonb) => Ok(Datum::Jsonb(Arc::new(document(shape, array, row, eval)?))),
-        _ => text::parse(&json_text(&document(shape, array, row, eval)?), to, eval),
+        _ => text::parse(&json_text(&document(shape, array, row, eval)?)?, to, eval),
     }
 }
 
@@ -147,10 +147,10 @@ fn span(offsets: &[i32], row: usize) -> Range<usize> {
     offsets[row] as usize..offsets[row + 1] as usize
 }
 
-fn json_text(document: &Value) -> String {
+fn json_text(document: &Value) -> Result<String> {
     let mut text = String::new();
-    json::format(document, &mut text);
-    text
+    json::format(document, &mut text)?;
+    Ok(text)
 }
 
 /// A value as `to_jsonb` would give it. The keys of a map become strings.
@@ -176,7 +176,7 @@ fn document(shape: &Shape, array: &dyn Array, row: usize, eval: &EvalContext) ->
             let pairs = span(map.value_offsets(), row).map(|at| {
                 let key = match document(&entry[0], map.keys(), at, eval)? {
                     Value::String(key) => key,
-                    other => json_text(&other),
+                    other => json_text(&other)?,
                 };
                 Ok((key, document(&entry[1], map.values(), at, eval)?))
             });

@@ -24,6 +24,7 @@ use storage::{Lsn, PageNo};
 use crate::copy::Layout;
 use crate::packed::Column;
 use crate::segment::Segment;
+use crate::supervised::reserve_copy;
 use crate::values::copied;
 
 /// In a field's metadata: the number that the values are distances from.
@@ -158,6 +159,7 @@ pub(super) fn read_segment(reader: &mut Reader, layout: &Layout) -> Result<Arc<S
 
 /// A batch whose arrays own their buffers. A buffer that was stored uncompressed is a slice of the whole object, and would keep it in memory.
 pub(crate) fn unshared(batch: &RecordBatch) -> Result<RecordBatch, ArrowError> {
+    let _reserved = reserve_copy(batch.columns())?;
     let arrays = batch.columns().iter().map(copied);
     let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
     RecordBatch::try_new_with_options(batch.schema(), arrays.collect::<Result<_, ArrowError>>()?, &options)

@@ -10,6 +10,7 @@ use arrow::array::{ArrayRef, Int32Array, RecordBatch, new_null_array};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion_physical_expr::Partitioning;
 use datafusion_physical_expr::aggregate::{AggregateExprBuilder, AggregateFunctionExpr};
+use datafusion_physical_expr::expressions::Column;
 use datafusion_physical_plan::ExecutionPlan;
 use datafusion_physical_plan::aggregates::{AggregateExec, AggregateMode, PhysicalGroupBy};
 use datafusion_physical_plan::repartition::RepartitionExec;
@@ -26,6 +27,10 @@ use super::{FEW_ROWS, Output, Physical, Piece, Translator, column, columns_of, g
 use crate::aggregates::Primitive;
 use crate::fragments::GatherExec;
 use crate::streaming::StreamingExec;
+use crate::supervised::counted_key;
+
+/// An aggregate computes and copies all keys of a batch in one step, during which its memory is not examined.
+const MOST_KEYS: usize = 128;
 
 /// With groups of fewer rows, each thread making its own would hash and hold most groups twice.
 const SMALL_GROUP_ROWS: f64 = 16.0;
@@ -119,12 +124,18 @@ impl Translator<'_> {
         Grouping { keys, aggregates, sets }: Grouping<'_>,
         wanted: &BTreeSet<usize>,
     ) -> Result<Groups> {
+        if keys.len() > MOST_KEYS {
+            return Err(crate::copy::refused("groups with very many keys"));
+        }
         let schema = piece.operator.schema();
         let values = self.operands(keys, &piece.outputs, &schema)?;
         let (mut groups, mut fields) = (Vec::new(), Vec::new());
         for (at, value) in values.iter().enumerate() {
             let key = value.key(&schema)?;
-            fields.push(Field::new(format!("k{at}"), type_of(&key, &schema)?, true));
+            let form = type_of(&key, &schema)?;
+            fields.push(Field::new(format!("k{at}"), form.clone(), true));
+            let is_view = matches!(form, DataType::Utf8View | DataType::BinaryView);
+            let key = if is_view && key.downcast_ref::<Column>().is_none() { counted_key(key, form) } else { key };
             groups.push((key, format!("k{at}")));
         }
         fields.extend(sets.map(|_| set_field()));

@@ -314,6 +314,10 @@ impl Translator<'_> {
         }
         let argument = |arg: &Expr| {
             let constant = has_one_value(arg).then(|| self.value_of(arg)).transpose()?;
+            // It becomes a part of the function's name.
+            if constant.iter().flatten().any(|value| value.heap_bytes() > sql::memory::LARGE_BYTES) {
+                return Err(refused("an aggregate with a large constant"));
+            }
             Ok((arg.data_type(), constant.map(|value| value.unwrap_or(Datum::Null))))
         };
         let arguments = call.args.iter().map(argument).collect::<Result<_>>()?;

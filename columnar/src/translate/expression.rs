@@ -18,6 +18,7 @@ use super::{Output, Physical, Translator, column, columns_of, has_one_value, is_
 use crate::copy::refused;
 use crate::function::{coalesce, number, text};
 use crate::scan::is_by_rows;
+use crate::stoppable::stoppable;
 use crate::values::{BYTES, null, scalar};
 
 /// Longer lists of conditions become a tree of chains, because a chain is evaluated by recursion.
@@ -253,10 +254,10 @@ impl Translator<'_> {
         Ok(match (function, args) {
             // Arrow accepts a pattern that ends in its escape character.
             (Intrinsic::Like | Intrinsic::NotLike, [_, Expr::Literal { value: Datum::Text(pattern), .. }])
-                if !pattern.ends_with('\\') =>
+                if !pattern.ends_with('\\') && is_quick(pattern) =>
             {
                 let negated = function == Intrinsic::NotLike;
-                Some(like(negated, false, value, operands[1].expr.clone(), schema).map_err(untranslated)?)
+                Some(stoppable(like(negated, false, value, operands[1].expr.clone(), schema).map_err(untranslated)?))
             }
             (Intrinsic::Substring, [_, from, length]) => match (whole(from), whole(length)) {
                 (Some(from @ 1..), Some(length)) => Some(text::substring(value, from - 1, length)),
@@ -267,6 +268,12 @@ impl Translator<'_> {
             _ => None,
         })
     }
+}
+
+/// Whether Arrow's regular expression for a LIKE pattern has a small automaton. Otherwise matching takes time in proportion to the
+/// pattern's length, and cannot be interrupted.
+fn is_quick(pattern: &str) -> bool {
+    pattern.len() <= 256 && pattern.matches('_').count() <= 8
 }
 
 /// CASE with a result for each condition, and maybe one more for ELSE.
@@ -288,5 +295,8 @@ pub(super) fn comparable(both: &[Operand]) -> Result<[Operand; 2]> {
 
 fn compared(both: &[Operand], operator: Operator, schema: &SchemaRef) -> Result<Physical> {
     let [left, right] = comparable(both)?;
-    Ok(Arc::new(BinaryExpr::new(left.key(schema)?, operator, right.key(schema)?)))
+    let comparison = Arc::new(BinaryExpr::new(left.key(schema)?, operator, right.key(schema)?));
+    // Two columns may both hold long values.
+    let is_long = |side: &Operand| matches!(side.form, DataType::Utf8View | BYTES) && side.constant().is_none();
+    Ok(if is_long(&left) && is_long(&right) { stoppable(comparison) } else { comparison })
 }

@@ -20,7 +20,7 @@ use super::expression::comparable;
 use super::sort::sorted;
 use super::{FEW_ROWS, Output, Physical, Piece, Translator, columns_of, extended, gathered, untranslated};
 use crate::copy::refused;
-use crate::stoppable::Stoppable;
+use crate::stoppable::stoppable;
 use crate::streaming::in_small_batches;
 
 /// The build side is read once for each branch of the probe side, if it costs at most this share of that side.
@@ -207,6 +207,6 @@ impl Translator<'_> {
         }
         let schema = Arc::new(Schema::new(fields));
         let condition = self.expr(filter, &outputs, &schema)?;
-        Ok(JoinFilter::new(Arc::new(Stoppable { condition, has_ended: self.has_ended.clone() }), indices, schema))
+        Ok(JoinFilter::new(stoppable(condition), indices, schema))
     }
 }

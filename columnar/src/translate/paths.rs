@@ -212,8 +212,7 @@ impl PhysicalExpr for Paths {
     }
 
     fn evaluate(&self, batch: &RecordBatch) -> datafusion_common::Result<ColumnarValue> {
-        let arrays = self.operands.iter().map(|operand| operand.evaluate(batch)?.into_array(batch.num_rows()));
-        let arrays = arrays.collect::<datafusion_common::Result<Vec<_>>>()?;
+        let arrays = crate::function::arrays_of(&self.operands, batch)?;
         Ok(ColumnarValue::Array(match self.taken {
             None => Arc::new(StructArray::try_new(self.fields.clone(), arrays, None)?),
             // An outer join makes the struct NULL, and may leave its fields as they are.

@@ -1,7 +1,8 @@
 //! The memory that catalogs take, and its limit.
 //!
 //! Each row in memory holds a [`Charge`] until the last catalog that has it is dropped. So the sum covers all databases and branches
-//! of the process, uncommitted definitions, and old versions that a transaction still uses.
+//! of the process, and old versions that a transaction still uses. An uncommitted row is charged when it is admitted, and its
+//! transaction holds that charge until its end.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,12 +29,24 @@ struct Ledger {
 static LEDGER: Mutex<Ledger> = Mutex::new(Ledger { total_bytes: 0, bytes_by_owner: BTreeMap::new() });
 
 impl Ledger {
+    fn charge(&mut self, owner: Oid, bytes: usize) -> Arc<Charge> {
+        self.total_bytes += bytes;
+        *self.bytes_by_owner.entry(owner).or_default() += bytes;
+        Arc::new(Charge { owner, bytes })
+    }
+
     /// Whether a row of `bytes` may not replace one of `old_bytes`. The old one stays for as long as a transaction uses it, so an owner
     /// of much is stopped before the others are, also if its rows do not grow.
     fn refuses(&self, owner: Oid, (old_bytes, bytes): (usize, usize), limit_bytes: usize) -> bool {
         let growth_bytes = bytes.saturating_sub(old_bytes);
         if self.bytes_by_owner.get(&owner).unwrap_or(&0) + bytes <= limit_bytes / 64 {
-            return growth_bytes > 0 && self.total_bytes + growth_bytes > limit_bytes / 8 * 3;
+            // Replicas and branches of the process multiply the rows of a large owner, which must not stop the others.
+            let of_small_owners =
+                || self.bytes_by_owner.values().filter(|bytes| **bytes <= limit_bytes / 64).sum::<usize>();
+            let total_bytes = self.total_bytes + growth_bytes;
+            return growth_bytes > 0
+                && total_bytes > limit_bytes / 8 * 3
+                && (total_bytes > limit_bytes / 4 * 3 || of_small_owners() + growth_bytes > limit_bytes / 16);
         }
         self.total_bytes + bytes > limit_bytes / 16 * 5
             || (growth_bytes > SLIGHT_GROWTH_BYTES && self.total_bytes + growth_bytes > limit_bytes / 4)
@@ -47,9 +60,9 @@ pub fn catalog_bytes() -> usize {
 
 /// The estimated memory of one row.
 #[derive(Debug)]
-pub(super) struct Charge {
+pub struct Charge {
     owner: Oid,
-    bytes: usize,
+    pub(super) bytes: usize,
 }
 
 impl Drop for Charge {
@@ -67,9 +80,19 @@ impl Drop for Charge {
 /// The memory of a row, which is stored as JSON. An element or a field takes more than its text, and a structure has fields that are
 /// not stored.
 fn estimate(object: &Object, row: &[u8]) -> usize {
-    let count = |wanted: u8| row.iter().filter(|byte| **byte == wanted).count();
+    let (mut structure_bytes, mut in_string, mut is_escaped) = (0, false, false);
+    for byte in row {
+        match byte {
+            _ if is_escaped => is_escaped = false,
+            b'\\' => is_escaped = true,
+            b'"' => in_string = !in_string,
+            b',' if !in_string => structure_bytes += 48,
+            b'{' if !in_string => structure_bytes += 128,
+            _ => {}
+        }
+    }
     let values = if let Object::Statistics(_, statistics) = object { value_bytes(statistics) } else { 0 };
-    ENTRY_BYTES + row.len() + 48 * count(b',') + 128 * count(b'{') + values
+    ENTRY_BYTES + row.len() + structure_bytes + values
 }
 
 /// The memory of the sampled values, which are stored in a compact form.
@@ -110,15 +133,22 @@ impl Catalog {
 
     /// [`Catalog::insert`] for an object that is stored as `row`, which counts against the limit.
     pub fn insert_row(&mut self, object: Object, row: &[u8]) {
-        let (key, owner, bytes) =
-            (object.key(self.database_oid()), self.owner_to_charge(&object), estimate(&object, row));
-        {
-            let ledger = &mut *LEDGER.lock();
-            ledger.total_bytes += bytes;
-            *ledger.bytes_by_owner.entry(owner).or_default() += bytes;
-        }
+        let (owner, bytes) = (self.owner_to_charge(&object), estimate(&object, row));
+        let charge = LEDGER.lock().charge(owner, bytes);
+        self.insert_admitted(object, charge);
+    }
+
+    /// [`Catalog::insert`] for an object with the result of [`Catalog::admit`].
+    pub fn insert_admitted(&mut self, object: Object, charge: Arc<Charge>) {
+        self.charges.insert(object.key(self.database_oid()), charge);
         self.insert(object);
-        self.charges.insert(key, Arc::new(Charge { owner, bytes }));
+    }
+
+    /// Lets a row use the charge that its transaction holds, so that it counts once.
+    pub(super) fn share_charge(&mut self, key: ObjectKey, charge: &Arc<Charge>) {
+        if self.charges.get(&key).is_some() {
+            self.charges.insert(key, charge.clone());
+        }
     }
 
     /// [`Catalog::remove`] for a row that was deleted.
@@ -127,13 +157,16 @@ impl Catalog {
         self.charges.remove(&key);
     }
 
-    /// 53200 if a role may not store an object as `row`, because the catalogs would take too much memory. A superuser always may.
-    pub fn require_room(&self, role: Oid, key: ObjectKey, object: &Object, row: &[u8]) -> Result<()> {
-        let (owner, sizes) =
-            (self.owner_to_charge(object), (self.charges.get(&key).map_or(0, |old| old.bytes), estimate(object, row)));
-        if self.is_superuser(role) || !LEDGER.lock().refuses(owner, sizes, limit_bytes()) {
-            return Ok(());
+    /// Charges an object that is about to be stored as `row`. 53200 if the catalogs would take too much memory, unless the role is a
+    /// superuser.
+    pub fn admit(&self, role: Oid, key: ObjectKey, object: &Object, row: &[u8]) -> Result<Arc<Charge>> {
+        let (owner, bytes) = (self.owner_to_charge(object), estimate(object, row));
+        let (old_bytes, is_superuser) = (self.charges.get(&key).map_or(0, |old| old.bytes), self.is_superuser(role));
+        let mut ledger = LEDGER.lock();
+        if is_superuser || !ledger.refuses(owner, (old_bytes, bytes), limit_bytes()) {
+            return Ok(ledger.charge(owner, bytes));
         }
+        drop(ledger);
         let (used, limit) = (catalog_bytes() >> 20, limit_bytes() >> 20);
         Err(SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory for the catalog")
             .with_detail(format!("Definitions take {used} MiB of the server's {limit} MiB."))
@@ -156,9 +189,14 @@ mod tests {
             (300 * MIB, 290 * MIB, (30 * MIB, 30 * MIB), true),
             (330 * MIB, 10 * MIB, (0, MIB), false),
             (384 * MIB, 0, (0, 100), true),
+            (600 * MIB, MIB, (0, 100), false),
+            (768 * MIB, MIB, (0, 100), true),
             (384 * MIB, 0, (100, 100), false),
         ] {
-            let ledger = Ledger { total_bytes: total, bytes_by_owner: [(7, own)].into() };
+            // Up to 384 MiB, the rest is that of many small owners.
+            let others =
+                (0..if total <= 384 * MIB { (total - own) / MIB } else { 0 }).map(|other| (100 + other as Oid, MIB));
+            let ledger = Ledger { total_bytes: total, bytes_by_owner: others.chain([(7, own)]).collect() };
             assert_eq!(ledger.refuses(7, sizes, 1024 * MIB), is_refused, "{total} {own} {sizes:?}");
         }
     }

@@ -78,7 +78,7 @@ pub use descriptor::{
     ForeignKeyAction, Grant, Identity, Index, IndexColumn, IndexExpression, IndexMethod, Materialized, Oid, PrimaryKey,
     Privilege, Schema, Sequence, Table, TableStatistics, View,
 };
-pub use footprint::catalog_bytes;
+pub use footprint::{Charge, catalog_bytes};
 pub use function::{Aggregate, AggregateMode, Function, Language, Parameter, ParameterMode, RoutineKind, SqlBody};
 pub use inheritance::{
     BoundValue, Inheritance, KeyInterval, KeyPart, KeySource, MAX_HIERARCHY_DEPTH, PartitionBound, PartitionKey,

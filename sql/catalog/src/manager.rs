@@ -10,6 +10,7 @@
 //! go on; else plan anew), and only then begin the statement: its snapshot then holds every object planned with.
 
 use hashbrown::HashMap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base::supervision::unsupervised;
@@ -18,6 +19,7 @@ use parking_lot::Mutex;
 use storage::Lsn;
 
 use super::counter::OidAllocator;
+use super::footprint::Charge;
 use super::object::{Object, ObjectKey, ObjectKind, UNBOUND_VERSION, decode_row};
 use super::older_snapshot::SnapshotTables;
 use super::past::PastCatalog;
@@ -50,6 +52,8 @@ pub struct CatalogManager {
 #[derive(Default)]
 pub struct CatalogChanges {
     rows: Vec<(Bytes, Option<Bytes>)>,
+    /// For each key, the position of its first row, and the charge of its largest one. ROLLBACK TO may bring any of them back.
+    charges: BTreeMap<Bytes, (usize, Arc<Charge>)>,
     merged: Option<Merged>,
     pinned: Option<PinnedCatalog>,
     past: Option<Arc<PastCatalog>>,
@@ -74,7 +78,11 @@ impl CatalogChanges {
     /// Forgets the changes after a mark: ROLLBACK TO SAVEPOINT.
     pub fn rollback_to(&mut self, mark: usize) {
         if mark < self.rows.len() {
-            self.rows.truncate(mark);
+            for (key, _) in self.rows.drain(mark..) {
+                if self.charges.get(&key).is_some_and(|(first, _)| *first >= mark) {
+                    self.charges.remove(&key);
+                }
+            }
             self.snapshot_tables.clear();
             self.merged.take_if(|merged| merged.applied > mark);
         }
@@ -100,8 +108,18 @@ impl CatalogChanges {
         self.rows.is_empty()
     }
 
-    pub fn push(&mut self, key: Bytes, value: Option<Bytes>) {
-        self.rows.push((key, value));
+    /// Notes a row that was written, with the result of [`Catalog::admit`].
+    pub fn put(&mut self, key: Bytes, value: Bytes, charge: &Arc<Charge>) {
+        let (_, largest) = self.charges.entry(key.clone()).or_insert_with(|| (self.rows.len(), charge.clone()));
+        if largest.bytes < charge.bytes {
+            *largest = charge.clone();
+        }
+        self.rows.push((key, Some(value)));
+    }
+
+    /// Notes a row that was deleted.
+    pub fn delete(&mut self, key: Bytes) {
+        self.rows.push((key, None));
     }
 }
 
@@ -186,6 +204,16 @@ impl CatalogManager {
         Ok(Arc::clone(newest))
     }
 
+    /// Ends the changes of a transaction that has committed. Large ones are loaded at once, so that they stay charged.
+    pub fn take_over(&self, database: Oid, mut changes: CatalogChanges) {
+        let charges = std::mem::take(&mut changes.charges);
+        drop(changes);
+        if charges.values().map(|(_, charge)| charge.bytes).sum::<usize>() >= base::memory::LARGE_BYTES {
+            // The commit stands. The next statement meets the same error.
+            let _ = self.committed(database);
+        }
+    }
+
     /// Whether the newest committed catalog of a database has been read.
     pub fn is_current(&self, database: Oid) -> bool {
         let version = self.store.catalog_version();
@@ -214,6 +242,9 @@ impl CatalogManager {
             catalog.committed = Some(Arc::clone(&merged.base));
             for (key, value) in &changes.rows[merged.applied..] {
                 catalog.apply_row(key, value.as_deref())?;
+                if let Some((_, charge)) = changes.charges.get(key).filter(|_| value.is_some()) {
+                    catalog.share_charge(ObjectKey::decode(key)?, charge);
+                }
             }
             merged.applied = changes.rows.len();
         }

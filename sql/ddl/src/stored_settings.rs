@@ -8,6 +8,8 @@ use crate::error::{Result, SqlError, SqlState};
 
 /// Most bytes of the names and values of one list. Each new session copies those of its role and database.
 const MAX_BYTES: usize = 256 << 10;
+/// Most settings of one list.
+const MAX_ENTRIES: usize = 500;
 
 /// Applies the clause to a stored list. Names, values and privileges are checked as SET checks them.
 pub(super) fn change(
@@ -15,6 +17,7 @@ pub(super) fn change(
     stored: &mut Vec<(String, String)>,
     clause: &SettingClause,
 ) -> Result<()> {
+    base::supervision::poll()?;
     let is_superuser = work.current_role()?.superuser;
     let (name, value) = match clause.clone() {
         SettingClause::ResetAll => {
@@ -47,8 +50,10 @@ pub(super) fn change(
         Some(entry) => *entry = (name, value),
         None => stored.push((name, value)),
     }
-    if stored.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>() > MAX_BYTES {
-        let message = format!("stored settings exceed the limit of {MAX_BYTES} bytes");
+    if stored.len() > MAX_ENTRIES
+        || stored.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>() > MAX_BYTES
+    {
+        let message = format!("stored settings exceed the limit of {MAX_ENTRIES} entries or {MAX_BYTES} bytes");
         return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
     }
     Ok(())

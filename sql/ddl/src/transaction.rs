@@ -131,13 +131,13 @@ impl<'a> DdlTransaction<'a> {
             self.add_initial_privileges(&mut object)?;
         }
         let (key, value) = (object.key(database), object.encode()?);
-        self.catalog.require_room(self.context.role, key, &object, &value)?;
+        let charge = self.catalog.admit(self.context.role, key, &object, &value)?;
         let key = key.encode();
         let tree = self.context.manager.store().catalog_tree();
         self.statement().put(tree, &key, value.clone())?;
-        self.context.changes.lock().push(key, Some(value.clone()));
+        self.context.changes.lock().put(key, value, &charge);
         if database == self.context.database {
-            Arc::make_mut(&mut self.catalog).insert_row(object, &value);
+            Arc::make_mut(&mut self.catalog).insert_admitted(object, charge);
         }
         Ok(())
     }
@@ -197,7 +197,7 @@ impl<'a> DdlTransaction<'a> {
         let bytes = key.encode();
         let tree = self.context.manager.store().catalog_tree();
         self.statement().delete(tree, &bytes)?;
-        self.context.changes.lock().push(bytes, None);
+        self.context.changes.lock().delete(bytes);
         if key.database == 0 || key.database == self.context.database {
             Arc::make_mut(&mut self.catalog).remove_row(key);
         }

@@ -71,11 +71,7 @@ impl RowExpr {
     /// Calls `run` with what computes it for a row.
     pub fn run<T>(&self, run: impl FnOnce(&dyn Fn(&[Datum]) -> Result<Datum>) -> T) -> T {
         let context = Context::detached(&self.0.eval, &self.0.shape);
-        let run = || run(&|row| self.0.codes[0].eval(row, &context));
-        match self.0.eval.session.interrupt() {
-            Some(interrupt) => base::supervision::supervise(interrupt, run),
-            None => run(),
-        }
+        run(&|row| self.0.codes[0].eval(row, &context))
     }
 }
 

@@ -364,11 +364,14 @@ impl Session {
             }
         };
         let committed = open.runner.transaction.commit();
-        self.context.end_transaction(committed.as_ref().ok().map(|lsn| lsn.unwrap_or(storage::Lsn(0))));
+        let changes = self.context.end_transaction(committed.as_ref().ok().map(|lsn| lsn.unwrap_or(storage::Lsn(0))));
         self.commit_lsn = committed?.or(self.commit_lsn);
         if let Some(announcing) = announcing {
             let lsn = self.commit_lsn.unwrap_or_else(|| self.context.server.store.durable_lsn());
             announcing.committed(&self.context, lsn);
+        }
+        if !changes.is_empty() {
+            self.context.server.catalogs.take_over(self.context.database, changes);
         }
         Ok(())
     }

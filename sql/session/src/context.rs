@@ -231,15 +231,15 @@ impl SessionContext {
         self.activity.now.lock().transaction_started_us = Some(now);
     }
 
-    /// `commit` is the LSN of the commit, which is 0 if it wrote nothing; `None` after a rollback.
-    pub(super) fn end_transaction(&self, commit: Option<storage::Lsn>) {
+    /// `commit` is the LSN of the commit, which is 0 if it wrote nothing; `None` after a rollback. Returns its changes of the catalog.
+    pub(super) fn end_transaction(&self, commit: Option<storage::Lsn>) -> CatalogChanges {
         let committed = commit.is_some();
         self.end_exports();
         let number = std::mem::take(&mut *self.state.lock()).transaction_number;
         if let Some(number) = number {
             self.server.catalogs.transactions().end(number, commit);
         }
-        *self.changes.lock() = CatalogChanges::default();
+        let changes = std::mem::take(&mut *self.changes.lock());
         if !committed {
             *self.announcements.lock() = Announcements::default();
         }
@@ -249,6 +249,7 @@ impl SessionContext {
         let counts = &mut now.transactions;
         *(if committed { &mut counts.committed } else { &mut counts.rolled_back }) += 1;
         counts.written_rows = self.written_rows.each_ref().map(|rows| rows.load(Ordering::Relaxed));
+        changes
     }
 
     /// Counts the rows that a statement has written, for `pg_stat_database`.

@@ -54,7 +54,7 @@ impl CopyTo {
         match writer {
             Writer::Lines { writer, line, is_begun } => {
                 if !std::mem::replace(is_begun, true) {
-                    writer.start(line);
+                    writer.start(line)?;
                     writer.convert(line, eval)?;
                     // A line of names is a message of its own; the binary header comes with the first row, as drivers expect.
                     if line.ends_with(b"\n") && writer.is_text() {

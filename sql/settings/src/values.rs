@@ -12,6 +12,14 @@ use crate::types::datetime::{DateFormat, IntervalStyle, setting_zone};
 use crate::types::encoding::Encoding;
 use storage::Lsn;
 
+/// `application_name` is cut at this length, as in PostgreSQL. `pg_stat_activity` copies that of every session.
+const MAX_APPLICATION_NAME_BYTES: usize = 63;
+/// The longest `TimeZone`, as in PostgreSQL. It is reported to clients, which expect a short message.
+const MAX_TIME_ZONE_BYTES: usize = 255;
+/// Schemas in `search_path`. A stored one is parsed by each new session.
+const MAX_SEARCH_PATH: usize = 1000;
+const MAX_SEARCH_PATH_BYTES: usize = 256 << 10;
+
 /// Puts a checked value into its typed field.
 pub type Apply = Box<dyn FnOnce(&mut Typed)>;
 
@@ -92,6 +100,9 @@ pub fn check(definition: &Definition, value: &str) -> Result<(String, Option<App
             number.to_string()
         }
         Kind::Enum(words) => check_word(definition, words, value)?,
+        Kind::Text if definition.name == "application_name" => {
+            value[..value.floor_char_boundary(MAX_APPLICATION_NAME_BYTES)].to_owned()
+        }
         Kind::Text => value.to_owned(),
         Kind::Encoding => {
             // A driver may send `'utf-8'`, quotes and all.
@@ -101,11 +112,16 @@ pub fn check(definition: &Definition, value: &str) -> Result<(String, Option<App
         }
         Kind::Lsn if value.is_empty() => String::new(),
         Kind::Lsn => value.trim().parse::<Lsn>().map_err(|_| invalid(definition, value))?.to_string(),
+        Kind::TimeZone if value.len() > MAX_TIME_ZONE_BYTES => return Err(invalid(definition, value)),
         Kind::TimeZone => return check_time_zone(definition, value),
         Kind::DateStyle => return check_date_style(definition, value),
+        Kind::SearchPath if value.len() > MAX_SEARCH_PATH_BYTES => return Err(path_too_long()),
         Kind::SearchPath => {
             let path: Vec<String> = split_identifiers(value)
                 .ok_or_else(|| invalid(definition, value).with_detail("List syntax is invalid."))?;
+            if path.len() > MAX_SEARCH_PATH {
+                return Err(path_too_long());
+            }
             let apply: Apply = Box::new(move |typed| typed.search_path = path.into());
             return Ok((value.to_owned(), Some(apply)));
         }
@@ -121,6 +137,13 @@ pub fn check(definition: &Definition, value: &str) -> Result<(String, Option<App
     }
     let apply = apply(definition.name, &text);
     Ok((text, apply))
+}
+
+fn path_too_long() -> SqlError {
+    SqlError::new(
+        SqlState::PROGRAM_LIMIT_EXCEEDED,
+        format!("search_path exceeds the limit of {MAX_SEARCH_PATH} schemas or {MAX_SEARCH_PATH_BYTES} bytes"),
+    )
 }
 
 fn apply(name: &str, text: &str) -> Option<Apply> {

@@ -54,6 +54,16 @@ fn cases() -> Vec<(&'static str, String)> {
         ("a regular expression with", "select 'a' ~ (repeat('(', 2500) || repeat(')', 2500))".into()),
         ("labels of an `ltree`", "select repeat('a', 10000)::ltree".into()),
         ("settings stored", format!("alter role postgres set search_path = '{}'", "a".repeat(2560 << 10))),
+        (
+            "settings stored",
+            format!(
+                "create function g() returns int language sql {} as 'select 1'",
+                list(5000, "set a.b# = 1").replace(',', "")
+            ),
+        ),
+        ("settings stored", format!("alter database postgres set a.b = '{}'", "a".repeat(2560 << 10))),
+        ("schemas in", format!("set search_path = {}", list(10_000, "s#"))),
+        ("`TimeZone`", format!("set timezone = '<{}>+1'", "a".repeat(2550))),
         ("lexeme", "select repeat('a', 20460)::tsvector".into()),
         (
             "`tsvector`",
@@ -93,4 +103,14 @@ fn a_long_message_is_cut() {
     let temporary = tempfile::tempdir().expect("a temporary directory");
     let found = answer(&mut connect(&server(temporary.path())), "select repeat('é', 5 << 20)::int");
     assert!(found.contains("22P02") && found.contains("é...") && found.len() < (1 << 20) + 100, "{found:.100}");
+}
+
+#[test]
+fn a_long_application_name_is_cut() {
+    let temporary = tempfile::tempdir().expect("a temporary directory");
+    let statement = "select length(set_config('application_name', repeat('é', 630), false))";
+    assert_eq!(
+        answer(&mut connect(&server(temporary.path())), statement).lines().find(|line| line.starts_with('3')),
+        Some("31")
+    );
 }

@@ -81,7 +81,7 @@ fn decode_bare(bytes: &[u8], data_type: DataType, context: &EvalContext) -> Resu
             Datum::Json(document.into())
         }
         Jsonpath => match bytes.split_first() {
-            Some((1, path)) => Datum::text(super::jsonpath::parse(utf8(path)?)?.to_string()),
+            Some((1, path)) => Datum::text(super::jsonpath::parse(utf8(path)?)?.text()?),
             _ => return Err(malformed(data_type)),
         },
         Jsonb => match bytes.split_first() {
@@ -168,8 +168,12 @@ fn utf8(bytes: &[u8]) -> Result<&str> {
     }
 }
 
-/// Appends a value as the type's send function writes it, without its length. NULL appends nothing.
-pub fn encode(value: &Datum, data_type: DataType, context: &EvalContext, out: &mut Vec<u8>) {
+/// Appends a value as the type's send function writes it, without its length. NULL appends nothing. Errors: see
+/// [`crate::memory::grow`].
+pub fn encode(value: &Datum, data_type: DataType, context: &EvalContext, out: &mut Vec<u8>) -> Result<()> {
+    let put = |bytes: &[u8], out: &mut Vec<u8>| {
+        crate::memory::grow(out, bytes.len()).map(|_reserved| out.extend_from_slice(bytes))
+    };
     match value {
         Datum::Null => {}
         Datum::Int4(value) | Datum::Date(value) => out.extend_from_slice(&value.to_be_bytes()),
@@ -184,7 +188,7 @@ pub fn encode(value: &Datum, data_type: DataType, context: &EvalContext, out: &m
             out.extend_from_slice(text.as_bytes());
         }
         Datum::Text(text) | Datum::Bpchar(text) | Datum::Citext(text) | Datum::Json(text) => {
-            out.extend_from_slice(&context.encoding.encode_lossy(text));
+            put(&context.encoding.encode_lossy(text), out)?;
         }
         Datum::Bool(value) => out.push(u8::from(*value)),
         Datum::Int2(value) => out.extend_from_slice(&value.to_be_bytes()),
@@ -192,7 +196,7 @@ pub fn encode(value: &Datum, data_type: DataType, context: &EvalContext, out: &m
         Datum::Float8(value) => out.extend_from_slice(&value.to_be_bytes()),
         Datum::Numeric(value) => numeric::encode(value, out),
         Datum::Bytea(tid) if data_type.base == BaseType::Tid => super::tid::encode(tid, context, out),
-        Datum::Bytea(bytes) => out.extend_from_slice(bytes),
+        Datum::Bytea(bytes) => put(bytes, out)?,
         Datum::Interval(value) => {
             out.extend_from_slice(&value.microseconds.to_be_bytes());
             out.extend_from_slice(&value.days.to_be_bytes());
@@ -202,9 +206,9 @@ pub fn encode(value: &Datum, data_type: DataType, context: &EvalContext, out: &m
         Datum::Jsonb(value) if data_type.base == BaseType::Hstore => super::hstore::encode(value, out),
         Datum::Jsonb(document) => {
             let mut text = String::new();
-            json::format(document, &mut text);
+            json::format(document, &mut text)?;
             out.push(1);
-            out.extend_from_slice(&context.encoding.encode_lossy(&text));
+            put(&context.encoding.encode_lossy(&text), out)?;
         }
         Datum::Oid(value) => out.extend_from_slice(&value.to_be_bytes()),
         Datum::PgLsn(value) => out.extend_from_slice(&value.to_be_bytes()),
@@ -223,8 +227,9 @@ pub fn encode(value: &Datum, data_type: DataType, context: &EvalContext, out: &m
         Datum::Enum(position) => {
             out.extend_from_slice(super::custom::label(*position, data_type.base_oid(), context).as_bytes());
         }
-        Datum::Range(ranges) => range::encode(ranges, data_type, context, out),
-        Datum::Array(array) => array::encode(array, data_type.element().unwrap_or(array.element), context, out),
-        Datum::Record(record) => array::encode_record(record, context, out),
+        Datum::Range(ranges) => range::encode(ranges, data_type, context, out)?,
+        Datum::Array(array) => array::encode(array, data_type.element().unwrap_or(array.element), context, out)?,
+        Datum::Record(record) => array::encode_record(record, context, out)?,
     }
+    Ok(())
 }

@@ -4,6 +4,9 @@ use std::cmp::Ordering;
 
 use crate::error::{Result, SqlError, SqlState};
 
+/// The longest string, as in PostgreSQL. Tests would need gigabytes to pass it.
+const MAX_BITS: u32 = if cfg!(test) { 1 << 17 } else { i32::MAX as u32 };
+
 /// A string of bits, the first one highest in the first byte; spare bits at the end are zero.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct BitString {
@@ -51,8 +54,8 @@ impl BitString {
     }
 
     fn checked_length(bits: usize) -> Result<u32> {
-        let too_long = |_| SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "bit string is too long");
-        i32::try_from(bits).map(i32::cast_unsigned).map_err(too_long)
+        let too_long = || SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "bit string is too long");
+        u32::try_from(bits).ok().filter(|bits| *bits <= MAX_BITS).ok_or_else(too_long)
     }
 
     /// Number of bits.
@@ -105,9 +108,13 @@ impl BitString {
         Ok(Self { length, bytes })
     }
 
-    /// Appends `1010`.
-    pub fn format(&self, out: &mut String) {
-        self.bits().for_each(|bit| out.push(if bit { '1' } else { '0' }));
+    /// Appends `1010`. Errors: see [`crate::memory::grow`].
+    pub fn format(&self, out: &mut String) -> Result<()> {
+        let (_reserved, mut bits) = (crate::memory::grow(out, self.length as usize)?, self.bits());
+        for piece in crate::memory::pieces(&self.bytes) {
+            out.extend(bits.by_ref().take(8 * piece?.len()).map(|bit| if bit { '1' } else { '0' }));
+        }
+        Ok(())
     }
 
     /// Fits it to `bit(n)` or, when `varying`, to `bit varying(n)`. An explicit cast cuts it or fills it with zeros.
@@ -151,5 +158,19 @@ impl Ord for BitString {
 impl PartialOrd for BitString {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_string_beyond_the_limit_is_refused() {
+        let of = |bits: u32| BitString::collect(std::iter::repeat_n(true, bits as usize));
+        assert_eq!(of(MAX_BITS).map(|longest| longest.len()).ok(), Some(MAX_BITS));
+        for bits in [MAX_BITS + 1, 10 * MAX_BITS] {
+            assert!(of(bits).is_err_and(|error| error.state() == SqlState::PROGRAM_LIMIT_EXCEEDED));
+        }
     }
 }

@@ -134,7 +134,7 @@ impl Encoding {
             Datum::Record(record) => record.values.iter().try_for_each(|field| self.require(field)),
             Datum::Jsonb(document) => {
                 let mut text = String::new();
-                super::json::format(document, &mut text);
+                super::json::format(document, &mut text)?;
                 self.encode(&text).map(drop)
             }
             value => value.as_str().map_or(Ok(()), |text| self.encode(text).map(drop)),

@@ -87,8 +87,10 @@ pub fn pairs(value: &Value) -> impl Iterator<Item = (&str, Option<&str>)> {
 }
 
 /// Appends a value as text.
-pub fn format(value: &Value, out: &mut String) {
-    let put = |text: &str, out: &mut String| {
+pub fn format(value: &Value, out: &mut String) -> Result<()> {
+    let put = |text: &str, out: &mut String| -> Result<()> {
+        let _reserved =
+            crate::memory::grow_escaped(out, text.as_bytes(), |byte| 1 + usize::from(matches!(byte, b'"' | b'\\')))?;
         out.push('"');
         for character in text.chars() {
             if matches!(character, '"' | '\\') {
@@ -97,18 +99,20 @@ pub fn format(value: &Value, out: &mut String) {
             out.push(character);
         }
         out.push('"');
+        Ok(())
     };
     for (at, (key, value)) in pairs(value).enumerate() {
         if at > 0 {
             out.push_str(", ");
         }
-        put(key, out);
+        put(key, out)?;
         out.push_str("=>");
         match value {
-            Some(value) => put(value, out),
+            Some(value) => put(value, out)?,
             None => out.push_str("NULL"),
         }
     }
+    Ok(())
 }
 
 /// Appends a value in binary: the number of pairs, then each text with its length, -1 for NULL.

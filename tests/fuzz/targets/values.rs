@@ -21,7 +21,7 @@ pub fn binary_input(input: &[u8]) -> bool {
 pub fn binary_form(input: &[u8]) -> Option<Vec<u8>> {
     let (value, data_type) = from_text(input)?;
     let mut converted = [header_and_body(input)?.0.as_bytes(), &[SEPARATOR]].concat();
-    binary::encode(&value, data_type, &EvalContext::detached(), &mut converted);
+    binary::encode(&value, data_type, &EvalContext::detached(), &mut converted).ok()?;
     Some(converted)
 }
 
@@ -41,6 +41,6 @@ fn check_output(value: &Datum, data_type: DataType) {
     let printed = text::to_string(value, data_type, &context).expect("an accepted value can be printed");
     text::parse(&printed, data_type, &context).expect("the text output is valid input");
     let mut bytes = Vec::new();
-    binary::encode(value, data_type, &context, &mut bytes);
+    binary::encode(value, data_type, &context, &mut bytes).expect("an accepted value can be sent");
     binary::decode(&bytes, data_type, &context).expect("the binary output is valid input");
 }

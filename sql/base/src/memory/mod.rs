@@ -7,12 +7,13 @@
 //! - Everything that a [supervised](crate::supervision) thread allocates counts for its session, until any thread frees it.
 //!   No code has to report its allocations (`allocator.rs`, `account.rs`).
 //! - An allocation cannot fail. A statement beyond the limit stops at its next poll of the interrupt.
-//! - Code that allocates much in one step asks first, with [`reserve`].
+//! - Code that allocates much in one step asks first, with [`reserve`], or with [`grow`] for output.
 //! - One value has at most [`max_value_bytes`], which bounds the work and the memory of a step that does not poll.
 //! - A statement with large values stops early enough to leave room for such a step.
 
 mod account;
 mod allocator;
+mod buffer;
 #[cfg(test)]
 mod tests;
 
@@ -21,6 +22,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
 pub(crate) use account::Account;
 pub use allocator::Metered;
+pub use buffer::{Buffer, grow, grow_escaped, pieces};
 
 use crate::error::{Result, SqlError, SqlState};
 use crate::supervision;
@@ -132,6 +134,12 @@ pub fn reserve_value(bytes: usize) -> Result<Reserved> {
 }
 
 fn reserve_large(bytes: usize) -> Result<Reserved> {
+    // Other statements must not see, however briefly, a reservation that cannot be granted.
+    if bytes > limit_bytes() + limit_bytes() / 5
+        && supervision::with_current(|_| REFUSALS.fetch_add(1, Relaxed)).is_some()
+    {
+        return Err(out_of_memory());
+    }
     RESERVED_BYTES.fetch_add(bytes, Relaxed);
     let reserved = Reserved(bytes);
     match supervision::with_current(|interrupt| is_refused(&interrupt.account, bytes, 0)) {
@@ -165,9 +173,13 @@ pub(crate) fn is_refused(account: &Account, wanted_bytes: usize, untouched_bytes
     is_refused
 }
 
-/// Whether memory that sessions keep between statements holds the process beyond its limit. No statement that fails can free it.
-pub fn is_hoarded(retained_bytes: usize) -> bool {
-    retained_bytes > Limit(limit_bytes()).guaranteed_bytes() && is_short()
+/// The part of the memory that sessions keep between statements that holds the process beyond its limit. No statement that fails can
+/// free it.
+pub fn hoarded_bytes(retained_bytes: usize) -> usize {
+    match retained_bytes.saturating_sub(Limit(limit_bytes()).guaranteed_bytes()) {
+        excess_bytes @ 1.. if is_short() => excess_bytes.min(resident_bytes().saturating_sub(limit_bytes())),
+        _ => 0,
+    }
 }
 
 fn is_short() -> bool {
@@ -191,7 +203,7 @@ fn resident_bytes() -> usize {
 
 /// 53200.
 #[cold]
-pub(crate) fn out_of_memory() -> SqlError {
+pub fn out_of_memory() -> SqlError {
     SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory")
         .with_detail(format!("The statement would take the server beyond its {} MiB.", LIMIT_BYTES.load(Relaxed) >> 20))
 }

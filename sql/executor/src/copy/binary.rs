@@ -32,7 +32,7 @@ pub(super) fn write_tuple(row: &[Datum], types: &[DataType], eval: &EvalContext,
         }
         let at = out.len();
         out.extend_from_slice(&[0; 4]);
-        crate::types::binary::encode(datum, *data_type, eval, out);
+        crate::types::binary::encode(datum, *data_type, eval, out)?;
         let length = (out.len() - at - 4) as i32;
         out[at..at + 4].copy_from_slice(&length.to_be_bytes());
         base::memory::check_output_row(out.len() - start)?;

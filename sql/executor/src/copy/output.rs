@@ -1,5 +1,7 @@
 //! COPY TO: formats rows as bytes.
 
+use base::memory::{grow_escaped, pieces};
+
 use super::binary::{write_end, write_header, write_tuple};
 use super::{CopyFormat, CopyOptions, Header};
 use crate::error::{Result, SqlError};
@@ -35,20 +37,18 @@ impl CopyOut {
     }
 
     /// Appends what stands before the first row.
-    pub fn start(&mut self, out: &mut Vec<u8>) {
+    pub fn start(&mut self, out: &mut Vec<u8>) -> Result<()> {
         if self.options.format == CopyFormat::Binary {
             write_header(out);
         } else if self.options.header != Header::None {
             for position in 0..self.names.len() {
                 self.delimit(position, out);
                 let name = std::mem::take(&mut self.names[position]);
-                match self.options.format {
-                    CopyFormat::Csv => self.write_csv(&name, false, out),
-                    _ => self.write_text(&name, out),
-                }
+                self.write(&name, false, out)?;
             }
             out.push(b'\n');
         }
+        Ok(())
     }
 
     /// Appends a row.
@@ -69,12 +69,7 @@ impl CopyOut {
                 Some(text) => text,
                 None => text::format(datum, self.types[position], eval, &mut value).map(|()| &*value)?,
             };
-            // With room for some escapes, so that a long line is not doubled.
-            out.reserve(shown.len() + shown.len() / 16 + 1);
-            match self.options.format {
-                CopyFormat::Csv => self.write_csv(shown, self.force_quote[position], out),
-                _ => self.write_text(shown, out),
-            }
+            self.write(shown, self.force_quote[position], out)?;
             self.scratch = Some(value).filter(|value| value.len() < base::memory::LARGE_BYTES).unwrap_or_default();
             base::memory::check_output_row(out.len() - start)?;
         }
@@ -105,42 +100,56 @@ impl CopyOut {
         }
     }
 
-    fn write_text(&self, value: &str, out: &mut Vec<u8>) {
-        for byte in value.bytes() {
-            let escape = match byte {
-                0x08 => b'b',
-                0x0C => b'f',
-                b'\n' => b'n',
-                b'\r' => b'r',
-                b'\t' => b't',
-                0x0B => b'v',
-                b'\\' => b'\\',
-                byte if byte == self.options.delimiter => byte,
-                byte => {
-                    out.push(byte);
-                    continue;
-                }
-            };
-            out.extend_from_slice(&[b'\\', escape]);
+    fn write(&self, value: &str, force_quote: bool, out: &mut Vec<u8>) -> Result<()> {
+        match self.options.format {
+            CopyFormat::Csv => self.write_csv(value, force_quote, out),
+            _ => self.write_text(value, out),
         }
     }
 
-    fn write_csv(&self, value: &str, force_quote: bool, out: &mut Vec<u8>) {
+    fn write_text(&self, value: &str, out: &mut Vec<u8>) -> Result<()> {
+        let escape = |byte| match byte {
+            0x08 => Some(b'b'),
+            0x0C => Some(b'f'),
+            b'\n' => Some(b'n'),
+            b'\r' => Some(b'r'),
+            b'\t' => Some(b't'),
+            0x0B => Some(b'v'),
+            byte => (byte == b'\\' || byte == self.options.delimiter).then_some(byte),
+        };
+        let _reserved = grow_escaped(out, value.as_bytes(), |byte| 1 + usize::from(escape(byte).is_some()))?;
+        for piece in pieces(value.as_bytes()) {
+            for &byte in piece? {
+                match escape(byte) {
+                    Some(escape) => out.extend_from_slice(&[b'\\', escape]),
+                    None => out.push(byte),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn write_csv(&self, value: &str, force_quote: bool, out: &mut Vec<u8>) -> Result<()> {
         let CopyOptions { delimiter, quote, escape, null, .. } = &self.options;
+        let is_escaped = |byte: u8| byte == *quote || byte == *escape;
+        let _reserved = grow_escaped(out, value.as_bytes(), |byte| 1 + usize::from(is_escaped(byte)))?;
         let special = |byte: u8| byte == *delimiter || byte == *quote || matches!(byte, b'\n' | b'\r');
         let quoted =
             force_quote || value == null || (self.types.len() == 1 && value == "\\.") || value.bytes().any(special);
         if !quoted {
             out.extend_from_slice(value.as_bytes());
-            return;
+            return Ok(());
         }
         out.push(*quote);
-        for byte in value.bytes() {
-            if byte == *quote || byte == *escape {
-                out.push(*escape);
+        for piece in pieces(value.as_bytes()) {
+            for &byte in piece? {
+                if is_escaped(byte) {
+                    out.push(*escape);
+                }
+                out.push(byte);
             }
-            out.push(byte);
         }
         out.push(*quote);
+        Ok(())
     }
 }

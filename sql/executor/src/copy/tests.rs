@@ -199,7 +199,7 @@ fn output_columns() -> Vec<OutputColumn> {
 fn write(options: &str, rows: &[Row]) -> Vec<u8> {
     let mut copy = CopyOut::new(&output_columns(), options_of(options, false).expect("options")).expect("columns");
     let mut out = Vec::new();
-    copy.start(&mut out);
+    copy.start(&mut out).unwrap();
     rows.iter().for_each(|row| copy.row(row, &eval_context(), &mut out).unwrap());
     copy.end(&mut out);
     out

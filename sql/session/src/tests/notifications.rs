@@ -70,4 +70,8 @@ fn notifications_spill_and_only_a_listener_pays_for_its_backlog() {
     query(&mut sender, &notify("a", 1, 5000));
     query(&mut sender, "NOTIFY a");
     assert!(!reader.context().interrupt.ends_session());
+    // Ten times the limit is too much for that one, too, and the sender is not affected.
+    assert_eq!(query(&mut sender, &notify("a", 1, 42_000)), "42000 SELECT 1");
+    assert_eq!(query(&mut sender, "NOTIFY a"), "NOTIFY");
+    assert!(reader.context().interrupt.ends_session());
 }

@@ -67,7 +67,7 @@ pub(super) fn decode(bytes: &[u8], data_type: DataType, context: &EvalContext) -
     Ok(Datum::Array(Arc::new(Array { element, dimensions, elements })))
 }
 
-pub(super) fn encode(array: &Array, element: DataType, context: &EvalContext, out: &mut Vec<u8>) {
+pub(super) fn encode(array: &Array, element: DataType, context: &EvalContext, out: &mut Vec<u8>) -> Result<()> {
     let mut put = |value: i32| out.extend_from_slice(&value.to_be_bytes());
     put(array.dimensions.len() as i32);
     put(array.elements.iter().any(Datum::is_null).into());
@@ -76,26 +76,29 @@ pub(super) fn encode(array: &Array, element: DataType, context: &EvalContext, ou
         put(*length as i32);
         put(*lower);
     }
-    array.elements.iter().for_each(|item| encode_item(item, element, context, out));
+    array.elements.iter().try_for_each(|item| encode_item(item, element, context, out))
 }
 
-fn encode_item(item: &Datum, data_type: DataType, context: &EvalContext, out: &mut Vec<u8>) {
+fn encode_item(item: &Datum, data_type: DataType, context: &EvalContext, out: &mut Vec<u8>) -> Result<()> {
     if item.is_null() {
-        return out.extend_from_slice(&(-1i32).to_be_bytes());
+        out.extend_from_slice(&(-1i32).to_be_bytes());
+        return Ok(());
     }
     let at = out.len();
     out.extend_from_slice(&[0; 4]);
-    super::encode(item, data_type, context, out);
+    super::encode(item, data_type, context, out)?;
     let length = (out.len() - at - 4) as i32;
     out[at..at + 4].copy_from_slice(&length.to_be_bytes());
+    Ok(())
 }
 
-pub(super) fn encode_record(record: &Record, context: &EvalContext, out: &mut Vec<u8>) {
+pub(super) fn encode_record(record: &Record, context: &EvalContext, out: &mut Vec<u8>) -> Result<()> {
     out.extend_from_slice(&(record.values.len() as i32).to_be_bytes());
     for (item, data_type) in record.fields() {
         out.extend_from_slice(&data_type.declared_oid().to_be_bytes());
-        encode_item(item, data_type, context, out);
+        encode_item(item, data_type, context, out)?;
     }
+    Ok(())
 }
 
 /// Whether a client may send this OID for an element or a field. Those of user-defined types differ between databases, and so

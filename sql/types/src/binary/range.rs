@@ -57,29 +57,31 @@ fn decode_span(bytes: &[u8], data_type: DataType, subtype: DataType, context: &E
 }
 
 /// Appends what `write` does, with its length before it.
-fn put(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
+fn put(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>) -> Result<()>) -> Result<()> {
     let at = out.len();
     out.extend_from_slice(&[0; 4]);
-    write(out);
+    write(out)?;
     let length = (out.len() - at - 4) as u32;
     out[at..at + 4].copy_from_slice(&length.to_be_bytes());
+    Ok(())
 }
 
-pub(super) fn encode(ranges: &Ranges, data_type: DataType, context: &EvalContext, out: &mut Vec<u8>) {
+pub(super) fn encode(ranges: &Ranges, data_type: DataType, context: &EvalContext, out: &mut Vec<u8>) -> Result<()> {
     if data_type.base.is_multirange() {
         out.extend_from_slice(&(ranges.spans.len() as u32).to_be_bytes());
         for span in &ranges.spans {
-            put(out, |out| encode_span(span, ranges.subtype, context, out));
+            put(out, |out| encode_span(span, ranges.subtype, context, out))?;
         }
-        return;
+        return Ok(());
     }
     match ranges.spans.first() {
-        Some(span) => encode_span(span, ranges.subtype, context, out),
+        Some(span) => encode_span(span, ranges.subtype, context, out)?,
         None => out.push(EMPTY),
     }
+    Ok(())
 }
 
-fn encode_span(span: &Span, subtype: DataType, context: &EvalContext, out: &mut Vec<u8>) {
+fn encode_span(span: &Span, subtype: DataType, context: &EvalContext, out: &mut Vec<u8>) -> Result<()> {
     let flags = |bound: &Bound<Datum>, included: u8, unbounded: u8| match bound {
         Bound::Included(_) => included,
         Bound::Excluded(_) => 0,
@@ -88,7 +90,8 @@ fn encode_span(span: &Span, subtype: DataType, context: &EvalContext, out: &mut 
     out.push(flags(&span.lower, LOWER_INCLUDED, LOWER_UNBOUNDED) | flags(&span.upper, UPPER_INCLUDED, UPPER_UNBOUNDED));
     for bound in [&span.lower, &span.upper] {
         if let Bound::Included(value) | Bound::Excluded(value) = bound {
-            put(out, |out| super::encode(value, subtype, context, out));
+            put(out, |out| super::encode(value, subtype, context, out))?;
         }
     }
+    Ok(())
 }

@@ -14,7 +14,7 @@ fn golden_values_come_back() {
         let data_type = DataType::from_name(fields[0]).expect("a type").bare();
         let Ok(value) = text::parse(fields[1], data_type, &context) else { continue };
         let mut bytes = Vec::new();
-        encode(&value, data_type, &context, &mut bytes);
+        encode(&value, data_type, &context, &mut bytes).unwrap();
         let back = decode(&bytes, data_type, &context).unwrap_or_else(|error| panic!("{fields:?}: {error}"));
         let texts = [&value, &back].map(|value| text::to_string(value, data_type, &context));
         assert_eq!(texts[0], texts[1], "{fields:?}");
@@ -30,7 +30,7 @@ fn bytes_are_those_of_postgres() {
         let data_type = DataType::from_name(fields[0])?;
         let value = text::parse(fields[1], data_type, &context)?;
         let mut bytes = Vec::new();
-        encode(&value, data_type, &context, &mut bytes);
+        encode(&value, data_type, &context, &mut bytes).unwrap();
         Ok(Some(bytes.iter().map(|byte| format!("{byte:02x}")).collect()))
     });
 }

@@ -154,7 +154,7 @@ fn convert(value: &Datum, from: DataType, to: DataType, explicit: bool, context:
         B::Json => match value {
             Datum::Jsonb(document) => {
                 let mut text = String::new();
-                json::format(document, &mut text);
+                json::format(document, &mut text)?;
                 Ok(Datum::Json(text.into()))
             }
             _ => through_text(value, from, to, context),

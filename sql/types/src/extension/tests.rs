@@ -30,7 +30,7 @@ fn addresses_keep_their_formats() {
         let (mut row, mut key, mut message) = (Vec::new(), Vec::new(), Vec::new());
         encode_value(&value, &mut row);
         encode_key(&value, data_type, KeyOrder::ASCENDING, &mut key).unwrap();
-        binary::encode(&value, data_type, &context, &mut message);
+        binary::encode(&value, data_type, &context, &mut message).unwrap();
         assert_eq!((&row[..], &key[1..], &message[..]), (bytes, bytes, bytes));
         assert_eq!(column_width(data_type), ColumnWidth::Fixed(bytes.len() as _));
         assert_eq!(decode_value(data_type, &row).unwrap(), value);

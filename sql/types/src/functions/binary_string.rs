@@ -5,6 +5,7 @@ use sha2::Digest;
 use super::ScalarFunction;
 use super::define::{bytea, int4, int8, scalar, string};
 use crate::error::{Result, SqlError, SqlState};
+use crate::memory::{pieces, reserve_value};
 use crate::types::encoding::Encoding;
 use crate::types::{DataType as T, Datum};
 
@@ -74,17 +75,15 @@ const BASE64: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz
 
 fn encode(from: &[u8], encoding: &str) -> Result<Datum> {
     Ok(Datum::text(match encoding.to_ascii_lowercase().as_str() {
-        "hex" => hex(from),
-        "base64" => encode_base64(from),
+        "hex" => {
+            let (_reserved, mut out) = (reserve_value(2 * from.len())?, String::with_capacity(2 * from.len()));
+            pieces(from).try_for_each(|piece| piece.map(|piece| crate::types::text::put_hex(piece, &mut out)))?;
+            out
+        }
+        "base64" => encode_base64(from)?,
         "escape" => {
-            let mut out = String::with_capacity(from.len());
-            for byte in from {
-                match byte {
-                    0 | 0x80.. => out.push_str(&format!("\\{byte:03o}")),
-                    b'\\' => out.push_str("\\\\"),
-                    byte => out.push(char::from(*byte)),
-                }
-            }
+            let mut out = String::new();
+            crate::types::text::format_escape(from, |byte| (1..0x80).contains(&byte), &mut out)?;
             out
         }
         _ => return Err(unknown_encoding(encoding)),
@@ -92,10 +91,12 @@ fn encode(from: &[u8], encoding: &str) -> Result<Datum> {
 }
 
 /// Base 64 in lines of 76 characters.
-fn encode_base64(from: &[u8]) -> String {
+fn encode_base64(from: &[u8]) -> Result<String> {
+    let _reserved = reserve_value(from.len() / 3 * 4)?;
     let mut out = String::with_capacity(from.len() * 4 / 3 + 4);
     for (index, chunk) in from.chunks(3).enumerate() {
         if index > 0 && index % 19 == 0 {
+            crate::supervision::poll()?;
             out.push('\n');
         }
         let group = chunk.iter().fold(0u32, |group, byte| group << 8 | u32::from(*byte)) << (8 * (3 - chunk.len()));
@@ -104,7 +105,7 @@ fn encode_base64(from: &[u8]) -> String {
             out.push(if position > chunk.len() { '=' } else { char::from(BASE64[digit]) });
         }
     }
-    out
+    Ok(out)
 }
 
 fn decode(from: &str, encoding: &str) -> Result<Datum> {

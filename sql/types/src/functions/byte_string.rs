@@ -54,7 +54,7 @@ signatures! {
 /// A value in the binary format of the protocol.
 fn send(context: &EvalContext, value: &Datum, data_type: T) -> Result<Datum> {
     let mut out = Vec::new();
-    crate::types::binary::encode(value, data_type, context, &mut out);
+    crate::types::binary::encode(value, data_type, context, &mut out)?;
     Ok(Datum::Bytea(out.into()))
 }
 

@@ -5,6 +5,7 @@ use serde_json::Value;
 
 use super::json_path::{as_text, element_at, found, walk};
 use super::{FunctionRef, Intrinsic};
+use crate::error::Result;
 use crate::types::{DataType, Datum};
 
 /// A path into `jsonb` documents. The default is the document itself.
@@ -47,13 +48,13 @@ impl DocumentPath {
     }
 
     /// Its value in a document, which may be NULL.
-    pub fn value_in(&self, document: &Datum) -> Datum {
-        let Datum::Jsonb(document) = document else { return Datum::Null };
+    pub fn value_in(&self, document: &Datum) -> Result<Datum> {
+        let Datum::Jsonb(document) = document else { return Ok(Datum::Null) };
         let value = self.steps.iter().try_fold(&**document, |value: &Value, step| match step {
             Step::Key(key) => value.as_object()?.get(key),
             Step::Index(index) => element_at(value, *index),
             Step::Words(words) => walk(value, words),
         });
-        if self.is_text { as_text(value) } else { found(value) }
+        if self.is_text { as_text(value) } else { Ok(found(value)) }
     }
 }

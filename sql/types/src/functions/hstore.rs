@@ -97,7 +97,7 @@ fn joined(left: &Datum, right: &Datum) -> Result<Datum> {
 
 fn as_json(value: &Datum) -> Result<Datum> {
     let mut text = String::new();
-    json::format(jsonb(value)?, &mut text);
+    json::format(jsonb(value)?, &mut text)?;
     Ok(Datum::Json(text.into()))
 }
 

@@ -35,9 +35,9 @@ macro_rules! table_functions {
 }
 
 table_functions! {
-    "jsonb_array_elements"(JSONB) -> ["value" JSONB] = |_, args| elements(args, |item| Datum::Jsonb(Arc::new(item)));
+    "jsonb_array_elements"(JSONB) -> ["value" JSONB] = |_, args| elements(args, |item| Ok(Datum::Jsonb(Arc::new(item))));
     "jsonb_array_elements_text"(JSONB) -> ["value" TEXT] = |_, args| elements(args, |item| as_text(Some(&item)));
-    "jsonb_each"(JSONB) -> ["key" TEXT, "value" JSONB] = |_, args| each(args, |item| Datum::Jsonb(Arc::new(item)));
+    "jsonb_each"(JSONB) -> ["key" TEXT, "value" JSONB] = |_, args| each(args, |item| Ok(Datum::Jsonb(Arc::new(item))));
     "jsonb_each_text"(JSONB) -> ["key" TEXT, "value" TEXT] = |_, args| each(args, |item| as_text(Some(&item)));
     "jsonb_object_keys"(JSONB) -> ["jsonb_object_keys" TEXT] = |_, args| match &args[0] {
         Datum::Null => none(),
@@ -91,24 +91,24 @@ fn array_length(value: &Value) -> Result<Datum> {
     }
 }
 
-fn elements(args: &[Datum], shown: fn(Value) -> Datum) -> Result<FunctionRows> {
+fn elements(args: &[Datum], shown: fn(Value) -> Result<Datum>) -> Result<FunctionRows> {
     let Datum::Jsonb(from) = &args[0] else { return none() };
     match &**from {
         Value::Array(items) => {
             let items = items.clone();
-            Ok(Box::new(items.into_iter().map(move |item| Ok(vec![shown(item)]))))
+            Ok(Box::new(items.into_iter().map(move |item| Ok(vec![shown(item)?]))))
         }
         Value::Object(_) => Err(invalid("cannot extract elements from an object")),
         _ => Err(invalid("cannot extract elements from a scalar")),
     }
 }
 
-fn each(args: &[Datum], shown: fn(Value) -> Datum) -> Result<FunctionRows> {
+fn each(args: &[Datum], shown: fn(Value) -> Result<Datum>) -> Result<FunctionRows> {
     let Datum::Jsonb(from) = &args[0] else { return none() };
     match &**from {
         Value::Object(map) => {
             let map = map.clone();
-            Ok(Box::new(map.into_iter().map(move |(key, item)| Ok(vec![Datum::text(key), shown(item)]))))
+            Ok(Box::new(map.into_iter().map(move |(key, item)| Ok(vec![Datum::text(key), shown(item)?]))))
         }
         _ => Err(invalid("cannot call jsonb_each on a non-object")),
     }
@@ -151,7 +151,7 @@ fn cut(item: &str, as_texts: bool) -> Result<Datum> {
     Ok(match (as_texts, item) {
         (false, item) => Datum::Json(item.into()),
         (true, "null") => Datum::Null,
-        (true, item) if item.starts_with('"') => as_text(Some(&json::parse_jsonb(item)?)),
+        (true, item) if item.starts_with('"') => as_text(Some(&json::parse_jsonb(item)?))?,
         (true, item) => Datum::text(item),
     })
 }

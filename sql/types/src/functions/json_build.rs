@@ -65,7 +65,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
                 let error = SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message);
                 return Err(error.with_hint("Object keys should be text."));
             }
-            json::quote(&key(context, &pair[0], types[0])?, &mut out);
+            json::quote(&key(context, &pair[0], types[0])?, &mut out)?;
             out.push_str(" : ");
             write_json(context, &pair[1], types[1], &mut out)?;
         }
@@ -89,10 +89,8 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     })
     .variadic()
     .nullable(),
-    scalar("json_object", &[TEXTS], T::JSON, |_, args| Ok(json_text(&text_object(&pairs_of(array(&args[0])?)?)))),
-    scalar("json_object", &[TEXTS, TEXTS], T::JSON, |_, args| {
-        Ok(json_text(&text_object(&zip(array(&args[0])?, array(&args[1])?)?)))
-    }),
+    scalar("json_object", &[TEXTS], T::JSON, |_, args| text_object(&pairs_of(array(&args[0])?)?)),
+    scalar("json_object", &[TEXTS, TEXTS], T::JSON, |_, args| text_object(&zip(array(&args[0])?, array(&args[1])?)?)),
     scalar("jsonb_object", &[TEXTS], T::JSONB, |_, args| json_object(&pairs_of(array(&args[0])?)?)),
     scalar("jsonb_object", &[TEXTS, TEXTS], T::JSONB, |_, args| json_object(&zip(array(&args[0])?, array(&args[1])?)?)),
 ];
@@ -123,16 +121,16 @@ pub(crate) fn write_json(context: &EvalContext, value: &Datum, data_type: T, out
         Datum::Null => out.push_str("null"),
         Datum::Bool(value) => out.push_str(if *value { "true" } else { "false" }),
         Datum::Json(text) => out.push_str(text),
-        Datum::Jsonb(document) => json::format(document, out),
+        Datum::Jsonb(document) => json::format(document, out)?,
         Datum::Int2(_) | Datum::Int4(_) | Datum::Int8(_) => text::format(value, data_type, context, out)?,
         Datum::Float4(_) | Datum::Float8(_) | Datum::Numeric(_) => {
             let shown = text::to_string(value, data_type, context)?;
             // NaN and the infinities are no JSON numbers.
-            if shown.ends_with(|c: char| c.is_ascii_digit()) { out.push_str(&shown) } else { json::quote(&shown, out) }
+            if shown.ends_with(|c: char| c.is_ascii_digit()) { out.push_str(&shown) } else { json::quote(&shown, out)? }
         }
         Datum::Array(array) => write_list(context, array, ",", out)?,
         Datum::Record(record) => write_object(context, record, ",", out)?,
-        _ => json::quote(&plain(context, value, data_type)?, out),
+        _ => json::quote(&plain(context, value, data_type)?, out)?,
     }
     Ok(())
 }
@@ -155,7 +153,7 @@ fn write_object(context: &EvalContext, record: &Record, separator: &str, out: &m
         if index > 0 {
             out.push_str(separator);
         }
-        json::quote(name, out);
+        json::quote(name, out)?;
         out.push(':');
         write_json(context, item, data_type, out)?;
     }
@@ -274,21 +272,21 @@ fn zip<'a>(keys: &'a Array, values: &'a Array) -> Result<Pairs<'a>> {
     }
 }
 
-fn text_object(pairs: &Pairs<'_>) -> String {
+fn text_object(pairs: &Pairs<'_>) -> Result<Datum> {
     let mut out = String::from("{");
     for (index, (key, value)) in pairs.iter().enumerate() {
         if index > 0 {
             out.push_str(", ");
         }
-        json::quote(key.as_str().unwrap_or(""), &mut out);
+        json::quote(key.as_str().unwrap_or(""), &mut out)?;
         out.push_str(" : ");
         match value.as_str() {
-            Some(text) => json::quote(text, &mut out),
+            Some(text) => json::quote(text, &mut out)?,
             None => out.push_str("null"),
         }
     }
     out.push('}');
-    out
+    Ok(json_text(&out))
 }
 
 fn json_object(pairs: &Pairs<'_>) -> Result<Datum> {

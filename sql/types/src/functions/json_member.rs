@@ -74,15 +74,15 @@ impl<'a> Node<'a> {
         })
     }
 
-    fn text(self) -> Cow<'a, str> {
-        match self {
+    fn text(self) -> Result<Cow<'a, str>> {
+        Ok(match self {
             Self::Text(text) => text.into(),
             Self::Parsed(value) => {
                 let mut shown = String::new();
-                json::format(value, &mut shown);
+                json::format(value, &mut shown)?;
                 shown.into()
             }
-        }
+        })
     }
 }
 
@@ -234,7 +234,7 @@ fn convert(node: Node<'_>, to: T, base: &Datum, key: &str, context: &EvalContext
             }
             Ok(Datum::Array(Arc::new(array)))
         }
-        _ => text::parse(&node.text(), to, context),
+        _ => text::parse(&node.text()?, to, context),
     }
 }
 

@@ -66,7 +66,7 @@ fn strip_text(text: &str, in_arrays: bool, out: &mut String) -> Result<()> {
     {
         out.push_str(if at > 0 { "," } else { "" });
         if let Some(key) = key {
-            json::quote(key, out);
+            json::quote(key, out)?;
             out.push(':');
         }
         strip_text(value, in_arrays, out)?;

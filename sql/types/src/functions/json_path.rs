@@ -18,16 +18,16 @@ const TEXTS: T = T::array_of(BaseType::Text);
 pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("->", &[T::JSONB, T::TEXT], T::JSONB, |_, args| Ok(found(key(&args[0], &args[1])?))).infix(),
     scalar("->", &[T::JSONB, T::INT4], T::JSONB, |_, args| Ok(found(index(&args[0], &args[1])?))).infix(),
-    scalar("->>", &[T::JSONB, T::TEXT], T::TEXT, |_, args| Ok(as_text(key(&args[0], &args[1])?))).infix(),
-    scalar("->>", &[T::JSONB, T::INT4], T::TEXT, |_, args| Ok(as_text(index(&args[0], &args[1])?))).infix(),
+    scalar("->>", &[T::JSONB, T::TEXT], T::TEXT, |_, args| as_text(key(&args[0], &args[1])?)).infix(),
+    scalar("->>", &[T::JSONB, T::INT4], T::TEXT, |_, args| as_text(index(&args[0], &args[1])?)).infix(),
     scalar("#>", &[T::JSONB, TEXTS], T::JSONB, |_, args| Ok(found(walk(jsonb(&args[0])?, &path(&args[1])?)))).infix(),
-    scalar("#>>", &[T::JSONB, TEXTS], T::TEXT, |_, args| Ok(as_text(walk(jsonb(&args[0])?, &path(&args[1])?)))).infix(),
+    scalar("#>>", &[T::JSONB, TEXTS], T::TEXT, |_, args| as_text(walk(jsonb(&args[0])?, &path(&args[1])?))).infix(),
     scalar("jsonb_extract_path", &[T::JSONB, T::TEXT], T::JSONB, |_, args| {
         Ok(found(walk(jsonb(&args[0])?, &words(&args[1..])?)))
     })
     .variadic(),
     scalar("jsonb_extract_path_text", &[T::JSONB, T::TEXT], T::TEXT, |_, args| {
-        Ok(as_text(walk(jsonb(&args[0])?, &words(&args[1..])?)))
+        as_text(walk(jsonb(&args[0])?, &words(&args[1..])?))
     })
     .variadic(),
     scalar("->", &[T::JSON, T::TEXT], T::JSON, |_, args| slice(&args[0], &[string(&args[1])?], false)).infix(),
@@ -101,16 +101,16 @@ pub(super) fn found(value: Option<&Value>) -> Datum {
 }
 
 /// A string without its quotes, null as NULL, anything else as it prints.
-pub(super) fn as_text(value: Option<&Value>) -> Datum {
-    match value {
+pub(super) fn as_text(value: Option<&Value>) -> Result<Datum> {
+    Ok(match value {
         None | Some(Value::Null) => Datum::Null,
         Some(Value::String(text)) => Datum::text(text),
         Some(value) => {
             let mut out = String::new();
-            json::format(value, &mut out);
+            json::format(value, &mut out)?;
             Datum::text(out)
         }
-    }
+    })
 }
 
 fn key<'a>(from: &'a Datum, wanted: &Datum) -> Result<Option<&'a Value>> {

@@ -216,7 +216,9 @@ pub trait SessionFunctions: Send + Sync {
     }
     /// The error to stop with, when the statement was cancelled or has timed out. Functions that can run long poll it.
     fn check_interrupt(&self) -> Result<()> {
-        self.interrupt().map_or_else(crate::supervision::poll, base::interrupt::Interrupt::check)
+        self.interrupt().map_or(Ok(()), base::interrupt::Interrupt::check)?;
+        // A thread of the columnar engine also works for its part.
+        crate::supervision::poll()
     }
     /// The session's aliases of wide tids.
     fn tid_aliases(&self) -> Option<&crate::types::TidAliases> {

@@ -15,6 +15,7 @@ use serde_json::{Map, Number, Value};
 
 use super::Numeric;
 use crate::error::{Result, SqlError, SqlState};
+use crate::memory::{grow_escaped, pieces};
 use crate::supervision::Polled;
 
 pub use parse::{parse_jsonb, validate};
@@ -60,20 +61,20 @@ pub fn compare_keys(a: &str, b: &str) -> Ordering {
     a.len().cmp(&b.len()).then_with(|| a.as_bytes().cmp(b.as_bytes()))
 }
 
-/// Appends the document as jsonb prints it: `{"a": 1, "b": [1, 2]}`.
-pub fn format(value: &Value, out: &mut String) {
+/// Appends the document as jsonb prints it: `{"a": 1, "b": [1, 2]}`. Errors: those of [`quote`].
+pub fn format(value: &Value, out: &mut String) -> Result<()> {
     match value {
         Value::Null => out.push_str("null"),
         Value::Bool(value) => out.push_str(if *value { "true" } else { "false" }),
         Value::Number(number) => out.push_str(number.as_str()),
-        Value::String(text) => quote(text, out),
+        Value::String(text) => quote(text, out)?,
         Value::Array(items) => {
             out.push('[');
             for (index, item) in items.iter().enumerate() {
                 if index > 0 {
                     out.push_str(", ");
                 }
-                format(item, out);
+                format(item, out)?;
             }
             out.push(']');
         }
@@ -83,13 +84,14 @@ pub fn format(value: &Value, out: &mut String) {
                 if index > 0 {
                     out.push_str(", ");
                 }
-                quote(key, out);
+                quote(key, out)?;
                 out.push_str(": ");
-                format(item, out);
+                format(item, out)?;
             }
             out.push('}');
         }
     }
+    Ok(())
 }
 
 /// Appends the document over several lines, as `jsonb_pretty` prints it. Indentation can make it far larger than the document.
@@ -120,35 +122,52 @@ pub fn format_pretty(value: &Value, indent: usize, out: &mut String) -> Result<(
                     out.push(',');
                 }
                 line(out, indent + 4);
-                quote(key, out);
+                quote(key, out)?;
                 out.push_str(": ");
                 format_pretty(item, indent + 4, out)?;
             }
             line(out, indent);
             out.push('}');
         }
-        scalar => format(scalar, out),
+        scalar => format(scalar, out)?,
     }
     Ok(())
 }
 
-/// Appends a JSON string literal.
-pub fn quote(text: &str, out: &mut String) {
+/// Appends a JSON string literal. Errors: see [`crate::memory::grow`].
+pub fn quote(text: &str, out: &mut String) -> Result<()> {
+    let short = |byte: u8| match byte {
+        b'"' | b'\\' => Some(char::from(byte)),
+        b'\n' => Some('n'),
+        b'\r' => Some('r'),
+        b'\t' => Some('t'),
+        0x08 => Some('b'),
+        0x0C => Some('f'),
+        _ => None,
+    };
+    let is_plain = |byte: u8| byte >= b' ' && byte != b'"' && byte != b'\\';
+    let width = |byte| if is_plain(byte) { 1 } else { short(byte).map_or(6, |_| 2) };
+    let _reserved = grow_escaped(out, text.as_bytes(), width)?;
     out.push('"');
-    for character in text.chars() {
-        match character {
-            '"' => out.push_str("\\\""),
-            '\\' => out.push_str("\\\\"),
-            '\n' => out.push_str("\\n"),
-            '\r' => out.push_str("\\r"),
-            '\t' => out.push_str("\\t"),
-            '\u{8}' => out.push_str("\\b"),
-            '\u{c}' => out.push_str("\\f"),
-            control if control < ' ' => out.push_str(&format!("\\u{:04x}", control as u32)),
-            other => out.push(other),
+    let (mut written, mut read) = (0, 0);
+    for piece in pieces(text.as_bytes()) {
+        let piece = piece?;
+        for (at, &byte) in (read..).zip(piece).filter(|(_, byte)| !is_plain(**byte)) {
+            out.push_str(&text[written..at]);
+            written = at + 1;
+            match short(byte) {
+                Some(letter) => out.extend(['\\', letter]),
+                None => {
+                    out.push_str("\\u00");
+                    super::text::put_hex(&[byte], out);
+                }
+            }
         }
+        read += piece.len();
     }
+    out.push_str(&text[written..]);
     out.push('"');
+    Ok(())
 }
 
 /// The btree order of jsonb: object > array > boolean > number > string > null; containers by size first.

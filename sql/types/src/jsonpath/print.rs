@@ -10,17 +10,18 @@ struct Quoted<'a>(&'a str);
 impl fmt::Display for Quoted<'_> {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut text = String::new();
-        quote(self.0, &mut text);
+        quote(self.0, &mut text).map_err(|_| fmt::Error)?;
         out.write_str(&text)
     }
 }
 
-impl fmt::Display for JsonPath {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.strict {
-            out.write_str("strict ")?;
-        }
-        print(&self.expr, true, out)
+impl JsonPath {
+    /// Its canonical text. 53200 if there is no memory for that, and the error of an interrupt.
+    pub fn text(&self) -> crate::error::Result<String> {
+        let mut text = if self.strict { "strict " } else { "" }.to_owned();
+        let printed = fmt::write(&mut text, format_args!("{}", fmt::from_fn(|out| print(&self.expr, true, out))));
+        crate::supervision::poll()?;
+        printed.map(|()| text).map_err(|_| crate::memory::out_of_memory())
     }
 }
 
@@ -124,9 +125,7 @@ fn print_step(step: &PathStep, out: &mut fmt::Formatter<'_>) -> fmt::Result {
             out.write_str(")")
         }
         PathStep::Template(template) => {
-            let mut quoted = String::new();
-            crate::types::json::quote(template, &mut quoted);
-            write!(out, ".datetime({quoted})")
+            write!(out, ".datetime({})", Quoted(template))
         }
         PathStep::Method(method) => write!(out, ".{}()", method.name()),
     }

@@ -275,7 +275,7 @@ fn put_quoted(value: &Datum, element: DataType, context: &EvalContext, out: &mut
     Ok(())
 }
 
-fn check_nested(text: &str) -> Result<()> {
+pub(super) fn check_nested(text: &str) -> Result<()> {
     if text.len() <= MAX_NESTED_BYTES {
         return crate::memory::check_value_bytes(text.len());
     }

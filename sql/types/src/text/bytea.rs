@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use crate::error::{Result, SqlError, SqlState};
+use crate::memory::{grow, grow_escaped, pieces};
 
 /// Reads `\x0123`, or text with `\\` and `\ooo`.
 pub fn parse_bytea(text: &str) -> Result<Bytes> {
@@ -56,22 +57,30 @@ pub(crate) fn parse_escape(text: &str) -> Result<Bytes> {
     Ok(bytes.into())
 }
 
-/// Appends `\x` and hexadecimal digits.
-pub fn format_hex(bytes: &[u8], out: &mut String) {
+/// Appends `\x` and hexadecimal digits. Errors: see [`grow`].
+pub fn format_hex(bytes: &[u8], out: &mut String) -> Result<()> {
+    let _reserved = grow(out, 2 + bytes.len() * 2)?;
     out.reserve(2 + bytes.len() * 2);
     out.push_str("\\x");
-    put_hex(bytes, out);
+    pieces(bytes).try_for_each(|piece| piece.map(|piece| put_hex(piece, out)))
 }
 
-/// Appends printable ASCII as it is, and other bytes as `\ooo`.
-pub(super) fn format_escape(bytes: &[u8], out: &mut String) {
-    for &byte in bytes {
-        match byte {
-            b'\\' => out.push_str("\\\\"),
-            b' '..=b'~' => out.push(char::from(byte)),
-            _ => out.extend([b'\\', b'0' + (byte >> 6), b'0' + ((byte >> 3) & 7), b'0' + (byte & 7)].map(char::from)),
+/// Appends bytes as they are, but a backslash twice, and those for which `is_plain` is false as `\ooo`. Errors: see [`grow`].
+pub(crate) fn format_escape(bytes: &[u8], is_plain: impl Fn(u8) -> bool, out: &mut String) -> Result<()> {
+    let width = |byte| if is_plain(byte) { 1 + usize::from(byte == b'\\') } else { 4 };
+    let _reserved = grow_escaped(out, bytes, width)?;
+    for piece in pieces(bytes) {
+        for &byte in piece? {
+            match byte {
+                b'\\' => out.push_str("\\\\"),
+                _ if is_plain(byte) => out.push(char::from(byte)),
+                _ => {
+                    out.extend([b'\\', b'0' + (byte >> 6), b'0' + ((byte >> 3) & 7), b'0' + (byte & 7)].map(char::from))
+                }
+            }
         }
     }
+    Ok(())
 }
 
 /// Appends hexadecimal digits.

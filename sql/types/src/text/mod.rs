@@ -18,8 +18,8 @@ use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
 
 pub use array::{format_array, format_record, parse_array};
+pub(crate) use bytea::{format_escape, parse_escape, parse_hex, put_hex};
 pub use bytea::{format_hex, parse_bytea};
-pub(crate) use bytea::{parse_escape, parse_hex, put_hex};
 pub use names::{format_type_oid, quote_identifier, split_qualified_name, type_by_name, type_of_oid};
 pub use numbers::{format_float4, format_float8, parse_float4, parse_float8, parse_integer};
 
@@ -92,7 +92,7 @@ fn parse_bare(text: &str, data_type: DataType, context: &EvalContext) -> Result<
             json::validate(checked(text)?)?;
             Datum::Json(text.into())
         }
-        Jsonpath => Datum::text(super::jsonpath::parse(checked(text)?)?.to_string()),
+        Jsonpath => Datum::text(super::jsonpath::parse(checked(text)?)?.text()?),
         Jsonb => Datum::Jsonb(Arc::new(json::parse_jsonb(checked(text)?)?)),
         Oid => Datum::Oid(numbers::parse_oid(text, "oid")?),
         Xid => Datum::Oid(numbers::parse_oid(text, "xid")?),
@@ -191,8 +191,8 @@ pub fn long_text(value: &Datum) -> Option<&str> {
     (text.len() >= base::memory::LARGE_BYTES).then_some(&**text)
 }
 
-/// Appends a value as the type's output function prints it. NULL appends nothing. 54000 where the text of nested rows or
-/// arrays is too long.
+/// Appends a value as the type's output function prints it. NULL appends nothing. 54000 where the text is too long, 53200 where
+/// there is no memory for it, and the error of an interrupt.
 pub fn format(value: &Datum, data_type: DataType, context: &EvalContext, out: &mut String) -> Result<()> {
     match value {
         Datum::Null => {}
@@ -202,7 +202,10 @@ pub fn format(value: &Datum, data_type: DataType, context: &EvalContext, out: &m
         Datum::Text(text) if data_type.base == BaseType::InternalChar && !text.is_ascii() => {
             text.chars().for_each(|byte| out.push_str(&format!("\\{:03o}", byte as u32 & 0xFF)));
         }
-        Datum::Text(text) | Datum::Bpchar(text) | Datum::Citext(text) | Datum::Json(text) => out.push_str(text),
+        Datum::Text(text) | Datum::Bpchar(text) | Datum::Citext(text) | Datum::Json(text) => {
+            let _reserved = crate::memory::grow(out, text.len())?;
+            out.push_str(text);
+        }
         Datum::Bool(value) => out.push(if *value { 't' } else { 'f' }),
         Datum::Int2(value) => put_integer((*value).into(), out),
         Datum::Float4(value) => format_float4(*value, context.formats.now().extra_float_digits, out),
@@ -211,8 +214,10 @@ pub fn format(value: &Datum, data_type: DataType, context: &EvalContext, out: &m
             let _ = write!(out, "{value}");
         }
         Datum::Bytea(key) if data_type.base == BaseType::Tid => super::tid::format(key, out),
-        Datum::Bytea(bytes) if context.formats.now().escapes_bytea => bytea::format_escape(bytes, out),
-        Datum::Bytea(bytes) => format_hex(bytes, out),
+        Datum::Bytea(bytes) if context.formats.now().escapes_bytea => {
+            format_escape(bytes, |byte| matches!(byte, b' '..=b'~'), out)?
+        }
+        Datum::Bytea(bytes) => format_hex(bytes, out)?,
         Datum::Date(days) => datetime::format_date(*days, context.date_style(), out),
         Datum::Time(us) => datetime::format_time(*us, out),
         Datum::Timestamp(us) => datetime::format_timestamp(*us, context.date_style(), out),
@@ -222,8 +227,8 @@ pub fn format(value: &Datum, data_type: DataType, context: &EvalContext, out: &m
             let mut buffer = uuid::Uuid::encode_buffer();
             out.push_str(uuid::Uuid::from_bytes(**value).hyphenated().encode_lower(&mut buffer));
         }
-        Datum::Jsonb(value) if data_type.base == BaseType::Hstore => super::hstore::format(value, out),
-        Datum::Jsonb(value) => json::format(value, out),
+        Datum::Jsonb(value) if data_type.base == BaseType::Hstore => super::hstore::format(value, out)?,
+        Datum::Jsonb(value) => json::format(value, out)?,
         Datum::Oid(oid) => names::format_object(*oid, data_type.base, context, out),
         Datum::PgLsn(lsn) => {
             let _ = write!(out, "{}", storage::Lsn(*lsn));
@@ -233,7 +238,7 @@ pub fn format(value: &Datum, data_type: DataType, context: &EvalContext, out: &m
         Datum::Extension(value) => (value.of.output)(&value.bytes, context, out),
         Datum::Collated(collated) => out.push_str(collated.value.as_str().unwrap_or_default()),
         Datum::Money(cents) => money::format(*cents, out),
-        Datum::Bits(value) => value.format(out),
+        Datum::Bits(value) => value.format(out)?,
         Datum::Enum(position) => out.push_str(&custom::label(*position, data_type.base_oid(), context)),
         Datum::Range(ranges) => range::format_ranges(ranges, data_type, context, out)?,
         Datum::Array(array)
@@ -254,7 +259,6 @@ pub fn to_string(value: &Datum, data_type: DataType, context: &EvalContext) -> R
     Ok(out)
 }
 
-/// Appends an integer; about a third of the time of `write!`.
 /// Appends an integer in decimal, faster than `write!` does.
 pub fn put_integer(value: i64, out: &mut String) {
     let (mut buffer, mut start) = ([0u8; 20], 20);

@@ -165,6 +165,7 @@ fn put_bound(bound: &Bound<Datum>, subtype: DataType, context: &EvalContext, out
     let special =
         |character: char| matches!(character, '"' | '\\' | '(' | ')' | '[' | ']' | ',') || is_blank(character);
     if out.len() == start || out[start..].chars().any(special) {
+        super::array::check_nested(out)?;
         let text = out.split_off(start).replace('\\', "\\\\").replace('"', "\"\"");
         out.push('"');
         out.push_str(&text);

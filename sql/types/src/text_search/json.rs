@@ -23,7 +23,7 @@ pub(super) enum Scalar {
 fn text_of(document: &Datum) -> Result<Cow<'_, str>> {
     let Datum::Jsonb(value) = document else { return string(document).map(Cow::Borrowed) };
     let mut text = String::new();
-    json::format(value, &mut text);
+    json::format(value, &mut text)?;
     Ok(text.into())
 }
 
@@ -99,7 +99,7 @@ pub(super) fn map_strings(document: &Datum, mut replace: impl FnMut(&str) -> Res
     let (text, mut out) = (text_of(document)?, String::new());
     for (kind, token) in tokens(&text) {
         match kind {
-            Some(Scalar::String) => json::quote(&replace(&unquote(token)?)?, &mut out),
+            Some(Scalar::String) => json::quote(&replace(&unquote(token)?)?, &mut out)?,
             _ => out.push_str(token),
         }
     }

@@ -146,6 +146,6 @@ fn is_allowed(behavior: &JsonBehavior, function: JsonFunction) -> bool {
 
 /// A path from its text, as a constant.
 pub(super) fn path_constant(text: &str) -> Result<Scalar> {
-    let value = Datum::text(crate::types::jsonpath::parse(text)?.to_string());
+    let value = Datum::text(crate::types::jsonpath::parse(text)?.text()?);
     Ok(Scalar::Literal { value, data_type: DataType::JSONPATH })
 }

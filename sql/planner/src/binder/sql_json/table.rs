@@ -95,7 +95,7 @@ impl Binder<'_> {
         crate::stack::check()?;
         table.name.iter().try_for_each(|name| layout.claim(name))?;
         let own = layout.paths.len() as i32;
-        layout.paths.push(Datum::text(crate::types::jsonpath::parse(&table.path)?.to_string()));
+        layout.paths.push(Datum::text(crate::types::jsonpath::parse(&table.path)?.text()?));
         layout.parents.push(Datum::Int4(parent));
         let element = |array: &Scalar, data_type| Scalar::Subscript {
             array: Box::new(array.clone()),
@@ -117,7 +117,7 @@ impl Binder<'_> {
                         false => JsonFunction::Value,
                     };
                     let mut member = String::from("$.");
-                    json::quote(&name.name, &mut member);
+                    json::quote(&name.name, &mut member)?;
                     let path = path_constant(path.as_ref().unwrap_or(&member))?;
                     let inputs = [element(&layout.row[0], DataType::JSONB), path, layout.row[2].clone()];
                     (

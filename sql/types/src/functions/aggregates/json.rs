@@ -64,7 +64,7 @@ impl AggregateState for Object {
     fn update(&mut self, context: &EvalContext, args: &[Datum]) -> Result<()> {
         let name = name(context, &args[0], self.1[0])?;
         self.0.push_str(if self.0.is_empty() { "{ " } else { ", " });
-        json::quote(&name, &mut self.0);
+        json::quote(&name, &mut self.0)?;
         self.0.push_str(" : ");
         write_json(context, &args[1], self.1[1], &mut self.0)?;
         check_size(self.0.len(), MAX_RESULT_BYTES)

@@ -89,7 +89,7 @@ pub(super) fn note_key(keys: &mut HashSet<String>, key: &str) -> Result<()> {
         return Ok(());
     }
     let mut message = String::from("duplicate JSON object key value: ");
-    json::quote(key, &mut message);
+    json::quote(key, &mut message)?;
     Err(SqlError::new(DUPLICATE_KEY, message))
 }
 
@@ -106,7 +106,7 @@ fn object(context: &EvalContext, args: &[Datum], types: &[DataType]) -> Result<D
         }
         if !absent_on_null || !pair[1].is_null() {
             out.push_str(if out.len() > 1 { ", " } else { "" });
-            json::quote(&name, &mut out);
+            json::quote(&name, &mut out)?;
             out.push_str(" : ");
             write_json(context, &pair[1], types[1], &mut out)?;
         }
@@ -133,7 +133,7 @@ fn test(_: &EvalContext, args: &[Datum], _: &[DataType]) -> Result<Datum> {
     let mut printed = String::new();
     let text = match &args[0] {
         Datum::Jsonb(document) => {
-            json::format(document, &mut printed);
+            json::format(document, &mut printed)?;
             &printed
         }
         Datum::Bytea(bytes) => std::str::from_utf8(bytes).unwrap_or_default(),

@@ -73,10 +73,10 @@ fn misshapen(args: &[Datum], state: &'static str, function: &str, wanted: &str) 
     SqlError::new(SqlState::new(state), format!("JSON path expression {place} must return {wanted}"))
 }
 
-fn printed(item: &Value) -> String {
+fn printed(item: &Value) -> Result<String> {
     let mut out = String::new();
-    json::format(item, &mut out);
-    out
+    json::format(item, &mut out)?;
+    Ok(out)
 }
 
 fn is_document(to: DataType) -> bool {
@@ -104,10 +104,10 @@ pub(super) fn value(context: &EvalContext, args: &[Datum], types: &[DataType]) -
                 return Err(misshapen(args, "2203F", "JSON_VALUE", "single scalar item"));
             }
             [Value::Null] => return Ok(Some(Datum::Null)),
-            [item] if is_document(to) => printed(item),
+            [item] if is_document(to) => printed(item)?,
             [Value::String(text)] => text.clone(),
             [Value::Bool(value)] => if *value { "t" } else { "f" }.to_owned(),
-            [item] => printed(item),
+            [item] => printed(item)?,
             _ => return Err(misshapen(args, "22034", "JSON_VALUE", "single scalar item")),
         };
         text::parse(&text, to, context).map(Some)
@@ -132,9 +132,9 @@ pub(super) fn query(context: &EvalContext, args: &[Datum], types: &[DataType]) -
             _ if to.same_type(DataType::JSONB) => Datum::Jsonb(Arc::new(item)),
             Value::Null if to.array || to.is_record() => Datum::Null,
             // With its quotes, a string is no array or row.
-            Value::String(_) => text::parse(&printed(&item), to, context)?,
+            Value::String(_) => text::parse(&printed(&item)?, to, context)?,
             _ if to.array || to.is_record() => convert_item(&item, to, context)?,
-            _ => text::parse(&printed(&item), to, context)?,
+            _ => text::parse(&printed(&item)?, to, context)?,
         }))
     })
 }
