@@ -1,6 +1,7 @@
-//! Page reads and flushes in a shard of 100,000 small layers, against one of 100. The object store is in memory, so that its cost
-//! hides nothing.
+//! Page reads and flushes in a shard of 100,000 small layers, against two of 100: one with the same pages, and one with layers of the
+//! same size, which fits any cache. The object store is in memory, so that its cost hides nothing.
 
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,38 +29,40 @@ const FORMAT: RedoOp<'static> = RedoOp::Format { level: 0, flags: 0, tree: TreeI
 const READS: u64 = 100_000;
 const FLUSHES: u64 = 2_000;
 
-/// A layer of one page.
+/// A layer with an image or a record of each page.
 async fn layer(
     store: &ObjectStore,
     sequence: u64,
-    page: PageNo,
+    pages: Range<u64>,
     (start_lsn, end_lsn): (Lsn, Lsn),
 ) -> Vec<LayerDescriptor> {
-    let (mut kind, mut bytes) = (LayerKind::Delta, Vec::new());
-    if start_lsn == end_lsn {
-        let mut image = Page::unused();
-        redo(&mut image, &FORMAT).expect("any page can be formatted");
-        image.set_lsn(end_lsn);
-        image.seal_into(BRANCH, page, &mut bytes);
-        kind = LayerKind::Image;
-    } else {
-        Record { page, op: FORMAT }.encode(&mut bytes);
-    }
-    let identity = LayerIdentity { branch: BRANCH, kind, start_lsn, end_lsn };
-    let settings =
-        RunSettings { shard: ShardId(0), identity, level: 1, pages: page..=page, layer_target_bytes: u64::MAX };
+    let kind = if start_lsn == end_lsn { LayerKind::Image } else { LayerKind::Delta };
+    let (identity, range) =
+        (LayerIdentity { branch: BRANCH, kind, start_lsn, end_lsn }, PageNo(pages.start)..=PageNo(pages.end - 1));
+    let settings = RunSettings { shard: ShardId(0), identity, level: 1, pages: range, layer_target_bytes: u64::MAX };
     let mut writer = RunWriter::new(store, settings, || LayerName { generation: Generation(0), sequence });
-    writer.push(page, end_lsn, &bytes).await.expect("written");
+    for page in pages.map(PageNo) {
+        let mut bytes = Vec::new();
+        if kind == LayerKind::Image {
+            let mut image = Page::unused();
+            redo(&mut image, &FORMAT).expect("any page can be formatted");
+            image.set_lsn(end_lsn);
+            image.seal_into(BRANCH, page, &mut bytes);
+        } else {
+            Record { page, op: FORMAT }.encode(&mut bytes);
+        }
+        writer.push(page, end_lsn, &bytes).await.expect("written");
+    }
     writer.finish().await.expect("written")
 }
 
-/// For each page an image, a layer of records, another one, and a newer image, all at LSNs of their own.
-async fn history(store: &ObjectStore, pages: u64) -> Manifest {
-    let mut manifest = Manifest::empty(BRANCH, ShardId(0), ShardLayout::SINGLE);
-    for page in 0..pages {
-        let [first, second, third] = [0, 1, 2].map(|round| Lsn(1 + round * pages + page));
+/// For each range of pages an image, a layer of records, another one, and a newer image, all at LSNs of their own.
+async fn history(store: &ObjectStore, layers: u64, pages: u64) -> Manifest {
+    let (mut manifest, width) = (Manifest::empty(BRANCH, ShardId(0), ShardLayout::SINGLE), pages / (layers / 4));
+    for start in (0..pages).step_by(width as usize) {
+        let [first, second, third] = [0, 1, 2].map(|round| Lsn(1 + round * pages + start));
         for (number, lsns) in (0..).zip([(first, first), (first, second), (second, third), (third, third)]) {
-            manifest.layers.extend(layer(store, 4 * page + number, PageNo(page), lsns).await);
+            manifest.layers.extend(layer(store, 4 * start + number, start..start + width, lsns).await);
         }
     }
     manifest.durable_lsn = Lsn(3 * pages);
@@ -68,14 +71,14 @@ async fn history(store: &ObjectStore, pages: u64) -> Manifest {
 }
 
 /// CPU microseconds of a read of the newest state, of a read of an old state, and of a flush with its share of the merges.
-async fn measure(directory: &Path, layers: u64) -> [f64; 3] {
-    let (store, pages, mut random) = (ObjectStore::memory(RetryPolicy::none()), layers / 4, Random(1));
-    let manifest = history(&store, pages).await;
+async fn measure(directory: &Path, layers: u64, pages: u64) -> [f64; 3] {
+    let (store, mut random) = (ObjectStore::memory(RetryPolicy::none()), Random(1));
+    let manifest = history(&store, layers, pages).await;
     let began = cpu_seconds();
     drop(LayerMap::new(&manifest));
     println!("{layers} layers: a new layer map, as after new images, takes {:.1} ms", (cpu_seconds() - began) * 1e3);
 
-    let log = Arc::new(FileLog::create(&directory.join(format!("log-{layers}"))));
+    let log = Arc::new(FileLog::create(&directory.join(format!("log-{layers}-{pages}"))));
     log.push(Lsn::ZERO, &vec![0; manifest.durable_lsn.0 as usize]);
     let mut encoder = BatchEncoder::new(manifest.durable_lsn, MIN_PART_BYTES);
     let commit = |number: u64| {
@@ -127,10 +130,19 @@ async fn measure(directory: &Path, layers: u64) -> [f64; 3] {
 }
 
 pub async fn run(directory: &Path) {
-    let (few, many) = (measure(directory, 100).await, measure(directory, 100_000).await);
-    println!("{:<28}{:>12}{:>16}{:>8}", "CPU µs", "100 layers", "100,000 layers", "ratio");
-    for (number, name) in ["read of the newest state", "read of an old state", "flush, with merges"].iter().enumerate()
-    {
-        println!("{name:<28}{:>12.1}{:>16.1}{:>8.2}", few[number], many[number], many[number] / few[number]);
+    let many = measure(directory, 100_000, 25_000).await;
+    for pages in [25_000, 25] {
+        let few = measure(directory, 100, pages).await;
+        println!(
+            "{:<28}{:>28}{:>16}{:>8}",
+            "CPU µs",
+            format!("100 layers of {pages} pages"),
+            "100,000 layers",
+            "ratio"
+        );
+        for (at, name) in ["read of the newest state", "read of an old state", "flush, with merges"].iter().enumerate()
+        {
+            println!("{name:<28}{:>28.1}{:>16.1}{:>8.2}", few[at], many[at], many[at] / few[at]);
+        }
     }
 }
