@@ -41,13 +41,13 @@ pub async fn prepare(address: SocketAddr) {
     client.batch_execute(&tables).await.expect("the table is made");
 }
 
-/// Panics with what is wrong with a history.
+/// Panics with the anomalies of a history, after printing the transactions of the first three.
 pub fn check(history: &History) {
-    let describe = |finding: &history::Finding| {
-        let servers: Vec<_> = finding.transactions.iter().map(|at| history.transactions[*at].primary).collect();
-        format!("{finding}, on servers {servers:?}")
-    };
-    let findings: Vec<_> = history.check().iter().map(describe).collect();
+    let findings = history.check();
+    for place in findings.iter().take(3).flat_map(|finding| &finding.transactions) {
+        println!("transaction {place}: {:?}", history.transactions[*place]);
+    }
+    let findings: Vec<_> = findings.iter().map(ToString::to_string).collect();
     assert!(
         findings.is_empty(),
         "{} findings in {} transactions: {findings:#?}",

@@ -354,7 +354,6 @@ impl Transaction for EngineTransaction {
         if self.options.isolation.is_by_statement() {
             return Ok(None);
         }
-        self.settle()?;
         Ok(self.shared.state.lock().transaction_snapshot)
     }
 

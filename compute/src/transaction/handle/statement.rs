@@ -22,8 +22,8 @@ use crate::transaction::statements::Open;
 use crate::transaction::writes::Write;
 
 impl EngineTransaction {
-    /// Makes the snapshot of the newest statement final, before its first read: it must hold what earlier statements found under
-    /// locks. Only readers wait, so that a contended row is not held until the update before is durable.
+    /// Makes the snapshot of the newest READ COMMITTED statement final, before its first read: it must hold what earlier statements
+    /// found under locks. Only readers wait, so that a contended row is not held until the update before is durable.
     #[inline]
     pub(super) fn settle(&self) -> Result<()> {
         match self.unsettled.load(Ordering::Acquire) {
@@ -37,9 +37,6 @@ impl EngineTransaction {
         let mut state = self.shared.state.lock();
         if self.unsettled.swap(0, Ordering::AcqRel) != 0 {
             let durable = self.engine.positions.durable();
-            if !self.options.isolation.is_by_statement() {
-                state.transaction_snapshot = Some(durable);
-            }
             let open = state.statements.newest().expect("an unsettled statement is open");
             open.snapshot = durable;
             open.registration.as_ref().unwrap_or(&self.snapshot).set(durable);
@@ -110,13 +107,19 @@ impl Statements for EngineTransaction {
         } else {
             self.engine.contact.check(&self.engine.shipper, &self.engine.runtime)?;
         }
+        let read_committed = self.options.isolation.is_by_statement();
+        // A transaction's snapshot outlives its first statement, which may read nothing.
+        if !read_committed
+            && let Some(lsn) = self.undurable()
+            && self.shared.state.lock().transaction_snapshot.is_none()
+        {
+            self.engine.block_durable(lsn)?;
+        }
         let state = &mut *self.shared.state.lock();
         if state.finished {
             return Err(over());
         }
         let durable = self.engine.positions.durable();
-        let read_committed = self.options.isolation.is_by_statement();
-        let is_new = read_committed || state.transaction_snapshot.is_none();
         let mut snapshot = if read_committed { durable } else { *state.transaction_snapshot.get_or_insert(durable) };
         if at_newest && !read_committed {
             self.retain(state, snapshot);
@@ -131,8 +134,10 @@ impl Statements for EngineTransaction {
             let text = "could not serialize access due to a concurrent change of the schema on the primary";
             return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text).with_hint("Run the statement again."));
         }
-        if let Some(lsn) = self.undurable().filter(|_| is_new && !at_newest) {
-            self.unsettled.store(lsn.0, Ordering::Release);
+        // Compared with the snapshot itself: the durable LSN may have risen since it was read.
+        let builds_on = self.builds_on.load(Ordering::Acquire);
+        if read_committed && !at_newest && builds_on > snapshot.0 {
+            self.unsettled.store(builds_on, Ordering::Release);
         }
         let (id, mark) = (state.overlay.begin_statement(), state.mark());
         let (writes, is_nested) = (mode != StatementMode::Query, state.statements.writer().is_some());

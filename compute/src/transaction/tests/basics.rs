@@ -193,6 +193,9 @@ fn statements_after_a_lock_see_what_its_holder_before_committed() {
             }
             let reading = next.clone();
             let reader = thread::spawn(move || {
+                // The first statement reads nothing, and still fixes the snapshot of REPEATABLE READ.
+                reading.begin_statement().expect("statement");
+                reading.end_statement(StatementOutcome::Keep);
                 reading.begin_statement().expect("statement");
                 text(reading.get(tree, b"b").expect("get"))
             });
