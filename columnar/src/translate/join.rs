@@ -17,14 +17,19 @@ use sql::plan::{Expr, JoinKind, Node, Plan};
 
 use super::branches::Branches;
 use super::expression::comparable;
+use super::forms::type_of;
 use super::sort::sorted;
 use super::{FEW_ROWS, Output, Physical, Piece, Translator, columns_of, extended, gathered, untranslated};
 use crate::copy::refused;
 use crate::stoppable::stoppable;
 use crate::streaming::in_small_batches;
+use crate::supervised::bounded_key;
 
 /// The build side is read once for each branch of the probe side, if it costs at most this share of that side.
 const MOST_REPEATED_SHARE: f64 = 0.25;
+
+/// The most keys of a join. DataFusion's planning of them is quadratic, and does not poll.
+const MAX_KEYS: usize = 32;
 
 /// The cost of the scans below an operator. None if there are other operators than filters, projections, appends and hash joins.
 fn cost_of_scans(plan: &Plan) -> Option<f64> {
@@ -87,6 +92,9 @@ impl Translator<'_> {
         let Node::HashJoin { kind, left, right, left_keys, right_keys, null_safe, filter } = &plan.node else {
             return Err(SqlError::internal("not a hash join"));
         };
+        if left_keys.len() > MAX_KEYS {
+            return Err(refused("a join with very many keys"));
+        }
         let only_left = matches!(kind, JoinKind::Semi | JoinKind::Anti);
         let builds_left = builds_left(*kind, left, right);
         let is_small = is_small(if builds_left { left } else { right });
@@ -112,6 +120,8 @@ impl Translator<'_> {
             ];
             let [left_key, right_key] = comparable(&both)?;
             let (left_key, right_key) = (left_key.key(&left_schema)?, right_key.key(&right_schema)?);
+            let of = type_of(&left_key, &left_schema)?;
+            let (left_key, right_key) = (bounded_key(left_key, of.clone()), bounded_key(right_key, of));
             on.push(if builds_left { (left_key, right_key) } else { (right_key, left_key) });
         }
         let equality = match (null_safe.iter().any(|safe| *safe), null_safe.iter().all(|safe| *safe)) {
