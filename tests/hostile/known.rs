@@ -128,6 +128,16 @@ async fn the_text_of_a_value_counts_against_the_memory_limit() {
     check(LONG, &cases).await;
 }
 
+/// Values just below a size class of the allocator.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn small_values_count_against_the_memory_limit() {
+    let hoard = "CREATE FUNCTION pg_temp.hoard(depth int) RETURNS int LANGUAGE plpgsql AS $$
+        DECLARE kept text[] := (SELECT array_agg(repeat('x', 7900 + g * 0)) FROM generate_series(1, 1000) g);
+        BEGIN RETURN CASE WHEN depth > 0 THEN pg_temp.hoard(depth - 1) END + cardinality(kept); END $$;
+        SELECT pg_temp.hoard(150)";
+    check(LONG, &[(hoard, "53200")]).await;
+}
+
 /// Each statement has batches whose views point to several times the server's memory.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn values_of_the_columnar_engine_count_against_the_memory_limit() {
@@ -176,7 +186,14 @@ async fn the_columnar_engine_does_not_run_on_after_a_timeout() {
     let prepare = "SET alluvium.columnar = force; SELECT max(n), min(length(s)), max(m) FROM long, many";
     server.hostile.batch_execute(prepare).await.expect("the columns are read");
     let keys: Vec<_> = (0..1280).map(|key| format!("m + {key}")).collect();
+    let join = |count: usize, key: &str| {
+        let equal = |at: usize| ["a", "b"].map(|side| key.replace('@', side).replace('#', &at.to_string())).join(" = ");
+        let keys: Vec<_> = (0..count).map(equal).collect();
+        format!("SELECT count(*) FROM many a JOIN many b ON {}", keys.join(" AND "))
+    };
     for statement in [
+        &join(10, "CASE WHEN @.m > -# THEN repeat('x', 900000) ELSE @.nothing END"),
+        &join(4000, "@.m * 0 + #"),
         "SELECT count(*) FROM long WHERE s LIKE '%' || repeat('x_', 2000) || 'b%'",
         "SELECT count(*) FROM many JOIN long ON m / 9000 = n AND (s LIKE '%x_y%' OR m < 0)",
         "SELECT percentile_disc(array_fill(0.5, ARRAY[100000])) WITHIN GROUP (ORDER BY m) IS NULL FROM many GROUP BY m",

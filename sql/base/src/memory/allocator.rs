@@ -1,14 +1,19 @@
 //! [`Metered`]: an allocator that attributes memory to sessions by sampling addresses.
 //!
-//! The address space is divided into granules of 64 KiB. The allocation that holds the last byte of a granule is charged with the
+//! The address space is divided into granules of 64 KiB. The allocation that holds the first byte of a granule is charged with the
 //! whole granule. That is exact to a granule for a large allocation, and right on average for small ones. Address and size alone
 //! tell whether an allocation is a sample, so all others cost one comparison when they are made and one when they are freed.
+//!
+//! It must be the first byte. An allocator rounds a size up to its class, and the last byte of a granule can lie in that padding
+//! every time. The padding is shorter than the power of two that the slots are aligned to, so no granule begins in it.
 
 use std::alloc::{GlobalAlloc, Layout};
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 use super::account::{GRANULE_BITS, Key};
 use crate::supervision;
+
+const GRANULE_BYTES: usize = 1 << GRANULE_BITS;
 
 /// The key of the account that each granule is charged to, or 0. Granules a terabyte apart share an entry; the earlier one is
 /// then credited too soon. Only the parts that are written become resident: 4 bytes for a granule.
@@ -19,12 +24,12 @@ pub struct Metered<A>(pub A);
 
 #[inline(always)]
 fn is_sample(address: *mut u8, bytes: usize) -> bool {
-    usize::from(address.addr() as u16) + bytes >= 1 << GRANULE_BITS
+    address.addr().wrapping_neg() % GRANULE_BYTES < bytes
 }
 
-/// Gives the granules that end in an allocation to an account, or to none. Returns their number.
+/// Gives the granules that begin in an allocation to an account, or to none. Returns their number.
 fn assign(address: *mut u8, bytes: usize, owner: u32) -> usize {
-    let granules = address.addr() >> GRANULE_BITS..(address.addr() + bytes) >> GRANULE_BITS;
+    let granules = address.addr().div_ceil(GRANULE_BYTES)..(address.addr() + bytes).div_ceil(GRANULE_BYTES);
     for granule in granules.clone() {
         let entry = &OWNERS[granule % OWNERS.len()];
         if owner != 0 || entry.load(Relaxed) != 0 {
@@ -96,5 +101,21 @@ unsafe impl<A: GlobalAlloc> GlobalAlloc for Metered<A> {
         }
         // SAFETY: the same contract.
         allocated(unsafe { self.0.realloc(address, layout, bytes) }, bytes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// jemalloc has four size classes for each doubling.
+    #[test]
+    fn every_granule_is_sampled_whatever_the_padding() {
+        for (step, steps) in (4..=12).flat_map(|bits| (5..=8).map(move |steps| (1usize << bits, steps))) {
+            let (slot, least_request) = (step * steps, step * (steps - 1) + 1);
+            let addresses = (GRANULE_BYTES..(1 + 2 * steps) * GRANULE_BYTES).step_by(slot);
+            let samples = addresses.filter(|at| is_sample(std::ptr::without_provenance_mut(*at), least_request));
+            assert_eq!(samples.count(), 2 * steps, "{least_request} bytes in slots of {slot}");
+        }
     }
 }
