@@ -14,7 +14,7 @@ use crate::harness::tools::succeeded;
 use crate::harness::wait_for;
 
 /// One that may look and one that may change things, as `sha256sum` gives them.
-fn tokens() -> String {
+pub fn tokens() -> String {
     let line = |scope: &str, token: &str| {
         let mut hash = std::process::Command::new("sha256sum");
         let mut hash =

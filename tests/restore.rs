@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use crate::harness::api::Api;
-use crate::harness::cluster::{Cluster, metric, query};
+use crate::harness::cluster::{Cluster, metric, query, signal};
 use crate::harness::log_nodes::LogNodes;
 use crate::harness::s3::S3Server;
 use crate::harness::tier::Tier;
@@ -215,6 +215,24 @@ async fn a_damaged_piece_of_the_archive_is_repaired_from_the_log_or_a_backup() {
     cluster.start_pages("b");
     cluster.start_compute();
     assert_eq!(gapless_rows(cluster.address()), 3000);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_api_fences_no_log_that_it_cannot_reach() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let mut cluster = archiving(directory.path(), 1).await;
+    cluster.start_pages("a");
+    cluster.start_compute();
+    let (store, tokens) = (url(&directory.path().join("objects")), directory.path().join("tokens"));
+    std::fs::write(&tokens, crate::pool::tokens()).expect("the directory can be written");
+    let log = cluster.log.address(1);
+    let fixed = ["control", "--log", &log, "--listen", "127.0.0.1:0", "--store", &store, "--tokens"];
+    let control = Tier::start(&[&fixed[..], &[&tokens.display().to_string()]].concat());
+    let api = Api { address: control.address("watch"), token: "work" };
+    signal(cluster.log.process(1), libc::SIGSTOP);
+    let (status, answer) = api.call("POST", "/v1/clusters/main/archive:restore", r#"{"confirm": true}"#);
+    signal(cluster.log.process(1), libc::SIGCONT);
+    assert!(status == 400 && answer.to_string().contains("the log may be running"), "{answer}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -11,6 +11,7 @@ use clap::Args;
 use logstore::client::{LogClient, MetadataClient};
 use uuid::Uuid;
 
+use crate::remote::Cluster;
 use crate::store::S3Arguments;
 use crate::{shell, size};
 
@@ -93,11 +94,12 @@ impl BackupArguments {
         clients: (Arc<dyn LogClient>, Arc<dyn MetadataClient>),
         stores: Option<Stores>,
         store_s3: &S3Arguments,
+        cluster: Option<Cluster>,
     ) -> Result<Arc<Service>, String> {
         let Some(url) = self.target.url() else {
             return match self.backup_continuous {
                 true => Err("--backup-continuous needs --backup-to".to_owned()),
-                false => Ok(Service::new(clients, stores, None, Arc::new(ChildInspector(None)))),
+                false => Ok(Service::new(clients, stores, None, Arc::new(ChildInspector { backups: None, cluster }))),
             };
         };
         if stores.is_none() {
@@ -108,8 +110,12 @@ impl BackupArguments {
         s3.check_in_background(url, store.objects().clone());
         let (retention, is_continuous) = (self.target.backup_retention, self.backup_continuous);
         let backups = Backups { url: url.to_owned(), store, retention, is_continuous };
-        let service =
-            Service::new(clients, stores, Some(backups), Arc::new(ChildInspector(Some((url.to_owned(), s3)))));
+        let service = Service::new(
+            clients,
+            stores,
+            Some(backups),
+            Arc::new(ChildInspector { backups: Some((url.to_owned(), s3)), cluster }),
+        );
         tokio::spawn(service.clone().follow());
         Ok(service)
     }
@@ -117,17 +123,27 @@ impl BackupArguments {
 
 /// The service of a process that makes no backups.
 pub fn without_stores(clients: (Arc<dyn LogClient>, Arc<dyn MetadataClient>)) -> Arc<Service> {
-    Service::new(clients, None, None, Arc::new(ChildInspector(None)))
+    Service::new(clients, None, None, Arc::new(ChildInspector { backups: None, cluster: None }))
 }
 
 /// Opens backups in a child process, whose tiers then share neither memory nor metrics with this one's.
-struct ChildInspector(Option<(String, S3Arguments)>);
+struct ChildInspector {
+    backups: Option<(String, S3Arguments)>,
+    /// `None`: the log is in this process.
+    cluster: Option<Cluster>,
+}
 
 #[async_trait]
 impl Inspector for ChildInspector {
+    async fn confirm_no_leader(&self) -> Result<(), BackupError> {
+        let is_own = || "the log is in this process: stop it, and run `alluvium ctl disaster-recovery`".to_owned();
+        let cluster = self.cluster.as_ref().ok_or_else(is_own).map_err(BackupError::Refused)?;
+        cluster.confirm_no_leader(false).await.map_err(BackupError::Refused)
+    }
+
     async fn inspect(&self, id: u64) -> Result<(), BackupError> {
         let failed = |error: std::io::Error| BackupError::Unavailable(format!("cannot run the verification: {error}"));
-        let (url, s3) = self.0.as_ref().expect("only a service with a store of backups verifies");
+        let (url, s3) = self.backups.as_ref().expect("only a service with a store of backups verifies");
         let mut command = Command::new(std::env::current_exe().map_err(failed)?);
         command.args(["ctl", "backup", "verify", &id.to_string(), "--only-open", "--backup-to", url]);
         command.args(s3.store_endpoint.iter().flat_map(|endpoint| ["--backup-endpoint", endpoint]));

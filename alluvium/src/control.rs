@@ -83,7 +83,8 @@ async fn serve(arguments: ControlArguments) -> Result<(), String> {
     let pages = Arc::new(remote.pages(log.clone()));
     let api = admin::api(&arguments.cluster_name, (log.clone(), log.clone()), pages.clone(), access);
     let stores = arguments.stores.open_without_waiting()?;
-    let backups = arguments.backups.serve((log.clone(), log.clone()), stores, &arguments.stores.s3)?;
+    let backups =
+        arguments.backups.serve((log.clone(), log.clone()), stores, &arguments.stores.s3, Some(remote.clone()))?;
     let api = Admin { write_address: arguments.write_address, backups, ..api };
     tokio::spawn(admin::expire(api.storage.clone()));
     let computes = api.computes.clone();

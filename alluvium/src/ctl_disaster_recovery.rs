@@ -5,10 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use backup::{
-    BackupError, BackupStore, Progress, Restore, Source, Summary, refuse_running_log, repair_archive,
-    verify_for_restore,
-};
+use backup::{BackupError, BackupStore, Progress, Restore, Source, Summary, repair_archive, verify_for_restore};
 use clap::Args;
 use logstore::survivor::Survivor;
 use storage::object::ObjectStore;
@@ -22,8 +19,6 @@ use crate::shell;
 
 /// Between two lines about progress.
 const PROGRESS_EVERY: Duration = Duration::from_secs(2);
-/// A log node that takes no connection within this time is down.
-const CONNECT_WITHIN: Duration = Duration::from_secs(2);
 
 /// Settings of `alluvium ctl disaster-recovery`.
 #[derive(Args)]
@@ -138,31 +133,9 @@ async fn check_log_is_down(arguments: &RecoveryArguments) -> Result<(), String> 
             .to_owned());
     }
     let cluster = ClusterArguments::new(arguments.log.clone(), arguments.secret.clone()).cluster()?;
-    refuse_running_log(&*cluster.log()?).await.map_err(|error| format!("{error}. Nothing was changed."))?;
-    // Silence proves nothing: the addresses or the certificates may be wrong. A survivor is a stopped node of this log.
-    let (observer, mut is_known) = (cluster.log_observer(), arguments.survivor.is_some());
-    for address in &arguments.log {
-        let listens = tokio::time::timeout(CONNECT_WITHIN, tokio::net::TcpStream::connect(address)).await;
-        if !matches!(listens, Ok(Ok(_))) {
-            continue;
-        }
-        match observer.knows_leader(address).await {
-            Ok(false) => is_known = true,
-            Ok(true) => return Err(format!("the log is running: {address} knows a leader. Nothing was changed.")),
-            Err(error) => {
-                return Err(format!(
-                    "the log may be running: {address} takes connections, but cannot be asked ({error}). Check the token and the \
-                     options for TLS. Nothing was changed."
-                ));
-            }
-        }
-    }
-    if !is_known {
-        return Err("the log may be running: no node of --log answers. Check the addresses, and start the lost nodes with empty \
-                    directories first. Nothing was changed."
-            .to_owned());
-    }
-    Ok(())
+    // A survivor is a stopped node of this log.
+    let confirmed = cluster.confirm_no_leader(arguments.survivor.is_some()).await;
+    confirmed.map_err(|reason| format!("{reason}. Nothing was changed."))
 }
 
 /// Plans, asks, and restores.

@@ -23,6 +23,8 @@ use crate::shell;
 const JOBS_TIMEOUT: Duration = Duration::from_secs(3);
 /// A batch of pages that gets no answer for this long counts as unanswered. Longer than a page server waits for the log.
 const PAGES_TIMEOUT: Duration = Duration::from_secs(35);
+/// A log node that takes no connection within this time is down.
+const CONNECT_WITHIN: Duration = Duration::from_secs(2);
 
 /// The log service of a cluster, by which everything else of the cluster is found.
 #[derive(Args, Clone)]
@@ -75,6 +77,34 @@ impl Cluster {
     /// A client that can read the log cluster's membership, and cannot change it.
     pub fn log_observer(&self) -> Operator {
         Operator::new(String::new(), self.secret.clone(), self.log.clone())
+    }
+
+    /// Fails unless a log node says that it knows no leader, and none says otherwise. Silence proves nothing: the route, the
+    /// addresses or the certificates may be wrong. `is_known`: the caller has such proof already.
+    pub async fn confirm_no_leader(&self, mut is_known: bool) -> Result<(), String> {
+        backup::refuse_running_log(&*self.log()?).await.map_err(|error| error.to_string())?;
+        let observer = self.log_observer();
+        for address in &self.log {
+            let listens = tokio::time::timeout(CONNECT_WITHIN, tokio::net::TcpStream::connect(address)).await;
+            if !matches!(listens, Ok(Ok(_))) {
+                continue;
+            }
+            match observer.knows_leader(address).await {
+                Ok(false) => is_known = true,
+                Ok(true) => return Err(format!("the log is running: {address} knows a leader")),
+                Err(error) => {
+                    return Err(format!(
+                        "the log may be running: {address} takes connections, but cannot be asked ({error}). Check the token and \
+                         the options for TLS"
+                    ));
+                }
+            }
+        }
+        is_known.then_some(()).ok_or_else(|| {
+            "the log may be running: no node of --log answers. Check the addresses, and start the lost nodes with empty \
+             directories first"
+                .to_owned()
+        })
     }
 
     /// A client of the log service for a writer: prefers the log node on its own machine as the leader, if there is one.

@@ -34,6 +34,9 @@ pub trait Inspector: Send + Sync {
     /// Starts a database from a backup without changing it, and checks its pages, tables and indexes.
     async fn inspect(&self, id: u64) -> Result<(), BackupError>;
 
+    /// Fails unless the log's nodes confirm that they have no leader.
+    async fn confirm_no_leader(&self) -> Result<(), BackupError>;
+
     /// The wall clock, and random values that were never given before.
     fn renewal(&self) -> Renewal;
 }
@@ -230,11 +233,12 @@ impl Service {
         Ok(())
     }
 
-    /// Plans a restore from the cluster's own store, and runs it if `is_confirmed`. Refused while the log answers.
+    /// Plans a restore from the cluster's own store, and runs it if `is_confirmed`. Refused unless the log is known to be down.
     pub async fn restore(&self, is_confirmed: bool) -> Result<Summary, BackupError> {
         let refused = |reason: &str| BackupError::Refused(reason.to_owned());
         let stores = self.stores.clone().ok_or_else(|| refused("this process was started without --store"))?;
         refuse_running_log(&*self.metadata).await?;
+        self.inspector.confirm_no_leader().await?;
         let restore = Restore::plan(stores, Source::Own).await?;
         if !is_confirmed {
             return Ok(restore.summary);
