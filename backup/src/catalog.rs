@@ -30,7 +30,7 @@ const CONTINUOUS_SPACING_US: u64 = 3_600_000_000;
 /// Backups in one store. Beyond this the oldest go, whatever the retention.
 const MAX_BACKUPS: usize = 10_000;
 /// Keys in [`Catalog::suspects`]. A restore reads these objects, so they must be few.
-const MAX_SUSPECTS: usize = 20;
+pub(crate) const MAX_SUSPECTS: usize = 20;
 /// A garbage collection begins no deletion later than this after it has entered [`Catalog::deleters`]. The next one does the rest.
 const DELETE_FOR: Duration = Duration::from_secs(60);
 /// It gives up the requests that are still unanswered after this time.

@@ -53,22 +53,23 @@ async fn database(keys: &[(&str, Value)]) -> Stores {
 
 /// Replaces the database's layer, as compaction does.
 async fn set_layer(store: &ObjectStore, number: u64) {
+    set_layers(store, number..number + 1).await;
+}
+
+/// The same with one layer for each page, from page 0 on.
+async fn set_layers(store: &ObjectStore, numbers: std::ops::Range<u64>) {
     let identity = LayerIdentity { branch: MAIN_BRANCH, kind: LayerKind::Delta, start_lsn: Lsn::ZERO, end_lsn: END };
-    let settings = RunSettings {
-        shard: ShardId(0),
-        identity,
-        level: 0,
-        pages: PageNo(0)..=PageNo(0),
-        layer_target_bytes: 1 << 20,
-    };
-    let mut writer = RunWriter::new(store, settings, || LayerName { generation: Generation(0), sequence: number });
-    writer.push(PageNo(0), END, b"record").await.unwrap();
-    let layer = writer.finish().await.unwrap().remove(0);
+    let mut layers = Vec::new();
+    for (page, sequence) in (0..).map(PageNo).zip(numbers) {
+        let settings =
+            RunSettings { shard: ShardId(0), identity, level: 0, pages: page..=page, layer_target_bytes: 1 << 20 };
+        let mut writer = RunWriter::new(store, settings, || LayerName { generation: Generation(0), sequence });
+        writer.push(page, END, b"record").await.unwrap();
+        layers.extend(writer.finish().await.unwrap());
+    }
     let empty = Manifest::empty(MAIN_BRANCH, ShardId(0), ShardLayout::SINGLE);
-    let (key, manifest) = (
-        key_of(MAIN_BRANCH, ShardId(0)),
-        Manifest { durable_lsn: END, layers: [layer].into_iter().collect(), ..empty },
-    );
+    let (key, manifest) =
+        (key_of(MAIN_BRANCH, ShardId(0)), Manifest { durable_lsn: END, layers: layers.into_iter().collect(), ..empty });
     let found = store.read_versioned(&key).await.unwrap();
     store.swap(&key, found.as_ref(), manifest.encode()).await.unwrap();
 }
@@ -243,6 +244,47 @@ async fn the_next_backup_replaces_a_copy_that_was_found_damaged() {
     back_up(&source, &target, 2).await;
     assert_eq!(backups.suspects().await.unwrap(), Vec::<String>::new());
     verify_objects(&backups, None, &Progress::default()).await.unwrap();
+}
+
+#[tokio::test]
+async fn the_next_backup_replaces_more_damaged_copies_than_the_catalog_lists() {
+    let (source, target) = (database(&[]).await, ObjectStore::memory(RetryPolicy::none()));
+    set_layers(&source.objects, 2..2 + 10 * crate::catalog::MAX_SUSPECTS as u64).await;
+    back_up(&source, &target, 1).await;
+    for key in target.list("branches/1/shards/0/layers").await.unwrap() {
+        flip(&target, &key, 20).await;
+    }
+    let backups = BackupStore::new(target.clone(), 3);
+    assert!(verify_objects(&backups, None, &Progress::default()).await.is_err());
+    back_up(&source, &target, 2).await;
+    verify_objects(&backups, None, &Progress::default()).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_damaged_source_is_an_event_and_replaces_no_damaged_copy() {
+    let (source, target) = (database(&[]).await, ObjectStore::memory(RetryPolicy::none()));
+    let key = source.objects.list("branches/1/shards/0/layers").await.unwrap().remove(0);
+    flip(&source.objects, &key, 20).await;
+    let log = MemoryMetadata::of(LogState::default()).0;
+    let writer = BackupWriter::new(source.clone(), BackupStore::new(target.clone(), 1), Duration::ZERO);
+    writer.with_log(log.clone()).run(BackupKind::OnDemand, 0, &Progress::default()).await.unwrap();
+    let names_it = |bytes: &Bytes| String::from_utf8_lossy(bytes).contains(&key);
+    assert!(log.list("").await.unwrap().iter().any(|(_, value)| names_it(&value.bytes)));
+
+    flip(&target, &key, 21).await;
+    let copy = target.get(&key).await.unwrap();
+    back_up(&source, &target, 2).await;
+    assert_eq!(target.get(&key).await.unwrap(), copy);
+}
+
+#[tokio::test]
+async fn a_clock_that_is_ahead_expires_no_backup() {
+    let (source, target) = (database(&[]).await, ObjectStore::memory(RetryPolicy::none()));
+    back_up(&source, &target, 1).await;
+    let backups = BackupStore::new(target, 2);
+    let mut writer = BackupWriter::new(source, backups.clone(), Duration::from_secs(3600));
+    writer.run(BackupKind::OnDemand, 1_000 * HOUR_US, &Progress::default()).await.unwrap();
+    assert_eq!(backups.list().await.unwrap().len(), 2);
 }
 
 #[tokio::test]

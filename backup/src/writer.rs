@@ -20,7 +20,7 @@ use storage::{BranchId, Lsn};
 use tokio::time::Instant;
 
 use crate::Stores;
-use crate::catalog::{BackupKind, BackupRecord, BackupStore, Catalog};
+use crate::catalog::{BackupKind, BackupRecord, BackupStore, Catalog, MAX_SUSPECTS};
 use crate::chunks;
 use crate::copy::{COPIES, Expected, Progress, concurrently};
 use crate::descriptor::{Descriptor, StoredObject, descriptor_key};
@@ -154,6 +154,11 @@ impl BackupWriter {
                 .await?;
         let inventory = self.inventory.as_mut().expect("taken above");
         // Copies that a verification found damaged are checked again, and replaced.
+        let is_trusted = |key: &String| inventory.known.get(key).is_some_and(|object| !object.is_damaged);
+        // A full list may have left some out.
+        if catalog.suspects.len() >= MAX_SUSPECTS && catalog.suspects.iter().any(is_trusted) {
+            inventory.others.extend(std::mem::take(&mut inventory.known).into_keys());
+        }
         for key in &catalog.suspects {
             inventory.others.extend(inventory.known.remove(key).map(|object| object.key));
         }
@@ -187,7 +192,12 @@ impl BackupWriter {
         let (key, descriptor) = (descriptor_key(record.id), Descriptor { image, objects });
         copier.inventory.chunks =
             chunks::write(self.backups.objects(), &key, descriptor.encode(&key), &copier.inventory.chunks).await?;
-        let retention = self.retention;
+        // Backups expire by the earlier of two clocks, so that one that is ahead does not delete them all.
+        let log_us = match &self.log {
+            Some(log) => log.remote_time_us().await.ok().flatten(),
+            None => None,
+        };
+        let retention = self.retention + Duration::from_micros(now_us.saturating_sub(log_us.unwrap_or(point.time_us)));
         let list = |now: &mut Catalog| {
             if now.deletions == catalog.deletions {
                 now.add(record.clone(), retention);
@@ -210,7 +220,9 @@ impl BackupWriter {
             _ => self.collected.replace((Instant::now(), HashSet::new())).map(|(_, suspects)| suspects),
         };
         // Page servers may have repaired these meanwhile.
-        self.inventory.iter_mut().for_each(|inventory| inventory.known.retain(|_, object| !object.is_damaged));
+        if let Some(Inventory { known, others, .. }) = &mut self.inventory {
+            others.extend(known.extract_if(|_, object| object.is_damaged).map(|(key, _)| key));
+        }
         let left = self.backups.collect_garbage(Some(&suspects.unwrap_or_default())).await?;
         self.collected = Some((Instant::now(), left));
         Ok(())
@@ -239,7 +251,7 @@ async fn take_inventory(backups: &BackupStore, catalog: &Catalog) -> Result<Inve
         },
     };
     for object in objects {
-        if inventory.others.remove(&object.key) && !object.is_damaged {
+        if !object.is_damaged && inventory.others.remove(&object.key) {
             inventory.known.insert(object.key.clone(), object);
         }
     }
@@ -333,7 +345,8 @@ impl Copier<'_> {
             copies.push(async move {
                 if is_there
                     && let Ok(object) = copy_layer(layer, None, target, progress).await
-                    && !object.is_damaged
+                    // Two damaged copies can repair each other.
+                    && (!object.is_damaged || find_fault(source, layer).await?.is_some())
                 {
                     return Ok((Ok(object), false));
                 }
@@ -344,6 +357,11 @@ impl Copier<'_> {
         for (outcome, is_copied) in concurrently(COPIES, copies).await? {
             match outcome {
                 Ok(object) => {
+                    if let Some(log) = self.log.filter(|_| is_copied && object.is_damaged) {
+                        let key = &object.key;
+                        let message = format!("a backup found object {key} damaged: run `alluvium ctl repair --scrub`");
+                        events::record(log, self.now_us, Event::error("storage.damaged", key, message)).await;
+                    }
                     self.count(if is_copied { object.size_bytes } else { 0 });
                     self.inventory.known.insert(object.key.clone(), object);
                 }
@@ -354,6 +372,15 @@ impl Copier<'_> {
             Some(error) => Err(error),
             None => Ok(layers.iter().map(|layer| self.inventory.known[&layer.key()].clone()).collect()),
         }
+    }
+}
+
+/// The first damage of a store's copy of a layer.
+async fn find_fault(store: &ObjectStore, layer: &LayerDescriptor) -> Result<Option<String>, BackupError> {
+    match LayerReader::new(store.clone(), LayerCache::new(0, 0)).inspect(layer).await {
+        Ok(inspection) => Ok(inspection.fault),
+        Err(LayerError::Object(error)) => Err(error.into()),
+        Err(error) => Err(BackupError::Refused(error.to_string())),
     }
 }
 
@@ -368,11 +395,7 @@ async fn copy_layer(
     let (key, size_bytes) = (layer.key(), layer.size_bytes);
     let expected = Expected { key: &key, size_bytes, crc: None };
     let crc = expected.copy(source.unwrap_or(target), source.and(Some(target)), progress).await?;
-    let fault = match LayerReader::new(target.clone(), LayerCache::new(0, 0)).inspect(layer).await {
-        Ok(inspection) => inspection.fault,
-        Err(LayerError::Object(error)) => return Err(error.into()),
-        Err(error) => return Err(BackupError::Refused(error.to_string())),
-    };
+    let fault = find_fault(target, layer).await?;
     if let Some(fault) = fault.as_ref().filter(|_| source.is_some()) {
         counter!("alluvium_backup_damaged_layers_total").increment(1);
         tracing::warn!(
