@@ -80,7 +80,7 @@ impl PageServer {
                 tokio::spawn(tasks::merge_times(shard.clone())),
                 tokio::spawn(tasks::tell_inherited(shard.clone())),
                 tokio::spawn(tasks::copy_all(shard.clone())),
-                tokio::spawn(tasks::delete_garbage(shard.clone())),
+                tokio::spawn(tasks::delete_garbage(shard.clone(), log.clone())),
                 tokio::spawn(tasks::expire(shard.clone())),
                 tokio::spawn(tasks::repair_when_due(shard.clone())),
                 tokio::spawn(tasks::scrub_again_and_again(shard.clone())),

@@ -81,7 +81,7 @@ pub(super) type Heirs = Vec<(ShardKey, Option<u64>)>;
 pub(super) async fn manifests_of(store: &ObjectStore, heirs: &Heirs) -> Option<Vec<Manifest>> {
     let mut manifests = Vec::new();
     for ((branch, shard), _) in heirs {
-        manifests.push(StoredManifest::new(store, *branch, *shard).read(None).await.ok()??.manifest);
+        manifests.push(StoredManifest::new(store, *branch, *shard).read_or_recover().await.ok()??.manifest);
     }
     Some(manifests)
 }

@@ -1,18 +1,21 @@
 //! Garbage collection: dropping history that can no longer be read, and deleting what no manifest names any more.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use logstore::client::LogClient;
 use storage::Lsn;
 use storage::layer::LayerName;
 use storage::manifest::Manifest;
+use storage::object::ObjectError;
 use tokio::time::Instant;
 
-use super::after_failure;
+use super::{after_failure, consumer_name};
 use crate::cluster::descendants::Kept;
 use crate::commit_times::expire;
 use crate::compaction::{Garbage, LayerId, keep_from, plan_garbage};
+use crate::damage::STAGED_PREFIX;
 use crate::owner::OwnerError;
 use crate::shard::Shard;
 
@@ -134,12 +137,12 @@ async fn drop_history(shard: &Shard, intended: Lsn, now_us: u64) -> Result<bool,
 
 /// Deletes what the manifest calls garbage, then takes it off the manifest; also what earlier owners and lost jobs wrote and
 /// no manifest ever named.
-pub(crate) async fn delete_garbage(shard: Arc<Shard>) {
+pub(crate) async fn delete_garbage(shard: Arc<Shard>, log: Arc<dyn LogClient>) {
     let mut swept: Option<Instant> = None;
     while !shard.stopping() && !shard.is_lost() {
         if swept.is_none_or(|swept| swept.elapsed() >= shard.config.sweep_pause) && shard.begin_sweep() {
             swept = Some(Instant::now());
-            if let Err(error) = delete_strays(&shard).await {
+            if let Err(error) = delete_strays(&shard, log.as_ref()).await {
                 // Costs space until the next trial.
                 tracing::warn!(branch = %shard.config.branch, %error, "leftovers not deleted");
                 shard.sweep_again();
@@ -188,20 +191,38 @@ pub(crate) async fn delete_garbage(shard: Arc<Shard>) {
 
 /// Layers of earlier generations that the manifest does not name were never in it and cannot get in any more: their
 /// owner's next change to the manifest would fail. Nor can those of jobs whose leases are over.
-async fn delete_strays(shard: &Shard) -> Result<(), storage::object::ObjectError> {
+///
+/// That holds only for the newest manifest. After objects were lost, an older kept version may stand in, and the layers that it
+/// does not name may be the only copy. So nothing is deleted while the manifest is behind the position that the log has recorded for
+/// the shard, or names a layer that is missing.
+async fn delete_strays(shard: &Shard, log: &dyn LogClient) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    let config = &shard.config;
+    let (stream, _) = config.branch_history.stream_at(shard.ingested());
+    let (consumer, status) = (consumer_name(stream, config.branch, config.shard), log.status(stream).await?);
     let manifest = shard.manifest().await;
+    if status.consumers.iter().any(|(name, reported)| *name == consumer && *reported > manifest.durable_lsn) {
+        return Err("the manifest is behind the position that was reported to the log".into());
+    }
     let whose = (manifest.branch, manifest.shard);
-    let own = manifest.layers.iter().filter(|layer| (layer.branch, layer.shard) == whose).map(|layer| layer.name);
-    let named: HashSet<_> = own.chain(manifest.layers.part_names()).chain(manifest.garbage.iter().copied()).collect();
-    for key in shard.store.list(&shard.layers_prefix()).await? {
-        let name = key.rsplit('/').next().and_then(LayerName::parse);
-        let Some(name) = name.filter(|name| shard.is_stray(*name) && !named.contains(name)) else {
-            continue;
-        };
-        if shard.stopping() || shard.is_lost() {
-            return Ok(());
+    let own = || manifest.layers.iter().filter(|layer| (layer.branch, layer.shard) == whose).map(|layer| layer.name);
+    let named: HashSet<_> = own().chain(manifest.layers.part_names()).chain(manifest.garbage.iter().copied()).collect();
+    let list = async |prefix: String| -> Result<BTreeSet<LayerName>, ObjectError> {
+        let keys = shard.store.list(&prefix).await?;
+        Ok(keys.iter().filter_map(|key| LayerName::parse(key.rsplit('/').next()?)).collect())
+    };
+    let stored = list(shard.layers_prefix()).await?;
+    if let Some(missing) = own().find(|name| !stored.contains(name)) {
+        return Err(format!("layer {} of the manifest is missing", shard.layer_key(missing)).into());
+    }
+    // A repair that was interrupted leaves its copies.
+    let staged = list(format!("{STAGED_PREFIX}{}", shard.layers_prefix())).await?;
+    for (prefix, names) in [("", stored), (STAGED_PREFIX, staged)] {
+        for name in names.into_iter().filter(|name| shard.is_stray(*name) && !named.contains(name)) {
+            if shard.stopping() || shard.is_lost() {
+                return Ok(());
+            }
+            shard.store.delete(&format!("{prefix}{}", shard.layer_key(name))).await?;
         }
-        shard.store.delete(&shard.layer_key(name)).await?;
     }
     Ok(())
 }

@@ -148,7 +148,8 @@ impl LogClient for FakeLog {
         self.requests.fetch_add(1, Ordering::SeqCst);
         let stream = self.stream(branch);
         let (first_lsn, durable_lsn) = (*stream.first.lock(), *stream.end.borrow());
-        Ok(BranchStatus { epoch: Epoch(1), first_lsn, durable_lsn, ..BranchStatus::default() })
+        let consumers = stream.reported.lock().iter().map(|(name, lsn)| (name.clone(), *lsn)).collect();
+        Ok(BranchStatus { epoch: Epoch(1), first_lsn, durable_lsn, consumers, ..BranchStatus::default() })
     }
 
     async fn report_consumer(&self, branch: BranchId, consumer: &str, durable_lsn: Lsn) -> Result<(), LogError> {
