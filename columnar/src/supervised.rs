@@ -18,15 +18,12 @@ use sql::memory::{self, Reserved};
 use sql::store::Interrupt;
 use sql::supervision;
 
-use crate::function::{Function, Physical, no_result};
+use crate::function::{Function, Physical};
 use crate::segment::SEGMENT_BYTES;
 use crate::values::compacted;
 
 /// The views of a computed key are copied beyond this size.
 const SMALL_KEY_BYTES: usize = 64 << 10;
-
-/// The longest key of a join. The row engine takes over beyond it.
-const MAX_JOIN_KEY_BYTES: u32 = 8 << 10;
 
 tokio::task_local! {
     /// The interrupt of the part that the running task belongs to.
@@ -111,23 +108,5 @@ pub(crate) fn counted_key(key: Physical, of: DataType) -> Physical {
     Function::total("counted", vec![key], of, |arrays| match viewed_bytes(&arrays[0]) {
         ..SMALL_KEY_BYTES => Ok(arrays[0].clone()),
         _ => Ok(compacted(arrays[0].clone())),
-    })
-}
-
-/// A key of a join that polls, and fails on a long value. A join hashes and compares the keys of a whole batch in one step.
-pub(crate) fn bounded_key(key: Physical, of: DataType) -> Physical {
-    if !matches!(of, DataType::Utf8View | DataType::BinaryView) {
-        return key;
-    }
-    Function::total("bounded", vec![key], of, |arrays| {
-        let views = match arrays[0].as_string_view_opt() {
-            Some(texts) => texts.views(),
-            None => arrays[0].as_binary_view().views(),
-        };
-        // A view begins with its length.
-        match views.iter().any(|view| *view as u32 > MAX_JOIN_KEY_BYTES) {
-            true => Err(no_result().into()),
-            false => Ok(arrays[0].clone()),
-        }
     })
 }

@@ -21,9 +21,8 @@ use super::forms::type_of;
 use super::sort::sorted;
 use super::{FEW_ROWS, Output, Physical, Piece, Translator, columns_of, extended, gathered, untranslated};
 use crate::copy::refused;
-use crate::stoppable::stoppable;
+use crate::stoppable::{stoppable, stoppable_key};
 use crate::streaming::in_small_batches;
-use crate::supervised::bounded_key;
 
 /// The build side is read once for each branch of the probe side, if it costs at most this share of that side.
 const MOST_REPEATED_SHARE: f64 = 0.25;
@@ -112,7 +111,7 @@ impl Translator<'_> {
         let width = left.columns.len();
         let (mut left, mut right) = (left_rows, right_rows);
         let (left_schema, right_schema) = (left.operator.schema(), right.operator.schema());
-        let mut on = Vec::new();
+        let (mut on, merges) = (Vec::new(), self.is_frugal && !is_small);
         for (left_key, right_key) in left_keys.iter().zip(right_keys) {
             let both = [
                 self.operand(left_key, &left.outputs, &left_schema)?,
@@ -121,7 +120,9 @@ impl Translator<'_> {
             let [left_key, right_key] = comparable(&both)?;
             let (left_key, right_key) = (left_key.key(&left_schema)?, right_key.key(&right_schema)?);
             let of = type_of(&left_key, &left_schema)?;
-            let (left_key, right_key) = (bounded_key(left_key, of.clone()), bounded_key(right_key, of));
+            // The sorts of a merge join copy the keys, which counts against the memory limit.
+            let [left_key, right_key] =
+                [left_key, right_key].map(|key| if merges { key } else { stoppable_key(key, &of) });
             on.push(if builds_left { (left_key, right_key) } else { (right_key, left_key) });
         }
         let equality = match (null_safe.iter().any(|safe| *safe), null_safe.iter().all(|safe| *safe)) {
@@ -129,7 +130,6 @@ impl Translator<'_> {
             (_, true) => NullEquality::NullEqualsNull,
             _ => return Err(refused("a join with both kinds of equality")),
         };
-        let merges = self.is_frugal && !is_small;
         if merges {
             let (build, probe) = if builds_left { (&mut left, &mut right) } else { (&mut right, &mut left) };
             let (of_build, of_probe): (Vec<_>, Vec<_>) = on.into_iter().unzip();

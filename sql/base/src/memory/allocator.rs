@@ -5,7 +5,8 @@
 //! tell whether an allocation is a sample, so all others cost one comparison when they are made and one when they are freed.
 //!
 //! It must be the first byte. An allocator rounds a size up to its class, and the last byte of a granule can lie in that padding
-//! every time. The padding is shorter than the power of two that the slots are aligned to, so no granule begins in it.
+//! every time. In a small class the padding is shorter than the slots' alignment, so no granule begins in it. In a large one
+//! whole pages of padding are never touched.
 
 use std::alloc::{GlobalAlloc, Layout};
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
