@@ -31,6 +31,8 @@ const CONTINUOUS_SPACING_US: u64 = 3_600_000_000;
 const MAX_BACKUPS: usize = 10_000;
 /// Keys in [`Catalog::suspects`]. A restore reads these objects, so they must be few.
 pub(crate) const MAX_SUSPECTS: usize = 20;
+/// Stands in [`Catalog::suspects`] for the keys that did not fit.
+pub(crate) const MORE_SUSPECTS: &str = "*";
 /// A garbage collection begins no deletion later than this after it has entered [`Catalog::deleters`]. The next one does the rest.
 const DELETE_FOR: Duration = Duration::from_secs(60);
 /// It gives up the requests that are still unanswered after this time.
@@ -227,7 +229,11 @@ impl BackupStore {
     pub(crate) async fn add_suspects(&self, keys: &[String]) -> Result<(), BackupError> {
         let add = |catalog: &mut Catalog| {
             catalog.suspects.retain(|key| !keys.contains(key));
-            catalog.suspects = keys.iter().chain(&catalog.suspects).take(MAX_SUSPECTS).cloned().collect();
+            catalog.suspects = keys.iter().chain(&catalog.suspects).take(MAX_SUSPECTS + 1).cloned().collect();
+            if catalog.suspects.len() > MAX_SUSPECTS {
+                catalog.suspects.truncate(MAX_SUSPECTS - 1);
+                catalog.suspects.push(MORE_SUSPECTS.to_owned());
+            }
             Ok(())
         };
         self.change(add).await.map(drop)

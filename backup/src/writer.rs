@@ -20,7 +20,7 @@ use storage::{BranchId, Lsn};
 use tokio::time::Instant;
 
 use crate::Stores;
-use crate::catalog::{BackupKind, BackupRecord, BackupStore, Catalog, MAX_SUSPECTS};
+use crate::catalog::{BackupKind, BackupRecord, BackupStore, Catalog, MORE_SUSPECTS};
 use crate::chunks;
 use crate::copy::{COPIES, Expected, Progress, concurrently};
 use crate::descriptor::{Descriptor, StoredObject, descriptor_key};
@@ -49,6 +49,8 @@ struct Inventory {
     others: HashSet<String>,
     /// The chunks of the newest descriptor.
     chunks: HashSet<String>,
+    /// `known` was emptied for [`MORE_SUSPECTS`], and no backup has completed since.
+    is_rechecking: bool,
 }
 
 /// Copies a database to a store of backups, once or again and again.
@@ -153,12 +155,12 @@ impl BackupWriter {
             Image::capture_as(&self.source.objects, &point, &Default::default(), Reading::Backup, &mut self.manifests)
                 .await?;
         let inventory = self.inventory.as_mut().expect("taken above");
-        // Copies that a verification found damaged are checked again, and replaced.
-        let is_trusted = |key: &String| inventory.known.get(key).is_some_and(|object| !object.is_damaged);
-        // A full list may have left some out.
-        if catalog.suspects.len() >= MAX_SUSPECTS && catalog.suspects.iter().any(is_trusted) {
+        // After a verification that found more damage than the catalog lists, all copies are checked, once for all rounds.
+        if catalog.suspects.iter().any(|key| key == MORE_SUSPECTS) && !inventory.is_rechecking {
+            inventory.is_rechecking = true;
             inventory.others.extend(std::mem::take(&mut inventory.known).into_keys());
         }
+        // Copies that a verification found damaged are checked again, and replaced.
         for key in &catalog.suspects {
             inventory.others.extend(inventory.known.remove(key).map(|object| object.key));
         }
@@ -203,11 +205,12 @@ impl BackupWriter {
                 now.add(record.clone(), retention);
                 let is_sound =
                     |key: &String| descriptor.objects.iter().any(|object| object.key == *key && !object.is_damaged);
-                now.suspects.retain(|key| !catalog.suspects.contains(key) || !is_sound(key));
+                now.suspects.retain(|key| !catalog.suspects.contains(key) || !(is_sound(key) || key == MORE_SUSPECTS));
             }
             Ok(())
         };
         let is_listed = self.backups.change(list).await?.backups.contains(&record);
+        copier.inventory.is_rechecking = false;
         // Only the newest backup's objects are remembered, so that the inventory stays small.
         copier.inventory.known = descriptor.objects.into_iter().map(|object| (object.key.clone(), object)).collect();
         Ok(is_listed.then_some(record))
@@ -345,8 +348,9 @@ impl Copier<'_> {
             copies.push(async move {
                 if is_there
                     && let Ok(object) = copy_layer(layer, None, target, progress).await
-                    // Two damaged copies can repair each other.
-                    && (!object.is_damaged || find_fault(source, layer).await?.is_some())
+                    // A damaged copy is kept if the source is damaged too: together they may have every block.
+                    && (!object.is_damaged
+                        || (object.expected().find(source).await.is_ok() && find_fault(source, layer).await?.is_some()))
                 {
                     return Ok((Ok(object), false));
                 }
@@ -357,7 +361,7 @@ impl Copier<'_> {
         for (outcome, is_copied) in concurrently(COPIES, copies).await? {
             match outcome {
                 Ok(object) => {
-                    if let Some(log) = self.log.filter(|_| is_copied && object.is_damaged) {
+                    if let Some(log) = self.log.filter(|_| object.is_damaged) {
                         let key = &object.key;
                         let message = format!("a backup found object {key} damaged: run `alluvium ctl repair --scrub`");
                         events::record(log, self.now_us, Event::error("storage.damaged", key, message)).await;
