@@ -6,9 +6,8 @@ use std::time::Duration;
 
 use logstore::client::LogClient;
 use storage::Lsn;
-use storage::layer::LayerName;
+use storage::layer::{LayerDescriptor, LayerName};
 use storage::manifest::Manifest;
-use storage::object::ObjectError;
 use tokio::time::Instant;
 
 use super::{after_failure, consumer_name};
@@ -21,6 +20,9 @@ use crate::shard::Shard;
 
 /// Reads that still use replaced layers get this long before the layers are deleted; later ones begin anew.
 const DELETE_DELAY: Duration = Duration::from_secs(5);
+
+/// Why strays were not deleted; it is only logged.
+type SweepError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Takes layers off the manifest. Those of an ancestor, or of the shard that this one was split from, are theirs to delete.
 pub(super) fn discard(manifest: &mut Manifest, gone: &HashSet<LayerId>) {
@@ -191,38 +193,45 @@ pub(crate) async fn delete_garbage(shard: Arc<Shard>, log: Arc<dyn LogClient>) {
 
 /// Layers of earlier generations that the manifest does not name were never in it and cannot get in any more: their
 /// owner's next change to the manifest would fail. Nor can those of jobs whose leases are over.
-///
-/// That holds only for the newest manifest. After objects were lost, an older kept version may stand in, and the layers that it
-/// does not name may be the only copy. So nothing is deleted while the manifest is behind the position that the log has recorded for
-/// the shard, or names a layer that is missing.
-async fn delete_strays(shard: &Shard, log: &dyn LogClient) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-    let config = &shard.config;
-    let (stream, _) = config.branch_history.stream_at(shard.ingested());
-    let (consumer, status) = (consumer_name(stream, config.branch, config.shard), log.status(stream).await?);
+async fn delete_strays(shard: &Shard, log: &dyn LogClient) -> Result<(), SweepError> {
     let manifest = shard.manifest().await;
-    if status.consumers.iter().any(|(name, reported)| *name == consumer && *reported > manifest.durable_lsn) {
-        return Err("the manifest is behind the position that was reported to the log".into());
-    }
     let whose = (manifest.branch, manifest.shard);
-    let own = || manifest.layers.iter().filter(|layer| (layer.branch, layer.shard) == whose).map(|layer| layer.name);
-    let named: HashSet<_> = own().chain(manifest.layers.part_names()).chain(manifest.garbage.iter().copied()).collect();
-    let list = async |prefix: String| -> Result<BTreeSet<LayerName>, ObjectError> {
-        let keys = shard.store.list(&prefix).await?;
-        Ok(keys.iter().filter_map(|key| LayerName::parse(key.rsplit('/').next()?)).collect())
-    };
-    let stored = list(shard.layers_prefix()).await?;
-    if let Some(missing) = own().find(|name| !stored.contains(name)) {
-        return Err(format!("layer {} of the manifest is missing", shard.layer_key(missing)).into());
-    }
+    let own = manifest.layers.iter().filter(|layer| (layer.branch, layer.shard) == whose).map(|layer| layer.name);
+    let named: HashSet<_> = own.chain(manifest.layers.part_names()).chain(manifest.garbage.iter().copied()).collect();
+    let is_stray = |name: LayerName| shard.is_stray(name) && !named.contains(&name);
+    let mut strays = shard.store.list(&shard.layers_prefix()).await?;
     // A repair that was interrupted leaves its copies.
-    let staged = list(format!("{STAGED_PREFIX}{}", shard.layers_prefix())).await?;
-    for (prefix, names) in [("", stored), (STAGED_PREFIX, staged)] {
-        for name in names.into_iter().filter(|name| shard.is_stray(*name) && !named.contains(name)) {
-            if shard.stopping() || shard.is_lost() {
-                return Ok(());
-            }
-            shard.store.delete(&format!("{prefix}{}", shard.layer_key(name))).await?;
-        }
+    strays.extend(shard.store.list(&format!("{STAGED_PREFIX}{}", shard.layers_prefix())).await?);
+    strays.retain(|key| key.rsplit('/').next().and_then(LayerName::parse).is_some_and(is_stray));
+    if !strays.is_empty() {
+        check_is_newest(shard, log).await?;
+    }
+    for key in strays.iter().take_while(|_| !shard.stopping() && !shard.is_lost()) {
+        shard.store.delete(key).await?;
     }
     Ok(())
+}
+
+/// Fails if the manifest is behind the position that the log has recorded for the shard, or names a missing layer. After objects were
+/// lost, an older kept version may stand in for the manifest, and the layers that it does not name may be the only copy.
+async fn check_is_newest(shard: &Shard, log: &dyn LogClient) -> Result<(), SweepError> {
+    let (config, history) = (&shard.config, &shard.config.branch_history);
+    let (current, _) = history.stream_at(shard.ingested());
+    for (stream, begin) in history.begins().into_iter().filter(|(stream, _)| [current, config.branch].contains(stream))
+    {
+        let (consumer, status) = (consumer_name(stream, config.branch, config.shard), log.status(stream).await?);
+        let reached = shard.manifest().await.durable_lsn.max(begin);
+        if status.consumers.iter().any(|(name, reported)| *name == consumer && *reported > reached) {
+            return Err("the manifest is behind the position that was reported to the log".into());
+        }
+    }
+    let mut missing: BTreeSet<String> = shard.manifest().await.layers.iter().map(LayerDescriptor::key).collect();
+    let prefixes: BTreeSet<String> =
+        missing.iter().filter_map(|key| Some(key.rsplit_once('/')?.0.to_owned())).collect();
+    for prefix in prefixes {
+        for key in shard.store.list(&prefix).await? {
+            missing.remove(&key);
+        }
+    }
+    missing.first().map_or(Ok(()), |key| Err(format!("layer {key} of the manifest is missing").into()))
 }
