@@ -80,7 +80,7 @@ impl Cluster {
     }
 
     /// Fails unless a log node says that it knows no leader, and none says otherwise. Silence proves nothing: the route, the
-    /// addresses or the certificates may be wrong. `is_known`: the caller has such proof already.
+    /// addresses or the certificates may be wrong. `is_known`: the caller holds a stopped node of this log, so none has to answer.
     pub async fn confirm_no_leader(&self, mut is_known: bool) -> Result<(), String> {
         backup::refuse_running_log(&*self.log()?).await.map_err(|error| error.to_string())?;
         let observer = self.log_observer();
