@@ -1,76 +1,20 @@
 //! The one binary. Each subcommand wires the crates together; there is no logic here.
 
-mod activity;
 mod admin;
-mod archive;
-mod backpressure;
-mod backup_inspect;
-mod backup_options;
-mod bench;
-mod branch_computes;
-mod cache_node;
-mod certificates;
-mod compactor;
-mod compute;
-mod console;
-mod control;
 mod ctl;
-mod ctl_api;
-mod ctl_backup;
-mod ctl_branch;
-mod ctl_compactors;
-mod ctl_console;
-mod ctl_disaster_recovery;
-mod ctl_instance;
-mod ctl_local;
-mod ctl_memory;
-mod ctl_pages;
-mod ctl_processes;
-mod ctl_repair;
-mod ctl_restore_point;
-mod ctl_secrets;
-mod ctl_status;
-mod dev;
-mod dev_pages;
-mod dev_primary;
-mod dev_replicas;
-mod directory;
-mod disk_cache;
 #[cfg(test)]
 mod documentation_tests;
-mod fragments;
-mod front;
-mod history;
-mod host;
-mod load;
-mod log_options;
-mod logstore_node;
-mod memory;
-mod node_api;
-mod observed;
-mod pageserver;
-#[cfg(feature = "columnar")]
-mod peers;
-mod process_metrics;
-mod readiness;
-mod remote;
-mod sampler;
-mod server_log;
-mod shell;
-mod size;
-mod sql_client;
-mod status;
-mod store;
-mod takeovers;
-mod tiers;
-mod timeline;
-mod tokens;
-mod zone;
+mod frontend;
+mod options;
+mod process;
+mod roles;
 
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 use sql::memory::Metered;
+
+use crate::process::server_log;
 
 /// Loads and large transactions take and give back memory in bursts, on many threads. The C library's allocator keeps much
 /// of that for itself, far beyond `--memory`; this one gives it back. The wrapper counts the memory of sessions.
@@ -106,20 +50,20 @@ struct Arguments {
 #[derive(Subcommand)]
 enum Command {
     /// Runs every tier in one process on a local directory: connect with any Postgres client.
-    Dev(Box<dev::DevArguments>),
+    Dev(Box<roles::dev::DevArguments>),
     /// Runs one node of the log service.
-    Logstore(logstore_node::LogstoreArguments),
+    Logstore(roles::logstore::LogstoreArguments),
     /// Serves pages: replays the log into layers on an object store. Or, as a compactor, rewrites layers for page servers.
-    Pageserver(pageserver::PageServerArguments),
+    Pageserver(roles::pageserver::PageServerArguments),
     /// Runs a compute, which is the primary of a branch, a read replica, or whatever the cluster needs: connect with any
     /// Postgres client.
-    Compute(Box<compute::ComputeArguments>),
+    Compute(Box<roles::compute::ComputeArguments>),
     /// Lends memory to the computes of a cluster, as a page cache that they share.
-    Cache(cache_node::CacheArguments),
+    Cache(roles::cache::CacheArguments),
     /// Serves the admin API of a cluster: instances of computes, their sizes, failover.
-    Control(Box<control::ControlArguments>),
+    Control(Box<roles::control::ControlArguments>),
     /// Runs a standard workload against any Postgres, this one or another.
-    Bench(bench::BenchArguments),
+    Bench(roles::bench::BenchArguments),
     /// Operates a running system.
     Ctl(ctl::CtlArguments),
 }
@@ -128,13 +72,13 @@ fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let is_server = !matches!(arguments.command, Command::Ctl(_));
     let result = server_log::install(is_server).and_then(|()| match arguments.command {
-        Command::Dev(arguments) => dev::run(*arguments),
-        Command::Pageserver(arguments) => pageserver::run(arguments),
-        Command::Logstore(arguments) => logstore_node::run(arguments),
-        Command::Compute(arguments) => compute::run(*arguments),
-        Command::Cache(arguments) => cache_node::run(arguments),
-        Command::Control(arguments) => control::run(*arguments),
-        Command::Bench(arguments) => bench::run(arguments),
+        Command::Dev(arguments) => roles::dev::run(*arguments),
+        Command::Pageserver(arguments) => roles::pageserver::run(arguments),
+        Command::Logstore(arguments) => roles::logstore::run(arguments),
+        Command::Compute(arguments) => roles::compute::run(*arguments),
+        Command::Cache(arguments) => roles::cache::run(arguments),
+        Command::Control(arguments) => roles::control::run(*arguments),
+        Command::Bench(arguments) => roles::bench::run(arguments),
         Command::Ctl(arguments) => ctl::run(arguments),
     });
     let code = match result {

@@ -1,0 +1,178 @@
+//! The console's backend: the tiers as `alluvium dev` and `alluvium control` reach them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use cluster::events::Severity;
+use cluster::health::{Health, MISSING, Problem, Process, Tier};
+use cluster::monitor::Monitor;
+use control::admin::{Admin, ErrorBody};
+use control::console::{Backend, Console, Question, SqlAnswer, SqlRequest, SqlTarget};
+use control::status::{Assignment, ClusterStatus, Role, StatusSource};
+use logstore::client::MetadataClient;
+use logstore::grpc::ClusterStatus as LogClusterStatus;
+use pageserver::config::WallClock;
+use serde_json::Value;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+use crate::admin::status::Tiers;
+use crate::admin::{node_api, observed, sql_client};
+use crate::options::remote::Cluster;
+
+/// A tier that takes longer is left out of an inspection. The status names it.
+const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+
+/// PostgreSQL's GSSENCRequest: a server declines it with one byte, and begins no session.
+const GSS_REQUEST: [u8; 8] = [0, 0, 0, 8, 0x04, 0xD2, 0x16, 0x30];
+
+/// The tiers of one cluster.
+pub struct ClusterTiers {
+    /// The source of the status.
+    pub tiers: Arc<Tiers>,
+    pub metadata: Arc<dyn MetadataClient>,
+    /// The other processes; `None` if everything runs in this one.
+    pub remote: Option<Cluster>,
+    /// The write address as this process reaches it, if it is to be checked.
+    pub checked_address: Option<String>,
+}
+
+impl ClusterTiers {
+    /// The console over these tiers. `read_address` is for connection strings.
+    pub fn console(self, api: &Admin, read_address: Option<String>) -> Arc<Console> {
+        let (computes, storage) = (api.computes.clone(), api.storage.clone());
+        let monitor =
+            Monitor::new(self.metadata.clone(), computes, storage, WallClock::default(), self.remote.is_none());
+        Console::new(api, monitor, Box::new(self), read_address)
+    }
+
+    /// Starts the console's monitor. Returns the status with the monitor's problems, and the console's routes.
+    pub fn start(self, api: &Admin, read_address: Option<String>) -> (Monitored, axum::Router) {
+        let tiers = self.tiers.clone();
+        let console = self.console(api, read_address);
+        tokio::spawn(console.clone().run());
+        let routes = console.router();
+        (Monitored { tiers, console }, routes)
+    }
+}
+
+/// The members of the log cluster, as its leader sees them.
+async fn log_status(remote: Option<&Cluster>) -> Option<LogClusterStatus> {
+    timeout(ANSWER_WITHIN, remote?.log_observer().status()).await.ok()?.ok()
+}
+
+/// Adds the log nodes, and a problem for each that runs without a vote.
+fn add_log_nodes(health: &mut Health, log: LogClusterStatus) {
+    for node in log.nodes {
+        // A live log node is taken for silent for an instant now and then. The status has asked twice.
+        let is_silent =
+            !node.is_active && health.problems.iter().any(|problem| problem.message.contains(&node.address));
+        let id = node.node_id.to_string();
+        if !is_silent && !matches!(node.role, "leader" | "voter") {
+            let message = format!("log node {id} has no vote yet: it is {} entries behind", node.lag_entries);
+            health.problems.push(Problem::new(Severity::Warning, "log.no_vote", &format!("log/{id}"), message));
+        }
+        health.processes.push(Process {
+            tier: Tier::Log,
+            id,
+            address: node.address,
+            state: if is_silent { MISSING.to_owned() } else { node.role.to_uppercase() },
+            detail: match node.role {
+                "leader" => format!("term {}", log.term),
+                _ => format!("{} entries behind", node.lag_entries),
+            },
+        });
+    }
+}
+
+#[async_trait]
+impl Backend for ClusterTiers {
+    async fn inspect(&self) -> Health {
+        let others = log_status(self.remote.as_ref());
+        let late = timeout(ANSWER_WITHIN, logstore::archive::LateNote::read(&*self.metadata));
+        let (mut status, log, late) = tokio::join!(self.tiers.status(), others, late);
+        if let Ok(Ok(Some(_))) = late {
+            status
+                .reasons
+                .push("the log's archive is late: a restore would lose more than --archive-within".to_owned());
+        }
+        let severity = if status.healthy { Severity::Warning } else { Severity::Error };
+        let problems = status.reasons.into_iter().map(|reason| Problem::of_reason(severity, reason)).collect();
+        let mut health = Health { problems, ..Health::default() };
+        log.into_iter().for_each(|log| add_log_nodes(&mut health, log));
+        health
+    }
+
+    async fn check_write_address(&self) -> Result<(), String> {
+        let Some(address) = &self.checked_address else { return Ok(()) };
+        // A load balancer accepts connections also when it reaches no compute.
+        let answered = async {
+            let mut stream = TcpStream::connect(address).await?;
+            stream.write_all(&GSS_REQUEST).await?;
+            stream.read_u8().await
+        };
+        let answered = timeout(ANSWER_WITHIN, answered).await.unwrap_or_else(|late| Err(late.into()));
+        answered.map(drop).map_err(|error| format!("the write address {address} leads to no compute: {error}"))
+    }
+
+    async fn ask(&self, admin_address: &str, question: &Question) -> Result<Value, ErrorBody> {
+        match &self.remote {
+            Some(remote) => node_api::ask(&remote.secret, admin_address, question).await,
+            None => observed::answer(question.clone()).await,
+        }
+    }
+
+    async fn run_sql(&self, target: &SqlTarget, request: &SqlRequest) -> SqlAnswer {
+        sql_client::run(target, request).await
+    }
+}
+
+/// The status of a process that monitors its cluster: its reasons also name the processes that are missing.
+pub struct Monitored {
+    tiers: Arc<Tiers>,
+    console: Arc<Console>,
+}
+
+#[async_trait]
+impl StatusSource for Monitored {
+    fn role(&self) -> (Role, Assignment) {
+        self.tiers.role()
+    }
+
+    fn lag_bytes(&self) -> u64 {
+        self.tiers.lag_bytes()
+    }
+
+    async fn status(&self) -> ClusterStatus {
+        let mut status = self.tiers.status().await;
+        status.reasons.extend(self.console.cluster_problems());
+        status
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use logstore::grpc::NodeStatus;
+
+    use super::*;
+
+    #[test]
+    fn a_log_node_without_a_vote_is_a_problem() {
+        let node = |(node_id, role): (u64, &'static str)| NodeStatus {
+            node_id,
+            address: format!("log{node_id}:1"),
+            role,
+            incarnation: 1,
+            lag_entries: 7,
+            is_active: true,
+        };
+        let nodes = [(1, "leader"), (2, "voter"), (3, "learner")].map(node).into();
+        let mut health = Health::default();
+        add_log_nodes(&mut health, LogClusterStatus { term: 1, leader: 1, last_index: 9, committed_index: 9, nodes });
+        let problems: Vec<_> =
+            health.problems.iter().map(|problem| (problem.subject.as_str(), problem.advice())).collect();
+        assert!(matches!(problems[..], [("log/3", advice)] if advice.starts_with("Stop no other")), "{problems:?}");
+    }
+}

@@ -1,0 +1,114 @@
+//! The admin port: `control`'s API over the tiers of this process.
+
+pub mod activity;
+pub mod console;
+pub mod node_api;
+pub mod observed;
+pub mod process_metrics;
+pub mod readiness;
+pub mod sampler;
+pub mod sql_client;
+pub mod status;
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::serve::{Listener, ListenerExt};
+use cluster::{Computes, Storage};
+use control::admin::{Access, Admin, CurrentAccess, Scope};
+use control::metrics::Metrics;
+use control::status::StatusSource;
+use logstore::client::{LogClient, MetadataClient};
+use logstore::secret::Secret;
+use pageserver::client::PageClient;
+use pageserver::config::WallClock;
+use sha2::{Digest, Sha256};
+use tokio::sync::watch;
+
+use crate::options::tokens;
+use crate::process::shell;
+
+/// Interval at which expired branches and restore points are deleted.
+const EXPIRE_EVERY: Duration = Duration::from_secs(1);
+
+/// Access to the admin port of a tier: reading only, with the cluster token or [`status_token`]. A cluster without a token is open
+/// to its own machine anyway, so there a loopback port needs none, and any other port accepts none.
+pub fn tier_access(secret: &Secret, address: SocketAddr) -> Access {
+    if secret.is_empty() {
+        return if address.ip().is_loopback() { Access::Look } else { Access::Tokens(Vec::new()) };
+    }
+    let secret = secret.clone();
+    Access::Current(CurrentAccess(Arc::new(move || {
+        let readers = |token: Arc<str>| [token.to_string(), derived_token(&token)];
+        let tokens = secret.tokens().into_iter().flat_map(readers);
+        Access::Tokens(tokens.map(|token| (Sha256::digest(token).into(), Scope::Read)).collect())
+    })))
+}
+
+/// The token with which one process reads another's status. Admin ports are not encrypted, so it is derived from the cluster
+/// token and grants nothing else.
+pub fn status_token(secret: &Secret) -> String {
+    derived_token(&secret.text())
+}
+
+fn derived_token(token: &str) -> String {
+    tokens::sha256(&format!("status:{token}"))
+}
+
+/// Reads the file of a `--tokens` option, and again whenever it changes. To be called within a tokio runtime.
+pub fn read_tokens(path: &Path) -> Result<Access, String> {
+    let shown = path.display().to_string();
+    let parse = move |text: &str| Access::parse(text).map_err(|error| format!("{shown}: {error}"));
+    let text = std::fs::read_to_string(path)
+        .map_err(|error| format!("cannot read the tokens in {}: {error}", path.display()))?;
+    let (changes, current) = watch::channel(parse(&text)?);
+    tokens::follow(path.to_owned(), "api", move |text| parse(text).map(|access| drop(changes.send_replace(access))));
+    Ok(Access::Current(CurrentAccess(Arc::new(move || current.borrow().clone()))))
+}
+
+/// What the admin API works on: the cluster that a log service belongs to.
+pub fn api(
+    cluster: &str,
+    (log, metadata): (Arc<dyn LogClient>, Arc<dyn MetadataClient>),
+    pages: Arc<dyn PageClient>,
+    access: Access,
+) -> Admin {
+    let computes = Computes::new(log.clone(), metadata.clone(), WallClock::default());
+    let backups = crate::options::backup::without_stores((log.clone(), metadata.clone()));
+    let storage = Arc::new(Storage::new(log, metadata, pages, shell::clock_since_1970));
+    Admin { cluster: cluster.to_owned(), computes: Arc::new(computes), storage, backups, access, write_address: None }
+}
+
+/// Deletes branches and restore points when they expire, without end.
+pub async fn expire(storage: Arc<Storage>) {
+    loop {
+        tokio::time::sleep(EXPIRE_EVERY).await;
+        if let Err(error) = storage.expire().await {
+            tracing::warn!(%error, "expired branches and restore points are not deleted yet");
+        }
+    }
+}
+
+/// Serves the status routes and `routes` until the process ends. Without it the database goes on, unseen.
+pub fn serve(
+    listener: impl Listener<Addr = SocketAddr>,
+    metrics: Metrics,
+    tiers: impl StatusSource + 'static,
+    access: Access,
+    routes: Router,
+) {
+    tokio::spawn(control::metrics::keep_up(metrics.clone()));
+    let tiers: Arc<dyn StatusSource> = Arc::new(tiers);
+    tokio::spawn(crate::admin::process_metrics::publish(tiers.clone()));
+    let router = control::router(tiers, metrics, access).merge(routes);
+    // Axum gives handlers the peer's address only for a plain or a tapped listener.
+    let (listener, router) = (listener.tap_io(|_| ()), router.into_make_service_with_connect_info::<SocketAddr>());
+    tokio::spawn(async move {
+        if let Err(error) = axum::serve(listener, router).await {
+            tracing::error!(%error, "the admin port has stopped serving");
+        }
+    });
+}

@@ -1,0 +1,242 @@
+//! The computes that serve clients in this process, and the answers to the console's questions about them.
+//!
+//! The list belongs to the process, like its metrics: computes come and go with roles, read pools and branches.
+
+use std::sync::{Arc, LazyLock, Once};
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use cluster::damage::Affected;
+use compute::{Compute, Ownership};
+use control::admin::ErrorBody;
+use control::console::{History, Interval, Lock, Question, Session, Sessions, Signal, Table, Tables, time_text};
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+use sql::error::{SqlError, SqlState};
+use sql::interrupt::{InterruptReason, Wait};
+use sql::session::{ActivityState, Server, SessionActivity};
+use sql::store::Store;
+use storage::{PageNo, TreeId};
+use wire::{Hosted, OtherBranches};
+
+use crate::admin::sampler;
+use crate::process::shell;
+
+/// A control process that restarts gets this much history back.
+const HISTORY_SECONDS: u64 = 3600;
+const HISTORY_BYTES: usize = 8 << 20;
+/// Limits of one answer.
+const MAX_HISTORY_TIMES: usize = 30;
+const MAX_LOCKS: usize = 1000;
+const MAX_TABLES: usize = 2000;
+/// The search for the tables of damaged pages ends after this time. The next one finds more of its pages in the cache.
+const SEARCH_FOR: Duration = Duration::from_secs(2);
+
+static COMPUTES: Mutex<Vec<Arc<Observed>>> = Mutex::new(Vec::new());
+/// The recent activity of all computes of this process, former ones included.
+pub static HISTORY: LazyLock<Mutex<History>> =
+    LazyLock::new(|| Mutex::new(History::new(HISTORY_SECONDS, HISTORY_BYTES)));
+
+/// A compute with its sessions.
+pub struct Observed {
+    /// Name of its branch.
+    pub branch: Arc<str>,
+    /// Its name in the console.
+    pub node: Arc<str>,
+    pub compute: Arc<Compute>,
+    pub server: Arc<Server>,
+    /// The branches that its port leads to.
+    other_branches: Option<Arc<dyn OtherBranches>>,
+}
+
+/// Keeps a compute in the list.
+pub struct Registration(Arc<Observed>);
+
+impl Drop for Registration {
+    fn drop(&mut self) {
+        COMPUTES.lock().retain(|other| !Arc::ptr_eq(other, &self.0));
+    }
+}
+
+/// Shows a compute in the console and in the metrics of sessions, until the result is dropped.
+#[must_use]
+pub fn register(
+    branch: &str,
+    compute: &Arc<Compute>,
+    server: &Arc<Server>,
+    other_branches: Option<Arc<dyn OtherBranches>>,
+) -> Registration {
+    static SAMPLER: Once = Once::new();
+    SAMPLER.call_once(sampler::start);
+    let observed = Arc::new(Observed {
+        branch: branch.into(),
+        node: compute.name().into(),
+        compute: compute.clone(),
+        server: server.clone(),
+        other_branches,
+    });
+    COMPUTES.lock().push(observed.clone());
+    Registration(observed)
+}
+
+/// All computes that are registered now.
+pub fn all() -> Vec<Arc<Observed>> {
+    COMPUTES.lock().clone()
+}
+
+/// The name of a wait event in the console.
+pub fn wait_name(wait: Option<Wait>) -> String {
+    wait.map_or_else(|| "CPU".to_owned(), |wait| format!("{wait:?}"))
+}
+
+/// Answers a question, on a thread that may wait for pages.
+pub async fn answer(question: Question) -> Result<Value, ErrorBody> {
+    let failed = |code, status: &str, message: &str| Err(ErrorBody::new(code, status, message));
+    let answered = match host(&question).await {
+        Ok(_hosted) => tokio::task::spawn_blocking(move || answer_now(&question)).await,
+        Err(error) => Ok(Err(error)),
+    };
+    match answered {
+        Ok(Ok(answer)) => Ok(answer),
+        Ok(Err(error)) if error.state() == SqlState::INVALID_CATALOG_NAME => {
+            failed(StatusCode::NOT_FOUND, "NOT_FOUND", error.message())
+        }
+        Ok(Err(error)) => failed(StatusCode::SERVICE_UNAVAILABLE, "UNAVAILABLE", error.message()),
+        Err(error) => failed(StatusCode::INTERNAL_SERVER_ERROR, "INTERNAL", &error.to_string()),
+    }
+}
+
+/// Starts the compute of a branch whose tables are asked for, if that is this process's task. It runs while the result is held.
+async fn host(question: &Question) -> Result<Option<Arc<Hosted>>, SqlError> {
+    let Question::Tables { branch, .. } = question else { return Ok(None) };
+    let others = all().iter().filter(|found| *found.branch != **branch).find_map(|found| found.other_branches.clone());
+    match others {
+        Some(others) if matches!(others.instance(branch).await, Ok(None)) => others.host(branch).await.map(Some),
+        _ => Ok(None),
+    }
+}
+
+fn answer_now(question: &Question) -> Result<Value, SqlError> {
+    let of =
+        |branch: &str| -> Vec<Arc<Observed>> { all().into_iter().filter(|found| &*found.branch == branch).collect() };
+    Ok(match question {
+        Question::Sessions { branch } => {
+            let mut sessions = Sessions::default();
+            of(branch).iter().try_for_each(|observed| observed.add_sessions(&mut sessions))?;
+            json!(sessions)
+        }
+        Question::Signal { branch, session, terminate } => {
+            json!(of(branch).iter().any(|observed| observed.signal(session, *terminate)))
+        }
+        Question::Tables { branch, database } => {
+            let newest = of(branch).into_iter().min_by_key(|observed| observed.compute.is_replica());
+            json!(newest.map(|observed| observed.tables(database)).transpose()?)
+        }
+        Question::Affected { branch, pages } => {
+            let newest = of(branch).into_iter().min_by_key(|observed| observed.compute.is_replica());
+            json!(newest.map(|observed| observed.affected(pages)))
+        }
+        Question::History { after } => {
+            let intervals: Vec<Interval> =
+                HISTORY.lock().after(*after).take(MAX_HISTORY_TIMES).flatten().cloned().collect();
+            json!(intervals)
+        }
+    })
+}
+
+impl Observed {
+    fn session(&self, session: &SessionActivity) -> Session {
+        let (now, now_us) = (session.now.lock().clone(), shell::clock());
+        let seconds_since = |then_us: i64| ((now_us - then_us).max(0) / 1000) as f64 / 1e3;
+        Session {
+            node: self.node.to_string(),
+            pid: session.process,
+            user: session.user.clone(),
+            database: session.database.clone(),
+            application: now.application_name.to_string(),
+            client: session.client.clone(),
+            state: now.state.as_str().to_owned(),
+            wait: (now.state == ActivityState::Active).then(|| wait_name(session.interrupt.wait())),
+            blocked_by: Vec::new(),
+            statement: sql::syntax::without_literals(&now.query),
+            start_time: time_text((session.started_us + shell::POSTGRES_EPOCH_US).unsigned_abs()),
+            statement_seconds: seconds_since(now.query_started_us),
+            transaction_seconds: now.transaction_started_us.map(seconds_since),
+        }
+    }
+
+    fn add_sessions(&self, all: &mut Sessions) -> Result<(), SqlError> {
+        let mut locks = self.server.named_locks()?;
+        locks.sort_by_key(|lock| (lock.granted, lock.process));
+        let awaited = &locks[..locks.partition_point(|lock| !lock.granted)];
+        for session in self.server.activity.sessions() {
+            let blocked_by =
+                awaited.iter().find(|lock| lock.process == session.process).map(|lock| lock.blocked_by.clone());
+            all.sessions.push(Session { blocked_by: blocked_by.unwrap_or_default(), ..self.session(&session) });
+        }
+        all.locks.extend(locks.into_iter().take(MAX_LOCKS).map(|lock| Lock {
+            node: self.node.to_string(),
+            pid: lock.process,
+            kind: lock.kind,
+            object: lock.object,
+            mode: lock.mode,
+            granted: lock.granted,
+        }));
+        Ok(())
+    }
+
+    fn signal(&self, signal: &Signal, terminate: bool) -> bool {
+        let found = self.server.activity.session(signal.pid).filter(|session| signal.means(&self.session(session)));
+        let Some(session) = found else { return false };
+        tracing::info!(pid = signal.pid, user = session.user, terminate, "the admin API interrupts a session");
+        if terminate {
+            session.interrupt.raise(InterruptReason::Shutdown);
+        } else {
+            self.server.activity.cancel(session.process, session.secret);
+        }
+        true
+    }
+
+    fn affected(&self, pages: &[(u64, u64)]) -> Affected {
+        let pages: Vec<_> = pages.iter().map(|(first, last)| PageNo(*first)..=PageNo(*last)).collect();
+        let until = tokio::time::Instant::now() + SEARCH_FOR;
+        let is_late = || tokio::time::Instant::now() > until;
+        let interrupted = || if is_late() { Err(SqlError::internal("the search takes too long")) } else { Ok(()) };
+        let mut trees = vec![
+            (self.compute.catalog_tree(), "the catalog".to_owned()),
+            (TreeId(storage::meta::META_PAGE), "the list of free pages".to_owned()),
+        ];
+        let is_complete = self.server.relation_trees().map(|relations| trees.extend(relations)).is_ok();
+        let mut affected = Affected { is_complete, ..Affected::default() };
+        for (tree, name) in trees {
+            match self.compute.ownership(tree, &pages, &interrupted) {
+                Ok(Ownership::None) => {}
+                Ok(Ownership::Readable) => affected.readable.push(name),
+                Ok(Ownership::Unreadable) => affected.unreadable.push(name),
+                Err(_) => affected.is_complete = false,
+            }
+        }
+        // A table has a second tree for its long values.
+        affected.readable.dedup();
+        affected.unreadable.dedup();
+        affected
+    }
+
+    fn tables(&self, database: &str) -> Result<Tables, SqlError> {
+        let mut sizes = self.server.table_sizes(database)?;
+        sizes.sort_by_cached_key(|size| (std::cmp::Reverse(size.table_bytes + size.index_bytes), size.name.clone()));
+        let mut databases: Vec<String> = self.server.database_names()?.into_iter().map(|(_, name)| name).collect();
+        databases.sort();
+        let total_bytes = sizes.iter().map(|size| size.table_bytes + size.index_bytes).sum();
+        let table_count = sizes.len() as u64;
+        let tables = sizes.into_iter().take(MAX_TABLES).map(|size| Table {
+            schema: size.schema,
+            name: size.name,
+            owner: size.owner,
+            rows: size.rows,
+            table_bytes: size.table_bytes,
+            index_bytes: size.index_bytes,
+        });
+        Ok(Tables { databases, tables: tables.collect(), table_count, total_bytes })
+    }
+}

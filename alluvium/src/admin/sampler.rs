@@ -1,0 +1,204 @@
+//! Samples the sessions of this process's computes, for query insights and metrics.
+//!
+//! A thread of its own notes four times a second which statements run and what they wait for. Statements themselves do no work for
+//! it. Every five seconds the samples and the change of the counters become an [`Interval`].
+
+use std::collections::HashMap;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use control::console::{INTERVAL_SECONDS, Interval, Load, StatementCost, statement_text};
+use sql::session::{ActivityState, TransactionCounts};
+use sql::store::Store;
+
+use crate::admin::observed::{self, HISTORY, Observed, wait_name};
+use crate::process::shell;
+
+const SAMPLE_EVERY: Duration = Duration::from_millis(250);
+/// With thousands of running statements, samples are further apart: by this time for each, up to [`LONGEST_PAUSE`].
+const PAUSE_PER_STATEMENT: Duration = Duration::from_micros(200);
+const LONGEST_PAUSE: Duration = Duration::from_millis(900);
+/// A sample stands for the time since the last one, up to this. A process that was stopped has no load to report for that time.
+const MAX_SAMPLE_SECONDS: f64 = 1.0;
+/// Entries with a text in each list of an interval.
+const MAX_ENTRIES: usize = 16;
+
+/// The state of sampling one compute.
+#[derive(Default)]
+struct Sampled {
+    observed: Weak<Observed>,
+    /// Seconds by database, statement and wait event, since the last interval.
+    load: HashMap<(String, String, String), f64>,
+    /// The counters at the end of the last interval. Statements are by role, database and id: calls, rows and milliseconds.
+    statements: HashMap<(u32, u32, i64), (i64, i64, f64)>,
+    transactions: TransactionCounts,
+    durable_lsn: u64,
+    page_reads: [u64; 4],
+    database_names: HashMap<u32, String>,
+}
+
+/// Starts the thread, which runs until the process ends.
+pub fn start() {
+    if let Err(error) = std::thread::Builder::new().name("sampler".to_owned()).spawn(run) {
+        tracing::warn!(%error, "there will be no query insights and no metrics of sessions");
+    }
+}
+
+fn run() {
+    let mut computes: Vec<Sampled> = Vec::new();
+    let mut before_us = shell::clock_since_1970();
+    let mut statements = 0;
+    loop {
+        std::thread::park_timeout(
+            (PAUSE_PER_STATEMENT * std::mem::take(&mut statements)).clamp(SAMPLE_EVERY, LONGEST_PAUSE),
+        );
+        let (all, now_us) = (observed::all(), shell::clock_since_1970());
+        let seconds = (now_us.saturating_sub(before_us) as f64 / 1e6).min(MAX_SAMPLE_SECONDS);
+        let [begun, ended] =
+            [before_us, now_us].map(|time_us| time_us / 1_000_000 / INTERVAL_SECONDS * INTERVAL_SECONDS);
+        before_us = now_us;
+        computes.retain(|sampled| sampled.observed.strong_count() > 0);
+        let mut intervals = Vec::new();
+        for observed in &all {
+            let known = computes.iter().position(|sampled| sampled.observed.as_ptr() == Arc::as_ptr(observed));
+            let at = known.unwrap_or_else(|| {
+                computes.push(Sampled::new(observed));
+                computes.len() - 1
+            });
+            statements += computes[at].sample(observed, seconds);
+            if ended != begun {
+                intervals.push(computes[at].end_interval(observed, ended));
+            }
+        }
+        if !intervals.is_empty() {
+            HISTORY.lock().extend(intervals);
+        }
+        publish_sessions(&all);
+    }
+}
+
+fn publish_sessions(all: &[Arc<Observed>]) {
+    use ActivityState::{Active, Idle, IdleInTransaction, IdleInTransactionAborted};
+    let sessions = all.iter().flat_map(|observed| observed.server.activity.sessions());
+    let states: Vec<(ActivityState, Option<i64>)> = sessions
+        .map(|session| {
+            let now = session.now.lock();
+            (now.state, now.transaction_started_us)
+        })
+        .collect();
+    for state in [Active, Idle, IdleInTransaction, IdleInTransactionAborted] {
+        let count = states.iter().filter(|(found, _)| *found == state).count();
+        metrics::gauge!("alluvium_sql_sessions", "state" => state.as_str()).set(count as f64);
+    }
+    let oldest_us = states.iter().filter_map(|(_, started_us)| *started_us).min();
+    let age_us = oldest_us.map_or(0, |started_us| (shell::clock() - started_us).max(0));
+    metrics::gauge!("alluvium_sql_oldest_transaction_seconds").set(age_us as f64 / 1e6);
+}
+
+impl Sampled {
+    fn new(observed: &Arc<Observed>) -> Sampled {
+        // A standby that is promoted keeps its compute, with counters that were reported before.
+        let (durable_lsn, page_reads) = (observed.compute.durable_lsn().0, page_reads(observed));
+        Sampled { observed: Arc::downgrade(observed), durable_lsn, page_reads, ..Sampled::default() }
+    }
+
+    /// Returns the number of running statements.
+    fn sample(&mut self, observed: &Observed, seconds: f64) -> u32 {
+        let statements = observed.server.running_statements();
+        let count = statements.len() as u32;
+        for equal in statements
+            .chunk_by(|one, next| (&one.text, &one.database, one.wait) == (&next.text, &next.database, next.wait))
+        {
+            let key = (equal[0].database.clone(), statement_text(&equal[0].text), wait_name(equal[0].wait));
+            *self.load.entry(key).or_default() += seconds * equal.len() as f64;
+        }
+        count
+    }
+
+    fn end_interval(&mut self, observed: &Observed, time: u64) -> Interval {
+        let (compute, activity) = (&observed.compute, &observed.server.activity);
+        let (sessions, transactions) = (activity.sessions(), activity.all_transactions());
+        let before = std::mem::replace(&mut self.transactions, transactions);
+        let (durable_lsn, reads) = (compute.durable_lsn().0, page_reads(observed));
+        let log_bytes = durable_lsn.saturating_sub(std::mem::replace(&mut self.durable_lsn, durable_lsn));
+        let reads_before = std::mem::replace(&mut self.page_reads, reads);
+        let holds_transaction = |state| !matches!(state, ActivityState::Active | ActivityState::Idle);
+        let mut interval = Interval {
+            time,
+            branch: observed.branch.clone(),
+            node: observed.node.clone(),
+            sessions: sessions.len() as u64,
+            idle_in_transaction: sessions.iter().filter(|session| holds_transaction(session.now.lock().state)).count()
+                as u64,
+            commits: transactions.committed.saturating_sub(before.committed),
+            rollbacks: transactions.rolled_back.saturating_sub(before.rolled_back),
+            log_bytes: if compute.is_replica() { 0 } else { log_bytes },
+            lag_seconds: compute.is_replica().then(|| compute.lag().as_secs_f64()),
+            page_reads: std::array::from_fn(|tier| reads[tier].saturating_sub(reads_before[tier])),
+            working_set_bytes: compute.working_set_bytes(Duration::from_secs(300)),
+            cache_bytes: compute.cache_pages().unwrap_or(0) as u64 * storage::page::PAGE_SIZE_BYTES as u64,
+            load: self.take_load(),
+            ..Interval::default()
+        };
+        self.add_statements(observed, &mut interval);
+        metrics::counter!("alluvium_sql_transactions_total", "outcome" => "committed").increment(interval.commits);
+        metrics::counter!("alluvium_sql_transactions_total", "outcome" => "rolled_back").increment(interval.rollbacks);
+        metrics::counter!("alluvium_sql_statements_total").increment(interval.calls);
+        interval
+    }
+
+    fn take_load(&mut self) -> Vec<Load> {
+        let mut entries: Vec<_> = std::mem::take(&mut self.load).into_iter().collect();
+        entries.sort_by(|(_, one), (_, other)| other.total_cmp(one));
+        let mut others = HashMap::<String, f64>::new();
+        for ((_, _, wait), seconds) in entries.split_off(entries.len().min(MAX_ENTRIES)) {
+            *others.entry(wait).or_default() += seconds;
+        }
+        entries.extend(others.into_iter().map(|(wait, seconds)| ((String::new(), String::new(), wait), seconds)));
+        let load = entries.iter().map(|((database, statement, wait), seconds)| Load {
+            database: database.as_str().into(),
+            statement: statement.as_str().into(),
+            wait: wait.as_str().into(),
+            seconds: *seconds,
+        });
+        load.collect()
+    }
+
+    /// Adds the change of `pg_stat_statements`.
+    fn add_statements(&mut self, observed: &Observed, interval: &mut Interval) {
+        let before = std::mem::take(&mut self.statements);
+        let mut changed = Vec::new();
+        for mut totals in observed.server.statement_totals() {
+            let key = (totals.role, totals.database, totals.id);
+            self.statements.insert(key, (totals.calls, totals.rows, totals.total_ms));
+            // After a reset of the statistics all calls are new.
+            let (calls, rows, ms) =
+                before.get(&key).copied().filter(|(calls, ..)| *calls <= totals.calls).unwrap_or_default();
+            (totals.calls, totals.rows, totals.total_ms) =
+                (totals.calls - calls, (totals.rows - rows).max(0), (totals.total_ms - ms).max(0.0));
+            if totals.calls > 0 {
+                interval.calls += totals.calls.unsigned_abs();
+                interval.total_ms += totals.total_ms;
+                changed.push(totals);
+            }
+        }
+        changed.sort_by(|one, other| other.total_ms.total_cmp(&one.total_ms));
+        changed.truncate(MAX_ENTRIES);
+        // The catalog may have to be read from page servers, so it is asked only for a database that is new here.
+        if changed.iter().any(|totals| !self.database_names.contains_key(&totals.database)) {
+            self.database_names = observed.server.database_names().unwrap_or_default().into_iter().collect();
+        }
+        let costs = changed.iter().map(|totals| StatementCost {
+            database: self.database_names.get(&totals.database).map_or("", String::as_str).into(),
+            statement: statement_text(&totals.text).into(),
+            calls: totals.calls.unsigned_abs(),
+            rows: totals.rows.unsigned_abs(),
+            total_ms: totals.total_ms,
+        });
+        interval.statements = costs.collect();
+    }
+}
+
+fn page_reads(observed: &Observed) -> [u64; 4] {
+    observed.compute.total_page_reads().pages
+}

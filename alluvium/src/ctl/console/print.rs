@@ -1,0 +1,202 @@
+//! The admin API's answers as tables for a terminal.
+
+use serde_json::Value;
+
+use crate::ctl::api::{short_time, text};
+
+/// Statements that `ctl insights` shows.
+const TOP_STATEMENTS: usize = 20;
+
+/// A text without control characters: names and statements come from the database's clients, and must not drive the terminal.
+pub fn printable(text: &str) -> String {
+    text.chars().map(|character| if character.is_control() { ' ' } else { character }).collect()
+}
+
+fn list(value: &Value) -> &[Value] {
+    value.as_array().map_or(&[], Vec::as_slice)
+}
+
+fn number(value: &Value) -> f64 {
+    value.as_f64().unwrap_or(0.0)
+}
+
+fn cell(value: &Value) -> String {
+    match value {
+        Value::Null => String::new(),
+        Value::String(text) => text.clone(),
+        Value::Array(values) => values.iter().map(cell).collect::<Vec<_>>().join(","),
+        other => other.to_string(),
+    }
+}
+
+fn size(bytes: &Value) -> String {
+    let units =
+        [(30, "GiB"), (20, "MiB"), (10, "KiB")].map(|(shift, unit)| (number(bytes) / f64::from(1u32 << shift), unit));
+    units
+        .iter()
+        .find(|(count, _)| *count >= 1.0)
+        .map_or(format!("{bytes} B"), |(count, unit)| format!("{count:.1} {unit}"))
+}
+
+fn table(headings: &[&str], rows: impl Iterator<Item = Vec<String>>) {
+    let headings: Vec<String> = headings.iter().map(|heading| (*heading).to_owned()).collect();
+    let lines: Vec<Vec<String>> =
+        [headings].into_iter().chain(rows).map(|row| row.iter().map(|cell| printable(cell)).collect()).collect();
+    let width = |column: usize| lines.iter().filter_map(|line| line.get(column)).map(|cell| cell.chars().count()).max();
+    let widths: Vec<usize> = (0..lines[0].len()).map(|column| width(column).unwrap_or(0).min(200)).collect();
+    for line in &lines {
+        let padded: Vec<String> =
+            line.iter().zip(widths.iter().copied()).map(|(cell, width)| format!("{cell:width$}")).collect();
+        println!("{}", padded.join("  ").trim_end());
+    }
+}
+
+/// A table whose columns are fields of the rows.
+fn fields(rows: &Value, names: &[&str]) {
+    table(names, list(rows).iter().map(|row| names.iter().map(|name| cell(&row[*name])).collect()));
+}
+
+pub fn health(found: &Value) {
+    if !list(&found["processes"]).is_empty() {
+        fields(&found["processes"], &["tier", "id", "state", "address", "detail"]);
+        println!();
+    }
+    for problem in list(&found["problems"]) {
+        println!("{}: {}", text(problem, "severity"), printable(text(problem, "message")));
+        println!("  {}", text(problem, "advice"));
+    }
+    if found["state"] == "OK" {
+        println!("All is well.");
+    }
+}
+
+pub fn events(found: &Value) {
+    let row = |event: &Value| {
+        vec![short_time(event, "time"), cell(&event["severity"]), cell(&event["kind"]), cell(&event["message"])]
+    };
+    table(&["time", "severity", "kind", "message"], list(&found["events"]).iter().rev().map(row));
+}
+
+pub fn storage(found: &Value) {
+    let branches = list(&found["branches"]);
+    let of_branch = |branch: &Value| {
+        let sizes = ["presentBytes", "historyBytes", "ownBytes"].map(|field| size(&branch[field]));
+        [cell(&branch["branch"])].into_iter().chain(sizes).collect()
+    };
+    table(&["branch", "present", "history", "own"], branches.iter().map(of_branch));
+    println!();
+    let of_shard = |branch: &Value, shard: &Value| {
+        let names = [&branch["branch"], &shard["shard"], &shard["state"], &shard["owner"]].map(cell);
+        let sizes = ["presentBytes", "historyBytes"].map(|field| size(&shard[field]));
+        let rest = ["layers", "garbageObjects", "horizonLsn", "durableLsn", "detail"].map(|field| cell(&shard[field]));
+        [&names[..], &sizes, &rest].concat()
+    };
+    table(
+        &[
+            "branch", "shard", "state", "owner", "present", "history", "layers", "garbage", "horizon", "durable",
+            "detail",
+        ],
+        branches.iter().flat_map(|branch| list(&branch["shards"]).iter().map(|shard| of_shard(branch, shard))),
+    );
+}
+
+pub fn connection(found: &Value) {
+    println!("writes  {}", found["connectionString"].as_str().unwrap_or("unknown: set --write-address"));
+    if let Some(reads) = found["readConnectionString"].as_str() {
+        println!("reads   {reads}");
+    }
+}
+
+fn unreachable(found: &Value) {
+    list(&found["unreachable"]).iter().for_each(|node| println!("compute {} does not answer", cell(node)));
+}
+
+pub fn sessions(found: &Value) {
+    let names =
+        ["node", "pid", "user", "database", "client", "state", "wait", "blockedBy", "statementSeconds", "statement"];
+    fields(&found["sessions"], &names);
+    unreachable(found);
+}
+
+pub fn locks(found: &Value) {
+    fields(&found["locks"], &["node", "pid", "kind", "object", "mode", "granted"]);
+    unreachable(found);
+}
+
+pub fn tables(found: &Value) {
+    let row = |one: &Value| {
+        let names = ["schema", "name", "owner", "rows"].map(|name| cell(&one[name]));
+        names.into_iter().chain([size(&one["tableBytes"]), size(&one["indexBytes"])]).collect::<Vec<String>>()
+    };
+    table(&["schema", "name", "owner", "rows", "table", "indexes"], list(&found["tables"]).iter().map(row));
+    println!("\ntables: {}, size: {} (estimates)", found["tableCount"], size(&found["totalBytes"]));
+}
+
+/// The shares of the wait events, the largest first.
+fn waits(found: &Value) -> String {
+    let all = found["waits"].as_object().into_iter().flatten();
+    let mut shares: Vec<_> =
+        all.map(|(name, seconds)| (name, 100.0 * number(seconds) / number(&found["loadSeconds"]))).collect();
+    shares.sort_by(|one, other| other.1.total_cmp(&one.1));
+    shares.iter().map(|(name, share)| format!("{name} {share:.0}%")).collect::<Vec<_>>().join(", ")
+}
+
+pub fn insights(found: &Value) {
+    let seconds = number(&found["observedSeconds"]);
+    let active = |one: &Value| format!("{:.2}", number(&one["loadSeconds"]) / seconds.max(1.0));
+    println!("{} active sessions on average over {seconds} s   {}\n", active(found), waits(found));
+    let row = |one: &Value| {
+        let calls = number(&one["calls"]);
+        let mean = if calls > 0.0 { format!("{:.2}", number(&one["totalMs"]) / calls) } else { String::new() };
+        vec![active(one), waits(one), cell(&one["calls"]), mean, cell(&one["database"]), cell(&one["statement"])]
+    };
+    let statements = list(&found["statements"]).iter().take(TOP_STATEMENTS);
+    table(&["load", "waits", "calls", "mean ms", "database", "statement"], statements.map(row));
+    println!();
+    let row = |tier: &Value| {
+        let rate = tier["hitRate"].as_f64().map(|rate| format!("{:.2}%", 100.0 * rate));
+        vec![cell(&tier["tier"]), cell(&tier["pages"]), rate.unwrap_or_default()]
+    };
+    table(&["tier", "pages", "hit rate"], list(&found["cacheTiers"]).iter().map(row));
+    println!("\nworking set {}, cache in memory {}", size(&found["workingSetBytes"]), size(&found["cacheBytes"]));
+}
+
+pub fn charts(found: &Value) {
+    let all = list(&found["charts"])
+        .iter()
+        .flat_map(|chart| list(&chart["series"]).iter().map(move |series| (chart, series)));
+    let rows = all.filter_map(|(chart, series)| {
+        let values: Vec<f64> = list(&series["values"]).iter().filter_map(Value::as_f64).collect();
+        let (mean, highest) =
+            (values.iter().sum::<f64>() / values.len() as f64, values.iter().copied().fold(0.0, f64::max));
+        let [last, mean, highest] = [*values.last()?, mean, highest].map(|value| format!("{value:.2}"));
+        Some(vec![cell(&chart["name"]), text(chart, "unit").to_lowercase(), last, mean, highest, cell(&series["name"])])
+    });
+    table(&["chart", "unit", "last", "mean", "highest", "series"], rows);
+}
+
+pub fn sql(found: &Value) {
+    for result in list(&found["results"]) {
+        let (columns, rows) = (list(&result["columns"]), list(&result["rows"]));
+        if columns.is_empty() {
+            println!("done; rows affected: {}", result["rowCount"]);
+            continue;
+        }
+        let names: Vec<&str> = columns.iter().filter_map(Value::as_str).collect();
+        table(&names, rows.iter().map(|row| list(row).iter().map(cell).collect()));
+        println!("(rows: {} of {})", rows.len(), result["rowCount"]);
+    }
+    let mut nodes = vec![(&found["plan"][0]["Plan"], 0)];
+    while let Some((node, depth)) = nodes.pop() {
+        let Some(properties) = node.as_object() else { continue };
+        let indent = "   ".repeat(depth);
+        println!("{indent}-> {}", printable(text(node, "Node Type")));
+        for (name, value) in properties.iter().filter(|(name, _)| !["Node Type", "Plans"].contains(&name.as_str())) {
+            println!("{indent}     {name}: {}", printable(&cell(value)));
+        }
+        nodes.extend(list(&node["Plans"]).iter().rev().map(|child| (child, depth + 1)));
+    }
+    for line in list(&found["notices"]).iter().chain(list(&found["failure"]["details"])) {
+        println!("{}", printable(&cell(line)));
+    }
+}

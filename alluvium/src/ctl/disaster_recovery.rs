@@ -1,0 +1,288 @@
+//! `alluvium ctl disaster-recovery`: prepares an object store so that an empty log can begin from it.
+
+use std::io::IsTerminal;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use backup::{BackupError, BackupStore, Progress, Restore, Source, Summary, repair_archive, verify_for_restore};
+use clap::Args;
+use logstore::survivor::Survivor;
+use storage::object::ObjectStore;
+
+use crate::options::archive::StoreOptions;
+use crate::options::backup::{BackupS3Arguments, open_backups, renewal};
+use crate::options::log::SecretOptions;
+use crate::options::remote::ClusterArguments;
+use crate::process::directory::DataDirectory;
+use crate::process::shell;
+
+/// Between two lines about progress.
+const PROGRESS_EVERY: Duration = Duration::from_secs(2);
+
+/// Settings of `alluvium ctl disaster-recovery`.
+#[derive(Args)]
+pub struct RecoveryArguments {
+    #[command(flatten)]
+    stores: StoreOptions,
+
+    /// Go on from one surviving log node: its --data-dir. The node must be stopped. Its log is renamed afterwards, so that the
+    /// node starts empty.
+    #[arg(long, value_name = "DIRECTORY", conflicts_with_all = ["from", "from_dev", "backup"])]
+    survivor: Option<PathBuf>,
+
+    /// Copy a backup from this store to --store, which must be empty. Without this, a --store that holds backups itself becomes the
+    /// cluster's store, without a copy.
+    #[arg(long, value_name = "URL", conflicts_with = "from_dev")]
+    from: Option<String>,
+
+    /// Number of the backup. Without this, the newest.
+    #[arg(long, value_name = "ID", conflicts_with = "from_dev")]
+    backup: Option<u64>,
+
+    /// Copy the database of a stopped `alluvium dev` to --store, which must be empty: its --data-dir. The directory stays usable.
+    #[arg(long, value_name = "DIRECTORY")]
+    from_dev: Option<PathBuf>,
+
+    /// Compare every object of the backup with its checksum before anything is changed. This reads the whole backup.
+    #[arg(long, conflicts_with_all = ["survivor", "from_dev"])]
+    verify: bool,
+
+    /// Say what would be lost, but change nothing. The log is read and the layers are looked for; their content needs --verify.
+    #[arg(long, conflicts_with = "yes")]
+    dry_run: bool,
+
+    /// Nodes of the cluster's log service, host:port,host:port. A recovery that would fence them is refused unless they say that
+    /// they have no leader.
+    #[arg(long, env = "ALLUVIUM_LOG_SERVICE", value_delimiter = ',')]
+    log: Vec<String>,
+
+    /// First replace the objects of the archive that are damaged by their copies in the newest backup of this store. They
+    /// stay repaired whether or not the recovery follows.
+    #[arg(long, value_name = "URL", conflicts_with_all = ["from", "from_dev", "backup", "dry_run"])]
+    repair_from: Option<String>,
+
+    /// Do not ask the log service. A cluster or an `alluvium dev` that still runs on --store is then fenced, and loses its last commits.
+    #[arg(long)]
+    force: bool,
+
+    #[command(flatten)]
+    secret: SecretOptions,
+
+    /// Do not ask.
+    #[arg(long, short)]
+    yes: bool,
+
+    #[command(flatten)]
+    backup_s3: BackupS3Arguments,
+}
+
+fn text(error: impl std::fmt::Display) -> String {
+    error.to_string()
+}
+
+/// A time in microseconds since 1970, to the millisecond.
+pub fn time(us: u64) -> String {
+    jiff::Timestamp::from_microsecond(us as i64).map_or_else(text, |time| format!("{time:.3}"))
+}
+
+/// A size in MiB.
+pub fn mebibytes(bytes: u64) -> String {
+    format!("{:.1} MiB", bytes as f64 / f64::from(1 << 20))
+}
+
+/// A line about bytes that are done.
+pub fn show_progress(verb: &str, (done, total): (u64, u64)) {
+    if let Some(percent) = (done.min(total) * 100).checked_div(total) {
+        eprintln!("{verb} {} of {} ({percent}%)", mebibytes(done), mebibytes(total));
+    }
+}
+
+/// Runs `work`, and shows its progress on standard error meanwhile.
+pub async fn with_progress<T>(
+    verb: &str,
+    progress: &Progress,
+    work: impl Future<Output = Result<T, BackupError>>,
+) -> Result<T, String> {
+    let mut work = std::pin::pin!(work);
+    loop {
+        match tokio::time::timeout(PROGRESS_EVERY, &mut work).await {
+            Ok(outcome) => return outcome.map_err(text),
+            Err(_) => show_progress(verb, progress.bytes()),
+        }
+    }
+}
+
+/// The log in a data directory, which stays locked for as long as the first value lives.
+fn open_log(directory: &Path) -> Result<(DataDirectory, Arc<Survivor>), String> {
+    if !directory.join("log").is_dir() {
+        return Err(format!("{} is no data directory with a log", directory.display()));
+    }
+    let locked = DataDirectory::open(directory)?;
+    Ok((locked, Arc::new(Survivor::open(&directory.join("log")).map_err(text)?)))
+}
+
+/// Refuses to fence a log that has a leader, or that cannot be asked.
+async fn check_log_is_down(arguments: &RecoveryArguments) -> Result<(), String> {
+    if arguments.force {
+        return Ok(());
+    }
+    if arguments.log.is_empty() {
+        return Err("this fences the cluster of --store. Name its log nodes with --log, so that they can be asked whether it still \
+                    runs. For a lost `alluvium dev`, which has none, use --force. Nothing was changed."
+            .to_owned());
+    }
+    let cluster = ClusterArguments::new(arguments.log.clone(), arguments.secret.clone()).cluster()?;
+    // A survivor is a stopped node of this log.
+    let confirmed = cluster.confirm_no_leader(arguments.survivor.is_some()).await;
+    confirmed.map_err(|reason| format!("{reason}. Nothing was changed."))
+}
+
+/// Plans, asks, and restores.
+pub async fn run(arguments: RecoveryArguments) -> Result<(), String> {
+    let log = arguments.survivor.as_deref().or(arguments.from_dev.as_deref()).map(open_log).transpose()?;
+    let source = match (&log, &arguments.from_dev, &arguments.from) {
+        (Some((locked, survivor)), Some(_), _) => {
+            let url = format!("file://{}", locked.sub("objects")?.display());
+            Source::Directory(ObjectStore::open(&url, shell::retry_policy()).map_err(text)?, survivor.clone())
+        }
+        (Some((_, survivor)), None, _) => Source::Survivor(survivor.clone()),
+        (None, _, Some(url)) => {
+            Source::Backup(open_backups(&arguments.backup_s3.or(&arguments.stores.s3), url)?, arguments.backup)
+        }
+        (None, _, None) => arguments.backup.map_or(Source::Own, Source::OwnBackup),
+    };
+    let target = arguments.stores.open_checked().await?;
+    if let Some(url) = &arguments.repair_from {
+        check_log_is_down(&arguments).await?;
+        let backups = open_backups(&arguments.backup_s3.or(&arguments.stores.s3), url)?;
+        for key in repair_archive(&target.archive, &backups).await.map_err(text)? {
+            println!("Object {key:?} is repaired from the backup.");
+        }
+    }
+    let is_own_archive = matches!(source, Source::Own);
+    let backups = match &source {
+        Source::Backup(backups, _) => backups.clone(),
+        _ => BackupStore::new(target.objects.clone(), 0),
+    };
+    let restore = Restore::plan(target, source).await.map_err(|error| match error {
+        BackupError::Damaged(reason) if is_own_archive && reason.contains("archive") => format!(
+            "{reason}. Nothing was changed. Take that object from a backup with --repair-from or from a log node's disk with \
+             --survivor, or restore a backup into an empty store with --from."
+        ),
+        error => format!("{error}. Nothing was changed."),
+    })?;
+    let (planned, is_in_place) = (restore.summary.clone(), restore.fences_a_log());
+    if is_in_place && !arguments.dry_run {
+        check_log_is_down(&arguments).await?;
+    }
+    if arguments.verify && !planned.is_complete {
+        let id = planned.backup.ok_or("--verify is for backups, and the store holds none. Nothing was changed.")?;
+        let progress = Progress::default();
+        let verified = with_progress("read", &progress, verify_for_restore(&backups, id, &progress)).await;
+        verified.map_err(|error| format!("{error}. Nothing was changed."))?;
+        println!("All objects of backup {id} match their checksums.");
+    }
+    describe(&planned);
+    if planned.is_complete {
+        println!("This restore was completed before.");
+    } else {
+        warn(&planned, &arguments, is_in_place);
+        if arguments.dry_run {
+            return Ok(());
+        }
+        confirm("Restore?", arguments.yes)?;
+        if is_in_place && !arguments.yes {
+            // The log may have come back while the question was open.
+            check_log_is_down(&arguments).await?;
+        }
+        let progress = Progress::default();
+        let outcome = with_progress("copied", &progress, async { Ok(restore.run(renewal(), &progress).await) }).await?;
+        let done = outcome.map_err(|error| {
+            let advice = match error {
+                // Repeating it would be refused again, or would fence the cluster that another recovery has started.
+                BackupError::Refused(reason) => return reason,
+                BackupError::Damaged(_) if arguments.from.is_some() => {
+                    "repair the object, or choose another backup with --backup"
+                }
+                BackupError::Damaged(_) if arguments.from_dev.is_some() => "repair the object first",
+                _ => "run the command again",
+            };
+            format!("{error}. The restore is not complete: {advice}.")
+        })?;
+        if done != planned {
+            println!("The old cluster was still writing. In the end:");
+            describe(&done);
+        }
+    }
+    if let Some(directory) = arguments.survivor.as_ref().filter(|_| !arguments.dry_run) {
+        let aside = directory.join(format!("log.before-restore-{}", shell::clock_since_1970() / 1_000_000));
+        std::fs::rename(directory.join("log"), &aside).map_err(|error| format!("cannot set the log aside: {error}"))?;
+        println!("The surviving log is now {}. Delete it once the cluster runs.", aside.display());
+    }
+    println!("The store is restored. Log nodes with empty directories, or `alluvium dev --store`, now begin from it.");
+    Ok(())
+}
+
+fn describe(summary: &Summary) {
+    let origin = match summary.backup {
+        Some(id) => format!("Backup {id}"),
+        None if summary.uses_survivor => "The log on disk".to_owned(),
+        None => "The archive".to_owned(),
+    };
+    println!("{origin} has the commits up to {}:", time(summary.time_us));
+    println!("  {:<24} {:>17}  last commit", "branch", "end of the log");
+    for branch in &summary.branches {
+        let last_commit = branch.last_commit_us.map_or_else(|| "none".to_owned(), time);
+        println!("  {:<24} {:>17}  {last_commit}", branch.name, branch.end_lsn.to_string());
+    }
+}
+
+fn warn(summary: &Summary, arguments: &RecoveryArguments, is_in_place: bool) {
+    if arguments.from_dev.is_some() {
+        println!("Nothing is lost.");
+    } else if summary.uses_survivor {
+        println!(
+            "Later commits that only the other log nodes had are lost. The last ones here may never have been acknowledged."
+        );
+    } else {
+        println!("Commits after that time are lost, and so are later changes of branches and instances.");
+    }
+    for branch in summary.branches.iter().filter(|branch| branch.discarded_bytes > 0) {
+        println!("Branch {} loses at least {} bytes of committed log.", branch.name, branch.discarded_bytes);
+    }
+    for branch in &summary.lost_branches {
+        println!("Branch number {branch} was made later, and is deleted.");
+    }
+    if summary.consumes_backups {
+        println!("The store becomes the cluster's: its other backups cannot be restored any more. --from keeps them.");
+        if !arguments.verify {
+            println!(
+                "The content of the layers was NOT read. Add --verify to find damage while the other backups exist."
+            );
+        }
+    } else if is_in_place {
+        println!("The old cluster is fenced: it stops if it still runs, and its log's disks cannot be used again.");
+    } else {
+        println!("{} are copied.", mebibytes(summary.copied_bytes));
+    }
+}
+
+/// [`confirm`] for commands that scripts run routinely: without a terminal it agrees.
+pub fn confirm_at_terminal(question: &str, yes: bool) -> Result<(), String> {
+    confirm(question, yes || !std::io::stdin().is_terminal())
+}
+
+/// Asks at the terminal, unless `yes`. Without a terminal it refuses.
+pub fn confirm(question: &str, yes: bool) -> Result<(), String> {
+    if yes {
+        return Ok(());
+    }
+    if !std::io::stdin().is_terminal() {
+        return Err("nothing was changed: confirm with --yes".to_owned());
+    }
+    eprint!("{question} [y/N] ");
+    let mut answer = String::new();
+    std::io::stdin().read_line(&mut answer).map_err(text)?;
+    if matches!(answer.trim(), "y" | "yes") { Ok(()) } else { Err("nothing was changed".to_owned()) }
+}

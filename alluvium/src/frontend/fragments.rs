@@ -1,0 +1,126 @@
+//! Runs fragments of large queries that other computes of the branch run.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::StreamExt;
+use futures::stream::BoxStream;
+use logstore::secret::Secret;
+use logstore::stream::{incoming_calls, serve_calls};
+use metrics::counter;
+use proto::analytics::analytics_service_server::{AnalyticsService, AnalyticsServiceServer};
+use proto::analytics::{TakeShareRequest, TakeShareResponse};
+use sql::error::SqlError;
+use sql::priority::lower_priority;
+use sql::stack::STACK_BYTES;
+use sql::store::{Interrupt, InterruptReason};
+use tokio::runtime::Handle;
+use tokio::sync::{mpsc, oneshot, watch};
+use tonic::service::Routes;
+use tonic::transport::Server;
+use tonic::{Request, Response, Status};
+
+use crate::admin::status::Served;
+use crate::process::shell;
+
+/// Batches that are ready and not sent yet.
+const READY_BATCHES: usize = 2;
+
+/// Listens for other computes; returns the bound address. `address`: to listen at; none: any port of `ip`, or of this machine alone where
+/// the cluster has no secret.
+pub async fn listen(
+    address: Option<SocketAddr>,
+    ip: IpAddr,
+    secret: &Secret,
+    served: watch::Receiver<Served>,
+) -> Result<SocketAddr, String> {
+    let ip = if secret.is_empty() { IpAddr::V4(Ipv4Addr::LOCALHOST) } else { ip };
+    let listener = shell::bind(address.unwrap_or(SocketAddr::new(ip, 0)), "--peer-listen").await?;
+    let address = shell::local_address(&listener)?;
+    if secret.is_empty() && !address.ip().is_loopback() {
+        return Err(format!("--peer-listen {address} is not a loopback address: it needs --cluster-token-file"));
+    }
+    let service = secret.asked_by(AnalyticsServiceServer::new(Fragments { served }));
+    let serving = serve_calls(Server::builder(), Routes::new(service), incoming_calls(listener, secret));
+    tokio::spawn(async move {
+        if let Err(error) = serving.await {
+            tracing::error!(%error, "this compute runs no fragments of queries any more");
+        }
+    });
+    Ok(address)
+}
+
+/// The service.
+struct Fragments {
+    served: watch::Receiver<Served>,
+}
+
+/// Stops a fragment when it is dropped: the compute that has asked is gone, or has what it wants.
+struct Stop(Arc<Interrupt>);
+
+impl Drop for Stop {
+    fn drop(&mut self) {
+        self.0.raise(InterruptReason::ClientGone);
+    }
+}
+
+/// A message from the thread of a fragment.
+enum Said {
+    Batch(Result<Bytes, SqlError>),
+    End,
+}
+
+fn failed(error: &SqlError) -> Status {
+    Status::failed_precondition(error.message())
+}
+
+#[tonic::async_trait]
+impl AnalyticsService for Fragments {
+    type TakeShareStream = BoxStream<'static, Result<TakeShareResponse, Status>>;
+
+    async fn take_share(&self, request: Request<TakeShareRequest>) -> Result<Response<Self::TakeShareStream>, Status> {
+        let TakeShareRequest { branch, request } = request.into_inner();
+        let served = self.served.borrow().clone();
+        let server = served.server.filter(|_| served.branch.0 == branch);
+        let server = server.ok_or_else(|| Status::unavailable("it does not serve the branch now"))?;
+        let interrupt = Arc::new(Interrupt::default());
+        let stop = Stop(interrupt.clone());
+        let (begun, begins) = oneshot::channel();
+        let (sender, said) = mpsc::channel(READY_BATCHES);
+        let runtime = Handle::current();
+        let work = move || {
+            // Waits have timers.
+            let _timers = runtime.enter();
+            lower_priority();
+            let batches = match server.run_fragment(&request, &interrupt) {
+                Ok(batches) => batches,
+                Err(error) => return drop(begun.send(Err(error))),
+            };
+            let _ = begun.send(Ok(()));
+            for said in batches.map(Said::Batch).chain(std::iter::once(Said::End)) {
+                if sender.blocking_send(said).is_err() {
+                    return;
+                }
+            }
+        };
+        let thread = std::thread::Builder::new().name("fragment".to_owned()).stack_size(STACK_BYTES).spawn(work);
+        thread.map_err(|error| Status::resource_exhausted(format!("there is no thread for it: {error}")))?;
+        let begun = match begins.await {
+            Ok(begun) => begun.map_err(|error| failed(&error)),
+            Err(_) => Err(Status::internal("its thread has panicked")),
+        };
+        counter!("alluvium_fragments_total", "begun" => if begun.is_ok() { "yes" } else { "no" }).increment(1);
+        begun?;
+        let answers = futures::stream::unfold(Some((said, stop)), |state| async {
+            let (mut said, stop) = state?;
+            Some(match said.recv().await {
+                Some(Said::Batch(Ok(batch))) => (Ok(TakeShareResponse { batch, is_end: false }), Some((said, stop))),
+                Some(Said::Batch(Err(error))) => (Err(failed(&error)), None),
+                Some(Said::End) => (Ok(TakeShareResponse { batch: Bytes::new(), is_end: true }), None),
+                None => (Err(Status::internal("its thread has panicked")), None),
+            })
+        });
+        Ok(Response::new(answers.boxed()))
+    }
+}

@@ -1,0 +1,127 @@
+//! The host of a compute node: a TCP port, and the Postgres front end behind it.
+
+use std::net::SocketAddr;
+use std::os::fd::AsFd;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use cluster::Computes;
+use compute::Compute;
+use failover::{Clients, Host};
+use logstore::secret::Secret;
+use pageserver::cluster::agent::MAIN_NAME;
+use pageserver::config::WallClock;
+use parking_lot::Mutex;
+use sql::catalog::is_initialized;
+use storage::BranchId;
+use storage::object::ObjectStore;
+use tokio::io::Interest;
+use tokio::io::unix::AsyncFd;
+use tokio::net::TcpListener;
+use wire::{Authentication, OtherBranches, WireConfig};
+
+use crate::frontend::branch_computes::{BranchComputes, BranchSettings};
+use crate::frontend::history::BranchHistory;
+use crate::frontend::{Columns, Front, FrontArguments};
+use crate::process::shell;
+
+/// The port at which Postgres clients reach a node.
+pub struct Port {
+    pub address: SocketAddr,
+    /// Other nodes of this process listen at the address, too.
+    pub is_shared: bool,
+    /// The listener, while the port is open and no front end has it.
+    pub listener: Mutex<Option<TcpListener>>,
+}
+
+impl Port {
+    fn take_listener(&self) -> Result<TcpListener, String> {
+        self.listener.lock().take().map_or_else(|| shell::listen_at(self.address, self.is_shared), Ok)
+    }
+}
+
+/// Everything that the front ends of a node need, whatever its role is.
+pub struct PostgresHost {
+    pub arguments: Arc<FrontArguments>,
+    pub port: Port,
+    pub authentication: Authentication,
+    pub clients: Clients,
+    /// The store for columnar copies of tables.
+    pub objects: Option<ObjectStore>,
+    /// The credential that the cluster's processes show each other.
+    pub secret: Secret,
+    /// The address at which the node runs parts of other computes' queries.
+    pub peer_address: String,
+    /// The directory that sorts spill to.
+    pub temporary: PathBuf,
+    /// Memory of the hash tables of all statements together.
+    pub hash_memory_bytes: u64,
+    /// Settings of the computes that the primary of `main` starts for other branches; none: it never is that primary.
+    pub branches: Option<BranchSettings>,
+}
+
+#[async_trait]
+impl Host for PostgresHost {
+    type FrontEnd = Front;
+
+    fn is_initialized(&self, replica: &Compute) -> Result<bool, String> {
+        tokio::task::block_in_place(|| is_initialized(replica))
+            .map_err(|error| format!("cannot read the catalog: {error}"))
+    }
+
+    fn open(&self, compute: &Arc<Compute>, branch: BranchId, branch_name: &str) -> Result<Front, String> {
+        // One place for each branch: two would fence each other.
+        let branches = self.branches.clone().filter(|_| branch_name == MAIN_NAME && !compute.is_replica());
+        let branches = branches.map(BranchComputes::start);
+        let wire = WireConfig {
+            authentication: self.authentication,
+            branch: branch_name.to_owned(),
+            other_branches: branches.clone().map(|branches| branches as Arc<dyn OtherBranches>),
+            ..WireConfig::default()
+        };
+        let columns = Columns {
+            history: Arc::new(BranchHistory::new(&self.clients, branch)),
+            branch,
+            objects: self.objects.clone(),
+            computes: Computes::new(self.clients.log.clone(), self.clients.metadata.clone(), WallClock::default()),
+            secret: self.secret.clone(),
+            own_address: self.peer_address.clone(),
+        };
+        let (listener, temporary) = (self.port.take_listener()?, self.temporary.clone());
+        let mut front =
+            Front::start(&self.arguments, listener, compute.clone(), temporary, self.hash_memory_bytes, wire, columns)?;
+        front.branches = branches;
+        Ok(front)
+    }
+
+    fn listen(&self) -> Result<(), String> {
+        let listener = self.port.take_listener()?;
+        *self.port.listener.lock() = Some(listener);
+        Ok(())
+    }
+
+    async fn wait_for_client(&self) -> Result<(), String> {
+        let cannot = |error: std::io::Error| format!("cannot wait for a client: {error}");
+        // A second descriptor of the socket can be polled without accepting, and closed without closing the port.
+        let duplicate = self.port.listener.lock().as_ref().map(|listener| listener.as_fd().try_clone_to_owned());
+        let duplicate = duplicate.expect("the port has been opened").map_err(cannot)?;
+        // SAFETY: an owned descriptor stays the same, and is open, for as long as it lives.
+        let duplicate = unsafe { AsyncFd::register_with_interest(duplicate, Interest::READABLE) };
+        duplicate.map_err(|error| cannot(error.into()))?.readable().await.map_err(cannot)?.retain_ready();
+        Ok(())
+    }
+
+    fn close_port(&self) {
+        *self.port.listener.lock() = None;
+    }
+
+    /// Only the server log is flushed, and no other process is told.
+    fn crash(&self) -> ! {
+        tracing::warn!("this process was ordered to crash");
+        crate::process::server_log::flush();
+        // SAFETY: sends this process a signal that it cannot handle.
+        unsafe { libc::kill(libc::getpid(), libc::SIGKILL) };
+        std::process::abort()
+    }
+}

@@ -1,0 +1,282 @@
+//! The Postgres front end of a compute: the catalog opened, clients served until told to stop.
+
+pub mod branch_computes;
+pub mod fragments;
+pub mod history;
+pub mod host;
+#[cfg(feature = "columnar")]
+pub mod peers;
+pub mod takeovers;
+pub mod timeline;
+
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use clap::Args;
+use cluster::Computes;
+use compute::{Compute, SpillBound};
+use failover::{FrontEnd, Sessions};
+use logstore::secret::Secret;
+use sql::session::{History, Server};
+use sql::store::Store;
+use storage::BranchId;
+use storage::object::ObjectStore;
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use wire::{Authentication, OtherBranches, TrustedProxy, WireConfig};
+
+use crate::admin::observed;
+use crate::frontend::branch_computes::BranchComputes;
+use crate::options::certificates::TlsArguments;
+use crate::options::size;
+use crate::process::shell;
+
+/// Options of whatever serves Postgres clients.
+#[derive(Args)]
+pub struct FrontArguments {
+    /// Address for Postgres clients. They need a password (SCRAM-SHA-256), but for those of `dev` on loopback.
+    #[arg(long, env = "ALLUVIUM_LISTEN", default_value = "127.0.0.1:5432")]
+    pub listen: SocketAddr,
+
+    /// Connections at once.
+    #[arg(long, env = "ALLUVIUM_MAX_CONNECTIONS", default_value_t = 500)]
+    pub max_connections: usize,
+
+    #[command(flatten)]
+    tls: TlsArguments,
+
+    /// Refuse clients that do not encrypt their connection.
+    #[arg(long, env = "ALLUVIUM_REQUIRE_TLS", requires = "tls_certificate")]
+    pub require_tls: bool,
+
+    /// Proxies that may name the client's address by the PROXY protocol, version 2 (`send-proxy-v2` in HAProxy): addresses, networks
+    /// such as 10.0.0.0/8, or host names, separated by commas.
+    #[arg(long, env = "ALLUVIUM_TRUSTED_PROXIES", value_delimiter = ',')]
+    pub trusted_proxies: Vec<TrustedProxy>,
+
+    /// Refuse connections that do not come through one of --trusted-proxies. Without that option, proxies on loopback are trusted.
+    #[arg(long, env = "ALLUVIUM_PROXY_PROTOCOL")]
+    pub proxy_protocol: bool,
+
+    /// Log statements that take at least this long, such as 500ms: the default of `log_min_duration_statement`.
+    #[arg(long, env = "ALLUVIUM_LOG_SLOW_STATEMENTS", value_parser = size::parse_duration)]
+    pub log_slow_statements: Option<Duration>,
+
+    /// Disk that uncommitted writes of all transactions together may take beside the memory, such as 100GiB. Without it, each
+    /// transaction may take as much as it leaves free.
+    #[arg(long, env = "ALLUVIUM_SPILL_LIMIT", value_parser = size::parse)]
+    pub spill_limit: Option<u64>,
+
+    /// Memory for copies of tables by column, which queries that read much run on; 0: none. Without it, an eighth of --memory.
+    #[cfg(feature = "columnar")]
+    #[arg(long, env = "ALLUVIUM_COLUMNAR_MEMORY", value_parser = size::parse)]
+    pub columnar_memory: Option<u64>,
+
+    /// Local disk for columns that do not fit in that memory. The copies of all tables may take half of it. Without it, 32 times
+    /// --columnar-memory.
+    #[cfg(feature = "columnar")]
+    #[arg(long, env = "ALLUVIUM_COLUMNAR_DISK", value_parser = size::parse)]
+    pub columnar_disk: Option<u64>,
+
+    /// File with the first password of the superuser postgres: set at the start if the role has none. The variable
+    /// ALLUVIUM_INITIAL_PASSWORD can hold the password itself.
+    #[arg(long, env = "ALLUVIUM_INITIAL_PASSWORD_FILE")]
+    pub initial_password_file: Option<PathBuf>,
+
+    /// Branches without an instance that the primary of main serves at once, each with a compute of its own; 0: none. Clients
+    /// choose one with the start-up option `-c alluvium.branch=NAME`.
+    #[arg(long, env = "ALLUVIUM_BRANCH_COMPUTES", default_value_t = 8)]
+    pub branch_computes: usize,
+
+    /// Memory of each of these computes, in addition to --memory; 64MiB at least. Without it, a sixteenth of --memory.
+    #[arg(long, env = "ALLUVIUM_BRANCH_MEMORY", value_parser = size::parse)]
+    pub branch_memory: Option<u64>,
+}
+
+impl FrontArguments {
+    /// Refuses what cannot work.
+    pub fn check(&self) -> Result<(), String> {
+        if self.max_connections < 10 {
+            return Err("--max-connections must be at least 10".to_owned());
+        }
+        Ok(())
+    }
+
+    /// The bound on uncommitted writes on disk.
+    pub fn spill_bound(&self) -> SpillBound {
+        self.spill_limit.map_or(SpillBound::Share(crate::process::disk_cache::free_bytes), SpillBound::Total)
+    }
+
+    fn trusted_proxies(&self) -> Vec<TrustedProxy> {
+        if self.proxy_protocol && self.trusted_proxies.is_empty() {
+            return vec![
+                TrustedProxy::Network(Ipv4Addr::LOCALHOST.into(), 8),
+                TrustedProxy::Network(Ipv6Addr::LOCALHOST.into(), 128),
+            ];
+        }
+        self.trusted_proxies.clone()
+    }
+
+    /// The password that postgres begins with.
+    fn initial_password(&self) -> Result<Option<String>, String> {
+        let password = match &self.initial_password_file {
+            Some(path) => std::fs::read_to_string(path)
+                .map(|text| text.trim_end_matches(['\r', '\n']).to_owned())
+                .map_err(|error| format!("cannot read the password in {}: {error}", path.display()))?,
+            None => match std::env::var("ALLUVIUM_INITIAL_PASSWORD") {
+                Ok(password) => password,
+                Err(_) => return Ok(None),
+            },
+        };
+        if password.is_empty() { Err("the first password is empty".to_owned()) } else { Ok(Some(password)) }
+    }
+
+    /// Threads that may block at a time: one for each connection, and the engine's own.
+    pub fn blocking_threads(&self) -> usize {
+        self.max_connections + 64
+    }
+}
+
+/// The parts of the cluster that queries use besides the store.
+#[cfg_attr(not(feature = "columnar"), expect(dead_code))]
+pub struct Columns {
+    pub branch: BranchId,
+    /// The branch's past, which the row engine reads.
+    pub history: Arc<dyn History>,
+    /// Keeps copies of tables, in the branch's part.
+    pub objects: Option<ObjectStore>,
+    /// Finds the branch's read replicas, which run fragments of queries.
+    pub computes: Computes,
+    /// What these want to be shown.
+    pub secret: Secret,
+    /// Where this compute runs fragments itself; empty: nowhere.
+    pub own_address: String,
+}
+
+#[cfg(feature = "columnar")]
+impl Columns {
+    fn engine(self, limits: columnar::Limits) -> std::io::Result<columnar::Columnar> {
+        let Columns { branch, objects, computes, secret, own_address, .. } = self;
+        let peers = crate::frontend::peers::Peers { computes, branch, own_address, secret, known: Default::default() };
+        let prefix = storage::stored_columns::prefix(branch, crate::frontend::timeline::number());
+        columnar::Columnar::new(limits, objects.map(|objects| (objects, prefix)), Some(Arc::new(peers)))
+    }
+}
+
+/// A front end that serves clients.
+pub struct Front {
+    server: Arc<Server>,
+    stop: watch::Sender<Option<Duration>>,
+    serving: JoinHandle<()>,
+    /// Shows it in the console.
+    _observed: observed::Registration,
+    /// The computes that it starts for other branches.
+    pub branches: Option<Arc<BranchComputes>>,
+}
+
+impl Front {
+    /// Opens the catalog. Sorts spill into `temporary`, which is emptied; the hash tables of all statements together may take
+    /// `hash_memory_bytes`. The limits of the columnar engine in `arguments` are those of the process's own compute.
+    pub fn open_server(
+        arguments: &FrontArguments,
+        store: Arc<dyn Store>,
+        temporary: PathBuf,
+        hash_memory_bytes: u64,
+        columns: Columns,
+        is_own: bool,
+    ) -> Result<Arc<Server>, String> {
+        let server = tokio::task::block_in_place(|| Server::open(store, temporary, Arc::new(shell::clock)))
+            .map_err(|error| format!("cannot open the catalog: {error}"))?
+            .with_history(columns.history.clone())
+            .with_free_bytes(crate::process::disk_cache::free_bytes)
+            .with_hash_memory(usize::try_from(hash_memory_bytes).unwrap_or(usize::MAX));
+        #[cfg(feature = "columnar")]
+        let server =
+            match arguments.columnar_memory.filter(|bytes| is_own || *bytes == 0).unwrap_or(hash_memory_bytes / 2) {
+                0 => server,
+                bytes => {
+                    let disk_bytes = arguments.columnar_disk.filter(|_| is_own).unwrap_or(bytes.saturating_mul(32));
+                    let engine = columns.engine(columnar::Limits {
+                        memory_bytes: usize::try_from(bytes).unwrap_or(usize::MAX),
+                        disk_bytes: usize::try_from(disk_bytes).unwrap_or(usize::MAX),
+                        directory: server.temporary_directory.to_path_buf(),
+                        hash_memory: server.hash_memory.clone(),
+                    });
+                    server.with_engine(Arc::new(
+                        engine.map_err(|error| format!("cannot start the columnar engine: {error}"))?,
+                    ))
+                }
+            };
+        #[cfg(not(feature = "columnar"))]
+        drop((columns, is_own));
+        let slow_ms = arguments.log_slow_statements.map(|least| least.as_millis().min(i32::MAX as u128));
+        Ok(Arc::new(match slow_ms {
+            Some(ms) => server.with_default("log_min_duration_statement", ms.to_string()),
+            None => server,
+        }))
+    }
+
+    /// [`Front::open_server`], and serves. `wire` supplies the settings that `arguments` lack.
+    pub fn start(
+        arguments: &FrontArguments,
+        listener: TcpListener,
+        compute: Arc<Compute>,
+        temporary: PathBuf,
+        hash_memory_bytes: u64,
+        wire: WireConfig,
+        columns: Columns,
+    ) -> Result<Front, String> {
+        let server = Front::open_server(arguments, compute.clone(), temporary, hash_memory_bytes, columns, true)?;
+        if let Some(password) = arguments.initial_password()?.filter(|_| !server.store.is_standby()) {
+            match tokio::task::block_in_place(|| server.set_first_password(&password)) {
+                Ok(true) => tracing::info!("the role postgres has its first password"),
+                Ok(false) => {}
+                Err(error) => return Err(format!("cannot set the first password: {error}")),
+            }
+        }
+        let asks = wire.authentication == Authentication::ScramSha256 && !server.store.is_standby();
+        if asks && server.verifier("postgres").is_ok_and(|verifier| verifier.is_none()) {
+            tracing::warn!("the role postgres has no password and cannot log in: start with --initial-password-file");
+        }
+        let (stop, stopped) = watch::channel(None);
+        let wire = WireConfig {
+            max_connections: arguments.max_connections,
+            tls: arguments.tls.load()?,
+            requires_tls: arguments.require_tls,
+            proxy_protocol: arguments.proxy_protocol,
+            trusted_proxies: arguments.trusted_proxies(),
+            ..wire
+        };
+        let _observed = observed::register(&wire.branch, &compute, &server, wire.other_branches.clone());
+        let serving = tokio::spawn(wire::serve(listener, server.clone(), wire, stopped));
+        Ok(Front { server, stop, serving, _observed, branches: None })
+    }
+}
+
+#[async_trait]
+impl FrontEnd for Front {
+    type Server = Arc<Server>;
+
+    fn server(&self) -> Arc<Server> {
+        self.server.clone()
+    }
+
+    fn sessions(&self) -> Sessions {
+        let (any_open, opened) = self.server.activity.connections();
+        let has_others = self.branches.as_ref().is_some_and(|branches| !branches.in_use().is_empty());
+        Sessions { any_open: any_open || has_others, opened }
+    }
+
+    async fn stop(self, drain_timeout: Duration) -> Result<(), String> {
+        // There is no receiver any more only when serving has ended by itself.
+        let _ = self.stop.send(Some(drain_timeout));
+        if let Some(branches) = &self.branches {
+            branches.stop().await;
+        }
+        self.serving.await.map_err(|error| format!("the front end ended abnormally: {error}"))
+    }
+}

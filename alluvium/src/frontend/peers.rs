@@ -1,0 +1,126 @@
+//! Finds the computes that may run fragments of a large query, and asks them.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use cluster::{Computes, InstanceType, NodeState};
+use columnar::{Fragment, Peer};
+use futures::StreamExt;
+use futures::future::BoxFuture;
+use logstore::secret::{Secret, ShowSecret};
+use parking_lot::Mutex;
+use proto::analytics::analytics_service_client::AnalyticsServiceClient;
+use proto::analytics::{TakeShareRequest, TakeShareResponse};
+use storage::BranchId;
+use tokio::time::Instant;
+use tonic::service::interceptor::InterceptedService;
+use tonic::transport::Channel;
+
+use crate::process::shell;
+
+/// Least time between two reads of the cluster's list of nodes.
+const ASK_EVERY: Duration = Duration::from_secs(1);
+/// Most that a batch of groups takes, bytes.
+const LARGEST_BATCH: usize = 256 << 20;
+
+type Client = AnalyticsServiceClient<InterceptedService<Channel, ShowSecret>>;
+
+/// The read replicas of a branch, but for this one.
+pub struct Peers {
+    pub computes: Computes,
+    pub branch: BranchId,
+    /// Where this compute runs fragments itself.
+    pub own_address: String,
+    pub secret: Secret,
+    pub known: Mutex<Known>,
+}
+
+/// The read replicas as of the last read of that list, and connections to them.
+#[derive(Default)]
+pub struct Known {
+    asked: Option<Instant>,
+    /// Name and address.
+    nodes: Vec<(String, String)>,
+    /// By address.
+    clients: HashMap<String, Client>,
+}
+
+impl Peers {
+    async fn find(&self) -> Vec<(String, String)> {
+        let found = match self.computes.instances().await {
+            Ok((instances, _)) => instances,
+            Err(error) => {
+                tracing::warn!(%error, "it is not known which computes could run fragments of queries");
+                return Vec::new();
+            }
+        };
+        let pools = found
+            .into_iter()
+            .filter(|found| found.instance.instance_type == InstanceType::ReadPool && found.branch == self.branch);
+        let nodes = pools.flat_map(|pool| pool.nodes).filter(|node| {
+            let address = &node.node.peer_address;
+            node.is_present
+                && node.node.state == NodeState::Replica
+                && !address.is_empty()
+                && *address != self.own_address
+        });
+        nodes.map(|node| (node.name, node.node.peer_address)).collect()
+    }
+}
+
+impl columnar::Peers for Peers {
+    fn list(&self) -> BoxFuture<'_, Vec<Arc<dyn Peer>>> {
+        Box::pin(async {
+            if self.known.lock().asked.is_none_or(|asked| asked.elapsed() > ASK_EVERY) {
+                let nodes = self.find().await;
+                let mut known = self.known.lock();
+                known.clients.retain(|address, _| nodes.iter().any(|(_, known)| known == address));
+                (known.nodes, known.asked) = (nodes, Some(Instant::now()));
+            }
+            let mut known = self.known.lock();
+            let Known { nodes, clients, .. } = &mut *known;
+            let peers = nodes.iter().filter_map(|(name, address)| {
+                if !clients.contains_key(address) {
+                    let channel = self.secret.channel(&shell::endpoint(address, "a compute").ok()?);
+                    let client = AnalyticsServiceClient::new(self.secret.shown_by(channel));
+                    clients.insert(address.clone(), client.max_decoding_message_size(LARGEST_BATCH));
+                }
+                let client = clients[address].clone();
+                Some(Arc::new(Replica { name: name.clone(), branch: self.branch, client }) as Arc<dyn Peer>)
+            });
+            peers.collect()
+        })
+    }
+}
+
+struct Replica {
+    name: String,
+    branch: BranchId,
+    client: Client,
+}
+
+impl Peer for Replica {
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn take(&self, request: Bytes) -> BoxFuture<'static, Result<Fragment, String>> {
+        let (mut client, branch) = (self.client.clone(), self.branch.0);
+        Box::pin(async move {
+            let answer = client.take_share(TakeShareRequest { branch, request }).await;
+            let batches = answer.map_err(|status| status.message().to_owned())?.into_inner();
+            let fragment = futures::stream::unfold(Some(batches), |batches| async {
+                let mut batches = batches?;
+                match batches.message().await {
+                    Ok(Some(TakeShareResponse { is_end: true, .. })) => None,
+                    Ok(Some(TakeShareResponse { batch, .. })) => Some((Ok(batch), Some(batches))),
+                    Ok(None) => Some((Err("it has ended early".to_owned()), None)),
+                    Err(status) => Some((Err(status.message().to_owned()), None)),
+                }
+            });
+            Ok(fragment.boxed())
+        })
+    }
+}

@@ -1,0 +1,62 @@
+//! Events of a compute that becomes the primary. The compute records them itself, so that failovers need no control process to be
+//! listed.
+
+use std::sync::Arc;
+
+use cluster::events::{self, Event};
+use cluster::{Computes, Node, NodeState, Verb};
+use logstore::client::MetadataClient;
+use tokio::sync::watch;
+
+use crate::admin::status::Served;
+use crate::process::shell;
+
+/// An operation that ended longer ago has not caused a takeover.
+const CAUSE_WITHIN_US: u64 = 1_000_000;
+
+/// Records an event whenever the node `name` becomes a primary, unless it resumes a suspended instance.
+pub async fn record(
+    name: String,
+    mut node: watch::Receiver<Node>,
+    served: watch::Receiver<Served>,
+    computes: Arc<Computes>,
+    metadata: Arc<dyn MetadataClient>,
+) {
+    let mut before = NodeState::Idle;
+    while node.changed().await.is_ok() {
+        let state = node.borrow_and_update().state;
+        if state == NodeState::Primary && !matches!(before, NodeState::Primary | NodeState::Suspended) {
+            let now_us = shell::clock_since_1970();
+            let (branch, instance, log, id) = {
+                let served = served.borrow();
+                (served.branch_name.clone(), served.instance.clone(), served.log.clone(), served.branch)
+            };
+            let operations = computes.operations().await.unwrap_or_default();
+            let is_ordered = operations.iter().any(|(operation, _)| {
+                operation.instance == instance
+                    && matches!(operation.verb, Verb::Switchover | Verb::Failover)
+                    && operation.ended_us.is_none_or(|ended_us| ended_us + CAUSE_WITHIN_US > now_us)
+            });
+            let is_first = log.status(id).await.is_ok_and(|status| backup::is_first_epoch(status.epoch));
+            let event = if before != NodeState::Standby || is_first {
+                Event::info("primary.started", &name, format!("{name} has started as the primary of {branch}"))
+            } else if is_ordered {
+                Event::info(
+                    "primary.switchover",
+                    &name,
+                    format!("{name} has taken over as the primary of {branch}, as requested"),
+                )
+            } else {
+                let message = format!(
+                    "automatic failover: {name} is the primary of {branch}, because the former one was silent or had left"
+                );
+                Event::warning("primary.failover", &name, message)
+            };
+            events::record(&*metadata, now_us, event).await;
+        }
+        // Starting lies between a suspension and its end.
+        if state != NodeState::Starting {
+            before = state;
+        }
+    }
+}

@@ -1,0 +1,185 @@
+//! The object stores and the archive of the log that the command line names.
+
+use std::time::Duration;
+
+use backup::{Stores, VOLATILE_PREFIXES};
+use clap::Args;
+use futures::future::BoxFuture;
+use logstore::LogStore;
+use logstore::archive::{ARCHIVE_KEY, ArchiveConfig, Archiver, starting_state};
+use logstore::members::Members;
+use storage::object::ObjectStore;
+
+use crate::options::size;
+use crate::options::store::{S3Arguments, probe_key};
+use crate::process::shell;
+
+/// Between two warnings.
+const REMINDER: Duration = Duration::from_secs(60);
+/// Log that page servers have stored stays in the archive for this long, for backups that are under way.
+const RETENTION_DELAY: Duration = Duration::from_secs(120);
+/// Longest pause of the archiver while the store is away.
+const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+const LEAST_LAG: Duration = Duration::from_millis(100);
+/// A process that stops waits this long for the last commits to be archived.
+const FINISH_WITHIN: Duration = Duration::from_secs(20);
+
+/// The stores of a database, for a process that can do without them.
+#[derive(Args)]
+pub struct StoreOptions {
+    /// The database's object store: file:///directory or s3://bucket/prefix. The log is archived there, so that the store alone is
+    /// enough for a restore.
+    #[arg(long, env = "ALLUVIUM_STORE", global = true)]
+    pub store: Option<String>,
+
+    /// Another place for the log's archive. All log nodes must name the same.
+    #[arg(long, env = "ALLUVIUM_LOG_ARCHIVE", global = true)]
+    archive: Option<String>,
+
+    #[command(flatten)]
+    pub s3: S3Arguments,
+}
+
+impl StoreOptions {
+    fn with_archive(&self, objects: ObjectStore) -> Result<Stores, String> {
+        let archive = self.archive.as_ref().map(|url| self.s3.open(url)).transpose()?;
+        Ok(Stores { archive: archive.unwrap_or_else(|| objects.clone()), objects })
+    }
+
+    /// Opens the stores without asking them anything; `None` without `--store`.
+    pub fn open(&self) -> Result<Option<Stores>, String> {
+        self.store.as_ref().map(|url| self.with_archive(self.s3.open(url)?)).transpose()
+    }
+
+    /// The same for a process that may write to them later.
+    pub fn open_without_waiting(&self) -> Result<Option<Stores>, String> {
+        let Some(stores) = self.open()? else { return Ok(None) };
+        for (url, store) in [(&self.store, &stores.objects), (&self.archive, &stores.archive)] {
+            url.iter().for_each(|url| self.s3.check_in_background(url, store.clone()));
+        }
+        Ok(Some(stores))
+    }
+
+    /// Opens the stores to write to them now.
+    pub async fn open_checked(&self) -> Result<Stores, String> {
+        let url = self.store.as_ref().ok_or("name the database's object store with --store")?;
+        let objects = self.s3.open_checked(url).await?;
+        match &self.archive {
+            Some(url) => Ok(Stores { objects, archive: self.s3.open_checked(url).await? }),
+            None => Ok(Stores::single(objects)),
+        }
+    }
+}
+
+/// Where and how the log is archived.
+#[derive(Args)]
+pub struct ArchiveArguments {
+    #[command(flatten)]
+    pub stores: StoreOptions,
+
+    /// How far the archive may be behind the log: the commits that a restore from the object store can lose. While commits come,
+    /// two objects are written in each third of this time.
+    #[arg(long, env = "ALLUVIUM_LOG_ARCHIVE_WITHIN", default_value = "10s", value_parser = size::parse_duration)]
+    archive_within: Duration,
+
+    /// Log that stays in the archive, per branch, behind its end; what is not in layers yet stays in any case. Without this, nothing
+    /// more stays in --store, and everything in --archive.
+    #[arg(long, env = "ALLUVIUM_LOG_ARCHIVE_RETENTION", value_parser = size::parse)]
+    archive_retention: Option<u64>,
+
+    /// Do not archive the log. The database is then lost with the log's disks, and cannot be backed up.
+    #[arg(long, env = "ALLUVIUM_LOG_NO_ARCHIVE", conflicts_with_all = ["archive", "archive_retention"])]
+    pub no_archive: bool,
+}
+
+impl ArchiveArguments {
+    /// The archive's settings. `local` is the URL of the store of a process that was given none. The store is not asked anything
+    /// yet: while it is away, log nodes run without it.
+    pub fn archive(&self, local: Option<&str>) -> Result<Option<Archive>, String> {
+        let StoreOptions { store, archive, s3 } = &self.stores;
+        let Some(url) = archive.as_deref().or(store.as_deref()).or(local).filter(|_| !self.no_archive) else {
+            return match self.archive_retention {
+                Some(_) => Err("--archive-retention needs --store or --archive".to_owned()),
+                None => Ok(None),
+            };
+        };
+        if self.archive_within < LEAST_LAG {
+            return Err(format!("--archive-within must be at least {LEAST_LAG:?}"));
+        }
+        #[expect(clippy::disallowed_methods, reason = "the shell is where randomness comes from")]
+        let defaults = ArchiveConfig::new(s3.open(url)?, rand::random());
+        let config = ArchiveConfig {
+            retention_bytes: self.archive_retention.or(archive.is_none().then_some(0)),
+            retention_delay: RETENTION_DELAY,
+            max_lag: self.archive_within,
+            excluded: VOLATILE_PREFIXES,
+            clock: shell::clock_since_1970,
+            probe_key: probe_key(url),
+            pause: defaults.pause.min(self.archive_within / 10),
+            longest_pause: LONGEST_PAUSE,
+            ..defaults
+        };
+        Ok(Some(Archive { url: url.to_owned(), config }))
+    }
+}
+
+/// An archive that the command line names.
+#[derive(Clone)]
+pub struct Archive {
+    url: String,
+    config: ArchiveConfig,
+}
+
+impl Archive {
+    /// Its store.
+    pub fn store(&self) -> &ObjectStore {
+        &self.config.store
+    }
+
+    /// Archives the last commits of a log's only node, after the result of [`start`] has been dropped.
+    pub async fn finish(self, log: &LogStore) {
+        let finished = tokio::time::timeout(FINISH_WITHIN, Archiver::catch_up(log, self.config)).await;
+        if let Err(reason) = finished.unwrap_or_else(|_| Err("the store does not answer".to_owned())) {
+            tracing::warn!(reason, "the last commits are only in the data directory, not in {}", self.url);
+        }
+    }
+}
+
+/// Begins a log of one node that was opened without peers and is still blank: with the state of a restore, if `archive` has one.
+pub async fn begin_alone(log: &LogStore, archive: Option<&ObjectStore>) -> Result<(), String> {
+    if log.view().await.map_err(|error| error.to_string())?.is_blank {
+        let restored = match archive {
+            Some(archive) => starting_state(archive, log.raft_id()).await?,
+            None => None,
+        };
+        log.bootstrap(Members::default(), restored).await.map_err(|error| error.to_string())?;
+    }
+    Ok(())
+}
+
+/// Lets subscriptions read from the archive. To be called before subscriptions are accepted: a request for trimmed log
+/// would otherwise fail.
+pub fn read_from(store: &LogStore, archive: Option<&Archive>) {
+    if let Some(archive) = archive {
+        store.set_archive(archive.config.store.clone());
+    }
+}
+
+/// Starts archiving at once, until the result is dropped. That resolves only when the archive cannot be used, with the reason.
+pub fn start(store: &LogStore, archive: Option<Archive>) -> BoxFuture<'_, String> {
+    let Some(Archive { url, config }) = archive else { return Box::pin(watch_for_an_archive(store)) };
+    let mut archiver = Archiver::start(store, config);
+    Box::pin(async move { format!("archiving to {url}: {}", archiver.ended().await) })
+}
+
+/// Without an archiver on the leader the log of a cluster that has an archive grows until it reaches its budget.
+async fn watch_for_an_archive(store: &LogStore) -> String {
+    let metadata = store.metadata();
+    loop {
+        tokio::time::sleep(REMINDER).await;
+        // Answered by the leader only.
+        if let Ok(Some(_)) = metadata.get(ARCHIVE_KEY).await {
+            tracing::warn!("the log has an archive, but its leader does not write it: nothing is trimmed; see --store");
+        }
+    }
+}

@@ -1,0 +1,168 @@
+//! The store of backups that the command line names, and the service of the admin API that works on it.
+
+use std::path::PathBuf;
+use std::process::Command;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use backup::{BackupError, BackupStore, Backups, Inspector, Renewal, Service, Stores};
+use clap::Args;
+use logstore::client::{LogClient, MetadataClient};
+use uuid::Uuid;
+
+use crate::options::remote::Cluster;
+use crate::options::size;
+use crate::options::store::S3Arguments;
+use crate::process::shell;
+
+/// How the store of backups is reached, where that differs from the database's store.
+#[derive(Args, Clone)]
+pub struct BackupS3Arguments {
+    /// Endpoint of the store of backups. Without this, --store-endpoint.
+    #[arg(long, env = "ALLUVIUM_BACKUP_ENDPOINT", global = true)]
+    backup_endpoint: Option<String>,
+
+    /// Region of its bucket. Without this, --store-region.
+    #[arg(long, env = "ALLUVIUM_BACKUP_REGION", global = true)]
+    backup_region: Option<String>,
+
+    /// File with its credentials. Without this, --store-credentials.
+    #[arg(long, env = "ALLUVIUM_BACKUP_CREDENTIALS", global = true)]
+    backup_credentials: Option<PathBuf>,
+}
+
+impl BackupS3Arguments {
+    /// These options, and for the rest those of the database's store.
+    pub fn or(&self, store: &S3Arguments) -> S3Arguments {
+        S3Arguments {
+            store_endpoint: self.backup_endpoint.clone().or_else(|| store.store_endpoint.clone()),
+            store_region: self.backup_region.clone().or_else(|| store.store_region.clone()),
+            store_credentials: self.backup_credentials.clone().or_else(|| store.store_credentials.clone()),
+        }
+    }
+}
+
+/// Where backups go, and how long they stay.
+#[derive(Args)]
+pub struct BackupTarget {
+    /// Store for backups: file:///directory or s3://bucket/prefix, empty at first and for this database alone.
+    #[arg(long, env = "ALLUVIUM_BACKUP_TO", global = true)]
+    backup_to: Option<String>,
+
+    /// Age at which backups are deleted, such as 7d or 12h. The newest always stays.
+    #[arg(long, env = "ALLUVIUM_BACKUP_RETENTION", default_value = "7d", value_parser = size::parse_duration, global = true)]
+    pub backup_retention: Duration,
+
+    #[command(flatten)]
+    pub s3: BackupS3Arguments,
+}
+
+/// The backups of a server.
+#[derive(Args)]
+pub struct BackupArguments {
+    #[command(flatten)]
+    pub target: BackupTarget,
+
+    /// Back up every recovery point as soon as it is archived. The newest backup and one of each hour are kept.
+    #[arg(long, env = "ALLUVIUM_BACKUP_CONTINUOUS")]
+    backup_continuous: bool,
+}
+
+/// The wall clock and fresh random values.
+#[expect(clippy::disallowed_methods, reason = "the shell is where randomness comes from")]
+pub fn renewal() -> Renewal {
+    Renewal { identity: Uuid::new_v4(), archive: rand::random(), now_us: shell::clock_since_1970() }
+}
+
+/// Opens a store of backups for reading: nothing is asked or written.
+pub fn open_backups(s3: &S3Arguments, url: &str) -> Result<BackupStore, String> {
+    Ok(BackupStore::new(s3.open(url)?, renewal().archive))
+}
+
+impl BackupTarget {
+    /// The URL of the store, if one is named. An empty variable names none.
+    pub fn url(&self) -> Option<&str> {
+        self.backup_to.as_deref().filter(|url| !url.is_empty())
+    }
+}
+
+impl BackupArguments {
+    /// The service of a process that knows the database's `stores`. A continuous backup starts at once. A store of backups that is
+    /// away keeps no process from starting.
+    pub fn serve(
+        &self,
+        clients: (Arc<dyn LogClient>, Arc<dyn MetadataClient>),
+        stores: Option<Stores>,
+        store_s3: &S3Arguments,
+        cluster: Option<Cluster>,
+    ) -> Result<Arc<Service>, String> {
+        let Some(url) = self.target.url() else {
+            return match self.backup_continuous {
+                true => Err("--backup-continuous needs --backup-to".to_owned()),
+                false => Ok(Service::new(clients, stores, None, Arc::new(ChildInspector { backups: None, cluster }))),
+            };
+        };
+        if stores.is_none() {
+            return Err("--backup-to needs --store, the store that is backed up".to_owned());
+        }
+        let s3 = self.target.s3.or(store_s3);
+        let store = open_backups(&s3, url)?;
+        s3.check_in_background(url, store.objects().clone());
+        let (retention, is_continuous) = (self.target.backup_retention, self.backup_continuous);
+        let backups = Backups { url: url.to_owned(), store, retention, is_continuous };
+        let service = Service::new(
+            clients,
+            stores,
+            Some(backups),
+            Arc::new(ChildInspector { backups: Some((url.to_owned(), s3)), cluster }),
+        );
+        tokio::spawn(service.clone().follow());
+        Ok(service)
+    }
+}
+
+/// The service of a process that makes no backups.
+pub fn without_stores(clients: (Arc<dyn LogClient>, Arc<dyn MetadataClient>)) -> Arc<Service> {
+    Service::new(clients, None, None, Arc::new(ChildInspector { backups: None, cluster: None }))
+}
+
+/// Opens backups in a child process, whose tiers then share neither memory nor metrics with this one's.
+struct ChildInspector {
+    backups: Option<(String, S3Arguments)>,
+    /// `None`: the log is in this process.
+    cluster: Option<Cluster>,
+}
+
+#[async_trait]
+impl Inspector for ChildInspector {
+    async fn confirm_no_leader(&self) -> Result<(), BackupError> {
+        let is_own = || "the log is in this process: stop it, and run `alluvium ctl disaster-recovery`".to_owned();
+        let cluster = self.cluster.as_ref().ok_or_else(is_own).map_err(BackupError::Refused)?;
+        cluster.confirm_no_leader(false).await.map_err(BackupError::Refused)
+    }
+
+    async fn inspect(&self, id: u64) -> Result<(), BackupError> {
+        let failed = |error: std::io::Error| BackupError::Unavailable(format!("cannot run the verification: {error}"));
+        let (url, s3) = self.backups.as_ref().expect("only a service with a store of backups verifies");
+        let mut command = Command::new(std::env::current_exe().map_err(failed)?);
+        command.args(["ctl", "backup", "verify", &id.to_string(), "--only-open", "--backup-to", url]);
+        command.args(s3.store_endpoint.iter().flat_map(|endpoint| ["--backup-endpoint", endpoint]));
+        command.args(s3.store_region.iter().flat_map(|region| ["--backup-region", region]));
+        if let Some(path) = &s3.store_credentials {
+            command.arg("--backup-credentials").arg(path);
+        }
+        command.env("ALLUVIUM_LOG", "off");
+        let output = tokio::task::spawn_blocking(move || command.output()).await;
+        let output = output.map_err(|error| failed(error.into()))?.map_err(failed)?;
+        if output.status.success() {
+            return Ok(());
+        }
+        let said = String::from_utf8_lossy(&output.stderr);
+        Err(BackupError::Damaged(said.lines().last().map_or_else(|| output.status.to_string(), str::to_owned)))
+    }
+
+    fn renewal(&self) -> Renewal {
+        renewal()
+    }
+}

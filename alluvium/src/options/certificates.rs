@@ -1,0 +1,168 @@
+//! Certificates from files, which are read again on SIGHUP.
+
+use std::net::SocketAddr;
+use std::ops::ControlFlow;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::Args;
+use logstore::tls::trial;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::time::timeout;
+use tokio_rustls::server::TlsStream;
+use wire::Tls;
+
+/// The certificate that clients of a process are shown.
+#[derive(Args)]
+pub struct TlsArguments {
+    /// File with the certificate that clients are shown, and those that vouch for it, as PEM. Read again on SIGHUP.
+    #[arg(long, env = "ALLUVIUM_TLS_CERTIFICATE", requires = "tls_key")]
+    tls_certificate: Option<PathBuf>,
+
+    /// File with the certificate's private key, as PEM.
+    #[arg(long, env = "ALLUVIUM_TLS_KEY", requires = "tls_certificate")]
+    tls_key: Option<PathBuf>,
+}
+
+/// A certificate, and each one that replaces it.
+pub type Certificate = watch::Receiver<Arc<Tls>>;
+
+/// The bytes of a file that an option names.
+pub fn read(path: &Path) -> Result<Vec<u8>, String> {
+    std::fs::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))
+}
+
+/// Calls `renew` at each SIGHUP, until it breaks. What goes wrong is logged.
+pub fn at_hangups(
+    mut renew: impl FnMut() -> ControlFlow<(), Result<(), String>> + Send + 'static,
+) -> Result<(), String> {
+    let mut hangups = signal(SignalKind::hangup()).map_err(|error| format!("cannot listen for SIGHUP: {error}"))?;
+    tokio::spawn(async move {
+        while hangups.recv().await.is_some() {
+            match renew() {
+                ControlFlow::Break(()) => return,
+                ControlFlow::Continue(Ok(())) => tracing::info!("the certificate was read again"),
+                ControlFlow::Continue(Err(error)) => tracing::error!(error, "the certificate stays as it was"),
+            }
+        }
+    });
+    Ok(())
+}
+
+impl TlsArguments {
+    /// The certificate, if there is one. To be called within a tokio runtime.
+    pub fn load(&self) -> Result<Option<Certificate>, String> {
+        let (Some(certificate), Some(key)) = (self.tls_certificate.clone(), self.tls_key.clone()) else {
+            return Ok(None);
+        };
+        let load = move || {
+            let loaded = Tls::new(&read(&certificate)?, &read(&key)?);
+            let files = || format!("{} and {}", certificate.display(), key.display());
+            loaded.map(Arc::new).map_err(|error| format!("{}: {error}", files()))
+        };
+        let current = watch::Sender::new(load()?);
+        let receiver = current.subscribe();
+        at_hangups(move || match current.is_closed() {
+            true => ControlFlow::Break(()),
+            false => ControlFlow::Continue(load().map(|next| drop(current.send_replace(next)))),
+        })?;
+        Ok(Some(receiver))
+    }
+}
+
+/// Handshakes at a time; further callers wait to be accepted.
+const MAX_HANDSHAKES: usize = 64;
+const HANDSHAKE_WITHIN: Duration = Duration::from_secs(10);
+/// After an accept that failed: descriptors may have run out.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// An HTTPS port.
+pub struct TlsListener {
+    address: SocketAddr,
+    ready: mpsc::Receiver<(TlsStream<TcpStream>, SocketAddr)>,
+}
+
+impl TlsListener {
+    /// Takes callers at `listener`, each with the certificate of that moment.
+    pub fn new(listener: TcpListener, certificate: Certificate) -> std::io::Result<TlsListener> {
+        let address = listener.local_addr()?;
+        let (sender, ready) = mpsc::channel(1);
+        let handshakes = Arc::new(Semaphore::new(MAX_HANDSHAKES));
+        tokio::spawn(async move {
+            while !sender.is_closed() {
+                let permit = handshakes.clone().acquire_owned().await.expect("never closed");
+                let (socket, from) = match listener.accept().await {
+                    Ok(accepted) => accepted,
+                    Err(error) => {
+                        tracing::warn!(%error, "cannot accept a connection");
+                        tokio::time::sleep(ACCEPT_PAUSE).await;
+                        continue;
+                    }
+                };
+                let (sender, tls) = (sender.clone(), certificate.borrow().clone());
+                tokio::spawn(async move {
+                    let _permit = permit;
+                    match timeout(HANDSHAKE_WITHIN, tls.accept(socket)).await {
+                        Ok(Ok(stream)) => drop(sender.send((stream, from)).await),
+                        Ok(Err(error)) => tracing::debug!(%from, %error, "a TLS handshake failed"),
+                        Err(_) => tracing::debug!(%from, "a TLS handshake was not finished in time"),
+                    }
+                });
+            }
+        });
+        Ok(TlsListener { address, ready })
+    }
+}
+
+impl axum::serve::Listener for TlsListener {
+    type Io = TlsStream<TcpStream>;
+    type Addr = SocketAddr;
+
+    async fn accept(&mut self) -> (Self::Io, Self::Addr) {
+        match self.ready.recv().await {
+            Some(accepted) => accepted,
+            None => std::future::pending().await,
+        }
+    }
+
+    fn local_addr(&self) -> std::io::Result<SocketAddr> {
+        Ok(self.address)
+    }
+}
+
+/// Settings of `alluvium ctl certificates`.
+#[derive(Args)]
+pub struct CertificatesArguments {
+    /// Directory for the files authority.pem, certificate.pem and key.pem, which must not be there yet.
+    directory: PathBuf,
+    /// Names and addresses by which the processes are reached, besides localhost.
+    hosts: Vec<String>,
+}
+
+/// Makes certificates for trials.
+pub fn make(arguments: CertificatesArguments) -> Result<(), String> {
+    let CertificatesArguments { directory, mut hosts } = arguments;
+    hosts.extend(["localhost", "127.0.0.1", "::1"].map(str::to_owned));
+    let made = trial::make(hosts).map_err(|error| format!("no certificate can be made for these names: {error}"))?;
+    std::fs::create_dir_all(&directory).map_err(|error| format!("{}: {error}", directory.display()))?;
+    let files = [("authority.pem", made.authority), ("certificate.pem", made.certificate), ("key.pem", made.key)];
+    for (name, text) in files {
+        crate::ctl::health::create(&directory.join(name), &text)?;
+    }
+    println!(
+        "{0}/authority.pem, certificate.pem and key.pem are made. Every process of the cluster takes them:",
+        directory.display()
+    );
+    println!(
+        "  --cluster-tls-authority {0}/authority.pem --cluster-tls-certificate {0}/certificate.pem \\",
+        directory.display()
+    );
+    println!("  --cluster-tls-key {0}/key.pem", directory.display());
+    println!(
+        "Postgres clients check computes with --tls-certificate and --tls-key by: sslmode=verify-full sslrootcert=authority.pem"
+    );
+    Ok(())
+}

@@ -1,0 +1,156 @@
+//! Options about the log cluster that several subcommands share, and clients made from them.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::ops::ControlFlow;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use logstore::secret::Secret;
+use logstore::tls::Tls;
+
+use crate::options::certificates::{at_hangups, read};
+use crate::options::tokens;
+
+/// Which log cluster, and how one proves to belong to it.
+#[derive(Args, Clone)]
+pub struct ClusterOptions {
+    /// Name of the log cluster: nodes of different clusters refuse each other.
+    #[arg(long, env = "ALLUVIUM_CLUSTER_ID")]
+    pub cluster_id: String,
+
+    #[command(flatten)]
+    pub secret: SecretOptions,
+}
+
+/// How a process proves to belong to its cluster.
+#[derive(Args, Clone)]
+pub struct SecretOptions {
+    /// File with the secret that all processes of the cluster share, of 16 characters at least. Without it only loopback
+    /// addresses are accepted. In a rotation one token is shown and all are accepted; changes take effect within a second.
+    #[arg(long, env = "ALLUVIUM_CLUSTER_TOKEN_FILE", global = true)]
+    cluster_token_file: Option<PathBuf>,
+
+    /// Encrypt what the cluster's processes say to each other: file with the certificate of the authority that vouches for theirs, as
+    /// PEM. All processes need the three files; SIGHUP lets them be read again. `alluvium ctl certificates` makes some for trials.
+    #[arg(long, env = "ALLUVIUM_CLUSTER_TLS_AUTHORITY", global = true, requires = "cluster_tls_certificate")]
+    cluster_tls_authority: Option<PathBuf>,
+
+    /// File with this process's certificate, which names the host by which others reach it, as PEM.
+    #[arg(long, env = "ALLUVIUM_CLUSTER_TLS_CERTIFICATE", global = true, requires = "cluster_tls_key")]
+    cluster_tls_certificate: Option<PathBuf>,
+
+    /// File with the certificate's private key, as PEM.
+    #[arg(long, env = "ALLUVIUM_CLUSTER_TLS_KEY", global = true, requires = "cluster_tls_authority")]
+    cluster_tls_key: Option<PathBuf>,
+}
+
+/// Contents of the authority's certificate, the process's own, and its key.
+type CertificateFiles = [Vec<u8>; 3];
+
+impl SecretOptions {
+    /// Reads the secret. A process that listens at `addresses` may do without only if all of them are on loopback.
+    pub fn read(&self, addresses: &[String]) -> Result<Secret, String> {
+        let secret = self.read_token(addresses)?;
+        match self.certificates()? {
+            None => Ok(secret),
+            Some([authority, certificate, key]) => {
+                let tls =
+                    Tls::new(&authority, &certificate, &key).map_err(|error| format!("--cluster-tls-…: {error}"))?;
+                Ok(secret.with_tls(tls))
+            }
+        }
+    }
+
+    /// Reads the tokens again when they change and the certificates on SIGHUP, for as long as the process runs. To be called within a
+    /// tokio runtime.
+    pub fn renew(&self, secret: &Secret) -> Result<(), String> {
+        if let Some(path) = self.cluster_token_file.clone() {
+            let secret = secret.clone();
+            tokens::follow(path.clone(), "cluster", move |text| {
+                tokens::cluster_tokens(text, &path).map(|tokens| secret.replace(&tokens))
+            });
+        }
+        let Some(tls) = secret.tls().cloned() else { return Ok(()) };
+        let options = self.clone();
+        at_hangups(move || {
+            ControlFlow::Continue(match options.certificates() {
+                Ok(Some([authority, certificate, key])) => tls.replace(&authority, &certificate, &key),
+                Ok(None) => Ok(()),
+                Err(error) => Err(error),
+            })
+        })
+    }
+
+    fn certificates(&self) -> Result<Option<CertificateFiles>, String> {
+        let paths = (&self.cluster_tls_authority, &self.cluster_tls_certificate, &self.cluster_tls_key);
+        let (Some(authority), Some(certificate), Some(key)) = paths else { return Ok(None) };
+        Ok(Some([read(authority)?, read(certificate)?, read(key)?]))
+    }
+
+    fn read_token(&self, addresses: &[String]) -> Result<Secret, String> {
+        if let Some(path) = &self.cluster_token_file {
+            return read_secret(path);
+        }
+        match addresses.iter().find(|address| !is_loopback(address)) {
+            None => Ok(Secret::default()),
+            Some(address) => Err(format!(
+                "{address} is not a loopback address: the cluster's processes need a shared secret, --cluster-token-file"
+            )),
+        }
+    }
+}
+
+fn read_secret(path: &Path) -> Result<Secret, String> {
+    let secret = Secret::default();
+    secret.replace(&tokens::cluster_tokens(&tokens::read(path)?, path)?);
+    Ok(secret)
+}
+
+/// Host of `host:port`, when it is a loopback address or `localhost`.
+fn is_loopback(address: &str) -> bool {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    let host = host.trim_start_matches('[').trim_end_matches(']');
+    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
+}
+
+/// Reads `1=host:port,2=host:port`.
+pub fn parse_peers(text: &str) -> Result<BTreeMap<u64, String>, String> {
+    let mut peers = BTreeMap::new();
+    for part in text.split(',') {
+        let wrong = || format!("{part:?} is not of the form 1=host:port");
+        let (node, address) = part.trim().split_once('=').ok_or_else(wrong)?;
+        let node: u64 = node.trim().parse().map_err(|_| wrong())?;
+        if peers.insert(node, check_address(address.trim())?).is_some() {
+            return Err(format!("node {node} is named twice"));
+        }
+    }
+    Ok(peers)
+}
+
+/// Reads `host:port`.
+pub fn check_address(text: &str) -> Result<String, String> {
+    match text.rsplit_once(':') {
+        Some((host, port)) if !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port > 0) => Ok(text.to_owned()),
+        _ => Err(format!("{text:?} is not of the form host:port")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{is_loopback, parse_peers};
+
+    #[test]
+    fn peers_and_addresses() {
+        let peers = parse_peers("1=127.0.0.1:7001, 2=log-2:7001").expect("well-formed");
+        assert_eq!(peers.into_iter().collect::<Vec<_>>(), [(1, "127.0.0.1:7001".into()), (2, "log-2:7001".into())]);
+        for wrong in ["", "1", "1=", "1=host", "1=host:0", "x=host:1", "1=a:1,1=b:1"] {
+            assert!(parse_peers(wrong).is_err(), "{wrong}");
+        }
+        for (address, expected) in
+            [("127.0.0.1:1", true), ("[::1]:1", true), ("localhost:1", true), ("10.0.0.1:1", false), ("a:1", false)]
+        {
+            assert_eq!(is_loopback(address), expected, "{address}");
+        }
+    }
+}

@@ -1,0 +1,13 @@
+//! Options that several subcommands share, and the clients and stores that they open.
+
+pub mod archive;
+pub mod backpressure;
+pub mod backup;
+pub mod certificates;
+pub mod log;
+pub mod remote;
+pub mod size;
+pub mod store;
+pub mod tiers;
+pub mod tokens;
+pub mod zone;

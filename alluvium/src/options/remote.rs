@@ -1,0 +1,181 @@
+//! Reaching the other tiers over the network.
+
+use std::net::{ToSocketAddrs, UdpSocket};
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use clap::Args;
+use logstore::client::{LogError, MetadataClient};
+use logstore::grpc::{Operator, RemoteConfig, RemoteLog};
+use logstore::secret::Secret;
+use pageserver::client::{GetPage, PageClient, PageError, PageImage, PageServerStatus};
+use pageserver::cluster::directory::Directory;
+use pageserver::cluster::routes::RoutedPages;
+use pageserver::compactors::JobSource;
+use pageserver::grpc::{GrpcJobs, GrpcPageClient};
+use storage::BranchId;
+
+use crate::options::log::SecretOptions;
+use crate::process::shell;
+
+/// A page server answers questions about jobs at once.
+const JOBS_TIMEOUT: Duration = Duration::from_secs(3);
+/// A batch of pages that gets no answer for this long counts as unanswered. Longer than a page server waits for the log.
+const PAGES_TIMEOUT: Duration = Duration::from_secs(35);
+/// A log node that takes no connection within this time is down.
+const CONNECT_WITHIN: Duration = Duration::from_secs(2);
+
+/// The log service of a cluster, by which everything else of the cluster is found.
+#[derive(Args, Clone)]
+pub struct ClusterArguments {
+    /// Nodes of the log service: host:port,host:port,host:port. Some are enough.
+    #[arg(long, env = "ALLUVIUM_LOG_SERVICE", required = true, value_delimiter = ',')]
+    log: Vec<String>,
+
+    #[command(flatten)]
+    secret: SecretOptions,
+}
+
+impl ClusterArguments {
+    /// For a command whose `--log` is optional.
+    pub fn new(log: Vec<String>, secret: SecretOptions) -> ClusterArguments {
+        ClusterArguments { log, secret }
+    }
+
+    /// The cluster of a process that only calls others.
+    pub fn cluster(self) -> Result<Cluster, String> {
+        self.serving_at(&[])
+    }
+
+    /// The cluster of a process that other tiers call at these addresses.
+    pub fn serving_at(self, addresses: &[String]) -> Result<Cluster, String> {
+        Ok(Cluster { secret: self.secret.read(addresses)?, log: self.log, options: self.secret })
+    }
+}
+
+/// Makes clients of a cluster's tiers, which connect when first used.
+#[derive(Clone)]
+pub struct Cluster {
+    log: Vec<String>,
+    /// What callers have to show.
+    pub secret: Secret,
+    options: SecretOptions,
+}
+
+impl Cluster {
+    /// Reads the tokens again when they change, and the certificates on SIGHUP.
+    pub fn renew_certificates(&self) -> Result<(), String> {
+        self.options.renew(&self.secret)
+    }
+
+    /// A client of the log service: it finds the leader by itself.
+    pub fn log(&self) -> Result<Arc<RemoteLog>, String> {
+        self.open_log(String::new())
+    }
+
+    /// A client that can read the log cluster's membership, and cannot change it.
+    pub fn log_observer(&self) -> Operator {
+        Operator::new(String::new(), self.secret.clone(), self.log.clone())
+    }
+
+    /// Fails unless a log node says that it knows no leader, and none says otherwise. Silence proves nothing: the route, the
+    /// addresses or the certificates may be wrong. `is_known`: the caller holds a stopped node of this log, so none has to answer.
+    pub async fn confirm_no_leader(&self, mut is_known: bool) -> Result<(), String> {
+        backup::refuse_running_log(&*self.log()?).await.map_err(|error| error.to_string())?;
+        let observer = self.log_observer();
+        for address in &self.log {
+            let listens = tokio::time::timeout(CONNECT_WITHIN, tokio::net::TcpStream::connect(address)).await;
+            if !matches!(listens, Ok(Ok(_))) {
+                continue;
+            }
+            match observer.knows_leader(address).await {
+                Ok(false) => is_known = true,
+                Ok(true) => return Err(format!("the log is running: {address} knows a leader")),
+                Err(error) => {
+                    return Err(format!(
+                        "the log may be running: {address} takes connections, but cannot be asked ({error}). Check the token and \
+                         the options for TLS"
+                    ));
+                }
+            }
+        }
+        is_known.then_some(()).ok_or_else(|| {
+            "the log may be running: no node of --log answers. Check the addresses, and start the lost nodes with empty \
+             directories first"
+                .to_owned()
+        })
+    }
+
+    /// A client of the log service for a writer: prefers the log node on its own machine as the leader, if there is one.
+    pub fn log_of_writer(&self, near: Option<&str>) -> Result<Arc<RemoteLog>, String> {
+        self.open_log(near.map(str::to_owned).or_else(|| on_this_machine(&self.log)).unwrap_or_default())
+    }
+
+    fn open_log(&self, near: String) -> Result<Arc<RemoteLog>, String> {
+        let config = RemoteConfig { near, secret: self.secret.clone(), ..RemoteConfig::new(self.log.clone()) };
+        RemoteLog::open(config).map(Arc::new).map_err(|error| format!("--log: {error}"))
+    }
+
+    /// Waits until the log service answers, so that the processes of a cluster can be started in any order.
+    pub async fn wait_for_log(&self, log: &RemoteLog) {
+        while let Err(LogError::Unavailable { reason }) = log.get("pages/").await {
+            tracing::warn!(reason, "waiting for the log service at {}", self.log.join(", "));
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    }
+
+    /// The jobs of one page server.
+    pub fn jobs(&self, address: &str) -> Result<Arc<dyn JobSource>, String> {
+        let channel = self.secret.channel(&shell::endpoint(address, "a page server")?);
+        Ok(Arc::new(GrpcJobs::new(channel, &self.secret, JOBS_TIMEOUT)))
+    }
+
+    /// One page server.
+    pub fn page_server(&self, address: &str) -> Result<GrpcPageClient, String> {
+        let channel = self.secret.channel(&shell::endpoint(address, "a page server")?);
+        Ok(GrpcPageClient::new(channel, &self.secret, PAGES_TIMEOUT))
+    }
+
+    /// All page servers that the directory in the log's metadata map names.
+    pub fn pages(&self, metadata: Arc<dyn MetadataClient>) -> RoutedPages {
+        let cluster = self.clone();
+        RoutedPages::new(Directory::new(metadata), move |address| match cluster.page_server(address) {
+            Ok(client) => Arc::new(client),
+            Err(reason) => Arc::new(Unreachable(reason)),
+        })
+    }
+}
+
+/// The one address of these at which this machine can listen.
+fn on_this_machine(addresses: &[String]) -> Option<String> {
+    let is_local = |address: &&String| {
+        // A socket that sends nothing: only the address counts, not the port.
+        let mut found = address.to_socket_addrs().ok()?;
+        found.any(|address| UdpSocket::bind((address.ip(), 0)).is_ok()).then_some(())
+    };
+    let mut local = addresses.iter().filter(|address| is_local(address).is_some());
+    let first = local.next()?;
+    // Several are a machine for trials, where no way is shorter than another.
+    local.next().is_none().then(|| first.clone())
+}
+
+/// A page server that gave an address which is none.
+struct Unreachable(String);
+
+impl Unreachable {
+    fn error(&self) -> PageError {
+        PageError::Unavailable { reason: self.0.clone() }
+    }
+}
+
+#[async_trait]
+impl PageClient for Unreachable {
+    async fn get_pages(&self, _: BranchId, requests: &[GetPage]) -> Vec<Result<PageImage, PageError>> {
+        vec![Err(self.error()); requests.len()]
+    }
+
+    async fn status(&self, _: BranchId) -> Result<PageServerStatus, PageError> {
+        Err(self.error())
+    }
+}

@@ -1,0 +1,166 @@
+//! The object store that the command line names, opened and found fit for use.
+
+use std::net::{SocketAddr, TcpStream};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use storage::object::{ObjectStore, S3Credentials, S3Options, create_bucket};
+
+use crate::options::size;
+use crate::process::shell;
+
+/// Attempts of [`S3Arguments::check_in_background`], and the pause between them.
+const CHECKS: (usize, Duration) = (120, Duration::from_secs(5));
+
+/// Where the object store is.
+#[derive(Args)]
+pub struct StoreArguments {
+    /// The object store: file:///directory or s3://bucket/prefix. What is not said of S3 here comes from the AWS_*
+    /// environment variables.
+    #[arg(long, env = "ALLUVIUM_STORE")]
+    store: String,
+
+    #[command(flatten)]
+    pub s3: S3Arguments,
+}
+
+/// How a store on S3 is reached.
+#[derive(Args, Clone)]
+pub struct S3Arguments {
+    /// Endpoint of an S3 store other than Amazon's: https://host:port, or http://host:port within a trusted network.
+    #[arg(long, env = "ALLUVIUM_STORE_ENDPOINT", global = true)]
+    pub store_endpoint: Option<String>,
+
+    /// Region of the bucket.
+    #[arg(long, env = "ALLUVIUM_STORE_REGION", global = true)]
+    pub store_region: Option<String>,
+
+    /// File with the credentials for S3, in the format of Amazon's shared credentials files; its section is named by
+    /// AWS_PROFILE, or default.
+    #[arg(long, env = "ALLUVIUM_STORE_CREDENTIALS", global = true)]
+    pub store_credentials: Option<PathBuf>,
+}
+
+impl StoreArguments {
+    /// Opens the store. One on S3 is refused unless it honours conditional PUT.
+    pub async fn open(&self) -> Result<ObjectStore, String> {
+        self.s3.open_checked(&self.store).await
+    }
+}
+
+/// Settings of `alluvium ctl prepare-store`.
+#[derive(Args)]
+pub struct PrepareArguments {
+    #[command(flatten)]
+    store: StoreArguments,
+
+    /// How long to retry while the store cannot be used.
+    #[arg(long, default_value = "60s", value_parser = size::parse_duration)]
+    wait: Duration,
+}
+
+/// Waits until the store can be used, as [`StoreArguments::open`] decides it.
+pub async fn prepare(arguments: PrepareArguments) -> Result<(), String> {
+    let begun = tokio::time::Instant::now();
+    while let Err(error) = arguments.store.open().await {
+        if begun.elapsed() >= arguments.wait {
+            return Err(error);
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+    println!("the object store {} is ready", arguments.store.store);
+    Ok(())
+}
+
+/// Below which conditional PUT is to be tried out, for a store where that must be done.
+pub fn probe_key(url: &str) -> Option<String> {
+    #[expect(clippy::disallowed_methods, reason = "a key that nobody else uses")]
+    url.starts_with("s3://").then(|| format!("probe/{:032x}", rand::random::<u128>()))
+}
+
+impl S3Arguments {
+    /// Opens a store without asking it anything.
+    pub fn open(&self, url: &str) -> Result<ObjectStore, String> {
+        let options = self.options()?;
+        if url.starts_with("s3://") && options.credentials.is_none() && !finds_credentials() {
+            return Err(format!(
+                "there are no credentials for {url}: give them by --store-credentials, or by AWS_ACCESS_KEY_ID and \
+                 AWS_SECRET_ACCESS_KEY"
+            ));
+        }
+        ObjectStore::open_with(url, &options, shell::retry_policy())
+            .map_err(|error| format!("cannot open the object store: {error}"))
+    }
+
+    /// Opens a store that is to be written. One on S3 is refused unless it honours conditional PUT.
+    pub async fn open_checked(&self, url: &str) -> Result<ObjectStore, String> {
+        let store = self.open(url)?;
+        self.check(url, &store).await.map(|()| store)
+    }
+
+    /// The same check for a process that must start while the store is away. A failure is a warning.
+    pub fn check_in_background(&self, url: &str, store: ObjectStore) {
+        let (s3, url) = (self.clone(), url.to_owned());
+        tokio::spawn(async move {
+            for _ in 0..CHECKS.0 {
+                let Err(error) = s3.check(&url, &store).await else { return };
+                tracing::warn!("{error}");
+                tokio::time::sleep(CHECKS.1).await;
+            }
+        });
+    }
+
+    async fn check(&self, url: &str, store: &ObjectStore) -> Result<(), String> {
+        let Some(key) = probe_key(url) else { return Ok(()) };
+        let lacks_bucket = |error: &str| error.contains("NoSuchBucket");
+        let mut outcome = store.probe(&key).await.map_err(|error| error.to_string());
+        // A missing bucket is created only on a self-hosted store. On Amazon S3 the account's owner creates it.
+        if self.store_endpoint.is_some() && outcome.as_ref().is_err_and(|error| lacks_bucket(error)) {
+            create_bucket(url, &self.options()?)
+                .await
+                .map_err(|error| format!("the bucket of {url} does not exist, and cannot be made: {error}"))?;
+            tracing::info!("the bucket of {url} was made");
+            outcome = store.probe(&key).await.map_err(|error| error.to_string());
+        }
+        outcome.map_err(|error| match lacks_bucket(&error) {
+            true => format!("the bucket of {url} does not exist: create it first"),
+            false => format!("the object store {url} cannot be used: {error}"),
+        })
+    }
+
+    fn options(&self) -> Result<S3Options, String> {
+        Ok(S3Options {
+            endpoint: self.store_endpoint.clone(),
+            region: self.store_region.clone(),
+            credentials: self.credentials()?,
+            request_timeout: None,
+        })
+    }
+
+    fn credentials(&self) -> Result<Option<S3Credentials>, String> {
+        let Some(path) = &self.store_credentials else { return Ok(None) };
+        let text = std::fs::read_to_string(path)
+            .map_err(|error| format!("cannot read the credentials in {}: {error}", path.display()))?;
+        let profile = std::env::var("AWS_PROFILE").unwrap_or_else(|_| "default".to_owned());
+        S3Credentials::parse(&text, &profile).map(Some).map_err(|reason| format!("{}: {reason}", path.display()))
+    }
+}
+
+/// Variables by which Amazon's tools find credentials. Any of them is enough here: what is wrong with it is told when it is used.
+const CREDENTIAL_VARIABLES: [&str; 5] = [
+    "AWS_ACCESS_KEY_ID",
+    "AWS_WEB_IDENTITY_TOKEN_FILE",
+    "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
+    "AWS_CONTAINER_CREDENTIALS_FULL_URI",
+    "AWS_SKIP_SIGNATURE",
+];
+
+/// Whether there are credentials in the environment, or a service that hands them to Amazon's virtual machines. Without
+/// either, the client asks for that service for almost a minute before it fails.
+fn finds_credentials() -> bool {
+    let service = SocketAddr::from(([169, 254, 169, 254], 80));
+    CREDENTIAL_VARIABLES.iter().any(|name| std::env::var_os(name).is_some())
+        || std::env::var_os("AWS_METADATA_ENDPOINT").is_some()
+        || TcpStream::connect_timeout(&service, Duration::from_secs(1)).is_ok()
+}

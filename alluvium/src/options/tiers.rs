@@ -1,0 +1,126 @@
+//! Options of a compute's caches below its memory, and the resizing of that memory.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::Args;
+use cluster::Node;
+use cluster::memory::MemoryDirectory;
+use compute::{MemoryScale, TierConfig};
+use pagecache::client::CacheClient;
+use pagecache::disk::DiskCacheConfig;
+use pagecache::grpc::GrpcCacheClient;
+use pagecache::pool::CachePool;
+use tokio::sync::watch;
+
+use crate::admin::status::Served;
+use crate::options::remote::Cluster;
+use crate::options::size;
+use crate::options::zone::ZoneArguments;
+use crate::process::disk_cache::{LocalDisk, free_bytes};
+use crate::process::shell;
+
+/// Default of `--disk-cache`, as a multiple of `--memory`. Its index takes about 1 % of its size in memory.
+const DISK_CACHE_TIMES: u64 = 8;
+/// Default of `--max-memory`, as a multiple of `--memory`.
+const MAX_MEMORY_TIMES: u64 = 4;
+/// Interval at which a compute looks for a new size.
+const SIZE_POLL: Duration = Duration::from_millis(500);
+
+/// Options of `alluvium compute` for its caches.
+#[derive(Args)]
+pub struct TierArguments {
+    #[command(flatten)]
+    pub zone: ZoneArguments,
+
+    /// Size of the page cache on local disk, a file in --temp-dir; 0: none. Without this, 8 times --memory, and at most half of the
+    /// free space there.
+    #[arg(long, env = "ALLUVIUM_DISK_CACHE", value_parser = size::parse)]
+    disk_cache: Option<u64>,
+
+    /// Largest memory to which `alluvium ctl node resize` can grow this compute. Without this, 4 times --memory.
+    #[arg(long, env = "ALLUVIUM_MAX_MEMORY", value_parser = size::parse)]
+    max_memory: Option<u64>,
+
+    /// A read of one page that a cache node has not answered by then also goes to the page server.
+    #[arg(long, env = "ALLUVIUM_CACHE_LATENCY_TARGET", default_value = "2ms", value_parser = size::parse_duration)]
+    cache_latency_target: Duration,
+
+    /// Start with cold caches: neither read nor publish the list of pages in use.
+    #[arg(long, env = "ALLUVIUM_NO_WARM_UP")]
+    no_warm_up: bool,
+}
+
+impl TierArguments {
+    /// The largest memory of a compute that starts with `memory_bytes`.
+    pub fn max_memory_bytes(&self, memory_bytes: u64) -> Result<u64, String> {
+        let most = self.max_memory.unwrap_or(memory_bytes.saturating_mul(MAX_MEMORY_TIMES));
+        if most < memory_bytes { Err("--max-memory must not be less than --memory".to_owned()) } else { Ok(most) }
+    }
+
+    /// The settings of a compute with `memory_bytes`, whose disk cache is in `directory`. Starts the task that follows the cache nodes.
+    pub fn start(
+        &self,
+        memory_bytes: u64,
+        directory: &Path,
+        cluster: &Cluster,
+        nodes: MemoryDirectory,
+    ) -> Result<TierConfig, String> {
+        let disk = Arc::new(LocalDisk::new(directory));
+        let fitting =
+            || memory_bytes.saturating_mul(DISK_CACHE_TIMES).min(free_bytes(directory).unwrap_or(u64::MAX) / 2);
+        let capacity_bytes = self.disk_cache.unwrap_or_else(fitting);
+        let secret = cluster.secret.clone();
+        let connect = move |address: &str| -> Result<Arc<dyn CacheClient>, String> {
+            let endpoint = shell::endpoint(address, "a cache node")?;
+            Ok(Arc::new(GrpcCacheClient::new(|| secret.channel(&endpoint), &secret)))
+        };
+        let pool = Arc::new(CachePool::new(self.zone.name(), self.cache_latency_target, connect));
+        tokio::spawn(pool.clone().follow(nodes));
+        Ok(TierConfig {
+            disk: (capacity_bytes > 0).then_some(DiskCacheConfig { disk, capacity_bytes }),
+            cache_nodes: Some(pool),
+            warms_up: !self.no_warm_up,
+            is_standby: false,
+            memory: MemoryScale::up_to(self.max_memory_bytes(memory_bytes)? as f64 / memory_bytes as f64),
+        })
+    }
+}
+
+/// Applies the size that an operator asks of this compute.
+pub struct Resizer {
+    pub directory: MemoryDirectory,
+    pub name: String,
+    pub scale: MemoryScale,
+    /// Memory of all hash tables at the size with which the process started.
+    pub hash_memory_bytes: u64,
+    pub record: watch::Sender<Node>,
+    pub served: watch::Receiver<Served>,
+}
+
+impl Resizer {
+    /// Works without end.
+    pub async fn run(self) {
+        let (first_bytes, most_bytes) = {
+            let record = self.record.borrow();
+            (record.memory_bytes, record.max_memory_bytes)
+        };
+        loop {
+            if let Ok(Some(wanted)) = self.directory.wanted_compute_bytes(&self.name).await {
+                let memory_bytes = wanted.min(most_bytes);
+                self.scale.set(memory_bytes as f64 / first_bytes as f64);
+                crate::process::memory::limit_statements(memory_bytes);
+                // Each role has a new server.
+                if let Some(server) = &self.served.borrow().server {
+                    server.hash_memory.set_limit(self.scale.of(self.hash_memory_bytes as usize));
+                }
+                let replace = |node: &mut Node| std::mem::replace(&mut node.memory_bytes, memory_bytes) != memory_bytes;
+                if self.record.send_if_modified(replace) {
+                    tracing::info!(memory_bytes, "this compute is resized");
+                }
+            }
+            tokio::time::sleep(SIZE_POLL).await;
+        }
+    }
+}

@@ -1,0 +1,8 @@
+//! The operating system as a process sees it: runtime, signals, memory, local files and the server log.
+
+pub mod directory;
+pub mod disk_cache;
+pub mod load;
+pub mod memory;
+pub mod server_log;
+pub mod shell;

@@ -1,0 +1,293 @@
+//! `alluvium bench`: standard workloads against any server that speaks Postgres' protocol.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use tokio_postgres::Client;
+use workload::ch::{self, Mixed};
+use workload::driver::{self, Outcome, Workload, connect};
+use workload::queries::{ask, mean_ms};
+use workload::report::Report;
+use workload::tpcb::{self, TpcB};
+use workload::tpcc::{self, Size, TpcC};
+use workload::tpch;
+
+use crate::options::size;
+use crate::process::shell;
+
+/// Settings of `alluvium bench`.
+#[derive(Args)]
+pub struct BenchArguments {
+    #[command(subcommand)]
+    command: BenchCommand,
+}
+
+/// Each loads its tables if they are not there.
+#[derive(Subcommand)]
+enum BenchCommand {
+    /// TPC-B: small transactions that write.
+    Tpcb {
+        /// Branches: 15 MB each, about.
+        #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(i32).range(1..=10_000))]
+        scale: i32,
+        #[command(flatten)]
+        run: RunArguments,
+        #[command(flatten)]
+        server: ServerArguments,
+    },
+    /// TPC-C: new orders, payments, deliveries. Checks its tables at the end.
+    Tpcc {
+        #[command(flatten)]
+        orders: OrderArguments,
+        #[command(flatten)]
+        run: RunArguments,
+        #[command(flatten)]
+        server: ServerArguments,
+    },
+    /// TPC-H: 22 questions that read much, one after another.
+    Tpch {
+        /// Gigabytes of data.
+        #[arg(long, default_value_t = 1.0)]
+        scale: f64,
+        /// How often each question is asked.
+        #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..))]
+        rounds: u16,
+        /// Load the tables and ask nothing.
+        #[arg(long, conflicts_with_all = ["compare", "json", "html"])]
+        load_only: bool,
+        #[command(flatten)]
+        server: ServerArguments,
+    },
+    /// TPC-C, and at the same time questions about its tables like those of TPC-H (CH-benCHmark).
+    Mixed {
+        #[command(flatten)]
+        orders: OrderArguments,
+        #[command(flatten)]
+        run: RunArguments,
+        /// Clients that ask questions, besides those of --clients.
+        #[arg(long, default_value_t = 1)]
+        analysts: u16,
+        #[command(flatten)]
+        server: ServerArguments,
+    },
+}
+
+#[derive(Args)]
+struct ServerArguments {
+    /// The server.
+    #[arg(long, default_value = "postgres://postgres@127.0.0.1:5432/postgres")]
+    url: String,
+    /// Compare with this: the JSON file of an earlier run, or another server, on which the same runs first.
+    #[arg(long)]
+    compare: Option<String>,
+    /// Write the report as JSON.
+    #[arg(long)]
+    json: Option<PathBuf>,
+    /// Write the report as a page with charts.
+    #[arg(long)]
+    html: Option<PathBuf>,
+}
+
+#[derive(Args, Clone)]
+struct RunArguments {
+    /// Clients at once.
+    #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u16).range(1..))]
+    clients: u16,
+    /// How long it runs.
+    #[arg(long, default_value = "60s", value_parser = size::parse_duration)]
+    time: Duration,
+}
+
+#[derive(Args, Clone)]
+struct OrderArguments {
+    /// Warehouses: 100 MB each, about.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(i32).range(1..=10_000))]
+    warehouses: i32,
+    /// Let clients key in and think, as the specification has it: a warehouse then has 13 new orders a minute at most.
+    #[arg(long)]
+    think: bool,
+    /// Send statements that do not need each other's answers together, as libpq's pipeline mode and batches of JDBC do.
+    #[arg(long)]
+    pipeline: bool,
+    /// Hundredths of TPC-C's items and customers, for a quick trial.
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(i32).range(1..=100))]
+    percent: i32,
+}
+
+/// Runs a workload to its end.
+pub fn run(arguments: BenchArguments) -> Result<(), String> {
+    shell::run(4, serve(arguments.command))
+}
+
+async fn serve(command: BenchCommand) -> Result<(), String> {
+    let (BenchCommand::Tpcb { server, .. }
+    | BenchCommand::Tpcc { server, .. }
+    | BenchCommand::Tpch { server, .. }
+    | BenchCommand::Mixed { server, .. }) = &command;
+    if let BenchCommand::Tpch { scale, load_only: true, .. } = command {
+        return prepare_tpch(&connect(&server.url).await.map_err(told)?, scale).await;
+    }
+    let other = match &server.compare {
+        None => None,
+        Some(url) if url.contains("://") => {
+            println!("first {}", without_password(url));
+            Some(once(&command, url).await?)
+        }
+        Some(file) => {
+            let text = std::fs::read_to_string(file).map_err(|error| format!("{file}: {error}"))?;
+            let read: Report = serde_json::from_str(&text).map_err(|error| format!("{file} is no report: {error}"))?;
+            Some(read)
+        }
+    };
+    let report = once(&command, &server.url).await?;
+    if let Some(other) = &other {
+        if other.workload != report.workload {
+            return Err(format!("{} cannot be compared with {}", report.workload, other.workload));
+        }
+        println!("{}", report.beside(other));
+    }
+    let json = serde_json::to_string_pretty(&report).expect("a report is JSON");
+    for (path, text) in [(&server.json, json), (&server.html, report.html(other.as_ref()))] {
+        if let Some(path) = path {
+            std::fs::write(path, text).map_err(|error| format!("{}: {error}", path.display()))?;
+        }
+    }
+    Ok(())
+}
+
+fn without_password(url: &str) -> &str {
+    url.rsplit_once('@').map_or(url, |(_, host)| host)
+}
+
+/// What a server or a connection says is wrong.
+fn told(error: tokio_postgres::Error) -> String {
+    error.as_db_error().map_or_else(|| error.to_string(), |error| error.to_string())
+}
+
+async fn is_there(client: &Client, table: &str) -> Result<bool, String> {
+    let found = client.query_one("SELECT to_regclass($1::text) IS NOT NULL", &[&table]).await.map_err(told)?;
+    Ok(found.get(0))
+}
+
+/// Runs a workload on one server.
+async fn once(command: &BenchCommand, url: &str) -> Result<Report, String> {
+    let client = connect(url).await.map_err(told)?;
+    let version: String = client.query_one("SELECT version()", &[]).await.map_err(told)?.get(0);
+    let report = match command {
+        BenchCommand::Tpcb { scale, run, .. } => {
+            if !is_there(&client, "pgbench_accounts").await? {
+                println!("loading {scale} branches");
+                tpcb::load(&client, *scale).await.map_err(told)?;
+            }
+            let found = client.query_one("SELECT count(*)::int FROM pgbench_branches", &[]).await.map_err(told)?;
+            same_size(found.get::<_, i32>(0) == *scale)?;
+            let outcome =
+                drive(TpcB { url: url.to_owned(), scale: *scale }, run.clients, run.time, "transactions").await?;
+            if !tpcb::check(&client).await.map_err(told)? {
+                return Err("the data is inconsistent: balances are not what the history says".to_owned());
+            }
+            let name = format!("TPC-B, {scale} branches");
+            Report::of_rate(name, version, run.clients.into(), outcome, "transactions a second", 1.0)
+        }
+        BenchCommand::Tpcc { orders, run, .. } => {
+            let workload = prepare(&client, url, orders).await?;
+            let outcome = drive(workload, run.clients, run.time, "new orders").await?;
+            let name = format!("TPC-C, {} warehouses", orders.warehouses);
+            Report::of_rate(name, version, run.clients.into(), outcome, "new orders a minute", 60.0)
+        }
+        BenchCommand::Mixed { orders, run, analysts, .. } => {
+            let workload = prepare(&client, url, orders).await?;
+            if !is_there(&client, "supplier").await? {
+                ch::load(&client).await.map_err(told)?;
+            }
+            let (clients, name) = (run.clients.into(), format!("CH-benCHmark, {} warehouses", orders.warehouses));
+            let all = run.clients.saturating_add(*analysts);
+            let outcome = drive(Mixed { orders: workload, clients }, all, run.time, "new orders").await?;
+            Report::of_rate(name, version, clients, outcome, "new orders a minute", 60.0)
+        }
+        BenchCommand::Tpch { scale, rounds, .. } => return questions(&client, version, *scale, *rounds).await,
+    };
+    println!("{}", report.text());
+    if matches!(command, BenchCommand::Tpcc { .. } | BenchCommand::Mixed { .. }) {
+        // The server may have been away meanwhile, and the first connection with it.
+        let client = connect(url).await.map_err(told)?;
+        let broken = tpcc::check(&client).await.map_err(told)?;
+        for (condition, rows) in &broken {
+            println!("condition {condition}: broken by {rows} rows");
+        }
+        if !broken.is_empty() {
+            return Err("the data is inconsistent".to_owned());
+        }
+    }
+    Ok(report)
+}
+
+fn same_size(is_same: bool) -> Result<(), String> {
+    match is_same {
+        true => Ok(()),
+        false => Err("the tables are there in another size: drop them, or ask for that size".to_owned()),
+    }
+}
+
+/// TPC-C's tables, loaded if they are not there.
+async fn prepare(client: &Client, url: &str, orders: &OrderArguments) -> Result<TpcC, String> {
+    let full = Size::of(orders.warehouses);
+    let (items, customers) = (full.items * orders.percent / 100, full.customers * orders.percent / 100);
+    let size = Size { items, customers, ..full };
+    if !is_there(client, "warehouse").await? {
+        println!("loading {} warehouses", size.warehouses);
+        let progress = |warehouse| println!("  warehouse {warehouse} is there");
+        tpcc::load(url, size, 1, progress).await.map_err(told)?;
+    }
+    let found = "SELECT count(*)::int, (SELECT max(i_id) FROM item) FROM warehouse";
+    let found = client.query_one(found, &[]).await.map_err(told)?;
+    same_size((found.get::<_, i32>(0), found.get::<_, Option<i32>>(1)) == (size.warehouses, Some(size.items)))?;
+    Ok(TpcC { url: url.to_owned(), size, thinks: orders.think, pipelines: orders.pipeline, seed: 1 })
+}
+
+/// Runs clients, and tells every ten seconds how they get on.
+async fn drive<W: Workload>(workload: W, clients: u16, time: Duration, what: &str) -> Result<Outcome, String> {
+    let mut second = 0;
+    let progress = |count| {
+        second += 1;
+        if second % 10 == 0 {
+            println!("  {second} s: {count} {what} a second");
+        }
+    };
+    driver::run(Arc::new(workload), clients.into(), time, progress).await.map_err(told)
+}
+
+/// TPC-H's tables, loaded if they are not there.
+async fn prepare_tpch(client: &Client, scale: f64) -> Result<(), String> {
+    if !is_there(client, "tpch.lineitem").await? {
+        println!("loading {scale} GB");
+        tpch::load(client, scale, |table| println!("  {table} is there")).await.map_err(told)?;
+    }
+    client.batch_execute("SET search_path = tpch").await.map_err(told)?;
+    let found = client.query_one("SELECT count(*) FROM supplier", &[]).await.map_err(told)?;
+    same_size(found.get::<_, i64>(0) == (scale * 10_000.0) as i64)
+}
+
+async fn questions(client: &Client, server: String, scale: f64, rounds: u16) -> Result<Report, String> {
+    prepare_tpch(client, scale).await?;
+    let queries = tpch::QUERIES.map(|(name, query)| (name.to_owned(), query));
+    #[expect(clippy::disallowed_methods, reason = "measures a server")]
+    let begun = std::time::Instant::now();
+    let progress = |name: &str, took: Duration| println!("  {name} {:>10.1} ms", took.as_secs_f64() * 1e3);
+    let latencies = ask(client, &queries, rounds.into(), progress).await.map_err(told)?;
+    let report = Report {
+        workload: format!("TPC-H, {scale} GB"),
+        server,
+        clients: 1,
+        seconds: begun.elapsed().as_secs_f64(),
+        result: mean_ms(&latencies),
+        unit: "ms a query (geometric mean)".to_owned(),
+        latencies,
+        repeated: 0,
+        by_second: Vec::new(),
+    };
+    println!("{}", report.text());
+    Ok(report)
+}

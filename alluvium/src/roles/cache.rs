@@ -1,0 +1,109 @@
+//! `alluvium cache`: lends memory to the computes of a cluster.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::Args;
+use cluster::memory::{CacheRecord, MemoryDirectory};
+use logstore::stream::{incoming_calls, serve_calls};
+use pagecache::agent::CacheAgent;
+use pagecache::node::CacheNode;
+use tokio::time::timeout;
+use tonic::transport::Server;
+
+use crate::admin;
+use crate::admin::status::Tiers;
+use crate::options::log::check_address;
+use crate::options::remote::ClusterArguments;
+use crate::options::size;
+use crate::options::zone::{ZoneArguments, check_name};
+use crate::process::server_log::say;
+use crate::process::shell;
+
+/// Time that a node which stops tries to withdraw its record. Otherwise it counts as gone after two seconds.
+const LEAVE_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Settings of `alluvium cache`.
+#[derive(Args)]
+pub struct CacheArguments {
+    /// Address for computes.
+    #[arg(long, env = "ALLUVIUM_CACHE_LISTEN", default_value = "127.0.0.1:6600")]
+    listen: SocketAddr,
+
+    /// Address that computes are told, host:port. Without this: the address it listens on, or the machine's name.
+    #[arg(long, env = "ALLUVIUM_CACHE_ADVERTISE", value_parser = check_address)]
+    advertise: Option<String>,
+
+    /// Name of this node among the cache nodes. Without this, its address.
+    #[arg(long, env = "ALLUVIUM_CACHE_ID", value_parser = check_name)]
+    id: Option<String>,
+
+    /// Address for /metrics and the health checks, which need no token, and for the status, which needs the cluster token.
+    #[arg(long, env = "ALLUVIUM_CACHE_ADMIN_LISTEN", default_value = "127.0.0.1:8434")]
+    admin_listen: SocketAddr,
+
+    #[command(flatten)]
+    cluster: ClusterArguments,
+
+    #[command(flatten)]
+    zone: ZoneArguments,
+
+    /// Memory that it lends, such as 4GiB. A size set by `alluvium ctl cache resize` takes precedence.
+    #[arg(long, env = "ALLUVIUM_CACHE_MEMORY", default_value = "1GiB", value_parser = size::parse)]
+    memory: u64,
+
+    /// Largest size to which it can be resized. Without this, --memory.
+    #[arg(long, env = "ALLUVIUM_CACHE_MAX_MEMORY", value_parser = size::parse)]
+    max_memory: Option<u64>,
+}
+
+/// Runs until Ctrl-C or SIGTERM.
+pub fn run(arguments: CacheArguments) -> Result<(), String> {
+    shell::run(16, serve(arguments))
+}
+
+async fn serve(arguments: CacheArguments) -> Result<(), String> {
+    let (memory_bytes, max_memory_bytes) = (arguments.memory, arguments.max_memory.unwrap_or(arguments.memory));
+    if max_memory_bytes < memory_bytes {
+        return Err("--max-memory must not be less than --memory".to_owned());
+    }
+    let metrics = control::metrics::install()?;
+    let listener = shell::bind(arguments.listen, "--listen").await?;
+    let admin_listener = shell::bind(arguments.admin_listen, "--admin-listen").await?;
+    let (address, admin_address) = (shell::local_address(&listener)?, shell::local_address(&admin_listener)?);
+    let address = arguments.advertise.unwrap_or_else(|| shell::reachable(address));
+    let cluster = arguments.cluster.serving_at(&[address.clone(), arguments.listen.to_string()])?;
+    cluster.renew_certificates()?;
+    let log = cluster.log()?;
+
+    let node = Arc::new(CacheNode::new(memory_bytes));
+    let routes = pagecache::grpc::routes(node.clone(), &cluster.secret);
+    let serving = serve_calls(Server::builder(), routes, incoming_calls(listener, &cluster.secret));
+    let mut serving = tokio::spawn(serving);
+    let name = arguments.id.unwrap_or_else(|| address.clone());
+    crate::options::tokens::report(log.clone(), "cache", name.clone(), cluster.secret.clone());
+    let zone = arguments.zone.name().to_owned();
+    let record = CacheRecord { address: address.clone(), zone, memory_bytes, max_memory_bytes, used_bytes: 0 };
+    let directory = MemoryDirectory::new(log.clone(), log.clone());
+    let agent = CacheAgent { directory: directory.clone(), name: name.clone(), record, node };
+    let access = admin::tier_access(&cluster.secret, admin_address);
+    admin::serve(admin_listener, metrics, Tiers::without_compute(log), access, axum::Router::new());
+    let mut signals = shell::Signals::listen()?;
+    say!("");
+    say!("  Alluvium cache node {} is ready.", env!("CARGO_PKG_VERSION"));
+    say!("");
+    say!("    cache  {address}");
+    say!("    watch  http://{admin_address}/");
+    say!("");
+
+    tokio::select! {
+        signal = signals.next() => tracing::info!("{signal}: stopping"),
+        ended = &mut serving => return Err(format!("the cache service has ended: {ended:?}")),
+        () = agent.run() => {}
+    }
+    let _ = timeout(LEAVE_TIMEOUT, directory.deregister_cache_node(&name)).await;
+    serving.abort();
+    tracing::info!("stopped");
+    Ok(())
+}

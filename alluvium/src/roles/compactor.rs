@@ -1,0 +1,86 @@
+//! `alluvium pageserver --role compactor`: does rewrites for the page servers, and keeps nothing.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use pageserver::cluster::directory::{Directory, DirectoryError};
+use pageserver::cluster::record::MAX_TEXT_BYTES;
+use pageserver::compactors::{Discovery, Worker};
+use storage::object::ObjectStore;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use crate::admin;
+use crate::admin::status::Tiers;
+use crate::process::server_log::say;
+use crate::process::shell;
+use crate::roles::pageserver::PageServerArguments;
+
+/// What one rewrite takes at most, with what is on its way to the object store.
+const JOB_MEMORY_BYTES: u64 = 64 << 20;
+/// After a signal, what jobs need to notice that they are to end, and to delete what they have begun.
+const END_WITHIN: Duration = Duration::from_secs(10);
+
+/// Runs until Ctrl-C or SIGTERM.
+pub async fn serve(arguments: PageServerArguments) -> Result<(), String> {
+    let metrics = control::metrics::install()?;
+    let admin_listener = shell::bind(arguments.admin_listen, "--admin-listen").await?;
+    let admin_address = shell::local_address(&admin_listener)?;
+    let cluster = arguments.cluster.cluster()?;
+    cluster.renew_certificates()?;
+    let access = admin::tier_access(&cluster.secret, admin_address);
+    let log = cluster.log()?;
+    let store = arguments.store.open().await?;
+    let processors = std::thread::available_parallelism().map_or(1, |count| count.get() as u64);
+    let jobs = (arguments.memory / JOB_MEMORY_BYTES).clamp(1, processors);
+    #[expect(clippy::disallowed_methods, reason = "names this process among its like")]
+    let name = arguments.id.unwrap_or_else(|| format!("compactor-{:08x}", rand::random::<u32>()));
+    if name.is_empty() || name.len() > MAX_TEXT_BYTES {
+        return Err(format!("--id has 1 to {MAX_TEXT_BYTES} bytes"));
+    }
+    crate::options::tokens::report(log.clone(), "compactor", name.clone(), cluster.secret.clone());
+    let directory = Directory::new(log.clone());
+    wait_for_servers(&directory, &store).await?;
+    let servers = Discovery::new(directory, move |address| cluster.jobs(address));
+    let looking = tokio::spawn(servers.clone().keep_looking());
+    let (worker, (stop, stopped)) = (Arc::new(Worker::new(name.clone(), store)), watch::channel(false));
+    let mut running = JoinSet::new();
+    for slot in 0..jobs {
+        let slot = usize::try_from(slot).expect("no more than processors");
+        running.spawn(worker.clone().run(slot, servers.clone(), stopped.clone()));
+    }
+    let tiers = Tiers::without_compute(log);
+    admin::serve(admin_listener, metrics, tiers, access, axum::Router::new());
+    let mut signals = shell::Signals::listen()?;
+    say!("");
+    say!("  Alluvium compactor {} is ready.", env!("CARGO_PKG_VERSION"));
+    say!("");
+    say!("    name   {name}");
+    say!("    jobs   {jobs}");
+    say!("    watch  http://{admin_address}/");
+    say!("");
+
+    tokio::select! {
+        signal = signals.next() => tracing::info!("{signal}: stopping"),
+        ended = running.join_next() => return Err(format!("a worker has ended: {ended:?}")),
+    }
+    stop.send_replace(true);
+    // Whatever is left undone, the page servers do themselves.
+    let _ = tokio::time::timeout(END_WITHIN, async { while running.join_next().await.is_some() {} }).await;
+    looking.abort();
+    tracing::info!("stopped");
+    Ok(())
+}
+
+/// Waits until page servers have joined, and checks that their object store is ours.
+async fn wait_for_servers(directory: &Directory, store: &ObjectStore) -> Result<(), String> {
+    loop {
+        match directory.is_store(store).await {
+            Ok(true) => return Ok(()),
+            Ok(false) => tracing::info!("waiting for the first page server"),
+            Err(error @ DirectoryError::Mismatch(_)) => return Err(error.to_string()),
+            Err(error) => tracing::warn!(%error, "waiting for the log service and the object store"),
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+}

@@ -1,0 +1,140 @@
+//! `alluvium control`: the admin API of a cluster. It is on no query's path, and any number of them may run.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::Args;
+use cluster::scaling::Scaler;
+use control::admin::Admin;
+use failover::Clients;
+
+use crate::admin;
+use crate::admin::console::ClusterTiers;
+use crate::admin::status::{Tiers, follow_main};
+use crate::options::archive::StoreOptions;
+use crate::options::backup::BackupArguments;
+use crate::options::certificates::{TlsArguments, TlsListener};
+use crate::options::log::check_address;
+use crate::options::remote::ClusterArguments;
+use crate::process::server_log::say;
+use crate::process::shell;
+
+/// Settings of `alluvium control`.
+#[derive(Args)]
+pub struct ControlArguments {
+    #[command(flatten)]
+    cluster: ClusterArguments,
+
+    /// Address of the admin API.
+    #[arg(long, env = "ALLUVIUM_CONTROL_LISTEN", default_value = "127.0.0.1:8430")]
+    listen: SocketAddr,
+
+    /// File with the tokens that callers may show, a line for each: read or operate, the SHA-256 of the token in hexadecimal
+    /// digits, and a name for people. `openssl rand -hex 32 | tee token | tr -d '\n' | sha256sum` makes one. Changes take effect within a second.
+    #[arg(long, env = "ALLUVIUM_TOKENS")]
+    tokens: PathBuf,
+
+    #[command(flatten)]
+    tls: TlsArguments,
+
+    /// The address at which clients reach the read replicas of main, host:port, for connection strings.
+    #[arg(long, env = "ALLUVIUM_READ_ADDRESS", value_parser = crate::options::log::check_address)]
+    read_address: Option<String>,
+
+    #[command(flatten)]
+    stores: StoreOptions,
+
+    #[command(flatten)]
+    backups: BackupArguments,
+
+    /// What the cluster is called in the API.
+    #[arg(long, env = "ALLUVIUM_CLUSTER_NAME", default_value = "main")]
+    cluster_name: String,
+
+    /// Address at which clients reach the primary of main, such as a load balancer's, for the connection strings of branches.
+    /// Without it, the address that the primary advertises.
+    #[arg(long, env = "ALLUVIUM_WRITE_ADDRESS", value_parser = check_address)]
+    write_address: Option<String>,
+
+    /// That address as this process reaches it. The cluster is healthy only while a connection there gets to a compute.
+    #[arg(long, env = "ALLUVIUM_CHECK_WRITE_ADDRESS", value_parser = check_address)]
+    check_write_address: Option<String>,
+}
+
+/// Interval at which unfinished operations are completed and read pools scaled.
+const SETTLE_EVERY: Duration = Duration::from_secs(1);
+
+/// Runs until Ctrl-C or SIGTERM.
+pub fn run(arguments: ControlArguments) -> Result<(), String> {
+    shell::run_with(1, 4, serve(arguments))
+}
+
+async fn serve(arguments: ControlArguments) -> Result<(), String> {
+    let metrics = control::metrics::install()?;
+    let access = admin::read_tokens(&arguments.tokens)?;
+    let listener = shell::bind(arguments.listen, "--listen").await?;
+    let address = shell::local_address(&listener)?;
+    let mut stop = shell::Signals::noted()?;
+    let remote = arguments.cluster.cluster()?;
+    remote.renew_certificates()?;
+    let log = remote.log()?;
+    crate::options::tokens::report(log.clone(), "control", shell::own_name(address), remote.secret.clone());
+    let pages = Arc::new(remote.pages(log.clone()));
+    let api = admin::api(&arguments.cluster_name, (log.clone(), log.clone()), pages.clone(), access);
+    let stores = arguments.stores.open_without_waiting()?;
+    let backups =
+        arguments.backups.serve((log.clone(), log.clone()), stores, &arguments.stores.s3, Some(remote.clone()))?;
+    let api = Admin { write_address: arguments.write_address, backups, ..api };
+    tokio::spawn(admin::expire(api.storage.clone()));
+    let computes = api.computes.clone();
+    let tiers = Tiers {
+        served: follow_main(Clients { log: log.clone(), metadata: log.clone(), pages: pages.clone() }),
+        pages: Some(pages),
+        computes: Some((computes.clone(), remote.secret.clone())),
+        ..Tiers::without_compute(log.clone())
+    };
+    let tiers = ClusterTiers {
+        tiers: Arc::new(tiers),
+        metadata: log.clone(),
+        remote: Some(remote.clone()),
+        checked_address: arguments.check_write_address,
+    };
+    let (tiers, console) = tiers.start(&api, arguments.read_address);
+    let scheme = match arguments.tls.load()? {
+        None => {
+            admin::serve(listener, metrics, tiers, api.access.clone(), console.merge(control::admin::router(api)));
+            "http"
+        }
+        Some(certificate) => {
+            let listener = TlsListener::new(listener, certificate).map_err(|error| error.to_string())?;
+            admin::serve(listener, metrics, tiers, api.access.clone(), console.merge(control::admin::router(api)));
+            "https"
+        }
+    };
+    tokio::select! {
+        () = remote.wait_for_log(&log) => {}
+        _ = stop.wait_for(Option::is_some) => return Ok(()),
+    }
+    say!("");
+    say!("  Alluvium control {} is ready.", env!("CARGO_PKG_VERSION"));
+    say!("");
+    say!("    api    {scheme}://{address}/v1/reference");
+    say!("    watch  {scheme}://{address}/");
+    say!("");
+    let mut scaler = Scaler::default();
+    loop {
+        tokio::select! {
+            _ = stop.wait_for(Option::is_some) => return Ok(()),
+            () = tokio::time::sleep(SETTLE_EVERY) => {
+                if let Err(error) = computes.operations().await {
+                    tracing::warn!(%error, "operations cannot be looked at");
+                }
+                if let Err(error) = computes.scale_pools(&mut scaler).await {
+                    tracing::warn!(%error, "read pools do not follow their load");
+                }
+            }
+        }
+    }
+}

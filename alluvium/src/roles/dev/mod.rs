@@ -1,0 +1,329 @@
+//! `alluvium dev`: the log service, a page server and a compute in one process, for real: the same crates
+//! as in a cluster, joined in process, with a local directory for an object store.
+
+pub mod pages;
+mod primary;
+mod replicas;
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Instant;
+
+use backup::Stores;
+use clap::Args;
+use cluster::events::{self, Event};
+use cluster::{Computes, Node, NodeState, Storage};
+use compute::ComputeConfig;
+use control::admin::{Access, Admin};
+use failover::{Clients, register_local_primary};
+use logstore::archive::give_up;
+use logstore::secret::Secret;
+use logstore::{LogStore, LogStoreConfig};
+use pageserver::PageServerConfig;
+use pageserver::cluster::directory::Directory;
+use pageserver::config::WallClock;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use uuid::Uuid;
+use wire::Authentication;
+
+use crate::admin;
+use crate::admin::console::ClusterTiers;
+use crate::admin::status::{Served, Tiers};
+use crate::frontend::FrontArguments;
+use crate::frontend::branch_computes::BranchSettings;
+use crate::frontend::host::{Port, PostgresHost};
+use crate::options::archive;
+use crate::options::archive::{Archive, ArchiveArguments};
+use crate::options::backpressure::BackpressureArguments;
+use crate::options::backup::BackupArguments;
+use crate::process::directory::DataDirectory;
+use crate::process::server_log::say;
+use crate::process::shell;
+use crate::roles::dev::primary::Primary;
+use crate::roles::dev::replicas::{MAX_REPLICAS, ReplicaSettings};
+
+/// Settings of `alluvium dev`.
+#[derive(Args)]
+pub struct DevArguments {
+    /// Where everything is kept: log, caches and, without --store, the object store.
+    #[arg(long, env = "ALLUVIUM_DATA_DIR", default_value = "alluvium-data")]
+    data_dir: PathBuf,
+
+    #[command(flatten)]
+    front: FrontArguments,
+
+    /// Ask every client for a password, also on loopback.
+    #[arg(long)]
+    require_password: bool,
+
+    #[command(flatten)]
+    backpressure: BackpressureArguments,
+
+    /// Address of the admin API: status, health, metrics. On loopback it needs no token; elsewhere all but health and metrics need one of --tokens.
+    #[arg(long, env = "ALLUVIUM_ADMIN_LISTEN", default_value = "127.0.0.1:8432")]
+    admin_listen: SocketAddr,
+
+    /// File with the tokens that callers of the admin API must show, as for `alluvium control`.
+    #[arg(long, env = "ALLUVIUM_TOKENS")]
+    tokens: Option<PathBuf>,
+
+    /// Read replicas beside the primary, each with a sixteenth of the memory. The admin API can change their number, which
+    /// stays from one start to the next. 0 at first.
+    #[arg(long, env = "ALLUVIUM_REPLICAS", value_parser = clap::value_parser!(u32).range(0..=i64::from(MAX_REPLICAS)))]
+    replicas: Option<u32>,
+
+    /// Address for clients that only read: each connection goes to one of the replicas.
+    #[arg(long, env = "ALLUVIUM_READ_LISTEN", default_value = "127.0.0.1:5433")]
+    read_listen: SocketAddr,
+
+    /// Memory for caches and buffers of all tiers together, such as 512MiB or 4GiB.
+    /// `auto` is two thirds of the container's limit, or 1GiB without one.
+    #[arg(long, env = "ALLUVIUM_MEMORY", default_value = "auto", value_parser = crate::process::memory::parse)]
+    memory: u64,
+
+    /// Keep the whole log instead of trimming what the page server has made durable.
+    #[arg(long)]
+    retain_log: bool,
+
+    #[command(flatten)]
+    archive: ArchiveArguments,
+
+    #[command(flatten)]
+    backups: BackupArguments,
+}
+
+impl DevArguments {
+    fn authentication(&self) -> Authentication {
+        if self.require_password { Authentication::ScramSha256 } else { Authentication::TrustLoopback }
+    }
+}
+
+/// Less than this leaves no room for the pages that one transaction touches.
+const LEAST_MEMORY_BYTES: u64 = 128 << 20;
+
+/// Runs until Ctrl-C or SIGTERM.
+pub fn run(arguments: DevArguments) -> Result<(), String> {
+    shell::check_memory(arguments.memory, LEAST_MEMORY_BYTES)?;
+    crate::process::memory::limit_statements(arguments.memory);
+    arguments.front.check()?;
+    // Sessions, and statements that block, share the workers; statements that block hand theirs on.
+    shell::run(arguments.front.blocking_threads(), serve(arguments))
+}
+
+async fn serve(arguments: DevArguments) -> Result<(), String> {
+    #[expect(clippy::disallowed_methods, reason = "how long the start took, for the log")]
+    let started = Instant::now();
+    let step = |what: &str| tracing::info!("{what} ({:.0} ms)", started.elapsed().as_secs_f64() * 1e3);
+    let metrics = control::metrics::install()?;
+    let listener = shell::bind(arguments.front.listen, "--listen").await?;
+    let admin_listener = shell::bind(arguments.admin_listen, "--admin-listen").await?;
+    let (address, admin_address) = (shell::local_address(&listener)?, shell::local_address(&admin_listener)?);
+    let access = match &arguments.tokens {
+        Some(path) => admin::read_tokens(path)?,
+        None if admin_address.ip().is_loopback() => Access::Open,
+        None => {
+            tracing::warn!("--admin-listen is not a loopback address: the console and the admin API need --tokens");
+            Access::Tokens(Vec::new())
+        }
+    };
+    let directory = DataDirectory::open(&arguments.data_dir)?;
+    step("data directory locked");
+    let stores = &arguments.archive.stores;
+    let url = match &stores.store {
+        Some(url) => url.clone(),
+        None => format!("file://{}", directory.sub("objects")?.display()),
+    };
+    let objects = stores.s3.open_checked(&url).await?;
+    // An archive on the log's own disk protects nothing, but backups are made of it.
+    let archive = arguments.archive.archive(arguments.backups.target.url().map(|_| url.as_str()))?;
+
+    // A sixteenth of the memory, as far as that makes sense: half for what consumers may ask for again, half for appends
+    // under way.
+    let log_memory = usize::try_from(arguments.memory / 16).map_err(|_| "--memory is too large".to_owned())?;
+    let mut log_config = LogStoreConfig {
+        retain_all: arguments.retain_log,
+        retention_bytes: shell::LOG_RETENTION_BYTES,
+        recent_bytes: (log_memory / 2).clamp(1 << 20, 32 << 20),
+        queue_bytes: (log_memory / 2).clamp(16 << 20, 64 << 20),
+        ..LogStoreConfig::new(directory.sub("log")?)
+    };
+    if archive.is_some() {
+        // A new log stays blank until it is known whether it continues a restore.
+        (log_config.peers, log_config.incarnation) = (Vec::new(), crate::options::backup::renewal().archive);
+    }
+    let log = tokio::task::block_in_place(|| LogStore::open(log_config))
+        .map_err(|error| format!("cannot open the log: {error}"))?;
+    archive::begin_alone(&log, archive.as_ref().map(Archive::store)).await?;
+    crate::frontend::timeline::join(&*log.metadata()).await;
+    #[expect(clippy::disallowed_methods, reason = "the shell is where randomness comes from")]
+    let identity = Uuid::new_v4();
+    if let Err(error) = Directory::new(log.metadata()).join_store(&objects, &log.client(), identity).await {
+        let (store, shown) = (stores.store.as_deref().unwrap_or("objects/"), arguments.data_dir.display());
+        let recovery_store = archive.as_ref().map_or(&objects, Archive::store);
+        return Err(match crate::frontend::timeline::successor(&*log.metadata(), recovery_store).await {
+            Some(timeline) => format!(
+                "{shown} is fenced: the database in {store} was restored elsewhere as timeline {timeline}, and this log cannot be \
+                 used again; connect to the restored database, or if that has not been started yet, start it with an empty --data-dir"
+            ),
+            None => format!("cannot use log/ with {store} in {shown}: {error}"),
+        });
+    }
+    archive::read_from(&log, archive.as_ref());
+    if archive.is_none() {
+        // There is no other process to say so, and without it the log would never be trimmed.
+        give_up(&*log.client(), &*log.metadata())
+            .await
+            .map_err(|error| format!("cannot give the log's archive up: {error}"))?;
+    }
+    step("log service open");
+
+    let source = archive.as_ref().map(|archive| Stores { objects: objects.clone(), archive: archive.store().clone() });
+    let backups = arguments.backups.serve((log.client(), log.metadata()), source, &stores.s3, None)?;
+
+    let mut page_config = PageServerConfig::new(shell::MAIN_BRANCH, arguments.memory / 4);
+    if let Some(backups) = backups.settings() {
+        page_config.copies.push(Arc::new(backups.store.objects().clone()));
+    }
+    // Only a distant object store is worth a cache on disk.
+    if url.starts_with("s3://") {
+        page_config.cache_dir = Some(directory.sub("layers")?);
+        page_config.spill_disk_bytes = page_config.cache_disk_bytes / 2;
+    }
+    let (pages, mut placing) = pages::start(page_config, &objects, &log).await?;
+    step("page server attached");
+
+    let compute_memory = usize::try_from(arguments.memory / 16 * 7).map_err(|_| "--memory is too large".to_owned())?;
+    let temporary = directory.sub("tmp")?;
+    let compute_config = ComputeConfig {
+        spill_directory: Some(temporary.clone()),
+        spill_bound: arguments.front.spill_bound(),
+        backpressure: arguments.backpressure.config(),
+        name: "dev".to_owned(),
+        ..ComputeConfig::new(shell::MAIN_BRANCH, compute_memory)
+    };
+    let authentication = arguments.authentication();
+    // The replicas run fragments of queries at ports of this machine, which are for this process alone.
+    #[expect(clippy::disallowed_methods, reason = "the shell is where randomness comes from")]
+    let secret = Secret::new(&Uuid::new_v4().to_string());
+    let computes = || Computes::new(log.client(), log.metadata(), WallClock::default());
+    let clients = Clients { log: log.client(), metadata: log.metadata(), pages: pages.clone() };
+    let front = Arc::new(arguments.front);
+    let branches = BranchSettings {
+        front: front.clone(),
+        clients: clients.clone(),
+        objects: Some(objects.clone()),
+        secret: secret.clone(),
+        compute: compute_config.clone(),
+        process_memory_bytes: arguments.memory,
+        temporary: directory.emptied("tmp-branches")?,
+    };
+    let host = PostgresHost {
+        arguments: front.clone(),
+        port: Port { address, is_shared: false, listener: Mutex::new(None) },
+        authentication,
+        clients: clients.clone(),
+        objects: Some(objects.clone()),
+        secret: secret.clone(),
+        peer_address: String::new(),
+        temporary,
+        // The quarter that neither the compute nor the page server nor the log has.
+        hash_memory_bytes: arguments.memory / 4,
+        branches: Some(branches),
+    };
+    let listener = listener.into_std().map_err(|error| format!("cannot use {address}: {error}"))?;
+    let served = watch::Sender::new(Served::new(shell::MAIN_BRANCH, log.client()));
+    let primary = Primary { host, config: compute_config, listener, served };
+    // Both before the first client is answered: its commits must be archived, and a signal must end its session in good order.
+    let mut archiving = archive::start(&log, archive.clone());
+    let mut signals = shell::Signals::listen()?;
+    let mut serving = tokio::select! {
+        biased;
+        reason = &mut archiving => return Err(reason),
+        signal = signals.next() => {
+            tracing::info!("{signal}: stopping");
+            return Ok(());
+        }
+        serving = primary.open() => serving?,
+    };
+    step("compute open for writes");
+    let (listen, memory_bytes) = (arguments.read_listen, arguments.memory / 16);
+    let settings = ReplicaSettings { front, authentication, listen, memory_bytes, clients, objects, secret };
+    let record = Node {
+        admin_address: shell::reachable(admin_address),
+        ..Node::new(shell::reachable(address), NodeState::Primary)
+    };
+    let registered = register_local_primary(log.client(), log.metadata(), WallClock::default(), record);
+    let replicas = settings.start(&directory, &computes(), arguments.replicas).await?;
+    let own = pages.clone();
+    let tiers = Tiers {
+        served: primary.served.subscribe(),
+        pages: Some(pages.clone()),
+        page_problems: Some(Box::new(move || own.problems())),
+        computes: None,
+    };
+    let api = admin::api("dev", (log.client(), log.metadata()), pages.clone(), access);
+    let storage = Storage::new(log.client(), log.metadata(), pages.clone(), shell::clock_since_1970);
+    let api = Admin {
+        computes: Arc::new(computes().of_one_process(MAX_REPLICAS)),
+        storage: Arc::new(storage.of_one_process()),
+        backups,
+        write_address: Some(shell::reachable(address)),
+        ..api
+    };
+    crate::options::tokens::report(log.client(), "dev", "dev".to_owned(), Secret::default());
+    let expiring = tokio::spawn(admin::expire(api.storage.clone()));
+    let tiers = ClusterTiers { tiers: Arc::new(tiers), metadata: log.metadata(), remote: None, checked_address: None };
+    let (tiers, console) = tiers.start(&api, replicas.reserved.map(shell::reachable));
+    admin::serve(admin_listener, metrics, tiers, api.access.clone(), console.merge(control::admin::router(api)));
+    let started =
+        Event::info("primary.started", "dev", format!("alluvium dev {} has started", env!("CARGO_PKG_VERSION")));
+    events::record(&*log.metadata(), shell::clock_since_1970(), started).await;
+    banner(&arguments.data_dir, address, replicas.address, admin_address);
+
+    {
+        let log_stopped = log.stopped();
+        tokio::pin!(log_stopped);
+        loop {
+            tokio::select! {
+                signal = signals.next() => break tracing::info!("{signal}: stopping"),
+                // After a disk failure the log acknowledges nothing more: end, and let a start find what is durable.
+                reason = &mut archiving => return Err(reason),
+                reason = &mut log_stopped => return Err(format!("the log service has stopped: {reason}")),
+                ended = &mut placing => return Err(ended.map_or_else(|error| error.to_string(), |error| error.to_string())),
+                () = serving.branch.renamed() => {}
+            }
+            serving = primary.reopen(serving).await?;
+        }
+    }
+    drop(archiving);
+    registered.abort();
+    expiring.abort();
+    replicas.pool.stop().await;
+    let flushed = serving.stop().await;
+    placing.abort();
+    if let Some(archive) = archive {
+        archive.finish(&log).await;
+    }
+    pages.shutdown().await;
+    tokio::task::block_in_place(|| log.shutdown());
+    flushed?;
+    tracing::info!("stopped");
+    Ok(())
+}
+
+fn banner(data_dir: &Path, address: SocketAddr, reads: Option<SocketAddr>, admin: SocketAddr) {
+    say!("");
+    say!("  Alluvium {} is ready.", env!("CARGO_PKG_VERSION"));
+    say!("");
+    say!("    psql   postgresql://postgres@{address}/postgres");
+    if let Some(reads) = reads {
+        say!("    reads  postgresql://postgres@{reads}/postgres");
+    }
+    say!("    data   {}", data_dir.display());
+    say!("    watch  http://{admin}/");
+    say!("");
+    say!("  Ctrl-C stops it.");
+    say!("");
+}

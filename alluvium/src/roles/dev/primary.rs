@@ -1,0 +1,78 @@
+//! The primary of `alluvium dev`. It serves the branch named `main`, and starts again after a restore in place.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster::agent::PRIMARY;
+use compute::{Compute, ComputeConfig};
+use failover::{Branch, FrontEnd, Host};
+use pageserver::cluster::agent::MAIN_NAME;
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+
+use crate::admin::status::Served;
+use crate::frontend::Front;
+use crate::frontend::host::PostgresHost;
+
+/// The parts of the primary that outlive a restore.
+pub struct Primary {
+    pub host: PostgresHost,
+    pub config: ComputeConfig,
+    /// The port. It stays open between two front ends, so that clients wait and are not refused.
+    pub listener: std::net::TcpListener,
+    pub served: watch::Sender<Served>,
+}
+
+/// The primary's compute and front end.
+pub struct Serving {
+    pub branch: Branch,
+    compute: Arc<Compute>,
+    front: Front,
+}
+
+impl Primary {
+    /// Opens the branch that is named `main` now.
+    pub async fn open(&self) -> Result<Serving, String> {
+        let clients = &self.host.clients;
+        let (branch, compute) = loop {
+            let branch = Branch::find(MAIN_NAME, clients).await.map_err(|error| error.to_string())?;
+            let config = ComputeConfig { branch: branch.id, ..self.config.clone() };
+            let compute = Compute::start(config, branch.log.clone(), clients.pages.clone()).await;
+            let compute = compute.map_err(|error| format!("cannot start the compute: {error}"))?;
+            if !branch.is_renamed().await.map_err(|error| error.to_string())? {
+                break (branch, compute);
+            }
+            // It has served no client, so no commit waits.
+            let _ = compute.shutdown().await;
+        };
+        let listener = self.listener.try_clone().and_then(TcpListener::from_std);
+        *self.host.port.listener.lock() = Some(listener.map_err(|error| format!("cannot use the port: {error}"))?);
+        let front = self.host.open(&compute, branch.id, MAIN_NAME)?;
+        self.served.send_replace(Served {
+            branch_name: MAIN_NAME.to_owned(),
+            instance: PRIMARY.to_owned(),
+            compute: Some(compute.clone()),
+            server: Some(front.server()),
+            ..Served::new(branch.id, branch.log.clone())
+        });
+        Ok(Serving { branch, compute, front })
+    }
+
+    /// Leaves a branch that a restore in place has renamed, and opens its successor.
+    pub async fn reopen(&self, serving: Serving) -> Result<Serving, String> {
+        tracing::info!("the branch {MAIN_NAME} was restored: its sessions end");
+        self.served.send_modify(|served| (served.compute, served.server) = (None, None));
+        serving.front.stop(Duration::ZERO).await?;
+        // The restore has fenced it. Commits that are not durable have not been acknowledged.
+        let _ = serving.compute.shutdown().await;
+        self.open().await
+    }
+}
+
+impl Serving {
+    /// Ends all sessions, and waits until all commits are durable.
+    pub async fn stop(self) -> Result<(), String> {
+        self.front.stop(Duration::ZERO).await?;
+        self.compute.shutdown().await.map_err(|error| format!("the last commits may not be durable: {error}"))
+    }
+}

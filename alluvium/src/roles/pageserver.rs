@@ -1,0 +1,234 @@
+//! `alluvium pageserver`: replays a branch's log into layers on the object store, and answers for its pages.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::{Args, ValueEnum};
+use logstore::stream::{incoming_calls, serve_calls};
+use pageserver::cluster::agent::{Agent, Identity};
+use pageserver::cluster::descendants::RegisteredDescendants;
+use pageserver::cluster::directory::Directory;
+use pageserver::cluster::record::MAX_TEXT_BYTES;
+use pageserver::compaction::CompactionSettings;
+use pageserver::compactors::JobQueue;
+use pageserver::damage::LayerCopies;
+use pageserver::grpc::{JobService, PageService};
+use pageserver::{PageHost, PageServerConfig};
+use storage::layout::{MAX_SHARDS, STRIPE_PAGES, ShardLayout};
+use tokio::sync::watch;
+use tonic::service::Routes;
+use tonic::transport::Server;
+use uuid::Uuid;
+
+use crate::admin;
+use crate::admin::status::Tiers;
+use crate::options::backup::BackupS3Arguments;
+use crate::options::log::check_address;
+use crate::options::remote::ClusterArguments;
+use crate::options::size;
+use crate::options::store::StoreArguments;
+use crate::options::zone::ZoneArguments;
+use crate::process::directory::DataDirectory;
+use crate::process::server_log::say;
+use crate::process::shell;
+use crate::roles::compactor;
+
+/// Settings of `alluvium pageserver`.
+#[derive(Args)]
+pub struct PageServerArguments {
+    /// What this process does. A compactor takes rewrites of layers off the page servers that have the same --log and --store; of
+    /// the other options it uses --id, --admin-listen and --memory, 64 MiB for each job at a time.
+    #[arg(long, env = "ALLUVIUM_PAGESERVER_ROLE", value_enum, default_value = "pages")]
+    role: Role,
+
+    /// Address for computes.
+    #[arg(long, env = "ALLUVIUM_PAGESERVER_LISTEN", default_value = "127.0.0.1:6500")]
+    listen: SocketAddr,
+
+    /// Address that computes are told, host:port. Without this, the one it listens on.
+    #[arg(long, env = "ALLUVIUM_PAGESERVER_ADVERTISE", value_parser = check_address)]
+    advertise: Option<String>,
+
+    /// Name of this server among the page servers; it may be started again under it. Without this, its address.
+    #[arg(long, env = "ALLUVIUM_PAGESERVER_ID")]
+    pub id: Option<String>,
+
+    /// Into how many shards a new database is cut: they are spread over all page servers. `alluvium ctl shard split` makes
+    /// them twice as many.
+    #[arg(long, env = "ALLUVIUM_SHARDS", default_value_t = 4,
+        value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_SHARDS)))]
+    shards: u32,
+
+    /// Address for /metrics and the health checks, which need no token, and for the status, which needs the cluster token.
+    #[arg(long, env = "ALLUVIUM_PAGESERVER_ADMIN_LISTEN", default_value = "127.0.0.1:8433")]
+    pub admin_listen: SocketAddr,
+
+    #[command(flatten)]
+    pub cluster: ClusterArguments,
+
+    #[command(flatten)]
+    pub store: StoreArguments,
+
+    /// The database's store of backups. It is only read, to repair damaged layers.
+    #[arg(long, env = "ALLUVIUM_BACKUP_TO")]
+    backup_to: Option<String>,
+
+    #[command(flatten)]
+    backup_s3: BackupS3Arguments,
+
+    #[command(flatten)]
+    zone: ZoneArguments,
+
+    /// Keep no read-only copies of the shards of other zones. Each copy costs as much memory and replay as a shard.
+    #[arg(long, env = "ALLUVIUM_NO_SECONDARIES", requires = "zone")]
+    no_secondaries: bool,
+
+    /// Where layers are cached. May be deleted at any time.
+    #[arg(long, env = "ALLUVIUM_PAGESERVER_DATA_DIR", default_value = "alluvium-pageserver")]
+    data_dir: PathBuf,
+
+    /// Limit of that cache.
+    #[arg(long, env = "ALLUVIUM_PAGESERVER_CACHE", default_value = "4GiB", value_parser = size::parse)]
+    cache: u64,
+
+    /// Distance in the log over which old states of the database stay readable, and branches can be made of them. It keeps
+    /// that much history however old it is.
+    #[arg(long, env = "ALLUVIUM_RETENTION", default_value = "0", value_parser = size::parse)]
+    retention: u64,
+
+    /// Time over which old states stay readable, such as 7d, 12h or 30min: as long as this or --retention asks for.
+    #[arg(long, env = "ALLUVIUM_RETENTION_TIME", default_value = "7d", value_parser = size::parse_duration)]
+    retention_time: Duration,
+
+    /// Size of a shard at which all shards of its branch are split in two.
+    #[arg(long, env = "ALLUVIUM_SPLIT_AT", default_value = "256GiB", value_parser = size::parse)]
+    split_at: u64,
+
+    /// Memory for buffers and caches, such as 512MiB or 4GiB.
+    /// `auto` is two thirds of the container's limit, or 512MiB without one.
+    #[arg(long, env = "ALLUVIUM_PAGESERVER_MEMORY", default_value = "auto", value_parser = crate::process::memory::parse_for_pages)]
+    pub memory: u64,
+}
+
+/// What a process of `alluvium pageserver` does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Role {
+    /// Serves pages.
+    Pages,
+    /// Compacts layers for page servers.
+    Compactor,
+}
+
+/// Less than this leaves no room for buffers of a useful size.
+const LEAST_MEMORY_BYTES: u64 = 64 << 20;
+
+/// Runs until Ctrl-C or SIGTERM.
+pub fn run(arguments: PageServerArguments) -> Result<(), String> {
+    shell::check_memory(arguments.memory, LEAST_MEMORY_BYTES)?;
+    match arguments.role {
+        Role::Pages => shell::run(64, serve(arguments)),
+        Role::Compactor => shell::run(64, compactor::serve(arguments)),
+    }
+}
+
+async fn serve(arguments: PageServerArguments) -> Result<(), String> {
+    if arguments.advertise.is_none() && arguments.listen.ip().is_unspecified() {
+        return Err(format!(
+            "--listen {} is every address of this machine: say with --advertise by which one computes reach it",
+            arguments.listen
+        ));
+    }
+    let metrics = control::metrics::install()?;
+    let listener = shell::bind(arguments.listen, "--listen").await?;
+    let admin_listener = shell::bind(arguments.admin_listen, "--admin-listen").await?;
+    let (address, admin_address) = (shell::local_address(&listener)?, shell::local_address(&admin_listener)?);
+    let address = arguments.advertise.unwrap_or_else(|| address.to_string());
+    let cluster = arguments.cluster.serving_at(&[address.clone(), arguments.listen.to_string()])?;
+    cluster.renew_certificates()?;
+    let log = cluster.log()?;
+    let store = arguments.store.open().await?;
+    let directory = DataDirectory::open(&arguments.data_dir)?;
+    let directory_of_servers = Directory::new(log.clone());
+    let descendants = RegisteredDescendants::new(directory_of_servers.clone(), store.clone());
+    let defaults = PageServerConfig::new(shell::MAIN_BRANCH, arguments.memory / 4 * 3);
+    let retention = size::retention(arguments.retention, arguments.retention_time);
+    let offers = Arc::new(JobQueue::default());
+    let mut copies: Vec<Arc<dyn LayerCopies>> = vec![Arc::new(cluster.pages(log.clone()))];
+    if let Some(url) = arguments.backup_to.as_deref().filter(|url| !url.is_empty()) {
+        copies.push(Arc::new(arguments.backup_s3.or(&arguments.store.s3).open(url)?));
+    }
+    let config = PageServerConfig {
+        copies,
+        offers: Some(offers.clone()),
+        descendants: Some(Arc::new(descendants)),
+        compaction: CompactionSettings { retention, ..defaults.compaction },
+        cache_dir: Some(directory.sub("layers")?),
+        cache_disk_bytes: arguments.cache,
+        split_bytes: arguments.split_at,
+        spill_disk_bytes: arguments.cache / 2,
+        // The rest is for what is on its way: requests, answers, uploads and rewrites.
+        ..defaults
+    };
+    let layout = ShardLayout::new(arguments.shards, STRIPE_PAGES).expect("the option's limits are the layout's");
+    #[expect(clippy::disallowed_methods, reason = "names this process among those that had its name before")]
+    let incarnation = Uuid::new_v4();
+    let identity =
+        Identity { id: arguments.id.unwrap_or_else(|| address.clone()), address: address.clone(), incarnation };
+    if identity.id.is_empty() || identity.id.len() > MAX_TEXT_BYTES || address.len() > MAX_TEXT_BYTES {
+        return Err(format!("--id and --advertise have 1 to {MAX_TEXT_BYTES} bytes"));
+    }
+    crate::options::tokens::report(
+        log.clone(),
+        ::cluster::processes::PAGES,
+        identity.id.clone(),
+        cluster.secret.clone(),
+    );
+    let pages = Arc::new(PageHost::new(config, store, log.clone()));
+    let mut agent = Agent::new(identity, directory_of_servers, pages.clone());
+    if !arguments.zone.name().is_empty() {
+        agent = agent.in_zone(arguments.zone.name(), !arguments.no_secondaries);
+    }
+
+    let routes = Routes::new(cluster.secret.asked_by(PageService::new(pages.clone())))
+        .add_service(cluster.secret.asked_by(JobService::new(offers)));
+    let mut serving = tokio::spawn(serve_calls(Server::builder(), routes, incoming_calls(listener, &cluster.secret)));
+    tokio::spawn(agent.watch_branches());
+    let (stop, stopped) = watch::channel(false);
+    let mut taking_part = tokio::spawn(agent.run(layout, stopped));
+    let own = pages.clone();
+    let tiers = Tiers {
+        pages: Some(pages.clone()),
+        page_problems: Some(Box::new(move || own.problems())),
+        ..Tiers::without_compute(log.clone())
+    };
+    let access = admin::tier_access(&cluster.secret, admin_address);
+    let api = admin::api(shell::CLUSTER, (log.clone(), log.clone()), Arc::new(cluster.pages(log)), access);
+    admin::serve(admin_listener, metrics, tiers, api.access.clone(), control::admin::router(api));
+    let mut signals = shell::Signals::listen()?;
+    say!("");
+    say!("  Alluvium page server {} is ready.", env!("CARGO_PKG_VERSION"));
+    say!("");
+    say!("    pages  {address}");
+    say!("    watch  http://{admin_address}/");
+    say!("");
+
+    tokio::select! {
+        signal = signals.next() => tracing::info!("{signal}: stopping"),
+        ended = &mut serving => return Err(format!("the page service has ended: {ended:?}")),
+        ended = &mut taking_part => return match ended {
+            Ok(Err(error)) => Err(error.to_string()),
+            ended => Err(format!("this server no longer takes part in the cluster: {ended:?}")),
+        },
+    }
+    stop.send_replace(true);
+    match taking_part.await {
+        Ok(outcome) => outcome.map_err(|error| error.to_string())?,
+        Err(error) => return Err(format!("signing off failed: {error}")),
+    }
+    // Computes keep their streams open as long as they live: these are cut off.
+    serving.abort();
+    tracing::info!("stopped");
+    Ok(())
+}
