@@ -24,6 +24,7 @@ pub mod damage;
 pub mod events;
 mod expiry;
 pub mod health;
+pub mod log_service;
 pub mod log_zones;
 pub mod memory;
 mod metadata;

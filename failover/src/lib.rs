@@ -10,25 +10,32 @@
 //! through [`Host`], and the other tiers are reached through [`Clients`]. It draws no random numbers. Timers are the runtime's, and
 //! the wall clock is that of the compute's configuration. So the simulator runs the same code as the program.
 //!
+//! [`BranchComputes`] runs the computes of branches that have no node, under the same rules.
+//!
 //! No safety property rests on this crate. Of two primaries of a branch the log accepts one, by its epoch; a wrong decision here
 //! costs a pause of writes.
 
 mod branch;
+mod branch_computes;
 mod election;
 mod error;
 mod follower;
+pub mod health;
 mod history_lease;
 mod host;
 mod local_pool;
 mod machine;
 mod node;
 mod served;
+pub mod takeovers;
+pub mod timeline;
 mod warm_up;
 
 pub use branch::Branch;
+pub use branch_computes::{BranchComputes, BranchHost, BranchLimits, OpenError};
 pub use error::NodeError;
 pub use host::{FrontEnd, Host, Sessions};
-pub use local_pool::{LocalPool, register_local_primary};
+pub use local_pool::{LocalPool, register_local_primary, start_local_primary};
 pub use node::{Clients, ComputeNode, NodeConfig, RoleSource};
 pub use served::Served;
 

@@ -1,10 +1,11 @@
-//! Read pool within one process, as `alluvium dev` has it. Its nodes claim slots like those of a cluster.
+//! The primary and the read pool within one process, as `alluvium dev` has them. The pool's nodes claim slots like those of a cluster.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::agent::Agent;
 use cluster::{Computes, Instance, InstanceType, Node, RefusalKind, Request, Verb};
+use compute::{Compute, ComputeConfig};
 use logstore::client::{LogClient, MetadataClient};
 use pageserver::cluster::agent::MAIN_NAME;
 use pageserver::config::WallClock;
@@ -12,7 +13,7 @@ use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
-use crate::{ComputeNode, Host, NodeError};
+use crate::{Branch, Clients, ComputeNode, Host, NodeError};
 
 /// The instance of the pool.
 const READ_POOL: &str = "read-pool";
@@ -86,4 +87,22 @@ pub fn register_local_primary(
     let agent = Agent { log, metadata, name, takes, primary_nodes: 1, clock, role };
     let record = watch::Sender::new(record);
     tokio::spawn(async move { agent.run(record.subscribe()).await })
+}
+
+/// Starts the primary of the branch that is named `main` now, in a process that has no standby.
+pub async fn start_local_primary(
+    clients: &Clients,
+    config: &ComputeConfig,
+) -> Result<(Branch, Arc<Compute>), NodeError> {
+    loop {
+        let branch = Branch::find(MAIN_NAME, clients).await?;
+        let config = ComputeConfig { branch: branch.id, ..config.clone() };
+        let compute = Compute::start(config, branch.log.clone(), clients.pages.clone()).await;
+        let compute = compute.map_err(NodeError::Start)?;
+        if !branch.is_renamed().await? {
+            return Ok((branch, compute));
+        }
+        // It has served no client, so no commit waits.
+        let _ = compute.shutdown().await;
+    }
 }

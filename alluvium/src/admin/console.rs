@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use cluster::events::Severity;
-use cluster::health::{Health, MISSING, Problem, Process, Tier};
+use cluster::health::{Health, Problem};
 use cluster::monitor::Monitor;
 use control::admin::{Admin, ErrorBody};
 use control::console::{Backend, Console, Question, SqlAnswer, SqlRequest, SqlTarget};
@@ -63,30 +63,6 @@ async fn log_status(remote: Option<&Cluster>) -> Option<LogClusterStatus> {
     timeout(ANSWER_WITHIN, remote?.log_observer().status()).await.ok()?.ok()
 }
 
-/// Adds the log nodes, and a problem for each that runs without a vote.
-fn add_log_nodes(health: &mut Health, log: LogClusterStatus) {
-    for node in log.nodes {
-        // A live log node is taken for silent for an instant now and then. The status has asked twice.
-        let is_silent =
-            !node.is_active && health.problems.iter().any(|problem| problem.message.contains(&node.address));
-        let id = node.node_id.to_string();
-        if !is_silent && !matches!(node.role, "leader" | "voter") {
-            let message = format!("log node {id} has no vote yet: it is {} entries behind", node.lag_entries);
-            health.problems.push(Problem::new(Severity::Warning, "log.no_vote", &format!("log/{id}"), message));
-        }
-        health.processes.push(Process {
-            tier: Tier::Log,
-            id,
-            address: node.address,
-            state: if is_silent { MISSING.to_owned() } else { node.role.to_uppercase() },
-            detail: match node.role {
-                "leader" => format!("term {}", log.term),
-                _ => format!("{} entries behind", node.lag_entries),
-            },
-        });
-    }
-}
-
 #[async_trait]
 impl Backend for ClusterTiers {
     async fn inspect(&self) -> Health {
@@ -101,7 +77,7 @@ impl Backend for ClusterTiers {
         let severity = if status.healthy { Severity::Warning } else { Severity::Error };
         let problems = status.reasons.into_iter().map(|reason| Problem::of_reason(severity, reason)).collect();
         let mut health = Health { problems, ..Health::default() };
-        log.into_iter().for_each(|log| add_log_nodes(&mut health, log));
+        log.into_iter().for_each(|log| health.add_log_nodes(log));
         health
     }
 
@@ -149,30 +125,5 @@ impl StatusSource for Monitored {
         let mut status = self.tiers.status().await;
         status.reasons.extend(self.console.cluster_problems());
         status
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use logstore::grpc::NodeStatus;
-
-    use super::*;
-
-    #[test]
-    fn a_log_node_without_a_vote_is_a_problem() {
-        let node = |(node_id, role): (u64, &'static str)| NodeStatus {
-            node_id,
-            address: format!("log{node_id}:1"),
-            role,
-            incarnation: 1,
-            lag_entries: 7,
-            is_active: true,
-        };
-        let nodes = [(1, "leader"), (2, "voter"), (3, "learner")].map(node).into();
-        let mut health = Health::default();
-        add_log_nodes(&mut health, LogClusterStatus { term: 1, leader: 1, last_index: 9, committed_index: 9, nodes });
-        let problems: Vec<_> =
-            health.problems.iter().map(|problem| (problem.subject.as_str(), problem.advice())).collect();
-        assert!(matches!(problems[..], [("log/3", advice)] if advice.starts_with("Stop no other")), "{problems:?}");
     }
 }

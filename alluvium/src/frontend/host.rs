@@ -21,7 +21,7 @@ use tokio::io::unix::AsyncFd;
 use tokio::net::TcpListener;
 use wire::{Authentication, OtherBranches, WireConfig};
 
-use crate::frontend::branch_computes::{BranchComputes, BranchSettings};
+use crate::frontend::branches::{BranchSettings, Branches};
 use crate::frontend::history::BranchHistory;
 use crate::frontend::{Columns, Front, FrontArguments};
 use crate::process::shell;
@@ -73,7 +73,7 @@ impl Host for PostgresHost {
     fn open(&self, compute: &Arc<Compute>, branch: BranchId, branch_name: &str) -> Result<Front, String> {
         // One place for each branch: two would fence each other.
         let branches = self.branches.clone().filter(|_| branch_name == MAIN_NAME && !compute.is_replica());
-        let branches = branches.map(BranchComputes::start);
+        let branches = branches.map(Branches::start);
         let wire = WireConfig {
             authentication: self.authentication,
             branch: branch_name.to_owned(),

@@ -1,12 +1,11 @@
 //! The Postgres front end of a compute: the catalog opened, clients served until told to stop.
 
-pub mod branch_computes;
+pub mod branches;
 pub mod fragments;
 pub mod history;
 pub mod host;
 #[cfg(feature = "columnar")]
 pub mod peers;
-pub mod takeovers;
 pub mod timeline;
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -30,7 +29,7 @@ use tokio::task::JoinHandle;
 use wire::{Authentication, OtherBranches, TrustedProxy, WireConfig};
 
 use crate::admin::observed;
-use crate::frontend::branch_computes::BranchComputes;
+use crate::frontend::branches::Branches;
 use crate::options::certificates::TlsArguments;
 use crate::options::size;
 use crate::process::shell;
@@ -162,7 +161,7 @@ impl Columns {
     fn engine(self, limits: columnar::Limits) -> std::io::Result<columnar::Columnar> {
         let Columns { branch, objects, computes, secret, own_address, .. } = self;
         let peers = crate::frontend::peers::Peers { computes, branch, own_address, secret, known: Default::default() };
-        let prefix = storage::stored_columns::prefix(branch, crate::frontend::timeline::number());
+        let prefix = storage::stored_columns::prefix(branch, timeline::joined().timeline);
         columnar::Columnar::new(limits, objects.map(|objects| (objects, prefix)), Some(Arc::new(peers)))
     }
 }
@@ -175,7 +174,7 @@ pub struct Front {
     /// Shows it in the console.
     _observed: observed::Registration,
     /// The computes that it starts for other branches.
-    pub branches: Option<Arc<BranchComputes>>,
+    pub branches: Option<Arc<Branches>>,
 }
 
 impl Front {

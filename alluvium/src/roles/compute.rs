@@ -22,7 +22,7 @@ use crate::admin;
 use crate::admin::readiness;
 use crate::admin::status::{Served, Tiers};
 use crate::frontend::FrontArguments;
-use crate::frontend::branch_computes::BranchSettings;
+use crate::frontend::branches::BranchSettings;
 use crate::frontend::fragments;
 use crate::frontend::host::{Port, PostgresHost};
 use crate::options::backpressure::BackpressureArguments;
@@ -240,12 +240,13 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
     let routes = readiness::of_compute(node.record.subscribe(), node.served.subscribe(), api.computes.clone());
     let routes = routes.merge(crate::admin::node_api::router(remote.secret.clone(), access.clone()));
     let (name, computes) = (node.config.compute.name.clone(), api.computes.clone());
-    tokio::spawn(crate::frontend::takeovers::record(
+    tokio::spawn(failover::takeovers::record(
         name,
         node.record.subscribe(),
         node.served.subscribe(),
         computes,
         log.clone(),
+        node.config.compute.clock.clone(),
     ));
     // Before the wait for the log service: a liveness probe must not kill a compute for another tier's outage.
     admin::serve(admin_listener, metrics, tiers, access, routes.merge(control::admin::router(api)));
@@ -278,7 +279,7 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
     let stopped = async move { drop(stop.wait_for(Option::is_some).await) };
     tokio::select! {
         outcome = node.run(stopped) => outcome.map_err(|error| error.to_string())?,
-        reason = crate::frontend::timeline::left(&*log) => return Err(reason),
+        reason = failover::timeline::left(&*log, crate::frontend::timeline::joined()) => return Err(reason),
     }
     tracing::info!("stopped");
     Ok(())

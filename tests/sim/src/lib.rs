@@ -45,6 +45,7 @@ mod zones;
 pub use ageing::{Ageing, age};
 pub use options::Mixture;
 pub use outage::{Outage, away_for_an_hour};
+pub use pages::branch_computes::host_branches;
 pub use restore::{Restores, lose_and_restore};
 pub use simulation::run;
 pub use world::Report;

@@ -41,6 +41,10 @@ struct Arguments {
     #[arg(long, conflicts_with_all = ["seeds", "outage", "failover"])]
     zones: bool,
 
+    /// No random faults: computes of branches without an instance start, are taken over and stop.
+    #[arg(long, conflicts_with_all = ["seeds", "outage", "failover", "zones", "restore", "ageing"])]
+    branch_computes: bool,
+
     /// Every seed loses its cluster and restores it from the bucket, a surviving log node or a backup, beside the old cluster.
     #[arg(long, conflicts_with_all = ["outage", "failover", "zones"])]
     restore: bool,
@@ -61,7 +65,7 @@ struct Arguments {
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    match arguments.seed.or((arguments.outage || arguments.zones).then_some(1)) {
+    match arguments.seed.or((arguments.outage || arguments.zones || arguments.branch_computes).then_some(1)) {
         Some(seed) => {
             if arguments.verbose > 0 {
                 let levels = if arguments.verbose > 1 { "info,sim=debug" } else { "info" };
@@ -77,7 +81,7 @@ fn main() -> ExitCode {
 
 /// In this process. Prints what it did.
 fn run_one(seed: u64, mixture: Mixture, arguments: &Arguments) -> ExitCode {
-    let Arguments { outage, zones, restore, ageing, .. } = *arguments;
+    let Arguments { outage, zones, branch_computes, restore, ageing, .. } = *arguments;
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         report(panic);
@@ -90,6 +94,7 @@ fn run_one(seed: u64, mixture: Mixture, arguments: &Arguments) -> ExitCode {
     let simulate = move || match outage {
         true => format!("{:?}", sim::away_for_an_hour(seed)),
         false if zones => format!("{:?}", sim::lose_a_zone(seed)),
+        false if branch_computes => format!("{:?}", sim::host_branches(seed)),
         false if restore => format!("{:?}", sim::lose_and_restore(seed)),
         false if let Some(days) = ageing => format!("{:?}", sim::age(seed, days)),
         false => format!("{:?}", sim::run(seed, mixture)),

@@ -38,7 +38,8 @@ pub struct ZonePauses {
     pub run: Report,
 }
 
-fn options() -> Options {
+/// A cluster without random faults.
+pub fn options() -> Options {
     Options {
         nodes: 3,
         delay_ms: (0, 1),

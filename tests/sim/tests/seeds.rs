@@ -53,6 +53,15 @@ fn lost_caches_page_servers_and_zones_cause_short_pauses() {
     println!("{report}");
 }
 
+/// What must hold is checked in `pages/branch_computes.rs`.
+#[test]
+fn branch_computes_start_take_over_and_stop() {
+    for seed in ["1", "2", "3", "4"] {
+        let (holds, _, failure) = simulate(&["--branch-computes", "--seed", seed]);
+        assert!(holds, "seed {seed}: {failure}");
+    }
+}
+
 /// `ALLUVIUM_SIM_SEEDS` sets how many.
 #[test]
 fn seeds_hold() {

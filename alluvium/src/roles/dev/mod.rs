@@ -32,7 +32,7 @@ use crate::admin;
 use crate::admin::console::ClusterTiers;
 use crate::admin::status::{Served, Tiers};
 use crate::frontend::FrontArguments;
-use crate::frontend::branch_computes::BranchSettings;
+use crate::frontend::branches::BranchSettings;
 use crate::frontend::host::{Port, PostgresHost};
 use crate::options::archive;
 use crate::options::archive::{Archive, ArchiveArguments};
@@ -162,7 +162,7 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
     if let Err(error) = Directory::new(log.metadata()).join_store(&objects, &log.client(), identity).await {
         let (store, shown) = (stores.store.as_deref().unwrap_or("objects/"), arguments.data_dir.display());
         let recovery_store = archive.as_ref().map_or(&objects, Archive::store);
-        return Err(match crate::frontend::timeline::successor(&*log.metadata(), recovery_store).await {
+        return Err(match failover::timeline::successor(&*log.metadata(), recovery_store).await {
             Some(timeline) => format!(
                 "{shown} is fenced: the database in {store} was restored elsewhere as timeline {timeline}, and this log cannot be \
                  used again; connect to the restored database, or if that has not been started yet, start it with an empty --data-dir"

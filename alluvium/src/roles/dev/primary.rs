@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use cluster::agent::PRIMARY;
 use compute::{Compute, ComputeConfig};
-use failover::{Branch, FrontEnd, Host};
+use failover::{Branch, FrontEnd, Host, start_local_primary};
 use pageserver::cluster::agent::MAIN_NAME;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -33,18 +33,8 @@ pub struct Serving {
 impl Primary {
     /// Opens the branch that is named `main` now.
     pub async fn open(&self) -> Result<Serving, String> {
-        let clients = &self.host.clients;
-        let (branch, compute) = loop {
-            let branch = Branch::find(MAIN_NAME, clients).await.map_err(|error| error.to_string())?;
-            let config = ComputeConfig { branch: branch.id, ..self.config.clone() };
-            let compute = Compute::start(config, branch.log.clone(), clients.pages.clone()).await;
-            let compute = compute.map_err(|error| format!("cannot start the compute: {error}"))?;
-            if !branch.is_renamed().await.map_err(|error| error.to_string())? {
-                break (branch, compute);
-            }
-            // It has served no client, so no commit waits.
-            let _ = compute.shutdown().await;
-        };
+        let (branch, compute) =
+            start_local_primary(&self.host.clients, &self.config).await.map_err(|error| error.to_string())?;
         let listener = self.listener.try_clone().and_then(TcpListener::from_std);
         *self.host.port.listener.lock() = Some(listener.map_err(|error| format!("cannot use the port: {error}"))?);
         let front = self.host.open(&compute, branch.id, MAIN_NAME)?;

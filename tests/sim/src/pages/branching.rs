@@ -141,7 +141,7 @@ fn check_time(parent: &super::oracle::Oracle, begin: Lsn, time_us: u64, durable:
     assert!(fits, "a branch as of {time_us} us begins at {begin}, not between {least:?} and {most:?}");
 }
 
-async fn delete(plane: &Plane, admin: &Branches, branch: BranchId) {
+pub async fn delete(plane: &Plane, admin: &Branches, branch: BranchId) {
     let sim = &plane.sim;
     plane.set_state(branch, BranchState::Doubtful);
     plane.store.watch.lock().dying.insert(branch);

@@ -10,6 +10,7 @@
 //! A process reaches the world through its log client, its object store client and what it answers. All three stop when
 //! it ends, wait while it is paused, and count the points before and after each durable step: it can end at any of them.
 
+pub mod branch_computes;
 pub mod log;
 pub mod oracle;
 pub mod process;

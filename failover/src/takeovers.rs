@@ -6,27 +6,28 @@ use std::sync::Arc;
 use cluster::events::{self, Event};
 use cluster::{Computes, Node, NodeState, Verb};
 use logstore::client::MetadataClient;
+use pageserver::config::WallClock;
 use tokio::sync::watch;
 
-use crate::admin::status::Served;
-use crate::process::shell;
+use crate::Served;
 
 /// An operation that ended longer ago has not caused a takeover.
 const CAUSE_WITHIN_US: u64 = 1_000_000;
 
 /// Records an event whenever the node `name` becomes a primary, unless it resumes a suspended instance.
-pub async fn record(
+pub async fn record<S>(
     name: String,
     mut node: watch::Receiver<Node>,
-    served: watch::Receiver<Served>,
+    served: watch::Receiver<Served<S>>,
     computes: Arc<Computes>,
     metadata: Arc<dyn MetadataClient>,
+    clock: WallClock,
 ) {
     let mut before = NodeState::Idle;
     while node.changed().await.is_ok() {
         let state = node.borrow_and_update().state;
         if state == NodeState::Primary && !matches!(before, NodeState::Primary | NodeState::Suspended) {
-            let now_us = shell::clock_since_1970();
+            let now_us = clock.now_us();
             let (branch, instance, log, id) = {
                 let served = served.borrow();
                 (served.branch_name.clone(), served.instance.clone(), served.log.clone(), served.branch)

@@ -1,0 +1,175 @@
+//! The SQL front ends of [`failover::BranchComputes`]. Connections to a branch with a primary instance are relayed to that.
+
+use std::collections::HashMap;
+use std::path::PathBuf;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use cluster::Computes;
+use compute::{Compute, ComputeConfig};
+use failover::{Branch, BranchComputes, BranchHost, BranchLimits, Clients, OpenError};
+use futures::future::BoxFuture;
+use logstore::secret::Secret;
+use pageserver::config::WallClock;
+use parking_lot::Mutex;
+use sql::error::{SqlError, SqlState};
+use storage::BranchId;
+use storage::object::ObjectStore;
+use wire::{Destination, Hosted, OtherBranches};
+
+use crate::admin::observed::{self, Registration};
+use crate::frontend::history::BranchHistory;
+use crate::frontend::{Columns, Front, FrontArguments};
+
+const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
+/// Less than this leaves no room for the pages that one transaction touches.
+const MIN_MEMORY_BYTES: u64 = 64 << 20;
+
+/// Settings of all branch computes of a process.
+#[derive(Clone)]
+pub struct BranchSettings {
+    pub front: Arc<FrontArguments>,
+    pub clients: Clients,
+    /// The store for columnar copies of tables.
+    pub objects: Option<ObjectStore>,
+    pub secret: Secret,
+    /// The settings of the process's own compute. Its limits of log silence, backpressure and spilling are used.
+    pub compute: ComputeConfig,
+    /// The value of `--memory`.
+    pub process_memory_bytes: u64,
+    /// The parent of each compute's temporary directory.
+    pub temporary: PathBuf,
+}
+
+impl BranchSettings {
+    fn memory_bytes(&self) -> u64 {
+        self.front.branch_memory.unwrap_or(self.process_memory_bytes / 16).max(MIN_MEMORY_BYTES)
+    }
+
+    fn temporary(&self, branch: BranchId) -> PathBuf {
+        self.temporary.join(branch.to_string())
+    }
+}
+
+struct SqlHost {
+    settings: BranchSettings,
+    /// Shows the running computes in the console.
+    observed: Mutex<HashMap<BranchId, Registration>>,
+}
+
+impl BranchHost for SqlHost {
+    type Server = Hosted;
+
+    fn configure(&self, branch: BranchId) -> Result<ComputeConfig, String> {
+        let (own, temporary) = (&self.settings.compute, self.settings.temporary(branch));
+        std::fs::create_dir_all(&temporary).map_err(|error| format!("{}: {error}", temporary.display()))?;
+        Ok(ComputeConfig {
+            spill_directory: Some(temporary),
+            spill_bound: own.spill_bound,
+            backpressure: own.backpressure,
+            silence_limit: own.silence_limit,
+            publishes_metrics: false,
+            name: own.name.clone(),
+            ..ComputeConfig::new(branch, usize::try_from(self.settings.memory_bytes() / 4 * 3).unwrap_or(usize::MAX))
+        })
+    }
+
+    fn open(&self, compute: &Arc<Compute>, branch: &Branch) -> Result<Hosted, String> {
+        let BranchSettings { front, clients, objects, secret, .. } = &self.settings;
+        let columns = Columns {
+            history: Arc::new(BranchHistory::new(clients, branch.id)),
+            branch: branch.id,
+            objects: objects.clone(),
+            computes: Computes::new(clients.log.clone(), clients.metadata.clone(), WallClock::default()),
+            secret: secret.clone(),
+            own_address: String::new(),
+        };
+        let (temporary, hash_bytes) = (self.settings.temporary(branch.id), self.settings.memory_bytes() / 4);
+        let server = Front::open_server(front, compute.clone(), temporary, hash_bytes, columns, false)?;
+        self.observed.lock().insert(branch.id, observed::register(&branch.name, compute, &server, None));
+        Ok(Hosted::new(server))
+    }
+
+    fn end_sessions(&self, server: &Hosted) {
+        server.close();
+    }
+
+    fn release(&self, branch: BranchId, server: Arc<Hosted>) {
+        drop((server, self.observed.lock().remove(&branch)));
+        let temporary = self.settings.temporary(branch);
+        if let Err(error) = std::fs::remove_dir_all(&temporary) {
+            tracing::warn!(%error, "cannot remove {}", temporary.display());
+        }
+    }
+}
+
+/// The branches that one front end reaches besides its own.
+pub struct Branches {
+    computes: BranchComputes<SqlHost>,
+    max_computes: usize,
+    /// The addresses that connections are relayed to.
+    remotes: Mutex<HashMap<String, Weak<str>>>,
+}
+
+impl Branches {
+    /// Begins without any compute.
+    pub fn start(settings: BranchSettings) -> Arc<Branches> {
+        let (clients, max_computes) = (settings.clients.clone(), settings.front.branch_computes);
+        let (host, limits) = (
+            SqlHost { settings, observed: Mutex::default() },
+            BranchLimits { max_computes, idle_timeout: IDLE_TIMEOUT },
+        );
+        let (computes, task) = BranchComputes::new(host, clients, WallClock::default(), limits);
+        tokio::spawn(task);
+        Arc::new(Branches { computes, max_computes, remotes: Mutex::default() })
+    }
+
+    /// Ends all sessions and stops all computes.
+    pub async fn stop(&self) {
+        self.computes.stop().await;
+    }
+
+    fn refusal(&self, name: &str, error: OpenError) -> SqlError {
+        match error {
+            OpenError::NotFound => {
+                SqlError::new(SqlState::INVALID_CATALOG_NAME, format!("branch {name:?} does not exist"))
+            }
+            OpenError::TooMany => {
+                let limit = self.max_computes;
+                let message = format!("too many branches are in use: this compute serves {limit} besides its own");
+                SqlError::new(SqlState::TOO_MANY_CONNECTIONS, message).with_hint(
+                    "Close the connections to another branch, raise --branch-computes, or give the branch an instance.",
+                )
+            }
+            OpenError::Unavailable(reason) => {
+                SqlError::new(SqlState::CANNOT_CONNECT_NOW, format!("branch {name:?} cannot be opened: {reason}"))
+            }
+        }
+    }
+
+    fn remote(&self, address: String) -> Arc<str> {
+        let mut remotes = self.remotes.lock();
+        remotes.retain(|_, remote| remote.strong_count() > 0);
+        let remote = remotes.get(&address).and_then(Weak::upgrade).unwrap_or_else(|| Arc::from(address.as_str()));
+        remotes.insert(address, Arc::downgrade(&remote));
+        remote
+    }
+}
+
+impl OtherBranches for Branches {
+    fn instance<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Option<Arc<str>>, SqlError>> {
+        Box::pin(async move {
+            let address = self.computes.instance_address(name).await.map_err(|error| self.refusal(name, error))?;
+            Ok(address.map(|address| self.remote(address)))
+        })
+    }
+
+    fn host<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Arc<Hosted>, SqlError>> {
+        Box::pin(async move { self.computes.connect(name).await.map_err(|error| self.refusal(name, error)) })
+    }
+
+    fn in_use(&self) -> Vec<Destination> {
+        let remotes: Vec<_> = self.remotes.lock().values().filter_map(Weak::upgrade).map(Destination::Remote).collect();
+        remotes.into_iter().chain(self.computes.in_use().into_iter().map(Destination::Hosted)).collect()
+    }
+}

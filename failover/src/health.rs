@@ -1,0 +1,133 @@
+//! The health of one process: its compute, and the log service and page servers as it reaches them.
+
+use std::time::Duration;
+
+use cluster::health::subject_of;
+use cluster::log_service::log_status;
+use cluster::{Computes, InstanceType, NodeState};
+use compute::Compute;
+use logstore::client::BranchStatus;
+use pageserver::client::{PageClient, PageServerStatus};
+use pageserver::cluster::agent::MAIN_NAME;
+use tokio::time::timeout;
+
+use crate::Served;
+
+/// A tier that has not answered by then is left out.
+const ANSWER_WITHIN: Duration = Duration::from_secs(1);
+/// A page server this far behind makes reads of new pages wait.
+const LAG_WARNING_BYTES: u64 = 256 << 20;
+/// A standby that is further behind would take long to take over.
+const MAX_READY_LAG_BYTES: u64 = 64 << 20;
+
+/// The result of one health check.
+#[derive(Default)]
+pub struct Assessment {
+    /// The log's answer.
+    pub log: Option<BranchStatus>,
+    /// The page servers' answer.
+    pub pages: Option<PageServerStatus>,
+    /// Durable log that the page servers have not read.
+    pub ingest_lag_bytes: u64,
+    /// Log that they have read and not stored in layers.
+    pub flush_lag_bytes: u64,
+    /// The reasons why the process is unhealthy.
+    pub problems: Vec<String>,
+    /// Conditions that need attention, while the process is healthy.
+    pub warnings: Vec<String>,
+}
+
+async fn ask<T, E: ToString>(request: impl Future<Output = Result<T, E>>) -> Result<T, String> {
+    match timeout(ANSWER_WITHIN, request).await {
+        Ok(answer) => answer.map_err(|error| error.to_string()),
+        Err(_) => Err(format!("timed out after {} s", ANSWER_WITHIN.as_secs())),
+    }
+}
+
+impl Assessment {
+    /// Asks the log service and the page servers, and looks at the compute if there is one.
+    pub async fn of<S>(served: &Served<S>, pages: Option<&dyn PageClient>) -> Assessment {
+        let (mut found, branch) = (Assessment::default(), served.branch);
+        let own_end = served.compute.as_ref().map(|compute| compute.positions().2);
+        let pages = async { Some(ask(pages?.status(branch)).await) };
+        let (log, pages) = tokio::join!(ask(log_status(&*served.log, branch)), pages);
+        let mut note = |tier: &str, reason: String| found.problems.push(format!("{tier} does not answer: {reason}"));
+        let log = log.map_err(|reason| note("the log service", reason)).ok();
+        // Page servers are found by the log service: without it, nothing is known of them.
+        let pages = pages.filter(|pages| pages.is_ok() || log.is_some());
+        let pages = pages.and_then(|pages| pages.map_err(|reason| note("the page server", reason)).ok());
+        if let Some(compute) = &served.compute {
+            found.add_compute(compute);
+        }
+        if let Some(log) = &log {
+            found.warnings.extend(log.silent_nodes.iter().map(|address| format!("log node {address} is silent")));
+            found.warnings.extend(log.full_nodes.iter().map(|address| format!("log node {address} has a full disk")));
+        }
+        if let Some(pages) = &pages {
+            found.add_pages(pages, log.as_ref().map(|log| log.durable_lsn).or(own_end).map_or(0, |end| end.0));
+        }
+        Assessment { log, pages, ..found }
+    }
+
+    fn add_compute(&mut self, compute: &Compute) {
+        if let Some(reason) = compute.failure() {
+            self.problems.push(format!("the compute does not write any more: {reason}"));
+        }
+        if compute.log_is_full() {
+            self.problems.push("commits are refused: the log service has no room for more".to_owned());
+        }
+        if let Some(doubt) = compute.doubt() {
+            let reasons = if doubt.is_overdue { &mut self.problems } else { &mut self.warnings };
+            reasons.push(format!("statements wait: the log has not confirmed this primary for {:.1?}", doubt.silence));
+        }
+        for limit in compute.log_limits() {
+            let (component, bytes, reason) = (limit.component, limit.lag_bytes, limit.reason);
+            self.warnings.push(format!("writers are slowed by {component}: {bytes} bytes of {reason}"));
+        }
+    }
+
+    fn add_pages(&mut self, pages: &PageServerStatus, log_end: u64) {
+        // The LSNs are read at different moments, so the later one may come out behind.
+        self.ingest_lag_bytes = log_end.saturating_sub(pages.ingested_lsn.0);
+        self.flush_lag_bytes = pages.ingested_lsn.0.saturating_sub(pages.durable_lsn.0);
+        if pages.store_fails {
+            self.warnings.push("writes to the object store fail: page servers keep the data on local disk".to_owned());
+        }
+        if self.ingest_lag_bytes > LAG_WARNING_BYTES {
+            self.warnings.push(format!("the page server is {} bytes behind the log", self.ingest_lag_bytes));
+        }
+        if self.flush_lag_bytes > LAG_WARNING_BYTES {
+            self.warnings.push(format!("{} bytes of log are not on the object store yet", self.flush_lag_bytes));
+        }
+    }
+
+    /// Adds the reasons that another process gives as warnings, except for those that are known here.
+    pub fn add_reported(&mut self, reasons: Vec<String>) {
+        for reason in reasons {
+            if !self.problems.iter().chain(&self.warnings).any(|known| subject_of(known) == subject_of(&reason)) {
+                self.warnings.push(reason);
+            }
+        }
+    }
+}
+
+/// Whether a rolling restart may go on to the next compute: this one serves its role, or is idle while the primary instance of `main`
+/// has all its nodes. The error says what it waits for.
+pub async fn check_ready(state: NodeState, lag_bytes: u64, computes: &Computes) -> Result<(), &'static str> {
+    match state {
+        NodeState::Starting => Err("starting"),
+        NodeState::Draining => Err("draining"),
+        NodeState::Standby | NodeState::Replica if lag_bytes > MAX_READY_LAG_BYTES => Err("catching up with the log"),
+        NodeState::Primary | NodeState::Standby | NodeState::Replica | NodeState::Suspended => Ok(()),
+        // Another compute has taken the role that this one had before its restart, and may not be ready yet.
+        NodeState::Idle => {
+            let (instances, _) = computes.instances().await.map_err(|_| "the log service does not answer")?;
+            let lacks_nodes = instances.iter().any(|found| {
+                found.branch_name == MAIN_NAME
+                    && found.instance.instance_type == InstanceType::Primary
+                    && found.ready() < found.instance.wanted_nodes()
+            });
+            if lacks_nodes { Err("waiting for the primary and its standby") } else { Ok(()) }
+        }
+    }
+}

@@ -1,0 +1,40 @@
+//! Timelines. A disaster recovery hands LSNs out again, so everything that a compute has cached is then wrong, and it must stop.
+
+use std::time::Duration;
+
+use logstore::archive::{Lineage, RecoveryObject};
+use logstore::client::MetadataClient;
+use storage::object::ObjectStore;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The log's timeline. Waits until the log answers.
+pub async fn current(metadata: &dyn MetadataClient) -> Lineage {
+    loop {
+        match Lineage::read(metadata).await {
+            Ok(lineage) => return lineage,
+            Err(error) => tracing::warn!(%error, "cannot read the log's timeline; retrying"),
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Resolves when the log at the same addresses is that of another timeline, with the reason to stop.
+pub async fn left(metadata: &dyn MetadataClient, own: &Lineage) -> String {
+    loop {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        if let Ok(now) = Lineage::read(metadata).await
+            && (now.timeline, now.restored_us) != (own.timeline, own.restored_us)
+        {
+            let timeline = now.timeline;
+            return format!("the database was restored as timeline {timeline}: start this compute again to join it");
+        }
+    }
+}
+
+/// The timeline of a restore that has fenced this log; `None` if `store` shows none.
+pub async fn successor(metadata: &dyn MetadataClient, store: &ObjectStore) -> Option<u32> {
+    let own = Lineage::read(metadata).await.ok()?;
+    let (found, _) = RecoveryObject::read(store).await.ok()??;
+    (found.point.lineage.log == own.log && found.fence > own.timeline).then_some(found.fence)
+}
