@@ -242,7 +242,7 @@ class Cluster:
 
     def log_nodes(self):
         """Roles of the log nodes by number, once all are there."""
-        command = [self.binary, "ctl", "log", "--cluster-id", "bench", "--nodes", self.log, "status"]
+        command = [self.binary, "ctl", "log", "status", "--log", self.log]
         while True:
             told = subprocess.run(command, capture_output=True, text=True).stdout.split("\n")[2:]
             nodes = {int(words[0]): words[2] for words in map(str.split, told) if words and words[4] == "active"}

@@ -22,4 +22,4 @@ COPY --from=build /image /
 COPY --from=build --chown=10001:10001 /mounts /
 USER 10001:10001
 ENTRYPOINT ["/alluvium"]
-HEALTHCHECK --interval=2s --timeout=3s --start-period=60s CMD ["/alluvium", "ctl", "health"]
+HEALTHCHECK --interval=2s --timeout=3s --start-period=60s CMD ["/alluvium", "ctl", "health", "--api", "http://127.0.0.1:8432"]

@@ -161,7 +161,8 @@ async fn the_compose_file_brings_up_a_cluster() {
     assert_eq!(ask(&writer().expect("there is one"), "SELECT count(*) FROM t"), "1000");
     for name in running.keys().filter(|name| *name != "control") {
         let address = format!("{}:8432", network.host(nodes[name.as_str()]));
-        let health = Command::new(binary()).args(["ctl", "health", &address, "/metrics"]).output();
+        let health =
+            Command::new(binary()).args(["ctl", "health", "/metrics", "--api", &format!("http://{address}")]).output();
         tools::succeeded(name, health.expect("it starts"));
     }
 }

@@ -6,7 +6,7 @@ use logstore::tls::Tls;
 
 use crate::harness::binary;
 use crate::harness::cluster::Cluster;
-use crate::harness::log_nodes::{CLUSTER, LogNodes};
+use crate::harness::log_nodes::LogNodes;
 use crate::harness::tier::Tier;
 use crate::harness::tools::{self, succeeded};
 
@@ -58,7 +58,7 @@ async fn a_cluster_encrypts_what_its_processes_say() {
     // Whoever has no certificate is refused.
     let nodes = cluster.log.addresses().join(",");
     let status = |options: &[&str]| {
-        let log = ["ctl", "log", "--nodes", &nodes, "--cluster-id", CLUSTER];
+        let log = ["ctl", "log", "--log", &nodes];
         Command::new(binary()).args(log).args(options).arg("status").output().expect("it starts")
     };
     assert!(succeeded("with certificates", status(&tiers)).contains("leader"));
@@ -80,10 +80,15 @@ async fn a_cluster_encrypts_what_its_processes_say() {
     let fixed = ["control", "--log", &nodes, "--listen", "127.0.0.1:0", "--tokens", &tokens];
     let control = Tier::start(&[&fixed[..], &tiers, &clients].concat());
     let address = format!("localhost:{}", control.address("watch").port());
-    let health = |options: &[&str]| {
-        Command::new(binary()).args(["ctl", "health", &address]).args(options).output().expect("it starts")
+    let health = |scheme: &str, options: &[&str]| {
+        Command::new(binary())
+            .args(["ctl", "health", "--api", &format!("{scheme}://{address}")])
+            .args(options)
+            .output()
+            .expect("it starts")
     };
-    assert!(succeeded("HTTPS", health(&["--authority", &authority])).starts_with("ok"));
-    assert!(!health(&[]).status.success(), "HTTP");
+    assert!(succeeded("HTTPS", health("https", &["--authority", &authority])).starts_with("ok"));
+    assert!(!health("https", &[]).status.success(), "an unknown authority");
+    assert!(!health("http", &[]).status.success(), "HTTP");
     control.stop();
 }

@@ -118,7 +118,7 @@ async fn every_node_serves_what_was_trimmed() {
     let files = std::fs::read_dir(directory.path().join(format!("log-{wiped}/log"))).expect("its directory").count();
     assert!(files <= 5, "the wiped node was sent what was trimmed: {files} files");
     let shown = Command::new(crate::harness::binary())
-        .args(["ctl", "log", "--nodes", &nodes.addresses().join(","), "--cluster-id", CLUSTER, "archive"])
+        .args(["ctl", "log", "--log", &nodes.addresses().join(","), "archive"])
         .output()
         .expect("the program starts");
     let shown = String::from_utf8_lossy(&shown.stdout).into_owned();

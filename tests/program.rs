@@ -21,6 +21,7 @@ mod compactors;
 mod compose;
 mod console;
 mod crash;
+mod ctl;
 mod damage;
 mod differential;
 mod drivers;

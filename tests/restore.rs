@@ -230,7 +230,7 @@ async fn the_api_fences_no_log_that_it_cannot_reach() {
     let control = Tier::start(&[&fixed[..], &[&tokens.display().to_string()]].concat());
     let api = Api { address: control.address("watch"), token: "work" };
     signal(cluster.log.process(1), libc::SIGSTOP);
-    let (status, answer) = api.call("POST", "/v1/clusters/main/archive:restore", r#"{"confirm": true}"#);
+    let (status, answer) = api.call("POST", "/v1/clusters/main/disasterRecovery", r#"{"confirm": true}"#);
     signal(cluster.log.process(1), libc::SIGCONT);
     assert!(status == 400 && answer.to_string().contains("the log may be running"), "{answer}");
 }
@@ -255,9 +255,9 @@ async fn backups_are_incremental_verified_and_restored() {
     let bytes = |backup: usize, field: &str| listed["backups"][backup][field].as_u64().expect("a number");
     assert!(bytes(0, "copiedBytes") * 20 < bytes(1, "copiedBytes"), "{listed}");
     assert_eq!(api.get("/v1/clusters/dev/archive")["state"], "CURRENT");
-    assert_eq!(api.call("POST", "/v1/clusters/dev/archive:restore", r#"{"confirm": true}"#).0, 400);
+    assert_eq!(api.call("POST", "/v1/clusters/dev/disasterRecovery", r#"{"confirm": true}"#).0, 400);
     let before = files(&path("backups"));
-    assert!(ctl(&["backup", "verify", "--api", &api_url]).contains("is sound"));
+    assert!(ctl(&["backup", "verify", "--api", &api_url]).contains("is intact"));
     assert!(files(&path("backups")) == before, "verifying has changed the backup");
 
     let is_layer = |(path, _): &&(PathBuf, Vec<u8>)| path.parent().is_some_and(|parent| parent.ends_with("layers"));

@@ -9,9 +9,10 @@ mod options;
 mod process;
 mod roles;
 
+use std::io::Write;
 use std::process::ExitCode;
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use sql::memory::Metered;
 
 use crate::process::server_log;
@@ -66,11 +67,28 @@ enum Command {
     Bench(roles::bench::BenchArguments),
     /// Operates a running system.
     Ctl(ctl::CtlArguments),
+    /// Prints the completion script for a shell.
+    Completions {
+        /// The shell.
+        shell: clap_complete::Shell,
+    },
+}
+
+/// The definition of the command line.
+fn command() -> clap::Command {
+    Arguments::command().mut_subcommands(|one| if one.get_name() == "ctl" { ctl::arrange(one) } else { one })
+}
+
+fn print_completions(shell: clap_complete::Shell) -> Result<(), String> {
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut command(), "alluvium", &mut script);
+    std::io::stdout().write_all(&script).map_err(|error| format!("cannot write the script: {error}"))
 }
 
 fn main() -> ExitCode {
-    let arguments = Arguments::parse();
-    let is_server = !matches!(arguments.command, Command::Ctl(_));
+    let matches = command().get_matches();
+    let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    let is_server = !matches!(arguments.command, Command::Ctl(_) | Command::Completions { .. });
     let result = server_log::install(is_server).and_then(|()| match arguments.command {
         Command::Dev(arguments) => roles::dev::run(*arguments),
         Command::Pageserver(arguments) => roles::pageserver::run(arguments),
@@ -79,7 +97,8 @@ fn main() -> ExitCode {
         Command::Cache(arguments) => roles::cache::run(arguments),
         Command::Control(arguments) => roles::control::run(*arguments),
         Command::Bench(arguments) => roles::bench::run(arguments),
-        Command::Ctl(arguments) => ctl::run(arguments),
+        Command::Ctl(arguments) => ctl::run(arguments, matches.subcommand_matches("ctl").expect("it was parsed")),
+        Command::Completions { shell } => print_completions(shell),
     });
     let code = match result {
         Ok(()) => ExitCode::SUCCESS,

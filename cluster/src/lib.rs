@@ -40,7 +40,9 @@ mod restore_points;
 mod retention;
 mod role;
 pub mod scaling;
+mod shards;
 mod storage;
+mod tier_client;
 pub mod usage;
 mod view;
 
@@ -51,7 +53,9 @@ pub use record::{AutoScaling, Instance, InstanceType, Node, NodeState, Order, Or
 pub use restore_points::RestorePoint;
 pub use retention::{Lease, Retention};
 pub use role::{Role, RoleKind};
+pub use shards::ShardPlacement;
 pub use storage::{BranchPoint, BranchStatus, PageServerStatus, Source, Storage};
+pub use tier_client::{TierClient, check_address};
 pub use view::{InstanceStatus, NodeStatus};
 
 #[cfg(test)]

@@ -69,7 +69,7 @@ pub struct PageServerStatus {
     pub id: String,
     /// Where it answers computes: host:port.
     pub address: String,
-    /// Shards that it serves, of all branches.
+    /// Shards that are assigned to it, of all branches.
     pub shards: usize,
     /// Its zone; empty: none.
     pub zone: String,
@@ -156,7 +156,8 @@ impl Storage {
         (self.clock)()
     }
 
-    pub(crate) async fn record(&self, event: Event) {
+    /// Adds an event to the cluster's event log.
+    pub async fn record(&self, event: Event) {
         events::record(&*self.metadata, self.now_us(), event).await;
     }
 

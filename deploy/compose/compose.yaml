@@ -114,7 +114,7 @@ services:
   control:
     <<: *alluvium
     command: control --listen 0.0.0.0:8430 --tokens /secrets/api/tokens
-    healthcheck: {test: [CMD, /alluvium, ctl, health, "127.0.0.1:8430"]}
+    healthcheck: {test: [CMD, /alluvium, ctl, health, --api, "http://127.0.0.1:8430"]}
     volumes: [*cluster, *store, "secrets-api:/secrets/api:ro"]
     environment:
       <<: *environment

@@ -61,7 +61,7 @@ def damage(cluster):
     # The documented repair.
     cluster.on_volume(volume, f"rm /volume/backups/{flipped}")
     cluster.ctl_alone("backup", "create", *store, **options)
-    expect("is sound" in (said := cluster.ctl_alone("backup", "verify", *store, **options)), said)
+    expect("is intact" in (said := cluster.ctl_alone("backup", "verify", *store, **options)), said)
 
 
 def backup(cluster, options):
@@ -88,7 +88,7 @@ def backup(cluster, options):
         expect("completed before" not in cluster.ctl_alone(*copy), "the restore was complete when it was killed")
         expect(load.poll() is None, "the load has failed")
         seconds, deleted, rewritten = time.monotonic() - begun, before - layers(cluster, "alluvium"), rewritten_bytes(cluster) - rewritten
-    expect("is sound" in (said := cluster.ctl_alone("backup", "verify", *BACKUPS)), said)
+    expect("is intact" in (said := cluster.ctl_alone("backup", "verify", *BACKUPS)), said)
     total = len(layers(cluster, "copy"))
     damage(cluster)
 

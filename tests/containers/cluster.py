@@ -122,7 +122,7 @@ class Cluster:
 
     def health(self, service, path):
         """The body of an admin port's answer to a request without a token. Any status but 200 is a failure."""
-        return self.ctl("health", f"{service}:8432", path)
+        return self.ctl("health", path, "--api", f"http://{service}:8432")
 
     def problem(self, service):
         """The reason that a service's /healthz gives, or None if it is healthy."""

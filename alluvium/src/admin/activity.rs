@@ -7,17 +7,16 @@ use control::status::{ActivityStatus, ColumnarStatus, StatementStatus};
 use logstore::secret::Secret;
 use pageserver::cluster::agent::MAIN_NAME;
 use sql::session::Server;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 
 use crate::admin::status_token;
+use crate::process::http;
 
 /// Statements, and tables, that are told.
 const SHOWN: usize = 5;
 /// Of their texts.
 const MAX_TEXT_CHARACTERS: usize = 200;
 /// A status is some kilobytes long.
-const MAX_STATUS_BYTES: u64 = 1 << 20;
+const MAX_STATUS_BYTES: usize = 1 << 20;
 
 /// Of a compute's clients.
 pub fn of(server: &Arc<Server>) -> ActivityStatus {
@@ -55,12 +54,8 @@ pub async fn of_primary(computes: &Computes, secret: &Secret) -> Option<(Activit
     let mut nodes =
         instances.iter().filter(|instance| instance.branch_name == MAIN_NAME).flat_map(|instance| &instance.nodes);
     let primary = nodes.find(|node| node.is_present && node.node.state == NodeState::Primary)?;
-    let mut stream = TcpStream::connect(&primary.node.admin_address).await.ok()?;
-    let headers = format!("Host: localhost\r\nAuthorization: Bearer {}\r\nConnection: close", status_token(secret));
-    stream.write_all(format!("GET /v1/status HTTP/1.1\r\n{headers}\r\n\r\n").as_bytes()).await.ok()?;
-    let mut answer = String::new();
-    stream.take(MAX_STATUS_BYTES).read_to_string(&mut answer).await.ok()?;
-    let (_, body) = answer.split_once("\r\n\r\n")?;
-    let mut status: serde_json::Value = serde_json::from_str(body).ok()?;
+    let request = http::plain().get(format!("http://{}/v1/status", primary.node.admin_address));
+    let (_, body) = http::send(request.bearer_auth(status_token(secret)), MAX_STATUS_BYTES).await.ok()?;
+    let mut status: serde_json::Value = serde_json::from_slice(&body).ok()?;
     serde_json::from_value(status["activity"].take()).ok().zip(serde_json::from_value(status["reasons"].take()).ok())
 }

@@ -1,17 +1,20 @@
 //! The console's backend: the tiers as `alluvium dev` and `alluvium control` reach them.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use cluster::events::Severity;
 use cluster::health::{Health, Problem};
 use cluster::monitor::Monitor;
+use cluster::{Refusal, RefusalKind, TierClient};
 use control::admin::{Admin, ErrorBody};
 use control::console::{Backend, Console, Question, SqlAnswer, SqlRequest, SqlTarget};
 use control::status::{Assignment, ClusterStatus, Role, StatusSource};
-use logstore::client::MetadataClient;
-use logstore::grpc::ClusterStatus as LogClusterStatus;
+use logstore::LogStore;
+use logstore::client::{LogError, MetadataClient};
+use logstore::grpc::{ClusterStatus as LogClusterStatus, NodeStatus};
+use pageserver::compactors::{OfferSeen, WorkerSeen};
 use pageserver::config::WallClock;
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -28,23 +31,33 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// PostgreSQL's GSSENCRequest: a server declines it with one byte, and begins no session.
 const GSS_REQUEST: [u8; 8] = [0, 0, 0, 8, 0x04, 0xD2, 0x16, 0x30];
 
+/// The place of the other tiers.
+pub enum Reach {
+    /// They are other processes. `log_id` is the value of `--cluster-id`.
+    Remote { cluster: Cluster, log_id: Option<String> },
+    /// They run in this process, with this log node.
+    Local(Weak<LogStore>),
+}
+
 /// The tiers of one cluster.
 pub struct ClusterTiers {
     /// The source of the status.
     pub tiers: Arc<Tiers>,
     pub metadata: Arc<dyn MetadataClient>,
-    /// The other processes; `None` if everything runs in this one.
-    pub remote: Option<Cluster>,
+    pub reach: Reach,
     /// The write address as this process reaches it, if it is to be checked.
     pub checked_address: Option<String>,
 }
 
 impl ClusterTiers {
+    fn is_local(&self) -> bool {
+        matches!(self.reach, Reach::Local(_))
+    }
+
     /// The console over these tiers. `read_address` is for connection strings.
     pub fn console(self, api: &Admin, read_address: Option<String>) -> Arc<Console> {
         let (computes, storage) = (api.computes.clone(), api.storage.clone());
-        let monitor =
-            Monitor::new(self.metadata.clone(), computes, storage, WallClock::default(), self.remote.is_none());
+        let monitor = Monitor::new(self.metadata.clone(), computes, storage, WallClock::default(), self.is_local());
         Console::new(api, monitor, Box::new(self), read_address)
     }
 
@@ -58,15 +71,58 @@ impl ClusterTiers {
     }
 }
 
-/// The members of the log cluster, as its leader sees them.
-async fn log_status(remote: Option<&Cluster>) -> Option<LogClusterStatus> {
-    timeout(ANSWER_WITHIN, remote?.log_observer().status()).await.ok()?.ok()
+fn refusal(error: LogError) -> Refusal {
+    let is_refused = matches!(error, LogError::Invalid { .. });
+    Refusal::new(if is_refused { RefusalKind::FailedPrecondition } else { RefusalKind::Unavailable }, error.to_string())
+}
+
+#[async_trait]
+impl TierClient for ClusterTiers {
+    async fn log_members(&self) -> Result<LogClusterStatus, Refusal> {
+        let log = match &self.reach {
+            Reach::Remote { cluster, .. } => return cluster.log_operator("").status().await.map_err(refusal),
+            Reach::Local(log) => log.upgrade().ok_or_else(|| Refusal::new(RefusalKind::Unavailable, "stopping"))?,
+        };
+        let view = log.view().await.map_err(refusal)?;
+        let node_id = logstore::identity::node_id(view.raft_id);
+        let (address, incarnation) = ("local".to_owned(), view.raft_id >> 16);
+        Ok(LogClusterStatus {
+            term: view.term,
+            leader: node_id,
+            last_index: view.last_index,
+            committed_index: view.committed_index,
+            nodes: vec![NodeStatus { node_id, address, role: "leader", incarnation, lag_entries: 0, is_active: true }],
+        })
+    }
+
+    async fn change_log_member(&self, node: u64, address: Option<&str>) -> Result<(), Refusal> {
+        let refuse = |reason| Err(Refusal::new(RefusalKind::FailedPrecondition, reason));
+        let operator = match &self.reach {
+            Reach::Remote { cluster, log_id: Some(id) } => cluster.log_operator(id),
+            Reach::Remote { .. } => {
+                return refuse("changing log nodes needs --cluster-id, of alluvium control or with --log");
+            }
+            Reach::Local(_) => return refuse("alluvium dev has exactly one log node"),
+        };
+        match address {
+            Some(address) => operator.add(node, address).await.map_err(refusal),
+            None => operator.remove(node).await.map_err(refusal),
+        }
+    }
+
+    async fn compaction(&self, address: &str) -> Result<(Vec<WorkerSeen>, Vec<OfferSeen>), String> {
+        match &self.reach {
+            Reach::Remote { cluster, .. } => cluster.jobs(address)?.list().await.map_err(|error| error.to_string()),
+            // Its page server compacts by itself.
+            Reach::Local(_) => Ok(Default::default()),
+        }
+    }
 }
 
 #[async_trait]
 impl Backend for ClusterTiers {
     async fn inspect(&self) -> Health {
-        let others = log_status(self.remote.as_ref());
+        let others = async { timeout(ANSWER_WITHIN, self.log_members()).await.ok()?.ok().filter(|_| !self.is_local()) };
         let late = timeout(ANSWER_WITHIN, logstore::archive::LateNote::read(&*self.metadata));
         let (mut status, log, late) = tokio::join!(self.tiers.status(), others, late);
         if let Ok(Ok(Some(_))) = late {
@@ -94,9 +150,9 @@ impl Backend for ClusterTiers {
     }
 
     async fn ask(&self, admin_address: &str, question: &Question) -> Result<Value, ErrorBody> {
-        match &self.remote {
-            Some(remote) => node_api::ask(&remote.secret, admin_address, question).await,
-            None => observed::answer(question.clone()).await,
+        match &self.reach {
+            Reach::Remote { cluster, .. } => node_api::ask(&cluster.secret, admin_address, question).await,
+            Reach::Local(_) => observed::answer(question.clone()).await,
         }
     }
 

@@ -13,13 +13,12 @@ use control::console::Question;
 use logstore::secret::Secret;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 
 use crate::admin::observed;
+use crate::process::http;
 
 const PATH: &str = "/node";
-const MAX_ANSWER_BYTES: u64 = 16 << 20;
+const MAX_ANSWER_BYTES: usize = 16 << 20;
 
 fn signature(token: &str, body: &[u8]) -> String {
     sql::scram::base64(&sql::scram::hmac(token.as_bytes(), &[b"node:", body]))
@@ -48,24 +47,14 @@ pub async fn ask(secret: &Secret, address: &str, question: &Question) -> Result<
         ErrorBody::new(StatusCode::SERVICE_UNAVAILABLE, "UNAVAILABLE", format!("the compute at {address}: {reason}"))
     };
     let body = serde_json::json!(question).to_string();
-    let (signature, length) = (signature(&secret.text(), body.as_bytes()), body.len());
-    let headers = format!(
-        "Host: localhost\r\nAuthorization: Bearer {signature}\r\nConnection: close\r\nContent-Length: {length}"
-    );
-    let exchange = async {
-        let mut stream = TcpStream::connect(address).await?;
-        stream.write_all(format!("POST {PATH} HTTP/1.1\r\n{headers}\r\n\r\n{body}").as_bytes()).await?;
-        let mut answer = String::new();
-        stream.take(MAX_ANSWER_BYTES).read_to_string(&mut answer).await?;
-        Ok::<String, std::io::Error>(answer)
-    };
-    let answer = exchange.await.map_err(|error| unavailable(error.to_string()))?;
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap_or((&answer, ""));
-    let found: Value = serde_json::from_str(body).map_err(|_| unavailable("its answer is not JSON".to_owned()))?;
+    let request = http::plain().post(format!("http://{address}{PATH}"));
+    let request = request.bearer_auth(signature(&secret.text(), body.as_bytes())).body(body);
+    let (status, body) = http::send(request, MAX_ANSWER_BYTES).await.map_err(unavailable)?;
+    let found: Value = serde_json::from_slice(&body).map_err(|_| unavailable("its response is not JSON".to_owned()))?;
     let message = || found["error"]["message"].as_str().unwrap_or_default().to_owned();
-    match head.split(' ').nth(1) {
-        Some("200") => Ok(found),
-        Some("404") => Err(ErrorBody::new(StatusCode::NOT_FOUND, "NOT_FOUND", message())),
+    match status {
+        StatusCode::OK => Ok(found),
+        StatusCode::NOT_FOUND => Err(ErrorBody::new(StatusCode::NOT_FOUND, "NOT_FOUND", message())),
         _ => Err(unavailable(message())),
     }
 }

@@ -1,60 +1,78 @@
 //! The admin API as `alluvium ctl` calls it: over HTTP, or within this process for a cluster whose log service is given.
 
-use std::io::{Read, Write};
-use std::net::{TcpStream, ToSocketAddrs};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
 use axum::body::{Body, to_bytes};
-use axum::http::{Method, Request, Uri};
+use axum::http::{Method, Request, StatusCode};
 use clap::Args;
+use cluster::check_address;
 use control::admin::{Access, Admin};
 use failover::Clients;
+use logstore::secret::Secret;
+use reqwest::{Client, Url};
 use serde_json::Value;
 use tower::ServiceExt;
 
+use super::output::Output;
 use crate::admin;
-use crate::admin::console::ClusterTiers;
+use crate::admin::console::{ClusterTiers, Reach};
 use crate::admin::status::{Tiers, follow_main};
-use crate::ctl::health;
-use crate::options::certificates;
-use crate::options::log::{SecretOptions, check_address};
+use crate::options::log::SecretOptions;
 use crate::options::remote::{Cluster, ClusterArguments};
-use crate::process::shell;
+use crate::options::tokens;
+use crate::process::{http, shell};
 
 /// The admin port of `alluvium dev`.
 const DEFAULT_API: &str = "http://127.0.0.1:8432";
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longer than any request waits for the tiers.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(120);
-const MAX_ANSWER_BYTES: usize = 64 << 20;
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
+/// The same for requests that read the whole database.
+const SCAN_TIMEOUT: Duration = Duration::from_secs(7 * 24 * 3600);
+const MAX_RESPONSE_BYTES: usize = 64 << 20;
+
+/// An admin port.
+#[derive(Args, Clone)]
+pub struct HttpArguments {
+    /// URL of the admin API of `alluvium dev` or `alluvium control`. Default: http://127.0.0.1:8432.
+    #[arg(long, env = "ALLUVIUM_API", value_name = "URL", value_parser = parse_url, global = true)]
+    api: Option<Url>,
+
+    /// File with a token for the admin API.
+    #[arg(long, env = "ALLUVIUM_API_TOKEN_FILE", global = true)]
+    token_file: Option<PathBuf>,
+
+    /// PEM file with the CA certificate for an https URL. Default: the system's CA certificates.
+    #[arg(long, env = "ALLUVIUM_API_AUTHORITY", global = true)]
+    authority: Option<PathBuf>,
+}
+
+fn parse_url(text: &str) -> Result<Url, String> {
+    let url = Url::parse(text).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
+    url.ok_or_else(|| format!("expected a URL such as {DEFAULT_API}"))
+}
 
 /// The database that a command is for.
 #[derive(Args)]
 pub struct ApiArguments {
-    /// URL of the admin API of `alluvium dev` or `alluvium control`. Without this and --log: http://127.0.0.1:8432.
-    #[arg(long, env = "ALLUVIUM_API", global = true)]
-    api: Option<Uri>,
+    #[command(flatten)]
+    http: HttpArguments,
 
-    /// File with a token of that API.
-    #[arg(long, env = "ALLUVIUM_API_TOKEN_FILE", global = true)]
-    token_file: Option<PathBuf>,
-
-    /// File with the certificate that vouches for an https URL, as PEM.
-    #[arg(long, env = "ALLUVIUM_API_AUTHORITY", global = true)]
-    authority: Option<PathBuf>,
-
-    /// Nodes of a cluster's log service, host:port,host:port: the command then needs no admin API. --api takes precedence.
-    #[arg(long, env = "ALLUVIUM_LOG_SERVICE", value_delimiter = ',', global = true)]
+    /// Log nodes (host:port,host:port) through which to reach a cluster without `alluvium control`. --api takes precedence.
+    #[arg(long, env = "ALLUVIUM_LOG_SERVICE", value_delimiter = ',', value_parser = check_address, global = true)]
     log: Vec<String>,
 
-    /// With --log: the address at which clients reach the primary of main, for connection strings.
+    /// With --log: ID of the log cluster, required to add and remove log nodes.
+    #[arg(long, env = "ALLUVIUM_CLUSTER_ID", global = true)]
+    cluster_id: Option<String>,
+
+    /// With --log: client address of the primary of main, for connection strings.
     #[arg(long, env = "ALLUVIUM_WRITE_ADDRESS", value_parser = check_address, global = true)]
     write_address: Option<String>,
 
-    /// With --log: the address at which clients reach the read replicas of main, for connection strings.
+    /// With --log: client address of the read replicas of main, for connection strings.
     #[arg(long, env = "ALLUVIUM_READ_ADDRESS", value_parser = check_address, global = true)]
     read_address: Option<String>,
 
@@ -62,135 +80,172 @@ pub struct ApiArguments {
     secret: SecretOptions,
 }
 
-enum Transport {
-    Http { url: Uri, token: Option<String>, authority: Option<PathBuf> },
-    InProcess(Router),
+/// A client of an admin port.
+pub struct Http {
+    pub url: Url,
+    client: Client,
+    /// Read for each request, since a rotation replaces it.
+    token_file: Option<PathBuf>,
 }
 
-/// A client of the admin API.
+impl HttpArguments {
+    pub fn open(&self) -> Result<Http, String> {
+        let url = self.api.clone().map_or_else(|| parse_url(DEFAULT_API), Ok)?;
+        let client = match url.scheme() {
+            "https" => http::encrypted(self.authority.as_deref())?,
+            _ => http::plain().clone(),
+        };
+        Ok(Http { url, client, token_file: self.token_file.clone() })
+    }
+}
+
+impl Http {
+    pub async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        body: String,
+        timeout: Duration,
+    ) -> Result<(StatusCode, Vec<u8>), String> {
+        let url = self.url.join(path).map_err(|error| format!("{path}: {error}"))?;
+        let mut request = self.client.request(method, url).body(body).timeout(timeout);
+        if let Some(path) = &self.token_file {
+            request = request.bearer_auth(tokens::read(path)?.trim());
+        }
+        let response = http::send(request, MAX_RESPONSE_BYTES).await;
+        response.map_err(|error| format!("no response from {}: {error}; check --api", self.url))
+    }
+}
+
+enum Transport {
+    Http(Http),
+    InProcess(Router, Secret),
+}
+
+/// A client of the admin API, and the form of a command's output.
 pub struct Api {
     transport: Transport,
     /// `/v1/clusters/NAME`
     cluster: String,
+    pub output: Output,
 }
 
 impl ApiArguments {
-    /// Whether `--log` is given.
-    pub fn has_log(&self) -> bool {
-        !self.log.is_empty()
+    /// Whether `--api` or `--log` is given.
+    pub fn is_given(&self) -> bool {
+        self.http.api.is_some() || !self.log.is_empty()
     }
 
-    /// The cluster of `--log`, for commands that the admin API does not have.
-    pub fn cluster(&self) -> Result<Cluster, String> {
-        if self.log.is_empty() {
-            return Err("this command needs --log, the nodes of a cluster's log service".to_owned());
-        }
-        ClusterArguments::new(self.log.clone(), self.secret.clone()).cluster()
+    /// Sets the default of `--token-file`.
+    pub fn or_token_file(&mut self, path: &Path) {
+        self.http.token_file.get_or_insert_with(|| path.to_owned());
+    }
+
+    /// The cluster of `--log`, if that is given.
+    pub fn cluster(&self) -> Result<Option<Cluster>, String> {
+        (!self.log.is_empty())
+            .then(|| ClusterArguments::new(self.log.clone(), self.secret.clone()).cluster())
+            .transpose()
     }
 
     /// A client. Over HTTP it asks for the cluster's name first.
-    pub async fn connect(&self) -> Result<Api, String> {
-        if self.api.is_none() && !self.log.is_empty() {
-            let cluster = self.cluster()?;
-            let log = cluster.log()?;
+    pub async fn connect(&self, output: Output) -> Result<Api, String> {
+        if self.http.api.is_none()
+            && let Some(cluster) = self.cluster()?
+        {
+            let (log, secret) = (cluster.log()?, cluster.secret.clone());
             let pages = Arc::new(cluster.pages(log.clone()));
             let api = admin::api(shell::CLUSTER, (log.clone(), log.clone()), pages.clone(), Access::Open);
             let served = follow_main(Clients { log: log.clone(), metadata: log.clone(), pages: pages.clone() });
             let tiers = Arc::new(Tiers { served, pages: Some(pages), ..Tiers::without_compute(log.clone()) });
-            let console = ClusterTiers { tiers, metadata: log, remote: Some(cluster), checked_address: None }
+            let reach = Reach::Remote { cluster, log_id: self.cluster_id.clone() };
+            let console = ClusterTiers { tiers, metadata: log, reach, checked_address: None }
                 .console(&api, self.read_address.clone())
                 .router();
             let router = control::admin::router(Admin { write_address: self.write_address.clone(), ..api });
-            return Ok(Api {
-                transport: Transport::InProcess(router.merge(console)),
-                cluster: format!("/v1/clusters/{}", shell::CLUSTER),
-            });
+            let transport = Transport::InProcess(router.merge(console), secret);
+            return Ok(Api { transport, cluster: format!("/v1/clusters/{}", shell::CLUSTER), output });
         }
-        let token = self.token_file.as_deref().map(certificates::read).transpose()?;
-        let transport = Transport::Http {
-            url: self.api.clone().unwrap_or(Uri::from_static(DEFAULT_API)),
-            token: token.map(|token| String::from_utf8_lossy(&token).trim().to_owned()),
-            authority: self.authority.clone(),
-        };
-        let mut api = Api { transport, cluster: String::new() };
-        let found = api.call(Method::GET, "/v1/clusters", Value::Null).await?;
-        let name = found["clusters"][0]["name"].as_str().ok_or("the admin API names no cluster")?;
-        api.cluster = format!("/v1/{name}");
-        Ok(api)
+        let api = Api { transport: Transport::Http(self.http.open()?), cluster: String::new(), output };
+        let found = api.get("/v1/clusters").await?;
+        let name = found["clusters"][0]["name"].as_str().ok_or("the admin API lists no cluster")?;
+        Ok(Api { cluster: format!("/v1/{name}"), ..api })
     }
 }
 
 impl Api {
-    /// Whether requests are served within this process, which has only just begun to watch the cluster.
-    pub fn is_in_process(&self) -> bool {
-        matches!(self.transport, Transport::InProcess(_))
-    }
-
-    /// Makes a request, without a body if that is null. A `path` without a leading slash lies below the cluster. An answer that is
-    /// an error gives its message.
-    pub async fn call(&self, method: Method, path: &str, body: Value) -> Result<Value, String> {
-        let path = if path.starts_with('/') { path.to_owned() } else { format!("{}/{path}", self.cluster) };
-        let body = if body.is_null() { String::new() } else { body.to_string() };
-        let (is_ok, answer) = match &self.transport {
-            Transport::InProcess(router) => {
-                let request = Request::builder().method(method).uri(&path).body(Body::from(body));
-                let Ok(answer) = router.clone().oneshot(request.map_err(|error| format!("{path}: {error}"))?).await;
-                let is_ok = answer.status().is_success();
-                let bytes = to_bytes(answer.into_body(), MAX_ANSWER_BYTES).await.map_err(|error| error.to_string())?;
-                (is_ok, String::from_utf8_lossy(&bytes).into_owned())
-            }
-            Transport::Http { url, token, authority } => {
-                let host = url.authority().ok_or_else(|| format!("--api {url} is not a URL such as {DEFAULT_API}"))?;
-                let token =
-                    token.as_ref().map(|token| format!("Authorization: Bearer {token}\r\n")).unwrap_or_default();
-                let headers = format!("Host: {host}\r\n{token}Connection: close\r\nContent-Length: {}", body.len());
-                let answer =
-                    send(url, authority.as_ref(), &format!("{method} {path} HTTP/1.1\r\n{headers}\r\n\r\n{body}"))?;
-                let (head, body) = answer.split_once("\r\n\r\n").unwrap_or((&answer, ""));
-                (head.split(' ').nth(1) == Some("200"), body.to_owned())
-            }
-        };
-        let found: Value =
-            serde_json::from_str(&answer).map_err(|_| format!("the answer to {path} is not JSON: {answer:.200}"))?;
-        match is_ok {
-            true => Ok(found),
-            false => Err(found["error"]["message"].as_str().map_or(answer, str::to_owned)),
+    /// The cluster token in use, if requests are served within this process. That has only just begun to watch the cluster.
+    pub fn in_process(&self) -> Option<&Secret> {
+        match &self.transport {
+            Transport::InProcess(_, secret) => Some(secret),
+            Transport::Http(_) => None,
         }
     }
-}
 
-fn send(url: &Uri, authority: Option<&PathBuf>, request: &str) -> Result<String, String> {
-    let cannot =
-        |error: std::io::Error| format!("the admin API at {url} does not answer ({error}); see --api and --log");
-    let is_encrypted = url.scheme_str() == Some("https");
-    let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
-    let port = url.port_u16().unwrap_or(if is_encrypted { 443 } else { 80 });
-    let mut connected = Err(std::io::ErrorKind::NotFound.into());
-    for address in (host, port).to_socket_addrs().map_err(cannot)? {
-        connected = connected.or_else(|_: std::io::Error| TcpStream::connect_timeout(&address, CONNECT_TIMEOUT));
+    /// Makes a request, without a body if that is null. A `path` without a leading slash lies below the cluster, and the empty one
+    /// is the cluster. A response that is an error gives its message.
+    pub async fn call(&self, method: Method, path: &str, body: Value) -> Result<Value, String> {
+        self.call_within(RESPONSE_TIMEOUT, method, path, body).await
     }
-    let stream = connected.map_err(cannot)?;
-    stream.set_read_timeout(Some(ANSWER_TIMEOUT)).map_err(cannot)?;
-    match (is_encrypted, authority) {
-        (false, _) => exchange(stream, request).map_err(cannot),
-        (true, Some(authority)) => exchange(health::encrypted(stream, host, authority)?, request).map_err(cannot),
-        (true, None) => Err("an https URL needs --authority".to_owned()),
-    }
-}
 
-fn exchange(mut stream: impl Read + Write, request: &str) -> std::io::Result<String> {
-    stream.write_all(request.as_bytes())?;
-    let mut answer = Vec::new();
-    match stream.take(MAX_ANSWER_BYTES as u64).read_to_end(&mut answer) {
-        // HTTPS servers need not close the session in good order.
-        Err(error) if error.kind() != std::io::ErrorKind::UnexpectedEof => Err(error),
-        _ => Ok(String::from_utf8_lossy(&answer).into_owned()),
+    /// A POST request that may read the whole database.
+    pub async fn scan(&self, path: &str, body: Value) -> Result<Value, String> {
+        self.call_within(SCAN_TIMEOUT, Method::POST, path, body).await
+    }
+
+    pub async fn get(&self, path: &str) -> Result<Value, String> {
+        self.call(Method::GET, path, Value::Null).await
+    }
+
+    /// Gets a resource and prints it.
+    pub async fn show(&self, path: &str, print: fn(&Value)) -> Result<(), String> {
+        self.get(path).await.map(|found| self.output.show(&found, print))
+    }
+
+    /// Makes a request, and prints the response or `message`.
+    pub async fn change(&self, method: Method, path: &str, body: Value, message: String) -> Result<(), String> {
+        self.call(method, path, body).await.map(|done| self.output.show(&done, |_| println!("{message}")))
+    }
+
+    async fn call_within(&self, timeout: Duration, method: Method, path: &str, body: Value) -> Result<Value, String> {
+        let path = match path {
+            "" => self.cluster.clone(),
+            _ if path.starts_with('/') => path.to_owned(),
+            _ => format!("{}/{path}", self.cluster),
+        };
+        let body = if body.is_null() { String::new() } else { body.to_string() };
+        let (status, response) = match &self.transport {
+            Transport::Http(http) => http.send(method, &path, body, timeout).await?,
+            Transport::InProcess(router, _) => {
+                let request = Request::builder().method(method).uri(&path).body(Body::from(body));
+                let Ok(response) = router.clone().oneshot(request.map_err(|error| format!("{path}: {error}"))?).await;
+                let (status, body) = (response.status(), to_bytes(response.into_body(), MAX_RESPONSE_BYTES).await);
+                (status, body.map_err(|error| error.to_string())?.into())
+            }
+        };
+        let response = String::from_utf8_lossy(&response);
+        let found: Value = serde_json::from_str(&response)
+            .map_err(|_| format!("the response to {path} ({status}) is not JSON: {response:.200}"))?;
+        match status.is_success() {
+            true => Ok(found),
+            false => Err(found["error"]["message"].as_str().unwrap_or(&response).to_owned()),
+        }
     }
 }
 
 /// A text field of a resource; empty if it is absent.
 pub fn text<'a>(resource: &'a Value, field: &str) -> &'a str {
     resource[field].as_str().unwrap_or_default()
+}
+
+/// A list field of a resource; empty if it is absent.
+pub fn list<'a>(resource: &'a Value, field: &str) -> &'a [Value] {
+    resource[field].as_array().map_or(&[], Vec::as_slice)
+}
+
+/// An integer field of a resource; 0 if it is absent.
+pub fn count(resource: &Value, field: &str) -> u64 {
+    resource[field].as_u64().unwrap_or(0)
 }
 
 /// The last part of a resource's name.
@@ -202,4 +257,9 @@ pub fn short_name(resource: &Value) -> &str {
 pub fn short_time(resource: &Value, field: &str) -> String {
     let time = text(resource, field).parse::<jiff::Timestamp>();
     time.map(|time| format!("{time:.0}")).unwrap_or_default()
+}
+
+/// The end of a line about a resource that may have a zone.
+pub fn zone_suffix(resource: &Value) -> String {
+    resource["zone"].as_str().filter(|zone| !zone.is_empty()).map(|zone| format!(", zone {zone}")).unwrap_or_default()
 }

@@ -9,18 +9,23 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 use storage::Lsn;
 
-use crate::ctl::api::{ApiArguments, short_name, short_time, text};
-use crate::ctl::disaster_recovery::{confirm, confirm_at_terminal};
+use super::api::{Api, list, short_name, short_time, text};
+use super::output::{Consent, cell, table};
 use crate::options::size;
 
-/// Settings of `alluvium ctl branch`.
+/// The option `--branch`.
 #[derive(Args)]
-pub struct BranchArguments {
-    #[command(flatten)]
-    api: ApiArguments,
+pub struct OfBranch {
+    /// Branch name or number.
+    #[arg(long, default_value = "main")]
+    pub branch: String,
+}
 
-    #[command(subcommand)]
-    command: BranchCommand,
+impl OfBranch {
+    /// The path of a resource below the branch.
+    pub fn path(&self, below: &str) -> String {
+        format!("{}{below}", path(&self.branch))
+    }
 }
 
 /// A point in a branch's history. Without any option: now.
@@ -41,7 +46,8 @@ pub struct PointArguments {
 impl PointArguments {
     /// The fields `lsn` and `time` of a request.
     pub fn fields(&self) -> Result<Value, String> {
-        let earlier = self.ago.map(|ago| Timestamp::now().checked_sub(ago)).transpose().map_err(told)?;
+        let earlier =
+            self.ago.map(|ago| Timestamp::now().checked_sub(ago)).transpose().map_err(|error| error.to_string())?;
         let time = self.time.or(earlier).map(|time| time.to_string());
         Ok(json!({ "lsn": self.at.map(|lsn| lsn.to_string()), "time": time }))
     }
@@ -52,8 +58,9 @@ pub fn ttl(time: Option<Duration>) -> Value {
     time.map(|time| format!("{}s", time.as_secs().max(1))).into()
 }
 
+/// The commands of `alluvium ctl branch`.
 #[derive(Subcommand)]
-enum BranchCommand {
+pub enum BranchCommand {
     /// Makes a branch of any size in a moment, and prints its connection string. Nothing is copied.
     Create {
         /// Its name.
@@ -92,9 +99,8 @@ enum BranchCommand {
         /// The name for the former state; NAME-before-NUMBER by default.
         #[arg(long)]
         save_as: Option<String>,
-        /// Do not ask for confirmation.
-        #[arg(long)]
-        yes: bool,
+        #[command(flatten)]
+        consent: Consent,
     },
     /// Sets the time after which a branch is deleted. Without a time it never is.
     ExpireIn {
@@ -121,39 +127,28 @@ enum BranchCommand {
         name: String,
         /// Oldest LSN that is to stay readable, such as 0/16B3748.
         lsn: Lsn,
-        /// The branch, by name or number.
-        #[arg(long, default_value = "main")]
-        branch: String,
+        #[command(flatten)]
+        of: OfBranch,
         /// How long, such as 1h; a day at most.
         #[arg(long = "for", default_value = "1h", value_parser = size::parse_duration)]
         time: Duration,
     },
     /// Shows the leases of a branch, with those of restore points and long queries.
-    Leases {
-        /// The branch, by name or number.
-        #[arg(long, default_value = "main")]
-        branch: String,
-    },
+    Leases(OfBranch),
     /// Gives a lease up.
     Release {
         /// Name of the lease.
         name: String,
-        /// The branch, by name or number.
-        #[arg(long, default_value = "main")]
-        branch: String,
+        #[command(flatten)]
+        of: OfBranch,
     },
     /// Deletes a branch. It cannot be brought back. Its descendants keep the history that they have inherited.
     Delete {
         /// Its name or number.
         name: String,
-        /// Do not ask for confirmation.
-        #[arg(long)]
-        yes: bool,
+        #[command(flatten)]
+        consent: Consent,
     },
-}
-
-fn told(error: impl std::fmt::Display) -> String {
-    error.to_string()
 }
 
 fn path(name: &str) -> String {
@@ -168,107 +163,98 @@ fn reached(branch: &Value) -> String {
     }
 }
 
-fn lease_path(branch: &str, name: &str) -> String {
-    format!("{}/leases/{}", path(branch), percent_encoded(name))
-}
-
-/// Does one thing and ends. Only a connection string or a list goes to standard output, so that scripts can use it.
-pub async fn run(arguments: BranchArguments) -> Result<(), String> {
-    let BranchArguments { api, command } = arguments;
-    let call = async |method, path: &str, body| api.connect().await?.call(method, path, body).await;
-    match command {
+/// Runs one of them. Only a connection string or a list goes to standard output, so that scripts can use it.
+pub async fn run(command: BranchCommand, api: &Api) -> Result<(), String> {
+    let lease_path = |of: &OfBranch, name: &str| of.path(&format!("/leases/{}", percent_encoded(name)));
+    let result = match command {
         BranchCommand::Create { name, parent, point, restore_point, expires_in } => {
             let mut body = point.fields()?;
             body["parent"] = parent.into();
             body["restorePoint"] = restore_point.into();
             body["ttl"] = ttl(expires_in);
-            let made = call(Method::POST, &format!("branches?branchId={}", percent_encoded(&name)), body).await?;
-            eprintln!(
-                "branch {name} is number {}, from {} at {}",
-                made["number"],
-                text(&made, "parent"),
-                reached(&made)
-            );
-            match made["connectionString"].as_str() {
+            let made = api.call(Method::POST, &format!("branches?branchId={}", percent_encoded(&name)), body).await?;
+            let (number, parent) = (&made["number"], text(&made, "parent"));
+            eprintln!("branch {name} is number {number}, from {parent} at {}", reached(&made));
+            api.output.show(&made, |made| match made["connectionString"].as_str() {
                 Some(uri) => println!("{uri}"),
                 None => eprintln!("main has no primary instance: open the branch with `alluvium compute --branch`"),
-            }
+            });
+            return Ok(());
         }
-        BranchCommand::List => list(&call(Method::GET, "branches", Value::Null).await?),
+        BranchCommand::List => return api.show("branches", print_branches).await,
         BranchCommand::ConnectionString { name } => {
-            let found = call(Method::GET, &path(&name), Value::Null).await?;
+            let found = api.get(&path(&name)).await?;
             let unknown = "no address is known: the branch is being deleted, or main has no primary and --write-address is not set";
-            println!("{}", found["connectionString"].as_str().ok_or(unknown)?);
+            let uri = found["connectionString"].as_str().ok_or(unknown)?;
+            api.output.show(&found, |_| println!("{uri}"));
+            return Ok(());
         }
-        BranchCommand::Restore { name, from, point, restore_point, save_as, yes } => {
+        BranchCommand::Restore { name, from, point, restore_point, save_as, consent } => {
             let mut body = point.fields()?;
             body["source"] = from.into();
             body["restorePoint"] = restore_point.into();
             body["saveAs"] = save_as.into();
             let effect = "Its sessions end, and its later commits remain only in the saved branch.";
-            confirm(&format!("Restore branch {name}? {effect}"), yes)?;
-            let done = call(Method::POST, &format!("{}:restore", path(&name)), body).await?;
-            let saved = short_name(&done["saved"]);
-            eprintln!(
-                "branch {name} is restored to {}; its former state is the branch {saved}",
-                reached(&done["branch"])
-            );
+            consent.confirm(&format!("Restore branch {name}? {effect}"))?;
+            let done = api.call(Method::POST, &format!("{}:restore", path(&name)), body).await?;
+            let (state, saved) = (reached(&done["branch"]), short_name(&done["saved"]));
+            eprintln!("branch {name} is restored to {state}; its former state is the branch {saved}");
             eprintln!("to undo this: alluvium ctl branch restore {name} --from {saved}");
+            done
         }
         BranchCommand::ExpireIn { name, time } => {
-            let changed = call(Method::PATCH, &path(&name), json!({ "ttl": ttl(time) })).await?;
+            let changed = api.call(Method::PATCH, &path(&name), json!({ "ttl": ttl(time) })).await?;
             match time {
                 Some(_) => eprintln!("branch {name} expires at {}", short_time(&changed, "expireTime")),
                 None => eprintln!("branch {name} does not expire"),
             }
+            changed
         }
         BranchCommand::Retention { name, bytes, time } => {
             let body = json!({ "bytes": bytes, "time": time.map(|time| format!("{}s", time.as_secs())) });
-            call(Method::PUT, &format!("{}/retention", path(&name)), body).await?;
+            let changed = api.call(Method::PUT, &format!("{}/retention", path(&name)), body).await?;
             match bytes {
                 Some(_) => eprintln!("the retention of branch {name} is set"),
                 None => eprintln!("branch {name} has the default retention"),
             }
+            changed
         }
-        BranchCommand::Lease { name, lsn, branch, time } => {
+        BranchCommand::Lease { name, lsn, of, time } => {
             let body = json!({ "lsn": lsn.to_string(), "ttl": ttl(Some(time)) });
-            let taken = call(Method::PUT, &lease_path(&branch, &name), body).await?;
-            eprintln!("branch {branch} stays readable from {lsn} on until {}", short_time(&taken, "expireTime"));
+            let taken = api.call(Method::PUT, &lease_path(&of, &name), body).await?;
+            eprintln!("branch {} stays readable from {lsn} on until {}", of.branch, short_time(&taken, "expireTime"));
+            taken
         }
-        BranchCommand::Leases { branch } => {
-            let found = call(Method::GET, &format!("{}/leases", path(&branch)), Value::Null).await?;
-            println!("{:<32} {:<17} expires", "name", "from");
-            for lease in found["leases"].as_array().into_iter().flatten() {
-                let line =
-                    format!("{:<32} {:<17} {}", short_name(lease), text(lease, "lsn"), short_time(lease, "expireTime"));
-                println!("{}", line.trim_end());
-            }
+        BranchCommand::Leases(of) => return api.show(&of.path("/leases"), print_leases).await,
+        BranchCommand::Release { name, of } => {
+            let released = api.call(Method::DELETE, &lease_path(&of, &name), Value::Null).await?;
+            eprintln!("lease {name} is released");
+            released
         }
-        BranchCommand::Release { name, branch } => {
-            call(Method::DELETE, &lease_path(&branch, &name), Value::Null).await?;
-            eprintln!("lease {name} is given up");
-        }
-        BranchCommand::Delete { name, yes } => {
-            confirm_at_terminal(&format!("Delete branch {name}? Its data cannot be brought back."), yes)?;
-            call(Method::DELETE, &path(&name), Value::Null).await?;
+        BranchCommand::Delete { name, consent } => {
+            consent.confirm_at_terminal(&format!("Delete branch {name}? This cannot be undone."))?;
+            let deleted = api.call(Method::DELETE, &path(&name), Value::Null).await?;
             eprintln!("branch {name} is deleted");
+            deleted
         }
-    }
+    };
+    api.output.finish(&result);
     Ok(())
 }
 
-fn list(found: &Value) {
-    println!(
-        "{:>6}  {:<20} {:<20} {:<12} {:<21} {:<21} expires",
-        "number", "name", "parent", "at", "made", "restorable from"
-    );
-    for branch in found["branches"].as_array().into_iter().flatten() {
-        let (number, name) = (branch["number"].to_string(), short_name(branch));
-        let (parent, at) = (text(branch, "parent"), text(branch, "lsn"));
-        let [made, from, expires] =
+fn print_branches(found: &Value) {
+    let row = |branch: &Value| {
+        let [number, parent, at] = ["number", "parent", "lsn"].map(|field| cell(&branch[field]));
+        let [created, from, expires] =
             ["createTime", "earliestRestoreTime", "expireTime"].map(|field| short_time(branch, field));
-        let end = if branch["state"] == "DELETING" { "(being deleted)" } else { &expires };
-        let line = format!("{number:>6}  {name:<20} {parent:<20} {at:<12} {made:<21} {from:<21} {end}");
-        println!("{}", line.trim_end());
-    }
+        let end = if branch["state"] == "DELETING" { "(being deleted)".to_owned() } else { expires };
+        vec![number, short_name(branch).to_owned(), parent, at, created, from, end]
+    };
+    let headings = ["number", "name", "parent", "at", "created", "restorable from", "expires"];
+    table(&headings, list(found, "branches").iter().map(row));
+}
+
+fn print_leases(found: &Value) {
+    let row = |lease: &Value| vec![short_name(lease).to_owned(), cell(&lease["lsn"]), short_time(lease, "expireTime")];
+    table(&["name", "from", "expires"], list(found, "leases").iter().map(row));
 }

@@ -1,24 +1,23 @@
 //! `alluvium ctl disaster-recovery`: prepares an object store so that an empty log can begin from it.
 
-use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use backup::{BackupError, BackupStore, Progress, Restore, Source, Summary, repair_archive, verify_for_restore};
+use bytesize::ByteSize;
 use clap::Args;
+use control::admin::DisasterRecovery;
 use logstore::survivor::Survivor;
+use serde_json::json;
 use storage::object::ObjectStore;
 
+use super::output::{Consent, Output, with_progress};
 use crate::options::archive::StoreOptions;
 use crate::options::backup::{BackupS3Arguments, open_backups, renewal};
 use crate::options::log::SecretOptions;
 use crate::options::remote::ClusterArguments;
 use crate::process::directory::DataDirectory;
 use crate::process::shell;
-
-/// Between two lines about progress.
-const PROGRESS_EVERY: Duration = Duration::from_secs(2);
 
 /// Settings of `alluvium ctl disaster-recovery`.
 #[derive(Args)]
@@ -69,9 +68,8 @@ pub struct RecoveryArguments {
     #[command(flatten)]
     secret: SecretOptions,
 
-    /// Do not ask.
-    #[arg(long, short)]
-    yes: bool,
+    #[command(flatten)]
+    consent: Consent,
 
     #[command(flatten)]
     backup_s3: BackupS3Arguments,
@@ -84,33 +82,6 @@ fn text(error: impl std::fmt::Display) -> String {
 /// A time in microseconds since 1970, to the millisecond.
 pub fn time(us: u64) -> String {
     jiff::Timestamp::from_microsecond(us as i64).map_or_else(text, |time| format!("{time:.3}"))
-}
-
-/// A size in MiB.
-pub fn mebibytes(bytes: u64) -> String {
-    format!("{:.1} MiB", bytes as f64 / f64::from(1 << 20))
-}
-
-/// A line about bytes that are done.
-pub fn show_progress(verb: &str, (done, total): (u64, u64)) {
-    if let Some(percent) = (done.min(total) * 100).checked_div(total) {
-        eprintln!("{verb} {} of {} ({percent}%)", mebibytes(done), mebibytes(total));
-    }
-}
-
-/// Runs `work`, and shows its progress on standard error meanwhile.
-pub async fn with_progress<T>(
-    verb: &str,
-    progress: &Progress,
-    work: impl Future<Output = Result<T, BackupError>>,
-) -> Result<T, String> {
-    let mut work = std::pin::pin!(work);
-    loop {
-        match tokio::time::timeout(PROGRESS_EVERY, &mut work).await {
-            Ok(outcome) => return outcome.map_err(text),
-            Err(_) => show_progress(verb, progress.bytes()),
-        }
-    }
 }
 
 /// The log in a data directory, which stays locked for as long as the first value lives.
@@ -139,7 +110,7 @@ async fn check_log_is_down(arguments: &RecoveryArguments) -> Result<(), String> 
 }
 
 /// Plans, asks, and restores.
-pub async fn run(arguments: RecoveryArguments) -> Result<(), String> {
+pub async fn run(arguments: RecoveryArguments, output: Output) -> Result<(), String> {
     let log = arguments.survivor.as_deref().or(arguments.from_dev.as_deref()).map(open_log).transpose()?;
     let source = match (&log, &arguments.from_dev, &arguments.from) {
         (Some((locked, survivor)), Some(_), _) => {
@@ -157,7 +128,7 @@ pub async fn run(arguments: RecoveryArguments) -> Result<(), String> {
         check_log_is_down(&arguments).await?;
         let backups = open_backups(&arguments.backup_s3.or(&arguments.stores.s3), url)?;
         for key in repair_archive(&target.archive, &backups).await.map_err(text)? {
-            println!("Object {key:?} is repaired from the backup.");
+            output.note(format!("Object {key:?} is repaired from the backup."));
         }
     }
     let is_own_archive = matches!(source, Source::Own);
@@ -181,18 +152,20 @@ pub async fn run(arguments: RecoveryArguments) -> Result<(), String> {
         let progress = Progress::default();
         let verified = with_progress("read", &progress, verify_for_restore(&backups, id, &progress)).await;
         verified.map_err(|error| format!("{error}. Nothing was changed."))?;
-        println!("All objects of backup {id} match their checksums.");
+        output.note(format!("All objects of backup {id} match their checksums."));
     }
-    describe(&planned);
+    describe(&planned, output);
+    let mut summary = planned.clone();
     if planned.is_complete {
-        println!("This restore was completed before.");
+        output.note("This restore was completed before.");
     } else {
-        warn(&planned, &arguments, is_in_place);
+        warn(&planned, &arguments, is_in_place, output);
         if arguments.dry_run {
+            output.finish(&json!(DisasterRecovery::of(&planned, false)));
             return Ok(());
         }
-        confirm("Restore?", arguments.yes)?;
-        if is_in_place && !arguments.yes {
+        arguments.consent.confirm("Restore?")?;
+        if is_in_place && !arguments.consent.yes {
             // The log may have come back while the question was open.
             check_log_is_down(&arguments).await?;
         }
@@ -211,78 +184,62 @@ pub async fn run(arguments: RecoveryArguments) -> Result<(), String> {
             format!("{error}. The restore is not complete: {advice}.")
         })?;
         if done != planned {
-            println!("The old cluster was still writing. In the end:");
-            describe(&done);
+            output.note("The old cluster was still writing. In the end:");
+            describe(&done, output);
         }
+        summary = done;
     }
     if let Some(directory) = arguments.survivor.as_ref().filter(|_| !arguments.dry_run) {
         let aside = directory.join(format!("log.before-restore-{}", shell::clock_since_1970() / 1_000_000));
         std::fs::rename(directory.join("log"), &aside).map_err(|error| format!("cannot set the log aside: {error}"))?;
-        println!("The surviving log is now {}. Delete it once the cluster runs.", aside.display());
+        output.note(format!("The surviving log is now {}. Delete it once the cluster runs.", aside.display()));
     }
-    println!("The store is restored. Log nodes with empty directories, or `alluvium dev --store`, now begin from it.");
+    output
+        .note("The store is restored. Log nodes with empty directories, or `alluvium dev --store`, now begin from it.");
+    output.finish(&json!(DisasterRecovery::of(&summary, true)));
     Ok(())
 }
 
-fn describe(summary: &Summary) {
+fn describe(summary: &Summary, output: Output) {
     let origin = match summary.backup {
         Some(id) => format!("Backup {id}"),
         None if summary.uses_survivor => "The log on disk".to_owned(),
         None => "The archive".to_owned(),
     };
-    println!("{origin} has the commits up to {}:", time(summary.time_us));
-    println!("  {:<24} {:>17}  last commit", "branch", "end of the log");
+    output.note(format!("{origin} has the commits up to {}:", time(summary.time_us)));
+    output.note(format!("  {:<24} {:>17}  last commit", "branch", "end of the log"));
     for branch in &summary.branches {
         let last_commit = branch.last_commit_us.map_or_else(|| "none".to_owned(), time);
-        println!("  {:<24} {:>17}  {last_commit}", branch.name, branch.end_lsn.to_string());
+        output.note(format!("  {:<24} {:>17}  {last_commit}", branch.name, branch.end_lsn.to_string()));
     }
 }
 
-fn warn(summary: &Summary, arguments: &RecoveryArguments, is_in_place: bool) {
+fn warn(summary: &Summary, arguments: &RecoveryArguments, is_in_place: bool, output: Output) {
     if arguments.from_dev.is_some() {
-        println!("Nothing is lost.");
+        output.note("Nothing is lost.");
     } else if summary.uses_survivor {
-        println!(
-            "Later commits that only the other log nodes had are lost. The last ones here may never have been acknowledged."
-        );
+        output.note("Later commits that only the other log nodes had are lost. The last ones here may never have been acknowledged.");
     } else {
-        println!("Commits after that time are lost, and so are later changes of branches and instances.");
+        output.note("Commits after that time are lost, and so are later changes of branches and instances.");
     }
     for branch in summary.branches.iter().filter(|branch| branch.discarded_bytes > 0) {
-        println!("Branch {} loses at least {} bytes of committed log.", branch.name, branch.discarded_bytes);
+        output
+            .note(format!("Branch {} loses at least {} bytes of committed log.", branch.name, branch.discarded_bytes));
     }
     for branch in &summary.lost_branches {
-        println!("Branch number {branch} was made later, and is deleted.");
+        output.note(format!("Branch number {branch} was made later, and is deleted."));
     }
     if summary.consumes_backups {
-        println!("The store becomes the cluster's: its other backups cannot be restored any more. --from keeps them.");
+        output
+            .note("The store becomes the cluster's: its other backups cannot be restored any more. --from keeps them.");
         if !arguments.verify {
-            println!(
-                "The content of the layers was NOT read. Add --verify to find damage while the other backups exist."
+            output.note(
+                "The content of the layers was NOT read. Add --verify to find damage while the other backups exist.",
             );
         }
     } else if is_in_place {
-        println!("The old cluster is fenced: it stops if it still runs, and its log's disks cannot be used again.");
+        output.note("The old cluster is fenced: it stops if it still runs, and its log's disks cannot be used again.");
     } else {
-        println!("{} are copied.", mebibytes(summary.copied_bytes));
+        output.note(format!("{} are copied.", ByteSize(summary.copied_bytes)));
     }
-}
-
-/// [`confirm`] for commands that scripts run routinely: without a terminal it agrees.
-pub fn confirm_at_terminal(question: &str, yes: bool) -> Result<(), String> {
-    confirm(question, yes || !std::io::stdin().is_terminal())
-}
-
-/// Asks at the terminal, unless `yes`. Without a terminal it refuses.
-pub fn confirm(question: &str, yes: bool) -> Result<(), String> {
-    if yes {
-        return Ok(());
-    }
-    if !std::io::stdin().is_terminal() {
-        return Err("nothing was changed: confirm with --yes".to_owned());
-    }
-    eprint!("{question} [y/N] ");
-    let mut answer = String::new();
-    std::io::stdin().read_line(&mut answer).map_err(text)?;
-    if matches!(answer.trim(), "y" | "yes") { Ok(()) } else { Err("nothing was changed".to_owned()) }
 }

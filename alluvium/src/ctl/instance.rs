@@ -2,198 +2,138 @@
 
 use std::time::Duration;
 
-use clap::{Args, Subcommand, ValueEnum};
-use cluster::{Computes, Instance, InstanceStatus, InstanceType, NodeStatus, Request, Verb};
-use pageserver::config::WallClock;
+use axum::http::Method;
+use clap::{Args, Subcommand};
+use control::admin::percent_encoded;
+use serde_json::{Value, json};
 
-use crate::options::remote::ClusterArguments;
+use super::api::{Api, list, short_name, text, zone_suffix};
+use super::branch::OfBranch;
+use super::output::table;
 use crate::options::size;
 
-/// Settings of `alluvium ctl instance`.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The instance of an operation.
 #[derive(Args)]
-pub struct InstanceArguments {
-    #[command(flatten)]
-    cluster: ClusterArguments,
-
-    #[command(subcommand)]
-    command: InstanceCommand,
-}
-
-/// What the nodes of an instance do.
-#[derive(Clone, Copy, ValueEnum)]
-enum Purpose {
-    /// One writes, the others are ready to take over.
-    Primary,
-    /// All are read replicas.
-    ReadPool,
-}
-
-#[derive(Args)]
-struct Waiting {
-    /// Wait until it is done, and tell how far it is.
+pub struct Target {
+    /// Instance name.
+    name: String,
+    /// Wait until the operation has finished, and show its progress.
     #[arg(long)]
     wait: bool,
 }
 
+/// The commands of `alluvium ctl instance`.
 #[derive(Subcommand)]
-enum InstanceCommand {
-    /// Shows all instances with their nodes, and the nodes that are idle.
+pub enum InstanceCommand {
+    /// Lists the instances with their nodes, and the idle nodes.
     List,
-    /// Makes an instance. Idle computes join it at once: `alluvium compute --pool`.
+    /// Creates an instance from idle computes (`alluvium compute --pool`).
     Create {
-        /// Its name.
-        name: String,
-        /// What it is for.
-        #[arg(long = "type", value_enum, default_value = "read-pool")]
-        purpose: Purpose,
-        /// The branch that it serves, by name or number.
-        #[arg(long, default_value = "main")]
-        branch: String,
-        /// How many nodes it has.
+        #[command(flatten)]
+        target: Target,
+        /// Instance type: a primary with standbys, or a pool of read replicas.
+        #[arg(long = "type", value_name = "TYPE", value_parser = ["primary", "read-pool"], default_value = "read-pool")]
+        kind: String,
+        #[command(flatten)]
+        of: OfBranch,
+        /// Number of nodes.
         #[arg(long, default_value_t = 1)]
         nodes: u32,
         /// Suspend a primary after this time without client connections, such as 5min. The next connection resumes it.
         #[arg(long, value_parser = size::parse_duration)]
         suspend_after: Option<Duration>,
-        #[command(flatten)]
-        waiting: Waiting,
     },
-    /// Changes the number of an instance's nodes.
+    /// Changes the number of nodes of an instance.
     Scale {
-        /// Its name.
-        name: String,
-        /// How many there are to be.
-        nodes: u32,
         #[command(flatten)]
-        waiting: Waiting,
+        target: Target,
+        /// New number of nodes.
+        nodes: u32,
     },
-    /// Sets the time without client connections after which a primary is suspended. Without a time it is never suspended.
+    /// Sets the time without client connections after which a primary is suspended.
     SuspendAfter {
-        /// Name of the instance.
-        name: String,
-        /// Such as 5min.
+        #[command(flatten)]
+        target: Target,
+        /// Idle time, such as 5min. Without it, the primary is never suspended.
         #[arg(value_parser = size::parse_duration)]
         time: Option<Duration>,
-        #[command(flatten)]
-        waiting: Waiting,
     },
-    /// Lets transactions end, then makes a standby the primary.
-    Switchover {
-        /// Name of the instance.
-        name: String,
-        #[command(flatten)]
-        waiting: Waiting,
-    },
-    /// Makes a standby the primary at once.
-    Failover {
-        /// Name of the instance.
-        name: String,
-        #[command(flatten)]
-        waiting: Waiting,
-    },
-    /// Lets all nodes begin anew.
-    Restart {
-        /// Name of the instance.
-        name: String,
-        #[command(flatten)]
-        waiting: Waiting,
-    },
-    /// Removes an instance. Its nodes become idle; no data is lost.
-    Delete {
-        /// Its name.
-        name: String,
-        #[command(flatten)]
-        waiting: Waiting,
-    },
+    /// Waits for open transactions, then promotes a standby.
+    Switchover(Target),
+    /// Promotes a standby immediately.
+    Failover(Target),
+    /// Restarts all nodes of an instance.
+    Restart(Target),
+    /// Deletes an instance. Its nodes become idle; no data is lost.
+    Delete(Target),
 }
 
-/// Between two looks at an operation.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
-
-/// Does one thing and ends.
-pub async fn run(arguments: InstanceArguments) -> Result<(), String> {
-    let log = arguments.cluster.cluster()?.log()?;
-    let computes = Computes::new(log.clone(), log, WallClock::default());
-    let request =
-        |verb, instance: String, wanted| Request { verb, instance, wanted, etag: None, request_id: None, node: None };
-    let (request, waiting) = match arguments.command {
-        InstanceCommand::List => return list(&computes).await,
-        InstanceCommand::Create { name, purpose, branch, nodes, suspend_after, waiting } => {
-            let instance_type = match purpose {
-                Purpose::Primary => InstanceType::Primary,
-                Purpose::ReadPool => InstanceType::ReadPool,
-            };
-            let wanted = Instance::new(instance_type, &branch, nodes);
-            let wanted = Instance { suspend_after_seconds: suspend_after.map(seconds), ..wanted };
-            (request(Verb::Create, name, Some(wanted)), waiting)
+/// Runs one of them.
+pub async fn run(command: InstanceCommand, api: &Api) -> Result<(), String> {
+    // Zero stands for never.
+    let seconds = |time: Option<Duration>| time.map_or(0, |time| time.as_secs().clamp(1, u32::MAX.into()));
+    // The instance's name goes between the two parts of the path.
+    let (target, method, (before, after), body) = match command {
+        InstanceCommand::List => {
+            let (instances, cluster) = futures::try_join!(api.get("instances"), api.get(""))?;
+            api.output.show(&json!({ "instances": instances["instances"], "idleNodes": cluster["idleNodes"] }), print);
+            return Ok(());
         }
-        InstanceCommand::Scale { name, nodes, waiting } => {
-            let found = computes.instance(&name).await.map_err(|error| error.to_string())?;
-            let wanted = Instance { node_count: nodes, ..found.instance };
-            (request(Verb::Update, name, Some(wanted)), waiting)
+        InstanceCommand::Create { target, kind, of, nodes, suspend_after } => {
+            let body = json!({
+                "instanceType": kind.to_uppercase().replace('-', "_"),
+                "branch": of.branch,
+                "nodeCount": nodes,
+                "suspendTimeoutSeconds": seconds(suspend_after),
+            });
+            (target, Method::POST, ("?instanceId=", ""), body)
         }
-        InstanceCommand::SuspendAfter { name, time, waiting } => {
-            let found = computes.instance(&name).await.map_err(|error| error.to_string())?;
-            let wanted = Instance { suspend_after_seconds: time.map(seconds), ..found.instance };
-            (request(Verb::Update, name, Some(wanted)), waiting)
+        InstanceCommand::Scale { target, nodes } => (target, Method::PATCH, ("/", ""), json!({ "nodeCount": nodes })),
+        InstanceCommand::SuspendAfter { target, time } => {
+            (target, Method::PATCH, ("/", ""), json!({ "suspendTimeoutSeconds": seconds(time) }))
         }
-        InstanceCommand::Switchover { name, waiting } => (request(Verb::Switchover, name, None), waiting),
-        InstanceCommand::Failover { name, waiting } => (request(Verb::Failover, name, None), waiting),
-        InstanceCommand::Restart { name, waiting } => (request(Verb::Restart, name, None), waiting),
-        InstanceCommand::Delete { name, waiting } => (request(Verb::Delete, name, None), waiting),
+        InstanceCommand::Switchover(target) => (target, Method::POST, ("/", ":switchover"), Value::Null),
+        InstanceCommand::Failover(target) => (target, Method::POST, ("/", ":failover"), Value::Null),
+        InstanceCommand::Restart(target) => (target, Method::POST, ("/", ":restart"), Value::Null),
+        InstanceCommand::Delete(target) => (target, Method::DELETE, ("/", ""), Value::Null),
     };
-    let begun = computes.begin(&request, false).await.map_err(|error| error.to_string())?;
-    println!("operation {} has begun", begun.id);
-    let mut told = String::new();
-    loop {
-        let (operation, progress) = computes.operation(&begun.id).await.map_err(|error| error.to_string())?;
-        match (operation.ended_us, operation.error) {
-            (Some(_), Some(error)) => return Err(error.to_string()),
-            (Some(_), None) => {
-                println!("done");
-                return Ok(());
-            }
-            (None, _) if !waiting.wait => return Ok(()),
-            (None, _) if progress.waits_for != told => {
-                println!("{} of {} nodes ready; waiting for {}", progress.ready, progress.wanted, progress.waits_for);
-                told = progress.waits_for;
-            }
-            (None, _) => {}
+    let path = format!("instances{before}{}{after}", percent_encoded(&target.name));
+    let (mut operation, mut shown) = (api.call(method, &path, body).await?, String::new());
+    api.output.note(format!("started operation {}", short_name(&operation)));
+    while target.wait && operation["done"] != true {
+        let progress = &operation["metadata"];
+        if text(progress, "waitsFor") != shown {
+            shown = text(progress, "waitsFor").to_owned();
+            let (ready, wanted) = (&progress["readyNodes"], &progress["wantedNodes"]);
+            api.output.note(format!("{ready} of {wanted} nodes ready; waiting for {shown}"));
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
+        operation = api.get(&format!("/v1/{}", text(&operation, "name"))).await?;
     }
-}
-
-/// A second at least.
-fn seconds(time: Duration) -> u32 {
-    u32::try_from(time.as_secs()).unwrap_or(u32::MAX).max(1)
-}
-
-async fn list(computes: &Computes) -> Result<(), String> {
-    let (instances, idle) = computes.instances().await.map_err(|error| error.to_string())?;
-    show_instances(&instances, &idle);
+    api.output.finish(&operation);
+    match operation["error"]["message"].as_str() {
+        Some(error) => return Err(error.to_owned()),
+        None if operation["done"] == true => api.output.note("done"),
+        None => {}
+    }
     Ok(())
 }
 
-/// Prints instances with their nodes, and the nodes that are idle.
-pub fn show_instances(instances: &[InstanceStatus], idle: &[NodeStatus]) {
-    println!("{:<16} {:<10} {:<12} {:>5}  nodes", "instance", "type", "branch", "ready");
-    for found in instances {
-        let InstanceStatus { id, instance, nodes, .. } = found;
-        let purpose = match instance.instance_type {
-            InstanceType::Primary => "primary",
-            InstanceType::ReadPool => "read pool",
-        };
-        let nodes: Vec<String> = nodes.iter().map(shown).collect();
-        let ready = format!("{}/{}", found.ready(), instance.wanted_nodes());
-        println!("{id:<16} {purpose:<10} {:<12} {ready:>5}  {}", instance.branch, nodes.join(", "));
+/// Prints the fields `instances` and `idleNodes`.
+pub fn print(found: &Value) {
+    let nodes = |nodes: &[Value]| {
+        let node = |node| format!("{} ({}{})", text(node, "id"), text(node, "state").to_lowercase(), zone_suffix(node));
+        nodes.iter().map(node).collect::<Vec<_>>().join(", ")
+    };
+    let row = |one: &Value| {
+        let kind = text(one, "instanceType").to_lowercase().replace('_', " ");
+        let ready = format!("{}/{}", one["readyNodes"], one["wantedNodes"]);
+        vec![short_name(one).to_owned(), kind, text(one, "branch").to_owned(), ready, nodes(list(one, "nodes"))]
+    };
+    table(&["instance", "type", "branch", "ready", "nodes"], list(found, "instances").iter().map(row));
+    if let idle @ [_, ..] = list(found, "idleNodes") {
+        println!("in no instance: {}", nodes(idle));
     }
-    if !idle.is_empty() {
-        println!("in no instance: {}", idle.iter().map(shown).collect::<Vec<_>>().join(", "));
-    }
-}
-
-fn shown(node: &NodeStatus) -> String {
-    let state = if node.is_present { format!("{:?}", node.node.state).to_lowercase() } else { "gone".to_owned() };
-    format!("{} ({state}{})", node.name, crate::options::zone::suffix(&node.node.zone))
 }

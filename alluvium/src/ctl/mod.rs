@@ -1,159 +1,179 @@
-//! `alluvium ctl`: questions and orders to a running system.
+//! `alluvium ctl`: the command-line client of the admin API.
+//!
+//! [`arrange`] gives every command the options of [`api::ApiArguments`], except for the few that run when no API exists.
 
 mod api;
 mod backup;
 mod backup_inspect;
 mod branch;
-mod compactors;
 mod console;
 mod disaster_recovery;
-pub mod health;
 mod instance;
+mod log;
 mod memory;
-mod processes;
+mod output;
 mod repair;
 mod restore_point;
 mod secrets;
+mod setup;
 mod shard;
 mod status;
+#[cfg(test)]
+mod tests;
 
-use clap::{Args, Subcommand};
-use logstore::archive::{ARCHIVE_KEY, ArchiveId, RANGE_PREFIX, archived_ranges, give_up};
-use logstore::client::{LogClient, MetadataClient};
-use logstore::grpc::{Operator, RemoteConfig, RemoteLog};
+use std::fmt::Write as _;
 
-use crate::ctl::api::ApiArguments;
-use crate::ctl::backup::BackupCommandArguments;
-use crate::ctl::branch::BranchArguments;
-use crate::ctl::compactors::CompactorsArguments;
-use crate::ctl::disaster_recovery::{RecoveryArguments, time};
-use crate::ctl::health::{HealthArguments, health};
-use crate::ctl::instance::InstanceArguments;
-use crate::ctl::restore_point::RestorePointArguments;
-use crate::ctl::secrets::{RotateArguments, SecretsArguments, rotate, secrets};
-use crate::ctl::shard::ShardArguments;
-use crate::ctl::status::StatusArguments;
-use crate::options::certificates::{self, CertificatesArguments};
-use crate::options::log::{ClusterOptions, check_address};
-use crate::options::store::{self, PrepareArguments};
+use clap::{ArgMatches, Args, Command, FromArgMatches, Subcommand};
+
+use self::api::ApiArguments;
+use self::output::Output;
+use crate::process::shell;
+
+/// The commands without `--api`.
+const OFFLINE: &[&str] = &["secrets", "certificates", "prepare-store", "disaster-recovery"];
+
+/// The sections of `alluvium ctl --help`.
+const SUBJECTS: &[(&str, &[&str])] = &[
+    ("Monitoring", &["status", "overview", "health", "events", "processes", "forget"]),
+    (
+        "Sessions and queries",
+        &["connection", "sql", "sessions", "locks", "cancel", "terminate", "tables", "insights", "charts"],
+    ),
+    ("Branches and backups", &["branch", "restore-point", "backup"]),
+    ("Compute", &["instance", "node", "cache"]),
+    ("Storage", &["storage", "shard", "compactors", "repair", "log"]),
+    ("Security", &["rotate-tokens"]),
+    ("Offline (these do not use the admin API)", OFFLINE),
+];
 
 /// Settings of `alluvium ctl`.
 #[derive(Args)]
 pub struct CtlArguments {
+    #[command(flatten)]
+    output: Output,
+
     #[command(subcommand)]
     command: CtlCommand,
 }
 
 #[derive(Subcommand)]
 enum CtlCommand {
-    /// Shows the whole cluster: log, page servers, branches and computes.
-    Status(StatusArguments),
-    #[command(flatten)]
-    Console(crate::ctl::console::ConsoleCommand),
-    /// The log service.
-    Log(LogArguments),
-    /// Asks a process whether it is well, for health checks of containers.
-    Health(HealthArguments),
-    /// Makes the passwords and tokens of a new cluster, as files, and prints those that people need.
-    Secrets(SecretsArguments),
-    /// Replaces the cluster token and the tokens of the admin API while the cluster runs.
-    RotateTokens(RotateArguments),
-    /// Shows the running processes, with their versions and the cluster tokens that they accept.
-    Processes(ApiArguments),
-    /// Waits for the object store, creates the bucket on a store with --store-endpoint, and checks conditional PUT.
-    PrepareStore(PrepareArguments),
-    /// Makes certificates for trials: an authority, and one certificate that all processes can use.
-    Certificates(CertificatesArguments),
-    /// Instances: the computes that write, and pools of those that read.
-    Instance(InstanceArguments),
-    /// Branches: the database as it was at some point, going its own way from there.
-    Branch(BranchArguments),
-    /// Restore points: named states of a branch, to branch from or to restore to.
-    RestorePoint(RestorePointArguments),
-    /// Backups in a second object store.
-    Backup(Box<BackupCommandArguments>),
-    /// Rebuilds a cluster after the log's disks were lost: from its object store, a surviving log node, a backup, or the directory
-    /// of `alluvium dev`. Says first what may be lost, and asks. To go back in time, use `ctl branch restore`.
-    DisasterRecovery(Box<RecoveryArguments>),
-    /// Repairs damaged objects from sound copies, or says what is lost.
-    Repair(Box<crate::ctl::repair::RepairArguments>),
-    /// Shards and the page servers that serve them.
-    Shard(ShardArguments),
-    /// Cache nodes: the memory that all computes share.
-    Cache(crate::ctl::memory::CacheArguments),
-    /// Single computes.
-    Node(crate::ctl::memory::NodeArguments),
-    /// Shows the compactors that page servers have heard of, and what there is to rewrite.
-    Compactors(CompactorsArguments),
-}
-
-#[derive(Args)]
-struct LogArguments {
-    /// Where some of the log nodes listen: host:port,host:port.
-    #[arg(long = "log", alias = "nodes", env = "ALLUVIUM_LOG_SERVICE", required = true, value_delimiter = ',', value_parser = check_address)]
-    nodes: Vec<String>,
-
-    #[command(flatten)]
-    cluster: ClusterOptions,
-
-    #[command(subcommand)]
-    command: LogCommand,
-}
-
-#[derive(Subcommand)]
-enum LogCommand {
-    /// Shows the nodes, the leader, and how far each has got.
+    /// Shows the log service, page servers, branches and instances.
     Status,
-    /// Makes a node a member. Start it with the members' addresses: it catches up first and votes then.
-    Add {
-        /// Number of the new node.
-        node_id: u64,
-        /// Where it listens, host:port.
-        #[arg(value_parser = check_address)]
-        address: String,
-    },
-    /// Shows what of each branch is in the archive, or gives the archive up.
-    Archive {
-        /// The log is trimmed without the archive from now on. Start all nodes with --no-archive first, or they begin a
-        /// new one. The objects stay.
-        #[arg(long)]
-        give_up: bool,
-    },
-    /// Removes a node. It loses its vote first; stop its process afterwards.
-    Remove {
-        /// Number of the node.
-        node_id: u64,
-    },
+    /// Checks one process, and fails if it is unhealthy.
+    ///
+    /// --api is the admin port of that process. This is the health check of containers.
+    Health(status::HealthArguments),
+    #[command(flatten)]
+    Console(console::ConsoleCommand),
+    /// Creates, lists, restores and deletes branches.
+    #[command(subcommand)]
+    Branch(branch::BranchCommand),
+    /// Manages restore points, which are named states of a branch.
+    #[command(subcommand)]
+    RestorePoint(restore_point::RestorePointCommand),
+    /// Creates, lists, verifies and deletes backups.
+    ///
+    /// With --backup-to, the command works on the object stores directly and needs no running cluster.
+    Backup(Box<backup::BackupCommandArguments>),
+    /// Manages primary instances and read pools.
+    #[command(subcommand)]
+    Instance(instance::InstanceCommand),
+    /// Resizes a compute node.
+    #[command(subcommand)]
+    Node(memory::NodeCommand),
+    /// Lists, resizes and removes cache nodes.
+    #[command(subcommand)]
+    Cache(memory::CacheCommand),
+    /// Lists, checks, splits and moves shards.
+    #[command(subcommand)]
+    Shard(shard::ShardCommand),
+    /// Lists the compactors and compaction jobs of each page server.
+    Compactors,
+    /// Repairs damaged objects from intact copies, or reports what is lost.
+    Repair(Box<repair::RepairArguments>),
+    /// Manages the log service's nodes and its archive.
+    #[command(subcommand)]
+    Log(log::LogCommand),
+    /// Replaces the cluster token and the API tokens while the cluster runs.
+    ///
+    /// Without --token-file, the command authenticates with the directory's operator-token.
+    RotateTokens(secrets::RotateArguments),
+    /// Generates the passwords and tokens of a new cluster.
+    ///
+    /// It runs before the cluster exists, so it has no --api. Existing files are kept.
+    Secrets(secrets::SecretsArguments),
+    /// Generates a certificate authority and one certificate, for testing.
+    ///
+    /// It runs before the cluster exists, so it has no --api.
+    Certificates(setup::CertificatesArguments),
+    /// Waits for the object store, and checks that it supports conditional PUT.
+    ///
+    /// It runs before the cluster exists, so it has no --api. With --store-endpoint, a missing bucket is created.
+    PrepareStore(setup::PrepareArguments),
+    /// Rebuilds a cluster after the log's disks were lost.
+    ///
+    /// It runs while the cluster is down, so it has no --api. The source is the cluster's object store, a surviving log node, a
+    /// backup, or the directory of `alluvium dev`. The command reports what may be lost, and asks for confirmation. For
+    /// point-in-time recovery, use `alluvium ctl branch restore`.
+    DisasterRecovery(Box<disaster_recovery::RecoveryArguments>),
 }
 
-/// Does one thing and ends. Ends silently when the reader of its output does: `alluvium ctl … | head -1`.
-pub fn run(arguments: CtlArguments) -> Result<(), String> {
+/// Adds the connection options to the commands of `ctl`, and groups its help by subject.
+pub fn arrange(ctl: Command) -> Command {
+    let header = *ctl.get_styles().get_header();
+    let mut help = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();
+    for (subject, names) in SUBJECTS {
+        let _ = writeln!(help, "\n{header}{subject}:{header:#}");
+        for name in *names {
+            let about = ctl.find_subcommand(name).and_then(Command::get_about).expect("SUBJECTS names commands");
+            let _ = writeln!(help, "  {name:<19}{about}");
+        }
+    }
+    let options = ApiArguments::augment_args(Command::new("options"));
+    ctl.help_template(format!("{help}\n{header}Options:{header:#}\n{{options}}")).mut_subcommands(|command| {
+        // `health` declares those for HTTP only.
+        match OFFLINE.contains(&command.get_name()) || command.get_name() == "health" {
+            true => command,
+            false => command.args(options.get_arguments().map(|arg| arg.clone().help_heading("Connection options"))),
+        }
+    })
+}
+
+/// Runs one command. `matches` are those of `ctl`. Ends silently when the reader of its output does: `alluvium ctl … | head -1`.
+pub fn run(arguments: CtlArguments, matches: &ArgMatches) -> Result<(), String> {
     end_with_the_reader();
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(|error| format!("cannot start the runtime: {error}"))?;
-    match arguments.command {
-        CtlCommand::Health(arguments) => health(&arguments),
-        CtlCommand::Secrets(arguments) => secrets(&arguments),
-        CtlCommand::RotateTokens(arguments) => runtime.block_on(rotate(arguments)),
-        CtlCommand::Processes(arguments) => runtime.block_on(crate::ctl::processes::run(arguments)),
-        CtlCommand::PrepareStore(arguments) => runtime.block_on(store::prepare(arguments)),
-        CtlCommand::Status(arguments) => runtime.block_on(crate::ctl::status::run(arguments)),
-        CtlCommand::Certificates(arguments) => certificates::make(arguments),
-        CtlCommand::Console(command) => runtime.block_on(crate::ctl::console::run(command)),
-        CtlCommand::Log(arguments) => runtime.block_on(log(arguments)),
-        CtlCommand::Instance(arguments) => runtime.block_on(crate::ctl::instance::run(arguments)),
-        CtlCommand::Branch(arguments) => runtime.block_on(crate::ctl::branch::run(arguments)),
-        CtlCommand::RestorePoint(arguments) => runtime.block_on(crate::ctl::restore_point::run(arguments)),
-        // Verifying runs a whole database, which needs threads.
-        CtlCommand::Backup(arguments) => crate::process::shell::run(64, crate::ctl::backup::run(*arguments)),
-        CtlCommand::DisasterRecovery(arguments) => runtime.block_on(crate::ctl::disaster_recovery::run(*arguments)),
-        CtlCommand::Repair(arguments) => runtime.block_on(crate::ctl::repair::run(*arguments)),
-        CtlCommand::Shard(arguments) => runtime.block_on(crate::ctl::shard::run(arguments)),
-        CtlCommand::Cache(arguments) => runtime.block_on(crate::ctl::memory::cache(arguments)),
-        CtlCommand::Node(arguments) => runtime.block_on(crate::ctl::memory::node(arguments)),
-        CtlCommand::Compactors(arguments) => runtime.block_on(crate::ctl::compactors::run(arguments)),
+    // Verifying a backup runs a whole database, which needs threads.
+    if matches!(arguments.command, CtlCommand::Backup(_)) {
+        return shell::run(64, dispatch(arguments, matches));
+    }
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.map_err(|error| format!("cannot start the runtime: {error}"))?.block_on(dispatch(arguments, matches))
+}
+
+async fn dispatch(CtlArguments { output, command }: CtlArguments, matches: &ArgMatches) -> Result<(), String> {
+    let (_, matches) = matches.subcommand().expect("a command is required");
+    let target = || ApiArguments::from_arg_matches(matches).map_err(|error| error.to_string());
+    let api = async || target()?.connect(output).await;
+    match command {
+        CtlCommand::Status => status::run(&api().await?).await,
+        CtlCommand::Health(arguments) => status::health(&arguments, output).await,
+        CtlCommand::Console(command) => console::run(command, &api().await?).await,
+        CtlCommand::Branch(command) => branch::run(command, &api().await?).await,
+        CtlCommand::RestorePoint(command) => restore_point::run(command, &api().await?).await,
+        CtlCommand::Backup(arguments) => backup::run(*arguments, &target()?, output).await,
+        CtlCommand::Instance(command) => instance::run(command, &api().await?).await,
+        CtlCommand::Node(command) => memory::node(command, &api().await?).await,
+        CtlCommand::Cache(command) => memory::cache(command, &api().await?).await,
+        CtlCommand::Shard(command) => shard::run(command, &api().await?).await,
+        CtlCommand::Compactors => api().await?.show("compactors", shard::print_compactors).await,
+        CtlCommand::Repair(arguments) => repair::run(*arguments, &api().await?).await,
+        CtlCommand::Log(command) => log::run(command, &api().await?).await,
+        CtlCommand::RotateTokens(arguments) => secrets::rotate(arguments, target()?, output).await,
+        CtlCommand::Secrets(arguments) => secrets::secrets(&arguments, output),
+        CtlCommand::Certificates(arguments) => setup::certificates(arguments, output),
+        CtlCommand::PrepareStore(arguments) => setup::prepare_store(arguments, output).await,
+        CtlCommand::DisasterRecovery(arguments) => disaster_recovery::run(*arguments, output).await,
     }
 }
 
@@ -173,73 +193,4 @@ fn end_with_the_reader() {
         }
         report(panic);
     }));
-}
-
-async fn log(arguments: LogArguments) -> Result<(), String> {
-    let LogArguments { nodes, cluster, command } = arguments;
-    let secret = cluster.secret.read(&nodes)?;
-    let config = RemoteConfig { secret: secret.clone(), ..RemoteConfig::new(nodes.clone()) };
-    let operator = Operator::new(cluster.cluster_id, secret, nodes);
-    match command {
-        LogCommand::Status => {
-            let status = operator.status().await.map_err(|error| error.to_string())?;
-            println!("term {}  committed {}  last {}", status.term, status.committed_index, status.last_index);
-            println!("{:>5}  {:<24} {:<8} {:>9}  {:<7} incarnation", "node", "address", "role", "lag", "state");
-            for node in status.nodes {
-                let state = if node.is_active { "active" } else { "silent" };
-                println!(
-                    "{:>5}  {:<24} {:<8} {:>9}  {state:<7} {:x}",
-                    node.node_id, node.address, node.role, node.lag_entries, node.incarnation
-                );
-            }
-        }
-        LogCommand::Add { node_id, address } => {
-            operator.add(node_id, &address).await.map_err(|error| error.to_string())?;
-            println!("log node {node_id} is a member; it votes once it runs and has caught up");
-        }
-        LogCommand::Archive { give_up } => archive(RemoteLog::open(config).map_err(text)?, give_up).await?,
-        LogCommand::Remove { node_id } => {
-            operator.remove(node_id).await.map_err(|error| error.to_string())?;
-            println!("log node {node_id} is no longer a member");
-        }
-    }
-    Ok(())
-}
-
-fn text(error: impl std::fmt::Display) -> String {
-    error.to_string()
-}
-
-async fn archive(log: RemoteLog, gives_up: bool) -> Result<(), String> {
-    let Some(noted) = log.get(ARCHIVE_KEY).await.map_err(text)? else {
-        // An earlier attempt may have ended half way.
-        if gives_up {
-            give_up(&log, &log).await.map_err(text)?;
-        }
-        println!("the log is not archived");
-        return Ok(());
-    };
-    let id = ArchiveId::decode(noted.bytes).map_err(text)?;
-    if gives_up {
-        give_up(&log, &log).await.map_err(text)?;
-        println!("archive {id} is given up: the log is trimmed without it");
-        return Ok(());
-    }
-    println!("archive {id}");
-    let status = ::backup::archive_status(&log, &log, crate::process::shell::clock_since_1970()).await.map_err(text)?;
-    if let Some(point) = status.point.filter(|point| point.time_us > 0) {
-        let (timeline, lag) = (status.lineage.timeline, status.lag.as_secs_f64());
-        println!("timeline {timeline}, restorable up to {}, at most {lag:.1} s behind", time(point.time_us));
-    }
-    if let Some(problem) = status.problem {
-        println!("the archive is late: {problem}");
-    }
-    println!("{:>8}  {:>17}  {:>17}  {:>17}", "branch", "begin", "end", "durable");
-    for found in archived_ranges(&log.list(RANGE_PREFIX).await.map_err(text)?) {
-        let (branch, range, _) = found.map_err(text)?;
-        let durable = log.status(branch).await.map_err(text)?.durable_lsn;
-        let [begin, end, durable] = [range.begin, range.end, durable].map(|lsn| lsn.to_string());
-        println!("{:>8}  {begin:>17}  {end:>17}  {durable:>17}", branch.to_string());
-    }
-    Ok(())
 }

@@ -1,28 +1,24 @@
 //! `alluvium ctl repair`: has page servers repair damaged objects, and says what is lost.
 
-use axum::http::Method;
 use clap::Args;
 use control::admin::percent_encoded;
 use pageserver::damage::STAGED_PREFIX;
-use serde_json::Value;
+use serde_json::{Value, json};
 use storage::object::{ObjectError, ObjectStore};
 
-use crate::ctl::api::{Api, ApiArguments, short_name, text};
-use crate::ctl::console::printable;
+use crate::ctl::api::{Api, list, short_name, text};
+use crate::ctl::output::printable;
 use crate::options::archive::StoreOptions;
 use crate::options::backup::BackupS3Arguments;
 
 /// Settings of `alluvium ctl repair`.
 #[derive(Args)]
 pub struct RepairArguments {
-    #[command(flatten)]
-    api: ApiArguments,
-
     /// Only this branch. Branches share objects, so by default all are repaired.
     #[arg(long)]
     branch: Option<String>,
 
-    /// Read all layers first, to find damage that is not known yet. The admin API is given two minutes: use --log for a large database.
+    /// Read all layers first, to find damage that is not known yet.
     #[arg(long)]
     scrub: bool,
 
@@ -37,32 +33,32 @@ pub struct RepairArguments {
     backup_s3: BackupS3Arguments,
 }
 
-fn list<'a>(outcome: &'a Value, field: &str) -> &'a [Value] {
-    outcome[field].as_array().map_or(&[], Vec::as_slice)
-}
-
 /// Repairs. Fails if damage is left.
-pub async fn run(arguments: RepairArguments) -> Result<(), String> {
-    let api = arguments.api.connect().await?;
+pub async fn run(arguments: RepairArguments, api: &Api) -> Result<(), String> {
     let branches = match &arguments.branch {
         Some(branch) => vec![branch.clone()],
         None => {
-            let listed = api.call(Method::GET, "branches", Value::Null).await?;
+            let listed = api.get("branches").await?;
             let kept = list(&listed, "branches").iter().filter(|branch| branch["state"] != "DELETING");
             kept.map(|branch| short_name(branch).to_owned()).collect()
         }
     };
-    let mut failures = Vec::new();
+    let (mut failures, mut results) = (Vec::new(), Vec::new());
     for branch in &branches {
-        failures.extend(repair(&arguments, &api, branch).await.err().map(|error| format!("branch {branch}: {error}")));
+        let mut result = json!({ "branch": branch });
+        if let Err(error) = repair(&arguments, api, branch, &mut result).await {
+            failures.push(format!("branch {branch}: {error}"));
+            result["error"] = error.into();
+        }
+        results.push(result);
     }
+    api.output.finish(&json!({ "branches": results }));
     if failures.is_empty() { Ok(()) } else { Err(failures.join("\n")) }
 }
 
-async fn repair(arguments: &RepairArguments, api: &Api, branch: &str) -> Result<(), String> {
+async fn repair(arguments: &RepairArguments, api: &Api, branch: &str, result: &mut Value) -> Result<(), String> {
     let path = format!("branches/{}/damage:repair", percent_encoded(branch));
-    let mut outcome =
-        api.call(Method::POST, &format!("{path}?scrub={}", u8::from(arguments.scrub)), Value::Null).await?;
+    let mut outcome = api.scan(&format!("{path}?scrub={}", u8::from(arguments.scrub)), Value::Null).await?;
     let mut repaired: Vec<String> =
         list(&outcome, "repaired").iter().filter_map(Value::as_str).map(str::to_owned).collect();
     if let Some(url) = &arguments.from {
@@ -77,7 +73,7 @@ async fn repair(arguments: &RepairArguments, api: &Api, branch: &str) -> Result<
                     staged.push(key.to_owned());
                 }
             }
-            api.call(Method::POST, &path, Value::Null).await
+            api.scan(&path, Value::Null).await
         };
         let again = again.await;
         for key in &staged {
@@ -87,13 +83,14 @@ async fn repair(arguments: &RepairArguments, api: &Api, branch: &str) -> Result<
         staged.retain(|key| list(&outcome, "damaged").iter().all(|damage| text(damage, "object") != key));
         repaired.append(&mut staged);
     }
-    repaired.iter().for_each(|key| println!("object {key} is repaired"));
+    repaired.iter().for_each(|key| api.output.note(format!("object {key} is repaired")));
     let damaged = list(&outcome, "damaged");
+    (result["repaired"], result["damaged"]) = (repaired.into(), damaged.into());
     if damaged.is_empty() {
-        println!("Branch {branch} has no known damage.");
+        api.output.note(format!("Branch {branch} has no known damage."));
         return Ok(());
     }
-    damaged.iter().for_each(|damage| println!("{}", printable(text(damage, "message"))));
+    damaged.iter().for_each(|damage| api.output.note(printable(text(damage, "message"))));
     let mut lost: Vec<_> =
         damaged.iter().flat_map(|damage| list(damage, "unreadable")).filter_map(Value::as_str).collect();
     lost.sort_unstable();
@@ -106,7 +103,7 @@ async fn repair(arguments: &RepairArguments, api: &Api, branch: &str) -> Result<
             }
             _ => "restore the branch to an earlier time, or restore a backup",
         };
-        println!("Lost: parts of {}: {remedy}.", printable(name));
+        api.output.note(format!("Lost: parts of {}: {remedy}.", printable(name)));
     }
     let hint = if arguments.from.is_some() { "" } else { "; --from names a store of backups" };
     Err(format!("no sound copy of {} object(s) was found{hint}", damaged.len()))

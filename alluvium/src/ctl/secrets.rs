@@ -3,21 +3,21 @@
 //! With `--distribute`, each file is also copied into a directory for its kind of secret, which containers can mount separately.
 
 use std::collections::BTreeSet;
+use std::fs::OpenOptions;
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
+use axum::http::Method;
 use clap::{Args, ValueEnum};
-use cluster::Storage;
-use cluster::events::{self, Event};
-use cluster::processes::{Process, REPORT_EVERY};
+use cluster::processes::REPORT_EVERY;
+use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use crate::ctl::health::create;
-use crate::options::log::SecretOptions;
-use crate::options::remote::{Cluster, ClusterArguments};
+use super::api::{Api, ApiArguments, list, text};
+use super::output::Output;
 use crate::options::tokens::{self, fingerprint, sha256};
-use crate::process::shell;
 
 const CLUSTER_TOKEN: &str = "cluster-token";
 /// The new cluster token, while a rotation is under way.
@@ -35,6 +35,13 @@ const AUDIENCES: [(&str, &[&str]); 6] = [
     ("store-root", &["s3-user", "s3-password"]),
     ("grafana", &["grafana-password"]),
 ];
+/// The secrets that people need: the file, the field of the JSON output, and the label of the text output.
+const SHOWN: [(&str, &str, &str); 4] = [
+    ("postgres-password", "postgresPassword", "password of the role postgres"),
+    ("operator-token", "operatorToken", "admin API, token to operate"),
+    ("reader-token", "readerToken", "admin API, token to read"),
+    ("grafana-password", "grafanaPassword", "password of Grafana's admin"),
+];
 /// Limit for all processes to follow one step of a rotation.
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -48,7 +55,7 @@ struct Files {
     distribute: Option<PathBuf>,
 }
 
-/// Settings of `alluvium ctl secrets`. Files that exist stay as they are.
+/// Settings of `alluvium ctl secrets`.
 #[derive(Args)]
 pub struct SecretsArguments {
     #[command(flatten)]
@@ -69,14 +76,9 @@ pub struct SecretsArguments {
 pub struct RotateArguments {
     #[command(flatten)]
     files: Files,
-    /// Do only this step. Without it: all three.
+    /// Run only this step, which waits for the processes only with --api or --log. Default: all three steps.
     #[arg(long, value_enum)]
     step: Option<Step>,
-    /// Nodes of the log service. With them, each step waits until all processes have followed the one before.
-    #[arg(long, env = "ALLUVIUM_LOG_SERVICE", value_delimiter = ',', required_unless_present = "step")]
-    log: Vec<String>,
-    #[command(flatten)]
-    secret: SecretOptions,
 }
 
 /// A step of a rotation. Processes that are one step apart accept each other.
@@ -94,6 +96,12 @@ fn random_text() -> String {
     #[expect(clippy::disallowed_methods, reason = "a secret must not repeat")]
     let bytes: [u8; 24] = rand::random();
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// Makes a file that only its owner may read.
+pub fn create(path: &Path, text: &str) -> Result<(), String> {
+    let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
+    file.and_then(|mut file| file.write_all(text.as_bytes())).map_err(|error| format!("{}: {error}", path.display()))
 }
 
 /// Replaces a file by one that only its owner may read. Readers see the old text or the new one.
@@ -139,9 +147,14 @@ impl Files {
         Ok(())
     }
 
-    fn print_api_tokens(&self) -> Result<(), String> {
-        println!("admin API, token to operate      {}", self.read("operator-token")?);
-        println!("admin API, token to read         {}", self.read("reader-token")?);
+    /// Prints these files' secrets.
+    fn show(&self, names: &[&str], output: Output) -> Result<(), String> {
+        let (mut secrets, mut lines) = (json!({}), String::new());
+        for (name, field, label) in SHOWN.iter().filter(|(name, ..)| names.contains(name)) {
+            secrets[field] = self.read(name)?.into();
+            lines += &format!("{label:<32} {}\n", text(&secrets, field));
+        }
+        output.show(&secrets, |_| print!("{lines}"));
         Ok(())
     }
 
@@ -193,12 +206,12 @@ impl Files {
 }
 
 /// Makes the secrets of a cluster that are missing, and prints those that people need.
-pub fn secrets(arguments: &SecretsArguments) -> Result<(), String> {
+pub fn secrets(arguments: &SecretsArguments, output: Output) -> Result<(), String> {
     let files = &arguments.files;
     std::fs::create_dir_all(&files.directory).map_err(|error| format!("{}: {error}", files.directory.display()))?;
     files.kept(CLUSTER_TOKEN, random_text)?;
-    let password = files.kept("postgres-password", random_text)?;
-    let grafana = files.kept("grafana-password", random_text)?;
+    files.kept("postgres-password", random_text)?;
+    files.kept("grafana-password", random_text)?;
     let user = files.kept("s3-user", || "alluvium".to_owned())?;
     let secret = files.kept("s3-password", random_text)?;
     let credentials =
@@ -213,92 +226,85 @@ pub fn secrets(arguments: &SecretsArguments) -> Result<(), String> {
     }
     files.kept(API_TOKENS, || lines)?;
     files.distribute()?;
-    if arguments.quiet {
-        return Ok(());
-    }
-    println!("password of the role postgres    {password}");
-    files.print_api_tokens()?;
-    println!("password of Grafana's admin      {grafana}");
-    Ok(())
+    let all = SHOWN.map(|(name, ..)| name);
+    files.show(if arguments.quiet { &[] } else { &all }, output)
 }
 
 /// Replaces the cluster token and the managed API tokens, or does one step of that. Goes on where an earlier run has ended.
-pub async fn rotate(arguments: RotateArguments) -> Result<(), String> {
-    let RotateArguments { files, step: only, log, secret } = arguments;
+pub async fn rotate(arguments: RotateArguments, mut api: ApiArguments, output: Output) -> Result<(), String> {
+    let RotateArguments { files, step: only } = arguments;
     let last = files.last_step()?;
     let remaining: Vec<Step> =
         [Step::Add, Step::Switch, Step::Drop].into_iter().filter(|step| Some(*step) > last).collect();
     if only.is_some_and(|only| only != remaining[0]) {
         return Err(format!("the next step is {:?}", remaining[0]).to_lowercase());
     }
-    let cluster = (!log.is_empty()).then(|| ClusterArguments::new(log, secret).cluster()).transpose()?;
-    let mut watcher = cluster.map(Watcher::new).transpose()?;
     files.distribute()?;
-    if let Some(watcher) = &mut watcher {
+    api.or_token_file(&files.directory.join("operator-token"));
+    let mut watcher = None;
+    if only.is_none() || api.is_given() {
+        let watcher = watcher.insert(Watcher { api: api.connect(output).await?, seen: BTreeSet::new() });
         watcher.wait_for(&files.cluster_tokens()?).await?;
     }
     for step in remaining.into_iter().filter(|step| only.is_none_or(|only| only == *step)) {
         files.take(step)?;
         let (tokens, name) = (files.cluster_tokens()?, format!("{step:?}").to_lowercase());
-        let shown = tokens.iter().map(|token| fingerprint(token)).collect::<Vec<_>>().join(" ");
+        let shown = tokens.iter().map(|token| fingerprint(token)).collect::<Vec<_>>().join(",");
         let Some(watcher) = &mut watcher else {
-            println!(
+            output.note(format!(
                 "{name}: deliver the files, then wait until `alluvium ctl processes` shows the tokens {shown} everywhere"
-            );
+            ));
             continue;
         };
-        println!("{name}: all {} processes have the tokens {shown}", watcher.wait_for(&tokens).await?);
+        output.note(format!("{name}: all {} processes have the tokens {shown}", watcher.wait_for(&tokens).await?));
         if step == Step::Drop {
-            let event = Event::info("tokens.rotated", "cluster", "the cluster token and the API tokens were replaced");
-            events::record(&*watcher.cluster.log()?, shell::clock_since_1970(), event).await;
+            watcher.api.call(Method::POST, "tokenRotations", Value::Null).await?;
         }
     }
-    files.print_api_tokens()
+    files.show(&MANAGED.map(|(_, name)| name), output)
 }
 
 /// A cluster's processes during a rotation.
 struct Watcher {
-    cluster: Cluster,
-    storage: Storage,
+    api: Api,
     /// Each process that has been seen, by tier and name. One that is cut off by a step must not pass for stopped.
-    seen: BTreeSet<(String, String)>,
+    seen: BTreeSet<String>,
 }
 
 impl Watcher {
-    fn new(cluster: Cluster) -> Result<Watcher, String> {
-        let log = cluster.log()?;
-        let storage = Storage::new(log.clone(), log.clone(), Arc::new(cluster.pages(log)), shell::clock_since_1970);
-        Ok(Watcher { cluster, storage, seen: BTreeSet::new() })
-    }
-
     /// Waits until all processes have exactly `tokens`, and returns their number.
     async fn wait_for(&mut self, tokens: &[String]) -> Result<usize, String> {
-        self.cluster.secret.replace(tokens);
+        self.api.in_process().inspect(|secret| secret.replace(tokens));
         let wanted: Vec<String> = tokens.iter().map(|token| fingerprint(token)).collect();
         let deadline = Instant::now() + STEP_TIMEOUT;
         loop {
             // A new leader of the log knows all processes after one interval.
             sleep(2 * REPORT_EVERY).await;
-            let found = self.storage.processes().await.map_err(|error| error.to_string())?;
-            let key = |process: &Process| (process.tier.clone(), process.name.clone());
-            self.seen.extend(found.iter().map(key));
-            let follows = |seen: &&(String, String)| {
-                let mut reports = found.iter().filter(|process| key(process) == **seen).peekable();
-                reports.peek().is_some() && reports.all(|process| process.tokens == wanted)
+            // The API refuses a new token until it has read its file again.
+            let error = match self.api.get("processes").await.map(|found| self.late(&found, &wanted)) {
+                Ok(late) if late.is_empty() && !self.seen.is_empty() => return Ok(self.seen.len()),
+                Ok(late) => {
+                    format!("these processes do not report the tokens {}: {}", wanted.join(","), late.join(", "))
+                }
+                Err(error) => error,
             };
-            let late: Vec<String> =
-                self.seen.iter().filter(|seen| !follows(seen)).map(|(tier, name)| format!("{tier} {name}")).collect();
-            if late.is_empty() && !self.seen.is_empty() {
-                return Ok(self.seen.len());
-            }
             if Instant::now() >= deadline {
-                let advice = "see that they are upgraded and read the same file, then run this command again";
-                return Err(format!(
-                    "these processes do not report the tokens {}: {}; {advice}",
-                    wanted.join(" "),
-                    late.join(", ")
-                ));
+                return Err(format!("{error}; check that all processes read these files, then run this command again"));
             }
         }
+    }
+
+    /// The processes that do not report the `wanted` fingerprints.
+    fn late(&mut self, found: &Value, wanted: &[String]) -> Vec<String> {
+        let key = |process: &Value| format!("{} {}", text(process, "tier"), text(process, "name"));
+        let found = list(found, "processes");
+        self.seen.extend(found.iter().map(key));
+        let follows = |seen: &&String| {
+            let mut reports = found.iter().filter(|process| key(process) == **seen).peekable();
+            // `alluvium dev` has no cluster token.
+            reports.peek().is_some()
+                && reports.all(|process| process["tier"] == "dev" || process["tokens"] == json!(wanted))
+        };
+        self.seen.iter().filter(|seen| !follows(seen)).cloned().collect()
     }
 }

@@ -1,143 +1,109 @@
-//! `alluvium ctl shard`: which page server serves what, and moving shards between them.
+//! `alluvium ctl shard` and `alluvium ctl compactors`: the work of the page servers.
 
-use std::sync::Arc;
+use axum::http::Method;
+use clap::Subcommand;
+use serde_json::{Value, json};
 
-use clap::{Args, Subcommand};
-use pageserver::client::PageClient;
-use pageserver::cluster::branches::Branches;
-use pageserver::cluster::directory::{Directory, DirectoryError, Snapshot};
-use pageserver::cluster::record::BranchRecord;
-use storage::ShardId;
-
-use crate::options::remote::ClusterArguments;
+use super::api::{Api, count, list, text, zone_suffix};
+use super::branch::OfBranch;
+use super::output::{cell, size};
 use crate::options::size;
 
-/// Settings of `alluvium ctl shard`.
-#[derive(Args)]
-pub struct ShardArguments {
-    #[command(flatten)]
-    cluster: ClusterArguments,
-
-    #[command(subcommand)]
-    command: ShardCommand,
-}
-
+/// The commands of `alluvium ctl shard`.
 #[derive(Subcommand)]
-enum ShardCommand {
-    /// Shows the page servers and the shards that each serves.
+pub enum ShardCommand {
+    /// Lists the page servers and the shards that are assigned to them.
     List,
-    /// Checks shards: every object by its checksums, every page by making it. Ends with an error if anything is damaged.
+    /// Verifies the checksums of all layers and reconstructs every page. Fails if anything is damaged.
     Scrub {
-        /// Branch, by name or number.
-        #[arg(long, default_value = "main")]
-        branch: String,
-        /// Number of the shard. Without it: all shards, one after another.
+        #[command(flatten)]
+        of: OfBranch,
+        /// Shard number. Default: all shards in turn.
         shard: Option<u64>,
-        /// Bytes that are read from the object store in a second.
+        /// Maximum number of bytes read from the object store per second.
         #[arg(long, default_value = "64MiB", value_parser = size::parse)]
         pace: u64,
     },
-    /// Cuts each shard of a branch in two, and those of the branches that come from it. Nothing is copied, and pages stay
-    /// readable; the new shards spread over the page servers by themselves.
-    Split {
-        /// Branch, by name or number.
-        #[arg(long, default_value = "main")]
-        branch: String,
-    },
-    /// Moves a shard to another page server, which gets ready while the shard is served where it is.
+    /// Splits each shard of a branch and of its descendants in two.
+    ///
+    /// No data is copied, and pages stay readable. The new shards are balanced over the page servers automatically.
+    Split(OfBranch),
+    /// Moves a shard to another page server. The old one serves it until the new one is ready.
     Move {
-        /// Branch, by name or number.
-        #[arg(long, default_value = "main")]
-        branch: String,
-        /// Number of the shard.
+        #[command(flatten)]
+        of: OfBranch,
+        /// Shard number.
         shard: u64,
-        /// Id of the page server.
+        /// ID of the destination page server.
         to: String,
     },
 }
 
-fn find<'a>(snapshot: &'a Snapshot, branch: &str) -> Result<&'a BranchRecord, String> {
-    snapshot.branch(branch).ok_or_else(|| format!("there is no branch {branch:?}"))
-}
-
-/// Does one thing and ends.
-pub async fn run(arguments: ShardArguments) -> Result<(), String> {
-    let cluster = arguments.cluster.cluster()?;
-    let log = cluster.log()?;
-    let directory = Directory::new(log.clone());
-    let snapshot = directory.load().await.map_err(|error| error.to_string())?;
-    match arguments.command {
-        ShardCommand::List => list(&snapshot),
-        ShardCommand::Split { branch } => {
-            let pages = Arc::new(cluster.pages(log.clone()));
-            let shards =
-                Branches::new(directory, log, pages).split(&branch).await.map_err(|error| error.to_string())?;
-            println!("branch {branch} has {shards} shards now");
+/// Runs one of them.
+pub async fn run(command: ShardCommand, api: &Api) -> Result<(), String> {
+    match command {
+        ShardCommand::List => api.show("shards", print_shards).await,
+        ShardCommand::Split(of) => {
+            let split = api.call(Method::POST, &of.path("/shards:split"), Value::Null).await?;
+            api.output.show(&split, |split| println!("branch {} has {} shards now", of.branch, split["shardCount"]));
+            Ok(())
         }
-        ShardCommand::Scrub { branch, shard, pace } => {
-            let record = find(&snapshot, &branch)?;
-            let pages = cluster.pages(log);
-            let mut damages = 0;
-            for id in record.layout.ids().filter(|id| shard.is_none_or(|shard| id.0 == shard)) {
-                let report = pages.scrub(record.branch, id, pace).await.map_err(|error| error.to_string())?;
-                let (layers, mib) = (report.layers, report.bytes >> 20);
-                println!(
-                    "shard {id}: {layers} layers of {mib} MiB, {} pages, {} damages",
-                    report.pages, report.damages
-                );
-                report.damaged.iter().for_each(|damage| println!("  {damage}"));
-                damages += report.damages;
-            }
-            if damages > 0 {
-                return Err(format!("{damages} damages in branch {}", record.name));
+        ShardCommand::Scrub { of, shard, pace } => {
+            let found = api.scan(&of.path("/shards:scrub"), json!({ "shard": shard, "bytesPerSecond": pace })).await?;
+            api.output.show(&found, print_scrub);
+            match list(&found, "shards").iter().map(|shard| count(shard, "errorCount")).sum::<u64>() {
+                0 => Ok(()),
+                errors => Err(format!("branch {} is damaged: {errors} errors", of.branch)),
             }
         }
-        ShardCommand::Move { branch, shard, to } => {
-            let record = find(&snapshot, &branch)?;
-            if !snapshot.servers.contains_key(&to) {
-                return Err(format!("there is no page server {to:?}"));
-            }
-            order_move(&directory, record, ShardId(shard), &to).await.map_err(|error| error.to_string())?;
-            println!("shard {shard} of branch {} is on its way to {to}", record.name);
-        }
-    }
-    Ok(())
-}
-
-fn list(snapshot: &Snapshot) {
-    for (id, server) in &snapshot.servers {
-        let zone = crate::options::zone::suffix(snapshot.zone_of(id).map_or("", |record| &record.zone));
-        println!("page server {id:<24} at {}{zone}", server.address);
-    }
-    for record in snapshot.branches.values().filter(|record| !record.retired) {
-        for (shard, placement) in record.shards() {
-            let owner = if placement.owner.is_empty() { "nobody" } else { &placement.owner };
-            let moving = if placement.moving_to.is_empty() { "" } else { ", moving to " };
-            let secondaries = snapshot.secondaries_of((record.branch, shard)).filter(|id| *id != owner);
-            let secondaries: String = secondaries.map(|id| format!(", secondary on {id}")).collect();
-            println!("branch {} shard {shard}: {owner}{moving}{}{secondaries}", record.name, placement.moving_to);
+        ShardCommand::Move { of, shard, to } => {
+            let message = format!("shard {shard} of branch {} is moving to {to}", of.branch);
+            api.change(Method::POST, &of.path("/shards:move"), json!({ "shard": shard, "to": to }), message).await
         }
     }
 }
 
-async fn order_move(
-    directory: &Directory,
-    record: &BranchRecord,
-    shard: ShardId,
-    to: &str,
-) -> Result<(), DirectoryError> {
-    let refuse = |reason: String| Err(DirectoryError::Refused(reason));
-    let change = |found: Option<BranchRecord>| {
-        let Some(mut found) = found else { return refuse("the branch is no longer there".to_owned()) };
-        match found.placement_mut(shard) {
-            None => return refuse(format!("branch {} has no shard {shard}", record.name)),
-            Some(placement) if !placement.moving_to.is_empty() => {
-                return refuse(format!("shard {shard} is already moving to {}", placement.moving_to));
-            }
-            Some(placement) if placement.owner == to => return refuse(format!("shard {shard} is on {to}")),
-            Some(placement) => to.clone_into(&mut placement.moving_to),
+fn print_shards(found: &Value) {
+    for server in list(found, "pageServers") {
+        println!("page server {:<24} at {}{}", text(server, "id"), text(server, "address"), zone_suffix(server));
+    }
+    for shard in list(found, "shards") {
+        let [branch, owner, to] = ["branch", "owner", "movingTo"].map(|field| text(shard, field));
+        let owner = if owner.is_empty() { "unassigned" } else { owner };
+        let moving = if to.is_empty() { "" } else { ", moving to " };
+        let secondaries: String =
+            list(shard, "secondaries").iter().map(|id| format!(", secondary on {}", cell(id))).collect();
+        println!("branch {branch} shard {}: {owner}{moving}{to}{secondaries}", shard["shard"]);
+    }
+}
+
+fn print_scrub(found: &Value) {
+    for shard in list(found, "shards") {
+        let [id, layers, pages, errors] = ["shard", "layers", "pages", "errorCount"].map(|field| count(shard, field));
+        println!("shard {id}: {layers} layers ({}), {pages} pages, {errors} errors", size(&shard["bytes"]));
+        list(shard, "errors").iter().for_each(|error| println!("  {}", cell(error)));
+    }
+}
+
+/// Prints the compactors and jobs of each page server.
+pub fn print_compactors(found: &Value) {
+    for server in list(found, "pageServers") {
+        let (id, compactors, jobs) = (text(server, "id"), list(server, "compactors"), list(server, "jobs"));
+        match server["error"].as_str() {
+            Some(error) => println!("page server {id}: {error}"),
+            None => println!("page server {id}: {} compactors, {} jobs", compactors.len(), jobs.len()),
         }
-        Ok(Some(found))
-    };
-    directory.change_branch(record.branch, &change).await
+        for compactor in compactors {
+            println!("  compactor {} last seen {} ms ago", text(compactor, "name"), compactor["lastSeenMs"]);
+        }
+        for job in jobs {
+            let (kind, input, seconds) =
+                (text(job, "kind").to_lowercase(), size(&job["inputBytes"]), count(job, "ageMs") / 1000);
+            let compactor = job["compactor"].as_str().filter(|name| !name.is_empty()).unwrap_or("queued");
+            println!(
+                "  {kind} of branch {} shard {}, {input}, for {seconds} s: {compactor}",
+                job["branch"], job["shard"]
+            );
+        }
+    }
 }

@@ -1,115 +1,98 @@
-//! `alluvium ctl status`: the whole cluster on one screen.
+//! `alluvium ctl status`, the whole cluster on one screen, and `alluvium ctl health`, the check of one process.
 
-use std::sync::Arc;
+use std::time::Duration;
 
+use axum::http::Method;
 use clap::Args;
-use cluster::{BranchStatus, Computes, InstanceStatus, NodeStatus, PageServerStatus, Storage};
-use control::admin::{Branch, CacheNode, InstanceResource, Node, PageServer};
-use pageserver::cluster::agent::MAIN_NAME;
-use pageserver::cluster::directory::Directory;
-use pageserver::config::WallClock;
-use serde_json::json;
+use serde_json::{Value, json};
 
-use crate::admin::status::log_status;
-use crate::ctl::instance::show_instances;
-use crate::options::remote::ClusterArguments;
-use crate::process::shell::{self, CLUSTER};
+use super::api::{Api, HttpArguments, count, list, short_name, text, zone_suffix};
+use super::output::Output;
+use super::{instance, memory};
 
-/// Settings of `alluvium ctl status`.
+/// A process that takes longer is unhealthy.
+const HEALTH_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Settings of `alluvium ctl health`.
 #[derive(Args)]
-pub struct StatusArguments {
-    #[command(flatten)]
-    cluster: ClusterArguments,
+pub struct HealthArguments {
+    /// The check: /healthz, /readyz, /primary, /replica or /read-only.
+    #[arg(default_value = "/healthz")]
+    path: String,
 
-    /// As JSON, in the form of the admin API's resources.
-    #[arg(long)]
-    json: bool,
+    #[command(flatten, next_help_heading = "Connection options")]
+    http: HttpArguments,
 }
 
-/// Prints it.
-pub async fn run(arguments: StatusArguments) -> Result<(), String> {
-    let cluster = arguments.cluster.cluster()?;
-    let log = cluster.log()?;
-    let computes = Computes::new(log.clone(), log.clone(), WallClock::default());
-    let pages = Arc::new(cluster.pages(log.clone()));
-    let storage = Storage::new(log.clone(), log.clone(), pages.clone(), shell::clock_since_1970);
-    let text = |error: cluster::Refusal| error.to_string();
-    let (instances, idle) = computes.instances().await.map_err(text)?;
-    let (branches, servers) = storage.load().await.map_err(text)?;
-    let clients = failover::Clients { log: log.clone(), metadata: log.clone(), pages };
-    let main = failover::Branch::find(MAIN_NAME, &clients).await.map_err(|error| error.to_string())?;
-    let written = log_status(&*main.log, main.id).await.map_err(|error| error.to_string())?;
-    let caches = computes.memory().cache_nodes().await.map_err(text)?;
-    let damage = storage.damage().await.map_err(text)?.into_iter().map(|object| (object.branch, object.damage));
-    let damage: Vec<_> = damage
-        .filter(|(_, damage)| damage.remedy.is_none())
-        .map(|(branch, damage)| format!("{} of branch {branch} is damaged: {}", damage.what(), damage.fault))
-        .collect();
-    if arguments.json {
-        let mut all = as_json(&instances, &idle, &branches, &servers);
-        all["cacheNodes"] = json!(caches.into_iter().map(|node| CacheNode::of(CLUSTER, node)).collect::<Vec<_>>());
-        all["damage"] = json!(damage);
-        println!("{all:#}");
-        return Ok(());
+/// Fails if a process is unhealthy. A compute that is idle is healthy.
+pub async fn health(arguments: &HealthArguments, output: Output) -> Result<(), String> {
+    let http = arguments.http.open()?;
+    let (status, body) = http.send(Method::GET, &arguments.path, String::new(), HEALTH_TIMEOUT).await?;
+    let body = String::from_utf8_lossy(&body);
+    output.show(&json!({ "healthy": status.is_success(), "message": body.trim() }), |_| {
+        if status.is_success() {
+            print!("{body}");
+        }
+    });
+    if status.is_success() { Ok(()) } else { Err(format!("{} is unhealthy: {}", http.url.authority(), body.trim())) }
+}
+
+/// Prints the status.
+pub async fn run(api: &Api) -> Result<(), String> {
+    let paths = ["instances", "", "branches", "shards", "cacheNodes", "log", "storage"];
+    let mut found = futures::future::try_join_all(paths.map(|path| api.get(path))).await?;
+    let [instances, cluster, branches, shards, caches, log, storage] = &mut found[..] else { unreachable!() };
+    for server in shards["pageServers"].as_array_mut().into_iter().flatten() {
+        let all = list(storage, "branches").iter().flat_map(|branch| list(branch, "shards"));
+        let answering = all.filter(|shard| shard["owner"] == server["id"] && shard["state"] != "UNSERVED").count();
+        server["answeringShards"] = answering.into();
     }
-    println!("log    epoch {}, durable up to {}", written.epoch.0, written.durable_lsn);
-    match cluster.log_observer().status().await {
-        Ok(status) => status.nodes.iter().for_each(|node| {
-            println!("         {:<24} {:<24} {}", format!("node {}", node.node_id), node.address, node.role);
-        }),
-        Err(error) => println!("         the members are not known: {error}"),
-    }
-    for address in &written.silent_nodes {
-        println!("         log node {address} is silent");
-    }
-    for address in &written.full_nodes {
-        println!("         log node {address} has a full disk");
-    }
-    let zones = cluster::log_zones::load(&*log).await.map_err(text)?;
-    for (node, found) in &zones {
-        println!("         log node {node} is in zone {}", found.zone);
-    }
-    for zone in cluster::log_zones::indispensable(&zones) {
-        println!("         without zone {zone} the log has no majority, and commits stop");
-    }
-    println!("pages  {} servers", servers.len());
-    if let Some(reason) = Directory::new(log).load().await.map_err(|error| error.to_string())?.refusal {
-        println!("         refused: {reason}");
-    }
-    for PageServerStatus { id, address, shards, zone, secondary_shards, .. } in &servers {
-        let secondaries =
-            if *secondary_shards > 0 { format!(", {secondary_shards} secondaries") } else { String::new() };
-        println!("         {id:<24} {address:<24} {shards} shards{secondaries}{}", crate::options::zone::suffix(zone));
-    }
-    for message in &damage {
-        println!("         {message}");
-    }
-    if !caches.is_empty() {
-        println!("cache  {} nodes", caches.len());
-    }
-    for node in &caches {
-        println!("         {}", crate::ctl::memory::describe(node));
-    }
-    println!("branches");
-    for BranchStatus { name, parent, deleting, .. } in &branches {
-        let from = parent.as_ref().map_or_else(String::new, |(parent, lsn)| format!("from {parent} at {lsn}"));
-        println!("         {name:<24} {from}{}", if *deleting { " (is being deleted)" } else { "" });
-    }
-    println!();
-    show_instances(&instances, &idle);
+    let status = json!({
+        "log": log,
+        "pageServers": shards["pageServers"],
+        "refusal": shards["refusal"],
+        "damage": shards["damage"],
+        "cacheNodes": caches["cacheNodes"],
+        "branches": branches["branches"],
+        "instances": instances["instances"],
+        "idleNodes": cluster["idleNodes"],
+    });
+    api.output.show(&status, print);
     Ok(())
 }
 
-fn as_json(
-    instances: &[InstanceStatus],
-    idle: &[NodeStatus],
-    branches: &[BranchStatus],
-    servers: &[PageServerStatus],
-) -> serde_json::Value {
-    json!({
-        "instances": instances.iter().map(|found| InstanceResource::of(CLUSTER, found)).collect::<Vec<_>>(),
-        "idleNodes": idle.iter().map(Node::of).collect::<Vec<_>>(),
-        "branches": branches.iter().map(|found| Branch::of(CLUSTER, found)).collect::<Vec<_>>(),
-        "pageServers": servers.iter().cloned().map(PageServer::of).collect::<Vec<_>>(),
-    })
+fn print(status: &Value) {
+    let item = |line: &str| println!("         {}", line.trim_end());
+    let log = &status["log"];
+    println!("log    epoch {}, durable up to {}", log["epoch"], text(log, "durableLsn"));
+    for node in list(log, "nodes") {
+        let (name, role) = (format!("node {}", node["id"]), text(node, "role").to_lowercase());
+        item(&format!("{name:<24} {:<24} {role}{}", text(node, "address"), zone_suffix(node)));
+    }
+    log["nodesError"].as_str().inspect(|error| item(&format!("the members are unknown: {error}")));
+    list(log, "warnings").iter().filter_map(Value::as_str).for_each(item);
+    println!("pages  {} servers", list(status, "pageServers").len());
+    status["refusal"].as_str().inspect(|reason| item(&format!("refused: {reason}")));
+    for server in list(status, "pageServers") {
+        let shards = format!("{} of {} shards answer", server["answeringShards"], server["shards"]);
+        let secondaries = match count(server, "secondaryShards") {
+            0 => String::new(),
+            secondaries => format!(", {secondaries} secondaries"),
+        };
+        let (id, address) = (text(server, "id"), text(server, "address"));
+        item(&format!("{id:<24} {address:<24} {shards}{secondaries}{}", zone_suffix(server)));
+    }
+    list(status, "damage").iter().filter_map(Value::as_str).for_each(item);
+    if let nodes @ [_, ..] = list(status, "cacheNodes") {
+        println!("cache  {} nodes", nodes.len());
+        nodes.iter().for_each(|node| item(&memory::describe(node)));
+    }
+    println!("branches");
+    for branch in list(status, "branches") {
+        let from = branch["parent"].as_str().map(|parent| format!("from {parent} at {}", text(branch, "lsn")));
+        let state = if branch["state"] == "DELETING" { " (being deleted)" } else { "" };
+        item(&format!("{:<24} {}{state}", short_name(branch), from.unwrap_or_default()));
+    }
+    println!();
+    instance::print(status);
 }

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use logstore::tls::trial;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{Semaphore, mpsc, watch};
@@ -131,38 +130,4 @@ impl axum::serve::Listener for TlsListener {
     fn local_addr(&self) -> std::io::Result<SocketAddr> {
         Ok(self.address)
     }
-}
-
-/// Settings of `alluvium ctl certificates`.
-#[derive(Args)]
-pub struct CertificatesArguments {
-    /// Directory for the files authority.pem, certificate.pem and key.pem, which must not be there yet.
-    directory: PathBuf,
-    /// Names and addresses by which the processes are reached, besides localhost.
-    hosts: Vec<String>,
-}
-
-/// Makes certificates for trials.
-pub fn make(arguments: CertificatesArguments) -> Result<(), String> {
-    let CertificatesArguments { directory, mut hosts } = arguments;
-    hosts.extend(["localhost", "127.0.0.1", "::1"].map(str::to_owned));
-    let made = trial::make(hosts).map_err(|error| format!("no certificate can be made for these names: {error}"))?;
-    std::fs::create_dir_all(&directory).map_err(|error| format!("{}: {error}", directory.display()))?;
-    let files = [("authority.pem", made.authority), ("certificate.pem", made.certificate), ("key.pem", made.key)];
-    for (name, text) in files {
-        crate::ctl::health::create(&directory.join(name), &text)?;
-    }
-    println!(
-        "{0}/authority.pem, certificate.pem and key.pem are made. Every process of the cluster takes them:",
-        directory.display()
-    );
-    println!(
-        "  --cluster-tls-authority {0}/authority.pem --cluster-tls-certificate {0}/certificate.pem \\",
-        directory.display()
-    );
-    println!("  --cluster-tls-key {0}/key.pem", directory.display());
-    println!(
-        "Postgres clients check computes with --tls-certificate and --tls-key by: sslmode=verify-full sslrootcert=authority.pem"
-    );
-    Ok(())
 }

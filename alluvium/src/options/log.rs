@@ -6,6 +6,7 @@ use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use cluster::check_address;
 use logstore::secret::Secret;
 use logstore::tls::Tls;
 
@@ -126,14 +127,6 @@ pub fn parse_peers(text: &str) -> Result<BTreeMap<u64, String>, String> {
         }
     }
     Ok(peers)
-}
-
-/// Reads `host:port`.
-pub fn check_address(text: &str) -> Result<String, String> {
-    match text.rsplit_once(':') {
-        Some((host, port)) if !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port > 0) => Ok(text.to_owned()),
-        _ => Err(format!("{text:?} is not of the form host:port")),
-    }
 }
 
 #[cfg(test)]

@@ -74,16 +74,16 @@ impl Cluster {
         self.open_log(String::new())
     }
 
-    /// A client that can read the log cluster's membership, and cannot change it.
-    pub fn log_observer(&self) -> Operator {
-        Operator::new(String::new(), self.secret.clone(), self.log.clone())
+    /// A client for the membership of the log cluster with this id. With an empty id it can only read.
+    pub fn log_operator(&self, id: &str) -> Operator {
+        Operator::new(id.to_owned(), self.secret.clone(), self.log.clone())
     }
 
     /// Fails unless a log node says that it knows no leader, and none says otherwise. Silence proves nothing: the route, the
     /// addresses or the certificates may be wrong. `is_known`: the caller holds a stopped node of this log, so none has to answer.
     pub async fn confirm_no_leader(&self, mut is_known: bool) -> Result<(), String> {
         backup::refuse_running_log(&*self.log()?).await.map_err(|error| error.to_string())?;
-        let observer = self.log_observer();
+        let observer = self.log_operator("");
         for address in &self.log {
             let listens = tokio::time::timeout(CONNECT_WITHIN, tokio::net::TcpStream::connect(address)).await;
             if !matches!(listens, Ok(Ok(_))) {

@@ -2,75 +2,59 @@
 
 use std::time::Duration;
 
-use pageserver::compaction::Retention;
+use bytesize::ByteSize;
 
-/// Bytes of a size with an optional unit (powers of 1024).
+/// Bytes of a size with an optional unit. As in PostgreSQL, `MB` and `M` are powers of 1024, too.
 pub fn parse(text: &str) -> Result<u64, String> {
-    let digits = text.find(|character: char| !character.is_ascii_digit()).unwrap_or(text.len());
-    let (number, unit) = text.split_at(digits);
-    let factor: u64 = match unit.trim().to_ascii_lowercase().as_str() {
-        "" | "b" => 1,
-        "k" | "kb" | "kib" => 1 << 10,
-        "m" | "mb" | "mib" => 1 << 20,
-        "g" | "gb" | "gib" => 1 << 30,
-        "t" | "tb" | "tib" => 1 << 40,
-        _ => return Err(format!("{unit:?} is not a unit of size; use B, KiB, MiB, GiB or TiB")),
-    };
-    let number: u64 = number.parse().map_err(|_| format!("{text:?} is not a size; write 512MiB or 4GiB"))?;
-    number.checked_mul(factor).ok_or_else(|| format!("{text} is more than this machine can address"))
+    let lower = text.trim().to_ascii_lowercase();
+    let prefix = lower.strip_suffix('b').unwrap_or(&lower);
+    let binary = if prefix.ends_with(['k', 'm', 'g', 't', 'p']) { format!("{prefix}ib") } else { lower.clone() };
+    // A size that overflows becomes the largest number.
+    let size = binary.parse::<ByteSize>().ok().filter(|size| size.0 < u64::MAX || text.parse::<u64>().is_ok());
+    size.map(|size| size.0).ok_or_else(|| "expected a size such as 512MiB or 4GiB".to_owned())
 }
 
-/// A duration with its unit.
+/// A duration with its unit. Its microseconds fit in 64 bits.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let digits = text.find(|character: char| !character.is_ascii_digit()).unwrap_or(text.len());
-    let (number, unit) = text.split_at(digits);
-    let wrong = || format!("{text:?} is not a duration; write 7d, 12h, 30min, 90s or 500ms");
-    let unit_ms: u64 = match unit.trim().to_ascii_lowercase().as_str() {
-        "ms" => 1,
-        "s" => 1000,
-        "min" => 60 * 1000,
-        "h" => 60 * 60 * 1000,
-        "d" => 24 * 60 * 60 * 1000,
-        _ => return Err(wrong()),
-    };
-    let number: u64 = number.parse().map_err(|_| wrong())?;
-    let microseconds = number.checked_mul(unit_ms).and_then(|ms| ms.checked_mul(1000));
-    microseconds.map(Duration::from_micros).ok_or_else(|| format!("{text} is longer than anyone can wait"))
-}
-
-/// How long history is kept.
-pub fn retention(bytes: u64, time: Duration) -> Retention {
-    Retention { bytes, time_us: u64::try_from(time.as_micros()).unwrap_or(u64::MAX) }
+    // `M` is a month and `m` a minute, so the text is tried as it is first.
+    let time = humantime::parse_duration(text).or_else(|_| humantime::parse_duration(&text.to_ascii_lowercase()));
+    let time = time.ok().filter(|time| u64::try_from(time.as_micros()).is_ok());
+    time.ok_or_else(|| "expected a duration such as 7d, 12h, 30min, 90s or 500ms".to_owned())
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{parse, parse_duration};
+    use super::{Duration, parse, parse_duration};
 
     #[test]
     fn durations() {
-        let cases =
-            [("7d", Some(604_800)), ("12 h", Some(43_200)), ("30min", Some(1800)), ("0s", Some(0)), ("7", None)];
-        for (text, seconds) in cases {
-            assert_eq!(parse_duration(text).ok().map(|duration| duration.as_secs()), seconds, "{text}");
+        for (unit, ms) in [("ms", 1), ("s", 1000), ("min", 60_000), ("h", 3_600_000), ("d", 86_400_000)] {
+            for text in [format!("7{unit}"), format!("7 {unit}"), format!("7{}", unit.to_uppercase())] {
+                assert_eq!(parse_duration(&text), Ok(Duration::from_millis(7 * ms)), "{text}");
+            }
         }
-        assert!(parse_duration("999999999999999d").is_err() && parse_duration("-1d").is_err());
+        assert_eq!(parse_duration("0s"), Ok(Duration::ZERO));
+        for wrong in ["7", "", "-1d", "999999999999999d", "999999999d"] {
+            assert!(parse_duration(wrong).is_err(), "{wrong}");
+        }
     }
 
     #[test]
     fn sizes_with_and_without_units() {
-        let cases = [
-            ("0", Some(0)),
-            ("10", Some(10)),
-            ("4KiB", Some(4096)),
-            ("2 g", Some(2 << 30)),
-            ("x", None),
-            ("1 parsec", None),
-        ];
-        for (text, bytes) in cases {
-            assert_eq!(parse(text).ok(), bytes, "{text}");
+        for (prefix, shift) in [("K", 10), ("m", 20), ("G", 30), ("t", 40)] {
+            for text in ["", "B", "b", "iB", "IB"]
+                .map(|end| [format!("513{prefix}{end}"), format!("513 {prefix}{end}")])
+                .concat()
+            {
+                assert_eq!(parse(&text), Ok(513 << shift), "{text}");
+            }
         }
-        assert!(parse("99999999999999999999").is_err());
-        assert!(parse("99999999TiB").is_err());
+        for (text, bytes) in [("0", 0), ("10", 10), ("10 B", 10), ("1.5KiB", 1536), ("18446744073709551615", u64::MAX)]
+        {
+            assert_eq!(parse(text), Ok(bytes), "{text}");
+        }
+        for wrong in ["x", "", "-1", "1 parsec", "99999999999999999999", "99999999TiB"] {
+            assert!(parse(wrong).is_err(), "{wrong}");
+        }
     }
 }

@@ -7,7 +7,6 @@ use std::time::Duration;
 use clap::Args;
 use storage::object::{ObjectStore, S3Credentials, S3Options, create_bucket};
 
-use crate::options::size;
 use crate::process::shell;
 
 /// Attempts of [`S3Arguments::check_in_background`], and the pause between them.
@@ -19,7 +18,7 @@ pub struct StoreArguments {
     /// The object store: file:///directory or s3://bucket/prefix. What is not said of S3 here comes from the AWS_*
     /// environment variables.
     #[arg(long, env = "ALLUVIUM_STORE")]
-    store: String,
+    pub store: String,
 
     #[command(flatten)]
     pub s3: S3Arguments,
@@ -47,30 +46,6 @@ impl StoreArguments {
     pub async fn open(&self) -> Result<ObjectStore, String> {
         self.s3.open_checked(&self.store).await
     }
-}
-
-/// Settings of `alluvium ctl prepare-store`.
-#[derive(Args)]
-pub struct PrepareArguments {
-    #[command(flatten)]
-    store: StoreArguments,
-
-    /// How long to retry while the store cannot be used.
-    #[arg(long, default_value = "60s", value_parser = size::parse_duration)]
-    wait: Duration,
-}
-
-/// Waits until the store can be used, as [`StoreArguments::open`] decides it.
-pub async fn prepare(arguments: PrepareArguments) -> Result<(), String> {
-    let begun = tokio::time::Instant::now();
-    while let Err(error) = arguments.store.open().await {
-        if begun.elapsed() >= arguments.wait {
-            return Err(error);
-        }
-        tokio::time::sleep(Duration::from_secs(1)).await;
-    }
-    println!("the object store {} is ready", arguments.store.store);
-    Ok(())
 }
 
 /// Below which conditional PUT is to be tried out, for a store where that must be done.

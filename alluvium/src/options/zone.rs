@@ -56,8 +56,3 @@ pub fn check_name(text: &str) -> Result<String, String> {
         false => Err(format!("a name has 1 to {MAX_NAME_BYTES} letters, digits, hyphens, underscores and dots")),
     }
 }
-
-/// The end of a line about a process in `zone`.
-pub fn suffix(zone: &str) -> String {
-    if zone.is_empty() { String::new() } else { format!(", zone {zone}") }
-}

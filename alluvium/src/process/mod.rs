@@ -2,6 +2,7 @@
 
 pub mod directory;
 pub mod disk_cache;
+pub mod http;
 pub mod load;
 pub mod memory;
 pub mod server_log;

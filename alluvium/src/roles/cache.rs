@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
+use cluster::check_address;
 use cluster::memory::{CacheRecord, MemoryDirectory};
 use logstore::stream::{incoming_calls, serve_calls};
 use pagecache::agent::CacheAgent;
@@ -14,7 +15,6 @@ use tonic::transport::Server;
 
 use crate::admin;
 use crate::admin::status::Tiers;
-use crate::options::log::check_address;
 use crate::options::remote::ClusterArguments;
 use crate::options::size;
 use crate::options::zone::{ZoneArguments, check_name};

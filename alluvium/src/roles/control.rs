@@ -6,17 +6,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
+use cluster::check_address;
 use cluster::scaling::Scaler;
 use control::admin::Admin;
 use failover::Clients;
 
 use crate::admin;
-use crate::admin::console::ClusterTiers;
+use crate::admin::console::{ClusterTiers, Reach};
 use crate::admin::status::{Tiers, follow_main};
 use crate::options::archive::StoreOptions;
 use crate::options::backup::BackupArguments;
 use crate::options::certificates::{TlsArguments, TlsListener};
-use crate::options::log::check_address;
 use crate::options::remote::ClusterArguments;
 use crate::process::server_log::say;
 use crate::process::shell;
@@ -26,6 +26,10 @@ use crate::process::shell;
 pub struct ControlArguments {
     #[command(flatten)]
     cluster: ClusterArguments,
+
+    /// ID of the log cluster, as its nodes have it. Required to add and remove log nodes through the API.
+    #[arg(long, env = "ALLUVIUM_CLUSTER_ID")]
+    cluster_id: Option<String>,
 
     /// Address of the admin API.
     #[arg(long, env = "ALLUVIUM_CONTROL_LISTEN", default_value = "127.0.0.1:8430")]
@@ -40,7 +44,7 @@ pub struct ControlArguments {
     tls: TlsArguments,
 
     /// The address at which clients reach the read replicas of main, host:port, for connection strings.
-    #[arg(long, env = "ALLUVIUM_READ_ADDRESS", value_parser = crate::options::log::check_address)]
+    #[arg(long, env = "ALLUVIUM_READ_ADDRESS", value_parser = check_address)]
     read_address: Option<String>,
 
     #[command(flatten)]
@@ -98,7 +102,7 @@ async fn serve(arguments: ControlArguments) -> Result<(), String> {
     let tiers = ClusterTiers {
         tiers: Arc::new(tiers),
         metadata: log.clone(),
-        remote: Some(remote.clone()),
+        reach: Reach::Remote { cluster: remote.clone(), log_id: arguments.cluster_id },
         checked_address: arguments.check_write_address,
     };
     let (tiers, console) = tiers.start(&api, arguments.read_address);

@@ -6,12 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use cluster::check_address;
 use logstore::stream::{incoming_calls, serve_calls};
 use pageserver::cluster::agent::{Agent, Identity};
 use pageserver::cluster::descendants::RegisteredDescendants;
 use pageserver::cluster::directory::Directory;
 use pageserver::cluster::record::MAX_TEXT_BYTES;
-use pageserver::compaction::CompactionSettings;
+use pageserver::compaction::{CompactionSettings, Retention};
 use pageserver::compactors::JobQueue;
 use pageserver::damage::LayerCopies;
 use pageserver::grpc::{JobService, PageService};
@@ -25,7 +26,6 @@ use uuid::Uuid;
 use crate::admin;
 use crate::admin::status::Tiers;
 use crate::options::backup::BackupS3Arguments;
-use crate::options::log::check_address;
 use crate::options::remote::ClusterArguments;
 use crate::options::size;
 use crate::options::store::StoreArguments;
@@ -153,7 +153,7 @@ async fn serve(arguments: PageServerArguments) -> Result<(), String> {
     let directory_of_servers = Directory::new(log.clone());
     let descendants = RegisteredDescendants::new(directory_of_servers.clone(), store.clone());
     let defaults = PageServerConfig::new(shell::MAIN_BRANCH, arguments.memory / 4 * 3);
-    let retention = size::retention(arguments.retention, arguments.retention_time);
+    let retention = Retention { bytes: arguments.retention, time_us: arguments.retention_time.as_micros() as u64 };
     let offers = Arc::new(JobQueue::default());
     let mut copies: Vec<Arc<dyn LayerCopies>> = vec![Arc::new(cluster.pages(log.clone()))];
     if let Some(url) = arguments.backup_to.as_deref().filter(|url| !url.is_empty()) {

@@ -34,6 +34,25 @@ struct Archive {
     /// The time of the last restore.
     #[serde(skip_serializing_if = "Option::is_none")]
     restore_time: Option<String>,
+    /// The archive's ID. Absent if the log is not archived.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    id: Option<String>,
+    /// The archived log of each branch.
+    branches: Vec<ArchivedBranch>,
+}
+
+/// The archived log of a branch.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+struct ArchivedBranch {
+    /// The branch number.
+    branch: u64,
+    /// The first archived LSN.
+    begin_lsn: String,
+    /// The end of the archived log.
+    end_lsn: String,
+    /// The end of the durable log.
+    durable_lsn: String,
 }
 
 /// A backup.
@@ -107,7 +126,7 @@ struct Backups {
 /// The order to restore.
 #[derive(Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-struct RestoreRequest {
+struct DisasterRecoveryRequest {
     /// Without this nothing is changed, and the answer tells what would be lost.
     #[serde(default)]
     confirm: bool,
@@ -116,13 +135,13 @@ struct RestoreRequest {
 /// The outcome of a restore.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-struct RestoreOutcome {
+pub struct DisasterRecovery {
     /// The store is restored. Empty log nodes begin from it.
     done: bool,
     /// Commits after this time are lost.
     recovery_time: String,
     /// The branches that are kept.
-    branches: Vec<RestoredBranch>,
+    branches: Vec<RecoveredBranch>,
     /// Numbers of the branches that were made later, and are deleted.
     lost_branches: Vec<u64>,
 }
@@ -130,7 +149,7 @@ struct RestoreOutcome {
 /// A branch after a restore.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-struct RestoredBranch {
+struct RecoveredBranch {
     /// Its name.
     name: String,
     /// The end of its log.
@@ -156,6 +175,23 @@ impl BackupResource {
             copied_bytes: record.copied_bytes,
             objects: record.objects,
             branches: record.branches.clone(),
+        }
+    }
+}
+
+impl DisasterRecovery {
+    /// Of a recovery that was planned, or carried out if `was_run`.
+    pub fn of(summary: &Summary, was_run: bool) -> DisasterRecovery {
+        let branches = summary.branches.iter().map(|branch| RecoveredBranch {
+            name: branch.name.clone(),
+            lsn: branch.end_lsn.to_string(),
+            last_commit_time: branch.last_commit_us.map(time),
+        });
+        DisasterRecovery {
+            done: was_run || summary.is_complete,
+            recovery_time: time(summary.time_us),
+            branches: branches.collect(),
+            lost_branches: summary.lost_branches.iter().map(|branch| branch.0).collect(),
         }
     }
 }
@@ -192,13 +228,13 @@ impl From<BackupError> for ErrorBody {
 
 /// This file's part of the OpenAPI document.
 #[derive(OpenApi)]
-#[openapi(paths(get_archive, restore, list_backups, create_backup, verify_backup, delete_backup))]
+#[openapi(paths(get_archive, abandon_archive, recover, list_backups, create_backup, verify_backup, delete_backup))]
 pub(super) struct Document;
 
 pub(super) fn routes() -> Router<std::sync::Arc<Admin>> {
     Router::new()
-        .route("/v1/clusters/{cluster}/archive", get(get_archive))
-        .route("/v1/clusters/{cluster}/archive:restore", post(restore))
+        .route("/v1/clusters/{cluster}/archive", get(get_archive).delete(abandon_archive))
+        .route("/v1/clusters/{cluster}/disasterRecovery", post(recover))
         .route("/v1/clusters/{cluster}/backups", get(list_backups).post(create_backup))
         .route("/v1/clusters/{cluster}/backups/{backup}", delete(delete_backup).post(verify_backup))
 }
@@ -213,6 +249,13 @@ fn backup_id(text: &str) -> Result<u64, ErrorBody> {
 async fn get_archive(State(admin): Shared, Path(cluster): Path<String>, headers: HeaderMap) -> Answer {
     admin.check(&headers, Scope::Read, &cluster)?;
     let status = admin.backups.archive().await?;
+    let (id, logs) = admin.storage.archived_logs().await?.unzip();
+    let branches = logs.into_iter().flatten().map(|log| ArchivedBranch {
+        branch: log.branch.0,
+        begin_lsn: log.begin.to_string(),
+        end_lsn: log.end.to_string(),
+        durable_lsn: log.durable.to_string(),
+    });
     let known = |us: u64| (us > 0).then(|| time(us));
     Ok(json(&Archive {
         state: match (&status.point, &status.problem) {
@@ -226,14 +269,31 @@ async fn get_archive(State(admin): Shared, Path(cluster): Path<String>, headers:
         problem: status.problem,
         timeline: status.lineage.timeline,
         restore_time: known(status.lineage.restored_us),
+        id,
+        branches: branches.collect(),
     }))
+}
+
+/// Abandons the archive: the log is trimmed without it, and its objects stay. Log nodes without `--no-archive` start a new one.
+#[utoipa::path(delete, path = "/v1/clusters/{cluster}/archive", params(("cluster" = String, Path)),
+    responses((status = 200), openapi::Failures))]
+async fn abandon_archive(
+    State(admin): Shared,
+    Path(cluster): Path<String>,
+    RawQuery(query): RawQuery,
+    headers: HeaderMap,
+) -> Answer {
+    admin.check(&headers, Scope::Operate, &cluster)?;
+    Query::parse_immediate(query.as_deref(), &[])?;
+    admin.storage.abandon_archive().await?;
+    Ok(json(&serde_json::Map::new()))
 }
 
 /// Restores the database from its object store after the log's disks were lost, and fences the old cluster. Refused while the log
 /// answers. `alluvium ctl disaster-recovery` does the same, and also restores from backups.
-#[utoipa::path(post, path = "/v1/clusters/{cluster}/archive:restore", params(("cluster" = String, Path)),
-    request_body = RestoreRequest, responses((status = 200, body = RestoreOutcome), openapi::Failures))]
-async fn restore(
+#[utoipa::path(post, path = "/v1/clusters/{cluster}/disasterRecovery", params(("cluster" = String, Path)),
+    request_body = DisasterRecoveryRequest, responses((status = 200, body = DisasterRecovery), openapi::Failures))]
+async fn recover(
     State(admin): Shared,
     Path(cluster): Path<String>,
     RawQuery(query): RawQuery,
@@ -242,20 +302,10 @@ async fn restore(
 ) -> Answer {
     admin.check(&headers, Scope::Operate, &cluster)?;
     Query::parse_immediate(query.as_deref(), &[])?;
-    let request = if bytes.is_empty() { Ok(RestoreRequest::default()) } else { serde_json::from_slice(&bytes) };
+    let request =
+        if bytes.is_empty() { Ok(DisasterRecoveryRequest::default()) } else { serde_json::from_slice(&bytes) };
     let request = request.map_err(|error| ErrorBody::invalid(format!("the body is no order to restore: {error}")))?;
-    let Summary { time_us, is_complete, branches, lost_branches, .. } = admin.backups.restore(request.confirm).await?;
-    let branches = branches.into_iter().map(|branch| RestoredBranch {
-        name: branch.name,
-        lsn: branch.end_lsn.to_string(),
-        last_commit_time: branch.last_commit_us.map(time),
-    });
-    Ok(json(&RestoreOutcome {
-        done: request.confirm || is_complete,
-        recovery_time: time(time_us),
-        branches: branches.collect(),
-        lost_branches: lost_branches.iter().map(|branch| branch.0).collect(),
-    }))
+    Ok(json(&DisasterRecovery::of(&admin.backups.restore(request.confirm).await?, request.confirm)))
 }
 
 /// All backups, and the progress of the jobs that make and verify them.

@@ -26,12 +26,12 @@ use axum::body::Bytes;
 use axum::extract::{Path, RawQuery, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{Html, IntoResponse, Response};
-use axum::routing::{delete, get, put};
+use axum::routing::{delete, get, post, put};
 use cluster::{AutoScaling, Computes, Instance, InstanceType, Operation, Progress, Request, Storage, Verb};
 use serde::Serialize;
 
 pub use access::{Access, CurrentAccess, Scope};
-pub use backups::BackupResource;
+pub use backups::{BackupResource, DisasterRecovery};
 pub use branches::{branch_option, percent_encoded};
 pub use error::{ErrorAnswer, ErrorBody};
 pub use memory::CacheNode;
@@ -100,6 +100,7 @@ pub fn router(admin: Admin) -> Router {
         )
         .route("/v1/clusters/{cluster}/restorePoints/{restorePoint}", delete(restore_points::delete_restore_point))
         .route("/v1/clusters/{cluster}/processes", get(processes::list_processes))
+        .route("/v1/clusters/{cluster}/tokenRotations", post(processes::record_rotation))
         .route("/v1/clusters/{cluster}/cacheNodes", get(memory::list_cache_nodes))
         .route(
             "/v1/clusters/{cluster}/cacheNodes/{node}",
@@ -267,7 +268,7 @@ fn suspend_after(given: &InstanceResource) -> Option<u32> {
 
 /// The number of nodes that a request gives, if it does.
 fn node_count(given: &InstanceResource, instance_type: InstanceType) -> Result<Option<u32>, ErrorBody> {
-    match (instance_type, given.availability_type, &given.read_pool_config) {
+    let of_type = match (instance_type, given.availability_type, &given.read_pool_config) {
         (InstanceType::Primary, availability, None) => Ok(availability.map(|availability| match availability {
             Availability::Zonal => 1,
             Availability::Regional => 2,
@@ -275,6 +276,12 @@ fn node_count(given: &InstanceResource, instance_type: InstanceType) -> Result<O
         (InstanceType::ReadPool, None, pool) => Ok(pool.as_ref().and_then(|pool| pool.node_count)),
         (InstanceType::Primary, ..) => Err(ErrorBody::invalid("readPoolConfig is for read pools")),
         (InstanceType::ReadPool, ..) => Err(ErrorBody::invalid("availabilityType is for primaries")),
+    };
+    match (of_type?, given.node_count) {
+        (Some(_), Some(_)) => {
+            Err(ErrorBody::invalid("nodeCount excludes availabilityType and readPoolConfig.nodeCount"))
+        }
+        (of_type, given) => Ok(of_type.or(given)),
     }
 }
 
@@ -302,6 +309,7 @@ async fn update_instance(
             "readPoolConfig.nodeCount",
             "readPoolConfig.autoScaling",
             "availabilityType",
+            "nodeCount",
             "suspendTimeoutSeconds",
         ];
         if let Some(unknown) = fields.iter().find(|field| !known.contains(field)) {
@@ -314,6 +322,7 @@ async fn update_instance(
             auto_scaling: pool.auto_scaling.filter(|_| changes_scaling),
         });
         given.availability_type = given.availability_type.filter(|_| fields.contains(&"availabilityType"));
+        given.node_count = given.node_count.filter(|_| fields.contains(&"nodeCount"));
         given.suspend_timeout_seconds =
             fields.contains(&"suspendTimeoutSeconds").then(|| given.suspend_timeout_seconds.unwrap_or(0));
     }

@@ -77,6 +77,7 @@ impl Modify for Bearer {
         super::delete_instance,
         super::order,
         super::processes::list_processes,
+        super::processes::record_rotation,
         super::memory::list_cache_nodes,
         super::memory::resize_cache_node,
         super::memory::delete_cache_node,

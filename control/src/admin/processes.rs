@@ -1,10 +1,12 @@
 //! The running processes over HTTP.
 
-use axum::extract::{Path, State};
+use axum::extract::{Path, RawQuery, State};
 use axum::http::HeaderMap;
+use cluster::events::Event;
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use super::query::Query;
 use super::{Answer, Scope, Shared, json, openapi};
 
 /// A running process.
@@ -38,4 +40,20 @@ pub(super) async fn list_processes(State(admin): Shared, Path(cluster): Path<Str
         RunningProcess { tier, name, version, protocol, tokens }
     };
     Ok(json(&RunningProcesses { processes: admin.storage.processes().await?.into_iter().map(shown).collect() }))
+}
+
+/// Records the event `tokens.rotated`. `alluvium ctl rotate-tokens` calls this once all processes have the new tokens.
+#[utoipa::path(post, path = "/v1/clusters/{cluster}/tokenRotations", params(("cluster" = String, Path)),
+    responses((status = 200), openapi::Failures))]
+pub(super) async fn record_rotation(
+    State(admin): Shared,
+    Path(cluster): Path<String>,
+    RawQuery(query): RawQuery,
+    headers: HeaderMap,
+) -> Answer {
+    admin.check(&headers, Scope::Operate, &cluster)?;
+    Query::parse_immediate(query.as_deref(), &[])?;
+    let message = "the cluster token and the API tokens were replaced";
+    admin.storage.record(Event::info("tokens.rotated", "cluster", message)).await;
+    Ok(json(&serde_json::Map::new()))
 }

@@ -34,7 +34,7 @@ pub struct PageServer {
     pub id: String,
     /// Where it answers computes: host:port.
     pub address: String,
-    /// Shards that it serves, of all branches.
+    /// The number of shards that are assigned to it, over all branches.
     pub shards: usize,
     /// Its zone.
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -172,6 +172,13 @@ pub struct InstanceResource {
     /// Of a read pool.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub read_pool_config: Option<ReadPoolConfig>,
+    /// Input only. The number of nodes, instead of `availabilityType` or `readPoolConfig.nodeCount`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub node_count: Option<u32>,
+    /// Output. The number of nodes that it should have now.
+    pub wanted_nodes: usize,
+    /// Output. The number of nodes that are ready.
+    pub ready_nodes: usize,
     /// Of a primary: after so many seconds without a connection its compute stops, and the next connection starts it again. 0 or
     /// nothing: it always runs.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -318,6 +325,9 @@ impl InstanceResource {
             }),
             read_pool_config: (instance_type == InstanceType::ReadPool)
                 .then_some(ReadPoolConfig { node_count: Some(node_count), auto_scaling }),
+            node_count: None,
+            wanted_nodes: found.instance.wanted_nodes(),
+            ready_nodes: found.ready(),
             suspend_timeout_seconds: found.instance.suspend_after_seconds,
             state: state.to_owned(),
             nodes: found.nodes.iter().map(Node::of).collect(),

@@ -1,4 +1,5 @@
-//! The console, and the part of the admin API that observes: health, events, sessions, tables, query insights and SQL.
+//! The console, and the part of the admin API that asks other processes: health, events, sessions, tables, query insights, SQL,
+//! log nodes and shards.
 //!
 //! Data about a branch is in the memory of its computes. This module asks them through a [`Backend`], and keeps a copy of their
 //! [`History`], so that it outlives a failover.
@@ -11,9 +12,11 @@ mod events;
 mod health;
 mod history;
 mod insights;
+mod log;
 mod node;
 mod parameters;
 mod sessions;
+mod shards;
 mod sql;
 mod tables;
 mod usage;
@@ -27,10 +30,10 @@ use axum::Router;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
-use axum::routing::{delete, get, post};
+use axum::routing::{delete, get, post, put};
 use cluster::health::Health;
 use cluster::monitor::Monitor;
-use cluster::{Computes, Storage};
+use cluster::{Computes, Storage, TierClient};
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::Semaphore;
@@ -57,7 +60,7 @@ const MAX_SQL_REQUESTS: usize = 8;
 
 /// The tiers as the process that serves the console reaches them.
 #[async_trait]
-pub trait Backend: Send + Sync {
+pub trait Backend: TierClient {
     /// The log nodes, and the problems of the storage tiers. Takes a few seconds at most.
     async fn inspect(&self) -> Health;
 
@@ -130,6 +133,13 @@ impl Console {
             .route("/v1/clusters/{cluster}/events", get(events::list_events))
             .route("/v1/clusters/{cluster}/storage", get(usage::get_storage))
             .route("/v1/clusters/{cluster}/endpoints", get(sql::get_endpoints))
+            .route("/v1/clusters/{cluster}/log", get(log::get_log))
+            .route("/v1/clusters/{cluster}/log/nodes/{node}", put(log::add_log_node).delete(log::remove_log_node))
+            .route("/v1/clusters/{cluster}/shards", get(shards::list_shards))
+            .route("/v1/clusters/{cluster}/compactors", get(shards::list_compactors))
+            .route(&branch("shards:split"), post(shards::split_shards))
+            .route(&branch("shards:move"), post(shards::move_shard))
+            .route(&branch("shards:scrub"), post(shards::scrub_shards))
             .route(&branch("sessions"), get(sessions::list_sessions))
             .route(&branch("sessions:cancel"), post(sessions::cancel_statement))
             .route(&branch("sessions:terminate"), post(sessions::terminate_session))
@@ -206,6 +216,14 @@ pub fn time_text(time_us: u64) -> String {
     health::forget_process,
     events::list_events,
     usage::get_storage,
+    log::get_log,
+    log::add_log_node,
+    log::remove_log_node,
+    shards::list_shards,
+    shards::split_shards,
+    shards::move_shard,
+    shards::scrub_shards,
+    shards::list_compactors,
     sql::get_endpoints,
     sessions::list_sessions,
     sessions::cancel_statement,

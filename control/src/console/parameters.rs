@@ -1,6 +1,8 @@
-//! Query parameters of the console's routes. An unknown one is an error.
+//! Query parameters and bodies of the console's routes. An unknown one is an error.
 
 use std::ops::RangeInclusive;
+
+use serde::de::DeserializeOwned;
 
 use super::{HISTORY_SECONDS, invalid};
 use crate::admin::{ErrorBody, decoded};
@@ -33,4 +35,10 @@ impl Parameters {
     pub(super) fn seconds(&self) -> Result<u64, ErrorBody> {
         self.number("seconds", 60..=HISTORY_SECONDS.cast_signed(), 3600).map(i64::unsigned_abs)
     }
+}
+
+/// The body of a request that has no query parameters.
+pub(super) fn request<T: DeserializeOwned>(query: Option<String>, body: &[u8]) -> Result<T, ErrorBody> {
+    Parameters::parse(query.as_deref(), &[])?;
+    serde_json::from_slice(body).map_err(|error| invalid(format!("invalid request body: {error}")))
 }

@@ -10,31 +10,10 @@ use control::admin::percent_encoded;
 use pageserver::cluster::agent::DEAD_AFTER;
 use serde_json::{Value, json};
 
-pub use self::print::printable;
-use crate::ctl::api::{Api, ApiArguments, text};
+use super::api::{Api, text};
+use super::branch::OfBranch;
+use super::output::{fields, printable};
 use crate::options::size;
-
-/// Options of all these subcommands.
-#[derive(Args)]
-pub struct Common {
-    #[command(flatten)]
-    api: ApiArguments,
-
-    /// Print the admin API's answer as JSON.
-    #[arg(long)]
-    json: bool,
-}
-
-/// Options of those that concern a branch.
-#[derive(Args)]
-pub struct OfBranch {
-    #[command(flatten)]
-    common: Common,
-
-    /// The branch.
-    #[arg(long, default_value = "main")]
-    branch: String,
-}
 
 /// Options of those that read the history.
 #[derive(Args)]
@@ -95,11 +74,11 @@ pub struct SqlArguments {
 #[derive(Subcommand)]
 pub enum ConsoleCommand {
     /// Shows every process and every problem. Fails unless all is well.
-    Overview(Common),
+    Overview,
+    /// Lists the running processes with their versions and token fingerprints.
+    Processes,
     /// Stops expecting a process that was removed on purpose.
     Forget {
-        #[command(flatten)]
-        common: Common,
         /// Its tier.
         #[arg(value_parser = ["compute", "cache", "pages", "compactor"])]
         tier: String,
@@ -108,14 +87,12 @@ pub enum ConsoleCommand {
     },
     /// Shows the last events, the newest last.
     Events {
-        #[command(flatten)]
-        common: Common,
         /// How many, up to 500.
         #[arg(long, default_value_t = 50)]
         count: u32,
     },
     /// Shows the space that each branch takes in the object store, and the state of each shard.
-    Storage(Common),
+    Storage,
     /// Shows the connection strings of a branch.
     Connection(OfBranch),
     /// Shows the sessions of a branch.
@@ -142,117 +119,85 @@ pub enum ConsoleCommand {
     Sql(SqlArguments),
 }
 
-impl Common {
-    /// Makes a request and prints its answer.
-    async fn show(&self, method: Method, path: &str, body: Value, print: fn(&Value)) -> Result<Value, String> {
-        let answer = self.api.connect().await?.call(method, path, body).await?;
-        self.print(&answer, print);
-        Ok(answer)
-    }
-
-    fn print(&self, answer: &Value, print: fn(&Value)) {
-        if self.json { println!("{answer:#}") } else { print(answer) }
-    }
-}
-
-impl OfBranch {
-    fn path(&self, below: &str) -> String {
-        format!("branches/{}{below}", percent_encoded(&self.branch))
-    }
-
-    async fn get(&self, below: &str, print: fn(&Value)) -> Result<(), String> {
-        self.common.show(Method::GET, &self.path(below), Value::Null, print).await.map(drop)
-    }
-}
-
 impl OfHistory {
-    async fn get(&self, resource: &str, print: fn(&Value)) -> Result<(), String> {
+    fn path(&self, resource: &str) -> String {
         let node = self.node.as_ref().map(|node| format!("&node={}", percent_encoded(node))).unwrap_or_default();
-        self.of.get(&format!("/{resource}?seconds={}{node}", self.last.as_secs()), print).await
+        self.of.path(&format!("/{resource}?seconds={}{node}", self.last.as_secs()))
     }
 }
 
 impl OfSession {
-    async fn signal(&self, verb: &str, print: fn(&Value)) -> Result<(), String> {
+    async fn signal(&self, api: &Api, verb: &str, print: fn(&Value)) -> Result<(), String> {
         let (path, body) = (self.of.path(&format!("/sessions:{verb}")), json!({ "pid": self.pid, "node": self.node }));
-        self.of.common.show(Method::POST, &path, body, print).await.map(drop)
+        api.call(Method::POST, &path, body).await.map(|session| api.output.show(&session, print))
     }
 }
 
 /// Runs one of the subcommands.
-pub async fn run(command: ConsoleCommand) -> Result<(), String> {
+pub async fn run(command: ConsoleCommand, api: &Api) -> Result<(), String> {
     match command {
-        ConsoleCommand::Overview(common) => {
-            let health = health(&common.api.connect().await?).await?;
-            common.print(&health, print::health);
+        ConsoleCommand::Overview => {
+            if api.in_process().is_some() {
+                // A page server is known to be gone only after its heartbeat has been watched for this long.
+                api.get("health").await?;
+                tokio::time::sleep(DEAD_AFTER).await;
+            }
+            let health = api.get("health").await?;
+            api.output.show(&health, print::health);
             if health["state"] == "OK" { Ok(()) } else { Err("the cluster has problems".to_owned()) }
         }
-        ConsoleCommand::Forget { common, tier, name } => {
+        ConsoleCommand::Processes => {
+            api.show("processes", |found| {
+                fields(&found["processes"], &["tier", "name", "version", "protocol", "tokens"])
+            })
+            .await
+        }
+        ConsoleCommand::Forget { tier, name } => {
             let path = format!("health/{tier}/{}", percent_encoded(&name));
-            common.show(Method::DELETE, &path, Value::Null, |_| println!("it is no longer expected")).await.map(drop)
+            api.change(Method::DELETE, &path, Value::Null, format!("{name} is no longer monitored")).await
         }
-        ConsoleCommand::Events { common, count } => {
-            common.show(Method::GET, &format!("events?pageSize={count}"), Value::Null, print::events).await.map(drop)
-        }
-        ConsoleCommand::Storage(common) => {
-            common.show(Method::GET, "storage", Value::Null, print::storage).await.map(drop)
-        }
+        ConsoleCommand::Events { count } => api.show(&format!("events?pageSize={count}"), print::events).await,
+        ConsoleCommand::Storage => api.show("storage", print::storage).await,
         ConsoleCommand::Connection(of) => {
-            let api = of.common.api.connect().await?;
-            let mut found = api.call(Method::GET, "endpoints", Value::Null).await?;
-            if of.branch != "main" {
-                found = json!({});
-            }
-            found["connectionString"] =
-                api.call(Method::GET, &of.path(""), Value::Null).await?["connectionString"].take();
-            of.common.print(&found, print::connection);
+            let mut found = if of.branch == "main" { api.get("endpoints").await? } else { json!({}) };
+            found["connectionString"] = api.get(&of.path("")).await?["connectionString"].take();
+            api.output.show(&found, print::connection);
             Ok(())
         }
-        ConsoleCommand::Sessions(of) => of.get("/sessions", print::sessions).await,
-        ConsoleCommand::Locks(of) => of.get("/sessions", print::locks).await,
+        ConsoleCommand::Sessions(of) => api.show(&of.path("/sessions"), print::sessions).await,
+        ConsoleCommand::Locks(of) => api.show(&of.path("/sessions"), print::locks).await,
         ConsoleCommand::Cancel(session) => {
             session
-                .signal("cancel", |found| match found["state"] == "active" {
+                .signal(api, "cancel", |found| match found["state"] == "active" {
                     true => println!("the statement of session {} is cancelled", found["pid"]),
                     false => println!("session {} runs no statement; `ctl terminate` ends it", found["pid"]),
                 })
                 .await
         }
         ConsoleCommand::Terminate(session) => {
-            session.signal("terminate", |found| println!("session {} is terminated", found["pid"])).await
+            session.signal(api, "terminate", |found| println!("session {} is terminated", found["pid"])).await
         }
         ConsoleCommand::Tables { of, database } => {
-            of.get(&format!("/tables?database={}", percent_encoded(&database)), print::tables).await
+            api.show(&of.path(&format!("/tables?database={}", percent_encoded(&database))), print::tables).await
         }
-        ConsoleCommand::Insights(history) => history.get("insights", print::insights).await,
-        ConsoleCommand::Charts(history) => history.get("charts", print::charts).await,
-        ConsoleCommand::Sql(arguments) => sql(arguments).await,
+        ConsoleCommand::Insights(history) => api.show(&history.path("insights"), print::insights).await,
+        ConsoleCommand::Charts(history) => api.show(&history.path("charts"), print::charts).await,
+        ConsoleCommand::Sql(arguments) => sql(arguments, api).await,
     }
 }
 
-async fn health(api: &Api) -> Result<Value, String> {
-    if api.is_in_process() {
-        // A page server is known to be gone only after its heartbeat has been watched for this long.
-        api.call(Method::GET, "health", Value::Null).await?;
-        tokio::time::sleep(DEAD_AFTER).await;
-    }
-    api.call(Method::GET, "health", Value::Null).await
-}
-
-async fn sql(SqlArguments { of, sql, user, password_file, database, explain }: SqlArguments) -> Result<(), String> {
+async fn sql(arguments: SqlArguments, api: &Api) -> Result<(), String> {
+    let SqlArguments { of, sql, user, password_file, database, explain } = arguments;
     let password = match password_file {
-        Some(path) => Some(
-            String::from_utf8_lossy(&crate::options::certificates::read(&path)?)
-                .trim_end_matches(['\r', '\n'])
-                .to_owned(),
-        ),
+        Some(path) => Some(crate::options::tokens::read(&path)?.trim_end_matches(['\r', '\n']).to_owned()),
         None => std::env::var("PGPASSWORD").ok(),
     };
     let explain = explain.map(|mode| mode.to_uppercase());
     let body = json!({ "user": user, "password": password, "database": database, "sql": sql, "explain": explain });
-    let answer = of.common.show(Method::POST, &of.path("/sql"), body, print::sql).await?;
+    let answer = api.call(Method::POST, &of.path("/sql"), body).await?;
+    api.output.show(&answer, print::sql);
     match &answer["failure"] {
         Value::Null => Ok(()),
-        failure => Err(format!("{}: {}", text(failure, "sqlstate"), print::printable(text(failure, "message")))),
+        failure => Err(format!("{}: {}", text(failure, "sqlstate"), printable(text(failure, "message")))),
     }
 }

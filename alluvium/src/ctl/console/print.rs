@@ -3,14 +3,10 @@
 use serde_json::Value;
 
 use crate::ctl::api::{short_time, text};
+use crate::ctl::output::{cell, fields, printable, size, table};
 
 /// Statements that `ctl insights` shows.
 const TOP_STATEMENTS: usize = 20;
-
-/// A text without control characters: names and statements come from the database's clients, and must not drive the terminal.
-pub fn printable(text: &str) -> String {
-    text.chars().map(|character| if character.is_control() { ' ' } else { character }).collect()
-}
 
 fn list(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
@@ -18,42 +14,6 @@ fn list(value: &Value) -> &[Value] {
 
 fn number(value: &Value) -> f64 {
     value.as_f64().unwrap_or(0.0)
-}
-
-fn cell(value: &Value) -> String {
-    match value {
-        Value::Null => String::new(),
-        Value::String(text) => text.clone(),
-        Value::Array(values) => values.iter().map(cell).collect::<Vec<_>>().join(","),
-        other => other.to_string(),
-    }
-}
-
-fn size(bytes: &Value) -> String {
-    let units =
-        [(30, "GiB"), (20, "MiB"), (10, "KiB")].map(|(shift, unit)| (number(bytes) / f64::from(1u32 << shift), unit));
-    units
-        .iter()
-        .find(|(count, _)| *count >= 1.0)
-        .map_or(format!("{bytes} B"), |(count, unit)| format!("{count:.1} {unit}"))
-}
-
-fn table(headings: &[&str], rows: impl Iterator<Item = Vec<String>>) {
-    let headings: Vec<String> = headings.iter().map(|heading| (*heading).to_owned()).collect();
-    let lines: Vec<Vec<String>> =
-        [headings].into_iter().chain(rows).map(|row| row.iter().map(|cell| printable(cell)).collect()).collect();
-    let width = |column: usize| lines.iter().filter_map(|line| line.get(column)).map(|cell| cell.chars().count()).max();
-    let widths: Vec<usize> = (0..lines[0].len()).map(|column| width(column).unwrap_or(0).min(200)).collect();
-    for line in &lines {
-        let padded: Vec<String> =
-            line.iter().zip(widths.iter().copied()).map(|(cell, width)| format!("{cell:width$}")).collect();
-        println!("{}", padded.join("  ").trim_end());
-    }
-}
-
-/// A table whose columns are fields of the rows.
-fn fields(rows: &Value, names: &[&str]) {
-    table(names, list(rows).iter().map(|row| names.iter().map(|name| cell(&row[*name])).collect()));
 }
 
 pub fn health(found: &Value) {
@@ -66,7 +26,7 @@ pub fn health(found: &Value) {
         println!("  {}", text(problem, "advice"));
     }
     if found["state"] == "OK" {
-        println!("All is well.");
+        println!("The cluster is healthy.");
     }
 }
 

@@ -29,7 +29,7 @@ use uuid::Uuid;
 use wire::Authentication;
 
 use crate::admin;
-use crate::admin::console::ClusterTiers;
+use crate::admin::console::{ClusterTiers, Reach};
 use crate::admin::status::{Served, Tiers};
 use crate::frontend::FrontArguments;
 use crate::frontend::branches::BranchSettings;
@@ -153,7 +153,7 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
         // A new log stays blank until it is known whether it continues a restore.
         (log_config.peers, log_config.incarnation) = (Vec::new(), crate::options::backup::renewal().archive);
     }
-    let log = tokio::task::block_in_place(|| LogStore::open(log_config))
+    let log = tokio::task::block_in_place(|| LogStore::open(log_config).map(Arc::new))
         .map_err(|error| format!("cannot open the log: {error}"))?;
     archive::begin_alone(&log, archive.as_ref().map(Archive::store)).await?;
     crate::frontend::timeline::join(&*log.metadata()).await;
@@ -274,7 +274,12 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
     };
     crate::options::tokens::report(log.client(), "dev", "dev".to_owned(), Secret::default());
     let expiring = tokio::spawn(admin::expire(api.storage.clone()));
-    let tiers = ClusterTiers { tiers: Arc::new(tiers), metadata: log.metadata(), remote: None, checked_address: None };
+    let tiers = ClusterTiers {
+        tiers: Arc::new(tiers),
+        metadata: log.metadata(),
+        reach: Reach::Local(Arc::downgrade(&log)),
+        checked_address: None,
+    };
     let (tiers, console) = tiers.start(&api, replicas.reserved.map(shell::reachable));
     admin::serve(admin_listener, metrics, tiers, api.access.clone(), console.merge(control::admin::router(api)));
     let started =

@@ -1,0 +1,67 @@
+//! `alluvium ctl certificates` and `alluvium ctl prepare-store`, which run before a cluster's first start.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use logstore::tls::trial;
+use serde_json::json;
+
+use super::output::Output;
+use super::secrets::create;
+use crate::options::size;
+use crate::options::store::StoreArguments;
+
+/// Settings of `alluvium ctl certificates`.
+#[derive(Args)]
+pub struct CertificatesArguments {
+    /// Directory for authority.pem, certificate.pem and key.pem, which must not exist yet.
+    directory: PathBuf,
+    /// Host names and IP addresses of the processes, besides localhost.
+    hosts: Vec<String>,
+}
+
+/// Makes certificates for trials.
+pub fn certificates(
+    CertificatesArguments { directory, mut hosts }: CertificatesArguments,
+    output: Output,
+) -> Result<(), String> {
+    hosts.extend(["localhost", "127.0.0.1", "::1"].map(str::to_owned));
+    let made = trial::make(hosts).map_err(|error| format!("cannot generate a certificate for these names: {error}"))?;
+    std::fs::create_dir_all(&directory).map_err(|error| format!("{}: {error}", directory.display()))?;
+    let mut paths = json!({});
+    output.note("Pass these options to every process of the cluster:");
+    for (name, text) in [("authority", made.authority), ("certificate", made.certificate), ("key", made.key)] {
+        let path = directory.join(format!("{name}.pem"));
+        create(&path, &text)?;
+        output.note(format!("  --cluster-tls-{name} {}", path.display()));
+        paths[name] = path.display().to_string().into();
+    }
+    output.note("Clients verify a compute that has --tls-certificate and --tls-key with: sslmode=verify-full sslrootcert=authority.pem");
+    output.finish(&paths);
+    Ok(())
+}
+
+/// Settings of `alluvium ctl prepare-store`.
+#[derive(Args)]
+pub struct PrepareArguments {
+    #[command(flatten)]
+    store: StoreArguments,
+
+    /// How long to retry while the store cannot be used.
+    #[arg(long, default_value = "60s", value_parser = size::parse_duration)]
+    wait: Duration,
+}
+
+/// Waits until the store can be used, as [`StoreArguments::open`] decides it.
+pub async fn prepare_store(PrepareArguments { store, wait }: PrepareArguments, output: Output) -> Result<(), String> {
+    let begun = tokio::time::Instant::now();
+    while let Err(error) = store.open().await {
+        if begun.elapsed() >= wait {
+            return Err(error);
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+    output.show(&json!({ "store": store.store }), |_| println!("the object store {} is ready", store.store));
+    Ok(())
+}

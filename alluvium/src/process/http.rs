@@ -1,0 +1,56 @@
+//! The HTTP client for admin ports.
+
+use std::error::Error;
+use std::path::Path;
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use reqwest::redirect::Policy;
+use reqwest::{Certificate, Client, ClientBuilder, RequestBuilder, StatusCode};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Requests carry tokens, so they go to the named address only. Each has a connection of its own: a pooled one may lead to a
+/// process that has been replaced.
+fn builder() -> ClientBuilder {
+    let builder = Client::builder().no_proxy().redirect(Policy::none()).http1_only().pool_max_idle_per_host(0);
+    builder.connect_timeout(CONNECT_TIMEOUT).tls_built_in_root_certs(false)
+}
+
+/// The client for `http` URLs.
+pub fn plain() -> &'static Client {
+    static CLIENT: LazyLock<Client> = LazyLock::new(|| builder().build().expect("it reads no certificates"));
+    &CLIENT
+}
+
+/// A client for `https` URLs. It trusts the certificates in the PEM file `authority`, or else those of the system.
+pub fn encrypted(authority: Option<&Path>) -> Result<Client, String> {
+    let mut builder = builder().tls_built_in_root_certs(authority.is_none());
+    if let Some(path) = authority {
+        let certificates = Certificate::from_pem_bundle(&crate::options::certificates::read(path)?);
+        let certificates = certificates.map_err(|error| format!("{}: {}", path.display(), cause(error)))?;
+        builder = certificates.into_iter().fold(builder, ClientBuilder::add_root_certificate);
+    }
+    builder.build().map_err(cause)
+}
+
+/// Sends a request, and returns the response's status and its body of at most `max_bytes`.
+pub async fn send(request: RequestBuilder, max_bytes: usize) -> Result<(StatusCode, Vec<u8>), String> {
+    let (mut response, mut body) = (request.send().await.map_err(cause)?, Vec::new());
+    while let Some(chunk) = response.chunk().await.map_err(cause)? {
+        if body.len() + chunk.len() > max_bytes {
+            return Err(format!("the response exceeds {max_bytes} bytes"));
+        }
+        body.extend_from_slice(&chunk);
+    }
+    Ok((response.status(), body))
+}
+
+/// The innermost error, such as "connection refused". The outer ones only repeat the URL.
+fn cause(error: reqwest::Error) -> String {
+    let mut cause: &dyn Error = &error;
+    while let Some(inner) = cause.source() {
+        cause = inner;
+    }
+    cause.to_string()
+}

@@ -1,0 +1,90 @@
+//! Operations on shards: their placement, splits, moves and checks.
+
+use pageserver::cluster::directory::DirectoryError;
+use pageserver::cluster::record::BranchRecord;
+use pageserver::scrub::ScrubReport;
+use storage::ShardId;
+
+use crate::storage::live;
+use crate::{Refusal, RefusalKind, Storage};
+
+/// The page servers of one shard.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ShardPlacement {
+    /// The name of its branch.
+    pub branch: String,
+    /// Its number.
+    pub shard: u64,
+    /// The page server that it is assigned to; empty: none.
+    pub owner: String,
+    /// The page server that it moves to; empty: none.
+    pub moving_to: String,
+    /// The page servers with a read-only copy.
+    pub secondaries: Vec<String>,
+}
+
+fn no_shard(branch: &str, shard: u64) -> String {
+    format!("branch {branch} has no shard {shard}")
+}
+
+impl Storage {
+    /// All shards, and the reason why page servers refuse to serve this log, if they do. Asks no page server.
+    pub async fn placements(&self) -> Result<(Vec<ShardPlacement>, Option<String>), Refusal> {
+        let (found, mut shards) = (self.directory.load().await?, Vec::new());
+        for record in found.branches.values().filter(|record| !record.retired) {
+            for (shard, placement) in record.shards() {
+                let secondaries = found.secondaries_of((record.branch, shard)).map(|id| id.to_string());
+                shards.push(ShardPlacement {
+                    branch: record.name.clone(),
+                    shard: shard.0,
+                    owner: placement.owner.clone(),
+                    moving_to: placement.moving_to.clone(),
+                    secondaries: secondaries.filter(|id| *id != placement.owner).collect(),
+                });
+            }
+        }
+        Ok((shards, found.refusal))
+    }
+
+    /// Splits each shard of a branch and of its descendants in two. Returns the branch's new number of shards.
+    pub async fn split(&self, branch: &str) -> Result<u32, Refusal> {
+        Ok(self.branches.split(branch).await?)
+    }
+
+    /// Begins to move a shard to another page server.
+    pub async fn move_shard(&self, branch: &str, shard: u64, to: &str) -> Result<(), Refusal> {
+        let found = self.directory.load().await?;
+        let record = live(&found, branch)?;
+        if !found.servers.contains_key(to) {
+            return Err(Refusal::new(RefusalKind::NotFound, format!("there is no page server {to:?}")));
+        }
+        let refuse = |reason: String| Err(DirectoryError::Refused(reason));
+        let change = |found: Option<BranchRecord>| {
+            let Some(mut found) = found else { return refuse(format!("branch {branch} has been deleted")) };
+            match found.placement_mut(ShardId(shard)) {
+                None => return refuse(no_shard(branch, shard)),
+                Some(placement) if !placement.moving_to.is_empty() => {
+                    return refuse(format!("shard {shard} is already moving to {}", placement.moving_to));
+                }
+                Some(placement) if placement.owner == to => return refuse(format!("shard {shard} is already on {to}")),
+                Some(placement) => to.clone_into(&mut placement.moving_to),
+            }
+            Ok(Some(found))
+        };
+        Ok(self.directory.change_branch(record.branch, &change).await?)
+    }
+
+    /// Checks one shard of a branch, or all of them in turn, reading at most `pace` bytes a second.
+    pub async fn scrub(&self, branch: &str, only: Option<u64>, pace: u64) -> Result<Vec<(u64, ScrubReport)>, Refusal> {
+        let (found, mut reports) = (self.directory.load().await?, Vec::new());
+        let record = live(&found, branch)?;
+        for shard in record.layout.ids().filter(|shard| only.is_none_or(|only| shard.0 == only)) {
+            let report = self.pages.scrub(record.branch, shard, pace).await;
+            reports.push((shard.0, report.map_err(|error| Refusal::new(RefusalKind::Unavailable, error.to_string()))?));
+        }
+        match only.filter(|_| reports.is_empty()) {
+            Some(shard) => Err(Refusal::new(RefusalKind::NotFound, no_shard(branch, shard))),
+            None => Ok(reports),
+        }
+    }
+}

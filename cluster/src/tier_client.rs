@@ -1,0 +1,28 @@
+//! [`TierClient`]: the requests of an operator that go to particular processes, and not to the metadata map.
+
+use async_trait::async_trait;
+use logstore::grpc::ClusterStatus;
+use pageserver::compactors::{OfferSeen, WorkerSeen};
+
+use crate::Refusal;
+
+/// The log nodes and page servers of a cluster, as the process that serves the admin API reaches them.
+#[async_trait]
+pub trait TierClient: Send + Sync {
+    /// The log nodes as their leader sees them.
+    async fn log_members(&self) -> Result<ClusterStatus, Refusal>;
+
+    /// Makes the log node at an address a member, or without an address removes it.
+    async fn change_log_member(&self, node: u64, address: Option<&str>) -> Result<(), Refusal>;
+
+    /// The compactors that have lately asked the page server at an address for work, and its jobs.
+    async fn compaction(&self, address: &str) -> Result<(Vec<WorkerSeen>, Vec<OfferSeen>), String>;
+}
+
+/// Checks that a text has the form `host:port`.
+pub fn check_address(text: &str) -> Result<String, String> {
+    match text.rsplit_once(':') {
+        Some((host, port)) if !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port > 0) => Ok(text.to_owned()),
+        _ => Err(format!("{text:?} is not of the form host:port")),
+    }
+}

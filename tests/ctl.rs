@@ -1,0 +1,275 @@
+//! Every command of `alluvium ctl` with `--api` alone, against `alluvium dev` and against a cluster.
+//!
+//! The commands are taken from `--help`, so one that is added without a step here fails the test.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::process::{Command, Output, Stdio};
+
+use serde_json::Value;
+
+use crate::harness::cluster::{query, signal};
+use crate::harness::log_nodes::{CLUSTER, LogNodes};
+use crate::harness::tier::Tier;
+use crate::harness::tools::succeeded;
+use crate::harness::{PASSWORD, Program, binary, config, connect, wait_for};
+
+/// Runs the program with the words of `line`.
+fn program(line: &str, environment: &[(&str, &str)]) -> Output {
+    let mut command = Command::new(binary());
+    command.args(line.split_whitespace()).env_clear().envs(environment.iter().copied());
+    command.stdin(Stdio::null()).output().expect("it starts")
+}
+
+fn json(line: &str, output: Output) -> Value {
+    let printed = succeeded(line, output);
+    serde_json::from_str(&printed).unwrap_or_else(|_| panic!("{line} prints more than JSON: {printed}"))
+}
+
+/// The commands that a help text lists before `end`.
+fn listed(path: &str, end: &str) -> Vec<String> {
+    let help = succeeded(path, program(&format!("ctl {path} -h"), &[]));
+    let (_, help) = help.split_once("Usage:").expect("a usage line");
+    let lines = help.split(end).next().filter(|_| help.contains("<COMMAND>")).unwrap_or_default().lines();
+    let names = lines.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+    names.filter(|name| *name != "help").map(|name| format!("{path} {name}").trim().to_owned()).collect()
+}
+
+struct Ctl {
+    api: String,
+    token_file: String,
+    /// The command lines that were run.
+    lines: RefCell<BTreeSet<String>>,
+}
+
+impl Ctl {
+    fn new(api: SocketAddr, secrets: &str) -> Ctl {
+        Ctl { api: format!("http://{api}"), token_file: format!("{secrets}/operator-token"), lines: RefCell::default() }
+    }
+
+    fn output(&self, line: &str) -> Output {
+        self.lines.borrow_mut().insert(format!("{line} "));
+        let environment = [("ALLUVIUM_API_TOKEN_FILE", self.token_file.as_str()), ("PGPASSWORD", PASSWORD)];
+        program(&format!("ctl {line} --api {}", self.api), &environment)
+    }
+
+    fn run(&self, line: &str) -> Value {
+        json(line, self.output(&format!("{line} --json")))
+    }
+
+    /// Runs a command that changes nothing in both forms. Its text must contain `part`.
+    fn read(&self, line: &str, part: &str) -> Value {
+        let printed = succeeded(line, self.output(line));
+        assert!(printed.contains(part), "{line}: {printed}");
+        self.run(line)
+    }
+
+    #[track_caller]
+    fn refuses(&self, line: &str, reason: &str) {
+        let output = self.output(&format!("{line} --json"));
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert!(!output.status.success() && errors.contains(reason), "{line}: {errors}");
+    }
+
+    fn assert_all_were_run(&self) {
+        let leaves = |command: String| match listed(&command, "ptions:") {
+            inner if inner.is_empty() => vec![command],
+            inner => inner,
+        };
+        let mut commands: Vec<String> = listed("", "Offline").into_iter().flat_map(leaves).collect();
+        assert!(commands.len() > 50, "{commands:?}");
+        commands.retain(|command| !self.lines.borrow().iter().any(|line| line.starts_with(&format!("{command} "))));
+        assert!(commands.is_empty(), "not run: {commands:?}");
+    }
+}
+
+/// The commands that do the same in both kinds of deployment.
+async fn run_common_commands(ctl: &Ctl, primary: SocketAddr, secrets: &str) {
+    query(primary, "CREATE TABLE t AS SELECT 7 AS n");
+    wait_for("a healthy cluster", || ctl.output("overview").status.success());
+    assert_eq!(ctl.read("health", "ok")["healthy"], true);
+    assert_eq!(ctl.read("status", "1 of 1 shards answer")["pageServers"][0]["answeringShards"], 1);
+    assert_eq!(ctl.read("sql TABLE/**/t", "7")["results"][0]["rows"][0][0], "7");
+    assert_eq!(ctl.read("log status", "leader")["nodes"][0]["role"], "LEADER");
+    assert_eq!(ctl.read("shard scrub", " 0 errors")["shards"][0]["errorCount"], 0);
+    for (line, part) in [
+        ("overview", "healthy"),
+        ("processes", env!("CARGO_PKG_VERSION")),
+        ("connection", "postgresql://"),
+        ("locks", "granted"),
+        ("tables", "public"),
+        ("insights", "working set"),
+        ("charts", "highest"),
+        ("storage", "SERVING"),
+        ("shard list", "branch main shard 0"),
+        ("compactors", "0 compactors"),
+        ("repair", "no known damage"),
+        ("log archive", "durableLsn"),
+        ("instance list", "(primary)"),
+        ("branch connection-string main", "postgresql://"),
+    ] {
+        ctl.read(line, part);
+    }
+
+    let client = connect(&config(primary)).await;
+    let pid: i32 = client.query_one("SELECT pg_backend_pid()", &[]).await.expect("it runs").get(0);
+    ctl.read("sessions", &pid.to_string());
+    assert_eq!(ctl.run(&format!("cancel {pid}"))["pid"], pid);
+    ctl.run(&format!("terminate {pid}"));
+    assert!(client.batch_execute("SELECT pg_sleep(30)").await.is_err());
+
+    assert_eq!(ctl.run("restore-point create before")["branch"], "main");
+    ctl.read("restore-point list", "before");
+    let lsn = ctl.run("branch create trial --restore-point before")["lsn"].as_str().expect("an LSN").to_owned();
+    ctl.run(&format!("branch lease export {lsn}"));
+    ctl.read("branch leases", "export");
+    for line in [
+        "branch release export",
+        "restore-point delete before",
+        "branch expire-in trial 1h",
+        "branch retention trial --bytes 1GB --time 1h",
+        "branch restore trial --from main --save-as former --yes",
+        "branch delete trial",
+    ] {
+        ctl.run(line);
+    }
+    assert_eq!(
+        ctl.read("branch list", "former")["branches"][0]["name"].as_str().map(|name| name.ends_with("/main")),
+        Some(true)
+    );
+
+    let backup = ctl.run("backup create")["backupId"].clone();
+    assert_eq!(ctl.read("backup list", "on demand")["backups"][0]["id"], backup);
+    assert_eq!(ctl.run("backup verify")["state"], "SUCCEEDED");
+    ctl.run(&format!("backup delete {backup} --yes"));
+    assert_eq!(ctl.run("shard split")["shardCount"], 2);
+    ctl.refuses("shard scrub 9", "has no shard 9");
+    ctl.refuses("forget cache nothing", "nothing");
+
+    // A token that may only read changes nothing by the routes of log nodes, archive, shards and tokens.
+    let reader = Ctl { api: ctl.api.clone(), token_file: format!("{secrets}/reader-token"), lines: RefCell::default() };
+    reader.run("status");
+    for line in ["log add 9 a:1", "log remove 1", "log abandon-archive", "shard split", "shard move 0 a", "shard scrub"]
+    {
+        reader.refuses(line, "read-only");
+    }
+    let old_token = std::fs::read_to_string(&ctl.token_file).expect("a token");
+    assert_ne!(ctl.run(&format!("rotate-tokens {secrets}"))["operatorToken"], old_token.as_str());
+    ctl.read("events", "tokens.rotated");
+    ctl.run("log abandon-archive");
+    ctl.read("events", "archive.abandoned");
+}
+
+/// Makes the secrets of a deployment, and returns their directory.
+fn secrets(root: &str) -> String {
+    let line = format!("ctl secrets {root}/secrets --json");
+    assert!(json(&line, program(&line, &[]))["operatorToken"].is_string());
+    format!("{root}/secrets")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_command_works_against_dev() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let (root, data) = (directory.path().display().to_string(), directory.path().join("data"));
+    let secrets = secrets(&root);
+    let options = format!(
+        "--tokens {secrets}/tokens --backup-to file://{root}/backups --archive-within 300ms --read-listen 127.0.0.1:0"
+    );
+    let dev = Program::start_with(&data, &options.split(' ').collect::<Vec<_>>());
+    query(dev.address, &format!("ALTER ROLE postgres PASSWORD '{PASSWORD}'"));
+    let ctl = Ctl::new(dev.address_of("watch"), &secrets);
+    run_common_commands(&ctl, dev.address, &secrets).await;
+    assert_eq!(ctl.run("instance scale read-pool 1 --wait")["response"]["readyNodes"], 1);
+    assert_eq!(ctl.run("instance restart read-pool --wait")["done"], true);
+    ctl.read("cache list", "no cache nodes");
+    // One process has no other machines, and the API says so.
+    for (line, reason) in [
+        ("instance create more", "one process"),
+        ("instance delete read-pool", "one process"),
+        ("instance suspend-after primary 5min", "one process"),
+        ("instance switchover primary", "one process"),
+        ("instance failover primary", "one process"),
+        ("node resize replica-1 1GiB", "cannot be resized"),
+        ("cache resize a 0", "no cache node"),
+        ("cache remove a", "no cache node"),
+        ("shard move 0 dev", "already on dev"),
+        ("log add 2 127.0.0.1:1", "exactly one log node"),
+        ("log remove 1", "exactly one log node"),
+    ] {
+        ctl.refuses(line, reason);
+    }
+    ctl.assert_all_were_run();
+    dev.stop();
+
+    for line in [
+        format!("ctl certificates {root}/tls --json"),
+        format!("ctl prepare-store --store file://{root}/copy --json"),
+        format!("ctl disaster-recovery --from-dev {root}/data --store file://{root}/copy --yes --json"),
+    ] {
+        assert!(json(&line, program(&line, &[])).is_object());
+    }
+    assert!(succeeded("completions", program("completions bash", &[])).contains("abandon-archive"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_command_works_against_a_cluster() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let root = directory.path().display().to_string();
+    let (secrets, store) = (secrets(&root), format!("--store file://{root}/objects"));
+    let token = format!("--cluster-token-file {secrets}/cluster-token");
+    let options = format!("{token} {store} --archive-within 300ms --admin-listen 127.0.0.1:0");
+    let mut log = LogNodes::start_with(directory.path(), 1, &options.split(' ').collect::<Vec<_>>());
+    let common = format!("--log {} --listen 127.0.0.1:0 {token}", log.address(1));
+    let start = |line: String| Tier::start(&format!("{line} {common}").split(' ').collect::<Vec<_>>());
+    let tier = |line: String| start(format!("{line} --admin-listen 127.0.0.1:0 --memory 64MiB"));
+    let pages = |id: &str| tier(format!("pageserver --id {id} --shards 1 {store} --data-dir {root}/{id}"));
+    let (one, cache) = (pages("one"), tier("cache --id memory".to_owned()));
+    let compute =
+        |name| tier(format!("compute --pool --node-name {name} --takeover-after 2s --temp-dir {root}/{name}"));
+    let _computes = ["a", "b", "c"].map(compute);
+    let backups = format!("{store} --backup-to file://{root}/backups");
+    let control = start(format!("control --cluster-id {CLUSTER} --tokens {secrets}/tokens {backups}"));
+    let ctl = Ctl::new(control.address("watch"), &secrets);
+    let primary = || ctl.run("instance list")["instances"][0].clone();
+    wait_for("a primary and its standby", || primary()["state"] == "READY");
+    let writer = || {
+        let nodes = primary()["nodes"].as_array().expect("nodes").clone();
+        let writer = nodes.into_iter().find(|node| node["state"] == "PRIMARY").expect("a primary");
+        writer["address"].as_str().expect("an address").parse::<SocketAddr>().expect("an address")
+    };
+    run_common_commands(&ctl, writer(), &secrets).await;
+
+    for verb in ["switchover", "failover"] {
+        let before = writer();
+        ctl.run(&format!("instance {verb} primary --wait"));
+        assert_ne!(writer(), before, "{verb}");
+        wait_for("a standby", || primary()["state"] == "READY");
+    }
+    assert_eq!(ctl.run("instance scale primary 3 --wait")["response"]["readyNodes"], 3);
+    assert_eq!(ctl.run("instance scale primary 1 --wait")["response"]["wantedNodes"], 1);
+    assert_eq!(ctl.run("instance suspend-after primary 1h --wait")["response"]["suspendTimeoutSeconds"], 3600);
+    assert_eq!(ctl.run("instance create reads --wait")["response"]["nodes"][0]["state"], "REPLICA");
+    ctl.run("instance restart reads --wait");
+    ctl.run("instance delete reads --wait");
+    assert_eq!(ctl.run("node resize a 128MiB")["memoryBytes"], 128 << 20);
+    assert_eq!(ctl.run("cache resize memory 0")["memoryBytes"], 0);
+    ctl.read("cache list", "0 of 0 MiB");
+    cache.kill();
+    wait_for("the cache node to be gone", || ctl.output("cache remove memory").status.success());
+    wait_for("the cache node to be missed", || ctl.output("forget cache memory").status.success());
+
+    ctl.run(&format!("log add 2 {}", log.reserve(2)));
+    assert_eq!(ctl.run("log status")["nodes"][1]["id"], 2);
+    ctl.run("log remove 2");
+
+    // The shards of a server that stands still are assigned to it, and do not answer.
+    signal(one.id(), libc::SIGSTOP);
+    let server = ctl.run("status")["pageServers"][0].clone();
+    signal(one.id(), libc::SIGCONT);
+    assert!(server["shards"].as_u64() > Some(0) && server["answeringShards"] == 0, "{server}");
+    let _two = pages("two");
+    let move_to = |to: &str| ctl.output(&format!("shard move 0 {to}")).status.success();
+    wait_for("a move", || move_to("two") || move_to("one"));
+    ctl.assert_all_were_run();
+}
