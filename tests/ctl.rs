@@ -182,14 +182,14 @@ async fn every_command_works_against_dev() {
     run_common_commands(&ctl, dev.address, &secrets).await;
     assert_eq!(ctl.run("instance scale read-pool 1 --wait")["response"]["readyNodes"], 1);
     assert_eq!(ctl.run("instance restart read-pool --wait")["done"], true);
+    ctl.run("instance delete read-pool --wait");
+    assert_eq!(ctl.run("instance create reads --wait")["response"]["readyNodes"], 1);
     ctl.read("cache list", "no cache nodes");
     // One process has no other machines, and the API says so.
     for (line, reason) in [
-        ("instance create more", "one process"),
-        ("instance delete read-pool", "one process"),
-        ("instance suspend-after primary 5min", "one process"),
-        ("instance switchover primary", "one process"),
-        ("instance failover primary", "one process"),
+        ("instance suspend-after primary 5min", "the primary is this process"),
+        ("instance switchover primary", "the primary is this process"),
+        ("instance failover primary", "the primary is this process"),
         ("node resize replica-1 1GiB", "cannot be resized"),
         ("cache resize a 0", "no cache node"),
         ("cache remove a", "no cache node"),

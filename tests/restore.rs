@@ -108,7 +108,7 @@ async fn the_bucket_is_enough_and_the_old_log_is_fenced() {
     let mute = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
     for (address, expected) in [
         ("127.0.0.1:1".to_owned(), "no node of --log answers"),
-        (mute.local_addr().expect("bound").to_string(), "cannot be asked"),
+        (mute.local_addr().expect("bound").to_string(), "its status request failed"),
     ] {
         assert_refused(&["disaster-recovery", "--store", &store, "--log", &address, "--yes"], expected);
     }

@@ -50,22 +50,21 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Runs every tier in one process on a local directory: connect with any Postgres client.
+    /// Runs a whole database in one process, on a local directory.
     Dev(Box<roles::dev::DevArguments>),
     /// Runs one node of the log service.
     Logstore(roles::logstore::LogstoreArguments),
-    /// Serves pages: replays the log into layers on an object store. Or, as a compactor, rewrites layers for page servers.
+    /// Runs a page server, which replays the log into layers in the object store, or a compactor.
     Pageserver(roles::pageserver::PageServerArguments),
-    /// Runs a compute, which is the primary of a branch, a read replica, or whatever the cluster needs: connect with any
-    /// Postgres client.
+    /// Runs a compute, which serves PostgreSQL clients as a primary, a standby or a read replica.
     Compute(Box<roles::compute::ComputeArguments>),
-    /// Lends memory to the computes of a cluster, as a page cache that they share.
+    /// Runs a cache node, which holds a page cache that all computes share.
     Cache(roles::cache::CacheArguments),
-    /// Serves the admin API of a cluster: instances of computes, their sizes, failover.
+    /// Serves the admin API and the console of a cluster.
     Control(Box<roles::control::ControlArguments>),
-    /// Runs a standard workload against any Postgres, this one or another.
+    /// Runs a standard benchmark against any PostgreSQL-compatible server.
     Bench(roles::bench::BenchArguments),
-    /// Operates a running system.
+    /// Administers a running database through the admin API.
     Ctl(ctl::CtlArguments),
     /// Prints the completion script for a shell.
     Completions {

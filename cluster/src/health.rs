@@ -93,7 +93,7 @@ pub fn subject_of(reason: &str) -> String {
     clause.split(' ').filter(|word| !is_number(word)).collect::<Vec<_>>().join(" ")
 }
 
-/// The result of one inspection. All is well if there is no problem.
+/// The result of one inspection. The cluster is healthy if there is no problem.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Health {
     /// The problems, the most severe first.

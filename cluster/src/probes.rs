@@ -119,7 +119,7 @@ async fn probe_branch(
     let doubts = answers.into_iter().map(|answer| match answer {
         Ok(Ok(read)) => log_end.is_some_and(|end| read < end).then_some(Doubt::Behind(read)),
         Ok(Err(error)) => Some(Doubt::Fails(error.to_string())),
-        Err(_) => Some(Doubt::Fails(format!("nothing came within {} s", ANSWER_WITHIN.as_secs()))),
+        Err(_) => Some(Doubt::Fails(format!("timed out after {} s", ANSWER_WITHIN.as_secs()))),
     });
     record.layout.ids().map(|shard| (branch, shard)).zip(doubts).collect()
 }

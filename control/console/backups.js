@@ -43,13 +43,13 @@ const BACKUP_COLUMNS = [
   [">Size", backup => bytes(backup.sizeBytes)],
   [">Copied", backup => bytes(backup.copiedBytes)],
   [">", ({ id }) => h("div.actions",
-    action("Verify", begin(`backups/${id}:verify`, "The verification has begun")),
+    action("Verify", begin(`backups/${id}:verify`, "Verification started")),
     action("Delete", () => ask({ title: `Delete backup ${id}?`, text: "It cannot be brought back.", confirm: "Delete", danger: true, run: () => remove(`backups/${id}`).then(() => "Deleted") })))],
 ];
 
 export function backups() {
   const [tiles, lists] = [h("div.tiles"), h("div.stack")];
-  const start = action("Back up now", begin("backups", "The backup has begun"), "button.primary");
+  const start = action("Back up now", begin("backups", "Backup started"), "button.primary");
   start.hidden = true;
   const refresh = async () => {
     const [archive, found] = await Promise.all([call("archive"), call("backups")]);

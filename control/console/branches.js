@@ -81,7 +81,7 @@ function createPoint(known) {
   const lifetime = select("Delete automatically", LIFETIMES, "");
   const run = () => post(`restorePoints?restorePointId=${encodeURIComponent(name.value)}`, { branch: branch.value, ttl: lifetime.value || undefined }).then(() => "Restore point created");
   const fields = [field("Name", name), field("Branch", branch), field("Delete automatically", lifetime)];
-  ask({ title: "New restore point", text: "It names the present state, and keeps it beyond the window of restore.", fields, confirm: "Create restore point", run });
+  ask({ title: "New restore point", text: "It names the present state, and keeps it beyond the restore window.", fields, confirm: "Create restore point", run });
 }
 
 function deletion(title, text, resource, typeToConfirm) {
@@ -103,7 +103,7 @@ export function branches() {
       branch.depth > 0 && h("i"), h("a", { href: link("overview", { branch: shortName(branch) }) }, shortName(branch)),
       shortName(branch) === "main" && badge("plain", "default"), branch.state !== "READY" && badge("warn", word(branch.state)))],
     ["Created", branch => [h("div", h("time", dateTime(branch.createTime))), branch.lsn && h("small", `from ${reached(branch)}`)]],
-    ["Window of restore", restoreWindow],
+    ["Restore window", restoreWindow],
     ["Expires", branch => h("time", dateTime(branch.expireTime) || "never")],
     [">", branch => {
       const name = shortName(branch);

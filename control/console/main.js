@@ -102,7 +102,7 @@ async function refreshFrame() {
   const health = await call("health");
   const tone = { OK: "good", WARNING: "warn", ERROR: "bad" }[health.state];
   state.href = link("nodes");
-  refill(state, badge(`${tone}.dot`, health.state === "OK" ? "All is well" : counted(health.problems.length, "problem")));
+  refill(state, badge(`${tone}.dot`, health.state === "OK" ? "Healthy" : counted(health.problems.length, "problem")));
   if (health.state === "ERROR") return;
   branchNames = (await call("branches")).branches.filter(branch => branch.state === "READY").map(shortName);
   showBranches();

@@ -21,7 +21,7 @@ function order(id, verb, title, text) {
 function scale(id, pool) {
   const nodes = h("input", { type: "number", min: 0, max: 20, required: true, value: pool.nodeCount });
   const path = `instances/${id}?updateMask=readPoolConfig.nodeCount`;
-  const run = () => call(path, { method: "PATCH", body: { readPoolConfig: { nodeCount: Number(nodes.value) } } }).then(() => "Scaling has begun");
+  const run = () => call(path, { method: "PATCH", body: { readPoolConfig: { nodeCount: Number(nodes.value) } } }).then(() => "Scaling started");
   ask({ title: `Scale ${id}`, text: "Sessions on nodes that leave the pool are ended.", fields: [field("Nodes", nodes)], confirm: "Scale", run });
 }
 
@@ -48,9 +48,9 @@ function instance(found, operations) {
 }
 
 function forget({ tier, id }) {
-  const text = "Do this if it was removed on purpose. It is expected again as soon as it runs.";
-  const run = () => remove(`health/${tier}/${encodeURIComponent(id)}`).then(() => `${id} is no longer expected`);
-  return action("Forget", () => ask({ title: `Stop expecting ${id}?`, text, confirm: "Forget", danger: true, run }));
+  const text = "Do this if it was removed on purpose. It is monitored again as soon as it runs.";
+  const run = () => remove(`health/${tier}/${encodeURIComponent(id)}`).then(() => `${id} is no longer monitored`);
+  return action("Forget", () => ask({ title: `Stop monitoring ${id}?`, text, confirm: "Forget", danger: true, run }));
 }
 
 function tier(name, processes) {

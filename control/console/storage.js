@@ -35,7 +35,7 @@ export function storage() {
     ];
     refill(tiles,
       tile("Present data", bytes(chosen.presentBytes), `the newest state of ${chosen.branch}`),
-      tile("History", bytes(chosen.historyBytes), "older states within the window of restore"),
+      tile("History", bytes(chosen.historyBytes), "older states within the restore window"),
       tile("Own", bytes(chosen.ownBytes), "written by this branch"),
       tile("Inherited", bytes(total(chosen) - chosen.ownBytes), "shared with its ancestors"));
     refill(lists,

@@ -83,7 +83,7 @@ export function table(columns, rows, whenEmpty) {
 /** A button that changes something. It is disabled for a token that can only read. `name` may have classes. */
 export function action(label, onclick, name = "button") {
   const disabled = !context.cluster.canOperate;
-  return h(name, { type: "button", onclick, disabled, title: disabled ? "This token can only read" : "" }, label);
+  return h(name, { type: "button", onclick, disabled, title: disabled ? "This token is read-only" : "" }, label);
 }
 
 export function toast(text) {

@@ -71,7 +71,8 @@ impl Selector {
                 Some(("branch", name)) => selector.branch = Some(name),
                 Some(("instance", name)) => selector.instance = Some(name),
                 Some(("lag", size)) => {
-                    selector.max_lag_bytes = bytes(&size).ok_or_else(|| format!("{part}: write bytes, or 16MB\n"))?;
+                    selector.max_lag_bytes = bytes(&size)
+                        .ok_or_else(|| format!("{part}: expected a number of bytes, or a size such as 16MB\n"))?;
                 }
                 _ => return Err(format!("{part}: the parameters are branch=NAME, instance=NAME and lag=SIZE\n")),
             }
@@ -118,8 +119,8 @@ async fn role(
         Role::Primary => "primary\n".to_owned(),
         Role::InDoubt { .. } => "primary, waiting for the log\n".to_owned(),
         Role::Replica => format!("replica, {lag_bytes} bytes behind\n"),
-        Role::Draining => "about to leave\n".to_owned(),
-        Role::Suspended => "suspended until somebody connects\n".to_owned(),
+        Role::Draining => "draining\n".to_owned(),
+        Role::Suspended => "suspended until the next connection\n".to_owned(),
         Role::None => "not serving\n".to_owned(),
     };
     (code, text)
@@ -156,10 +157,10 @@ async fn metrics(State(shared): State<Shared>) -> Response {
 
 async fn unknown(uri: Uri) -> Response {
     if uri.path().starts_with("/v1/") {
-        let message = format!("{} is no resource: /v1/reference shows all", uri.path());
+        let message = format!("{} does not exist; see /v1/reference", uri.path());
         return ErrorBody::new(StatusCode::NOT_FOUND, "NOT_FOUND", message).into_response();
     }
-    let told = "not here; there are /, /healthz, /primary, /replica, /read-only, /metrics and /v1/status\n";
+    let told = "not found; the paths are /, /healthz, /primary, /replica, /read-only, /metrics and /v1/status\n";
     (StatusCode::NOT_FOUND, told).into_response()
 }
 

@@ -24,7 +24,7 @@ def sign_in(browser):
     browser.wait_for(".problem", "not known")
     browser.type(".sign-in input", TOKEN)
     browser.click("Sign in")
-    browser.wait_for(".state", "All is well")
+    browser.wait_for(".state", "Healthy")
     browser.wait_for(".copyable", "postgresql://postgres@127.0.0.1:")
 
 

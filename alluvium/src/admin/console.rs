@@ -100,7 +100,9 @@ impl TierClient for ClusterTiers {
         let operator = match &self.reach {
             Reach::Remote { cluster, log_id: Some(id) } => cluster.log_operator(id),
             Reach::Remote { .. } => {
-                return refuse("changing log nodes needs --cluster-id, of alluvium control or with --log");
+                return refuse(
+                    "changing log nodes requires --cluster-id: pass it to `alluvium control`, or together with --log",
+                );
             }
             Reach::Local(_) => return refuse("alluvium dev has exactly one log node"),
         };
@@ -128,7 +130,7 @@ impl Backend for ClusterTiers {
         if let Ok(Ok(Some(_))) = late {
             status
                 .reasons
-                .push("the log's archive is late: a restore would lose more than --archive-within".to_owned());
+                .push("the log archive is late: disaster recovery would lose more than --archive-within".to_owned());
         }
         let severity = if status.healthy { Severity::Warning } else { Severity::Error };
         let problems = status.reasons.into_iter().map(|reason| Problem::of_reason(severity, reason)).collect();

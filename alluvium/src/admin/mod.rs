@@ -87,7 +87,7 @@ pub async fn expire(storage: Arc<Storage>) {
     loop {
         tokio::time::sleep(EXPIRE_EVERY).await;
         if let Err(error) = storage.expire().await {
-            tracing::warn!(%error, "expired branches and restore points are not deleted yet");
+            tracing::warn!(%error, "cannot delete expired branches and restore points; retrying");
         }
     }
 }

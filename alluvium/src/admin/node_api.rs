@@ -34,7 +34,7 @@ pub fn router(secret: Secret, access: Access) -> Router {
         };
         access.check(&headers, Scope::Read)?;
         let unknown =
-            |error| ErrorBody::new(StatusCode::BAD_REQUEST, "INVALID_ARGUMENT", format!("unknown question: {error}"));
+            |error| ErrorBody::new(StatusCode::BAD_REQUEST, "INVALID_ARGUMENT", format!("invalid request: {error}"));
         let answer = observed::answer(serde_json::from_slice(&body).map_err(unknown)?).await?;
         Ok::<Response, ErrorBody>(([(header::CONTENT_TYPE, "application/json")], answer.to_string()).into_response())
     };

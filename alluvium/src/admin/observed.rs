@@ -188,7 +188,12 @@ impl Observed {
     fn signal(&self, signal: &Signal, terminate: bool) -> bool {
         let found = self.server.activity.session(signal.pid).filter(|session| signal.means(&self.session(session)));
         let Some(session) = found else { return false };
-        tracing::info!(pid = signal.pid, user = session.user, terminate, "the admin API interrupts a session");
+        tracing::info!(
+            pid = signal.pid,
+            user = session.user,
+            terminate,
+            "interrupting a session on request of the admin API"
+        );
         if terminate {
             session.interrupt.raise(InterruptReason::Shutdown);
         } else {
@@ -201,7 +206,7 @@ impl Observed {
         let pages: Vec<_> = pages.iter().map(|(first, last)| PageNo(*first)..=PageNo(*last)).collect();
         let until = tokio::time::Instant::now() + SEARCH_FOR;
         let is_late = || tokio::time::Instant::now() > until;
-        let interrupted = || if is_late() { Err(SqlError::internal("the search takes too long")) } else { Ok(()) };
+        let interrupted = || if is_late() { Err(SqlError::internal("the search timed out")) } else { Ok(()) };
         let mut trees = vec![
             (self.compute.catalog_tree(), "the catalog".to_owned()),
             (TreeId(storage::meta::META_PAGE), "the list of free pages".to_owned()),

@@ -40,7 +40,7 @@ struct Sampled {
 /// Starts the thread, which runs until the process ends.
 pub fn start() {
     if let Err(error) = std::thread::Builder::new().name("sampler".to_owned()).spawn(run) {
-        tracing::warn!(%error, "there will be no query insights and no metrics of sessions");
+        tracing::warn!(%error, "cannot start the session sampler: query insights and session metrics are disabled");
     }
 }
 

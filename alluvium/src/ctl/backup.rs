@@ -36,10 +36,12 @@ pub struct BackupCommandArguments {
 
 #[derive(Subcommand)]
 enum BackupCommand {
-    /// Backs up the running database. Only what the store of backups lacks is copied. With --log or the admin API the backup has all
-    /// commits from before the command; else those that were archived by then.
+    /// Makes an incremental backup of the running database.
+    ///
+    /// With the admin API or --log, the backup has all commits from before the command. Otherwise it has those that are
+    /// archived.
     Create {
-        /// Go on with every later recovery point, until the command is stopped.
+        /// With --backup-to: also back up every later recovery point, until the command is stopped.
         #[arg(long)]
         continuous: bool,
     },
@@ -47,18 +49,19 @@ enum BackupCommand {
     List,
     /// Reads every object of a backup, starts a database from it, and checks all pages, tables and indexes.
     Verify {
-        /// Number of the backup. Without this, the newest.
+        /// Backup number. Default: the newest backup.
         id: Option<u64>,
-        /// Directory for the scratch database: 64 MiB, and the log that is not in layers. Without this, the system's.
+        /// With --backup-to: directory for the scratch database, which needs 64 MiB plus the log that is not in layers.
+        /// Default: the system's temporary directory.
         #[arg(long)]
         temp_dir: Option<PathBuf>,
-        /// The objects have just been compared with their checksums.
+        /// Skip the comparison of objects with their checksums.
         #[arg(long, hide = true, requires = "id")]
         only_open: bool,
     },
-    /// Deletes a backup, and the objects that no other one needs.
+    /// Deletes a backup, and the objects that no other backup needs.
     Delete {
-        /// Number of the backup.
+        /// Backup number.
         id: u64,
         #[command(flatten)]
         consent: Consent,
@@ -146,7 +149,7 @@ async fn create(
         };
         match outcome {
             Ok(recovery_us) => copied_us = recovery_us,
-            Err(error) => tracing::error!(error, "the continuous backup has failed; trying again"),
+            Err(error) => tracing::error!(error, "continuous backup failed; retrying"),
         }
     }
 }
@@ -174,7 +177,7 @@ async fn through_api(command: &BackupCommand, api: &Api) -> Result<(), String> {
         BackupCommand::List => {
             let found = api.get("backups").await?;
             if found["store"].is_null() {
-                return Err("there is no store for backups: name it with --backup-to".to_owned());
+                return Err("no backup store is configured: set --backup-to".to_owned());
             }
             api.output.show(&found, print);
         }
@@ -200,7 +203,7 @@ async fn wait_for(api: &Api, started: &Value, verb: &str) -> Result<Value, Strin
         tokio::time::sleep(LOOK_EVERY).await;
         let found = api.get("backups").await?;
         let job = list(&found, "jobs").iter().find(is_ours);
-        let job = job.ok_or("the job is no longer known: its process has restarted, or another job has followed")?;
+        let job = job.ok_or("the job no longer exists: the server has restarted, or another job has replaced it")?;
         let number = |field: &str| count(job, field);
         match text(job, "state") {
             // A verification goes on after the last byte.

@@ -50,7 +50,7 @@ struct Scratch(PathBuf);
 impl Drop for Scratch {
     fn drop(&mut self) {
         if let Err(error) = std::fs::remove_dir_all(&self.0) {
-            tracing::warn!(%error, "{} is not removed", self.0.display());
+            tracing::warn!(%error, "cannot remove {}", self.0.display());
         }
     }
 }
@@ -90,7 +90,7 @@ pub async fn inspect(backups: &BackupStore, id: u64, temporary: &Path) -> Result
     placing.abort();
     pages.shutdown().await;
     block_in_place(|| log.shutdown());
-    checked.map_err(|reason| format!("backup {id} fails its verification: {reason}"))
+    checked.map_err(|reason| format!("backup {id} failed verification: {reason}"))
 }
 
 async fn first_problem(pages: &pageserver::PageHost) -> String {

@@ -32,13 +32,13 @@ impl OfBranch {
 #[derive(Args)]
 #[group(multiple = false)]
 pub struct PointArguments {
-    /// The state at this LSN, such as 0/16B3748.
+    /// Use the state at this LSN, such as 0/16B3748.
     #[arg(long)]
     at: Option<Lsn>,
-    /// The state at this time, such as 2026-11-20T14:00:00Z or the result of now().
+    /// Use the state at this time, such as 2026-11-20T14:00:00Z or the result of now().
     #[arg(long)]
     time: Option<Timestamp>,
-    /// The state so long ago, such as 5min.
+    /// Use the state this long ago, such as 5min.
     #[arg(long, value_parser = size::parse_duration)]
     ago: Option<Duration>,
 }
@@ -61,90 +61,91 @@ pub fn ttl(time: Option<Duration>) -> Value {
 /// The commands of `alluvium ctl branch`.
 #[derive(Subcommand)]
 pub enum BranchCommand {
-    /// Makes a branch of any size in a moment, and prints its connection string. Nothing is copied.
+    /// Creates a branch without copying data, and prints its connection string.
     Create {
-        /// Its name.
+        /// Branch name.
         name: String,
-        /// The branch it comes from, by name or number; main by default.
+        /// Name or number of the parent branch. Default: main.
         #[arg(long)]
         parent: Option<String>,
         #[command(flatten)]
         point: PointArguments,
-        /// The state of this restore point.
+        /// Use the state of this restore point.
         #[arg(long, conflicts_with_all = ["parent", "at", "time", "ago"])]
         restore_point: Option<String>,
         /// Delete the branch after this time, such as 12h.
         #[arg(long, value_parser = size::parse_duration)]
         expires_in: Option<Duration>,
     },
-    /// Shows all branches, and how far back each can be restored.
+    /// Lists the branches, and the earliest time to which each can be restored.
     List,
     /// Prints the connection string of a branch.
     ConnectionString {
-        /// Its name or number.
+        /// Branch name or number.
         name: String,
     },
-    /// Restores a branch in place: it keeps its address, its sessions end, and its former state is kept as another branch.
+    /// Restores a branch in place. It keeps its address, its sessions end, and its former state is saved as another branch.
     Restore {
-        /// Its name.
+        /// Branch name.
         name: String,
         /// Take the state from this branch instead of its own history.
         #[arg(long)]
         from: Option<String>,
         #[command(flatten)]
         point: PointArguments,
-        /// The state of this restore point.
+        /// Use the state of this restore point.
         #[arg(long, conflicts_with_all = ["from", "at", "time", "ago"])]
         restore_point: Option<String>,
-        /// The name for the former state; NAME-before-NUMBER by default.
+        /// Name of the branch that saves the former state. Default: NAME-before-NUMBER.
         #[arg(long)]
         save_as: Option<String>,
         #[command(flatten)]
         consent: Consent,
     },
-    /// Sets the time after which a branch is deleted. Without a time it never is.
+    /// Sets the time after which a branch is deleted.
     ExpireIn {
-        /// Its name or number.
+        /// Branch name or number.
         name: String,
-        /// Such as 12h.
+        /// Time from now, such as 12h. Without it, the branch never expires.
         #[arg(value_parser = size::parse_duration)]
         time: Option<Duration>,
     },
-    /// Says how much of a branch's history is kept: as long as either of the two asks for.
+    /// Sets how much history a branch keeps. History is removed only when it exceeds both limits. Without options, the page
+    /// servers' defaults apply.
     Retention {
-        /// Its name or number.
+        /// Branch name or number.
         name: String,
-        /// Distance in the log, such as 10GiB. Without both: what the page servers were told when they were started.
+        /// Amount of log to keep history for, such as 10GiB.
         #[arg(long, value_parser = size::parse, requires = "time")]
         bytes: Option<u64>,
-        /// Time, such as 7d, 12h or 30min.
+        /// Time to keep history for, such as 7d, 12h or 30min.
         #[arg(long, value_parser = size::parse_duration, requires = "bytes")]
         time: Option<Duration>,
     },
-    /// Keeps history from an LSN on readable for a time, whatever the retention says. Again under the same name: changes that.
+    /// Creates or renews a lease, which keeps the history from an LSN onward readable regardless of retention.
     Lease {
-        /// Name of the lease, which its holder has for itself.
+        /// Unique name of the lease.
         name: String,
-        /// Oldest LSN that is to stay readable, such as 0/16B3748.
+        /// Oldest LSN to keep readable, such as 0/16B3748.
         lsn: Lsn,
         #[command(flatten)]
         of: OfBranch,
-        /// How long, such as 1h; a day at most.
+        /// Duration of the lease, such as 1h; at most one day.
         #[arg(long = "for", default_value = "1h", value_parser = size::parse_duration)]
         time: Duration,
     },
-    /// Shows the leases of a branch, with those of restore points and long queries.
+    /// Lists the leases of a branch, including those of restore points and long queries.
     Leases(OfBranch),
-    /// Gives a lease up.
+    /// Releases a lease.
     Release {
         /// Name of the lease.
         name: String,
         #[command(flatten)]
         of: OfBranch,
     },
-    /// Deletes a branch. It cannot be brought back. Its descendants keep the history that they have inherited.
+    /// Deletes a branch permanently. Its descendants keep the history that they have inherited.
     Delete {
-        /// Its name or number.
+        /// Branch name or number.
         name: String,
         #[command(flatten)]
         consent: Consent,

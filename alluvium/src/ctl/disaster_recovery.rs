@@ -25,43 +25,46 @@ pub struct RecoveryArguments {
     #[command(flatten)]
     stores: StoreOptions,
 
-    /// Go on from one surviving log node: its --data-dir. The node must be stopped. Its log is renamed afterwards, so that the
+    /// Recover from the --data-dir of a surviving log node, which must be stopped. Its log is renamed afterwards, so that the
     /// node starts empty.
     #[arg(long, value_name = "DIRECTORY", conflicts_with_all = ["from", "from_dev", "backup"])]
     survivor: Option<PathBuf>,
 
-    /// Copy a backup from this store to --store, which must be empty. Without this, a --store that holds backups itself becomes the
-    /// cluster's store, without a copy.
+    /// Copy a backup from this store to --store, which must be empty. Without this option, a --store that holds backups becomes
+    /// the cluster's store in place.
     #[arg(long, value_name = "URL", conflicts_with = "from_dev")]
     from: Option<String>,
 
-    /// Number of the backup. Without this, the newest.
+    /// Backup number. Default: the newest backup.
     #[arg(long, value_name = "ID", conflicts_with = "from_dev")]
     backup: Option<u64>,
 
-    /// Copy the database of a stopped `alluvium dev` to --store, which must be empty: its --data-dir. The directory stays usable.
+    /// Copy the database in the --data-dir of a stopped `alluvium dev` to --store, which must be empty. The directory stays
+    /// usable.
     #[arg(long, value_name = "DIRECTORY")]
     from_dev: Option<PathBuf>,
 
-    /// Compare every object of the backup with its checksum before anything is changed. This reads the whole backup.
+    /// Verify the checksum of every object of the backup before changing anything. This reads the whole backup.
     #[arg(long, conflicts_with_all = ["survivor", "from_dev"])]
     verify: bool,
 
-    /// Say what would be lost, but change nothing. The log is read and the layers are looked for; their content needs --verify.
+    /// Report what would be lost, but change nothing. This reads the log and checks that the layers exist; --verify also checks
+    /// their content.
     #[arg(long, conflicts_with = "yes")]
     dry_run: bool,
 
-    /// Nodes of the cluster's log service, host:port,host:port. A recovery that would fence them is refused unless they say that
-    /// they have no leader.
+    /// Addresses of the cluster's log nodes: host:port,host:port. A recovery that would fence them is refused unless they
+    /// confirm that they have no leader.
     #[arg(long, env = "ALLUVIUM_LOG_SERVICE", value_delimiter = ',')]
     log: Vec<String>,
 
-    /// First replace the objects of the archive that are damaged by their copies in the newest backup of this store. They
-    /// stay repaired whether or not the recovery follows.
+    /// First replace damaged objects of the archive with their copies from the newest backup in this store. The repair is kept
+    /// even if the recovery fails.
     #[arg(long, value_name = "URL", conflicts_with_all = ["from", "from_dev", "backup", "dry_run"])]
     repair_from: Option<String>,
 
-    /// Do not ask the log service. A cluster or an `alluvium dev` that still runs on --store is then fenced, and loses its last commits.
+    /// Do not check the log service. A cluster or `alluvium dev` that still runs on --store is then fenced, and loses its last
+    /// commits.
     #[arg(long)]
     force: bool,
 
@@ -87,7 +90,7 @@ pub fn time(us: u64) -> String {
 /// The log in a data directory, which stays locked for as long as the first value lives.
 fn open_log(directory: &Path) -> Result<(DataDirectory, Arc<Survivor>), String> {
     if !directory.join("log").is_dir() {
-        return Err(format!("{} is no data directory with a log", directory.display()));
+        return Err(format!("{} is not a data directory with a log", directory.display()));
     }
     let locked = DataDirectory::open(directory)?;
     Ok((locked, Arc::new(Survivor::open(&directory.join("log")).map_err(text)?)))
@@ -184,18 +187,20 @@ pub async fn run(arguments: RecoveryArguments, output: Output) -> Result<(), Str
             format!("{error}. The restore is not complete: {advice}.")
         })?;
         if done != planned {
-            output.note("The old cluster was still writing. In the end:");
+            output.note("The old cluster was still writing. The final state is:");
             describe(&done, output);
         }
         summary = done;
     }
     if let Some(directory) = arguments.survivor.as_ref().filter(|_| !arguments.dry_run) {
         let aside = directory.join(format!("log.before-restore-{}", shell::clock_since_1970() / 1_000_000));
-        std::fs::rename(directory.join("log"), &aside).map_err(|error| format!("cannot set the log aside: {error}"))?;
+        std::fs::rename(directory.join("log"), &aside)
+            .map_err(|error| format!("cannot rename the surviving log: {error}"))?;
         output.note(format!("The surviving log is now {}. Delete it once the cluster runs.", aside.display()));
     }
-    output
-        .note("The store is restored. Log nodes with empty directories, or `alluvium dev --store`, now begin from it.");
+    output.note(
+        "The store is restored. Log nodes with empty directories, or `alluvium dev --store`, can now start from it.",
+    );
     output.finish(&json!(DisasterRecovery::of(&summary, true)));
     Ok(())
 }
@@ -227,7 +232,7 @@ fn warn(summary: &Summary, arguments: &RecoveryArguments, is_in_place: bool, out
             .note(format!("Branch {} loses at least {} bytes of committed log.", branch.name, branch.discarded_bytes));
     }
     for branch in &summary.lost_branches {
-        output.note(format!("Branch number {branch} was made later, and is deleted."));
+        output.note(format!("Branch number {branch} was created later, and is deleted."));
     }
     if summary.consumes_backups {
         output

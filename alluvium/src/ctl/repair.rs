@@ -14,15 +14,16 @@ use crate::options::backup::BackupS3Arguments;
 /// Settings of `alluvium ctl repair`.
 #[derive(Args)]
 pub struct RepairArguments {
-    /// Only this branch. Branches share objects, so by default all are repaired.
+    /// Repair only this branch. Default: all branches, since they share objects.
     #[arg(long)]
     branch: Option<String>,
 
-    /// Read all layers first, to find damage that is not known yet.
+    /// Read all layers first, to find undetected damage.
     #[arg(long)]
     scrub: bool,
 
-    /// A store of backups that the page servers do not know. The damaged objects are copied from there to --store for them.
+    /// Backup store to repair from, if the page servers are not configured with it. Copies of the damaged objects are staged in
+    /// --store.
     #[arg(long, value_name = "URL", requires = "store")]
     from: Option<String>,
 
@@ -97,7 +98,7 @@ async fn repair(arguments: &RepairArguments, api: &Api, branch: &str, result: &m
     lost.dedup();
     for name in lost {
         let remedy = match name.split(' ').next() {
-            Some("index") => "REINDEX builds it again",
+            Some("index") => "rebuild it with REINDEX",
             Some("table") => {
                 "copy its other rows by ranges of the key, or take it from a backup or an earlier time; then drop it"
             }
@@ -105,8 +106,8 @@ async fn repair(arguments: &RepairArguments, api: &Api, branch: &str, result: &m
         };
         api.output.note(format!("Lost: parts of {}: {remedy}.", printable(name)));
     }
-    let hint = if arguments.from.is_some() { "" } else { "; --from names a store of backups" };
-    Err(format!("no sound copy of {} object(s) was found{hint}", damaged.len()))
+    let hint = if arguments.from.is_some() { "" } else { "; use --from to name a backup store" };
+    Err(format!("no intact copy of {} object(s) was found{hint}", damaged.len()))
 }
 
 /// Puts a backup's object where page servers look for copies. False: the backups do not have it.

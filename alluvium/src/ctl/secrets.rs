@@ -38,8 +38,8 @@ const AUDIENCES: [(&str, &[&str]); 6] = [
 /// The secrets that people need: the file, the field of the JSON output, and the label of the text output.
 const SHOWN: [(&str, &str, &str); 4] = [
     ("postgres-password", "postgresPassword", "password of the role postgres"),
-    ("operator-token", "operatorToken", "admin API, token to operate"),
-    ("reader-token", "readerToken", "admin API, token to read"),
+    ("operator-token", "operatorToken", "admin API, operator token"),
+    ("reader-token", "readerToken", "admin API, read-only token"),
     ("grafana-password", "grafanaPassword", "password of Grafana's admin"),
 ];
 /// Limit for all processes to follow one step of a rotation.
@@ -84,9 +84,9 @@ pub struct RotateArguments {
 /// A step of a rotation. Processes that are one step apart accept each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 enum Step {
-    /// Make new tokens, which are accepted besides the old ones.
+    /// Generate new tokens, which are accepted in addition to the old ones.
     Add,
-    /// Show the new cluster token.
+    /// Start sending the new cluster token.
     Switch,
     /// Stop accepting the old tokens.
     Drop,

@@ -45,7 +45,7 @@ pub async fn listen(
     let serving = serve_calls(Server::builder(), Routes::new(service), incoming_calls(listener, secret));
     tokio::spawn(async move {
         if let Err(error) = serving.await {
-            tracing::error!(%error, "this compute runs no fragments of queries any more");
+            tracing::error!(%error, "the query fragment service has stopped");
         }
     });
     Ok(address)
@@ -83,7 +83,7 @@ impl AnalyticsService for Fragments {
         let TakeShareRequest { branch, request } = request.into_inner();
         let served = self.served.borrow().clone();
         let server = served.server.filter(|_| served.branch.0 == branch);
-        let server = server.ok_or_else(|| Status::unavailable("it does not serve the branch now"))?;
+        let server = server.ok_or_else(|| Status::unavailable("the compute does not serve the branch"))?;
         let interrupt = Arc::new(Interrupt::default());
         let stop = Stop(interrupt.clone());
         let (begun, begins) = oneshot::channel();
@@ -105,10 +105,10 @@ impl AnalyticsService for Fragments {
             }
         };
         let thread = std::thread::Builder::new().name("fragment".to_owned()).stack_size(STACK_BYTES).spawn(work);
-        thread.map_err(|error| Status::resource_exhausted(format!("there is no thread for it: {error}")))?;
+        thread.map_err(|error| Status::resource_exhausted(format!("cannot start a thread: {error}")))?;
         let begun = match begins.await {
             Ok(begun) => begun.map_err(|error| failed(&error)),
-            Err(_) => Err(Status::internal("its thread has panicked")),
+            Err(_) => Err(Status::internal("the fragment's thread panicked")),
         };
         counter!("alluvium_fragments_total", "begun" => if begun.is_ok() { "yes" } else { "no" }).increment(1);
         begun?;
@@ -118,7 +118,7 @@ impl AnalyticsService for Fragments {
                 Some(Said::Batch(Ok(batch))) => (Ok(TakeShareResponse { batch, is_end: false }), Some((said, stop))),
                 Some(Said::Batch(Err(error))) => (Err(failed(&error)), None),
                 Some(Said::End) => (Ok(TakeShareResponse { batch: Bytes::new(), is_end: true }), None),
-                None => (Err(Status::internal("its thread has panicked")), None),
+                None => (Err(Status::internal("the fragment's thread panicked")), None),
             })
         });
         Ok(Response::new(answers.boxed()))

@@ -118,7 +118,7 @@ impl Host for PostgresHost {
 
     /// Only the server log is flushed, and no other process is told.
     fn crash(&self) -> ! {
-        tracing::warn!("this process was ordered to crash");
+        tracing::warn!("crashing because of an injected fault");
         crate::process::server_log::flush();
         // SAFETY: sends this process a signal that it cannot handle.
         unsafe { libc::kill(libc::getpid(), libc::SIGKILL) };

@@ -37,23 +37,23 @@ use crate::process::shell;
 /// Options of whatever serves Postgres clients.
 #[derive(Args)]
 pub struct FrontArguments {
-    /// Address for Postgres clients. They need a password (SCRAM-SHA-256), but for those of `dev` on loopback.
+    /// Address for PostgreSQL clients. They authenticate with SCRAM-SHA-256, except for loopback clients of `alluvium dev`.
     #[arg(long, env = "ALLUVIUM_LISTEN", default_value = "127.0.0.1:5432")]
     pub listen: SocketAddr,
 
-    /// Connections at once.
+    /// Maximum number of concurrent connections.
     #[arg(long, env = "ALLUVIUM_MAX_CONNECTIONS", default_value_t = 500)]
     pub max_connections: usize,
 
     #[command(flatten)]
     tls: TlsArguments,
 
-    /// Refuse clients that do not encrypt their connection.
+    /// Reject connections without TLS.
     #[arg(long, env = "ALLUVIUM_REQUIRE_TLS", requires = "tls_certificate")]
     pub require_tls: bool,
 
-    /// Proxies that may name the client's address by the PROXY protocol, version 2 (`send-proxy-v2` in HAProxy): addresses, networks
-    /// such as 10.0.0.0/8, or host names, separated by commas.
+    /// Proxies that may pass the client's address with the PROXY protocol, version 2 (`send-proxy-v2` in HAProxy): a
+    /// comma-separated list of addresses, networks such as 10.0.0.0/8, or host names.
     #[arg(long, env = "ALLUVIUM_TRUSTED_PROXIES", value_delimiter = ',')]
     pub trusted_proxies: Vec<TrustedProxy>,
 
@@ -65,33 +65,33 @@ pub struct FrontArguments {
     #[arg(long, env = "ALLUVIUM_LOG_SLOW_STATEMENTS", value_parser = size::parse_duration)]
     pub log_slow_statements: Option<Duration>,
 
-    /// Disk that uncommitted writes of all transactions together may take beside the memory, such as 100GiB. Without it, each
-    /// transaction may take as much as it leaves free.
+    /// Maximum disk space for the uncommitted writes of all transactions, such as 100GiB. Default: each transaction may use as
+    /// much as it leaves free.
     #[arg(long, env = "ALLUVIUM_SPILL_LIMIT", value_parser = size::parse)]
     pub spill_limit: Option<u64>,
 
-    /// Memory for copies of tables by column, which queries that read much run on; 0: none. Without it, an eighth of --memory.
+    /// Memory for columnar copies of tables, which analytical queries use; 0 disables them. Default: an eighth of --memory.
     #[cfg(feature = "columnar")]
     #[arg(long, env = "ALLUVIUM_COLUMNAR_MEMORY", value_parser = size::parse)]
     pub columnar_memory: Option<u64>,
 
-    /// Local disk for columns that do not fit in that memory. The copies of all tables may take half of it. Without it, 32 times
-    /// --columnar-memory.
+    /// Local disk space for columns that exceed --columnar-memory. The copies of all tables may use half of it. Default: 32
+    /// times --columnar-memory.
     #[cfg(feature = "columnar")]
     #[arg(long, env = "ALLUVIUM_COLUMNAR_DISK", value_parser = size::parse)]
     pub columnar_disk: Option<u64>,
 
-    /// File with the first password of the superuser postgres: set at the start if the role has none. The variable
-    /// ALLUVIUM_INITIAL_PASSWORD can hold the password itself.
+    /// File with the initial password of the superuser postgres, which is set at startup if the role has none. Alternatively,
+    /// set ALLUVIUM_INITIAL_PASSWORD to the password.
     #[arg(long, env = "ALLUVIUM_INITIAL_PASSWORD_FILE")]
     pub initial_password_file: Option<PathBuf>,
 
-    /// Branches without an instance that the primary of main serves at once, each with a compute of its own; 0: none. Clients
-    /// choose one with the start-up option `-c alluvium.branch=NAME`.
+    /// Maximum number of branches without an instance that the primary of main serves at once; 0 disables this. Clients select
+    /// a branch with the startup option `-c alluvium.branch=NAME`.
     #[arg(long, env = "ALLUVIUM_BRANCH_COMPUTES", default_value_t = 8)]
     pub branch_computes: usize,
 
-    /// Memory of each of these computes, in addition to --memory; 64MiB at least. Without it, a sixteenth of --memory.
+    /// Memory for each such branch, in addition to --memory; at least 64MiB. Default: a sixteenth of --memory.
     #[arg(long, env = "ALLUVIUM_BRANCH_MEMORY", value_parser = size::parse)]
     pub branch_memory: Option<u64>,
 }
@@ -131,7 +131,7 @@ impl FrontArguments {
                 Err(_) => return Ok(None),
             },
         };
-        if password.is_empty() { Err("the first password is empty".to_owned()) } else { Ok(Some(password)) }
+        if password.is_empty() { Err("the initial password is empty".to_owned()) } else { Ok(Some(password)) }
     }
 
     /// Threads that may block at a time: one for each connection, and the engine's own.
@@ -232,9 +232,9 @@ impl Front {
         let server = Front::open_server(arguments, compute.clone(), temporary, hash_memory_bytes, columns, true)?;
         if let Some(password) = arguments.initial_password()?.filter(|_| !server.store.is_standby()) {
             match tokio::task::block_in_place(|| server.set_first_password(&password)) {
-                Ok(true) => tracing::info!("the role postgres has its first password"),
+                Ok(true) => tracing::info!("set the initial password of the role postgres"),
                 Ok(false) => {}
-                Err(error) => return Err(format!("cannot set the first password: {error}")),
+                Err(error) => return Err(format!("cannot set the initial password: {error}")),
             }
         }
         let asks = wire.authentication == Authentication::ScramSha256 && !server.store.is_standby();

@@ -52,7 +52,7 @@ impl Peers {
         let found = match self.computes.instances().await {
             Ok((instances, _)) => instances,
             Err(error) => {
-                tracing::warn!(%error, "it is not known which computes could run fragments of queries");
+                tracing::warn!(%error, "cannot list the computes that run query fragments");
                 return Vec::new();
             }
         };
@@ -116,7 +116,7 @@ impl Peer for Replica {
                 match batches.message().await {
                     Ok(Some(TakeShareResponse { is_end: true, .. })) => None,
                     Ok(Some(TakeShareResponse { batch, .. })) => Some((Ok(batch), Some(batches))),
-                    Ok(None) => Some((Err("it has ended early".to_owned()), None)),
+                    Ok(None) => Some((Err("the response ended prematurely".to_owned()), None)),
                     Err(status) => Some((Err(status.message().to_owned()), None)),
                 }
             });

@@ -27,12 +27,12 @@ const FINISH_WITHIN: Duration = Duration::from_secs(20);
 /// The stores of a database, for a process that can do without them.
 #[derive(Args)]
 pub struct StoreOptions {
-    /// The database's object store: file:///directory or s3://bucket/prefix. The log is archived there, so that the store alone is
-    /// enough for a restore.
+    /// Object store of the database: file:///directory or s3://bucket/prefix. The log is archived there, so the store alone is
+    /// enough for disaster recovery.
     #[arg(long, env = "ALLUVIUM_STORE", global = true)]
     pub store: Option<String>,
 
-    /// Another place for the log's archive. All log nodes must name the same.
+    /// Separate object store for the log archive. It must be the same on all log nodes.
     #[arg(long, env = "ALLUVIUM_LOG_ARCHIVE", global = true)]
     archive: Option<String>,
 
@@ -62,7 +62,7 @@ impl StoreOptions {
 
     /// Opens the stores to write to them now.
     pub async fn open_checked(&self) -> Result<Stores, String> {
-        let url = self.store.as_ref().ok_or("name the database's object store with --store")?;
+        let url = self.store.as_ref().ok_or("--store is required")?;
         let objects = self.s3.open_checked(url).await?;
         match &self.archive {
             Some(url) => Ok(Stores { objects, archive: self.s3.open_checked(url).await? }),
@@ -77,17 +77,17 @@ pub struct ArchiveArguments {
     #[command(flatten)]
     pub stores: StoreOptions,
 
-    /// How far the archive may be behind the log: the commits that a restore from the object store can lose. While commits come,
-    /// two objects are written in each third of this time.
+    /// Maximum lag of the archive, which bounds the commits that disaster recovery can lose. Under load, two objects are
+    /// written in each third of this time.
     #[arg(long, env = "ALLUVIUM_LOG_ARCHIVE_WITHIN", default_value = "10s", value_parser = size::parse_duration)]
     archive_within: Duration,
 
-    /// Log that stays in the archive, per branch, behind its end; what is not in layers yet stays in any case. Without this, nothing
-    /// more stays in --store, and everything in --archive.
+    /// Amount of log that the archive keeps for each branch. Log that is not yet in layers is always kept. Default: none in
+    /// --store, and all in --archive.
     #[arg(long, env = "ALLUVIUM_LOG_ARCHIVE_RETENTION", value_parser = size::parse)]
     archive_retention: Option<u64>,
 
-    /// Do not archive the log. The database is then lost with the log's disks, and cannot be backed up.
+    /// Do not archive the log. The database then cannot be backed up, and does not survive the loss of the log's disks.
     #[arg(long, env = "ALLUVIUM_LOG_NO_ARCHIVE", conflicts_with_all = ["archive", "archive_retention"])]
     pub no_archive: bool,
 }
@@ -179,7 +179,9 @@ async fn watch_for_an_archive(store: &LogStore) -> String {
         tokio::time::sleep(REMINDER).await;
         // Answered by the leader only.
         if let Ok(Some(_)) = metadata.get(ARCHIVE_KEY).await {
-            tracing::warn!("the log has an archive, but its leader does not write it: nothing is trimmed; see --store");
+            tracing::warn!(
+                "the log has an archive, but the leader is not archiving, so the log cannot be trimmed; set --store"
+            );
         }
     }
 }

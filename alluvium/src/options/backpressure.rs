@@ -8,15 +8,17 @@ use crate::options::size;
 /// Limits of backpressure.
 #[derive(Args)]
 pub struct BackpressureArguments {
-    /// Log that page servers may be behind in reading; writers are slowed from a quarter of it on. 0 sets no limit.
+    /// Maximum amount of log that page servers have not yet read. Writers are throttled from a quarter of it; 0 disables the
+    /// limit.
     #[arg(long, env = "ALLUVIUM_INGEST_LAG", default_value = "512MiB", value_parser = size::parse)]
     ingest_lag: u64,
 
-    /// Log that may not be in layers on the object store yet, likewise. Keep it below the log nodes' --log-budget.
+    /// Maximum amount of log that is not yet in layers in the object store, with the same throttling. Keep it below the log
+    /// nodes' --log-budget.
     #[arg(long, env = "ALLUVIUM_FLUSH_LAG", default_value = "4GiB", value_parser = size::parse)]
     flush_lag: u64,
 
-    /// Log that the archiver may be behind, likewise.
+    /// Maximum amount of log that is not yet archived, with the same throttling.
     #[arg(long, env = "ALLUVIUM_ARCHIVE_LAG", default_value = "4GiB", value_parser = size::parse)]
     archive_lag: u64,
 }

@@ -19,15 +19,15 @@ use crate::process::shell;
 /// How the store of backups is reached, where that differs from the database's store.
 #[derive(Args, Clone)]
 pub struct BackupS3Arguments {
-    /// Endpoint of the store of backups. Without this, --store-endpoint.
+    /// S3 endpoint of the backup store. Default: --store-endpoint.
     #[arg(long, env = "ALLUVIUM_BACKUP_ENDPOINT", global = true)]
     backup_endpoint: Option<String>,
 
-    /// Region of its bucket. Without this, --store-region.
+    /// S3 region of the backup store. Default: --store-region.
     #[arg(long, env = "ALLUVIUM_BACKUP_REGION", global = true)]
     backup_region: Option<String>,
 
-    /// File with its credentials. Without this, --store-credentials.
+    /// File with the credentials for the backup store. Default: --store-credentials.
     #[arg(long, env = "ALLUVIUM_BACKUP_CREDENTIALS", global = true)]
     backup_credentials: Option<PathBuf>,
 }
@@ -46,11 +46,11 @@ impl BackupS3Arguments {
 /// Where backups go, and how long they stay.
 #[derive(Args)]
 pub struct BackupTarget {
-    /// Store for backups: file:///directory or s3://bucket/prefix, empty at first and for this database alone.
+    /// Backup store: file:///directory or s3://bucket/prefix. It must be empty initially, and be used by this database only.
     #[arg(long, env = "ALLUVIUM_BACKUP_TO", global = true)]
     backup_to: Option<String>,
 
-    /// Age at which backups are deleted, such as 7d or 12h. The newest always stays.
+    /// Age at which backups are deleted, such as 7d or 12h. The newest one is always kept.
     #[arg(long, env = "ALLUVIUM_BACKUP_RETENTION", default_value = "7d", value_parser = size::parse_duration, global = true)]
     pub backup_retention: Duration,
 

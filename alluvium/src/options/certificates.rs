@@ -17,11 +17,11 @@ use wire::Tls;
 /// The certificate that clients of a process are shown.
 #[derive(Args)]
 pub struct TlsArguments {
-    /// File with the certificate that clients are shown, and those that vouch for it, as PEM. Read again on SIGHUP.
+    /// PEM file with the server certificate and its chain. Reloaded on SIGHUP.
     #[arg(long, env = "ALLUVIUM_TLS_CERTIFICATE", requires = "tls_key")]
     tls_certificate: Option<PathBuf>,
 
-    /// File with the certificate's private key, as PEM.
+    /// PEM file with the private key of --tls-certificate.
     #[arg(long, env = "ALLUVIUM_TLS_KEY", requires = "tls_certificate")]
     tls_key: Option<PathBuf>,
 }
@@ -43,8 +43,10 @@ pub fn at_hangups(
         while hangups.recv().await.is_some() {
             match renew() {
                 ControlFlow::Break(()) => return,
-                ControlFlow::Continue(Ok(())) => tracing::info!("the certificate was read again"),
-                ControlFlow::Continue(Err(error)) => tracing::error!(error, "the certificate stays as it was"),
+                ControlFlow::Continue(Ok(())) => tracing::info!("reloaded the certificate"),
+                ControlFlow::Continue(Err(error)) => {
+                    tracing::error!(error, "cannot reload the certificate; keeping the old one")
+                }
             }
         }
     });
@@ -107,7 +109,7 @@ impl TlsListener {
                     match timeout(HANDSHAKE_WITHIN, tls.accept(socket)).await {
                         Ok(Ok(stream)) => drop(sender.send((stream, from)).await),
                         Ok(Err(error)) => tracing::debug!(%from, %error, "a TLS handshake failed"),
-                        Err(_) => tracing::debug!(%from, "a TLS handshake was not finished in time"),
+                        Err(_) => tracing::debug!(%from, "a TLS handshake timed out"),
                     }
                 });
             }

@@ -16,7 +16,7 @@ use crate::options::tokens;
 /// Which log cluster, and how one proves to belong to it.
 #[derive(Args, Clone)]
 pub struct ClusterOptions {
-    /// Name of the log cluster: nodes of different clusters refuse each other.
+    /// ID of the log cluster. Nodes with different IDs reject each other.
     #[arg(long, env = "ALLUVIUM_CLUSTER_ID")]
     pub cluster_id: String,
 
@@ -27,21 +27,21 @@ pub struct ClusterOptions {
 /// How a process proves to belong to its cluster.
 #[derive(Args, Clone)]
 pub struct SecretOptions {
-    /// File with the secret that all processes of the cluster share, of 16 characters at least. Without it only loopback
-    /// addresses are accepted. In a rotation one token is shown and all are accepted; changes take effect within a second.
+    /// File with the token that all processes of the cluster share, at least 16 characters long. Without it, only loopback
+    /// addresses are allowed. Changes take effect within a second.
     #[arg(long, env = "ALLUVIUM_CLUSTER_TOKEN_FILE", global = true)]
     cluster_token_file: Option<PathBuf>,
 
-    /// Encrypt what the cluster's processes say to each other: file with the certificate of the authority that vouches for theirs, as
-    /// PEM. All processes need the three files; SIGHUP lets them be read again. `alluvium ctl certificates` makes some for trials.
+    /// PEM file with the CA certificate for mutual TLS between the cluster's processes. All processes need the three
+    /// --cluster-tls files, which are reloaded on SIGHUP. `alluvium ctl certificates` generates files for testing.
     #[arg(long, env = "ALLUVIUM_CLUSTER_TLS_AUTHORITY", global = true, requires = "cluster_tls_certificate")]
     cluster_tls_authority: Option<PathBuf>,
 
-    /// File with this process's certificate, which names the host by which others reach it, as PEM.
+    /// PEM file with this process's certificate, which must name the host at which others reach it.
     #[arg(long, env = "ALLUVIUM_CLUSTER_TLS_CERTIFICATE", global = true, requires = "cluster_tls_key")]
     cluster_tls_certificate: Option<PathBuf>,
 
-    /// File with the certificate's private key, as PEM.
+    /// PEM file with the private key of --cluster-tls-certificate.
     #[arg(long, env = "ALLUVIUM_CLUSTER_TLS_KEY", global = true, requires = "cluster_tls_authority")]
     cluster_tls_key: Option<PathBuf>,
 }
@@ -123,7 +123,7 @@ pub fn parse_peers(text: &str) -> Result<BTreeMap<u64, String>, String> {
         let (node, address) = part.trim().split_once('=').ok_or_else(wrong)?;
         let node: u64 = node.trim().parse().map_err(|_| wrong())?;
         if peers.insert(node, check_address(address.trim())?).is_some() {
-            return Err(format!("node {node} is named twice"));
+            return Err(format!("node {node} is listed twice"));
         }
     }
     Ok(peers)

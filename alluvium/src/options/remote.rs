@@ -29,7 +29,7 @@ const CONNECT_WITHIN: Duration = Duration::from_secs(2);
 /// The log service of a cluster, by which everything else of the cluster is found.
 #[derive(Args, Clone)]
 pub struct ClusterArguments {
-    /// Nodes of the log service: host:port,host:port,host:port. Some are enough.
+    /// Addresses of log nodes: host:port,host:port,host:port. The list need not be complete.
     #[arg(long, env = "ALLUVIUM_LOG_SERVICE", required = true, value_delimiter = ',')]
     log: Vec<String>,
 
@@ -94,7 +94,7 @@ impl Cluster {
                 Ok(true) => return Err(format!("the log is running: {address} knows a leader")),
                 Err(error) => {
                     return Err(format!(
-                        "the log may be running: {address} takes connections, but cannot be asked ({error}). Check the token and \
+                        "the log may be running: {address} accepts connections, but its status request failed ({error}). Check the token and \
                          the options for TLS"
                     ));
                 }

@@ -15,8 +15,8 @@ const CHECKS: (usize, Duration) = (120, Duration::from_secs(5));
 /// Where the object store is.
 #[derive(Args)]
 pub struct StoreArguments {
-    /// The object store: file:///directory or s3://bucket/prefix. What is not said of S3 here comes from the AWS_*
-    /// environment variables.
+    /// Object store: file:///directory or s3://bucket/prefix. S3 settings without an option come from the AWS_* environment
+    /// variables.
     #[arg(long, env = "ALLUVIUM_STORE")]
     pub store: String,
 
@@ -35,8 +35,7 @@ pub struct S3Arguments {
     #[arg(long, env = "ALLUVIUM_STORE_REGION", global = true)]
     pub store_region: Option<String>,
 
-    /// File with the credentials for S3, in the format of Amazon's shared credentials files; its section is named by
-    /// AWS_PROFILE, or default.
+    /// File with S3 credentials, in the format of the AWS shared credentials file. AWS_PROFILE selects the profile.
     #[arg(long, env = "ALLUVIUM_STORE_CREDENTIALS", global = true)]
     pub store_credentials: Option<PathBuf>,
 }
@@ -60,7 +59,7 @@ impl S3Arguments {
         let options = self.options()?;
         if url.starts_with("s3://") && options.credentials.is_none() && !finds_credentials() {
             return Err(format!(
-                "there are no credentials for {url}: give them by --store-credentials, or by AWS_ACCESS_KEY_ID and \
+                "there are no credentials for {url}: set --store-credentials, or AWS_ACCESS_KEY_ID and \
                  AWS_SECRET_ACCESS_KEY"
             ));
         }
@@ -94,8 +93,8 @@ impl S3Arguments {
         if self.store_endpoint.is_some() && outcome.as_ref().is_err_and(|error| lacks_bucket(error)) {
             create_bucket(url, &self.options()?)
                 .await
-                .map_err(|error| format!("the bucket of {url} does not exist, and cannot be made: {error}"))?;
-            tracing::info!("the bucket of {url} was made");
+                .map_err(|error| format!("the bucket of {url} does not exist, and cannot be created: {error}"))?;
+            tracing::info!("created the bucket of {url}");
             outcome = store.probe(&key).await.map_err(|error| error.to_string());
         }
         outcome.map_err(|error| match lacks_bucket(&error) {

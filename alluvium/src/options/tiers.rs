@@ -34,20 +34,20 @@ pub struct TierArguments {
     #[command(flatten)]
     pub zone: ZoneArguments,
 
-    /// Size of the page cache on local disk, a file in --temp-dir; 0: none. Without this, 8 times --memory, and at most half of the
-    /// free space there.
+    /// Size of the page cache on local disk, a file in --temp-dir; 0 disables it. Default: 8 times --memory, but at most half
+    /// of the free space.
     #[arg(long, env = "ALLUVIUM_DISK_CACHE", value_parser = size::parse)]
     disk_cache: Option<u64>,
 
-    /// Largest memory to which `alluvium ctl node resize` can grow this compute. Without this, 4 times --memory.
+    /// Maximum memory to which `alluvium ctl node resize` can grow this compute. Default: 4 times --memory.
     #[arg(long, env = "ALLUVIUM_MAX_MEMORY", value_parser = size::parse)]
     max_memory: Option<u64>,
 
-    /// A read of one page that a cache node has not answered by then also goes to the page server.
+    /// Time after which a page request to a cache node is also sent to the page server.
     #[arg(long, env = "ALLUVIUM_CACHE_LATENCY_TARGET", default_value = "2ms", value_parser = size::parse_duration)]
     cache_latency_target: Duration,
 
-    /// Start with cold caches: neither read nor publish the list of pages in use.
+    /// Disable cache prewarming: neither read nor publish the list of pages in use.
     #[arg(long, env = "ALLUVIUM_NO_WARM_UP")]
     no_warm_up: bool,
 }
@@ -117,7 +117,7 @@ impl Resizer {
                 }
                 let replace = |node: &mut Node| std::mem::replace(&mut node.memory_bytes, memory_bytes) != memory_bytes;
                 if self.record.send_if_modified(replace) {
-                    tracing::info!(memory_bytes, "this compute is resized");
+                    tracing::info!(memory_bytes, "resized this compute");
                 }
             }
             tokio::time::sleep(SIZE_POLL).await;

@@ -70,8 +70,8 @@ pub fn follow(path: PathBuf, kind: &'static str, apply: impl Fn(&str) -> Result<
                 let applied = text.as_deref().map_err(String::clone).and_then(&apply);
                 match &applied {
                     Ok(()) if last.is_none() => {}
-                    Ok(()) => tracing::info!("the tokens in {} were read again", path.display()),
-                    Err(error) => tracing::error!(error, "the tokens stay as they were"),
+                    Ok(()) => tracing::info!("reloaded the tokens from {}", path.display()),
+                    Err(error) => tracing::error!(error, "cannot reload the tokens; keeping the old ones"),
                 }
                 (last, is_valid) = (Some(text), applied.is_ok());
             }

@@ -15,8 +15,8 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// The zone of a process.
 #[derive(Args, Clone)]
 pub struct ZoneArguments {
-    /// Failure domain of this process, such as us-east-1a. Standbys and second copies of shards are placed in other zones than their
-    /// primaries, and computes read from their own zone where they can.
+    /// Failure domain of this process, such as us-east-1a. Standbys and secondary copies of shards are placed in other zones
+    /// than their primaries, and computes prefer to read from their own zone.
     #[arg(long, env = "ALLUVIUM_ZONE", value_parser = check_zone)]
     zone: Option<String>,
 }
@@ -53,6 +53,6 @@ pub fn check_name(text: &str) -> Result<String, String> {
     let is_plain = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
     match is_plain && (1..=MAX_NAME_BYTES).contains(&text.len()) {
         true => Ok(text.to_owned()),
-        false => Err(format!("a name has 1 to {MAX_NAME_BYTES} letters, digits, hyphens, underscores and dots")),
+        false => Err(format!("a name must have 1 to {MAX_NAME_BYTES} letters, digits, hyphens, underscores and dots")),
     }
 }

@@ -37,7 +37,7 @@ impl DataDirectory {
         }
         // Only for the message above; the lock itself is the kernel's.
         if let Err(error) = lock.set_len(0).and_then(|()| write!(lock, "{}", std::process::id())) {
-            tracing::warn!(%error, "cannot write the process number to {}", lock_path.display());
+            tracing::warn!(%error, "cannot write PID file {}", lock_path.display());
         }
         crate::admin::process_metrics::watch_disk(path);
         Ok(Self { path: path.to_owned(), _lock: lock })

@@ -119,7 +119,7 @@ pub fn install(is_server: bool) -> Result<(), String> {
             IS_JSON.store(true, Ordering::Relaxed);
             subscriber.json().flatten_event(true).init();
         }
-        other => return Err(format!("ALLUVIUM_LOG_FORMAT is text or json, not {other:?}")),
+        other => return Err(format!("ALLUVIUM_LOG_FORMAT must be text or json, not {other:?}")),
     }
     Ok(())
 }

@@ -66,7 +66,7 @@ fn raise_file_limit() {
             && libc::setrlimit(libc::RLIMIT_NOFILE, &libc::rlimit { rlim_cur: limit.rlim_max, ..limit }) == 0
     };
     if !is_raised {
-        tracing::warn!(files = limit.rlim_cur, "the limit of open files cannot be raised");
+        tracing::warn!(files = limit.rlim_cur, "cannot raise the limit of open files");
     }
 }
 
@@ -105,7 +105,7 @@ pub fn clock_since_1970() -> u64 {
 pub async fn bind(address: SocketAddr, option: &str) -> Result<TcpListener, String> {
     TcpListener::bind(address).await.map_err(|error| match error.kind() {
         std::io::ErrorKind::AddrInUse => {
-            format!("{address} is taken by another server; stop it or choose another address with {option}")
+            format!("{address} is in use by another server; stop it or choose another address with {option}")
         }
         _ => format!("cannot listen on {address}: {error}"),
     })

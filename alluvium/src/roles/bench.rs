@@ -27,9 +27,9 @@ pub struct BenchArguments {
 /// Each loads its tables if they are not there.
 #[derive(Subcommand)]
 enum BenchCommand {
-    /// TPC-B: small transactions that write.
+    /// Runs TPC-B: short write transactions.
     Tpcb {
-        /// Branches: 15 MB each, about.
+        /// Scale factor, about 15 MB per unit.
         #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(i32).range(1..=10_000))]
         scale: i32,
         #[command(flatten)]
@@ -37,7 +37,7 @@ enum BenchCommand {
         #[command(flatten)]
         server: ServerArguments,
     },
-    /// TPC-C: new orders, payments, deliveries. Checks its tables at the end.
+    /// Runs TPC-C: new orders, payments and deliveries. Checks the tables' consistency at the end.
     Tpcc {
         #[command(flatten)]
         orders: OrderArguments,
@@ -46,27 +46,27 @@ enum BenchCommand {
         #[command(flatten)]
         server: ServerArguments,
     },
-    /// TPC-H: 22 questions that read much, one after another.
+    /// Runs TPC-H: 22 analytical queries, one at a time.
     Tpch {
-        /// Gigabytes of data.
+        /// Scale factor, in gigabytes of data.
         #[arg(long, default_value_t = 1.0)]
         scale: f64,
-        /// How often each question is asked.
+        /// Number of runs of each query.
         #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..))]
         rounds: u16,
-        /// Load the tables and ask nothing.
+        /// Load the tables without running queries.
         #[arg(long, conflicts_with_all = ["compare", "json", "html"])]
         load_only: bool,
         #[command(flatten)]
         server: ServerArguments,
     },
-    /// TPC-C, and at the same time questions about its tables like those of TPC-H (CH-benCHmark).
+    /// Runs TPC-C together with analytical queries on its tables (CH-benCHmark).
     Mixed {
         #[command(flatten)]
         orders: OrderArguments,
         #[command(flatten)]
         run: RunArguments,
-        /// Clients that ask questions, besides those of --clients.
+        /// Number of clients that run analytical queries, in addition to --clients.
         #[arg(long, default_value_t = 1)]
         analysts: u16,
         #[command(flatten)]
@@ -76,42 +76,42 @@ enum BenchCommand {
 
 #[derive(Args)]
 struct ServerArguments {
-    /// The server.
+    /// Connection URL of the server.
     #[arg(long, default_value = "postgres://postgres@127.0.0.1:5432/postgres")]
     url: String,
-    /// Compare with this: the JSON file of an earlier run, or another server, on which the same runs first.
+    /// Baseline to compare with: the JSON file of an earlier run, or the URL of another server, which is benchmarked first.
     #[arg(long)]
     compare: Option<String>,
-    /// Write the report as JSON.
+    /// File for the report as JSON.
     #[arg(long)]
     json: Option<PathBuf>,
-    /// Write the report as a page with charts.
+    /// File for the report as an HTML page with charts.
     #[arg(long)]
     html: Option<PathBuf>,
 }
 
 #[derive(Args, Clone)]
 struct RunArguments {
-    /// Clients at once.
+    /// Number of concurrent clients.
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u16).range(1..))]
     clients: u16,
-    /// How long it runs.
+    /// Duration of the run.
     #[arg(long, default_value = "60s", value_parser = size::parse_duration)]
     time: Duration,
 }
 
 #[derive(Args, Clone)]
 struct OrderArguments {
-    /// Warehouses: 100 MB each, about.
+    /// Number of warehouses, about 100 MB each.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(i32).range(1..=10_000))]
     warehouses: i32,
-    /// Let clients key in and think, as the specification has it: a warehouse then has 13 new orders a minute at most.
+    /// Use the keying and think times of the specification, which limit a warehouse to 13 new orders a minute.
     #[arg(long)]
     think: bool,
-    /// Send statements that do not need each other's answers together, as libpq's pipeline mode and batches of JDBC do.
+    /// Pipeline independent statements, as libpq's pipeline mode and JDBC batches do.
     #[arg(long)]
     pipeline: bool,
-    /// Hundredths of TPC-C's items and customers, for a quick trial.
+    /// Percentage of TPC-C's items and customers to load, for a quick run.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(i32).range(1..=100))]
     percent: i32,
 }
@@ -132,7 +132,7 @@ async fn serve(command: BenchCommand) -> Result<(), String> {
     let other = match &server.compare {
         None => None,
         Some(url) if url.contains("://") => {
-            println!("first {}", without_password(url));
+            println!("running the baseline on {}", without_password(url));
             Some(once(&command, url).await?)
         }
         Some(file) => {
@@ -186,7 +186,7 @@ async fn once(command: &BenchCommand, url: &str) -> Result<Report, String> {
             let outcome =
                 drive(TpcB { url: url.to_owned(), scale: *scale }, run.clients, run.time, "transactions").await?;
             if !tpcb::check(&client).await.map_err(told)? {
-                return Err("the data is inconsistent: balances are not what the history says".to_owned());
+                return Err("the data is inconsistent: the balances do not match the history table".to_owned());
             }
             let name = format!("TPC-B, {scale} branches");
             Report::of_rate(name, version, run.clients.into(), outcome, "transactions a second", 1.0)
@@ -215,7 +215,7 @@ async fn once(command: &BenchCommand, url: &str) -> Result<Report, String> {
         let client = connect(url).await.map_err(told)?;
         let broken = tpcc::check(&client).await.map_err(told)?;
         for (condition, rows) in &broken {
-            println!("condition {condition}: broken by {rows} rows");
+            println!("condition {condition}: violated by {rows} rows");
         }
         if !broken.is_empty() {
             return Err("the data is inconsistent".to_owned());
@@ -227,7 +227,7 @@ async fn once(command: &BenchCommand, url: &str) -> Result<Report, String> {
 fn same_size(is_same: bool) -> Result<(), String> {
     match is_same {
         true => Ok(()),
-        false => Err("the tables are there in another size: drop them, or ask for that size".to_owned()),
+        false => Err("the tables exist with another scale: drop them, or use that scale".to_owned()),
     }
 }
 
@@ -238,7 +238,7 @@ async fn prepare(client: &Client, url: &str, orders: &OrderArguments) -> Result<
     let size = Size { items, customers, ..full };
     if !is_there(client, "warehouse").await? {
         println!("loading {} warehouses", size.warehouses);
-        let progress = |warehouse| println!("  warehouse {warehouse} is there");
+        let progress = |warehouse| println!("  loaded warehouse {warehouse}");
         tpcc::load(url, size, 1, progress).await.map_err(told)?;
     }
     let found = "SELECT count(*)::int, (SELECT max(i_id) FROM item) FROM warehouse";
@@ -263,7 +263,7 @@ async fn drive<W: Workload>(workload: W, clients: u16, time: Duration, what: &st
 async fn prepare_tpch(client: &Client, scale: f64) -> Result<(), String> {
     if !is_there(client, "tpch.lineitem").await? {
         println!("loading {scale} GB");
-        tpch::load(client, scale, |table| println!("  {table} is there")).await.map_err(told)?;
+        tpch::load(client, scale, |table| println!("  loaded {table}")).await.map_err(told)?;
     }
     client.batch_execute("SET search_path = tpch").await.map_err(told)?;
     let found = client.query_one("SELECT count(*) FROM supplier", &[]).await.map_err(told)?;

@@ -27,15 +27,15 @@ const LEAVE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Settings of `alluvium cache`.
 #[derive(Args)]
 pub struct CacheArguments {
-    /// Address for computes.
+    /// Address at which computes connect.
     #[arg(long, env = "ALLUVIUM_CACHE_LISTEN", default_value = "127.0.0.1:6600")]
     listen: SocketAddr,
 
-    /// Address that computes are told, host:port. Without this: the address it listens on, or the machine's name.
+    /// Address (host:port) that is advertised to computes. Default: the listen address, or the machine's host name.
     #[arg(long, env = "ALLUVIUM_CACHE_ADVERTISE", value_parser = check_address)]
     advertise: Option<String>,
 
-    /// Name of this node among the cache nodes. Without this, its address.
+    /// Unique name of this cache node. Default: its address.
     #[arg(long, env = "ALLUVIUM_CACHE_ID", value_parser = check_name)]
     id: Option<String>,
 
@@ -49,11 +49,11 @@ pub struct CacheArguments {
     #[command(flatten)]
     zone: ZoneArguments,
 
-    /// Memory that it lends, such as 4GiB. A size set by `alluvium ctl cache resize` takes precedence.
+    /// Size of the cache, such as 4GiB. A size set by `alluvium ctl cache resize` takes precedence.
     #[arg(long, env = "ALLUVIUM_CACHE_MEMORY", default_value = "1GiB", value_parser = size::parse)]
     memory: u64,
 
-    /// Largest size to which it can be resized. Without this, --memory.
+    /// Maximum size to which the cache can be resized. Default: --memory.
     #[arg(long, env = "ALLUVIUM_CACHE_MAX_MEMORY", value_parser = size::parse)]
     max_memory: Option<u64>,
 }
@@ -99,7 +99,7 @@ async fn serve(arguments: CacheArguments) -> Result<(), String> {
 
     tokio::select! {
         signal = signals.next() => tracing::info!("{signal}: stopping"),
-        ended = &mut serving => return Err(format!("the cache service has ended: {ended:?}")),
+        ended = &mut serving => return Err(format!("the cache service has stopped: {ended:?}")),
         () = agent.run() => {}
     }
     let _ = timeout(LEAVE_TIMEOUT, directory.deregister_cache_node(&name)).await;

@@ -62,7 +62,7 @@ pub async fn serve(arguments: PageServerArguments) -> Result<(), String> {
 
     tokio::select! {
         signal = signals.next() => tracing::info!("{signal}: stopping"),
-        ended = running.join_next() => return Err(format!("a worker has ended: {ended:?}")),
+        ended = running.join_next() => return Err(format!("a compaction worker has stopped: {ended:?}")),
     }
     stop.send_replace(true);
     // Whatever is left undone, the page servers do themselves.

@@ -44,39 +44,40 @@ pub struct ComputeArguments {
     #[command(flatten)]
     backpressure: BackpressureArguments,
 
-    /// Be a read replica: follow the log, and refuse writes. Any number of them may run beside the primary.
+    /// Run as a read replica, which follows the log and refuses writes. Any number of replicas may run.
     #[arg(long, env = "ALLUVIUM_REPLICA")]
     replica: bool,
 
-    /// Be a read replica that becomes the primary when there is none, or the one there is has been silent for
-    /// --takeover-after. Start two or more computes so, and nobody needs to be woken when a machine dies.
+    /// Run as a standby: a read replica that is promoted when there is no primary, or the primary has been silent for
+    /// --takeover-after. Two or more standbys give automatic failover.
     #[arg(long, env = "ALLUVIUM_STANDBY", conflicts_with = "replica")]
     standby: bool,
 
-    /// Be whatever the cluster needs: without a role until there is one to take, then part of the primary or of a read pool.
-    /// `alluvium ctl instance` and the admin API say how many of each there are.
+    /// Join the pool of computes: stay idle until an instance needs a node, then run as its primary, standby or read replica.
+    /// `alluvium ctl instance` sets the number of nodes.
     #[arg(long, env = "ALLUVIUM_POOL", conflicts_with_all = ["replica", "standby"])]
     pool: bool,
 
-    /// What this compute is called in the cluster. No other may have the name. Without this: the address of --listen.
+    /// Unique name of this compute in the cluster. Default: the address of --listen.
     #[arg(long, env = "ALLUVIUM_NODE_NAME")]
     node_name: Option<String>,
 
-    /// Host name by which clients and other processes reach the ports of this compute that are not on loopback. Without this: the
-    /// address it listens on, or the machine's name.
+    /// Host name at which clients and other processes reach this compute's non-loopback ports. Default: the listen address, or
+    /// the machine's host name.
     #[arg(long, env = "ALLUVIUM_ADVERTISE_HOST")]
     advertise_host: Option<String>,
 
-    /// How long a standby waits for a sign of life of the primary. Shorter than --log-silence, two computes could answer.
+    /// Time without a heartbeat from the primary after which a standby takes over. If it is shorter than --log-silence, two
+    /// computes can answer as the primary at once.
     #[arg(long, env = "ALLUVIUM_TAKEOVER_AFTER", default_value = "700ms", value_parser = size::parse_duration)]
     takeover_after: Duration,
 
-    /// How long a primary that is told to stop waits for transactions in progress. Clients in none are sent away at once, and a
-    /// standby takes over as soon as all have ended.
+    /// Time that a stopping primary waits for open transactions. Idle sessions are closed immediately, and a standby takes over
+    /// when the last transaction has ended.
     #[arg(long, env = "ALLUVIUM_DRAIN_TIMEOUT", default_value = "5s", value_parser = size::parse_duration)]
     drain_timeout: Duration,
 
-    /// The branch to serve, by name or number. With --pool, the instance says it.
+    /// Name or number of the branch to serve. With --pool, the instance determines it.
     #[arg(long, env = "ALLUVIUM_BRANCH", default_value = "main")]
     branch: String,
 
@@ -84,37 +85,38 @@ pub struct ComputeArguments {
     #[arg(long, env = "ALLUVIUM_ADMIN_LISTEN", default_value = "127.0.0.1:8432")]
     admin_listen: SocketAddr,
 
-    /// Address at which other computes ask this one to run a fragment of a large query. Without this, any free port: of the address of
-    /// --listen, or of this machine alone if the cluster has no secret.
+    /// Address at which this compute accepts query fragments from other computes. Default: a free port at the address of
+    /// --listen, or on loopback if there is no cluster token.
     #[arg(long, env = "ALLUVIUM_PEER_LISTEN")]
     peer_listen: Option<SocketAddr>,
 
     #[command(flatten)]
     cluster: ClusterArguments,
 
-    /// The log node on this machine, as the nodes name each other: it is to lead, so that commits take a short way. Without
-    /// this, the one of --log that has an address of this machine.
+    /// Address of the log node that should be the leader, normally the one on this machine, as written in --peers. This
+    /// shortens commits. Default: the node of --log with a local address.
     #[arg(long, env = "ALLUVIUM_LOG_NEAR")]
     log_near: Option<String>,
 
-    /// The one page server that serves all shards: host:port. Without this, page servers are found by themselves.
+    /// Address (host:port) of a single page server that serves all shards. Default: page servers are discovered through the log
+    /// service.
     #[arg(long, env = "ALLUVIUM_PAGES")]
     pages: Option<String>,
 
-    /// The page servers' object store: file:///directory or s3://bucket/prefix. Copies of tables by column are kept there, too, so that
-    /// queries which read much are quick from the start. Without this, rows are read for them after every start.
+    /// Object store of the page servers: file:///directory or s3://bucket/prefix. Columnar copies of tables are saved there.
+    /// Without it, they are rebuilt from the rows after every start.
     #[arg(long, env = "ALLUVIUM_STORE")]
     store: Option<String>,
 
     #[command(flatten)]
     s3: S3Arguments,
 
-    /// Where the disk cache is, and sorts and large transactions that do not fit into memory. Emptied at start; holds nothing that lasts.
+    /// Directory for the disk cache, and for sorts and transactions that exceed memory. It is emptied at startup and holds no
+    /// durable data.
     #[arg(long, env = "ALLUVIUM_TEMP_DIR", default_value = "alluvium-tmp")]
     temp_dir: PathBuf,
 
-    /// A primary that has heard nothing from the log service for so long answers no reads until it has: another one may have
-    /// taken over.
+    /// Time without contact with the log service after which a primary pauses reads, since another compute may have taken over.
     #[arg(long, env = "ALLUVIUM_LOG_SILENCE", default_value = "500ms", value_parser = size::parse_duration)]
     log_silence: Duration,
 
@@ -292,7 +294,7 @@ fn open_without_waiting(s3: &S3Arguments, url: &str) -> Result<ObjectStore, Stri
         let objects = objects.clone();
         tokio::spawn(async move {
             if let Err(error) = objects.probe(&key).await {
-                tracing::warn!(%error, "copies of tables by column may not be kept in the object store");
+                tracing::warn!(%error, "the object store check failed; columnar copies may not be saved");
             }
         });
     }

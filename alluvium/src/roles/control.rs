@@ -35,15 +35,16 @@ pub struct ControlArguments {
     #[arg(long, env = "ALLUVIUM_CONTROL_LISTEN", default_value = "127.0.0.1:8430")]
     listen: SocketAddr,
 
-    /// File with the tokens that callers may show, a line for each: read or operate, the SHA-256 of the token in hexadecimal
-    /// digits, and a name for people. `openssl rand -hex 32 | tee token | tr -d '\n' | sha256sum` makes one. Changes take effect within a second.
+    /// File with the tokens for the admin API, one per line: the scope (read or operate), the token's SHA-256 in hexadecimal,
+    /// and a name. `openssl rand -hex 32 | tee token | tr -d '\n' | sha256sum` generates one. Changes take effect within a
+    /// second.
     #[arg(long, env = "ALLUVIUM_TOKENS")]
     tokens: PathBuf,
 
     #[command(flatten)]
     tls: TlsArguments,
 
-    /// The address at which clients reach the read replicas of main, host:port, for connection strings.
+    /// Client address (host:port) of the read replicas of main, for connection strings.
     #[arg(long, env = "ALLUVIUM_READ_ADDRESS", value_parser = check_address)]
     read_address: Option<String>,
 
@@ -53,16 +54,17 @@ pub struct ControlArguments {
     #[command(flatten)]
     backups: BackupArguments,
 
-    /// What the cluster is called in the API.
+    /// Name of the cluster in the API.
     #[arg(long, env = "ALLUVIUM_CLUSTER_NAME", default_value = "main")]
     cluster_name: String,
 
-    /// Address at which clients reach the primary of main, such as a load balancer's, for the connection strings of branches.
-    /// Without it, the address that the primary advertises.
+    /// Client address (host:port) of the primary of main, such as a load balancer's, for connection strings. Default: the
+    /// address that the primary advertises.
     #[arg(long, env = "ALLUVIUM_WRITE_ADDRESS", value_parser = check_address)]
     write_address: Option<String>,
 
-    /// That address as this process reaches it. The cluster is healthy only while a connection there gets to a compute.
+    /// The write address as this process reaches it. The cluster is reported unhealthy while connections to it reach no
+    /// compute.
     #[arg(long, env = "ALLUVIUM_CHECK_WRITE_ADDRESS", value_parser = check_address)]
     check_write_address: Option<String>,
 }
@@ -133,10 +135,10 @@ async fn serve(arguments: ControlArguments) -> Result<(), String> {
             _ = stop.wait_for(Option::is_some) => return Ok(()),
             () = tokio::time::sleep(SETTLE_EVERY) => {
                 if let Err(error) = computes.operations().await {
-                    tracing::warn!(%error, "operations cannot be looked at");
+                    tracing::warn!(%error, "cannot check the pending operations");
                 }
                 if let Err(error) = computes.scale_pools(&mut scaler).await {
-                    tracing::warn!(%error, "read pools do not follow their load");
+                    tracing::warn!(%error, "cannot autoscale the read pools");
                 }
             }
         }

@@ -27,23 +27,23 @@ use crate::process::shell;
 /// Settings of `alluvium logstore`.
 #[derive(Args)]
 pub struct LogstoreArguments {
-    /// Number of this node, 1 to 65535.
+    /// ID of this node, 1 to 65535.
     #[arg(long, env = "ALLUVIUM_NODE_ID")]
     node_id: u64,
 
     #[command(flatten)]
     cluster: ClusterOptions,
 
-    /// Where the nodes listen, this one included: 1=host:port,2=host:port,3=host:port. A cluster begins when all of them
-    /// are there for the first time.
+    /// Addresses of all nodes, including this one: 1=host:port,2=host:port,3=host:port. A new cluster starts once all of them
+    /// are running.
     #[arg(long, env = "ALLUVIUM_PEERS", value_parser = parse_peers)]
     peers: BTreeMap<u64, String>,
 
-    /// Address to listen on, if it is not the one that the peers use.
+    /// Address to listen on. Default: this node's address in --peers.
     #[arg(long, env = "ALLUVIUM_LOG_LISTEN")]
     listen: Option<SocketAddr>,
 
-    /// Where the log is kept.
+    /// Directory for the log.
     #[arg(long, env = "ALLUVIUM_DATA_DIR")]
     data_dir: PathBuf,
 
@@ -51,16 +51,16 @@ pub struct LogstoreArguments {
     #[arg(long, env = "ALLUVIUM_ADMIN_LISTEN", default_value = "127.0.0.1:0")]
     admin_listen: SocketAddr,
 
-    /// Size of a segment file. Counts for files that are begun from then on.
+    /// Size of a segment file. A change applies to new segments.
     #[arg(long, env = "ALLUVIUM_SEGMENT_SIZE", default_value = "64MiB", value_parser = size::parse)]
     segment_size: u64,
 
-    /// The log's part of the disk: beyond it commits are refused with 53100 until the log can be trimmed.
+    /// Maximum disk space for the log. Beyond it, commits fail with SQLSTATE 53100 until the log can be trimmed.
     #[arg(long, env = "ALLUVIUM_LOG_BUDGET", default_value = "16GiB", value_parser = size::parse)]
     log_budget: u64,
 
-    /// Log retained after page servers have stored it, for replicas that were disconnected and for bringing stored copies of columns up to
-    /// date. At most a quarter of --log-budget.
+    /// Amount of log that is kept after page servers have stored it, so that disconnected replicas and saved columnar copies
+    /// can catch up. At most a quarter of --log-budget.
     #[arg(long, env = "ALLUVIUM_LOG_RETENTION", default_value = "256MiB", value_parser = size::parse)]
     log_retention: u64,
 
@@ -105,7 +105,9 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
     let is_unintended = !archive.no_archive;
     let archive = archive.archive(None)?;
     if archive.is_none() && is_unintended {
-        tracing::warn!("without --store the log is not archived: the database is lost if the log's disks are");
+        tracing::warn!(
+            "without --store the log is not archived: the database does not survive the loss of the log's disks"
+        );
     }
     let metrics = control::metrics::install()?;
     let listen = match listen {
@@ -156,7 +158,8 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
     admin::serve(admin_listener, metrics, LogNode { store: member.store().clone() }, access, routes);
     let mut signals = shell::Signals::listen()?;
     say!("");
-    let others = if nodes > 1 { format!(" It serves once most of the {nodes} nodes have.") } else { String::new() };
+    let others =
+        if nodes > 1 { format!(" It serves once a majority of the {nodes} nodes is running.") } else { String::new() };
     say!("  Alluvium log node {node_id} has started.{others}");
     say!("");
     say!("    log    {listen}");
@@ -170,7 +173,7 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
             Ok(())
         }
         reason = archive::start(member.store(), archive) => Err(reason),
-        reason = member.ended() => Err(format!("the log node stops: {reason}")),
+        reason = member.ended() => Err(format!("stopping the log node: {reason}")),
         served = serving => Err(match served {
             Ok(Ok(())) => "the log node has stopped serving".to_owned(),
             Ok(Err(error)) => format!("the log node cannot serve: {error}"),
@@ -218,5 +221,5 @@ async fn serve_grpc(incoming: Incoming, services: tonic::service::Routes) -> Res
 
 fn resolve(address: &str) -> Result<SocketAddr, String> {
     let mut found = address.to_socket_addrs().map_err(|error| format!("cannot resolve {address}: {error}"))?;
-    found.next().ok_or_else(|| format!("{address} has no address; give one with --listen"))
+    found.next().ok_or_else(|| format!("cannot resolve {address}; set --listen"))
 }

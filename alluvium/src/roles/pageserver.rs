@@ -38,25 +38,25 @@ use crate::roles::compactor;
 /// Settings of `alluvium pageserver`.
 #[derive(Args)]
 pub struct PageServerArguments {
-    /// What this process does. A compactor takes rewrites of layers off the page servers that have the same --log and --store; of
-    /// the other options it uses --id, --admin-listen and --memory, 64 MiB for each job at a time.
+    /// Role of this process. A compactor runs compaction jobs for the page servers with the same --log and --store. Its only
+    /// other options are --id, --admin-listen and --memory; each concurrent job needs 64 MiB.
     #[arg(long, env = "ALLUVIUM_PAGESERVER_ROLE", value_enum, default_value = "pages")]
     role: Role,
 
-    /// Address for computes.
+    /// Address at which computes connect.
     #[arg(long, env = "ALLUVIUM_PAGESERVER_LISTEN", default_value = "127.0.0.1:6500")]
     listen: SocketAddr,
 
-    /// Address that computes are told, host:port. Without this, the one it listens on.
+    /// Address (host:port) that is advertised to computes. Default: the listen address.
     #[arg(long, env = "ALLUVIUM_PAGESERVER_ADVERTISE", value_parser = check_address)]
     advertise: Option<String>,
 
-    /// Name of this server among the page servers; it may be started again under it. Without this, its address.
+    /// Unique name of this page server, which may be reused after a restart. Default: its address.
     #[arg(long, env = "ALLUVIUM_PAGESERVER_ID")]
     pub id: Option<String>,
 
-    /// Into how many shards a new database is cut: they are spread over all page servers. `alluvium ctl shard split` makes
-    /// them twice as many.
+    /// Number of shards of a new database. They are balanced over all page servers, and `alluvium ctl shard split` doubles
+    /// them.
     #[arg(long, env = "ALLUVIUM_SHARDS", default_value_t = 4,
         value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_SHARDS)))]
     shards: u32,
@@ -71,7 +71,7 @@ pub struct PageServerArguments {
     #[command(flatten)]
     pub store: StoreArguments,
 
-    /// The database's store of backups. It is only read, to repair damaged layers.
+    /// Backup store of the database. It is only read, to repair damaged layers.
     #[arg(long, env = "ALLUVIUM_BACKUP_TO")]
     backup_to: Option<String>,
 
@@ -85,20 +85,20 @@ pub struct PageServerArguments {
     #[arg(long, env = "ALLUVIUM_NO_SECONDARIES", requires = "zone")]
     no_secondaries: bool,
 
-    /// Where layers are cached. May be deleted at any time.
+    /// Directory for the layer cache. It may be deleted at any time.
     #[arg(long, env = "ALLUVIUM_PAGESERVER_DATA_DIR", default_value = "alluvium-pageserver")]
     data_dir: PathBuf,
 
-    /// Limit of that cache.
+    /// Maximum size of the layer cache.
     #[arg(long, env = "ALLUVIUM_PAGESERVER_CACHE", default_value = "4GiB", value_parser = size::parse)]
     cache: u64,
 
-    /// Distance in the log over which old states of the database stay readable, and branches can be made of them. It keeps
-    /// that much history however old it is.
+    /// Amount of log for which history is kept, regardless of its age. Branches and restores can use any state in the history.
     #[arg(long, env = "ALLUVIUM_RETENTION", default_value = "0", value_parser = size::parse)]
     retention: u64,
 
-    /// Time over which old states stay readable, such as 7d, 12h or 30min: as long as this or --retention asks for.
+    /// Time for which history is kept, such as 7d, 12h or 30min. History is removed only when it exceeds both this and
+    /// --retention.
     #[arg(long, env = "ALLUVIUM_RETENTION_TIME", default_value = "7d", value_parser = size::parse_duration)]
     retention_time: Duration,
 
@@ -136,7 +136,7 @@ pub fn run(arguments: PageServerArguments) -> Result<(), String> {
 async fn serve(arguments: PageServerArguments) -> Result<(), String> {
     if arguments.advertise.is_none() && arguments.listen.ip().is_unspecified() {
         return Err(format!(
-            "--listen {} is every address of this machine: say with --advertise by which one computes reach it",
+            "--listen {} is a wildcard address: set --advertise to the address at which computes reach this server",
             arguments.listen
         ));
     }
@@ -177,7 +177,7 @@ async fn serve(arguments: PageServerArguments) -> Result<(), String> {
     let identity =
         Identity { id: arguments.id.unwrap_or_else(|| address.clone()), address: address.clone(), incarnation };
     if identity.id.is_empty() || identity.id.len() > MAX_TEXT_BYTES || address.len() > MAX_TEXT_BYTES {
-        return Err(format!("--id and --advertise have 1 to {MAX_TEXT_BYTES} bytes"));
+        return Err(format!("--id and --advertise must have 1 to {MAX_TEXT_BYTES} bytes"));
     }
     crate::options::tokens::report(
         log.clone(),
@@ -216,16 +216,16 @@ async fn serve(arguments: PageServerArguments) -> Result<(), String> {
 
     tokio::select! {
         signal = signals.next() => tracing::info!("{signal}: stopping"),
-        ended = &mut serving => return Err(format!("the page service has ended: {ended:?}")),
+        ended = &mut serving => return Err(format!("the page service has stopped: {ended:?}")),
         ended = &mut taking_part => return match ended {
             Ok(Err(error)) => Err(error.to_string()),
-            ended => Err(format!("this server no longer takes part in the cluster: {ended:?}")),
+            ended => Err(format!("the cluster agent of this page server has stopped: {ended:?}")),
         },
     }
     stop.send_replace(true);
     match taking_part.await {
         Ok(outcome) => outcome.map_err(|error| error.to_string())?,
-        Err(error) => return Err(format!("signing off failed: {error}")),
+        Err(error) => return Err(format!("cannot deregister from the cluster: {error}")),
     }
     // Computes keep their streams open as long as they live: these are cut off.
     serving.abort();

@@ -68,7 +68,7 @@ impl Access {
             let hash = hash.ok_or_else(|| format!("line {number}: the second word is not a SHA-256 in 64 digits"))?;
             tokens.push((hash, scope));
         }
-        if tokens.is_empty() { Err("there is no token".to_owned()) } else { Ok(Access::Tokens(tokens)) }
+        if tokens.is_empty() { Err("the file has no tokens".to_owned()) } else { Ok(Access::Tokens(tokens)) }
     }
 
     /// Whether the sender of a request may do what needs this scope.
@@ -77,7 +77,7 @@ impl Access {
             Access::Tokens(tokens) => tokens,
             Access::Current(current) => return (current.0)().check(headers, needed),
             Access::Look if needed > Scope::Read => {
-                let message = "this port is for looking only: ask alluvium control";
+                let message = "this port is read-only: send changes to alluvium control";
                 return Err(ErrorBody::new(StatusCode::FORBIDDEN, "PERMISSION_DENIED", message));
             }
             Access::Open | Access::Look => return check_sender(headers),
@@ -89,11 +89,9 @@ impl Access {
         let scope = tokens.iter().filter(|(known, _)| Some(*known) == hash).map(|(_, scope)| *scope).max();
         match scope {
             Some(scope) if scope >= needed => Ok(()),
-            Some(_) => {
-                Err(ErrorBody::new(StatusCode::FORBIDDEN, "PERMISSION_DENIED", "this token is good for reading only"))
-            }
+            Some(_) => Err(ErrorBody::new(StatusCode::FORBIDDEN, "PERMISSION_DENIED", "this token is read-only")),
             None => {
-                let message = "a known token is needed: Authorization: Bearer <token>";
+                let message = "a valid token is required: Authorization: Bearer <token>";
                 Err(ErrorBody::new(StatusCode::UNAUTHORIZED, "UNAUTHENTICATED", message))
             }
         }
@@ -114,7 +112,7 @@ fn check_sender(headers: &HeaderMap) -> Result<(), ErrorBody> {
     Err(ErrorBody::new(
         StatusCode::FORBIDDEN,
         "PERMISSION_DENIED",
-        "without tokens, only this machine's own pages may call",
+        "without tokens, cross-origin requests and host names other than localhost are rejected",
     ))
 }
 

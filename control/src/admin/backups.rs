@@ -19,19 +19,19 @@ use super::{Admin, Answer, Scope, Shared, json, openapi};
 struct Archive {
     /// `CURRENT`, `LATE`, or `OFF` if the log is not archived.
     state: &'static str,
-    /// An upper bound of the age of the oldest commit that a restore would lose.
+    /// An upper bound on the age of the oldest commit that disaster recovery would lose.
     lag_seconds: f64,
     /// The lag beyond which the archive is late.
     max_lag_seconds: f64,
-    /// A restore would keep the commits up to this time.
+    /// The time up to which disaster recovery would keep commits.
     #[serde(skip_serializing_if = "Option::is_none")]
     recovery_time: Option<String>,
-    /// Why the archive is late.
+    /// The reason why the archive is late.
     #[serde(skip_serializing_if = "Option::is_none")]
     problem: Option<String>,
-    /// Zero until the database is restored.
+    /// The timeline; 0 until the first disaster recovery.
     timeline: u32,
-    /// The time of the last restore.
+    /// The time of the last disaster recovery.
     #[serde(skip_serializing_if = "Option::is_none")]
     restore_time: Option<String>,
     /// The archive's ID. Absent if the log is not archived.
@@ -62,26 +62,26 @@ struct ArchivedBranch {
 pub struct BackupResource {
     /// `clusters/{cluster}/backups/{id}`
     name: String,
-    /// Its number.
+    /// The backup number.
     id: u64,
     /// `ON_DEMAND` or `CONTINUOUS`.
     #[serde(rename = "type")]
     kind: &'static str,
-    /// When it began.
+    /// The start time.
     create_time: String,
-    /// It has the commits up to this time.
+    /// The time up to which the backup has all commits.
     recovery_time: String,
-    /// Bytes of all its objects.
+    /// The total size of its objects.
     size_bytes: u64,
-    /// Bytes that were copied for it. It shares the rest with earlier backups.
+    /// The bytes that were copied for this backup. The rest is shared with earlier backups.
     copied_bytes: u64,
-    /// Number of its objects.
+    /// The number of objects.
     objects: u64,
-    /// Names of its branches.
+    /// The names of the branches in the backup.
     branches: Vec<String>,
 }
 
-/// A backup or a verification that this process runs, or ran last.
+/// A running or finished backup or verification job of this process.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 struct BackupJob {
@@ -89,19 +89,19 @@ struct BackupJob {
     kind: &'static str,
     /// `RUNNING`, `SUCCEEDED` or `FAILED`.
     state: &'static str,
-    /// The backup that it has made, or verifies.
+    /// The number of the backup that the job has created or verifies.
     #[serde(skip_serializing_if = "Option::is_none")]
     backup_id: Option<u64>,
     /// Bytes that were copied or read.
     done_bytes: u64,
-    /// Bytes in all. It can grow while the cluster writes.
+    /// The total bytes. This can grow while the cluster writes.
     total_bytes: u64,
-    /// When it began.
+    /// The start time.
     start_time: String,
-    /// When it ended.
+    /// The end time.
     #[serde(skip_serializing_if = "Option::is_none")]
     end_time: Option<String>,
-    /// Why it failed. Damaged and missing objects are named.
+    /// The reason for the failure, which names damaged and missing objects.
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
 }
@@ -110,47 +110,47 @@ struct BackupJob {
 #[derive(Default, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 struct Backups {
-    /// The URL of their store. Absent if the process was started without `--backup-to`.
+    /// The URL of the backup store. Absent if the process was started without `--backup-to`.
     #[serde(skip_serializing_if = "Option::is_none")]
     store: Option<String>,
-    /// Every recovery point is backed up.
+    /// Whether every recovery point is backed up.
     continuous: bool,
     /// Age at which backups are deleted.
     retention_seconds: u64,
-    /// Newest first.
+    /// The backups, newest first.
     backups: Vec<BackupResource>,
     /// The last job of each kind.
     jobs: Vec<BackupJob>,
 }
 
-/// The order to restore.
+/// A request for disaster recovery.
 #[derive(Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct DisasterRecoveryRequest {
-    /// Without this nothing is changed, and the answer tells what would be lost.
+    /// Must be true to change anything. Otherwise the response only reports what would be lost.
     #[serde(default)]
     confirm: bool,
 }
 
-/// The outcome of a restore.
+/// The result of a disaster recovery.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct DisasterRecovery {
-    /// The store is restored. Empty log nodes begin from it.
+    /// Whether the store is recovered, so that empty log nodes can start from it.
     done: bool,
     /// Commits after this time are lost.
     recovery_time: String,
     /// The branches that are kept.
     branches: Vec<RecoveredBranch>,
-    /// Numbers of the branches that were made later, and are deleted.
+    /// The numbers of the branches that were created after `recoveryTime`, and are deleted.
     lost_branches: Vec<u64>,
 }
 
-/// A branch after a restore.
+/// A branch after disaster recovery.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 struct RecoveredBranch {
-    /// Its name.
+    /// The branch name.
     name: String,
     /// The end of its log.
     lsn: String,
@@ -240,10 +240,10 @@ pub(super) fn routes() -> Router<std::sync::Arc<Admin>> {
 }
 
 fn backup_id(text: &str) -> Result<u64, ErrorBody> {
-    text.parse().map_err(|_| ErrorBody::invalid(format!("{text:?} is not the number of a backup")))
+    text.parse().map_err(|_| ErrorBody::invalid(format!("{text:?} is not a backup number")))
 }
 
-/// How far the log's archive is behind: the commits that a restore from the object store would lose.
+/// Returns the state of the log archive, including the commits that disaster recovery would lose.
 #[utoipa::path(get, path = "/v1/clusters/{cluster}/archive", params(("cluster" = String, Path)),
     responses((status = 200, body = Archive), openapi::Failures))]
 async fn get_archive(State(admin): Shared, Path(cluster): Path<String>, headers: HeaderMap) -> Answer {
@@ -289,8 +289,8 @@ async fn abandon_archive(
     Ok(json(&serde_json::Map::new()))
 }
 
-/// Restores the database from its object store after the log's disks were lost, and fences the old cluster. Refused while the log
-/// answers. `alluvium ctl disaster-recovery` does the same, and also restores from backups.
+/// Recovers the database from its object store after the log's disks were lost, and fences the old cluster. It is refused while
+/// the log may have a leader. `alluvium ctl disaster-recovery` does the same, and can also use backups.
 #[utoipa::path(post, path = "/v1/clusters/{cluster}/disasterRecovery", params(("cluster" = String, Path)),
     request_body = DisasterRecoveryRequest, responses((status = 200, body = DisasterRecovery), openapi::Failures))]
 async fn recover(
@@ -304,11 +304,11 @@ async fn recover(
     Query::parse_immediate(query.as_deref(), &[])?;
     let request =
         if bytes.is_empty() { Ok(DisasterRecoveryRequest::default()) } else { serde_json::from_slice(&bytes) };
-    let request = request.map_err(|error| ErrorBody::invalid(format!("the body is no order to restore: {error}")))?;
+    let request = request.map_err(|error| ErrorBody::invalid(format!("invalid request body: {error}")))?;
     Ok(json(&DisasterRecovery::of(&admin.backups.restore(request.confirm).await?, request.confirm)))
 }
 
-/// All backups, and the progress of the jobs that make and verify them.
+/// Lists the backups, and the progress of backup and verification jobs.
 #[utoipa::path(get, path = "/v1/clusters/{cluster}/backups", params(("cluster" = String, Path)),
     responses((status = 200, body = Backups), openapi::Failures))]
 async fn list_backups(State(admin): Shared, Path(cluster): Path<String>, headers: HeaderMap) -> Answer {
@@ -326,7 +326,7 @@ async fn list_backups(State(admin): Shared, Path(cluster): Path<String>, headers
     }))
 }
 
-/// Starts a backup with all commits from before the request. Only what the store of backups lacks is copied.
+/// Starts an incremental backup with all commits from before the request.
 #[utoipa::path(post, path = "/v1/clusters/{cluster}/backups", params(("cluster" = String, Path)),
     responses((status = 200, body = BackupJob), openapi::Failures))]
 async fn create_backup(
@@ -342,7 +342,7 @@ async fn create_backup(
 
 /// Starts to verify a backup: every object is read, a database is started from it, and all pages, tables and indexes are checked.
 #[utoipa::path(post, path = "/v1/clusters/{cluster}/backups/{backup}:verify",
-    params(("cluster" = String, Path), ("backup" = String, Path, description = "Its number, or latest")),
+    params(("cluster" = String, Path), ("backup" = String, Path, description = "The backup number, or latest")),
     responses((status = 200, body = BackupJob), openapi::Failures))]
 async fn verify_backup(
     State(admin): Shared,
@@ -360,7 +360,7 @@ async fn verify_backup(
     Ok(json(&BackupJob::of(&admin.backups.start_verification(id).await?)))
 }
 
-/// Deletes a backup, and the objects that no other one needs.
+/// Deletes a backup, and the objects that no other backup needs.
 #[utoipa::path(delete, path = "/v1/clusters/{cluster}/backups/{backup}",
     params(("cluster" = String, Path), ("backup" = String, Path)), responses((status = 200), openapi::Failures))]
 async fn delete_backup(

@@ -21,38 +21,38 @@ use super::{Admin, Answer, Scope, json, openapi};
 /// The branch whose primary leads to all others.
 pub(super) const MAIN: &str = "main";
 
-/// The state that a branch is restored to: `restorePoint`, or else a point of `source`.
+/// The target of a restore: `restorePoint`, or a point in the history of `source`.
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub(super) struct RestoreRequest {
-    /// The branch whose history is used; by default the restored one. Without `time` and `lsn`: its present state.
+    /// The branch whose history is used; by default the restored branch. Without `time` and `lsn`, its current state is used.
     source: Option<String>,
-    /// A time, as in RFC 3339.
+    /// A time in RFC 3339 format.
     time: Option<String>,
-    /// A position in the log, such as `0/16B3748`.
+    /// An LSN, such as `0/16B3748`.
     lsn: Option<String>,
     /// The name of a restore point.
     restore_point: Option<String>,
-    /// The name for the former state; by default `NAME-before-NUMBER`.
+    /// The name of the branch that saves the former state; by default `NAME-before-NUMBER`.
     save_as: Option<String>,
 }
 
 /// The result of a restore in place.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Restored {
-    /// The branch that has the name now.
+    /// The restored branch.
     branch: Branch,
     /// The branch that holds the former state.
     saved: Branch,
 }
 
-/// The commit that made the state of a time.
+/// The last commit at or before a given time.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Commit {
-    /// Its position in the log, such as `0/16B3748`.
+    /// The commit LSN, such as `0/16B3748`.
     lsn: String,
-    /// Its time, as in RFC 3339.
+    /// The commit time, in RFC 3339 format.
     commit_time: Option<String>,
 }
 
@@ -61,7 +61,7 @@ pub(super) fn body<T: DeserializeOwned + Default>(bytes: &Bytes) -> Result<T, Er
     if bytes.is_empty() {
         return Ok(T::default());
     }
-    serde_json::from_slice(bytes).map_err(|error| ErrorBody::invalid(format!("the body is not valid: {error}")))
+    serde_json::from_slice(bytes).map_err(|error| ErrorBody::invalid(format!("invalid request body: {error}")))
 }
 
 fn microseconds(field: &str, text: &str) -> Result<u64, ErrorBody> {
@@ -77,7 +77,7 @@ pub(super) fn seconds(field: &str, text: &str) -> Result<u64, ErrorBody> {
 
 /// The value of the field `lsn`.
 pub(super) fn position<Lsn: FromStr>(lsn: &str) -> Result<Lsn, ErrorBody> {
-    lsn.parse().map_err(|_| ErrorBody::invalid(format!("lsn: {lsn:?} is not a position such as 0/16B3748")))
+    lsn.parse().map_err(|_| ErrorBody::invalid(format!("lsn: {lsn:?} is not an LSN such as 0/16B3748")))
 }
 
 /// The point that the fields `lsn` and `time` name.
@@ -86,7 +86,7 @@ pub(super) fn point(lsn: Option<&str>, time: Option<&str>) -> Result<BranchPoint
         (None, None) => Ok(BranchPoint::Now),
         (Some(lsn), None) => position(lsn).map(BranchPoint::At),
         (None, Some(time)) => microseconds("time", time).map(BranchPoint::Time),
-        (Some(_), Some(_)) => Err(ErrorBody::invalid("lsn and time exclude each other")),
+        (Some(_), Some(_)) => Err(ErrorBody::invalid("lsn and time are mutually exclusive")),
     }
 }
 
@@ -99,7 +99,7 @@ fn source(
     match restore_point {
         None => Ok(Source::Branch(branch.unwrap_or_else(|| default.to_owned()), point)),
         Some(name) if branch.is_none() && point == BranchPoint::Now => Ok(Source::RestorePoint(name)),
-        Some(_) => Err(ErrorBody::invalid("restorePoint excludes a branch, lsn and time")),
+        Some(_) => Err(ErrorBody::invalid("restorePoint cannot be combined with a branch, lsn or time")),
     }
 }
 
@@ -133,7 +133,7 @@ impl Admin {
             (None, None) => Ok(None),
             (Some(time), None) => microseconds("expireTime", time).map(Some),
             (None, Some(ttl)) => Ok(Some(self.storage.now_us() + seconds("ttl", ttl)? * 1_000_000)),
-            (Some(_), Some(_)) => Err(ErrorBody::invalid("expireTime and ttl exclude each other")),
+            (Some(_), Some(_)) => Err(ErrorBody::invalid("expireTime and ttl are mutually exclusive")),
         }
     }
 
@@ -164,7 +164,7 @@ impl Admin {
     }
 }
 
-/// All branches.
+/// Lists the branches.
 #[utoipa::path(get, path = "/v1/clusters/{cluster}/branches", params(("cluster" = String, Path)),
     responses((status = 200, body = openapi::Branches), openapi::Failures))]
 pub(super) async fn list_branches(
@@ -179,7 +179,7 @@ pub(super) async fn list_branches(
     Ok(json(&openapi::Branches { branches }))
 }
 
-/// One branch.
+/// Returns a branch.
 #[utoipa::path(get, path = "/v1/clusters/{cluster}/branches/{branch}",
     params(("cluster" = String, Path), ("branch" = String, Path)),
     responses((status = 200, body = Branch), openapi::Failures))]
@@ -192,7 +192,7 @@ pub(super) async fn get_branch(
     admin.answer_branch(&admin.storage.branch(&branch).await?).await
 }
 
-/// The last commit at or before a time: the state that a branch or a restore of that time gets. Refused as they would be.
+/// Returns the last commit at or before a time. A branch or restore for that time gets this state, or the same error.
 #[utoipa::path(get, path = "/v1/clusters/{cluster}/branches/{branch}/commits/{time}",
     params(("cluster" = String, Path), ("branch" = String, Path), ("time" = String, Path, description = "As in RFC 3339")),
     responses((status = 200, body = Commit), openapi::Failures))]
@@ -206,9 +206,9 @@ pub(super) async fn get_commit(
     Ok(json(&Commit { lsn: state.lsn.to_string(), commit_time: state.commit_us.map(time) }))
 }
 
-/// Makes a branch of any size in a moment: nothing is copied. Its connection string works as soon as the answer has come.
+/// Creates a branch without copying data. Its connection string works as soon as the response arrives.
 #[utoipa::path(post, path = "/v1/clusters/{cluster}/branches", params(("cluster" = String, Path),
-        ("branchId" = String, Query, description = "Its name")),
+        ("branchId" = String, Query, description = "The name of the new resource")),
     request_body = Branch, responses((status = 200, body = Branch), openapi::Failures))]
 pub(super) async fn create_branch(
     State(admin): State<Arc<Admin>>,
@@ -227,7 +227,7 @@ pub(super) async fn create_branch(
     admin.answer_branch(&admin.storage.create(&name, &source, expires_us).await?).await
 }
 
-/// Sets the time at which a branch is deleted. Without `expireTime` and `ttl` it never is.
+/// Sets the time at which a branch is deleted. Without `expireTime` and `ttl`, it never expires.
 #[utoipa::path(patch, path = "/v1/clusters/{cluster}/branches/{branch}",
     params(("cluster" = String, Path), ("branch" = String, Path)),
     request_body = Branch, responses((status = 200, body = Branch), openapi::Failures))]
@@ -282,7 +282,7 @@ pub(super) async fn restore_branch(
     Ok(json(&Restored { branch, saved: admin.show_branch(&saved, address.as_deref()).await }))
 }
 
-/// Deletes a branch with its restore points. It cannot be brought back. Its descendants keep the history that they have inherited.
+/// Deletes a branch and its restore points permanently. Its descendants keep the history that they have inherited.
 #[utoipa::path(delete, path = "/v1/clusters/{cluster}/branches/{branch}",
     params(("cluster" = String, Path), ("branch" = String, Path)),
     responses((status = 200), openapi::Failures))]

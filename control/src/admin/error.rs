@@ -6,18 +6,18 @@ use cluster::{Refusal, RefusalKind};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-/// Why a request failed.
+/// The reason why a request failed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
 pub struct ErrorBody {
     /// The HTTP status.
     pub code: u16,
-    /// For people.
+    /// A human-readable message.
     pub message: String,
-    /// For programs: `NOT_FOUND`, `ABORTED` and so on.
+    /// A machine-readable code, such as `NOT_FOUND` or `ABORTED`.
     pub status: String,
 }
 
-/// The body of an answer that is an error.
+/// The body of an error response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
 pub struct ErrorAnswer {
     pub error: ErrorBody,

@@ -11,22 +11,22 @@ use super::error::ErrorBody;
 use super::resource::Node;
 use super::{Answer, Scope, Shared, json, openapi};
 
-/// A cache node: a process of `alluvium cache`, which lends memory to all computes. It joins by starting.
+/// A process of `alluvium cache`, which holds a page cache for all computes. It joins the cluster when it starts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct CacheNode {
     /// `clusters/{cluster}/cacheNodes/{node}`
     pub name: String,
-    /// Its address for computes: host:port.
+    /// The address for computes: host:port.
     pub address: String,
-    /// Its zone.
+    /// The zone.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub zone: String,
-    /// Memory that it lends.
+    /// The size of the cache.
     pub memory_bytes: u64,
-    /// Largest size to which it can be resized.
+    /// The maximum size to which it can be resized.
     pub max_memory_bytes: u64,
-    /// Memory of the pages that it holds, to within a few percent of its size.
+    /// The memory in use, accurate to a few percent of the size.
     pub used_bytes: u64,
     /// `READY`, or `GONE` when it has been silent for two seconds.
     pub state: String,
@@ -47,18 +47,18 @@ impl CacheNode {
     }
 }
 
-/// All cache nodes.
+/// Lists the cache nodes.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct CacheNodes {
     cache_nodes: Vec<CacheNode>,
 }
 
-/// A new size.
+/// A request to resize a process.
 #[derive(Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(super) struct Resize {
-    /// Memory, at most the process's `--max-memory`.
+    /// The new size, at most the process's `--max-memory`.
     memory_bytes: u64,
 }
 
@@ -69,10 +69,10 @@ fn refuse_parameters(query: Option<String>) -> Result<(), ErrorBody> {
 fn wanted_bytes(query: Option<String>, body: &[u8]) -> Result<u64, ErrorBody> {
     refuse_parameters(query)?;
     let resize = serde_json::from_slice::<Resize>(body);
-    Ok(resize.map_err(|error| ErrorBody::invalid(format!("the body is not a size: {error}")))?.memory_bytes)
+    Ok(resize.map_err(|error| ErrorBody::invalid(format!("invalid request body: {error}")))?.memory_bytes)
 }
 
-/// All cache nodes.
+/// Lists the cache nodes.
 #[utoipa::path(get, path = "/v1/clusters/{cluster}/cacheNodes", params(("cluster" = String, Path)),
     responses((status = 200, body = CacheNodes), openapi::Failures))]
 pub(super) async fn list_cache_nodes(State(admin): Shared, Path(cluster): Path<String>, headers: HeaderMap) -> Answer {
@@ -81,7 +81,8 @@ pub(super) async fn list_cache_nodes(State(admin): Shared, Path(cluster): Path<S
     Ok(json(&CacheNodes { cache_nodes: nodes.into_iter().map(|node| CacheNode::of(&cluster, node)).collect() }))
 }
 
-/// Resizes a cache node, and answers when it has the size. With 0 it holds no pages and gets no requests. The size outlives a restart.
+/// Resizes a cache node, and responds when that is done. With 0 it holds no pages and gets no requests. The size persists
+/// across restarts.
 #[utoipa::path(patch, path = "/v1/clusters/{cluster}/cacheNodes/{node}",
     params(("cluster" = String, Path), ("node" = String, Path)),
     request_body = Resize, responses((status = 200, body = CacheNode), openapi::Failures))]
@@ -97,7 +98,7 @@ pub(super) async fn resize_cache_node(
     Ok(json(&CacheNode::of(&cluster, admin.computes.memory().resize_cache_node(&node, bytes).await?)))
 }
 
-/// Removes a cache node that is gone. The other cache nodes do so after ten minutes.
+/// Removes a cache node that no longer runs. This also happens automatically after ten minutes.
 #[utoipa::path(delete, path = "/v1/clusters/{cluster}/cacheNodes/{node}",
     params(("cluster" = String, Path), ("node" = String, Path)), responses((status = 200), openapi::Failures))]
 pub(super) async fn delete_cache_node(
@@ -112,7 +113,7 @@ pub(super) async fn delete_cache_node(
     Ok(json(&serde_json::Map::new()))
 }
 
-/// Resizes the memory of a compute while it runs. Its sessions go on. The size outlives a restart.
+/// Resizes the memory of a running compute without interrupting its sessions. The size persists across restarts.
 #[utoipa::path(patch, path = "/v1/clusters/{cluster}/nodes/{node}",
     params(("cluster" = String, Path), ("node" = String, Path)),
     request_body = Resize, responses((status = 200, body = Node), openapi::Failures))]

@@ -190,17 +190,17 @@ fn request(verb: Verb, instance: &str, query: &Query) -> Request {
 }
 
 fn body(bytes: &Bytes) -> Result<InstanceResource, ErrorBody> {
-    serde_json::from_slice(bytes).map_err(|error| ErrorBody::invalid(format!("the body is no instance: {error}")))
+    serde_json::from_slice(bytes).map_err(|error| ErrorBody::invalid(format!("invalid request body: {error}")))
 }
 
-/// All clusters: the one that this process belongs to.
+/// Lists the clusters. There is exactly one.
 #[utoipa::path(get, path = "/v1/clusters", responses((status = 200, body = openapi::Clusters), openapi::Failures))]
 async fn list_clusters(State(admin): Shared, headers: HeaderMap) -> Answer {
     admin.access.check(&headers, Scope::Read)?;
     Ok(json(&openapi::Clusters { clusters: vec![admin.cluster(&headers).await?] }))
 }
 
-/// The cluster, and its computes that have no role.
+/// Returns the cluster, with its idle computes and page servers.
 #[utoipa::path(get, path = "/v1/clusters/{cluster}", params(("cluster" = String, Path)),
     responses((status = 200, body = Cluster), openapi::Failures))]
 async fn get_cluster(State(admin): Shared, Path(cluster): Path<String>, headers: HeaderMap) -> Answer {
@@ -208,7 +208,7 @@ async fn get_cluster(State(admin): Shared, Path(cluster): Path<String>, headers:
     Ok(json(&admin.cluster(&headers).await?))
 }
 
-/// All instances with their nodes.
+/// Lists the instances with their nodes.
 #[utoipa::path(get, path = "/v1/clusters/{cluster}/instances", params(("cluster" = String, Path)),
     responses((status = 200, body = openapi::Instances), openapi::Failures))]
 async fn list_instances(State(admin): Shared, Path(cluster): Path<String>, headers: HeaderMap) -> Answer {
@@ -218,7 +218,7 @@ async fn list_instances(State(admin): Shared, Path(cluster): Path<String>, heade
     Ok(json(&openapi::Instances { instances }))
 }
 
-/// One instance with its nodes.
+/// Returns an instance with its nodes.
 #[utoipa::path(get, path = "/v1/clusters/{cluster}/instances/{instance}",
     params(("cluster" = String, Path), ("instance" = String, Path)),
     responses((status = 200, body = InstanceResource), openapi::Failures))]
@@ -232,9 +232,9 @@ async fn get_instance(
     Ok(json(&InstanceResource::of(&admin.cluster, &found)))
 }
 
-/// Makes an instance. Idle computes join it at once.
+/// Creates an instance. Idle computes join it immediately.
 #[utoipa::path(post, path = "/v1/clusters/{cluster}/instances", params(("cluster" = String, Path),
-        ("instanceId" = String, Query, description = "Its name"), query::Common),
+        ("instanceId" = String, Query, description = "The name of the new resource"), query::Common),
     request_body = InstanceResource, responses((status = 200, body = OperationResource), openapi::Failures))]
 async fn create_instance(
     State(admin): Shared,
@@ -274,21 +274,22 @@ fn node_count(given: &InstanceResource, instance_type: InstanceType) -> Result<O
             Availability::Regional => 2,
         })),
         (InstanceType::ReadPool, None, pool) => Ok(pool.as_ref().and_then(|pool| pool.node_count)),
-        (InstanceType::Primary, ..) => Err(ErrorBody::invalid("readPoolConfig is for read pools")),
-        (InstanceType::ReadPool, ..) => Err(ErrorBody::invalid("availabilityType is for primaries")),
+        (InstanceType::Primary, ..) => Err(ErrorBody::invalid("readPoolConfig applies only to read pools")),
+        (InstanceType::ReadPool, ..) => Err(ErrorBody::invalid("availabilityType applies only to primaries")),
     };
     match (of_type?, given.node_count) {
         (Some(_), Some(_)) => {
-            Err(ErrorBody::invalid("nodeCount excludes availabilityType and readPoolConfig.nodeCount"))
+            Err(ErrorBody::invalid("nodeCount cannot be combined with availabilityType or readPoolConfig.nodeCount"))
         }
         (of_type, given) => Ok(of_type.or(given)),
     }
 }
 
-/// Changes an instance: the number of its nodes, or between which numbers that follows the load. `PATCH …/instances/pool?updateMask=readPoolConfig.nodeCount` scales a read pool.
+/// Updates an instance's number of nodes, autoscaling limits or suspend timeout. `PATCH
+/// …/instances/pool?updateMask=readPoolConfig.nodeCount` scales a read pool.
 #[utoipa::path(patch, path = "/v1/clusters/{cluster}/instances/{instance}",
     params(("cluster" = String, Path), ("instance" = String, Path),
-        ("updateMask" = Option<String>, Query, description = "Fields to change, separated by commas; without it, all that are given"),
+        ("updateMask" = Option<String>, Query, description = "Comma-separated fields to update; by default all fields in the body"),
         query::Common),
     request_body = InstanceResource, responses((status = 200, body = OperationResource), openapi::Failures))]
 async fn update_instance(
@@ -330,11 +331,11 @@ async fn update_instance(
     let differs = given.instance_type.is_some_and(|given| given != found.instance.instance_type)
         || given.branch.as_ref().is_some_and(|given| ![&found.branch_name, &found.instance.branch].contains(&given));
     if differs {
-        return Err(ErrorBody::invalid("instanceType and branch cannot be changed: make another instance"));
+        return Err(ErrorBody::invalid("instanceType and branch cannot be changed: create another instance"));
     }
     let node_count = node_count(&given, found.instance.instance_type)?;
     if node_count.is_none() && !changes_scaling && given.suspend_timeout_seconds.is_none() {
-        return Err(ErrorBody::invalid("the body names nothing that can be changed"));
+        return Err(ErrorBody::invalid("the body has no field that can be updated"));
     }
     let auto_scaling = if changes_scaling { auto_scaling(&given) } else { found.instance.auto_scaling };
     query.etag = query.etag.or(Some(given.etag.clone()).filter(|etag| !etag.is_empty()));
@@ -347,7 +348,7 @@ async fn update_instance(
     admin.begin(&Request { wanted, ..request(Verb::Update, &id, &query) }, &query).await
 }
 
-/// Removes an instance. Its nodes become idle; no data is lost.
+/// Deletes an instance. Its nodes become idle; no data is lost.
 #[utoipa::path(delete, path = "/v1/clusters/{cluster}/instances/{instance}",
     params(("cluster" = String, Path), ("instance" = String, Path), query::Common),
     responses((status = 200, body = OperationResource), openapi::Failures))]
@@ -362,12 +363,12 @@ async fn delete_instance(
     admin.begin(&request(Verb::Delete, &id, &query), &query).await
 }
 
-/// Does something with an instance once: `switchover` lets transactions end and makes a standby the primary, `failover` does so at
-/// once, `restart` lets all nodes begin anew, `injectFault` ends a node as if its machine had died.
+/// Runs an operation on an instance: `switchover` waits for open transactions and promotes a standby, `failover` promotes one
+/// immediately, `restart` restarts all nodes, and `injectFault` crashes a node.
 #[utoipa::path(post, path = "/v1/clusters/{cluster}/instances/{instance}:{verb}",
     params(("cluster" = String, Path), ("instance" = String, Path),
         ("verb" = String, Path, description = "switchover, failover, restart or injectFault"),
-        ("node" = Option<String>, Query, description = "Of injectFault: the node that it hits. Without it, the primary or the first"),
+        ("node" = Option<String>, Query, description = "For injectFault: the node to crash; by default the primary, or the first node"),
         query::Common),
     responses((status = 200, body = OperationResource), openapi::Failures))]
 async fn order(
@@ -393,7 +394,7 @@ async fn order(
     admin.begin(&Request { node: query.node.clone(), ..request(verb, id, &query) }, &query).await
 }
 
-/// The last hundred operations, the newest first.
+/// Lists the last hundred operations, newest first.
 #[utoipa::path(get, path = "/v1/operations", responses((status = 200, body = openapi::Operations), openapi::Failures))]
 async fn list_operations(State(admin): Shared, headers: HeaderMap) -> Answer {
     admin.access.check(&headers, Scope::Read)?;
@@ -404,7 +405,7 @@ async fn list_operations(State(admin): Shared, headers: HeaderMap) -> Answer {
     Ok(json(&openapi::Operations { operations }))
 }
 
-/// One operation, and how far it is.
+/// Returns an operation and its progress.
 #[utoipa::path(get, path = "/v1/operations/{operation}", params(("operation" = String, Path)),
     responses((status = 200, body = OperationResource), openapi::Failures))]
 async fn get_operation(State(admin): Shared, Path(id): Path<String>, headers: HeaderMap) -> Answer {

@@ -35,22 +35,22 @@ pub(super) struct Operations {
 #[derive(IntoResponses)]
 #[expect(dead_code, reason = "only the document is made of it")]
 pub(crate) enum Failures {
-    /// The request makes no sense, or not now.
+    /// The request is invalid, or a precondition is not met.
     #[response(status = 400)]
     Invalid(ErrorAnswer),
     /// The token is missing or unknown.
     #[response(status = 401)]
     Unauthenticated(ErrorAnswer),
-    /// The token is good for reading only.
+    /// The token is read-only.
     #[response(status = 403)]
     Denied(ErrorAnswer),
-    /// There is no such thing.
+    /// The resource does not exist.
     #[response(status = 404)]
     NotFound(ErrorAnswer),
-    /// It is there already, or has changed.
+    /// The resource already exists, or has changed concurrently.
     #[response(status = 409)]
     Conflict(ErrorAnswer),
-    /// The log service does not answer.
+    /// The log service is unavailable.
     #[response(status = 503)]
     Unavailable(ErrorAnswer),
 }
@@ -66,7 +66,7 @@ impl Modify for Bearer {
 
 #[derive(OpenApi)]
 #[openapi(
-    info(title = "Alluvium admin API", description = "Instances of a cluster, and operations on them."),
+    info(title = "Alluvium admin API", description = "Manages the instances, branches, backups and storage of a cluster."),
     paths(
         super::list_clusters,
         super::get_cluster,

@@ -12,15 +12,15 @@ use super::{Answer, Scope, Shared, json, openapi};
 /// A running process.
 #[derive(Serialize, ToSchema)]
 pub(super) struct RunningProcess {
-    /// `log`, `pages`, `compactor`, `cache`, `compute` or `control`; `dev` for all in one.
+    /// `log`, `pages`, `compactor`, `cache`, `compute`, `control` or `dev`.
     tier: String,
-    /// Its name within the tier.
+    /// The process name, unique within the tier.
     name: String,
-    /// The version of its program; empty if that is too old to report it.
+    /// The program version; empty if the process is too old to report it.
     version: String,
-    /// The oldest and the newest version of the protocol between tiers that it speaks, such as `1-1`.
+    /// The range of internal protocol versions that the process supports, such as `1-1`.
     protocol: String,
-    /// Fingerprints of the cluster tokens that it accepts. It shows the first.
+    /// Fingerprints of the cluster tokens that the process accepts. It sends the first.
     tokens: Vec<String>,
 }
 
@@ -30,7 +30,7 @@ pub(super) struct RunningProcesses {
     processes: Vec<RunningProcess>,
 }
 
-/// The processes that have reported in the last two seconds, with their versions and tokens.
+/// Lists the processes that have reported in the last two seconds, with their versions and tokens.
 #[utoipa::path(get, path = "/v1/clusters/{cluster}/processes", params(("cluster" = String, Path)),
     responses((status = 200, body = RunningProcesses), openapi::Failures))]
 pub(super) async fn list_processes(State(admin): Shared, Path(cluster): Path<String>, headers: HeaderMap) -> Answer {

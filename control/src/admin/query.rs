@@ -22,13 +22,13 @@ pub(super) struct Query {
 #[into_params(parameter_in = Query)]
 #[expect(dead_code, reason = "only the document is made of it")]
 pub(super) struct Common {
-    /// The version of the instance that the caller has seen. If it has changed since, the answer is 409.
+    /// The instance's expected version. If it has changed, the response is 409.
     #[param(required = false)]
     etag: Option<String>,
-    /// The caller's name for this request. The same request again is the same operation.
+    /// An idempotency key: a repeated request with the same key returns the same operation.
     #[param(rename = "requestId", required = false)]
     request_id: Option<String>,
-    /// Only check whether it could be done.
+    /// Validate the request without carrying it out.
     #[param(rename = "validateOnly", required = false)]
     validate_only: Option<bool>,
 }
@@ -39,12 +39,13 @@ impl Query {
         let mut query = Query::default();
         for part in text.unwrap_or("").split('&').filter(|part| !part.is_empty()) {
             let (name, value) = part.split_once('=').unwrap_or((part, ""));
-            let value = decoded(value).ok_or_else(|| ErrorBody::invalid(format!("{name}: {value:?} is no text")))?;
+            let value =
+                decoded(value).ok_or_else(|| ErrorBody::invalid(format!("{name}: {value:?} is not valid UTF-8")))?;
             match name {
                 "etag" => query.etag = Some(value),
                 "requestId" => query.request_id = Some(value),
                 "validateOnly" => {
-                    let flag = value.parse().map_err(|_| ErrorBody::invalid("validateOnly is true or false"))?;
+                    let flag = value.parse().map_err(|_| ErrorBody::invalid("validateOnly must be true or false"))?;
                     query.validate_only = flag;
                 }
                 "instanceId" if also.contains(&name) => query.instance_id = Some(value),
@@ -62,7 +63,7 @@ impl Query {
     pub(super) fn parse_immediate(text: Option<&str>, also: &[&str]) -> Result<Query, ErrorBody> {
         let query = Query::parse(text, also)?;
         if query.etag.is_some() || query.request_id.is_some() || query.validate_only {
-            return Err(ErrorBody::invalid("etag, requestId and validateOnly are for changes of instances"));
+            return Err(ErrorBody::invalid("etag, requestId and validateOnly apply only to changes of instances"));
         }
         Ok(query)
     }

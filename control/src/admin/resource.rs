@@ -14,15 +14,15 @@ use super::retention::Retention;
 pub struct Cluster {
     /// `clusters/{cluster}`
     pub name: String,
-    /// `READY` when every instance is.
+    /// `READY` if all instances are ready, otherwise `MAINTENANCE`.
     pub state: String,
-    /// Version of the program that answers.
+    /// The version of the process that serves the API.
     pub version: String,
-    /// Whether the caller may change things here.
+    /// Whether the caller may make changes.
     pub can_operate: bool,
-    /// Computes that have no role: what instances can grow by.
+    /// The computes without a role, which instances can use to grow.
     pub idle_nodes: Vec<Node>,
-    /// The servers that keep pages.
+    /// The page servers.
     pub page_servers: Vec<PageServer>,
 }
 
@@ -30,18 +30,18 @@ pub struct Cluster {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct PageServer {
-    /// Its id.
+    /// The page server ID.
     pub id: String,
-    /// Where it answers computes: host:port.
+    /// The address for computes: host:port.
     pub address: String,
     /// The number of shards that are assigned to it, over all branches.
     pub shards: usize,
-    /// Its zone.
+    /// The zone.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub zone: String,
-    /// Shards of other zones of which it has a read-only copy.
+    /// The number of shards of other zones of which it has a read-only copy.
     pub secondary_shards: usize,
-    /// `READY`, or `GONE` when it has not shown itself for some seconds.
+    /// `READY`, or `GONE` after several seconds without a heartbeat.
     pub state: String,
 }
 
@@ -60,47 +60,46 @@ impl PageServer {
     }
 }
 
-/// A branch: the database as it was at some point, going its own way from there. Fields that are marked as output are ignored in
-/// requests.
+/// A branch: a writable copy-on-write fork of the database at some point in its history. Output fields are ignored in requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct Branch {
     /// Output. `clusters/{cluster}/branches/{branch}`
     #[serde(skip_serializing_if = "String::is_empty")]
     pub name: String,
-    /// Output. Its number.
+    /// Output. The branch number.
     pub number: u64,
-    /// The branch that it comes from, by name or number; `main` if nothing is said.
+    /// The name or number of the parent branch; `main` by default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub parent: Option<String>,
-    /// Where it leaves its parent, such as `0/16B3748`. Without this and `time`: at the end of what is durable.
+    /// The branch point, such as `0/16B3748`. Without this and `time`, the end of the parent's durable log.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lsn: Option<String>,
-    /// In a request, in place of `lsn`: the time at which it leaves its parent, as in RFC 3339.
+    /// Input only. The branch point as a time in RFC 3339 format, instead of `lsn`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub time: Option<String>,
-    /// Output. The time of the commit at `lsn`, the last one that it inherits. Absent if it was made of its parent's present state.
+    /// Output. The time of the last inherited commit. Absent if the branch was created from its parent's current state.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub commit_time: Option<String>,
-    /// In a request, in place of `parent`, `lsn` and `time`: the restore point at which it begins.
+    /// Input only. The restore point to branch from, instead of `parent`, `lsn` and `time`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restore_point: Option<String>,
-    /// The time at which it is deleted, as in RFC 3339. It stays while it has descendants or an instance.
+    /// The time at which the branch is deleted, in RFC 3339 format. Deletion waits while it has descendants or an instance.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expire_time: Option<String>,
-    /// In a request, in place of `expireTime`: seconds from now, such as `3600s`.
+    /// Input only. The time until expiry, such as `3600s`, instead of `expireTime`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ttl: Option<String>,
-    /// Output. The beginning of its window of restore, which reaches from there to now.
+    /// Output. The earliest time to which the branch can be restored.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub earliest_restore_time: Option<String>,
-    /// Output. Its own retention; absent if it has that of the page servers.
+    /// Output. The branch's own retention; absent if the page servers' default applies.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub retention: Option<Retention>,
     /// Output. A URI for libpq and other drivers, without the password. Absent while no address is known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub connection_string: Option<String>,
-    /// Output. When it was made.
+    /// Output. The creation time.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub create_time: String,
     /// Output. `READY` or `DELETING`.
@@ -130,27 +129,27 @@ impl Branch {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct ReadPoolConfig {
-    /// How many there are to be, 0 to 20. Where `autoScaling` is given: how many there are now.
+    /// The number of nodes, 0 to 20. With `autoScaling`, the current number.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 0, maximum = 20)]
     pub node_count: Option<u32>,
-    /// Let their number follow the load.
+    /// The limits for autoscaling.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub auto_scaling: Option<AutoScalingConfig>,
 }
 
-/// Between which sizes a pool follows its load: one node more when they use more than 70 % of their processors for 5 s, one fewer when
-/// the others would stay below 50 % for a minute. `alluvium control` has to run.
+/// The limits for autoscaling a read pool. A node is added when CPU use exceeds 70 % for 5 s, and removed when the remaining
+/// nodes would stay below 50 % for a minute. Requires a running `alluvium control`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct AutoScalingConfig {
-    /// Nodes at least.
+    /// The minimum number of nodes.
     pub min_node_count: u32,
-    /// Nodes at most, up to 20.
+    /// The maximum number of nodes, up to 20.
     pub max_node_count: u32,
 }
 
-/// An instance: computes with a common purpose. Fields that are marked as output are ignored in requests.
+/// An instance: a primary with its standbys, or a pool of read replicas. Output fields are ignored in requests.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 #[schema(as = Instance)]
@@ -158,18 +157,18 @@ pub struct InstanceResource {
     /// Output. `clusters/{cluster}/instances/{instance}`
     #[serde(skip_serializing_if = "String::is_empty")]
     pub name: String,
-    /// `PRIMARY`: one node writes, the others are ready to take over. `READ_POOL`: all are read replicas.
+    /// `PRIMARY` (one writer and its standbys) or `READ_POOL` (read replicas).
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, example = "READ_POOL")]
     pub instance_type: Option<InstanceType>,
     /// The branch that it serves, by name or number. It cannot be changed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub branch: Option<String>,
-    /// Of a primary: `ZONAL` (one node) or `REGIONAL` (another one takes over within a second).
+    /// Primaries only. `ZONAL` (one node) or `REGIONAL` (a standby takes over within a second).
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(example = "REGIONAL")]
     pub availability_type: Option<Availability>,
-    /// Of a read pool.
+    /// Read pools only.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub read_pool_config: Option<ReadPoolConfig>,
     /// Input only. The number of nodes, instead of `availabilityType` or `readPoolConfig.nodeCount`.
@@ -179,33 +178,33 @@ pub struct InstanceResource {
     pub wanted_nodes: usize,
     /// Output. The number of nodes that are ready.
     pub ready_nodes: usize,
-    /// Of a primary: after so many seconds without a connection its compute stops, and the next connection starts it again. 0 or
-    /// nothing: it always runs.
+    /// Primaries only. The time without connections after which the compute is suspended; the next connection resumes it. 0 or
+    /// absent disables suspension.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub suspend_timeout_seconds: Option<u32>,
-    /// Output. `READY`, `SUSPENDED`, or `MAINTENANCE` while nodes are missing or get ready.
+    /// Output. `READY`, `SUSPENDED`, or `MAINTENANCE` while nodes are missing or starting.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub state: String,
-    /// Output. Who belongs to it now.
+    /// Output. The current nodes.
     pub nodes: Vec<Node>,
-    /// Output. When it was made, as in RFC 3339.
+    /// Output. The creation time, in RFC 3339 format.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub create_time: String,
-    /// Output. When it was last changed.
+    /// Output. The time of the last update.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub update_time: String,
-    /// Its version. In a request: refuse the change if it has another one by now.
+    /// The instance's version. A request with an outdated version is refused.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub etag: String,
 }
 
-/// How many nodes a primary has.
+/// The availability of a primary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 pub enum Availability {
-    /// One.
+    /// One node.
     Zonal,
-    /// Two.
+    /// A primary and a standby.
     Regional,
 }
 
@@ -213,55 +212,55 @@ pub enum Availability {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Node {
-    /// Its name.
+    /// The node name.
     pub id: String,
-    /// Where it serves Postgres clients: host:port.
+    /// The address for PostgreSQL clients: host:port.
     pub address: String,
-    /// Where it tells its status and metrics: host:port. Empty within `alluvium dev`.
+    /// The address for status and metrics: host:port. Empty in `alluvium dev`.
     pub admin_address: String,
     /// `IDLE`, `SUSPENDED`, `STARTING`, `PRIMARY`, `STANDBY`, `REPLICA`, `DRAINING`, or `GONE` when it has been silent for two seconds.
     pub state: String,
-    /// Share of its processors that it uses, 0 to 1.
+    /// CPU utilization, 0 to 1.
     pub load: f64,
-    /// Of a node that follows the log: how long until what is durable is applied there.
+    /// The replication lag of a standby or read replica.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lag_seconds: Option<f64>,
-    /// Its zone.
+    /// The zone.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub zone: String,
-    /// Its memory, if it can be resized.
+    /// The memory, if the node can be resized.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub memory_bytes: Option<u64>,
 }
 
 impl Eq for Node {}
 
-/// A change on its way, or ended.
+/// A long-running operation on an instance.
 #[derive(Clone, Debug, PartialEq, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 #[schema(as = Operation)]
 pub struct OperationResource {
     /// `operations/{operation}`
     pub name: String,
-    /// Whether it has ended.
+    /// Whether the operation has finished.
     pub done: bool,
-    /// What it is about.
+    /// The target and progress.
     pub metadata: OperationMetadata,
-    /// Why it failed. Only at its end.
+    /// The error, if the operation has failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<ErrorBody>,
-    /// What has become of the instance. Only at its end, and not of a deletion.
+    /// The resulting instance, once the operation has succeeded. Absent for a deletion.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub response: Option<InstanceResource>,
 }
 
-/// What an operation is about.
+/// The target and progress of an operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct OperationMetadata {
-    /// When it began, as in RFC 3339.
+    /// The start time, in RFC 3339 format.
     pub create_time: String,
-    /// When it ended.
+    /// The end time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub end_time: Option<String>,
     /// `clusters/{cluster}/instances/{instance}`
@@ -269,11 +268,11 @@ pub struct OperationMetadata {
     /// `create`, `update`, `delete`, `switchover`, `failover`, `restart` or `injectfault`.
     #[schema(value_type = String)]
     pub verb: Verb,
-    /// Nodes that are as they are to be.
+    /// The number of nodes that have reached the wanted state.
     pub ready_nodes: usize,
-    /// Nodes that are to be so.
+    /// The number of nodes that must reach it.
     pub wanted_nodes: usize,
-    /// What is still missing.
+    /// The condition that the operation is waiting for.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub waits_for: String,
 }

@@ -13,33 +13,33 @@ use super::query::Query;
 use super::resource::time;
 use super::{Answer, Scope, Shared, json, openapi};
 
-/// A named point in the history of a branch. The branch's history is kept from there on, whatever its retention is. Fields that are
-/// marked as output are ignored in requests.
+/// A named point in the history of a branch. History is kept from that point onward, regardless of retention. Output fields are
+/// ignored in requests.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub(super) struct RestorePoint {
     /// Output. `clusters/{cluster}/restorePoints/{restorePoint}`
     name: String,
-    /// Its branch; `main` by default. After a restore in place: the branch that holds the former state.
+    /// The branch; `main` by default. After a restore in place, this is the branch that holds the former state.
     #[serde(skip_serializing_if = "Option::is_none")]
     branch: Option<String>,
-    /// Its position in the log. Without this and `time`: the end of what is durable.
+    /// The LSN. Without this and `time`, the end of the durable log.
     #[serde(skip_serializing_if = "Option::is_none")]
     lsn: Option<String>,
-    /// The time that it stands for, as in RFC 3339.
+    /// The point in time, in RFC 3339 format.
     #[serde(skip_serializing_if = "Option::is_none")]
     time: Option<String>,
-    /// The time at which it is deleted.
+    /// The time at which the restore point is deleted.
     #[serde(skip_serializing_if = "Option::is_none")]
     expire_time: Option<String>,
-    /// In a request, in place of `expireTime`: seconds from now, such as `3600s`.
+    /// Input only. The time until expiry, such as `3600s`, instead of `expireTime`.
     #[serde(skip_serializing_if = "Option::is_none")]
     ttl: Option<String>,
-    /// Output. The time of its creation.
+    /// Output. The creation time.
     create_time: String,
 }
 
-/// All restore points.
+/// Lists the restore points.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct RestorePoints {
@@ -60,7 +60,7 @@ impl RestorePoint {
     }
 }
 
-/// All restore points.
+/// Lists the restore points.
 #[utoipa::path(get, path = "/v1/clusters/{cluster}/restorePoints", params(("cluster" = String, Path)),
     responses((status = 200, body = RestorePoints), openapi::Failures))]
 pub(super) async fn list_restore_points(
@@ -74,9 +74,9 @@ pub(super) async fn list_restore_points(
     Ok(json(&RestorePoints { restore_points }))
 }
 
-/// Makes a restore point.
+/// Creates a restore point.
 #[utoipa::path(post, path = "/v1/clusters/{cluster}/restorePoints", params(("cluster" = String, Path),
-        ("restorePointId" = String, Query, description = "Its name")),
+        ("restorePointId" = String, Query, description = "The name of the new resource")),
     request_body = RestorePoint, responses((status = 200, body = RestorePoint), openapi::Failures))]
 pub(super) async fn create_restore_point(
     State(admin): Shared,

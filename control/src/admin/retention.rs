@@ -12,11 +12,12 @@ use super::query::Query;
 use super::resource::{Branch, time};
 use super::{Answer, Scope, Shared, json, openapi};
 
-/// The history that a branch keeps: as much as either field asks for. A request has both, or neither for the page servers' default.
+/// The history that a branch keeps. History is removed only when it exceeds both limits. A request has both fields, or neither
+/// for the page servers' default.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct Retention {
-    /// Distance in the log.
+    /// The amount of log.
     bytes: Option<u64>,
     /// Time in seconds, such as `604800s`.
     time: Option<String>,
@@ -28,19 +29,19 @@ impl Retention {
     }
 }
 
-/// A lease: the history of a branch stays readable from an LSN on, whatever its retention is. Fields that are marked as output are
-/// ignored in requests.
+/// A lease, which keeps the history of a branch readable from an LSN onward, regardless of retention. Output fields are ignored
+/// in requests.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub(super) struct Lease {
     /// Output. `clusters/{cluster}/branches/{branch}/leases/{lease}`
     name: String,
-    /// The oldest position that stays readable, such as `0/16B3748`.
+    /// The oldest LSN that stays readable, such as `0/16B3748`.
     lsn: String,
-    /// Its end, as in RFC 3339; within a day. Only the lease of a restore point can lack one.
+    /// The expiry time in RFC 3339 format, at most one day ahead. Only the lease of a restore point can lack one.
     #[serde(skip_serializing_if = "Option::is_none")]
     expire_time: Option<String>,
-    /// In a request, in place of `expireTime`: seconds from now, such as `3600s`.
+    /// Input only. The time until expiry, such as `3600s`, instead of `expireTime`.
     #[serde(skip_serializing_if = "Option::is_none")]
     ttl: Option<String>,
 }
@@ -80,12 +81,12 @@ pub(super) async fn set_retention(
         Retention { bytes: Some(bytes), time: Some(time) } => {
             Some(cluster::Retention { bytes, time_us: seconds("time", &time)? * 1_000_000 })
         }
-        Retention { .. } => return Err(ErrorBody::invalid("a retention has both bytes and time, or neither")),
+        Retention { .. } => return Err(ErrorBody::invalid("set both bytes and time, or neither")),
     };
     admin.answer_branch(&admin.storage.set_retention(&branch, retention).await?).await
 }
 
-/// The leases of a branch, with those that restore points (`point:…`) and long queries (`node-…`) hold.
+/// Lists the leases of a branch, including those of restore points (`point:…`) and long queries (`node-…`).
 #[utoipa::path(get, path = "/v1/clusters/{cluster}/branches/{branch}/leases",
     params(("cluster" = String, Path), ("branch" = String, Path)),
     responses((status = 200, body = Leases), openapi::Failures))]
@@ -99,7 +100,7 @@ pub(super) async fn list_leases(
     Ok(json(&Leases { leases: found.iter().map(|lease| Lease::of(&cluster, &branch, lease)).collect() }))
 }
 
-/// Takes a lease, or changes the one of this name.
+/// Creates or renews a lease.
 #[utoipa::path(put, path = "/v1/clusters/{cluster}/branches/{branch}/leases/{lease}",
     params(("cluster" = String, Path), ("branch" = String, Path), ("lease" = String, Path)),
     request_body = Lease, responses((status = 200, body = Lease), openapi::Failures))]
@@ -119,7 +120,7 @@ pub(super) async fn put_lease(
     Ok(json(&Lease::of(&cluster, &branch, &taken)))
 }
 
-/// Ends a lease.
+/// Releases a lease.
 #[utoipa::path(delete, path = "/v1/clusters/{cluster}/branches/{branch}/leases/{lease}",
     params(("cluster" = String, Path), ("branch" = String, Path), ("lease" = String, Path)),
     responses((status = 200), openapi::Failures))]

@@ -36,9 +36,9 @@ pub(super) enum Unit {
 /// One line or area of a chart.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Series {
-    /// Its name.
+    /// The series name.
     name: String,
-    /// Its colour in the drawing, as 0xRRGGBB.
+    /// The colour in the drawing, as 0xRRGGBB.
     pub(super) color: u32,
     /// A value for each step; null where there is no history.
     pub(super) values: Vec<Option<f64>>,
@@ -48,26 +48,26 @@ pub(super) struct Series {
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Chart {
-    /// Its name in the parameter `charts`.
+    /// The chart's name in the parameter `charts`.
     name: String,
-    /// Its heading.
+    /// The title.
     title: String,
     /// The unit of its values.
     pub(super) unit: Unit,
     /// Whether the series add up to a total.
     pub(super) stacked: bool,
-    /// Its series.
+    /// The series.
     pub(super) series: Vec<Series>,
     /// The drawing, with axes and without a legend, if `width` was given.
     #[serde(skip_serializing_if = "Option::is_none")]
     svg: Option<String>,
 }
 
-/// Charts over the same time.
+/// Charts for one time range.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Charts {
-    /// The end of the first step, as in RFC 3339.
+    /// The end of the first step, in RFC 3339 format.
     start_time: String,
     /// The time from one value to the next.
     step_seconds: u64,
@@ -178,14 +178,14 @@ fn chart(name: &str, steps: &Steps<'_>, intervals: &[&Interval]) -> Result<Chart
     Ok(Chart { name: name.to_owned(), title: title.to_owned(), unit, stacked, series, svg: None })
 }
 
-/// The history of a branch as series of numbers, and as drawings in SVG.
+/// Returns the metrics history of a branch as time series, and optionally as SVG drawings.
 #[utoipa::path(get, path = "/v1/clusters/{cluster}/branches/{branch}/charts",
     params(("cluster" = String, Path), ("branch" = String, Path),
-        ("charts" = Option<String>, Query, description = "Names, separated by commas: load, statements, transactions, latency, sessions, log, lag, hitRate, pageReads, workingSet; without it, all"),
-        ("seconds" = Option<u32>, Query, description = "How far back: 60 to 21600; without it, an hour"),
-        ("node" = Option<String>, Query, description = "One compute; without it, all of the branch"),
-        ("width" = Option<u32>, Query, description = "Width of the drawings in pixels; without it, there are none"),
-        ("utcOffsetMinutes" = Option<i32>, Query, description = "The time zone of their axes")),
+        ("charts" = Option<String>, Query, description = "Comma-separated names: load, statements, transactions, latency, sessions, log, lag, hitRate, pageReads, workingSet; by default all"),
+        ("seconds" = Option<u32>, Query, description = "The time range in seconds, 60 to 21600; by default 3600"),
+        ("node" = Option<String>, Query, description = "One compute; by default all computes of the branch"),
+        ("width" = Option<u32>, Query, description = "The width of the SVG drawings in pixels; without it, none are returned"),
+        ("utcOffsetMinutes" = Option<i32>, Query, description = "The time zone of the drawings' axes")),
     responses((status = 200, body = Charts), Failures))]
 pub(super) async fn list_charts(
     State(console): Shared,

@@ -39,18 +39,18 @@ pub(super) struct Lookup {
 /// The outcome of a repair.
 #[derive(Serialize, ToSchema)]
 pub(super) struct Repair {
-    /// The keys of the objects that were known as damaged before, and are not any more.
+    /// The keys of the objects that were repaired.
     repaired: Vec<String>,
-    /// The damage that is left.
+    /// The remaining damage.
     damaged: Vec<Damage>,
 }
 
-/// A damaged object without a sound copy.
+/// A damaged object without an intact copy.
 #[derive(Serialize, ToSchema)]
 pub(super) struct Damage {
-    /// Its key in the object store.
+    /// The key in the object store.
     object: String,
-    /// One sentence.
+    /// A description.
     message: String,
     /// The tables and indexes with pages that cannot be read.
     unreadable: Vec<String>,
@@ -130,10 +130,10 @@ impl Console {
     }
 }
 
-/// Repairs the known damage of a branch from sound copies, and tells what is left. Page servers also do this by themselves.
+/// Repairs the known damage of a branch from intact copies, and returns what remains. Page servers also do this automatically.
 #[utoipa::path(post, path = "/v1/clusters/{cluster}/branches/{branch}/damage:repair",
     params(("cluster" = String, Path), ("branch" = String, Path),
-        ("scrub" = Option<u32>, Query, description = "1: read all layers first, to find damage that is not known yet")),
+        ("scrub" = Option<u32>, Query, description = "1: read all layers first, to find undetected damage")),
     responses((status = 200, body = Repair), Failures))]
 pub(super) async fn repair_damage(
     State(console): Shared,

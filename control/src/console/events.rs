@@ -10,19 +10,19 @@ use super::parameters::Parameters;
 use super::{Answer, Shared, time_text};
 use crate::admin::{Failures, Scope, json};
 
-/// Something that has happened in the cluster.
+/// An entry of the cluster's event log.
 #[derive(Serialize, ToSchema)]
 pub(super) struct Event {
-    /// Its time, as in RFC 3339.
+    /// The time, in RFC 3339 format.
     time: String,
     /// `INFO`, `WARNING` or `ERROR`.
     #[schema(value_type = String)]
     severity: Severity,
-    /// Its class, such as `primary.failover`.
+    /// The kind of event, such as `primary.failover`.
     kind: String,
     /// The branch, instance or node that it concerns.
     subject: String,
-    /// One sentence.
+    /// A description.
     message: String,
 }
 
@@ -32,9 +32,10 @@ pub(super) struct Events {
     events: Vec<Event>,
 }
 
-/// The last 500 events: failovers, operations, problems and their ends, branches and backups. They survive restarts.
+/// Lists the last 500 events: failovers, operations, problems and their resolution, branches and backups. Events persist across
+/// restarts.
 #[utoipa::path(get, path = "/v1/clusters/{cluster}/events", params(("cluster" = String, Path),
-        ("pageSize" = Option<u32>, Query, description = "The number of events at most")),
+        ("pageSize" = Option<u32>, Query, description = "The maximum number of events")),
     responses((status = 200, body = Events), Failures))]
 pub(super) async fn list_events(
     State(console): Shared,

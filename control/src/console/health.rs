@@ -27,17 +27,17 @@ pub(super) struct Health {
     processes: Vec<ProcessHealth>,
 }
 
-/// Something that an operator should look at.
+/// A condition that needs an operator's attention.
 #[derive(Serialize, ToSchema)]
 pub(super) struct Problem {
     /// `WARNING` or `ERROR`.
     #[schema(value_type = String)]
     severity: Severity,
-    /// Its class, which is also that of its event.
+    /// The kind of problem, which is also the kind of its event.
     kind: String,
-    /// One sentence.
+    /// A description.
     message: String,
-    /// What to do about it.
+    /// The recommended action.
     advice: String,
 }
 
@@ -46,13 +46,13 @@ pub(super) struct Problem {
 pub(super) struct ProcessHealth {
     /// `compute`, `cache`, `pages`, `compactor` or `log`.
     tier: String,
-    /// Its name within the tier.
+    /// The process name, unique within the tier.
     id: String,
-    /// Where it listens, if that is known.
+    /// The address, if it is known.
     address: String,
-    /// Its role, or `MISSING`.
+    /// The role, or `MISSING`.
     state: String,
-    /// A remark, such as its instance or its lag.
+    /// Additional information, such as the instance or the lag.
     detail: String,
 }
 
@@ -108,7 +108,7 @@ pub(super) fn publish_metrics(health: &health::Health) {
     metrics::gauge!("alluvium_cluster_missing_primaries").set(without_primary.count() as f64);
 }
 
-/// Every process and every problem. A process that has run once is expected until it is forgotten.
+/// Returns all processes and problems. A process that has run once is monitored until it is forgotten.
 #[utoipa::path(get, path = "/v1/clusters/{cluster}/health", params(("cluster" = String, Path)),
     responses((status = 200, body = Health), Failures))]
 pub(super) async fn get_health(State(console): Shared, Path(cluster): Path<String>, headers: HeaderMap) -> Answer {
@@ -140,7 +140,7 @@ pub(super) async fn get_health(State(console): Shared, Path(cluster): Path<Strin
     Ok(json(&Health { state: state.to_owned(), problems: problems.collect(), processes: processes.collect() }))
 }
 
-/// Stops expecting a process that was removed on purpose. Log nodes are removed with `alluvium ctl log remove` instead.
+/// Stops monitoring a process that was removed on purpose. Log nodes are removed through `log/nodes` instead.
 #[utoipa::path(delete, path = "/v1/clusters/{cluster}/health/{tier}/{process}",
     params(("cluster" = String, Path), ("tier" = String, Path), ("process" = String, Path)),
     responses((status = 200), Failures))]
@@ -151,7 +151,7 @@ pub(super) async fn forget_process(
 ) -> Answer {
     console.check(&headers, Scope::Operate, &cluster)?;
     let tier = Tier::ALL.into_iter().find(|known| known.name() == tier && *known != Tier::Log);
-    let tier = tier.ok_or_else(|| invalid("the tier is compute, cache, pages or compactor"))?;
+    let tier = tier.ok_or_else(|| invalid("the tier must be compute, cache, pages or compactor"))?;
     let processes = console.inspect().await.processes;
     if processes.iter().any(|process| (process.tier, &process.id) == (tier, &id) && process.state != MISSING) {
         return Err(ErrorBody::new(StatusCode::BAD_REQUEST, "FAILED_PRECONDITION", format!("{id} is running")));

@@ -20,9 +20,9 @@ pub(super) const CACHE_TIERS: [&str; 4] = ["memory", "disk cache", "cache nodes"
 #[derive(Debug, Default, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct StatementInsight {
-    /// Its database.
+    /// The database.
     pub(super) database: String,
-    /// Its beginning, without literals.
+    /// The beginning of the statement, without literals.
     pub(super) statement: String,
     /// Time that sessions spent in it, from four samples a second. Includes waits, and executions that failed or still run.
     load_seconds: f64,
@@ -30,21 +30,21 @@ pub(super) struct StatementInsight {
     waits: BTreeMap<String, f64>,
     /// Executions that completed in intervals in which it was among the 16 costliest statements of its compute.
     calls: u64,
-    /// Their rows.
+    /// The rows of these executions.
     rows: u64,
-    /// Their time.
+    /// The total time of these executions.
     total_ms: f64,
 }
 
-/// The reads that one tier answered.
+/// The page reads that one cache tier served.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct CacheTier {
     /// `memory`, `disk cache`, `cache nodes` or `page servers`.
     tier: String,
-    /// Pages that it answered.
+    /// The number of pages served.
     pages: u64,
-    /// Their share, 0 to 1, of the reads that the tiers above it missed. Absent if there were none.
+    /// The share, 0 to 1, of the reads that missed all faster tiers. Absent if there were none.
     #[serde(skip_serializing_if = "Option::is_none")]
     hit_rate: Option<f64>,
 }
@@ -136,11 +136,11 @@ pub(super) fn summarize(intervals: &[&Interval]) -> Insights {
     }
 }
 
-/// The load of a branch by statement and wait event, its hit rates by cache tier, and its working set.
+/// Returns the load of a branch by statement and wait event, its hit rates by cache tier, and its working set.
 #[utoipa::path(get, path = "/v1/clusters/{cluster}/branches/{branch}/insights",
     params(("cluster" = String, Path), ("branch" = String, Path),
-        ("seconds" = Option<u32>, Query, description = "How far back: 60 to 21600; without it, an hour"),
-        ("node" = Option<String>, Query, description = "One compute; without it, all of the branch")),
+        ("seconds" = Option<u32>, Query, description = "The time range in seconds, 60 to 21600; by default 3600"),
+        ("node" = Option<String>, Query, description = "One compute; by default all computes of the branch")),
     responses((status = 200, body = Insights), Failures))]
 pub(super) async fn get_insights(
     State(console): Shared,

@@ -16,7 +16,10 @@ impl Parameters {
             if !known.contains(&name) {
                 return Err(invalid(format!("this request has no parameter {name:?}")));
             }
-            Ok((name.to_owned(), decoded(value).ok_or_else(|| invalid(format!("{name}: {value:?} is not text")))?))
+            Ok((
+                name.to_owned(),
+                decoded(value).ok_or_else(|| invalid(format!("{name}: {value:?} is not valid UTF-8")))?,
+            ))
         });
         parts.collect::<Result<_, _>>().map(Parameters)
     }
@@ -28,7 +31,7 @@ impl Parameters {
     pub(super) fn number(&self, name: &str, range: RangeInclusive<i64>, default: i64) -> Result<i64, ErrorBody> {
         let number =
             self.text(name).map_or(Some(default), |text| text.parse().ok().filter(|number| range.contains(number)));
-        number.ok_or_else(|| invalid(format!("{name} is a whole number from {} to {}", range.start(), range.end())))
+        number.ok_or_else(|| invalid(format!("{name} must be an integer from {} to {}", range.start(), range.end())))
     }
 
     /// The parameter `seconds`: how far an answer reaches back.

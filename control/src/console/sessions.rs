@@ -16,26 +16,26 @@ use crate::admin::{ErrorBody, Failures, Scope, json};
 pub struct Session {
     /// The compute that serves it.
     pub node: String,
-    /// Its process number on that compute.
+    /// The PID on that compute.
     pub pid: u32,
-    /// Its role.
+    /// The role.
     pub user: String,
-    /// Its database.
+    /// The database.
     pub database: String,
-    /// Its `application_name`.
+    /// The value of `application_name`.
     pub application: String,
     /// Address and port of the client.
     pub client: String,
-    /// Its state, as in `pg_stat_activity`.
+    /// The state, as in `pg_stat_activity`.
     pub state: String,
-    /// Of an active session: `CPU`, `Lock`, `PageRead`, `Log`, `Backpressure`, `Client` or `Sleep`.
+    /// The wait event of an active session: `CPU`, `Lock`, `PageRead`, `Log`, `Backpressure`, `Client` or `Sleep`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub wait: Option<String>,
-    /// The sessions that hold the lock that it waits for.
+    /// The PIDs of the sessions that block this one.
     pub blocked_by: Vec<u32>,
-    /// The beginning of its present or last statement, without literals.
+    /// The beginning of the current or last statement, without literals.
     pub statement: String,
-    /// When it connected, as in RFC 3339.
+    /// The connection time, in RFC 3339 format.
     pub start_time: String,
     /// Time since that statement began.
     pub statement_seconds: f64,
@@ -50,13 +50,13 @@ pub struct Session {
 pub struct Lock {
     /// The compute.
     pub node: String,
-    /// The session's process number.
+    /// The PID of the session.
     pub pid: u32,
     /// `relation`, `tuple`, `object` or `advisory`.
     pub kind: String,
     /// Name of the relation, or the key of an advisory lock.
     pub object: String,
-    /// Its mode, as in `pg_locks`.
+    /// The lock mode, as in `pg_locks`.
     pub mode: String,
     /// False while the session waits.
     pub granted: bool,
@@ -74,15 +74,15 @@ pub struct Sessions {
     pub unreachable: Vec<String>,
 }
 
-/// The session that is to be interrupted.
+/// The session to cancel or terminate.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Signal {
-    /// Its process number.
+    /// The PID.
     pub pid: u32,
-    /// Its compute; needed if several have a session of that number.
+    /// The compute, required if several have a session with that PID.
     pub node: Option<String>,
-    /// When it connected. A compute that has restarted uses the numbers again.
+    /// The session's connection time, which guards against the reuse of PIDs after a restart.
     pub start_time: Option<String>,
 }
 
@@ -99,7 +99,7 @@ impl Console {
     async fn signal(&self, path: &(String, String), headers: &HeaderMap, body: &[u8], terminate: bool) -> Answer {
         let branch = self.branch(headers, Scope::Operate, path).await?;
         let wanted: Signal =
-            serde_json::from_slice(body).map_err(|error| invalid(format!("the body names no session: {error}")))?;
+            serde_json::from_slice(body).map_err(|error| invalid(format!("invalid request body: {error}")))?;
         let mut found = Vec::new();
         for (process, sessions) in self.sessions(&branch).await? {
             let meant = sessions.into_iter().flat_map(|found| found.sessions).filter(|session| wanted.means(session));
@@ -126,7 +126,7 @@ impl Console {
     }
 }
 
-/// The sessions and locks of all computes of a branch. Statements are shown without their literals.
+/// Lists the sessions and locks of all computes of a branch. Statements are shown without their literals.
 #[utoipa::path(get, path = "/v1/clusters/{cluster}/branches/{branch}/sessions",
     params(("cluster" = String, Path), ("branch" = String, Path)), responses((status = 200, body = Sessions), Failures))]
 pub(super) async fn list_sessions(

@@ -24,13 +24,13 @@ use crate::admin::{Access, ErrorBody, Failures, Scope, json};
 pub struct SqlRequest {
     /// The role.
     pub user: String,
-    /// Its password. Only `alluvium dev` without tokens does without, as it does for other clients on loopback.
+    /// The role's password. It is optional only in `alluvium dev` without tokens.
     pub password: Option<String>,
-    /// The database; without it, postgres.
+    /// The database; postgres by default.
     pub database: Option<String>,
     /// One or more statements. A transaction that they leave open is rolled back.
     pub sql: String,
-    /// Asks for the plan of one statement instead of its rows.
+    /// Return the plan of one statement instead of its rows.
     pub explain: Option<Explain>,
 }
 
@@ -47,30 +47,30 @@ pub enum Explain {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct SqlResult {
-    /// Names of its columns.
+    /// The column names.
     pub columns: Vec<String>,
-    /// Its first rows, as text: 1,000 of each statement, and 4 MiB in all.
+    /// The first rows, as text: at most 1,000 per statement, and 4 MiB in total.
     pub rows: Vec<Vec<Option<String>>>,
     /// The number of rows that it returned or changed.
     pub row_count: u64,
 }
 
-/// An error of the database.
+/// An error from the database.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct SqlFailure {
-    /// Its SQLSTATE.
+    /// The SQLSTATE.
     pub sqlstate: String,
-    /// Its message.
+    /// The message.
     pub message: String,
-    /// Its detail and hint.
+    /// The detail and hint.
     pub details: Vec<String>,
     /// The character of `sql` that it refers to, counted from 1.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub position: Option<u32>,
 }
 
-/// The outcome of SQL. An error of the database, a failed login included, is part of it and not an error of the API.
+/// The result of a SQL request. Database errors, including a failed login, are reported here and not as HTTP errors.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct SqlAnswer {
@@ -85,7 +85,7 @@ pub struct SqlAnswer {
     /// The error that ended the request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failure: Option<SqlFailure>,
-    /// The time after the login.
+    /// The execution time, excluding the login.
     pub duration_ms: f64,
 }
 
@@ -103,7 +103,7 @@ pub struct SqlTarget {
     pub is_local: bool,
 }
 
-/// Addresses of the cluster that are not those of a branch.
+/// Client addresses of the cluster that do not belong to a branch.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Endpoints {
@@ -141,8 +141,8 @@ impl Console {
     }
 }
 
-/// Runs SQL on the primary of a branch, in a session of its own, for five minutes at most. It needs a token that may operate, and
-/// the role's password. Closing the connection cancels it.
+/// Runs SQL on the primary of a branch, in a new session, for at most five minutes. It requires an `operate` token and the
+/// role's password. Closing the connection cancels it.
 #[utoipa::path(post, path = "/v1/clusters/{cluster}/branches/{branch}/sql",
     params(("cluster" = String, Path), ("branch" = String, Path)),
     request_body = SqlRequest, responses((status = 200, body = SqlAnswer), Failures))]
@@ -155,7 +155,7 @@ pub(super) async fn run_sql(
 ) -> Answer {
     let branch = console.branch(&headers, Scope::Operate, &path).await?;
     let request: SqlRequest =
-        serde_json::from_slice(&body).map_err(|error| invalid(format!("the body is no SQL request: {error}")))?;
+        serde_json::from_slice(&body).map_err(|error| invalid(format!("invalid request body: {error}")))?;
     if request.user.is_empty() {
         return Err(invalid("user is empty"));
     }
@@ -168,7 +168,7 @@ pub(super) async fn run_sql(
     Ok(json(&console.backend.run_sql(&target, &request).await))
 }
 
-/// The address for clients that only read. Each branch has its own connection string for writes.
+/// Returns the address for read-only clients. Each branch has its own connection string for writes.
 #[utoipa::path(get, path = "/v1/clusters/{cluster}/endpoints", params(("cluster" = String, Path)),
     responses((status = 200, body = Endpoints), Failures))]
 pub(super) async fn get_endpoints(State(console): Shared, Path(cluster): Path<String>, headers: HeaderMap) -> Answer {

@@ -16,13 +16,13 @@ use crate::admin::{ErrorBody, Failures, Scope, json};
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Table {
-    /// Its schema.
+    /// The schema.
     pub schema: String,
-    /// Its name.
+    /// The table name.
     pub name: String,
     /// The role that owns it.
     pub owner: String,
-    /// Its rows.
+    /// The estimated number of rows.
     pub rows: u64,
     /// Size of the rows, which are stored in the primary key.
     pub table_bytes: u64,
@@ -66,10 +66,10 @@ impl Console {
     }
 }
 
-/// The tables of a database with their sizes. Starts the branch's compute if it is not running.
+/// Lists the tables of a database with their sizes. Starts the branch's compute if it is not running.
 #[utoipa::path(get, path = "/v1/clusters/{cluster}/branches/{branch}/tables",
     params(("cluster" = String, Path), ("branch" = String, Path),
-        ("database" = Option<String>, Query, description = "The database; without it, postgres")),
+        ("database" = Option<String>, Query, description = "The database; by default postgres")),
     responses((status = 200, body = Tables), Failures))]
 pub(super) async fn list_tables(
     State(console): Shared,

@@ -13,23 +13,23 @@ use crate::admin::{Failures, Scope, json};
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct ShardStorage {
-    /// Its number within the branch.
+    /// The shard number within the branch.
     shard: u64,
     /// `SERVING`, `MOVING` or `UNSERVED`.
     state: &'static str,
     /// The page server that it is assigned to.
     owner: String,
-    /// Where it moves, or why it is not served.
+    /// The destination of a move, or the reason why the shard is not served.
     detail: String,
-    /// The layers that reading the newest state takes.
+    /// The size of the layers that are needed to read the current state.
     present_bytes: u64,
-    /// All other layers.
+    /// The size of all other layers.
     history_bytes: u64,
     /// The number of layers.
     layers: u64,
-    /// Objects that wait for deletion, or that only other branches read.
+    /// The number of objects that await deletion, or that only other branches read.
     garbage_objects: u64,
-    /// The log up to here is in layers.
+    /// The LSN up to which the log is stored in layers.
     durable_lsn: String,
     /// The oldest LSN that can be read.
     horizon_lsn: String,
@@ -39,15 +39,15 @@ pub(super) struct ShardStorage {
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct BranchStorage {
-    /// Its name.
+    /// The branch name.
     branch: String,
-    /// The layers that reading the newest state takes.
+    /// The size of the layers that are needed to read the current state.
     present_bytes: u64,
-    /// All other layers.
+    /// The size of all other layers.
     history_bytes: u64,
-    /// Of both, the layers that the branch has written. It shares the rest with its ancestors.
+    /// The size of the layers that this branch has written. The rest is shared with its ancestors.
     own_bytes: u64,
-    /// All shards have answered. Otherwise the sizes are too low.
+    /// Whether all shards have answered. If not, the sizes are too low.
     complete: bool,
     shards: Vec<ShardStorage>,
 }
@@ -91,7 +91,7 @@ fn of_branch(shards: &[ShardState]) -> BranchStorage {
     }
 }
 
-/// The space that each branch takes in the object store, and the state of its shards.
+/// Returns the space that each branch uses in the object store, and the state of its shards.
 #[utoipa::path(get, path = "/v1/clusters/{cluster}/storage", params(("cluster" = String, Path)),
     responses((status = 200, body = ClusterStorage), Failures))]
 pub(super) async fn get_storage(State(console): Shared, Path(cluster): Path<String>, headers: HeaderMap) -> Answer {

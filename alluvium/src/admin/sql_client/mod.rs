@@ -32,11 +32,11 @@ fn failure_of(error: &tokio_postgres::Error, prefix: usize) -> SqlFailure {
     let Some(told) = error.as_db_error() else {
         let limit = transport::MAX_READ_BYTES >> 20;
         let details = vec![format!(
-            "COPY with the client and results beyond {limit} MiB end it, too. A commit may or may not have happened."
+            "COPY to or from the client, and results above {limit} MiB, also close the connection. A commit may or may not have happened."
         )];
         return SqlFailure {
             details,
-            ..failure("08006", format!("the connection to the database has ended: {error}"))
+            ..failure("08006", format!("the connection to the database was closed: {error}"))
         };
     };
     SqlFailure {
@@ -77,7 +77,7 @@ async fn session(target: &SqlTarget, request: &SqlRequest, answer: &mut SqlAnswe
         config.connect_raw(stream, NoTls).await.map_err(|error| match error.as_db_error() {
             Some(_) => failure_of(&error, 0),
             None if request.password.is_none() && !error.is_closed() => {
-                failure("28P01", format!("role \"{}\" needs its password", request.user))
+                failure("28P01", format!("role \"{}\" requires a password", request.user))
             }
             None => failure("08001", format!("cannot log in: {error}")),
         })

@@ -42,7 +42,7 @@ pub async fn connect(target: &SqlTarget) -> io::Result<Box<dyn Stream>> {
             let config = config.map_err(io::Error::other)?.dangerous().with_custom_certificate_verifier(verifier);
             Ok(Box::new(TlsConnector::from(Arc::new(config.with_no_client_auth())).connect(name, limited).await?))
         }
-        _ => Err(io::Error::other("the compute refuses this process: add it to the compute's --trusted-proxies")),
+        _ => Err(io::Error::other("the compute rejects this process: add it to the compute's --trusted-proxies")),
     }
 }
 

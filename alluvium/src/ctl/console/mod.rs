@@ -21,11 +21,11 @@ pub struct OfHistory {
     #[command(flatten)]
     of: OfBranch,
 
-    /// How far back, from 1min to 6h.
+    /// Time range, from 1min to 6h.
     #[arg(long, default_value = "1h", value_parser = size::parse_duration)]
     last: std::time::Duration,
 
-    /// One compute instead of all that serve the branch.
+    /// Show only this compute. Default: all computes of the branch.
     #[arg(long)]
     node: Option<String>,
 }
@@ -36,10 +36,10 @@ pub struct OfSession {
     #[command(flatten)]
     of: OfBranch,
 
-    /// Process number of the session.
+    /// PID of the session.
     pid: u32,
 
-    /// Its compute, if several have a session of that number.
+    /// Compute of the session, required if several have a session with that PID.
     #[arg(long)]
     node: Option<String>,
 }
@@ -50,18 +50,18 @@ pub struct SqlArguments {
     #[command(flatten)]
     of: OfBranch,
 
-    /// The statements.
+    /// The SQL statements.
     sql: String,
 
-    /// The role that runs them.
+    /// Database role.
     #[arg(long, env = "PGUSER", default_value = "postgres")]
     user: String,
 
-    /// File with its password. Without this, the variable PGPASSWORD.
+    /// File with the role's password. Default: the variable PGPASSWORD.
     #[arg(long)]
     password_file: Option<PathBuf>,
 
-    /// The database.
+    /// Database name.
     #[arg(long, env = "PGDATABASE", default_value = "postgres")]
     database: String,
 
@@ -73,49 +73,49 @@ pub struct SqlArguments {
 /// The subcommands.
 #[derive(Subcommand)]
 pub enum ConsoleCommand {
-    /// Shows every process and every problem. Fails unless all is well.
+    /// Shows all processes and problems, and fails if there is a problem.
     Overview,
     /// Lists the running processes with their versions and token fingerprints.
     Processes,
-    /// Stops expecting a process that was removed on purpose.
+    /// Stops monitoring a process that was removed on purpose.
     Forget {
-        /// Its tier.
+        /// Tier of the process.
         #[arg(value_parser = ["compute", "cache", "pages", "compactor"])]
         tier: String,
-        /// Its name.
+        /// Name of the process.
         name: String,
     },
-    /// Shows the last events, the newest last.
+    /// Lists recent events, oldest first.
     Events {
-        /// How many, up to 500.
+        /// Number of events, at most 500.
         #[arg(long, default_value_t = 50)]
         count: u32,
     },
-    /// Shows the space that each branch takes in the object store, and the state of each shard.
+    /// Shows the storage use of each branch and the state of each shard.
     Storage,
     /// Shows the connection strings of a branch.
     Connection(OfBranch),
-    /// Shows the sessions of a branch.
+    /// Lists the sessions of a branch.
     Sessions(OfBranch),
-    /// Shows the locks that they hold and wait for.
+    /// Lists the locks that sessions hold or wait for.
     Locks(OfBranch),
     /// Cancels the running statement of a session.
     Cancel(OfSession),
     /// Ends a session, and rolls its transaction back.
     Terminate(OfSession),
-    /// Shows the tables of a database with their sizes.
+    /// Lists the tables of a database with their sizes.
     Tables {
         #[command(flatten)]
         of: OfBranch,
-        /// The database.
+        /// Database name.
         #[arg(long, env = "PGDATABASE", default_value = "postgres")]
         database: String,
     },
-    /// Shows the load by statement and wait event, the hit rates by cache tier, and the working set.
+    /// Shows load by statement and wait event, and cache hit rates.
     Insights(OfHistory),
-    /// Shows the last, the mean and the highest value of each series in the console's charts.
+    /// Summarizes each series of the console's charts.
     Charts(OfHistory),
-    /// Runs SQL as a database role, as the console's editor does.
+    /// Runs SQL as a database role.
     Sql(SqlArguments),
 }
 

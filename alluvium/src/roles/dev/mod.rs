@@ -47,34 +47,35 @@ use crate::roles::dev::replicas::{MAX_REPLICAS, ReplicaSettings};
 /// Settings of `alluvium dev`.
 #[derive(Args)]
 pub struct DevArguments {
-    /// Where everything is kept: log, caches and, without --store, the object store.
+    /// Data directory for the log, the caches and, without --store, the object store.
     #[arg(long, env = "ALLUVIUM_DATA_DIR", default_value = "alluvium-data")]
     data_dir: PathBuf,
 
     #[command(flatten)]
     front: FrontArguments,
 
-    /// Ask every client for a password, also on loopback.
+    /// Require a password from every client, including those on loopback.
     #[arg(long)]
     require_password: bool,
 
     #[command(flatten)]
     backpressure: BackpressureArguments,
 
-    /// Address of the admin API: status, health, metrics. On loopback it needs no token; elsewhere all but health and metrics need one of --tokens.
+    /// Address of the console, the admin API, the health checks and the metrics. On a non-loopback address, the console and the
+    /// API require --tokens.
     #[arg(long, env = "ALLUVIUM_ADMIN_LISTEN", default_value = "127.0.0.1:8432")]
     admin_listen: SocketAddr,
 
-    /// File with the tokens that callers of the admin API must show, as for `alluvium control`.
+    /// File with the tokens for the admin API, in the format of `alluvium control --tokens`.
     #[arg(long, env = "ALLUVIUM_TOKENS")]
     tokens: Option<PathBuf>,
 
-    /// Read replicas beside the primary, each with a sixteenth of the memory. The admin API can change their number, which
-    /// stays from one start to the next. 0 at first.
+    /// Number of read replicas, each with a sixteenth of --memory. The admin API can change it. Default: the number at the last
+    /// run, initially 0.
     #[arg(long, env = "ALLUVIUM_REPLICAS", value_parser = clap::value_parser!(u32).range(0..=i64::from(MAX_REPLICAS)))]
     replicas: Option<u32>,
 
-    /// Address for clients that only read: each connection goes to one of the replicas.
+    /// Address for read-only clients. Each connection goes to one of the replicas.
     #[arg(long, env = "ALLUVIUM_READ_LISTEN", default_value = "127.0.0.1:5433")]
     read_listen: SocketAddr,
 
@@ -83,7 +84,7 @@ pub struct DevArguments {
     #[arg(long, env = "ALLUVIUM_MEMORY", default_value = "auto", value_parser = crate::process::memory::parse)]
     memory: u64,
 
-    /// Keep the whole log instead of trimming what the page server has made durable.
+    /// Keep the whole log instead of trimming what the page server has stored.
     #[arg(long)]
     retain_log: bool,
 
@@ -175,7 +176,7 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
         // There is no other process to say so, and without it the log would never be trimmed.
         give_up(&*log.client(), &*log.metadata())
             .await
-            .map_err(|error| format!("cannot give the log's archive up: {error}"))?;
+            .map_err(|error| format!("cannot abandon the log archive: {error}"))?;
     }
     step("log service open");
 

@@ -62,7 +62,7 @@ impl ReplicaSettings {
             Ok(reserved) => reserved,
             Err(error) if size > 0 => return Err(format!("{error}; choose another address with --read-listen")),
             Err(error) => {
-                tracing::info!(error, "there can be no read replicas");
+                tracing::info!(error, "read replicas are disabled");
                 return Ok(Replicas::default());
             }
         };
