@@ -66,9 +66,11 @@ pub struct MemoryDirectory {
     metadata: Arc<dyn MetadataClient>,
 }
 
-/// The name under which a cache node sends heartbeats, beside those of computes.
+/// Tells the heartbeats of cache nodes from those of computes.
+pub(crate) const CACHE_HEARTBEAT: &str = "cache/";
+
 fn heartbeat_name(name: &str) -> String {
-    format!("cache/{name}")
+    format!("{CACHE_HEARTBEAT}{name}")
 }
 
 fn check_size(bytes: u64, least: u64, most: u64) -> Result<(), Refusal> {

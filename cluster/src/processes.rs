@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use storage::{BranchId, Lsn};
 use tokio::time::sleep;
 
+use crate::memory::CACHE_HEARTBEAT;
 use crate::operation::Refusal;
 use crate::presence::{self, GONE_AFTER};
 use crate::storage::Storage;
@@ -69,7 +70,8 @@ impl Storage {
         let mut found: BTreeSet<Process> =
             reports.filter_map(|found| serde_json::from_str(&found.report.name).ok()).collect();
         if !self.is_one_process {
-            let computes = presence::present(&*self.log, &Asker::Other).await?.into_iter().map(|name| (COMPUTE, name));
+            let nodes = presence::present(&*self.log, &Asker::Other).await?.into_iter();
+            let computes = nodes.filter(|name| !name.starts_with(CACHE_HEARTBEAT)).map(|name| (COMPUTE, name));
             let servers = self.load().await?.1.into_iter().filter(|server| server.shards > 0);
             for (tier, mut name) in computes.chain(servers.map(|server| (PAGES, server.id))) {
                 name.truncate(name.floor_char_boundary(MAX_NAME_BYTES));
