@@ -6,7 +6,7 @@ use std::process::Command;
 use logstore::client::LogClient;
 use storage::BranchId;
 
-use crate::harness::cluster::{Cluster, admin_get, query, wait_for_answer};
+use crate::harness::cluster::{Cluster, admin_get, query, signal, wait_for_answer};
 use crate::harness::log_nodes::LogNodes;
 use crate::harness::ports::{free_port, wait_for_listener};
 use crate::harness::tier::{Tier, spawn};
@@ -130,4 +130,46 @@ async fn a_cluster_refuses_a_log_that_is_not_its_stores() {
         cluster.start_compute();
         assert_eq!(cluster.query("SELECT n FROM t"), "7");
     }
+}
+
+/// A primary that was paused while the copy was made cannot know what the copy lacks, and writes it past the page server's position.
+/// The end of the stream then proves nothing.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn page_servers_refuse_an_older_copy_that_has_overtaken_them() {
+    const INSERT: &str = "INSERT INTO t SELECT 0 FROM generate_series(1, 100)";
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let mut cluster = Cluster::of_log(directory.path(), LogNodes::start(directory.path(), 1)).await;
+    let end =
+        async |cluster: &Cluster<'_>| cluster.log.client().status(BranchId(1)).await.expect("answered").durable_lsn;
+    cluster.start_pages("one");
+    let paused = cluster.another_compute("127.0.0.1:0", "paused");
+    query(paused.address("psql"), "CREATE TABLE t (n int)");
+    query(paused.address("psql"), INSERT);
+    signal(paused.id(), libc::SIGSTOP);
+    cluster.log.kill(1);
+    copy(&directory.path().join("log-1"), &directory.path().join("older"));
+    cluster.log.start_node(1);
+    cluster.start_compute();
+    cluster.query("INSERT INTO t VALUES (7)");
+    cluster.kill_compute();
+    wait_for_answer(&cluster.pages["one"], "/v1/status", r#""ingest_lag_bytes":0"#).await;
+    let reached = end(&cluster).await;
+
+    signal(cluster.pages["one"].id(), libc::SIGSTOP);
+    use_log(&mut cluster, "older").await;
+    signal(paused.id(), libc::SIGCONT);
+    query(paused.address("psql"), INSERT);
+    paused.kill();
+    assert!(end(&cluster).await > reached);
+    signal(cluster.pages["one"].id(), libc::SIGCONT);
+    cluster.pages.remove("one").expect("it runs").wait_for_failure();
+    // A new process has only the object store to compare with.
+    cluster.start_pages("one");
+    cluster.pages.remove("one").expect("it runs").wait_for_failure();
+    assert!(cluster.ctl(&["status"]).contains("the log was rolled back or replaced"));
+
+    use_log(&mut cluster, "log-1").await;
+    cluster.start_pages("one");
+    cluster.start_compute();
+    assert_eq!(cluster.query("SELECT count(*), sum(n) FROM t"), "101|7");
 }

@@ -144,7 +144,7 @@ async fn serve(arguments: PageServerArguments) -> Result<(), String> {
     let address = arguments.advertise.unwrap_or_else(|| address.to_string());
     let cluster = arguments.cluster.serving_at(&[address.clone(), arguments.listen.to_string()])?;
     cluster.renew_certificates()?;
-    let log = cluster.log()?;
+    let log = cluster.log_of_page_server()?;
     let store = arguments.store.open().await?;
     let directory = DataDirectory::open(&arguments.data_dir)?;
     let directory_of_servers = Directory::new(log.clone());

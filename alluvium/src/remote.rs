@@ -71,7 +71,12 @@ impl Cluster {
 
     /// A client of the log service: it finds the leader by itself.
     pub fn log(&self) -> Result<Arc<RemoteLog>, String> {
-        self.open_log(String::new())
+        self.open_log(String::new(), false)
+    }
+
+    /// A client of the log service that refuses a log which was rolled back or replaced.
+    pub fn log_of_page_server(&self) -> Result<Arc<RemoteLog>, String> {
+        self.open_log(String::new(), true)
     }
 
     /// A client that can read the log cluster's membership, and cannot change it.
@@ -107,13 +112,14 @@ impl Cluster {
         })
     }
 
-    /// A client of the log service for a writer: prefers the log node on its own machine as the leader, if there is one.
+    /// The same for a writer. It prefers the log node on its own machine as the leader, if there is one.
     pub fn log_of_writer(&self, near: Option<&str>) -> Result<Arc<RemoteLog>, String> {
-        self.open_log(near.map(str::to_owned).or_else(|| on_this_machine(&self.log)).unwrap_or_default())
+        self.open_log(near.map(str::to_owned).or_else(|| on_this_machine(&self.log)).unwrap_or_default(), true)
     }
 
-    fn open_log(&self, near: String) -> Result<Arc<RemoteLog>, String> {
-        let config = RemoteConfig { near, secret: self.secret.clone(), ..RemoteConfig::new(self.log.clone()) };
+    fn open_log(&self, near: String, detects_rollback: bool) -> Result<Arc<RemoteLog>, String> {
+        let config =
+            RemoteConfig { near, detects_rollback, secret: self.secret.clone(), ..RemoteConfig::new(self.log.clone()) };
         RemoteLog::open(config).map(Arc::new).map_err(|error| format!("--log: {error}"))
     }
 

@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use logstore::archive::{Lineage, RecoveryObject};
-use logstore::client::MetadataClient;
+use logstore::client::{LogError, MetadataClient};
 use storage::object::ObjectStore;
 
 /// Between two looks at the log.
@@ -35,16 +35,20 @@ pub fn number() -> u32 {
     joined().timeline
 }
 
-/// Resolves when the log at the same addresses is that of another timeline, with the reason to stop.
+/// Resolves when the log at the same addresses is that of another timeline or was rolled back, with the reason to stop.
 pub async fn left(metadata: &dyn MetadataClient) -> String {
     let own = joined();
     loop {
         tokio::time::sleep(LOOK_EVERY).await;
-        if let Ok(now) = Lineage::read(metadata).await
-            && (now.timeline, now.restored_us) != (own.timeline, own.restored_us)
-        {
-            let timeline = now.timeline;
-            return format!("the database was restored as timeline {timeline}: start this compute again to join it");
+        match Lineage::read(metadata).await {
+            Ok(now) if (now.timeline, now.restored_us) != (own.timeline, own.restored_us) => {
+                let timeline = now.timeline;
+                return format!(
+                    "the database was restored as timeline {timeline}: start this compute again to join it"
+                );
+            }
+            Err(error @ LogError::RolledBack { .. }) => return error.to_string(),
+            _ => {}
         }
     }
 }

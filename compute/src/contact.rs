@@ -13,7 +13,7 @@ use std::time::Duration;
 use base::error::{Result, SqlError, SqlState};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use logstore::client::{Asker, BranchStatus, LogClient};
+use logstore::client::{Asker, BranchStatus, LogClient, LogError};
 use metrics::{counter, gauge, histogram};
 use storage::{BranchId, Epoch, Lsn};
 use tokio::sync::Notify;
@@ -148,7 +148,7 @@ impl Asking {
             let (mut open, mut pauses) = (FuturesUnordered::new(), Pauses::default());
             let mut written = positions.durable();
             loop {
-                let answered: Option<(Instant, Lsn, Option<BranchStatus>)> = tokio::select! {
+                let answered: Option<(Instant, Lsn, Option<Result<BranchStatus, LogError>>)> = tokio::select! {
                     biased;
                     Some(answered) = open.next() => Some(answered),
                     _ = rounds.tick() => None,
@@ -161,7 +161,14 @@ impl Asking {
                     }
                     continue;
                 };
-                let Some(status) = answer else { continue };
+                let status = match answer {
+                    Some(Ok(status)) => status,
+                    Some(Err(error @ LogError::RolledBack { .. })) => {
+                        return shipper.fail(SqlError::new(SqlState::ADMIN_SHUTDOWN, error.to_string()));
+                    }
+                    // Any other failure shows as silence.
+                    _ => continue,
+                };
                 if status.epoch > epoch {
                     return shipper.fenced();
                 }
@@ -177,11 +184,13 @@ impl Asking {
     }
 }
 
-/// One question. A failure shows as silence.
-async fn ask(log: &dyn LogClient, branch: BranchId, asker: &Asker) -> Option<BranchStatus> {
+/// One question; `None` without an answer.
+async fn ask(log: &dyn LogClient, branch: BranchId, asker: &Asker) -> Option<Result<BranchStatus, LogError>> {
     let asked = Instant::now();
-    let status = timeout(PATIENCE, log.status_for(branch, asker)).await.ok()?.ok()?;
-    histogram!("alluvium_compute_log_confirmation_seconds").record(asked.elapsed().as_secs_f64());
+    let status = timeout(PATIENCE, log.status_for(branch, asker)).await.ok()?;
+    if status.is_ok() {
+        histogram!("alluvium_compute_log_confirmation_seconds").record(asked.elapsed().as_secs_f64());
+    }
     Some(status)
 }
 

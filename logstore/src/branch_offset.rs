@@ -14,6 +14,7 @@ use storage::{BranchId, Epoch, Lsn};
 
 use crate::client::{Asker, BranchStatus, EpochGrant, LogChunk, LogClient, LogError, StreamLengths};
 use crate::filter::{Pieces, StreamFilter, StreamPiece};
+use crate::history::LogPosition;
 
 /// A log seen in the LSNs of branches.
 pub struct ShiftedLog {
@@ -145,5 +146,13 @@ impl LogClient for ShiftedLog {
 
     async fn drop_branch(&self, branch: BranchId) -> Result<(), LogError> {
         self.inner.drop_branch(branch).await
+    }
+
+    fn position(&self) -> Option<LogPosition> {
+        self.inner.position()
+    }
+
+    async fn check_position(&self, position: LogPosition) -> Result<(), LogError> {
+        self.inner.check_position(position).await
     }
 }

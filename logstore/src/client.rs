@@ -9,6 +9,7 @@ use futures::stream::BoxStream;
 use storage::{BranchId, Epoch, Lsn};
 
 use crate::filter::{Pieces, StreamFilter, unfiltered};
+use crate::history::LogPosition;
 
 /// The right to write, and where to begin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -122,6 +123,11 @@ pub enum LogError {
     /// Tell the operator: bytes of the log do not match their checksum. Names the file and the offset.
     #[error("log is damaged: {reason}")]
     Corrupt { reason: String },
+    /// Stop, and tell the operator: the log lacks a command that it had committed. Nothing was done.
+    #[error(
+        "the log was rolled back or replaced: {reason}; put the current log back, or start this process again after a restore"
+    )]
+    RolledBack { reason: String },
     /// A defect of the caller: the request makes no sense or exceeds a limit.
     #[error("invalid request to the log service: {reason}")]
     Invalid { reason: String },
@@ -232,4 +238,15 @@ pub trait LogClient: Send + Sync {
 
     /// Removes a deleted branch's stream, with its consumers and its archive. The number cannot be used again. May be repeated.
     async fn drop_branch(&self, branch: BranchId) -> Result<(), LogError>;
+
+    /// A position that covers all answers so far. `None` for a client that detects no rollback, such as one within the log's process.
+    fn position(&self) -> Option<LogPosition> {
+        None
+    }
+
+    /// Fails with [`LogError::RolledBack`] if the log lacks a position that any client has seen. Only for a client that has a
+    /// [`LogClient::position`].
+    async fn check_position(&self, position: LogPosition) -> Result<(), LogError> {
+        Err(LogError::Invalid { reason: format!("this client cannot check {position:?}") })
+    }
 }

@@ -125,7 +125,7 @@ impl LogMember {
 
     /// The node's gRPC services, for connections of [`LogMember::incoming`].
     pub fn services(&self) -> tonic::service::Routes {
-        let log = LogServer::service(self.store.client(), self.store.metadata(), self.filtering.clone(), self.clock);
+        let log = LogServer::service(&self.store, self.filtering.clone(), self.clock);
         tonic::service::Routes::new(self.credentials.token.asked_by(log))
             .add_service(RaftServer::service(self.store.clone(), self.credentials.clone()))
     }

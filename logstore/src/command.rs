@@ -15,6 +15,19 @@ pub const MAX_KEY_BYTES: usize = 1024;
 pub const MAX_VALUE_BYTES: usize = 256 << 10;
 
 const VERSION: u8 = 1;
+/// The start of a context that names its term: the term's id follows, and then the command's own context.
+const NAMES_TERM: [u8; 2] = [VERSION, 8];
+
+/// The context of a leader's first command, which names its term: see [`crate::history`].
+pub(crate) fn with_term_id(term_id: u64, context: &[u8]) -> Bytes {
+    [&NAMES_TERM[..], &term_id.to_le_bytes(), context].concat().into()
+}
+
+/// The term id in a context, if it has one, and the command's own context.
+pub(crate) fn split_term_id(context: &[u8]) -> Option<(u64, &[u8])> {
+    let (term_id, rest) = context.strip_prefix(&NAMES_TERM)?.split_first_chunk()?;
+    Some((u64::from_le_bytes(*term_id), rest))
+}
 
 /// A change of the log's state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -95,6 +108,9 @@ impl Command {
         const WHAT: &str = "log command";
         if context.is_empty() && data.is_empty() {
             return Ok(None);
+        }
+        if let Some((_, own)) = split_term_id(&context) {
+            context = context.slice_ref(own);
         }
         if get_u8(&mut context, WHAT)? != VERSION {
             return Err(Malformed("log command version"));

@@ -6,11 +6,12 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use parking_lot::{Mutex, RwLock};
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use storage::{BranchId, Lsn};
 use tokio::sync::watch;
 
 use crate::client::{LogChunk, LogError};
+use crate::history::History;
 
 /// Charged for a chunk beside its bytes.
 const CHUNK_OVERHEAD_BYTES: usize = 128;
@@ -69,6 +70,7 @@ pub(crate) struct CommittedTail {
     stopped: watch::Sender<Option<LogError>>,
     leader: Mutex<(bool, Option<String>)>,
     metadata: watch::Sender<u64>,
+    history: Mutex<History>,
 }
 
 impl CommittedTail {
@@ -80,6 +82,7 @@ impl CommittedTail {
             stopped: watch::Sender::new(None),
             leader: Mutex::default(),
             metadata: watch::Sender::new(0),
+            history: Mutex::default(),
         })
     }
 
@@ -141,6 +144,11 @@ impl CommittedTail {
     /// Follows [`CommittedTail::metadata_changed`].
     pub(crate) fn watch_metadata(&self) -> watch::Receiver<u64> {
         self.metadata.subscribe()
+    }
+
+    /// The applied commands. A command is added before any of its effects is published or answered.
+    pub(crate) fn history(&self) -> MutexGuard<'_, History> {
+        self.history.lock()
     }
 
     /// Whether a leader is known, and where it listens.

@@ -22,6 +22,7 @@ pub mod disk;
 mod dropped;
 pub mod filter;
 pub mod grpc;
+pub mod history;
 pub mod identity;
 pub mod leader_placement;
 mod local;

@@ -19,6 +19,7 @@ use crate::client::{
 };
 use crate::command::Command;
 use crate::committed_tail::CommittedTail;
+use crate::history::LogPosition;
 use crate::node::Read;
 use crate::participants::Participants;
 use crate::segment::SegmentSet;
@@ -80,6 +81,44 @@ impl LocalClient {
         let _permit = permit.map_err(|_| self.gone())?;
         self.inbox.push(Request::Read(read(reply)));
         answer.await.unwrap_or_else(|_| Err(self.gone()))
+    }
+}
+
+/// For clients in other processes: see [`crate::history`].
+impl LocalClient {
+    /// The last command that this node has applied. It covers every answer that was given before the call.
+    pub(crate) fn applied(&self) -> Option<LogPosition> {
+        self.committed_tail.history().newest()
+    }
+
+    /// Whether this node has applied what a client has seen.
+    pub(crate) fn has_applied(&self, seen: Option<LogPosition>) -> bool {
+        seen.is_none_or(|seen| self.committed_tail.history().contains(seen))
+    }
+
+    /// Succeeds if this node has applied what a client has seen. Only the leader tells a rollback from lag, after a linearizable read.
+    pub(crate) async fn check_applied(&self, seen: Option<LogPosition>) -> Result<(), LogError> {
+        let Some(position) = seen.filter(|_| !self.has_applied(seen)) else { return Ok(()) };
+        self.read(|reply| Read::Get(String::new(), reply)).await?;
+        if self.has_applied(seen) {
+            return Ok(());
+        }
+        Err(LogError::RolledBack {
+            reason: format!("it lacks the command that was committed as entry {}", position.index),
+        })
+    }
+
+    /// [`LocalClient::applied`] for a message of a stream. A node that lags within the term of `seen` may serve it: it has a prefix of
+    /// the client's history.
+    pub(crate) async fn applied_beside(&self, seen: Option<LogPosition>) -> Result<Option<LogPosition>, LogError> {
+        let applied = self.applied();
+        if applied.zip(seen).is_some_and(|(applied, seen)| applied.term_id == seen.term_id) {
+            return Ok(applied);
+        }
+        match self.check_applied(seen).await {
+            Err(LogError::NotLeader { .. }) => Err(LogError::Unavailable { reason: "this log node lags".to_owned() }),
+            checked => checked.map(|()| self.applied()),
+        }
     }
 }
 

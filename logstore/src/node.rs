@@ -25,10 +25,11 @@ use storage::{BranchId, Lsn};
 use tokio::sync::oneshot;
 
 use crate::client::{LogChunk, LogError};
-use crate::command::{Command, MAX_CONSUMER_BYTES, MAX_KEY_BYTES, MAX_VALUE_BYTES};
+use crate::command::{Command, MAX_CONSUMER_BYTES, MAX_KEY_BYTES, MAX_VALUE_BYTES, split_term_id, with_term_id};
 use crate::committed_tail::CommittedTail;
 use crate::core::{Core, CoreConfig, FetchRequest, LogIndex, ProposeError, Work};
 use crate::disk::Disk;
+use crate::history::term_id;
 use crate::identity::node_id;
 use crate::members::MAX_ADDRESS_BYTES;
 use crate::node_metrics::NodeMetrics;
@@ -108,6 +109,8 @@ pub struct Node {
     membership_index: u64,
     /// This node leads, and has proposed nothing since it applied that change.
     owes_entry: bool,
+    /// The last term in which this node has proposed a command. The first one carries the id of the term.
+    named_term: u64,
     metrics: NodeMetrics,
 }
 
@@ -175,6 +178,7 @@ impl Node {
             led_ticks: 0,
             membership_index: 0,
             owes_entry: false,
+            named_term: 0,
             metrics: NodeMetrics::new(node_id(config.core.node_id)),
             config,
         };
@@ -302,7 +306,10 @@ impl Node {
         if let Some(told) = self.refuses_removal(command).or_else(|| self.leaves_first(command)) {
             return Err(Box::new((told, reply)));
         }
-        let (context, data) = command.encode();
+        let (mut context, data) = command.encode();
+        if self.named_term != self.core.term() {
+            context = with_term_id(term_id(self.config.core.election_seed, self.core.term()), &context);
+        }
         let bytes = SegmentLog::entry_bytes(context.len(), data.len());
         if let Err(error) = self.admit_command(command, bytes) {
             return Err(Box::new((error, reply)));
@@ -310,7 +317,7 @@ impl Node {
         match self.core.propose(context, data) {
             Ok((index, term)) => {
                 self.unwritten_bytes += bytes;
-                self.owes_entry = false;
+                (self.owes_entry, self.named_term) = (false, term);
                 self.proposals.insert(index, (term, reply));
                 Ok(())
             }
@@ -443,7 +450,13 @@ impl Node {
         for entry in entries {
             let (index, term) = (entry.index, entry.term);
             let command = self.decode(&entry)?;
+            if let Some((term_id, _)) = split_term_id(&entry.context) {
+                self.machine.begin_term(term_id);
+            }
             let outcome = self.machine.apply(index, command.as_ref());
+            if let Some(position) = self.machine.history().newest() {
+                self.committed_tail.history().push(position);
+            }
             let location = self.log.take_location(index);
             match (&outcome, command) {
                 (Ok(Outcome::Appended { end_lsn }), Some(Command::Append { branch, epoch, start_lsn, bytes })) => {
@@ -553,6 +566,7 @@ impl Node {
             doing: "decoding a checkpoint",
             source: std::io::Error::other(error),
         })?;
+        self.committed_tail.history().clone_from(self.machine.history());
         self.metrics.forget(|branch| self.machine.branch(branch).is_none());
         for (branch, state) in self.machine.branches() {
             self.committed_tail.reset(branch, state.end_lsn);

@@ -12,6 +12,7 @@ use crate::archive::{ARCHIVE_CONSUMER, ARCHIVE_KEY};
 use crate::client::{EpochGrant, LogError, MetadataValue};
 use crate::command::{Command, MAX_CONSUMER_BYTES, MAX_KEY_BYTES, MAX_VALUE_BYTES};
 use crate::dropped::DroppedBranches;
+use crate::history::{History, LogPosition};
 use crate::members::Members;
 use crate::wire::{Malformed, get_bytes, get_length, get_string, get_u8, get_u64, put_bytes, put_u64};
 
@@ -22,9 +23,8 @@ pub const MAX_CONSUMERS: usize = 16_384;
 /// Sum of key and value bytes in the metadata map.
 pub const MAX_METADATA_BYTES: usize = 4 << 20;
 
-/// 1 had no members, and 2 no dropped branches. 2 is written until a branch is dropped, so that the earlier release can still open
-/// a database that this one has refused.
-const VERSION: u8 = 3;
+/// 1 had no members, 2 no dropped branches, and 3 no history. The lowest version from 2 on that can hold the state is written.
+const VERSION: u8 = 4;
 
 /// One branch's stream.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -46,6 +46,7 @@ pub struct StateMachine {
     metadata_bytes: usize,
     members: Members,
     dropped: DroppedBranches,
+    history: History,
 }
 
 /// What a command did.
@@ -128,10 +129,24 @@ impl StateMachine {
         self.metadata.range(prefix.to_owned()..).take_while(move |(key, _)| key.starts_with(prefix))
     }
 
+    /// The commands that were applied, by term.
+    pub(crate) fn history(&self) -> &History {
+        &self.history
+    }
+
+    /// Notes that the next entry is the first command of a term.
+    pub(crate) fn begin_term(&mut self, term_id: u64) {
+        self.history.push(LogPosition { term_id, index: self.applied_index + 1 });
+    }
+
     /// Applies the entry at `index`. `None` is the empty entry of a new leader, or one that changes the membership.
     pub fn apply(&mut self, index: u64, command: Option<&Command>) -> Result<Outcome, LogError> {
         assert_eq!(index, self.applied_index + 1, "entries are applied in order and once");
         self.applied_index = index;
+        // A new leader's empty entry precedes the id of its term, so it must not extend the previous term.
+        if let Some(newest) = command.and(self.history.newest()) {
+            self.history.push(LogPosition { index, ..newest });
+        }
         match command {
             None => Ok(Outcome::Reported),
             Some(Command::Append { branch, epoch, start_lsn, bytes }) => {
@@ -243,7 +258,12 @@ impl StateMachine {
 
     /// The state as bytes, for checkpoints and Raft snapshots.
     pub fn encode(&self) -> Vec<u8> {
-        let mut buffer = vec![if self.dropped.is_empty() { 2 } else { VERSION }];
+        let version = match self.history.newest() {
+            Some(_) => VERSION,
+            None if self.dropped.is_empty() => 2,
+            None => 3,
+        };
+        let mut buffer = vec![version];
         put_u64(&mut buffer, self.applied_index);
         buffer.extend_from_slice(&(self.branches.len() as u32).to_le_bytes());
         for (id, state) in &self.branches {
@@ -263,8 +283,11 @@ impl StateMachine {
             put_bytes(&mut buffer, &value.bytes);
         }
         self.members.encode(&mut buffer);
-        if !self.dropped.is_empty() {
+        if version >= 3 {
             self.dropped.encode(&mut buffer);
+        }
+        if version >= 4 {
+            self.history.encode(&mut buffer);
         }
         buffer
     }
@@ -303,6 +326,9 @@ impl StateMachine {
         }
         if version >= 3 {
             machine.dropped = DroppedBranches::decode(bytes)?;
+        }
+        if version >= 4 {
+            machine.history = History::decode(bytes)?;
         }
         if bytes.is_empty() { Ok(machine) } else { Err(Malformed(WHAT)) }
     }

@@ -73,7 +73,7 @@ pub struct LogStoreConfig {
     /// The incarnation that a node gets whose directory is empty: drawn at random by the caller. Zero where the members
     /// are named in `peers`.
     pub incarnation: u64,
-    /// What election timeouts are drawn from: at random, and another for each node.
+    /// The seed of election timeouts and of the ids of terms ([`crate::history`]): drawn at random for each start of each node.
     pub election_seed: u64,
     /// Size of a segment file. At least 16 KiB.
     pub segment_bytes: u64,

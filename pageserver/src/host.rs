@@ -89,17 +89,6 @@ impl PageHost {
         &self.log
     }
 
-    /// The branches that are served here, each with the furthest position that a shard of it has reached.
-    pub(crate) fn reached(&self) -> Vec<(BranchHistory, Lsn)> {
-        let mut reached = BTreeMap::new();
-        for ((branch, _), Served { server, .. }) in self.shards.read().iter() {
-            let (_, lsn) =
-                reached.entry(*branch).or_insert_with(|| (server.config().branch_history.clone(), Lsn::ZERO));
-            *lsn = server.ingested().max(*lsn);
-        }
-        reached.into_values().collect()
-    }
-
     /// Takes a shard over and serves it from now on.
     pub async fn attach(
         &self,

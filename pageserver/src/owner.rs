@@ -37,6 +37,9 @@ pub enum OwnerError {
     /// Pages would be looked for where they are not: tell the operator.
     #[error("the shard has {found:?}, {expected:?} was expected")]
     Layout { found: ShardLayout, expected: ShardLayout },
+    /// The log could not be compared with the layers, or lacks some of their commands: retry or stop, as it says.
+    #[error(transparent)]
+    Log(#[from] logstore::client::LogError),
     /// The object store failed while the shard was being taken over. Retry.
     #[error(transparent)]
     Object(#[from] ObjectError),

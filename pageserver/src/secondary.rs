@@ -20,6 +20,7 @@ use crate::caches::Caches;
 use crate::client::PageClient;
 use crate::cluster::plan::ShardKey;
 use crate::config::PageServerConfig;
+use crate::log_position;
 use crate::owner::{OwnerError, of_timeline};
 use crate::server::LocalPageClient;
 use crate::shard::Shard;
@@ -41,11 +42,14 @@ pub(crate) struct Secondary {
 /// The stored manifest; `None` if there is none with the shard's layout.
 async fn read_manifest(
     config: &PageServerConfig,
-    store: &ObjectStore,
+    (store, log): (&ObjectStore, &dyn LogClient),
     known: Option<&Manifest>,
 ) -> Result<Option<Manifest>, OwnerError> {
     let found = StoredManifest::new(store, config.branch, config.shard).read(known).await?;
     let manifest = of_timeline(found, config.first_generation)?;
+    if manifest.as_ref().is_some_and(|found| known.is_none_or(|known| found.durable_lsn > known.durable_lsn)) {
+        log_position::check(config, store, log).await?;
+    }
     Ok(manifest
         .filter(|found| (found.branch, found.shard, found.layout) == (config.branch, config.shard, config.layout)))
 }
@@ -58,7 +62,7 @@ impl Secondary {
         store: ObjectStore,
         log: Arc<dyn LogClient>,
     ) -> Result<Option<Secondary>, OwnerError> {
-        let Some(manifest) = read_manifest(&config, &store, None).await? else { return Ok(None) };
+        let Some(manifest) = read_manifest(&config, (&store, log.as_ref()), None).await? else { return Ok(None) };
         // A buffer goes only when the owner has flushed past its end, which takes up to one flush more.
         let config = PageServerConfig { frozen_bytes: config.frozen_bytes + config.buffer_bytes, ..config };
         let shard = Arc::new(Shard::follow(config, caches, store, manifest));
@@ -97,7 +101,7 @@ async fn follow(shard: Arc<Shard>, log: Arc<dyn LogClient>) {
         // One task does both, so that no batch is inserted while the buffers are replaced.
         let ahead = tokio::select! {
             biased;
-            ahead = follow_manifest(&shard) => ahead,
+            ahead = follow_manifest(&shard, log.as_ref()) => ahead,
             () = tasks::ingest(shard.clone(), log.clone()) => return,
         };
         match ahead {
@@ -108,7 +112,7 @@ async fn follow(shard: Arc<Shard>, log: Arc<dyn LogClient>) {
 }
 
 /// Shows new manifests to readers. Returns one that reaches past the buffers, or `None` when the shard no longer exists.
-async fn follow_manifest(shard: &Shard) -> Option<Manifest> {
+async fn follow_manifest(shard: &Shard, log: &dyn LogClient) -> Option<Manifest> {
     let mut changed_at = Instant::now();
     loop {
         sleep(POLL_DISTANCE).await;
@@ -122,7 +126,7 @@ async fn follow_manifest(shard: &Shard) -> Option<Manifest> {
             continue;
         }
         let known = shard.manifest().await;
-        let manifest = match read_manifest(&shard.config, &shard.store, Some(&known)).await {
+        let manifest = match read_manifest(&shard.config, (&shard.store, log), Some(&known)).await {
             Ok(found) => found?,
             Err(error) => {
                 tasks::after_failure(shard, "secondary", &error).await;

@@ -54,7 +54,7 @@ pub struct CoreConfig {
     pub max_uncommitted_bytes: u64,
     /// Committed entries handed out at a time.
     pub max_committed_bytes_per_ready: u64,
-    /// What election timeouts are drawn from.
+    /// The seed of election timeouts and of the ids of terms.
     pub election_seed: u64,
 }
 

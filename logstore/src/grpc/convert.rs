@@ -2,10 +2,23 @@
 
 use std::time::Duration;
 
-use proto::logstore::{Failure, Replica, StatusRequest, failure::Kind};
+use proto::logstore::{Failure, Position, Replica, StatusRequest, failure::Kind};
 use storage::{BranchId, Epoch, Lsn};
 
 use crate::client::{Asker, LogError, MetadataValue, ReplicaReport, ReplicaStatus};
+use crate::history::LogPosition;
+
+impl From<LogPosition> for Position {
+    fn from(LogPosition { term_id, index }: LogPosition) -> Position {
+        Position { term_id, index }
+    }
+}
+
+impl From<Position> for LogPosition {
+    fn from(Position { term_id, index }: Position) -> LogPosition {
+        LogPosition { term_id, index }
+    }
+}
 
 /// An error as a message.
 pub(crate) fn to_failure(error: LogError) -> Failure {
@@ -42,6 +55,7 @@ pub(crate) fn to_failure(error: LogError) -> Failure {
         LogError::Unavailable { reason } => Failure { kind: Kind::Unavailable.into(), reason, ..empty },
         LogError::NoSpace { reason } => Failure { kind: Kind::NoSpace.into(), reason, ..empty },
         LogError::Corrupt { reason } => Failure { kind: Kind::Corrupt.into(), reason, ..empty },
+        LogError::RolledBack { reason } => Failure { kind: Kind::RolledBack.into(), reason, ..empty },
         LogError::Invalid { reason } => Failure { kind: Kind::Invalid.into(), reason, ..empty },
     }
 }
@@ -57,7 +71,7 @@ pub(super) fn status_request(branch: BranchId, asker: &Asker) -> StatusRequest {
             (0, Some(to_replica(ReplicaStatus { report: report.clone(), silence: Duration::ZERO })))
         }
     };
-    StatusRequest { branch: branch.0, epoch, replica, leaving }
+    StatusRequest { branch: branch.0, epoch, replica, leaving, seen: None }
 }
 
 /// The branch and the caller of a status request.
@@ -112,6 +126,7 @@ pub(crate) fn from_failure(failure: Failure) -> LogError {
         Kind::NotLeader => LogError::NotLeader { leader: Some(failure.leader).filter(|leader| !leader.is_empty()) },
         Kind::NoSpace => LogError::NoSpace { reason },
         Kind::Corrupt => LogError::Corrupt { reason },
+        Kind::RolledBack => LogError::RolledBack { reason },
         Kind::Invalid => LogError::Invalid { reason },
         Kind::Unavailable => LogError::Unavailable { reason },
     }

@@ -10,6 +10,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
 
 use super::MAX_MESSAGE_BYTES;
+use super::seen::Seen;
 use super::versions::{Versioned, telling};
 use crate::client::LogError;
 use crate::secret::{Secret, ShowSecret};
@@ -28,6 +29,8 @@ pub(super) struct Endpoints {
     /// Which node the next subscription begins with: readers spread over the nodes.
     next_reader: AtomicUsize,
     secret: Secret,
+    /// The newest position that any node has answered with.
+    pub(super) seen: Seen,
 }
 
 struct Known {
@@ -54,7 +57,7 @@ fn connect(address: &str, secret: &Secret) -> Result<NodeClient, LogError> {
 
 impl Endpoints {
     /// To be called within a tokio runtime; connects when first used.
-    pub(super) fn new(addresses: Vec<String>, secret: Secret) -> Result<Endpoints, LogError> {
+    pub(super) fn new(addresses: Vec<String>, secret: Secret, seen: Seen) -> Result<Endpoints, LogError> {
         if addresses.is_empty() {
             return Err(LogError::Invalid { reason: "no address of a log node was given".to_owned() });
         }
@@ -63,7 +66,7 @@ impl Endpoints {
             clients.insert(address.clone(), connect(address, &secret)?);
         }
         let known = Mutex::new(Known { addresses, clients, current: 0 });
-        Ok(Endpoints { known, next_reader: AtomicUsize::new(0), secret })
+        Ok(Endpoints { known, next_reader: AtomicUsize::new(0), secret, seen })
     }
 
     /// The node to ask, with its address.

@@ -15,6 +15,7 @@ use super::convert::{from_failure, unavailable};
 use super::endpoints::Endpoints;
 use crate::client::{LogChunk, LogError};
 use crate::filter::{FilteredChunk, Pieces, StreamFilter, StreamPiece};
+use crate::history::LogPosition;
 
 pub(super) const FIRST_PAUSE: Duration = Duration::from_millis(20);
 pub(super) const LAST_PAUSE: Duration = Duration::from_millis(500);
@@ -28,6 +29,8 @@ struct Follower {
     position: Lsn,
     attempts: Attempts,
     stream: Option<Streaming<wire::SubscribeResponse>>,
+    /// The position that the request for the stream has named.
+    named: Option<LogPosition>,
     connected: Instant,
     ended: bool,
 }
@@ -47,6 +50,7 @@ pub(super) async fn follow(
         position: from_lsn,
         attempts: Attempts::new(patience, FIRST_PAUSE, LAST_PAUSE),
         stream: None,
+        named: None,
         connected: Instant::now(),
         ended: false,
     };
@@ -74,7 +78,9 @@ impl Follower {
             };
             for (_, mut client) in self.endpoints.readers() {
                 let (branch, from_lsn, filter) = (self.branch.0, self.position.0, filter.clone());
-                let request = wire::SubscribeRequest { branch, from_lsn, filter, filter_base_lsn };
+                self.named = self.endpoints.seen.get();
+                let seen = self.named.map(Into::into);
+                let request = wire::SubscribeRequest { branch, from_lsn, filter, filter_base_lsn, seen };
                 let subscribed = tokio::time::timeout_at(deadline, async {
                     let mut stream =
                         client.subscribe(request).await.map_err(|status| unavailable(&status))?.into_inner();
@@ -91,6 +97,7 @@ impl Follower {
                     Ok(Err(error @ (LogError::Unavailable { .. } | LogError::Corrupt { .. }))) => {
                         unreachable = Some(error);
                     }
+                    Ok(Err(error @ LogError::RolledBack { .. })) => return Err(error),
                     Ok(Err(error)) => refused = Some(error),
                     Err(_) => {}
                 }
@@ -112,7 +119,14 @@ impl Follower {
                 continue;
             };
             let ended = match stream.message().await {
-                Ok(Some(wire::SubscribeResponse { start_lsn, epoch, bytes, filtered_end_lsn, failure: None })) => {
+                Ok(Some(wire::SubscribeResponse { failure: None, position, .. }))
+                    if let Err(error) = self.endpoints.seen.accept(self.named, position.map(Into::into)) =>
+                {
+                    error
+                }
+                Ok(Some(wire::SubscribeResponse {
+                    start_lsn, epoch, bytes, filtered_end_lsn, failure: None, ..
+                })) => {
                     let (start_lsn, end_lsn, epoch) = (Lsn(start_lsn), Lsn(filtered_end_lsn), Epoch(epoch));
                     let piece = match filtered_end_lsn {
                         0 => StreamPiece::Whole(LogChunk { start_lsn, epoch, bytes }),

@@ -9,6 +9,7 @@ mod gather;
 mod operator;
 mod raft_server;
 mod remote;
+mod seen;
 mod server;
 pub(crate) mod versions;
 mod watch;
@@ -17,6 +18,7 @@ pub(crate) use convert::{from_failure, to_failure};
 pub use operator::{ClusterStatus, NodeStatus, Operator};
 pub use raft_server::RaftServer;
 pub use remote::{RemoteConfig, RemoteLog};
+pub(crate) use seen::Seen;
 pub use server::LogServer;
 
 /// Longest message taken: an append at its limit, with room for its framing.

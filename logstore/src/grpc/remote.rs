@@ -23,12 +23,14 @@ use super::attempts::Attempts;
 use super::convert::{from_failure, from_replica, from_value, status_request};
 use super::endpoints::{Endpoints, NodeClient};
 use super::follow::follow;
+use super::seen::Seen;
 use super::watch::watch;
 use crate::client::{
     Asker, BranchStatus, EpochGrant, LogChunk, LogClient, LogError, MetadataClient, MetadataSnapshot, MetadataValue,
     StreamLengths, SwapOutcome,
 };
 use crate::filter::{Pieces, StreamFilter, StreamPiece};
+use crate::history::LogPosition;
 use crate::secret::Secret;
 use crate::stream::{Append, AppendStream, Queued, Writer};
 
@@ -47,12 +49,21 @@ pub struct RemoteConfig {
     pub near: String,
     /// The cluster's.
     pub secret: Secret,
+    /// Whether a log that lacks an earlier answer is refused ([`crate::history`]): for a process that keeps state derived from the log.
+    /// Other clients continue with a restored log.
+    pub detects_rollback: bool,
 }
 
 impl RemoteConfig {
     /// The usual settings.
     pub fn new(addresses: Vec<String>) -> RemoteConfig {
-        RemoteConfig { addresses, patience: DEFAULT_PATIENCE, near: String::new(), secret: Secret::default() }
+        RemoteConfig {
+            addresses,
+            patience: DEFAULT_PATIENCE,
+            near: String::new(),
+            secret: Secret::default(),
+            detects_rollback: false,
+        }
     }
 }
 
@@ -90,13 +101,14 @@ impl RemoteLog {
 
     /// The same with other settings than the usual ones.
     pub fn open(config: RemoteConfig) -> Result<RemoteLog, LogError> {
-        let RemoteConfig { addresses, patience, near, secret } = config;
+        let RemoteConfig { addresses, patience, near, secret, detects_rollback } = config;
+        let seen = if detects_rollback { Seen::tracking() } else { Seen::default() };
         let shared = Shared {
-            endpoints: Arc::new(Endpoints::new(addresses, secret.clone())?),
+            endpoints: Arc::new(Endpoints::new(addresses, secret.clone(), seen.clone())?),
             runtime: Handle::current(),
             patience,
             next_request: AtomicU64::new(1),
-            writer: Writer { near, secret },
+            writer: Writer { near, secret, seen },
             appends: Mutex::new(None),
             open_appends: Mutex::default(),
         };
@@ -104,18 +116,26 @@ impl RemoteLog {
     }
 
     /// Makes a call until it has an answer.
-    async fn call<T, F>(&self, repeat: Repeat, make: impl Fn(NodeClient) -> F) -> Result<T, LogError>
+    async fn call<T, F>(
+        &self,
+        repeat: Repeat,
+        make: impl Fn(NodeClient, Option<wire::Position>) -> F,
+    ) -> Result<T, LogError>
     where
-        F: Future<Output = Result<(T, Option<wire::Failure>), Status>>,
+        F: Future<Output = Result<(T, Option<wire::Failure>, Option<wire::Position>), Status>>,
     {
         let endpoints = &self.shared.endpoints;
         let mut attempts = Attempts::new(self.shared.patience, FIRST_PAUSE, LAST_PAUSE);
         loop {
             let (address, client) = endpoints.current();
-            let answered = tokio::time::timeout_at(attempts.deadline(), make(client)).await;
+            let seen = endpoints.seen.get();
+            let answered = tokio::time::timeout_at(attempts.deadline(), make(client, seen.map(Into::into))).await;
             let error = match answered {
-                Ok(Ok((answer, None))) => return Ok(answer),
-                Ok(Ok((_, Some(failure)))) => match from_failure(failure) {
+                Ok(Ok((answer, None, position))) => match endpoints.seen.accept(seen, position.map(Into::into)) {
+                    Err(error) if repeat == Repeat::Always => error,
+                    accepted => return accepted.map(|()| answer),
+                },
+                Ok(Ok((_, Some(failure), _))) => match from_failure(failure) {
                     LogError::NotLeader { leader } => {
                         endpoints.move_on(&address, leader.as_deref());
                         LogError::Unavailable { reason: format!("{address} does not lead") }
@@ -210,9 +230,13 @@ impl Shared {
 impl LogClient for RemoteLog {
     // A grant whose answer was lost is never used: repeating the call only takes a higher epoch.
     async fn acquire_epoch(&self, branch: BranchId) -> Result<EpochGrant, LogError> {
-        self.call(Repeat::Always, |mut client| async move {
-            let answer = client.acquire_epoch(wire::AcquireEpochRequest { branch: branch.0 }).await?.into_inner();
-            Ok((EpochGrant { epoch: Epoch(answer.epoch), end_lsn: Lsn(answer.end_lsn) }, answer.failure))
+        self.call(Repeat::Always, |mut client, seen| async move {
+            let answer = client.acquire_epoch(wire::AcquireEpochRequest { branch: branch.0, seen }).await?.into_inner();
+            Ok((
+                EpochGrant { epoch: Epoch(answer.epoch), end_lsn: Lsn(answer.end_lsn) },
+                answer.failure,
+                answer.position,
+            ))
         })
         .await
     }
@@ -265,8 +289,8 @@ impl LogClient for RemoteLog {
     }
 
     async fn status_for(&self, branch: BranchId, asker: &Asker) -> Result<BranchStatus, LogError> {
-        self.call(Repeat::Always, |mut client| async move {
-            let request = status_request(branch, asker);
+        self.call(Repeat::Always, |mut client, seen| async move {
+            let request = wire::StatusRequest { seen, ..status_request(branch, asker) };
             let answer = client.status(request).await?.into_inner();
             let status = BranchStatus {
                 epoch: Epoch(answer.epoch),
@@ -278,31 +302,50 @@ impl LogClient for RemoteLog {
                 silent_nodes: answer.silent_nodes,
                 full_nodes: answer.full_nodes,
             };
-            Ok((status, answer.failure))
+            Ok((status, answer.failure, answer.position))
         })
         .await
     }
 
     async fn report_consumer(&self, branch: BranchId, consumer: &str, durable_lsn: Lsn) -> Result<(), LogError> {
-        self.call(Repeat::Always, |mut client| async move {
+        self.call(Repeat::Always, |mut client, seen| async move {
             let (consumer, durable_lsn) = (consumer.to_owned(), durable_lsn.0);
-            let request = wire::ReportConsumerRequest { branch: branch.0, consumer, durable_lsn };
-            Ok(((), client.report_consumer(request).await?.into_inner().failure))
+            let request = wire::ReportConsumerRequest { branch: branch.0, consumer, durable_lsn, seen };
+            let answer = client.report_consumer(request).await?.into_inner();
+            Ok(((), answer.failure, answer.position))
         })
         .await
     }
 
     async fn stream_lengths(&self) -> Result<StreamLengths, LogError> {
-        self.call(Repeat::Always, |mut client| async move {
-            let answer = client.stream_lengths(wire::StreamLengthsRequest {}).await?.into_inner();
-            Ok((answer.lengths.into_iter().map(|(branch, bytes)| (BranchId(branch), bytes)).collect(), answer.failure))
+        self.call(Repeat::Always, |mut client, seen| async move {
+            let answer = client.stream_lengths(wire::StreamLengthsRequest { seen }).await?.into_inner();
+            Ok((
+                answer.lengths.into_iter().map(|(branch, bytes)| (BranchId(branch), bytes)).collect(),
+                answer.failure,
+                answer.position,
+            ))
         })
         .await
     }
 
     async fn drop_branch(&self, branch: BranchId) -> Result<(), LogError> {
-        self.call(Repeat::Always, |mut client| async move {
-            Ok(((), client.drop_branch(wire::DropBranchRequest { branch: branch.0 }).await?.into_inner().failure))
+        self.call(Repeat::Always, |mut client, seen| async move {
+            let answer = client.drop_branch(wire::DropBranchRequest { branch: branch.0, seen }).await?.into_inner();
+            Ok(((), answer.failure, answer.position))
+        })
+        .await
+    }
+
+    fn position(&self) -> Option<LogPosition> {
+        self.shared.endpoints.seen.get()
+    }
+
+    async fn check_position(&self, position: LogPosition) -> Result<(), LogError> {
+        self.call(Repeat::Always, |mut client, seen| async move {
+            let request = wire::CheckPositionRequest { wanted: Some(position.into()), seen };
+            let answer = client.check_position(request).await?.into_inner();
+            Ok(((), answer.failure, answer.position))
         })
         .await
     }
@@ -311,25 +354,27 @@ impl LogClient for RemoteLog {
 #[async_trait]
 impl MetadataClient for RemoteLog {
     async fn remote_time_us(&self) -> Result<Option<u64>, LogError> {
-        self.call(Repeat::Always, |mut client| async move {
+        self.call(Repeat::Always, |mut client, seen| async move {
             let answer = client.clock(wire::ClockRequest {}).await?.into_inner();
-            Ok((Some(answer.time_us).filter(|time_us| *time_us > 0), answer.failure))
+            Ok((Some(answer.time_us).filter(|time_us| *time_us > 0), answer.failure, seen))
         })
         .await
     }
 
     async fn get(&self, key: &str) -> Result<Option<MetadataValue>, LogError> {
-        self.call(Repeat::Always, |mut client| async move {
-            let answer = client.list(wire::ListRequest { prefix: key.to_owned(), exact: true }).await?.into_inner();
-            Ok((answer.values.into_iter().next().map(|value| from_value(value).1), answer.failure))
+        self.call(Repeat::Always, |mut client, seen| async move {
+            let answer =
+                client.list(wire::ListRequest { prefix: key.to_owned(), exact: true, seen }).await?.into_inner();
+            Ok((answer.values.into_iter().next().map(|value| from_value(value).1), answer.failure, answer.position))
         })
         .await
     }
 
     async fn list(&self, prefix: &str) -> Result<Vec<(String, MetadataValue)>, LogError> {
-        self.call(Repeat::Always, |mut client| async move {
-            let answer = client.list(wire::ListRequest { prefix: prefix.to_owned(), exact: false }).await?.into_inner();
-            Ok((answer.values.into_iter().map(from_value).collect(), answer.failure))
+        self.call(Repeat::Always, |mut client, seen| async move {
+            let answer =
+                client.list(wire::ListRequest { prefix: prefix.to_owned(), exact: false, seen }).await?.into_inner();
+            Ok((answer.values.into_iter().map(from_value).collect(), answer.failure, answer.position))
         })
         .await
     }
@@ -344,8 +389,8 @@ impl MetadataClient for RemoteLog {
         expected: Option<u64>,
         value: Option<Bytes>,
     ) -> Result<SwapOutcome, LogError> {
-        self.call(Repeat::IfRefused, |mut client| {
-            let request = wire::CompareAndSwapRequest { key: key.to_owned(), expected, value: value.clone() };
+        self.call(Repeat::IfRefused, |mut client, seen| {
+            let request = wire::CompareAndSwapRequest { key: key.to_owned(), expected, value: value.clone(), seen };
             async move {
                 let answer = client.compare_and_swap(request).await?.into_inner();
                 let outcome = if answer.swapped {
@@ -353,7 +398,7 @@ impl MetadataClient for RemoteLog {
                 } else {
                     SwapOutcome::Conflict { current: answer.current.map(|value| from_value(value).1) }
                 };
-                Ok((outcome, answer.failure))
+                Ok((outcome, answer.failure, answer.position))
             }
         })
         .await

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use futures::stream::{BoxStream, StreamExt};
+use futures::stream::{BoxStream, Stream, StreamExt};
 use proto::logstore as wire;
 use proto::logstore::log_service_server::{LogService, LogServiceServer};
 use storage::{BranchId, Lsn};
@@ -12,13 +12,14 @@ use super::MAX_MESSAGE_BYTES;
 use super::convert::{from_status_request, to_failure, to_replica, to_value};
 use super::gather::gather;
 use super::versions::{Versioned, checking};
+use crate::LogStore;
 use crate::client::{LogChunk, LogClient, LogError, MetadataClient, SwapOutcome};
 use crate::filter::{FilteredChunk, Filtering, Pieces, StreamFilter, StreamPiece, filtered, unfiltered};
+use crate::local::LocalClient;
 
 /// Serves a log and its metadata map.
 pub struct LogServer {
-    log: Arc<dyn LogClient>,
-    metadata: Arc<dyn MetadataClient>,
+    log: Arc<LocalClient>,
     /// Understands filters of subscriptions.
     filtering: Option<Arc<dyn Filtering>>,
     clock: Option<fn() -> u64>,
@@ -28,13 +29,36 @@ impl LogServer {
     /// A tonic service, to be added to a server. It leaves out appends: see [`crate::stream::incoming`]. With `filtering`,
     /// subscriptions carry only what is wanted. `clock` is only passed on: see [`MetadataClient::remote_time_us`].
     pub fn service(
-        log: Arc<dyn LogClient>,
-        metadata: Arc<dyn MetadataClient>,
+        store: &LogStore,
         filtering: Option<Arc<dyn Filtering>>,
         clock: Option<fn() -> u64>,
     ) -> Versioned<LogServiceServer<LogServer>> {
-        let server = LogServer { log, metadata, filtering, clock };
+        let server = LogServer { log: store.local_client(), filtering, clock };
         checking(LogServiceServer::new(server).max_decoding_message_size(MAX_MESSAGE_BYTES))
+    }
+
+    /// Does `work` unless the log lacks what the client has seen. Returns its result with a position that covers it.
+    async fn checked<T>(
+        &self,
+        seen: Option<wire::Position>,
+        work: impl Future<Output = Result<T, LogError>>,
+    ) -> Result<(T, Option<wire::Position>), LogError> {
+        self.log.check_applied(seen.map(Into::into)).await?;
+        Ok((work.await?, self.log.applied().map(Into::into)))
+    }
+
+    /// The same for each item of a stream.
+    fn checked_items<T: Send + 'static>(
+        &self,
+        seen: Option<wire::Position>,
+        items: impl Stream<Item = Result<T, LogError>> + Send + 'static,
+    ) -> BoxStream<'static, Result<(T, Option<wire::Position>), LogError>> {
+        let log = self.log.clone();
+        let check = move |item: Result<T, LogError>| {
+            let log = log.clone();
+            async move { Ok((item?, log.applied_beside(seen.map(Into::into)).await?.map(Into::into))) }
+        };
+        items.then(check).boxed()
     }
 }
 
@@ -44,12 +68,12 @@ fn to_response(piece: StreamPiece) -> wire::SubscribeResponse {
         StreamPiece::Filtered(FilteredChunk { start_lsn, end_lsn, epoch, bytes }) => (start_lsn, end_lsn, epoch, bytes),
     };
     let (start_lsn, epoch, filtered_end_lsn) = (start_lsn.0, epoch.0, filtered_end_lsn.0);
-    wire::SubscribeResponse { start_lsn, epoch, bytes, filtered_end_lsn, failure: None }
+    wire::SubscribeResponse { start_lsn, epoch, bytes, filtered_end_lsn, failure: None, position: None }
 }
 
 impl LogServer {
     async fn pieces(&self, request: wire::SubscribeRequest) -> Result<Pieces, LogError> {
-        let wire::SubscribeRequest { branch, from_lsn, filter, filter_base_lsn } = request;
+        let wire::SubscribeRequest { branch, from_lsn, filter, filter_base_lsn, .. } = request;
         let (branch, from_lsn) = (BranchId(branch), Lsn(from_lsn));
         let chunks = gather(self.log.subscribe(branch, from_lsn).await?).boxed();
         match &self.filtering {
@@ -68,11 +92,22 @@ fn consumer((name, durable_lsn): (String, Lsn)) -> wire::Consumer {
     wire::Consumer { name, durable_lsn: durable_lsn.0 }
 }
 
+/// The fields of a response that has no result.
+fn parts(outcome: Result<((), Option<wire::Position>), LogError>) -> (Option<wire::Failure>, Option<wire::Position>) {
+    match outcome {
+        Ok(((), position)) => (None, position),
+        Err(error) => (Some(to_failure(error)), None),
+    }
+}
+
 #[tonic::async_trait]
 impl LogService for LogServer {
     async fn acquire_epoch(&self, request: Request<wire::AcquireEpochRequest>) -> Answered<wire::AcquireEpochResponse> {
-        let answer = match self.log.acquire_epoch(BranchId(request.get_ref().branch)).await {
-            Ok(grant) => wire::AcquireEpochResponse { epoch: grant.epoch.0, end_lsn: grant.end_lsn.0, failure: None },
+        let wire::AcquireEpochRequest { branch, seen } = request.into_inner();
+        let answer = match self.checked(seen, self.log.acquire_epoch(BranchId(branch))).await {
+            Ok((grant, position)) => {
+                wire::AcquireEpochResponse { epoch: grant.epoch.0, end_lsn: grant.end_lsn.0, failure: None, position }
+            }
             Err(error) => wire::AcquireEpochResponse { failure: Some(to_failure(error)), ..Default::default() },
         };
         Ok(Response::new(answer))
@@ -84,20 +119,26 @@ impl LogService for LogServer {
         let failed = |error| {
             Ok(wire::SubscribeResponse { failure: Some(to_failure(error)), ..wire::SubscribeResponse::default() })
         };
+        let seen = request.get_ref().seen;
         let stream: Self::SubscribeStream = match self.pieces(request.into_inner()).await {
-            // Empty: the position can be read. A refusal comes in its place.
-            Ok(pieces) => futures::stream::iter([Ok(wire::SubscribeResponse::default())])
-                .chain(pieces.map(move |piece| piece.map_or_else(failed, |piece| Ok(to_response(piece)))))
-                .boxed(),
+            Ok(pieces) => {
+                // Empty: the position can be read. A refusal comes in its place.
+                let first = futures::stream::iter([Ok(wire::SubscribeResponse::default())]);
+                let responses = self.checked_items(seen, first.chain(pieces.map(|piece| piece.map(to_response))));
+                let placed = |(response, position)| Ok(wire::SubscribeResponse { position, ..response });
+                responses.map(move |response| response.map_or_else(failed, placed)).boxed()
+            }
             Err(error) => futures::stream::iter([failed(error)]).boxed(),
         };
         Ok(Response::new(stream))
     }
 
     async fn status(&self, request: Request<wire::StatusRequest>) -> Answered<wire::StatusResponse> {
+        let seen = request.get_ref().seen;
         let (branch, asker) = from_status_request(request.into_inner());
-        let answer = match self.log.status_for(branch, &asker).await {
-            Ok(status) => wire::StatusResponse {
+        let answer = match self.checked(seen, self.log.status_for(branch, &asker)).await {
+            Ok((status, position)) => wire::StatusResponse {
+                position,
                 writer_silence_ms: status.writer_silence.unwrap_or_default().as_millis() as u64,
                 replicas: status.replicas.into_iter().map(to_replica).collect(),
                 epoch: status.epoch.0,
@@ -117,39 +158,57 @@ impl LogService for LogServer {
         Ok(Response::new(wire::ClockResponse { time_us: self.clock.map_or(0, |now_us| now_us()), failure: None }))
     }
 
-    async fn stream_lengths(&self, _: Request<wire::StreamLengthsRequest>) -> Answered<wire::StreamLengthsResponse> {
-        let (lengths, failure) = match self.log.stream_lengths().await {
-            Ok(lengths) => (lengths.into_iter().map(|(branch, bytes)| (branch.0, bytes)).collect(), None),
-            Err(error) => (Default::default(), Some(to_failure(error))),
+    async fn stream_lengths(
+        &self,
+        request: Request<wire::StreamLengthsRequest>,
+    ) -> Answered<wire::StreamLengthsResponse> {
+        let answer = match self.checked(request.get_ref().seen, self.log.stream_lengths()).await {
+            Ok((lengths, position)) => {
+                let lengths = lengths.into_iter().map(|(branch, bytes)| (branch.0, bytes)).collect();
+                wire::StreamLengthsResponse { lengths, failure: None, position }
+            }
+            Err(error) => wire::StreamLengthsResponse { failure: Some(to_failure(error)), ..Default::default() },
         };
-        Ok(Response::new(wire::StreamLengthsResponse { lengths, failure }))
+        Ok(Response::new(answer))
+    }
+
+    async fn check_position(
+        &self,
+        request: Request<wire::CheckPositionRequest>,
+    ) -> Answered<wire::CheckPositionResponse> {
+        let wire::CheckPositionRequest { wanted, seen } = request.into_inner();
+        let (failure, position) = parts(self.checked(seen, self.log.check_applied(wanted.map(Into::into))).await);
+        Ok(Response::new(wire::CheckPositionResponse { failure, position }))
     }
 
     async fn report_consumer(
         &self,
         request: Request<wire::ReportConsumerRequest>,
     ) -> Answered<wire::ReportConsumerResponse> {
-        let wire::ReportConsumerRequest { branch, consumer, durable_lsn } = request.into_inner();
-        let reported = self.log.report_consumer(BranchId(branch), &consumer, Lsn(durable_lsn)).await;
-        Ok(Response::new(wire::ReportConsumerResponse { failure: reported.err().map(to_failure) }))
+        let wire::ReportConsumerRequest { branch, consumer, durable_lsn, seen } = request.into_inner();
+        let report = self.log.report_consumer(BranchId(branch), &consumer, Lsn(durable_lsn));
+        let (failure, position) = parts(self.checked(seen, report).await);
+        Ok(Response::new(wire::ReportConsumerResponse { failure, position }))
     }
 
     async fn drop_branch(&self, request: Request<wire::DropBranchRequest>) -> Answered<wire::DropBranchResponse> {
-        let dropped = self.log.drop_branch(BranchId(request.into_inner().branch)).await;
-        Ok(Response::new(wire::DropBranchResponse { failure: dropped.err().map(to_failure) }))
+        let wire::DropBranchRequest { branch, seen } = request.into_inner();
+        let (failure, position) = parts(self.checked(seen, self.log.drop_branch(BranchId(branch))).await);
+        Ok(Response::new(wire::DropBranchResponse { failure, position }))
     }
 
     async fn list(&self, request: Request<wire::ListRequest>) -> Answered<wire::ListResponse> {
-        let wire::ListRequest { prefix, exact } = request.into_inner();
-        let found = if exact {
-            self.metadata.get(&prefix).await.map(|value| value.map(|value| (prefix, value)).into_iter().collect())
-        } else {
-            self.metadata.list(&prefix).await
+        let wire::ListRequest { prefix, exact, seen } = request.into_inner();
+        let found = async {
+            match exact {
+                true => Ok(self.log.get(&prefix).await?.map(|value| (prefix, value)).into_iter().collect()),
+                false => self.log.list(&prefix).await,
+            }
         };
-        let answer = match found {
-            Ok(values) => {
+        let answer = match self.checked(seen, found).await {
+            Ok((values, position)) => {
                 let values = values.into_iter().map(|(key, value)| to_value(key, value)).collect();
-                wire::ListResponse { values, failure: None }
+                wire::ListResponse { values, failure: None, position }
             }
             Err(error) => wire::ListResponse { failure: Some(to_failure(error)), ..Default::default() },
         };
@@ -161,12 +220,13 @@ impl LogService for LogServer {
     async fn watch(&self, request: Request<wire::WatchRequest>) -> Answered<Self::WatchStream> {
         let failed =
             |error| Ok(wire::WatchResponse { failure: Some(to_failure(error)), ..wire::WatchResponse::default() });
-        let stream: Self::WatchStream = match self.metadata.watch(&request.get_ref().prefix).await {
-            Ok(states) => states
+        let stream: Self::WatchStream = match self.log.watch(&request.get_ref().prefix).await {
+            Ok(states) => self
+                .checked_items(request.get_ref().seen, states)
                 .map(move |state| match state {
-                    Ok(state) => {
+                    Ok((state, position)) => {
                         let values = state.values.into_iter().map(|(key, value)| to_value(key, value)).collect();
-                        Ok(wire::WatchResponse { index: state.index, values, failure: None })
+                        Ok(wire::WatchResponse { index: state.index, values, failure: None, position })
                     }
                     Err(error) => failed(error),
                 })
@@ -180,14 +240,14 @@ impl LogService for LogServer {
         &self,
         request: Request<wire::CompareAndSwapRequest>,
     ) -> Answered<wire::CompareAndSwapResponse> {
-        let wire::CompareAndSwapRequest { key, expected, value } = request.into_inner();
-        let answer = match self.metadata.compare_and_swap(&key, expected, value).await {
-            Ok(SwapOutcome::Swapped { version }) => {
-                wire::CompareAndSwapResponse { swapped: true, version, ..Default::default() }
+        let wire::CompareAndSwapRequest { key, expected, value, seen } = request.into_inner();
+        let answer = match self.checked(seen, self.log.compare_and_swap(&key, expected, value)).await {
+            Ok((SwapOutcome::Swapped { version }, position)) => {
+                wire::CompareAndSwapResponse { swapped: true, version, position, ..Default::default() }
             }
-            Ok(SwapOutcome::Conflict { current }) => {
+            Ok((SwapOutcome::Conflict { current }, position)) => {
                 let current = current.map(|value| to_value(key, value));
-                wire::CompareAndSwapResponse { swapped: false, current, ..Default::default() }
+                wire::CompareAndSwapResponse { swapped: false, current, position, ..Default::default() }
             }
             Err(error) => wire::CompareAndSwapResponse { failure: Some(to_failure(error)), ..Default::default() },
         };

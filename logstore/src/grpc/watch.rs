@@ -12,12 +12,15 @@ use super::convert::{from_failure, from_value, unavailable};
 use super::endpoints::Endpoints;
 use super::follow::{FIRST_PAUSE, LAST_PAUSE};
 use crate::client::{LogError, MetadataSnapshot};
+use crate::history::LogPosition;
 
 struct Watcher {
     endpoints: Arc<Endpoints>,
     prefix: String,
     attempts: Attempts,
     stream: Option<Streaming<wire::WatchResponse>>,
+    /// The position that the request for the stream has named.
+    named: Option<LogPosition>,
     last: Option<MetadataSnapshot>,
     ended: bool,
 }
@@ -33,6 +36,7 @@ pub(super) fn watch(
         prefix,
         attempts: Attempts::new(patience, FIRST_PAUSE, LAST_PAUSE),
         stream: None,
+        named: None,
         last: None,
         ended: false,
     };
@@ -79,7 +83,8 @@ impl Watcher {
                 let Some((_, mut client)) = self.endpoints.readers().into_iter().next() else {
                     return Err(LogError::Unavailable { reason: "no log node is known".to_owned() });
                 };
-                let request = wire::WatchRequest { prefix: self.prefix.clone() };
+                self.named = self.endpoints.seen.get();
+                let request = wire::WatchRequest { prefix: self.prefix.clone(), seen: self.named.map(Into::into) };
                 let opened = tokio::time::timeout(self.attempts.patience, client.watch(request)).await;
                 let opened =
                     opened.map_err(|_| LogError::Unavailable { reason: "a log node does not answer".to_owned() })?;
@@ -88,7 +93,8 @@ impl Watcher {
         };
         match stream.message().await {
             Ok(Some(wire::WatchResponse { failure: Some(failure), .. })) => Err(from_failure(failure)),
-            Ok(Some(wire::WatchResponse { index, values, .. })) => {
+            Ok(Some(wire::WatchResponse { index, values, position, .. })) => {
+                self.endpoints.seen.accept(self.named, position.map(Into::into))?;
                 Ok(MetadataSnapshot { index, values: values.into_iter().map(from_value).collect() })
             }
             Ok(None) => Err(LogError::Unavailable { reason: "the log node has gone away".to_owned() }),

@@ -105,7 +105,7 @@ fn state_machines_of_both_versions() {
     for length in 0..bytes.len() {
         assert!(StateMachine::decode(Bytes::copy_from_slice(&bytes[..length])).is_err(), "cut to {length} bytes");
     }
-    let newer = [&[4], &bytes[1..]].concat();
+    let newer = [&[5], &bytes[1..]].concat();
     assert!(StateMachine::decode(newer.into()).is_err(), "a newer version");
     // Version 1 ended before the members. It is read, and never written again.
     let mut first = bytes;
@@ -121,6 +121,24 @@ fn state_machines_of_both_versions() {
     for length in 0..first.len() {
         assert!(StateMachine::decode(Bytes::copy_from_slice(&first[..length])).is_err(), "cut to {length} bytes");
     }
+}
+
+#[test]
+fn a_term_id_in_a_command_and_in_the_state_machine() {
+    let command = Command::AcquireEpoch { branch: BranchId(7) };
+    let (context, data) = command.encode();
+    let context = crate::command::with_term_id(0x0102_0304_0506_0708, &context);
+    assert_eq!(context[..], [1, 8, 8, 7, 6, 5, 4, 3, 2, 1, 1, 2, 7, 0, 0, 0, 0, 0, 0, 0]);
+    assert_eq!(Command::decode(context.clone(), data.clone()), Ok(Some(command.clone())));
+    assert!((1..context.len()).all(|length| Command::decode(context.slice(..length), data.clone()).is_err()));
+
+    let mut machine = machine();
+    machine.begin_term(9);
+    machine.apply(45, Some(&command)).expect("it is accepted");
+    let bytes = machine.encode();
+    let history = [&[0, 0, 0, 0, 1, 0, 0, 0][..], &9_u64.to_le_bytes(), &45_u64.to_le_bytes()].concat();
+    assert!(bytes[0] == 4 && bytes.ends_with(&history), "{bytes:?}");
+    assert_eq!(StateMachine::decode(bytes.into()), Ok(machine));
 }
 
 #[test]

@@ -21,7 +21,8 @@ use super::peers::greet;
 use super::send_buffer::SendBuffer;
 use super::{CLIENT_VERSIONS, CONNECT_TIMEOUT, HELLO_TIMEOUT, open};
 use crate::client::LogError;
-use crate::grpc::from_failure;
+use crate::grpc::{Seen, from_failure};
+use crate::history::LogPosition;
 use crate::secret::Secret;
 use crate::tls::{ReadHalf, TierStream, WriteHalf};
 
@@ -58,6 +59,8 @@ pub(crate) struct Writer {
     pub(crate) near: String,
     /// The cluster's.
     pub(crate) secret: Secret,
+    /// The newest position that its client has seen.
+    pub(crate) seen: Seen,
 }
 
 /// See the module.
@@ -79,6 +82,7 @@ impl Drop for Task {
 
 struct Shared {
     address: String,
+    seen: Seen,
     state: Mutex<State>,
     room: Arc<Semaphore>,
     /// There is something that only the task can do.
@@ -87,8 +91,8 @@ struct Shared {
 
 struct State {
     buffer: SendBuffer,
-    /// Unanswered appends by request id.
-    waiting: HashMap<u64, (oneshot::Sender<Outcome>, OwnedSemaphorePermit)>,
+    /// Unanswered appends by request id, each with the position that it has named.
+    waiting: HashMap<u64, (oneshot::Sender<Outcome>, Option<LogPosition>, OwnedSemaphorePermit)>,
     /// What is not answered by then never will be.
     ended: Option<LogError>,
     /// When the socket last took some of what it had not taken at once: a large append is on its way.
@@ -113,7 +117,13 @@ impl AppendStream {
         let state =
             State { buffer: SendBuffer::default(), waiting: HashMap::new(), ended: None, moved: Instant::now() };
         let room = Arc::new(Semaphore::new(IN_FLIGHT_BYTES / LEAST_BYTES));
-        let shared = Arc::new(Shared { address, state: Mutex::new(state), room, help: Notify::new() });
+        let shared = Arc::new(Shared {
+            address,
+            seen: writer.seen.clone(),
+            state: Mutex::new(state),
+            room,
+            help: Notify::new(),
+        });
         let served = shared.clone();
         let task = runtime.spawn(async move {
             let error = match served.serve(writer).await {
@@ -173,8 +183,15 @@ impl Queued {
 impl Shared {
     fn send(&self, request_id: u64, append: &Append, answer: oneshot::Sender<Outcome>, permit: OwnedSemaphorePermit) {
         let Append { branch, epoch, start_lsn, bytes } = append.clone();
-        let request =
-            wire::AppendRequest { request_id, branch: branch.0, epoch: epoch.0, start_lsn: start_lsn.0, bytes };
+        let named = self.seen.get();
+        let request = wire::AppendRequest {
+            request_id,
+            branch: branch.0,
+            epoch: epoch.0,
+            start_lsn: start_lsn.0,
+            bytes,
+            seen: named.map(Into::into),
+        };
         let mut state = self.state.lock();
         if let Some(ended) = &state.ended {
             let _ = answer.send(Err(ended.clone()));
@@ -185,7 +202,7 @@ impl Shared {
             let _ = answer.send(Err(LogError::Invalid { reason }));
             return;
         }
-        state.waiting.insert(request_id, (answer, permit));
+        state.waiting.insert(request_id, (answer, named, permit));
     }
 
     fn end(&self, error: LogError) {
@@ -196,14 +213,14 @@ impl Shared {
             std::mem::take(&mut state.waiting)
         };
         self.room.close();
-        for (answer, _) in waiting.into_values() {
+        for (answer, ..) in waiting.into_values() {
             let _ = answer.send(Err(error.clone()));
         }
     }
 
     async fn connect(&self, writer: Writer) -> std::io::Result<TierStream> {
         let (version, lowest_version) = (CLIENT_VERSIONS.newest, CLIENT_VERSIONS.lowest);
-        let Writer { near, secret } = writer;
+        let Writer { near, secret, .. } = writer;
         let mut stream = open(&self.address, &secret).await?;
         let token = secret.text().to_string();
         let hello = wire::StreamHello { introduction: None, near, version, lowest_version, token };
@@ -286,8 +303,15 @@ impl Shared {
             .filter_map(|answer| Some((state.waiting.remove(&answer.request_id)?, answer)))
             .collect();
         drop(state);
-        for ((waiter, _), answer) in answers {
+        for ((waiter, named, _), answer) in answers {
             let outcome = answer.failure.map_or(Ok(Lsn(answer.end_lsn)), |failure| Err(from_failure(failure)));
+            let outcome = match outcome {
+                // These come from the state machine. A gap may mean that an earlier attempt has succeeded.
+                Ok(_) | Err(LogError::Gap { .. } | LogError::Fenced { .. }) => {
+                    self.seen.accept(named, answer.position.map(Into::into)).and(outcome)
+                }
+                refused => refused,
+            };
             let _ = waiter.send(outcome);
         }
     }

@@ -102,12 +102,13 @@ async fn serve_peer(client: &LocalClient, mut frames: FrameReader<ReadHalf>, sen
     Ok(())
 }
 
-fn put_answer(answers: &mut Vec<u8>, request_id: u64, outcome: Result<Lsn, LogError>) {
+fn put_answer(answers: &mut Vec<u8>, client: &LocalClient, request_id: u64, outcome: Result<Lsn, LogError>) {
     let (end_lsn, failure) = match outcome {
         Ok(end) => (end.0, None),
         Err(error) => (0, Some(to_failure(error))),
     };
-    put_message(answers, Kind::Answer, &wire::AppendResponse { request_id, end_lsn, failure });
+    let position = client.applied().map(Into::into);
+    put_message(answers, Kind::Answer, &wire::AppendResponse { request_id, end_lsn, failure, position });
 }
 
 /// Takes appends in order, lets them run side by side, and answers each when it is durable. Ends when the writer has gone;
@@ -130,10 +131,18 @@ async fn serve_writer(
             match kind {
                 Kind::Append => {
                     let append = decode::<wire::AppendRequest>(payload)?;
-                    let wire::AppendRequest { request_id, branch, epoch, start_lsn, bytes } = append;
+                    let wire::AppendRequest { request_id, branch, epoch, start_lsn, bytes, seen } = append;
                     writer.wrote(bytes.len());
-                    // Queued by the call itself, so that the order of the frames is kept.
-                    let outcome = client.append(BranchId(branch), Epoch(epoch), Lsn(start_lsn), bytes);
+                    let append = move || client.append(BranchId(branch), Epoch(epoch), Lsn(start_lsn), bytes);
+                    let seen = seen.map(Into::into);
+                    let outcome = match client.has_applied(seen) {
+                        // Queued by the call itself, so that the order of the frames is kept.
+                        true => append(),
+                        false => Box::pin(async move {
+                            client.check_applied(seen).await?;
+                            append().await
+                        }),
+                    };
                     running.push(outcome.map(move |outcome| (request_id, outcome)));
                 }
                 Kind::Ping => drop(put_frame(&mut answers, Kind::Pong, |_| true)),
@@ -141,7 +150,7 @@ async fn serve_writer(
             }
         }
         while let Some(Some((request_id, outcome))) = running.next().now_or_never() {
-            put_answer(&mut answers, request_id, outcome);
+            put_answer(&mut answers, client, request_id, outcome);
         }
         if !answers.is_empty() {
             // A writer that takes no answers is not listened to meanwhile.
@@ -155,7 +164,7 @@ async fn serve_writer(
                 return Ok(());
             },
             Some((request_id, outcome)) = running.next() => {
-                put_answer(&mut answers, request_id, outcome);
+                put_answer(&mut answers, client, request_id, outcome);
             }
         }
     }

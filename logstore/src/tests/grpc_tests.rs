@@ -175,7 +175,7 @@ async fn clients_show_the_clusters_secret() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
     let address = listener.local_addr().expect("address").to_string();
     let secret = Secret::new("they all know it");
-    let service = secret.asked_by(LogServer::service(store.client(), store.metadata(), None, None));
+    let service = secret.asked_by(LogServer::service(&store, None, None));
     let credentials = Credentials { cluster: "one".to_owned(), token: secret.clone(), node_id: 1 };
     let incoming = crate::stream::incoming(listener, &store, Some(credentials));
     tokio::spawn(tonic::transport::Server::builder().add_service(service).serve_with_incoming(incoming));

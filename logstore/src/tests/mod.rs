@@ -12,6 +12,7 @@ mod membership_tests;
 mod node_tests;
 mod quorum_first_tests;
 mod read_tests;
+mod rollback_tests;
 mod segment_change_tests;
 mod segment_size_tests;
 mod segment_tests;
@@ -40,7 +41,7 @@ fn connect(addresses: Vec<String>, patience: Duration) -> RemoteLog {
 async fn serve(store: &LogStore, filtering: Option<Arc<dyn Filtering>>) -> (String, JoinHandle<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
     let address = listener.local_addr().expect("bound").to_string();
-    let service = LogServer::service(store.client(), store.metadata(), filtering, None);
+    let service = LogServer::service(store, filtering, None);
     let server = tonic::transport::Server::builder().add_service(service);
     let incoming = crate::stream::incoming(listener, store, None);
     let serving = tokio::spawn(async move { server.serve_with_incoming(incoming).await.expect("serve") });

@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::future::BoxFuture;
-use futures::future::{join_all, try_join_all};
+use futures::future::join_all;
+use logstore::client::LogError;
 use storage::layout::ShardLayout;
 use storage::{BranchId, Lsn};
 use tokio::sync::{Notify, watch};
@@ -25,6 +26,8 @@ use super::store_identity::other_log;
 use super::zones::Zoning;
 use crate::host::PageHost;
 use crate::metrics as names;
+use crate::owner::OwnerError;
+use crate::server::StartError;
 
 /// How often a server tells that it lives, and looks at the others.
 pub const BEAT: Duration = Duration::from_millis(500);
@@ -67,10 +70,6 @@ pub struct Agent {
     /// Branches that are being deleted, and since when that was seen.
     deleting: HashMap<BranchId, Instant>,
     retirements: Retirements,
-    /// The version of this server's heartbeat at the last round, if that was completed.
-    last_round: Option<u64>,
-    /// For each attached branch, the LSN that the log was last seen to reach.
-    checked_ends: BTreeMap<BranchId, Lsn>,
     /// Begins the next round early.
     wake: Arc<Notify>,
 }
@@ -114,20 +113,8 @@ impl Agent {
     /// Of a server that is about to begin.
     pub fn new(identity: Identity, directory: Directory, host: Arc<PageHost>) -> Agent {
         let (seen, targets, deleting) = (HashMap::new(), BTreeMap::new(), HashMap::new());
-        let (retirements, checked_ends, wake) = Default::default();
-        Agent {
-            identity,
-            directory,
-            host,
-            zoning: None,
-            seen,
-            targets,
-            deleting,
-            retirements,
-            last_round: None,
-            checked_ends,
-            wake,
-        }
+        let (retirements, wake) = Default::default();
+        Agent { identity, directory, host, zoning: None, seen, targets, deleting, retirements, wake }
     }
 
     /// Places the server in a zone. With `takes_secondaries` it keeps secondaries of shards that are owned in other zones.
@@ -184,14 +171,7 @@ impl Agent {
         // Apart from the work: a server that waits for a slow object store lives.
         let beating = beat(self.identity.clone(), self.directory.clone());
         tokio::select! {
-            refused = beating => {
-                // An older copy of the log names an earlier process, too.
-                self.checked_ends.clear();
-                return Err(match self.check_log_ends().await {
-                    Err(mismatch @ DirectoryError::Mismatch(_)) => mismatch,
-                    _ => refused,
-                });
-            }
+            refused = beating => return Err(refused),
             mismatch = self.work(&database) => return Err(mismatch),
             () = async { drop(stop.wait_for(|stop| *stop).await) } => {}
         }
@@ -213,6 +193,9 @@ impl Agent {
             match self.round(database).await {
                 Ok(()) => {}
                 Err(mismatch @ DirectoryError::Mismatch(_)) => return mismatch,
+                Err(DirectoryError::Log(error @ LogError::RolledBack { .. })) => {
+                    return DirectoryError::Mismatch(error.to_string());
+                }
                 Err(error) => failed(&error),
             }
         }
@@ -237,7 +220,7 @@ impl Agent {
                 Ok::<_, DirectoryError>(database)
             };
             match entered.await {
-                Err(DirectoryError::Log(error)) => {
+                Err(DirectoryError::Log(error)) if !matches!(error, LogError::RolledBack { .. }) => {
                     tracing::warn!(%error, "waiting for the log service");
                     tokio::time::sleep(BEAT).await;
                 }
@@ -264,28 +247,11 @@ impl Agent {
         }
     }
 
-    /// Refuses a log that ends before the position that a shard has reached. A branch that has not moved is not asked for again.
-    async fn check_log_ends(&mut self) -> Result<(), DirectoryError> {
-        let reached = self.host.reached();
-        let moved = reached.iter().filter(|(history, lsn)| self.checked_ends.get(&history.branch()) != Some(lsn));
-        try_join_all(moved.map(|(history, lsn)| self.directory.check_log_end(self.host.log(), history, *lsn))).await?;
-        self.checked_ends = reached.iter().map(|(history, lsn)| (history.branch(), *lsn)).collect();
-        Ok(())
-    }
-
     async fn round(&mut self, database: &str) -> Result<(), DirectoryError> {
-        let last_round = self.last_round.take();
         let snapshot = self.directory.load_shared().await?;
         if snapshot.store.as_deref() != Some(database) {
             return Err(other_log(&format!("the store holds database {database}, of which the log has no record")));
         }
-        // The log may have been replaced by an older copy if it was away, or if its versions have gone back.
-        let version = snapshot.heartbeat_versions.get(&self.identity.id).copied().unwrap_or(0);
-        if last_round.is_none_or(|last| version < last) {
-            self.checked_ends.clear();
-        }
-        self.check_log_ends().await?;
-        self.last_round = Some(version);
         if snapshot.refusal.is_some() {
             self.directory.set_refusal(None).await?;
         }
@@ -322,7 +288,8 @@ impl Agent {
         }
         // Side by side: when a server has died, all its shards are waited for.
         let outcomes = join_all(taken.iter().map(|step| self.take(step, &snapshot))).await;
-        for (key, target) in outcomes.into_iter().flatten() {
+        for outcome in outcomes.into_iter().flatten() {
+            let (key, target) = outcome?;
             self.targets.insert(key, target);
         }
         if let Some(zoning) = &mut self.zoning {
@@ -561,8 +528,9 @@ impl Agent {
         Ok(())
     }
 
-    /// Claims or attaches a shard. A failure is repeated in the next round, which sees the shard as before.
-    async fn take(&self, step: &Step, snapshot: &Snapshot) -> Option<(ShardKey, Lsn)> {
+    /// Claims or attaches a shard. A failure is repeated in the next round, which sees the shard as before. Only a log
+    /// that lacks commands of the shard's layers is an error.
+    async fn take(&self, step: &Step, snapshot: &Snapshot) -> Option<Result<(ShardKey, Lsn), LogError>> {
         let (&Step::Claim(key) | &Step::Attach(key)) = step else { return None };
         let record = snapshot.branches.get(&key.0)?;
         let Some(branch_history) = snapshot.branch_history(key.0) else {
@@ -592,7 +560,8 @@ impl Agent {
         let status = self.host.log_of(&branch_history).status(key.0).await;
         let target = status.map_or(Lsn::ZERO, |status| status.durable_lsn);
         match self.host.attach(&branch_history, key.1, record.layout).await {
-            Ok(()) => Some((key, target)),
+            Ok(()) => Some(Ok((key, target))),
+            Err(StartError { source: OwnerError::Log(error @ LogError::RolledBack { .. }), .. }) => Some(Err(error)),
             Err(error) => {
                 metrics::counter!(names::BACKGROUND_FAILURES, "work" => "attach").increment(1);
                 self.host.note_attach_failure(key, error.to_string());

@@ -270,6 +270,5 @@ async fn idle_branches_cause_no_requests() {
     tokio::time::sleep(Duration::from_secs(200)).await;
     workloads[1].run(&log, 1);
     tokio::time::sleep(Duration::from_secs(60)).await;
-    let reached = cluster.host("a").reached();
-    assert!(reached.iter().any(|(history, lsn)| history.branch() == workloads[1].branch && *lsn == workloads[1].end));
+    assert_eq!(cluster.host("a").ingested(workloads[1].branch, storage::ShardId(0)), Some(workloads[1].end));
 }

@@ -1,0 +1,43 @@
+//! The newest position of the log that a client has seen: see [`crate::history`].
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use crate::client::LogError;
+use crate::history::LogPosition;
+
+/// Shared by all calls and streams of one client. All answers that it has accepted belong to one history, which ends at this position.
+/// The default tracks nothing and accepts every answer.
+#[derive(Clone, Default)]
+pub(crate) struct Seen(Option<Arc<Mutex<Option<LogPosition>>>>);
+
+impl Seen {
+    /// For a client that detects a rollback.
+    pub(crate) fn tracking() -> Seen {
+        Seen(Some(Arc::default()))
+    }
+
+    /// The position that the next request names.
+    pub(crate) fn get(&self) -> Option<LogPosition> {
+        *self.0.as_ref()?.lock()
+    }
+
+    /// Records an answer at `answered` to a request that named `named`. An answer of another term is known to continue the history
+    /// only if nothing newer was seen since the request. Otherwise it counts as lost, and the repeated request decides.
+    pub(crate) fn accept(&self, named: Option<LogPosition>, answered: Option<LogPosition>) -> Result<(), LogError> {
+        let Some(seen) = &self.0 else { return Ok(()) };
+        let mut seen = seen.lock();
+        match (&mut *seen, answered) {
+            (Some(seen), Some(answered)) if seen.term_id == answered.term_id => {
+                seen.index = seen.index.max(answered.index);
+            }
+            (Some(seen), Some(answered)) if named == Some(*seen) => *seen = answered,
+            (Some(_), _) => {
+                return Err(LogError::Unavailable { reason: "the log's leader changed during the request".to_owned() });
+            }
+            (None, _) => *seen = answered,
+        }
+        Ok(())
+    }
+}
