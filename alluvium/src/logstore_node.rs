@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -13,6 +13,7 @@ use logstore::cluster::{LogMember, MemberConfig};
 use logstore::grpc::{RemoteConfig, RemoteLog};
 use logstore::stream::{Credentials, Incoming, serve_calls};
 use logstore::{LogStore, LogStoreConfig};
+use pageserver::config::WallClock;
 use pageserver::stream_filter::PageFiltering;
 
 use crate::archive::ArchiveArguments;
@@ -140,7 +141,7 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
         credentials: credentials.clone(),
         peers,
         filtering: Some(Arc::new(PageFiltering)),
-        clock: Some(shell::clock_since_1970),
+        clock: Some(steady_clock()),
         archive: archive.as_ref().map(|archive| archive.store().clone()),
     };
     let member = tokio::task::block_in_place(|| LogMember::start(config))
@@ -176,6 +177,14 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
     };
     tokio::task::block_in_place(|| member.shutdown());
     ended
+}
+
+/// The clock that page servers and backups compare with theirs. It guards the history if they restart during a jump of all clocks.
+fn steady_clock() -> fn() -> u64 {
+    static CLOCK: LazyLock<WallClock> = LazyLock::new(|| WallClock::default().steady());
+    // Only jumps after the first reading are seen.
+    LazyLock::force(&CLOCK);
+    || CLOCK.now_us()
 }
 
 /// What this node says of itself: which branch's log it holds is the page server's and the compute's business.

@@ -70,7 +70,7 @@ pub struct PageServerConfig {
     pub copies: Vec<Arc<dyn LayerCopies>>,
     /// Whether damaged layers are repaired. A verification must leave them as they are.
     pub repairs_damage: bool,
-    /// Wall clock, in microseconds since 1970 UTC: how old history is.
+    /// Wall clock, in microseconds since 1970 UTC: how old history is. The default is [`WallClock::steady`].
     pub clock: WallClock,
     /// Wait between background retries after a failure.
     pub retry_pause: Duration,
@@ -113,7 +113,7 @@ impl PageServerConfig {
             scrub_bytes_per_second: 8 << 20,
             copies: Vec::new(),
             repairs_damage: true,
-            clock: WallClock::default(),
+            clock: WallClock::default().steady(),
             retry_pause: Duration::from_millis(500),
             descendants: None,
             offers: None,

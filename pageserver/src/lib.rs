@@ -45,6 +45,7 @@ mod secondary;
 mod shard;
 mod shard_version;
 mod spill;
+mod steady_clock;
 mod stream_lengths;
 mod tasks;
 

@@ -173,3 +173,35 @@ async fn damage_delays_the_expiry_by_one_window_and_stays_damage() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_jump_of_the_clock_expires_history_only_after_a_day_or_a_restart() {
+    const HOUR: Duration = Duration::from_secs(3600);
+    const YEAR_US: u64 = 365 * 24 * 3_600_000_000;
+    for restarts in [false, true] {
+        let (mut aging, began, error_us) =
+            (Aging::new(6, 20), tokio::time::Instant::now(), Arc::new(AtomicU64::new(0)));
+        let error = error_us.clone();
+        let clock = WallClock(Arc::new(move || began.elapsed().as_micros() as u64 + error.load(Ordering::SeqCst)));
+        aging.config.compaction.retention.time_us = YEAR_US / 52;
+        let config = aging.config.clone();
+        let config = || PageServerConfig { clock: clock.clone().steady(), ..config.clone() };
+        let mut server = aging.fixture.start(config()).await;
+        aging.write(1..20, "OLD-VERSION");
+        aging.write(1..20, "NEW-VERSION");
+        // The day begins again with each jump.
+        for (ahead_us, hours) in [(0, 1), (YEAR_US, 13), (0, 1), (YEAR_US, 13)] {
+            error_us.store(ahead_us, Ordering::SeqCst);
+            tokio::time::sleep(HOUR * hours).await;
+            assert!(aging.holds("OLD-VERSION").await && server.manifest().await.horizon == Lsn::ZERO);
+        }
+        if restarts {
+            // As after a year of downtime.
+            drop(server);
+            server = aging.fixture.start(config()).await;
+        }
+        tokio::time::sleep(if restarts { HOUR / 10 } else { HOUR * 12 }).await;
+        assert!(!aging.holds("OLD-VERSION").await && aging.holds("NEW-VERSION").await);
+        aging.fixture.check(server.client().as_ref(), 100).await;
+    }
+}

@@ -1,0 +1,64 @@
+//! A wall clock that follows a jump ahead only after a day, for the expiry of history.
+//!
+//! A jump of all clocks, as from a wrong time server, would otherwise expire the whole retention window at once. The monotonic clock
+//! reveals it. A jump may also be right, as after a suspension of the machine, so one that lasts is accepted.
+//!
+//! The first reading is always accepted. To a new process, a wrong clock and a long downtime look the same: all stored times are old,
+//! and no monotonic clock spans the gap.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::commit_times::CLOCKS_DIFFER_US;
+use crate::config::WallClock;
+use crate::metrics as names;
+
+/// The time for which a jump ahead must last before it is accepted.
+const ACCEPT_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// Offsets are the wall clock minus the monotonic clock, in microseconds.
+struct Offsets {
+    accepted_us: i64,
+    /// When a jump was first seen, and the least offset since then.
+    jump: Option<(Instant, i64)>,
+}
+
+impl Offsets {
+    /// The offset to use when the wall clock has `offset_us`.
+    fn observe(&mut self, offset_us: i64) -> i64 {
+        let ahead_us = offset_us - self.accepted_us;
+        if ahead_us <= CLOCKS_DIFFER_US.cast_signed() {
+            (self.accepted_us, self.jump) = (offset_us, None);
+            return offset_us;
+        }
+        let (since, least_us) = self.jump.get_or_insert_with(|| {
+            let seconds = ahead_us / 1_000_000;
+            tracing::warn!(seconds, "the clock has jumped ahead; history expires by the old time for another day");
+            metrics::counter!(names::BACKGROUND_FAILURES, "work" => "clock").increment(1);
+            (Instant::now(), offset_us)
+        });
+        *least_us = offset_us.min(*least_us);
+        if since.elapsed() >= ACCEPT_AFTER {
+            tracing::warn!("the clock has stayed ahead for a day; history expires by it from now on");
+            (self.accepted_us, self.jump) = (*least_us, None);
+        }
+        self.accepted_us
+    }
+}
+
+impl WallClock {
+    /// This clock without its jumps ahead of the last day. It is never later than this one.
+    #[must_use]
+    pub fn steady(self) -> WallClock {
+        let began = Instant::now();
+        let offsets = Mutex::new(Offsets { accepted_us: self.now_us().cast_signed(), jump: None });
+        WallClock(Arc::new(move || {
+            // In this order: a pause between the readings then looks like a jump, which the next reading takes back.
+            let (elapsed_us, wall_us) = (began.elapsed().as_micros() as i64, self.now_us().cast_signed());
+            (elapsed_us + offsets.lock().observe(wall_us - elapsed_us)).cast_unsigned()
+        }))
+    }
+}
