@@ -1,5 +1,7 @@
 //! A damaged or missing manifest, with and without an owner.
 
+use logstore::branch_offset::ShiftedLog;
+use storage::BranchId;
 use storage::manifest::Head;
 
 use super::*;
@@ -56,6 +58,53 @@ async fn an_outdated_manifest_has_no_layer_deleted() {
     let _server = fixture.start(config()).await;
     tokio::time::sleep(Duration::from_secs(30)).await;
     assert_eq!(fixture.store.list("branches/3/shards/0/layers").await.unwrap(), layers);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_outdated_manifest_of_a_child_has_no_layer_deleted() {
+    const CHILD_KEY: &str = "branches/4/shards/0/manifest";
+    let mut fixture = Fixture::new(8, 30);
+    let parent = fixture.start(config()).await;
+    flushed(&mut fixture, &parent).await;
+    drop(parent);
+    // The child's first manifest ends before the branch point, in the parent's log.
+    fixture.workload.run(&fixture.log, 5);
+    let (branch, begin) = (BranchId(4), fixture.workload.last_commit().0);
+    let branch_history = config().branch_history.child(branch, begin);
+    let log = Arc::new(ShiftedLog::new(fixture.log.clone(), branch_history.begins()));
+    let (config, store) = (PageServerConfig { branch, branch_history, ..config() }, fixture.store.clone());
+    let run = async || {
+        let server = PageServer::start(config.clone(), store.clone(), log.clone()).await.unwrap();
+        tokio::time::sleep(Duration::from_secs(100)).await;
+        (server.manifest().await, store.list("branches/4/shards/0/layers").await.unwrap())
+    };
+    let set_deaf = |subscriptions| fixture.log.deaf.store(subscriptions, Ordering::SeqCst);
+    set_deaf(usize::MAX);
+    let (first, _) = run().await;
+    assert!(first.durable_lsn < begin);
+    let outdated = store.get(CHILD_KEY).await.unwrap();
+
+    // A missing layer of the parent shows that the manifest may be outdated, too.
+    let (stray, inherited) =
+        ("branches/4/shards/0/layers/00000001-00099999", first.layers.iter().next().unwrap().key());
+    let sound = store.get(&inherited).await.unwrap();
+    store.delete(&inherited).await.unwrap();
+    store.put(stray, "stray".into()).await.unwrap();
+    assert!(run().await.1.iter().any(|key| key == stray));
+    store.put(&inherited, sound).await.unwrap();
+    assert!(!run().await.1.iter().any(|key| key == stray));
+
+    set_deaf(0);
+    fixture.workload.branched(branch, begin, 9).run(&fixture.log, 100);
+    let (newest, layers) = run().await;
+    assert!(newest.durable_lsn > begin && !layers.is_empty());
+    set_deaf(usize::MAX);
+    store.put(CHILD_KEY, outdated).await.unwrap();
+    // Until the generations have caught up, its layers are not taken for strays anyway.
+    for _ in first.generation.0..=newest.generation.0 {
+        let (_, left) = run().await;
+        assert!(layers.iter().all(|key| left.contains(key)), "{left:?} of {layers:?}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use storage::{BranchId, Lsn};
+use storage::manifest::StoredManifest;
+use storage::{BranchId, Lsn, ShardId};
 
 use super::servers::{Cluster, wait_until_served};
 use crate::client::PageClient;
 use crate::cluster::branches::{BranchPoint, Branches, NewBranch};
+use crate::cluster::descendants::RegisteredDescendants;
 use crate::tests::workload::{BRANCH, Workload};
 use crate::tests::{check_pages, eventually};
 
@@ -259,7 +261,7 @@ async fn idle_branches_cause_no_requests() {
         cluster.fixture.workload.run(&log, 40);
     }
     let with_branches = requests_when_idle().await;
-    let stored = storage::manifest::StoredManifest::new(&cluster.fixture.store, BRANCH, storage::ShardId(0));
+    let stored = StoredManifest::new(&cluster.fixture.store, BRANCH, ShardId(0));
     assert!(!stored.read(None).await.expect("readable").expect("it exists").manifest.garbage.is_empty());
     // The shared request for the lengths of the streams is made at least 16 s after the last, and at most 32 s.
     assert!(with_branches <= alone + 10, "{with_branches} requests, and {alone} without branches");
@@ -270,5 +272,35 @@ async fn idle_branches_cause_no_requests() {
     tokio::time::sleep(Duration::from_secs(200)).await;
     workloads[1].run(&log, 1);
     tokio::time::sleep(Duration::from_secs(60)).await;
-    assert_eq!(cluster.host("a").ingested(workloads[1].branch, storage::ShardId(0)), Some(workloads[1].end));
+    assert_eq!(cluster.host("a").ingested(workloads[1].branch, ShardId(0)), Some(workloads[1].end));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_missing_manifest_of_a_child_holds_only_the_layers_that_it_named() {
+    let mut cluster = Cluster::new(506, 1).await;
+    let (client, store) = (cluster.client(), cluster.fixture.store.clone());
+    cluster.start("a");
+    cluster.fixture.workload.run(&cluster.fixture.log, 100);
+    tokio::time::sleep(Duration::from_secs(100)).await;
+    let (child, _) = create(&cluster, "child", "main", BranchPoint::Now).await.expect("made");
+    wait_until_served(&client, child).await;
+    // No owner of the child writes the manifest again.
+    cluster.kill("a");
+    let found = StoredManifest::new(&store, child, ShardId(0)).read(None).await.expect("readable");
+    let inherited = found.expect("it exists").manifest.layers;
+    store.delete(&format!("branches/{child}/shards/0/manifest")).await.expect("deleted");
+
+    let mut config = crate::tests::config();
+    config.layout = cluster.directory.load().await.expect("readable").branches[&BRANCH].layout;
+    config.descendants = Some(Arc::new(RegisteredDescendants::new(cluster.directory.clone(), store.clone())));
+    config.compaction.retention.bytes = 0;
+    let parent = cluster.fixture.start(config).await;
+    cluster.fixture.workload.run(&cluster.fixture.log, 600);
+    tokio::time::sleep(Duration::from_secs(200)).await;
+    let manifest = parent.manifest().await;
+    assert!(manifest.horizon > Lsn::ZERO && !manifest.garbage.is_empty());
+    assert!(manifest.garbage.iter().all(|name| inherited.iter().any(|layer| layer.name == *name)), "{manifest:?}");
+    for layer in &inherited {
+        store.get(&layer.key()).await.expect("the child needs it");
+    }
 }
