@@ -14,6 +14,7 @@ use super::{after_failure, consumer_name};
 use crate::cluster::descendants::Kept;
 use crate::commit_times::expire;
 use crate::compaction::{Garbage, LayerId, keep_from, plan_garbage};
+use crate::damage::STAGED_PREFIX;
 use crate::owner::OwnerError;
 use crate::shard::Shard;
 
@@ -199,6 +200,8 @@ async fn delete_strays(shard: &Shard, log: &dyn LogClient) -> Result<(), SweepEr
     let named: HashSet<_> = own.chain(manifest.layers.part_names()).chain(manifest.garbage.iter().copied()).collect();
     let is_stray = |name: LayerName| shard.is_stray(name) && !named.contains(&name);
     let mut strays = shard.store.list(&shard.layers_prefix()).await?;
+    // A repair that was interrupted leaves its copies.
+    strays.extend(shard.store.list(&format!("{STAGED_PREFIX}{}", shard.layers_prefix())).await?);
     strays.retain(|key| key.rsplit('/').next().and_then(LayerName::parse).is_some_and(is_stray));
     if !strays.is_empty() {
         check_is_newest(shard, log).await?;

@@ -108,6 +108,21 @@ async fn an_outdated_manifest_of_a_child_has_no_layer_deleted() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_staged_copy_does_not_outlive_its_layer() {
+    let mut fixture = Fixture::new(7, 30);
+    let server = fixture.start(config()).await;
+    flushed(&mut fixture, &server).await;
+    let named = format!("repair/{}", server.manifest().await.layers.iter().next().unwrap().key());
+    drop(server);
+    for key in [&named, "repair/branches/3/shards/0/layers/00000001-00099999"] {
+        fixture.store.put(key, "copy".into()).await.unwrap();
+    }
+    let _server = fixture.start(config()).await;
+    tokio::time::sleep(Duration::from_secs(30)).await;
+    assert_eq!(fixture.store.list("repair").await.unwrap(), [named]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_new_owner_begins_with_the_kept_version() {
     let mut fixture = Fixture::new(2, 30);
     for is_deleted in [false, true] {
