@@ -38,7 +38,7 @@ struct Arguments {
     outage: bool,
 
     /// No random faults: a cluster of three zones loses caches, a page server and a zone, and its pauses are measured.
-    #[arg(long, conflicts_with_all = ["seeds", "outage", "failover"])]
+    #[arg(long, conflicts_with_all = ["outage", "failover"])]
     zones: bool,
 
     /// Every seed loses its cluster and restores it from the bucket, a surviving log node or a backup, beside the old cluster.
@@ -61,7 +61,7 @@ struct Arguments {
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    match arguments.seed.or((arguments.outage || arguments.zones).then_some(1)) {
+    match arguments.seed.or(arguments.outage.then_some(1)) {
         Some(seed) => {
             if arguments.verbose > 0 {
                 let levels = if arguments.verbose > 1 { "info,sim=debug" } else { "info" };
@@ -116,6 +116,7 @@ impl Running {
         let process = Command::new(program)
             .args(["--seed", &seed.to_string()])
             .args(arguments.failover.then_some("--failover"))
+            .args(arguments.zones.then_some("--zones"))
             .args(arguments.restore.then_some("--restore"))
             .args(arguments.ageing.map(|days| format!("--ageing={days}")))
             // The message says what is wrong; a seed that failed can be run again for more.
@@ -208,6 +209,7 @@ fn run_many(arguments: &Arguments) -> ExitCode {
         "bits_flipped",
     ];
     let names: &[&str] = match arguments {
+        Arguments { zones: true, .. } => &["commits", "promotions", "disk_hits", "cache_node_hits"],
         Arguments { restore: true, .. } => &of_restores,
         Arguments { ageing: Some(_), .. } => &of_ageing,
         _ => &of_faults,

@@ -10,7 +10,7 @@ use storage::PageNo;
 
 use crate::options::{FailoverOptions, Options, PageOptions, StoreOptions, TierOptions};
 use crate::pages::Plane;
-use crate::pages::store::SimStore;
+use crate::pages::store::{STORE, SimStore};
 use crate::pages::tiers::{TierFault, ZONES};
 use crate::random::Random;
 use crate::simulation::{RECOVERY_MS, Sim, block_on, drive};
@@ -138,7 +138,8 @@ async fn simulate(seed: u64) -> ZonePauses {
 async fn lose_the_primarys_zone(sim: &Sim, plane: &Arc<Plane>) -> u64 {
     let zone = plane.primary().expect("there is a primary") % ZONES;
     let all: Vec<u64> = sim.with(|world| world.all().into_iter().chain(world.others.iter().copied()).collect());
-    cut_off(sim, &all.into_iter().filter(|id| id % ZONES == zone).collect::<Vec<_>>());
+    // The object store is regional, whatever its number.
+    cut_off(sim, &all.into_iter().filter(|id| *id != STORE && id % ZONES == zone).collect::<Vec<_>>());
     longest_pause(sim, async || plane.told().commits).await
 }
 

@@ -47,9 +47,9 @@ fn an_hour_without_the_object_store_is_made_good() {
 /// The limits of the pauses are checked in `zones.rs`.
 #[test]
 fn lost_caches_page_servers_and_zones_cause_short_pauses() {
-    let (holds, report, failure) = simulate(&["--zones"]);
-    assert!(holds, "{failure}");
-    assert!(!report.contains("_hits: 0,"), "{report}");
+    let (holds, report, failure) = simulate(&["--zones", "--seeds", "6", "--jobs", "2"]);
+    assert!(holds, "{report}\n{failure}");
+    assert!(!report.contains(" 0 "), "{report}");
     println!("{report}");
 }
 
