@@ -66,7 +66,8 @@ async fn an_older_copy_is_refused_however_far_it_has_grown() {
     assert_eq!(append(&*copy.client(), 20, 3, 10).await, Ok(Lsn(30)), "the refused append was written");
     assert_refused(chunks.next().await.expect("the error is an item"));
     assert_refused(states.next().await.expect("the error is an item"));
-    assert_refused(reader.subscribe(BRANCH, Lsn(20)).await.map(drop));
+    // The stopped node may still take the subscription.
+    assert_refused(async { reader.subscribe(BRANCH, Lsn(20)).await?.next().await.expect("an item") }.await);
     assert_refused(reader.status(BRANCH).await);
     assert_refused(reader.stream_lengths().await);
     assert_refused(reader.get("key").await);
