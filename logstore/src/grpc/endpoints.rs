@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use proto::logstore::log_service_client::LogServiceClient;
+use tokio::time::Instant;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
 
@@ -19,6 +20,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// A node that has stopped without closing its connections is noticed after the sum of these.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
+/// A node that has failed a subscription is tried last for so long. If its machine is lost, each attempt costs a timeout.
+const AVOID_FOR: Duration = Duration::from_secs(10);
 
 /// A client of one node.
 pub(super) type NodeClient = LogServiceClient<InterceptedService<Versioned<Channel>, ShowSecret>>;
@@ -38,6 +41,8 @@ struct Known {
     clients: BTreeMap<String, NodeClient>,
     /// Believed to lead.
     current: usize,
+    /// The node that has failed a subscription last, and when.
+    failed: Option<(String, Instant)>,
 }
 
 fn connect(address: &str, secret: &Secret) -> Result<NodeClient, LogError> {
@@ -65,7 +70,7 @@ impl Endpoints {
         for address in &addresses {
             clients.insert(address.clone(), connect(address, &secret)?);
         }
-        let known = Mutex::new(Known { addresses, clients, current: 0 });
+        let known = Mutex::new(Known { addresses, clients, current: 0, failed: None });
         Ok(Endpoints { known, next_reader: AtomicUsize::new(0), secret, seen })
     }
 
@@ -104,12 +109,37 @@ impl Endpoints {
         }
     }
 
-    /// All nodes, beginning with another one each time.
+    /// Notes that a node has failed a subscription.
+    pub(super) fn avoid(&self, address: &str) {
+        self.known.lock().failed = Some((address.to_owned(), Instant::now()));
+    }
+
+    /// All nodes, beginning with another one each time. One that is avoided comes last.
     pub(super) fn readers(&self) -> Vec<(String, NodeClient)> {
         let known = self.known.lock();
         let first = self.next_reader.fetch_add(1, Ordering::Relaxed);
         let count = known.addresses.len();
         let rotated = (0..count).map(|offset| known.addresses[(first + offset) % count].clone());
-        rotated.map(|address| (address.clone(), known.clients[&address].clone())).collect()
+        let mut nodes: Vec<_> = rotated.map(|address| (address.clone(), known.clients[&address].clone())).collect();
+        if let Some((failed, _)) = known.failed.as_ref().filter(|(_, at)| at.elapsed() < AVOID_FOR) {
+            nodes.sort_by_key(|(address, _)| address == failed);
+        }
+        nodes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_node_that_has_failed_is_tried_last_for_a_while() {
+        let addresses = [1, 2, 3].map(|port| format!("127.0.0.1:{port}"));
+        let endpoints = Endpoints::new(addresses.to_vec(), Secret::default(), Seen::default()).expect("addresses");
+        let places = || [(); 3].map(|()| endpoints.readers().iter().position(|(address, _)| *address == addresses[1]));
+        endpoints.avoid(&addresses[1]);
+        assert_eq!(places(), [Some(2); 3]);
+        tokio::time::advance(AVOID_FOR).await;
+        assert_eq!(places(), [Some(1), Some(0), Some(2)]);
     }
 }

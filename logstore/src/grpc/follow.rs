@@ -29,6 +29,8 @@ struct Follower {
     position: Lsn,
     attempts: Attempts,
     stream: Option<Streaming<wire::SubscribeResponse>>,
+    /// The node that the stream comes from.
+    address: String,
     /// The position that the request for the stream has named.
     named: Option<LogPosition>,
     connected: Instant,
@@ -50,6 +52,7 @@ pub(super) async fn follow(
         position: from_lsn,
         attempts: Attempts::new(patience, FIRST_PAUSE, LAST_PAUSE),
         stream: None,
+        address: String::new(),
         named: None,
         connected: Instant::now(),
         ended: false,
@@ -76,7 +79,7 @@ impl Follower {
                 Some(filter) => (filter.bytes.clone(), filter.base_lsn.0),
                 None => Default::default(),
             };
-            for (_, mut client) in self.endpoints.readers() {
+            for (address, mut client) in self.endpoints.readers() {
                 let (branch, from_lsn, filter) = (self.branch.0, self.position.0, filter.clone());
                 self.named = self.endpoints.seen.get();
                 let seen = self.named.map(Into::into);
@@ -90,11 +93,12 @@ impl Follower {
                 });
                 match subscribed.await {
                     Ok(Ok(stream)) => {
-                        self.stream = Some(stream);
+                        (self.stream, self.address) = (Some(stream), address);
                         self.connected = Instant::now();
                         return Ok(());
                     }
                     Ok(Err(error @ (LogError::Unavailable { .. } | LogError::Corrupt { .. }))) => {
+                        self.endpoints.avoid(&address);
                         unreachable = Some(error);
                     }
                     Ok(Err(error @ LogError::RolledBack { .. })) => return Err(error),
@@ -147,6 +151,7 @@ impl Follower {
                 Err(status) => unavailable(&status),
             };
             self.stream = None;
+            self.endpoints.avoid(&self.address);
             if self.connected.elapsed() >= STOOD {
                 self.attempts.succeeded();
             }

@@ -29,12 +29,18 @@ const PATIENCE_MS: u64 = 3_000;
 const PAUSE_MS: u64 = 50;
 /// How often a stream looks whether its node is still there.
 const KEEPALIVE: Duration = Duration::from_millis(300);
+/// How long subscriptions avoid a node that has failed one.
+const AVOID_MS: u64 = 10_000;
+
+/// The node that has failed a subscription last, and the time until which it is avoided.
+type Avoided = Arc<parking_lot::Mutex<(u64, u64)>>;
 
 /// See the module.
 pub struct SimLog {
     process: Arc<Process>,
     /// The node that it believes to lead.
     target: AtomicU64,
+    avoided: Avoided,
     before_epoch_request: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
 
@@ -46,7 +52,12 @@ impl SimLog {
     pub fn new(process: Arc<Process>) -> Arc<SimLog> {
         // Any of the addresses that it was given.
         let target = process.sim.with(|world| world.random.one_of(&world.all()).unwrap_or(1));
-        Arc::new(SimLog { process, target: AtomicU64::new(target), before_epoch_request: OnceLock::new() })
+        Arc::new(SimLog {
+            process,
+            target: AtomicU64::new(target),
+            avoided: Avoided::default(),
+            before_epoch_request: OnceLock::new(),
+        })
     }
 
     /// Calls `hook` before each request for an epoch.
@@ -54,10 +65,12 @@ impl SimLog {
         assert!(self.before_epoch_request.set(Box::new(hook)).is_ok(), "a client has one hook");
     }
 
-    fn move_on(&self, leader: Option<&str>) {
-        let leader = leader.and_then(|leader| leader.parse().ok());
-        let any = || self.process.sim.with(|world| world.random.one_of(&world.all()).unwrap_or(1));
-        self.target.store(leader.unwrap_or_else(any), Ordering::Relaxed);
+    /// Asks `leader` from now on, or the node after `asked`. Does nothing if another call has already moved on.
+    fn move_on(&self, asked: u64, leader: Option<&str>) {
+        let all = self.process.sim.with(|world| world.all());
+        let next = all.iter().filter(|node| **node > asked).min().or(all.iter().min()).copied().unwrap_or(1);
+        let target = leader.and_then(|leader| leader.parse().ok()).unwrap_or(next);
+        let _ = self.target.compare_exchange(asked, target, Ordering::Relaxed, Ordering::Relaxed);
     }
 
     /// Asks until there is an answer. What may not be repeated is asked once more only if it was surely not done.
@@ -73,13 +86,13 @@ impl SimLog {
             let error = match answered {
                 Ok(Ok(Ok(answer))) => return Ok(answer),
                 Ok(Ok(Err(LogError::NotLeader { leader }))) => {
-                    self.move_on(leader.as_deref());
+                    self.move_on(target, leader.as_deref());
                     unavailable("no leader")
                 }
                 Ok(Ok(Err(error @ LogError::Unavailable { .. }))) if may_repeat => error,
                 Ok(Ok(Err(error))) => return Err(error),
                 Ok(Err(_)) | Err(_) => {
-                    self.move_on(None);
+                    self.move_on(target, None);
                     if !may_repeat {
                         return Err(unavailable("no answer; it may have been done"));
                     }
@@ -143,7 +156,11 @@ impl LogClient for SimLog {
         sim.sleep(delay).await;
         // Any node serves a stream.
         let opened = sim.with(|world| {
-            let node = world.random.one_of(&world.running())?;
+            let (mut nodes, (avoided, until)) = (world.running(), *self.avoided.lock());
+            if nodes.len() > 1 && world.now < until {
+                nodes.retain(|node| *node != avoided);
+            }
+            let node = world.random.one_of(&nodes)?;
             let machine = &world.machines[&node];
             let stream = match &machine.hosted {
                 None => std::future::ready(machine.node.as_ref()?.subscribe(branch, from_lsn)).boxed(),
@@ -152,8 +169,12 @@ impl LogClient for SimLog {
                     async move { client.subscribe(branch, from_lsn).await }.boxed()
                 }
             };
-            (world.links.carry(process.id, node) && machine.busy_until <= world.now && !machine.disk.crashed())
-                .then_some((node, machine.life, stream))
+            let answers =
+                world.links.carry(process.id, node) && machine.busy_until <= world.now && !machine.disk.crashed();
+            if !answers {
+                *self.avoided.lock() = (node, world.now + AVOID_MS);
+            }
+            answers.then_some((node, machine.life, stream))
         });
         let Some((node, life, stream)) = opened else {
             sim.sleep(TIMEOUT.as_millis() as u64).await;
@@ -163,7 +184,7 @@ impl LogClient for SimLog {
         // With an archive the node asks its own log first.
         let stream = tokio::time::timeout(TIMEOUT, stream).await;
         let stream = stream.unwrap_or_else(|_| Err(unavailable("the node does not answer")))?;
-        let following = Following { process, branch, node, life, stream, ended: false };
+        let following = Following { process, branch, node, life, stream, avoided: self.avoided.clone(), ended: false };
         let chunks = futures::stream::unfold(following, |mut following| async move {
             if following.ended {
                 return None;
@@ -229,6 +250,7 @@ struct Following {
     node: u64,
     life: u64,
     stream: BoxStream<'static, Result<LogChunk, LogError>>,
+    avoided: Avoided,
     ended: bool,
 }
 
@@ -243,7 +265,10 @@ impl Following {
                 let is_there = machine.is_some_and(|machine| machine.life == self.life && !machine.disk.crashed());
                 (is_there && world.links.carry(self.node, self.process.id)).then(|| world.delay())
             });
-            let Some(delay) = delay else { return Err(unavailable("the stream was cut off")) };
+            let Some(delay) = delay else {
+                *self.avoided.lock() = (self.node, sim.now() + AVOID_MS);
+                return Err(unavailable("the stream was cut off"));
+            };
             let Ok(found) = found else { continue };
             let chunk = found.ok_or_else(|| unavailable("the node ended the stream"))?;
             if let Err(LogError::Corrupt { reason }) = &chunk {
