@@ -38,12 +38,14 @@ pub mod usage;
 mod buffer;
 mod commit_times;
 mod decode;
+mod log_position;
 mod page_cache;
 mod read;
 mod secondary;
 mod shard;
 mod shard_version;
 mod spill;
+mod steady_clock;
 mod stream_lengths;
 mod tasks;
 
