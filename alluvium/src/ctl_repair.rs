@@ -22,7 +22,7 @@ pub struct RepairArguments {
     #[arg(long)]
     branch: Option<String>,
 
-    /// Read all layers first, to find damage that is not known yet. The admin API is given two minutes: use --log for a large database.
+    /// Read all objects first, to find damage that is not known yet. The admin API is given two minutes: use --log for a large database.
     #[arg(long)]
     scrub: bool,
 

@@ -150,6 +150,7 @@ pub struct Columns {
 impl Columns {
     fn engine(self, limits: columnar::Limits) -> std::io::Result<columnar::Columnar> {
         let Columns { branch, objects, computes, secret, own_address, .. } = self;
+        let objects = objects.map(|objects| objects.with_sink(computes.finding_sink()));
         let peers = crate::peers::Peers { computes, branch, own_address, secret, known: Default::default() };
         let prefix = storage::stored_columns::prefix(branch, crate::timeline::number());
         columnar::Columnar::new(limits, objects.map(|objects| (objects, prefix)), Some(Arc::new(peers)))

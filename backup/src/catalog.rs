@@ -6,6 +6,8 @@
 //! branches/…, log/<archive>/…   layers and pieces under the keys of the source, shared by all backups
 //! log/recovery, identity/current   say that the store holds backups, so that no cluster takes it for an empty one
 //! ```
+//!
+//! A catalog that is missing or unreadable is rebuilt from the descriptors at every read, until a change stores it again.
 
 use std::collections::{BTreeSet, HashSet};
 use std::time::Duration;
@@ -14,15 +16,21 @@ use bytes::Bytes;
 use logstore::archive::{Lineage, RECOVERY_OBJECT, RecoveryObject, RecoveryPoint, Stage};
 use pageserver::cluster::restored::IDENTITY_OBJECT;
 use serde::{Deserialize, Serialize};
-use storage::object::{ObjectStore, SwapError, Versioned};
+use storage::object::duplicated::has_both_copies;
+use storage::object::finding::{ALTERED, MISSING};
+use storage::object::{Finding, ObjectStore, SwapError, Versioned};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::chunks;
 use crate::copy::{SMALL_REQUESTS, concurrently};
-use crate::descriptor::{Descriptor, descriptor_key, frame, sound_copy, unframe};
+use crate::descriptor::{DESCRIPTORS, Descriptor, descriptor_key, frame, sound_copy, unframe};
 use crate::error::BackupError;
 
 const CATALOG: &str = "backup/catalog";
+/// The content of [`IDENTITY_OBJECT`] in a store of backups.
+pub(crate) const BACKUPS_IDENTITY: &[u8] = b"backups";
+/// Numbers that a rebuilt catalog skips. They may be those of deleted backups, or of backups under way.
+const SKIPPED_IDS: u64 = 1000;
 /// Attempts to change the catalog beside other processes.
 const SWAPS: usize = 16;
 /// Of the continuous backups, the first in each such period is kept, and the newest.
@@ -90,9 +98,12 @@ pub(crate) struct Catalog {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) suspects: Vec<String>,
     /// The store has become that of a cluster.
-    is_closed: bool,
+    pub(crate) is_closed: bool,
     /// By [`BackupRecord::recovery_us`], oldest first.
     pub(crate) backups: Vec<BackupRecord>,
+    /// The damage of the object that it was read from, which any change repairs.
+    #[serde(skip)]
+    pub(crate) damage: Option<Finding>,
 }
 
 impl Catalog {
@@ -142,14 +153,72 @@ impl BackupStore {
         &self.objects
     }
 
-    async fn read(&self) -> Result<Option<(Catalog, Versioned)>, BackupError> {
-        let Some(found) = self.objects.read_versioned(CATALOG).await? else { return Ok(None) };
-        let parts = unframe(CATALOG, sound_copy(CATALOG, &found.bytes)?)?;
+    /// The catalog, and the version of its object unless that is missing.
+    pub(crate) async fn read(&self) -> Result<Option<(Catalog, Option<Versioned>)>, BackupError> {
+        let Some(found) = self.objects.read_versioned(CATALOG).await? else {
+            return Ok(self.rebuild(MISSING).await?.map(|catalog| (catalog, None)));
+        };
+        let copy = match sound_copy(CATALOG, &found.bytes) {
+            Ok(copy) => copy,
+            Err(damage) => return Ok(Some((self.rebuild(ALTERED).await?.ok_or(damage)?, Some(found)))),
+        };
+        let damage = (!has_both_copies(&found.bytes, &copy))
+            .then(|| Finding::repaired(&of_backups(CATALOG), ALTERED, "it was written again from its sound half"));
+        let parts = unframe(CATALOG, copy)?;
         let catalog = serde_json::from_slice(parts.first().map_or(&[][..], |part| &part[..]));
-        Ok(Some((catalog.map_err(|error| BackupError::damaged(CATALOG, error))?, found)))
+        Ok(Some((Catalog { damage, ..catalog.map_err(|error| BackupError::damaged(CATALOG, error))? }, Some(found))))
     }
 
-    async fn require(&self) -> Result<(Catalog, Versioned), BackupError> {
+    /// A catalog of all readable descriptors. `None` if the store is not one of backups, or has never had a catalog.
+    ///
+    /// The suspects and the deleters of the lost catalog are unknown. So all objects are suspects, and the next backup waits until
+    /// any garbage collection has ended.
+    async fn rebuild(&self, fault: &'static str) -> Result<Option<Catalog>, BackupError> {
+        let Some((marker, _)) = RecoveryObject::read(&self.objects).await? else { return Ok(None) };
+        if !matches!(marker.stage, Stage::Backup | Stage::Importing(_)) {
+            return Ok(None);
+        }
+        let keys = self.objects.list(DESCRIPTORS).await?;
+        let ids: BTreeSet<u64> = keys.iter().filter_map(|key| key[DESCRIPTORS.len() + 1..].parse().ok()).collect();
+        if ids.is_empty() && fault == MISSING {
+            return Ok(None);
+        }
+        let mut backups = Vec::new();
+        for id in ids.iter().rev().take(MAX_BACKUPS) {
+            let key = descriptor_key(*id);
+            match chunks::read(&self.objects, &key).await.and_then(|(bytes, _)| Descriptor::decode(&key, bytes)) {
+                Ok(descriptor) => backups.push(descriptor.record),
+                Err(BackupError::Damaged(reason)) => tracing::warn!(id, reason, "the rebuilt catalog lacks a backup"),
+                Err(error) => return Err(error),
+            }
+        }
+        backups.sort_by_key(|record| (record.recovery_us, record.id));
+        let remedy = format!("it was rebuilt from {} of {} descriptors", backups.len(), ids.len());
+        Ok(Some(Catalog {
+            log: marker.point.lineage.log,
+            last_id: ids.last().unwrap_or(&0) + SKIPPED_IDS,
+            // Another value than any backup under way has read.
+            deletions: self.writer >> 1 | 1 << 62,
+            deleters: BTreeSet::from([0]),
+            suspects: vec![MORE_SUSPECTS.to_owned()],
+            is_closed: marker.stage != Stage::Backup,
+            backups,
+            damage: Some(Finding::repaired(&of_backups(CATALOG), fault, &remedy)),
+            ..Catalog::default()
+        }))
+    }
+
+    /// Stores the catalog again if it is damaged, and returns that damage.
+    pub(crate) async fn repair_catalog(&self) -> Result<Option<Finding>, BackupError> {
+        match self.read().await? {
+            Some((catalog, _)) if catalog.damage.is_some() && !catalog.is_closed => {
+                Ok(self.change(|_| Ok(())).await?.damage)
+            }
+            _ => Ok(None),
+        }
+    }
+
+    async fn require(&self) -> Result<(Catalog, Option<Versioned>), BackupError> {
         let missing = || BackupError::NotFound(format!("object {CATALOG:?} is missing: the store holds no backups"));
         self.read().await?.ok_or_else(missing)
     }
@@ -173,7 +242,7 @@ impl BackupStore {
             catalog.refuse_closed()?;
             change(&mut catalog)?;
             (catalog.changes, catalog.writer) = (catalog.changes + 1, self.writer);
-            match self.swap(&catalog, Some(&version)).await {
+            match self.swap(&catalog, version.as_ref()).await {
                 Ok(_) => return Ok(catalog),
                 Err(SwapError::Conflict { .. }) => {}
                 Err(error) => return Err(error.into()),
@@ -189,13 +258,7 @@ impl BackupStore {
             return if catalog.log == lineage.log { Ok(()) } else { Err(foreign(CATALOG)) };
         }
         match RecoveryObject::read(&self.objects).await? {
-            Some((found, _)) if found.stage == Stage::Backup && found.point.lineage.log == lineage.log => {
-                if let Some(key) = self.objects.list("backup/descriptors").await?.first() {
-                    return Err(BackupError::Damaged(format!(
-                        "object {CATALOG:?} is missing, though {key:?} is there"
-                    )));
-                }
-            }
+            Some((found, _)) if found.stage == Stage::Backup && found.point.lineage.log == lineage.log => {}
             Some(_) => return Err(foreign(RECOVERY_OBJECT)),
             None => {
                 for prefix in ["identity", "branches"] {
@@ -203,11 +266,10 @@ impl BackupStore {
                         return Err(foreign(key));
                     }
                 }
-                let point = RecoveryPoint { lineage, ..RecoveryPoint::default() };
-                RecoveryObject { stage: Stage::Backup, fence: 0, point }.swap(&self.objects, None).await?;
+                marker(lineage).swap(&self.objects, None).await?;
             }
         }
-        self.objects.put(IDENTITY_OBJECT, Bytes::from_static(b"backups")).await?;
+        self.objects.put(IDENTITY_OBJECT, Bytes::from_static(BACKUPS_IDENTITY)).await?;
         self.swap(&Catalog { log: lineage.log, ..Catalog::default() }, None).await?;
         Ok(())
     }
@@ -308,7 +370,7 @@ impl BackupStore {
         suspects: Option<&HashSet<String>>,
     ) -> Result<HashSet<String>, BackupError> {
         let mut unneeded = HashSet::new();
-        for prefix in ["branches", "log", "backup/descriptors"] {
+        for prefix in ["branches", "log", DESCRIPTORS] {
             unneeded.extend(self.objects.list(prefix).await?);
         }
         unneeded.remove(RECOVERY_OBJECT);
@@ -391,6 +453,16 @@ impl BackupStore {
         }
         Ok(())
     }
+}
+
+/// The recovery object that marks a store as that of the backups of `lineage`.
+pub(crate) fn marker(lineage: Lineage) -> RecoveryObject {
+    RecoveryObject { stage: Stage::Backup, fence: 0, point: RecoveryPoint { lineage, ..RecoveryPoint::default() } }
+}
+
+/// The name of an object of this store in a finding. The database's own store has some of the same keys.
+pub(crate) fn of_backups(key: &str) -> String {
+    format!("{key} of the backups")
 }
 
 fn foreign(key: &str) -> BackupError {

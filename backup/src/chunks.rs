@@ -9,7 +9,7 @@ use std::collections::HashSet;
 use bytes::Bytes;
 use fastcdc::v2020::FastCDC;
 use sha2::{Digest, Sha256};
-use storage::object::ObjectStore;
+use storage::object::{ObjectStore, duplicated};
 
 use crate::copy::{SMALL_REQUESTS, concurrently};
 use crate::descriptor::{frame, sound_copy, unframe};
@@ -61,8 +61,16 @@ pub(crate) async fn read(store: &ObjectStore, key: &str) -> Result<(Bytes, HashS
 
 async fn read_chunk(store: &ObjectStore, hash: &[u8]) -> Result<Bytes, BackupError> {
     let key = chunk_key(hash);
-    let mut first = store.get(&key).await?;
-    let second = first.split_off(first.len() / 2);
-    let sound = [first, second].into_iter().find(|bytes| Sha256::digest(bytes)[..] == *hash);
-    sound.ok_or_else(|| BackupError::damaged(&key, "it fails its checksum"))
+    sound_chunk(&key, &store.get(&key).await?).ok_or_else(|| BackupError::damaged(&key, "it fails its checksum"))
+}
+
+/// The copy in a chunk's object that has the hash in its key.
+pub(crate) fn sound_chunk(key: &str, object: &Bytes) -> Option<Bytes> {
+    duplicated::sound_copy(object, |copy| chunk_key(&Sha256::digest(copy)) == key)
+}
+
+/// The keys of the chunks that the frame in a descriptor's own object names.
+pub(crate) fn keys(key: &str, frame: Bytes) -> Result<Vec<String>, BackupError> {
+    let [hashes] = &unframe(key, frame)?[..] else { return Ok(Vec::new()) };
+    Ok(hashes.chunks(HASH_BYTES).map(chunk_key).collect())
 }

@@ -1,24 +1,26 @@
 //! A backup's descriptor: its image, and every object that belongs to it with size and checksum.
 //!
 //! ```text
-//! magic "ALBK" · version u8 = 1 · part* · crc32 of the object's key and everything before
+//! magic "ALBK" · version u8 = 2 · part* · crc32 of the object's key and everything before
 //! part: length u32 · bytes
 //! ```
 //!
-//! Little-endian. A descriptor's parts are the list of objects as JSON, the recovery object, and the manifests. The catalog has the
-//! same frame, with one part.
+//! Little-endian. A descriptor's parts are its entry in the catalog and the list of objects as JSON, the recovery object, and the
+//! manifests. The catalog has the same frame, with one part.
 
 use bytes::{Buf, Bytes};
 use logstore::archive::{RecoveryObject, Stage};
 use serde::{Deserialize, Serialize};
 use storage::manifest::Manifest;
+use storage::object::duplicated;
 
+use crate::catalog::BackupRecord;
 use crate::copy::Expected;
 use crate::error::BackupError;
 use crate::image::Image;
 
 const MAGIC: [u8; 4] = *b"ALBK";
-const VERSION: u8 = 1;
+const VERSION: u8 = 2;
 
 /// A layer, or a piece of the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,32 +46,39 @@ impl StoredObject {
 /// See the module.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Descriptor {
+    /// Its entry in the catalog, from which a lost catalog is rebuilt.
+    pub(crate) record: BackupRecord,
     pub(crate) image: Image,
     pub(crate) objects: Vec<StoredObject>,
 }
 
+/// The prefix of all descriptors and their chunks.
+pub(crate) const DESCRIPTORS: &str = "backup/descriptors";
+
 pub(crate) fn descriptor_key(id: u64) -> String {
-    format!("backup/descriptors/{id}")
+    format!("{DESCRIPTORS}/{id}")
 }
 
 impl Descriptor {
     pub(crate) fn encode(&self, key: &str) -> Bytes {
+        let record = serde_json::to_vec(&self.record).expect("texts and numbers are JSON");
         let objects = serde_json::to_vec(&self.objects).expect("texts and numbers are JSON");
         let point = RecoveryObject { stage: Stage::Backup, fence: 0, point: self.image.point.clone() };
         let manifests = self.image.manifests.iter().map(Manifest::encode);
-        frame(key, [objects.into(), point.encode()].into_iter().chain(manifests))
+        frame(key, [record.into(), objects.into(), point.encode()].into_iter().chain(manifests))
     }
 
     pub(crate) fn decode(key: &str, bytes: Bytes) -> Result<Descriptor, BackupError> {
         let parts = unframe(key, bytes)?;
-        let [objects, point, manifests @ ..] = &parts[..] else {
+        let [record, objects, point, manifests @ ..] = &parts[..] else {
             return Err(BackupError::damaged(key, "it is no descriptor"));
         };
+        let record = serde_json::from_slice(record).map_err(|error| BackupError::damaged(key, error))?;
         let objects = serde_json::from_slice(objects).map_err(|error| BackupError::damaged(key, error))?;
         let point = RecoveryObject::decode(point.clone()).map_err(|error| BackupError::damaged(key, error))?.point;
         let manifests = manifests.iter().map(|bytes| Manifest::decode(bytes)).collect::<Result<_, _>>();
         let manifests = manifests.map_err(|error| BackupError::damaged(key, error))?;
-        Ok(Descriptor { image: Image { point, manifests }, objects })
+        Ok(Descriptor { record, image: Image { point, manifests }, objects })
     }
 }
 
@@ -93,10 +102,11 @@ pub(crate) fn frame(key: &str, parts: impl IntoIterator<Item = Bytes>) -> Bytes 
     buffer.into()
 }
 
-/// A sound frame of an object that holds it twice. Earlier versions wrote one copy.
+/// A frame that passes its checksum, of an object that holds it twice.
 pub(crate) fn sound_copy(key: &str, object: &Bytes) -> Result<Bytes, BackupError> {
-    let (checked, half) = (|copy: Bytes| unframe(key, copy.clone()).map(|_| copy), object.len() / 2);
-    checked(object.slice(..half)).or_else(|_| checked(object.slice(half..))).or_else(|_| checked(object.clone()))
+    let is_sound =
+        |copy: &[u8]| copy.split_last_chunk().is_some_and(|(rest, crc)| checksum(key, rest).to_le_bytes() == *crc);
+    duplicated::sound_copy(object, is_sound).ok_or_else(|| BackupError::damaged(key, "it fails its checksum"))
 }
 
 pub(crate) fn unframe(key: &str, mut bytes: Bytes) -> Result<Vec<Bytes>, BackupError> {

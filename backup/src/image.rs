@@ -237,7 +237,7 @@ async fn read_shard(
             ReadError::Object(error) => error.into(),
             ReadError::Manifest(error) => BackupError::damaged(&key, error),
         });
-        let Some(Found { manifest, object, damage }) = found? else { return Ok(None) };
+        let Some(Found { manifest, object, damage, .. }) = found? else { return Ok(None) };
         if (manifest.branch, manifest.shard) != (branch, shard) {
             return Err(BackupError::damaged(&key, "it is the manifest of another shard"));
         }
@@ -277,7 +277,7 @@ pub(crate) async fn write_manifest(
         let change = before.map_or(0, |before| before.change + 1);
         let ours = Manifest { generation, change, writer: Uuid::nil(), ..manifest.clone() };
         match store.swap(&key, object.as_ref(), ours.encode()).await {
-            Ok(object) => return Ok(stored.keep_version(&ours, &object.bytes).await?),
+            Ok(object) => return Ok(stored.keep_version(&ours, &object.bytes).await.map(drop)?),
             Err(SwapError::Conflict { current, .. }) => object = current,
             Err(error) => return Err(error.into()),
         }

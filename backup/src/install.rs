@@ -78,7 +78,7 @@ pub(crate) async fn install(
         Ok(_) => Ok(()),
         // The answer was lost, and a log node has taken the point already.
         Err(SwapError::Conflict { current: Some(current), .. })
-            if RecoveryObject::decode(current.bytes.clone())
+            if RecoveryObject::decode(current.bytes.slice(..current.bytes.len() / 2))
                 .is_ok_and(|found| found.point.lineage == lineage && found.fence == lineage.timeline) =>
         {
             Ok(())

@@ -22,6 +22,7 @@ mod install;
 mod log_source;
 mod memory_metadata;
 mod restore;
+mod scrub;
 mod service;
 mod status;
 mod verify;
@@ -29,6 +30,8 @@ mod writer;
 
 #[cfg(test)]
 mod loss_tests;
+#[cfg(test)]
+mod scrub_tests;
 #[cfg(test)]
 mod tests;
 
@@ -41,6 +44,7 @@ pub use install::{Renewal, is_first_epoch};
 pub use restore::{BranchSummary, Restore, Source, Summary};
 pub use service::{Backups, Inspector, Job, JobKind, Service};
 pub use status::{ArchiveStatus, archive_status, refuse_running_log, wait_until_archived};
+pub use storage::object::finding::{Finding, Outcome};
 pub use verify::{repair_archive, verify_for_restore, verify_objects};
 pub use writer::BackupWriter;
 

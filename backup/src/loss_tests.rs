@@ -46,7 +46,9 @@ async fn database(keys: &[(&str, Value)]) -> Stores {
     let lineage = Lineage { log: 1, ..Lineage::default() };
     let point = RecoveryPoint { lineage, state: metadata.state(), ..RecoveryPoint::default() };
     RecoveryObject { stage: Stage::Live, fence: 0, point }.swap(&store, None).await.unwrap();
-    store.put(IDENTITY_OBJECT, Bytes::from_static(b"database")).await.unwrap();
+    for key in [IDENTITY_OBJECT, "identity/database"] {
+        store.put(key, Bytes::from_static(b"database")).await.unwrap();
+    }
     set_layer(&store, 1).await;
     Stores::single(store)
 }
@@ -297,4 +299,84 @@ async fn a_restore_gets_past_a_damaged_identity_and_a_missing_manifest() {
     flip(&store.objects, IDENTITY_OBJECT, 3).await;
     assert_eq!(restore(&store, Source::Own).await.unwrap().branches[0].end_lsn, END);
     assert_eq!(stored.read(None).await.unwrap().unwrap().manifest.layers.len(), 1);
+}
+
+#[tokio::test]
+async fn a_restore_gets_past_a_truncated_identity_and_recovery_point() {
+    for kept_bytes in [Some(0), Some(5), None] {
+        let store = database(&[]).await;
+        match kept_bytes {
+            Some(kept_bytes) => truncate(&store.objects, IDENTITY_OBJECT, kept_bytes).await,
+            None => store.objects.delete(IDENTITY_OBJECT).await.unwrap(),
+        }
+        let length = store.archive.get(RECOVERY_OBJECT).await.unwrap().len();
+        truncate(&store.archive, RECOVERY_OBJECT, length - 10).await;
+        assert_eq!(restore(&store, Source::Own).await.unwrap().branches[0].end_lsn, END);
+        assert_eq!(store.archive.list("log/fences").await.unwrap(), ["log/fences/1"]);
+    }
+}
+
+async fn truncate(store: &ObjectStore, key: &str, kept_bytes: usize) {
+    store.put(key, store.get(key).await.unwrap().slice(..kept_bytes)).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_catalog_is_rebuilt_from_the_descriptors() {
+    for is_deleted in [false, true] {
+        let (source, target) = (database(&[]).await, ObjectStore::memory(RetryPolicy::none()));
+        let first = back_up(&source, &target, 1).await;
+        set_layer(&source.objects, 2).await;
+        back_up(&source, &target, 2).await;
+        let backups = BackupStore::new(target.clone(), 3);
+        let listed = backups.list().await.unwrap();
+        match is_deleted {
+            true => target.delete("backup/catalog").await.unwrap(),
+            false => truncate(&target, "backup/catalog", 30).await,
+        }
+        assert_eq!((listed.len(), backups.list().await.unwrap()), (2, listed.clone()));
+        let empty = Stores::single(ObjectStore::memory(RetryPolicy::none()));
+        restore(&empty, Source::Backup(backups.clone(), Some(first))).await.unwrap();
+
+        let (log, begun) = (MemoryMetadata::of(LogState::default()).0, tokio::time::Instant::now());
+        let mut writer = BackupWriter::new(source, backups.clone(), Duration::from_secs(1)).with_log(log.clone());
+        let third = writer.run(BackupKind::OnDemand, 0, &Progress::default()).await.unwrap();
+        assert!(begun.elapsed() >= Duration::from_secs(120), "a garbage collection may have been deleting objects");
+        assert_eq!(backups.list().await.unwrap(), [listed, vec![third]].concat());
+        verify_objects(&backups, Some(first), &Progress::default()).await.unwrap();
+        let events = cluster::events::list(&*log).await.unwrap();
+        assert!(matches!(&events[..], [event] if event.message.contains("rebuilt from 2 of 2")), "{events:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_restore_reads_all_objects_if_the_catalog_could_not_list_all_suspects() {
+    let (source, target) = (database(&[]).await, ObjectStore::memory(RetryPolicy::none()));
+    set_layers(&source.objects, 2..2 + 2 * crate::catalog::MAX_SUSPECTS as u64).await;
+    back_up(&source, &target, 1).await;
+    let (backups, mut sound) = (BackupStore::new(target.clone(), 3), Vec::new());
+    for key in target.list("branches/1/shards/0/layers").await.unwrap() {
+        sound.push((flip(&target, &key, 20).await, key));
+    }
+    assert!(verify_objects(&backups, None, &Progress::default()).await.is_err());
+    let suspects = backups.suspects().await.unwrap();
+    for (bytes, key) in sound.into_iter().filter(|(_, key)| suspects.contains(key)) {
+        target.put(&key, bytes).await.unwrap();
+    }
+    let outcome = restore(&Stores::single(target), Source::Own).await;
+    assert!(matches!(&outcome, Err(BackupError::Damaged(reason)) if reason.contains("21 of 40")), "{outcome:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_truncated_layer_that_fails_backups_is_one_event() {
+    let (source, target) = (database(&[]).await, ObjectStore::memory(RetryPolicy::none()));
+    let key = source.objects.list("branches/1/shards/0/layers").await.unwrap().remove(0);
+    truncate(&source.objects, &key, 20).await;
+    let log = MemoryMetadata::of(LogState::default()).0;
+    let mut writer = BackupWriter::new(source, BackupStore::new(target, 1), Duration::ZERO).with_log(log.clone());
+    for now_us in 0..2 {
+        assert!(writer.run(BackupKind::Continuous, now_us, &Progress::default()).await.is_err());
+    }
+    let events = cluster::events::list(&*log).await.unwrap();
+    let is_helpful = |message: &str| message.contains(&key) && message.contains("ctl repair --scrub");
+    assert!(matches!(&events[..], [event] if is_helpful(&event.message)), "{events:?}");
 }

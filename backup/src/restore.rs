@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
-use logstore::archive::{LINEAGE_KEY, Lineage, RECOVERY_OBJECT, RecoveryObject, RecoveryPoint, Stage};
+use logstore::archive::{LINEAGE_KEY, Lineage, RECOVERY_OBJECT, RecoveryObject, RecoveryPoint, Stage, mark_fence};
 use logstore::survivor::Survivor;
 use pageserver::cluster::agent::MAIN_BRANCH;
-use pageserver::cluster::restored::{IDENTITY_OBJECT, first_unused_number, is_identity};
+use pageserver::cluster::restored::{IDENTITY_OBJECT, first_unused_number, is_paired};
 use storage::batch::BatchDecoder;
 use storage::object::{ObjectStore, SwapError, Versioned};
 use storage::{BranchId, Lsn, ShardId, stored_columns};
@@ -339,7 +339,8 @@ async fn check_covered(prepared: &RecoveryPoint, survivor: &Survivor) -> Result<
 async fn check_pairing(objects: &ObjectStore, point: &RecoveryPoint) -> Result<(), BackupError> {
     let stored = objects.read_versioned(IDENTITY_OBJECT).await?;
     match (stored, identity_of(point).await?) {
-        (Some(stored), Some(logged)) if is_identity(&stored.bytes, &logged) => Ok(()),
+        (Some(stored), Some(logged)) if is_paired(objects, Some(&stored.bytes), &logged).await? => Ok(()),
+        (None, Some(logged)) if is_paired(objects, None, &logged).await? => Ok(()),
         (stored, logged) => {
             let stored = stored.map(|found| String::from_utf8_lossy(&found.bytes).into_owned());
             let [stored, logged] = [stored, logged].map(|name| name.unwrap_or_else(|| "none".to_owned()));
@@ -403,6 +404,7 @@ async fn run_in_place(
             }
         };
         let restoring = RecoveryObject { stage: Stage::Restoring(renewal.archive), fence: timeline, point };
+        mark_fence(&target.archive, timeline).await?;
         let held = match restoring.swap(&target.archive, version.as_ref()).await {
             Ok(held) => held,
             Err(SwapError::Conflict { .. }) => continue,

@@ -4,11 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use cluster::damage::SCRUB_BYTES_PER_SECOND;
 use cluster::events::{self, Event};
 use logstore::archive::{PointNote, RecoveryObject};
 use logstore::client::{LogClient, MetadataClient};
+use logstore::findings;
 use metrics::{counter, gauge};
 use parking_lot::Mutex;
+use storage::object::Finding;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::Stores;
@@ -17,6 +20,7 @@ use crate::copy::Progress;
 use crate::error::BackupError;
 use crate::install::Renewal;
 use crate::restore::{Restore, Source, Summary};
+use crate::scrub::{Scrubber, make_due, publish};
 use crate::status::{ArchiveStatus, archive_status, refuse_running_log, wait_until_archived};
 use crate::verify::verify_objects;
 use crate::writer::BackupWriter;
@@ -219,7 +223,47 @@ impl Service {
         {
             store.refuse_foreign(own.point.lineage).await?;
         }
+        // Otherwise every listing would rebuild a lost catalog.
+        match store.repair_catalog().await {
+            Ok(Some(finding)) => publish(&*self.metadata, self.now_us(), &finding).await,
+            Ok(None) => {}
+            Err(error @ BackupError::Unavailable(_)) => return Err(error),
+            Err(error) => tracing::warn!(%error, "the catalog of backups is not repaired"),
+        }
         store.list().await
+    }
+
+    fn scrubber(&self) -> Option<Scrubber> {
+        let inspector = self.inspector.clone();
+        Some(Scrubber {
+            log: self.log.clone(),
+            metadata: self.metadata.clone(),
+            stores: self.stores.clone()?,
+            backups: self.settings().map(|backups| backups.store.clone()),
+            clock: Box::new(move || inspector.renewal().now_us),
+        })
+    }
+
+    /// Checks the objects that belong to no shard once a day, without end. A process without stores only waits.
+    pub async fn scrub_periodically(&self) {
+        match self.scrubber() {
+            Some(scrubber) => scrubber.run().await,
+            None => std::future::pending().await,
+        }
+    }
+
+    /// Checks and repairs these objects now, if `scrubs` or if damage of them lasts, and returns the findings. A process without stores
+    /// leaves the pass to one that has them, and returns the damage that is known.
+    pub async fn repair(&self, scrubs: bool) -> Result<Vec<Finding>, BackupError> {
+        let known = findings::lasting(&*self.metadata).await?;
+        if !scrubs && known.is_empty() {
+            return Ok(Vec::new());
+        }
+        if let Some(scrubber) = self.scrubber() {
+            return scrubber.scrub(SCRUB_BYTES_PER_SECOND).await;
+        }
+        make_due(&*self.metadata).await?;
+        Ok(known.into_iter().map(|report| report.finding).collect())
     }
 
     /// Deletes a backup of this database, once this process is not making one.

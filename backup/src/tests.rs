@@ -27,6 +27,20 @@ fn point() -> RecoveryPoint {
     }
 }
 
+fn record(id: u64, kind: BackupKind, time_us: u64) -> BackupRecord {
+    let branches = Vec::new();
+    BackupRecord {
+        id,
+        kind,
+        created_us: time_us,
+        recovery_us: time_us,
+        size_bytes: 0,
+        copied_bytes: 0,
+        objects: 0,
+        branches,
+    }
+}
+
 /// The bytes with one bit flipped, and cut short, at each position.
 fn damaged(bytes: &Bytes) -> impl Iterator<Item = Bytes> {
     (0..bytes.len()).flat_map(move |at| {
@@ -57,7 +71,8 @@ fn a_descriptor_is_read_back_and_named_when_damaged_or_misplaced() {
         piece: Some((1, 1, 900)),
         is_damaged: false,
     }];
-    let descriptor = Descriptor { image: Image { point: point(), manifests }, objects };
+    let descriptor =
+        Descriptor { record: record(1, BackupKind::OnDemand, 17), image: Image { point: point(), manifests }, objects };
     let bytes = descriptor.encode("one");
     assert_eq!(Descriptor::decode("one", bytes.clone()), Ok(descriptor));
     assert!(Descriptor::decode("two", bytes.clone()).is_err());
@@ -70,18 +85,7 @@ fn a_descriptor_is_read_back_and_named_when_damaged_or_misplaced() {
 fn retention_keeps_on_demand_backups_one_continuous_an_hour_and_the_newest() {
     let mut catalog = Catalog::default();
     let mut add = |minute: u64, kind| {
-        let time_us = minute * 60_000_000;
-        let record = BackupRecord {
-            id: minute,
-            kind,
-            created_us: time_us,
-            recovery_us: time_us,
-            size_bytes: 0,
-            copied_bytes: 0,
-            objects: 0,
-            branches: Vec::new(),
-        };
-        catalog.add(record, Duration::from_secs(150 * 60));
+        catalog.add(record(minute, kind, minute * 60_000_000), Duration::from_secs(150 * 60));
         catalog.backups.iter().map(|record| record.id).collect::<Vec<_>>()
     };
     add(10, BackupKind::Continuous);
@@ -108,7 +112,11 @@ async fn the_next_descriptor_of_a_large_database_writes_few_chunks() {
                 is_damaged: false,
             }
         };
-        Descriptor { image: Image { point: point(), manifests: Vec::new() }, objects: numbers.map(object).collect() }
+        Descriptor {
+            record: record(1, BackupKind::OnDemand, 17),
+            image: Image { point: point(), manifests: Vec::new() },
+            objects: numbers.map(object).collect(),
+        }
     };
     let first = chunks::write(&store, "one", descriptor(0..30_000).encode("one"), &Default::default()).await.unwrap();
     let next = descriptor(10..30_010).encode("two");

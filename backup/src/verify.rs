@@ -2,7 +2,7 @@
 
 use storage::object::{ObjectError, ObjectStore};
 
-use crate::catalog::{BackupRecord, BackupStore};
+use crate::catalog::{BackupRecord, BackupStore, MORE_SUSPECTS};
 use crate::copy::{COPIES, Progress, concurrently};
 use crate::descriptor::Descriptor;
 use crate::error::BackupError;
@@ -64,14 +64,15 @@ pub async fn repair_archive(archive: &ObjectStore, backups: &BackupStore) -> Res
     Ok(repaired)
 }
 
-/// Reads those objects of a backup that a verification found damaged, and fails unless they have been repaired.
+/// Reads those objects of a backup that a verification found damaged, and fails unless they have been repaired. With
+/// [`MORE_SUSPECTS`] it reads all.
 pub(crate) async fn verify_suspects(
     backups: &BackupStore,
     record: &BackupRecord,
     descriptor: &Descriptor,
 ) -> Result<(), BackupError> {
     let suspects = backups.suspects().await?;
-    let is_suspect = |key: &String| suspects.contains(key);
+    let is_suspect = |key: &String| suspects.iter().any(|suspect| suspect == key || suspect == MORE_SUSPECTS);
     refuse_damage(record, &find_damage(backups, descriptor, is_suspect, &Progress::default()).await?.1)
 }
 

@@ -7,6 +7,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster::damage::DAMAGED;
 use cluster::events::{self, Event};
 use logstore::archive::{
     ArchivedRange, Piece, RECOVERY_OBJECT, ReadError, RecoveryObject, RecoveryPoint, Stage, find_piece, piece_key,
@@ -15,7 +16,8 @@ use logstore::archive::{
 use logstore::client::MetadataClient;
 use metrics::counter;
 use storage::layer::{LayerCache, LayerDescriptor, LayerError, LayerReader};
-use storage::object::ObjectStore;
+use storage::object::finding::{ALTERED, MISSING};
+use storage::object::{Finding, ObjectStore};
 use storage::{BranchId, Lsn};
 use tokio::time::Instant;
 
@@ -27,6 +29,7 @@ use crate::descriptor::{Descriptor, StoredObject, descriptor_key};
 use crate::error::BackupError;
 use crate::image::{Image, KnownManifests, Reading};
 use crate::log_source::range_with;
+use crate::scrub::publish;
 
 /// Images that one backup tries.
 const MAX_ROUNDS: usize = 64;
@@ -63,13 +66,24 @@ pub struct BackupWriter {
     manifests: KnownManifests,
     /// The last garbage collection, and the unneeded objects that it left.
     collected: Option<(Instant, HashSet<String>)>,
+    /// The damage that has failed the backups since the last complete one. It has one event.
+    reported: Option<String>,
 }
 
 impl BackupWriter {
     /// Backups older than `retention` are deleted when a new one is complete.
     pub fn new(source: Stores, backups: BackupStore, retention: Duration) -> BackupWriter {
         let manifests = KnownManifests::new();
-        BackupWriter { source, log: None, backups, retention, inventory: None, manifests, collected: None }
+        BackupWriter {
+            source,
+            log: None,
+            backups,
+            retention,
+            inventory: None,
+            manifests,
+            collected: None,
+            reported: None,
+        }
     }
 
     /// The same writer with the source's log, which it asks to repair the damaged pieces of the archive that it meets.
@@ -103,6 +117,7 @@ impl BackupWriter {
         for _ in 0..MAX_ROUNDS {
             match self.round(kind, now_us, progress, &mut copied_bytes).await {
                 Ok(Some(record)) => {
+                    self.reported = None;
                     if let Err(error) = self.collect_garbage(kind).await {
                         counter!("alluvium_backup_failures_total").increment(1);
                         tracing::warn!(%error, "the objects of old backups are not deleted");
@@ -115,6 +130,7 @@ impl BackupWriter {
                 Err(BackupError::Damaged(reason)) => {
                     repeated = if last.as_ref() == Some(&reason) { repeated + 1 } else { 1 };
                     if repeated >= ROUNDS_UNTIL_LOST {
+                        self.report_failure(&reason, now_us).await;
                         return Err(BackupError::Damaged(reason));
                     }
                     last = Some(reason);
@@ -124,6 +140,15 @@ impl BackupWriter {
             tokio::time::sleep(ROUND_PAUSE).await;
         }
         Err(BackupError::Unavailable("the cluster replaces its layers faster than they are copied".to_owned()))
+    }
+
+    async fn report_failure(&mut self, reason: &str, now_us: u64) {
+        if let Some(log) = &self.log
+            && self.reported.replace(reason.to_owned()).is_none_or(|before| before != reason)
+        {
+            let message = format!("backups fail until `alluvium ctl repair --scrub` has repaired this: {reason}");
+            events::record(&**log, now_us, Event::error(DAMAGED, "backups", message)).await;
+        }
     }
 
     /// One image. `None`: objects were deleted from the store of backups at its start or meanwhile.
@@ -139,6 +164,9 @@ impl BackupWriter {
             Ok(())
         };
         let catalog = self.backups.change(begin).await?;
+        if let Some((log, damage)) = self.log.as_ref().zip(catalog.damage.as_ref()) {
+            publish(&**log, now_us, damage).await;
+        }
         if !catalog.deleters.is_empty() {
             self.backups.wait_for_deleters(catalog.deletions).await?;
             return Ok(None);
@@ -158,11 +186,13 @@ impl BackupWriter {
         // After a verification that found more damage than the catalog lists, all copies are checked, once for all rounds.
         if catalog.suspects.iter().any(|key| key == MORE_SUSPECTS) && !inventory.is_rechecking {
             inventory.is_rechecking = true;
+            inventory.chunks.clear();
             inventory.others.extend(std::mem::take(&mut inventory.known).into_keys());
         }
         // Copies that a verification found damaged are checked again, and replaced.
         for key in &catalog.suspects {
             inventory.others.extend(inventory.known.remove(key).map(|object| object.key));
+            inventory.chunks.remove(key);
         }
         let mut copier = Copier {
             source: &self.source,
@@ -191,7 +221,7 @@ impl BackupWriter {
             objects: objects.len() as u64,
             branches: branches.map(|record| record.name).collect(),
         };
-        let (key, descriptor) = (descriptor_key(record.id), Descriptor { image, objects });
+        let (key, descriptor) = (descriptor_key(record.id), Descriptor { record: record.clone(), image, objects });
         copier.inventory.chunks =
             chunks::write(self.backups.objects(), &key, descriptor.encode(&key), &copier.inventory.chunks).await?;
         // Backups expire by the earlier of two clocks, so that one that is ahead does not delete them all.
@@ -200,11 +230,14 @@ impl BackupWriter {
             None => None,
         };
         let retention = self.retention + Duration::from_micros(now_us.saturating_sub(log_us.unwrap_or(point.time_us)));
+        let chunks = &copier.inventory.chunks;
         let list = |now: &mut Catalog| {
             if now.deletions == catalog.deletions {
                 now.add(record.clone(), retention);
-                let is_sound =
-                    |key: &String| descriptor.objects.iter().any(|object| object.key == *key && !object.is_damaged);
+                let is_sound = |key: &String| {
+                    chunks.contains(key)
+                        || descriptor.objects.iter().any(|object| object.key == *key && !object.is_damaged)
+                };
                 now.suspects.retain(|key| !catalog.suspects.contains(key) || !(is_sound(key) || key == MORE_SUSPECTS));
             }
             Ok(())
@@ -285,16 +318,17 @@ impl Copier<'_> {
         hint: Option<Lsn>,
     ) -> Result<Piece, BackupError> {
         let find = || find_piece(&self.source.archive, stream, range, position, hint);
-        let (log, damage) = match (self.log, find().await) {
-            (Some(log), Err(damage @ (ReadError::Damaged(_) | ReadError::Missing(_)))) => (log, damage),
+        let (log, fault) = match (self.log, find().await) {
+            (Some(log), Err(ReadError::Damaged(_))) => (log, ALTERED),
+            (Some(log), Err(ReadError::Missing(_))) => (log, MISSING),
             (_, found) => return Ok(found?),
         };
         if let Err(error) = request_repair(log, stream, position).await {
             tracing::warn!(%error, "the log cannot be asked to repair its archive");
         }
         let piece = find().await?;
-        let message = format!("{damage}; it was written again from the log");
-        events::record(log, self.now_us, Event::warning("storage.repaired", "archive", message)).await;
+        let key = piece_key(range.archive, stream, piece.start_lsn());
+        publish(log, self.now_us, &Finding::repaired(&key, fault, "it was written again from the log")).await;
         Ok(piece)
     }
 
@@ -364,7 +398,7 @@ impl Copier<'_> {
                     if let Some(log) = self.log.filter(|_| object.is_damaged) {
                         let key = &object.key;
                         let message = format!("a backup found object {key} damaged: run `alluvium ctl repair --scrub`");
-                        events::record(log, self.now_us, Event::error("storage.damaged", key, message)).await;
+                        events::record(log, self.now_us, Event::error(DAMAGED, key, message)).await;
                     }
                     self.count(if is_copied { object.size_bytes } else { 0 });
                     self.inventory.known.insert(object.key.clone(), object);

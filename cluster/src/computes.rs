@@ -8,6 +8,7 @@ use pageserver::cluster::agent::{MAIN_BRANCH, MAIN_NAME};
 use pageserver::cluster::directory::{Directory, Snapshot as BranchDirectory};
 use pageserver::config::WallClock;
 use storage::BranchId;
+use storage::object::FindingSink;
 use tokio::time::Instant;
 
 use crate::memory::MemoryDirectory;
@@ -53,6 +54,15 @@ impl Computes {
     /// The cluster's cache nodes, and the sizes of its processes.
     pub fn memory(&self) -> MemoryDirectory {
         MemoryDirectory::new(self.log.clone(), self.metadata.clone())
+    }
+
+    /// The receiver of the damage that a compute finds in the object store. To be called within a tokio runtime.
+    pub fn finding_sink(&self) -> FindingSink {
+        let (metadata, runtime) = (self.metadata.clone(), tokio::runtime::Handle::current());
+        FindingSink(Arc::new(move |finding| {
+            let metadata = metadata.clone();
+            runtime.spawn(async move { logstore::findings::report(&*metadata, &finding).await });
+        }))
     }
 
     async fn load(&self) -> Result<View, Refusal> {

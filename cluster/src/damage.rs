@@ -1,23 +1,32 @@
 //! Damaged objects as operators see them: problems, events, and the order to repair.
 
 use std::ops::RangeInclusive;
+use std::time::Duration;
 
+use logstore::client::{LogError, MetadataClient};
+use logstore::findings;
 use pageserver::client::PageError;
 use pageserver::damage::{Damage, ShardCheck};
 use serde::{Deserialize, Serialize};
-use storage::PageNo;
+use storage::object::finding::Outcome;
+use storage::{BranchId, PageNo, ShardId};
+use tokio::time::{Instant, sleep};
 
-use crate::events::{Event, Severity};
+use crate::events::{self, Event, Severity};
 use crate::health::Problem;
 use crate::operation::{Refusal, RefusalKind};
-use crate::storage::{Storage, live};
+use crate::storage::{FOLLOWED_WITHIN, Storage, live};
 
 /// The kind of the problem, and of the event of its beginning.
 pub const DAMAGED: &str = "storage.damaged";
+/// The kind of the event of a repair.
+const REPAIRED: &str = "storage.repaired";
+/// Between two requests to a shard that is being attached again.
+const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// Relations that a message names.
 const MAX_NAMED: usize = 3;
 /// Bytes that a check on request reads in a second, for each shard.
-const SCRUB_BYTES_PER_SECOND: u64 = 256 << 20;
+pub const SCRUB_BYTES_PER_SECOND: u64 = 256 << 20;
 
 /// A damaged object of a branch, with all that it affects there.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -96,8 +105,30 @@ impl DamagedObject {
         let content = if names.is_empty() { String::new() } else { format!(", with pages of {},", listed(&names)) };
         let message =
             format!("object {object} of branch {branch}{content} was damaged ({fault}) and is repaired: {remedy}");
-        Some(Event::warning("storage.repaired", &self.subject(), message))
+        Some(Event::warning(REPAIRED, &self.subject(), message))
     }
+}
+
+/// One problem for each report of lasting damage.
+pub(crate) async fn reported_problems(metadata: &dyn MetadataClient) -> Result<Vec<Problem>, Refusal> {
+    let findings = findings::lasting(metadata).await?.into_iter().map(|report| report.finding);
+    Ok(findings.map(|finding| Problem::new(Severity::Warning, DAMAGED, &finding.object, finding.to_string())).collect())
+}
+
+/// Replaces the other reports by events. Of concurrent callers, the one that removes a report records its event.
+pub async fn record_reports(metadata: &dyn MetadataClient, now_us: u64) -> Result<(), LogError> {
+    for report in findings::reports(metadata).await? {
+        let kind = match report.finding.outcome {
+            Outcome::Lasting => continue,
+            Outcome::Repaired => REPAIRED,
+            Outcome::Unneeded => DAMAGED,
+        };
+        if report.remove(metadata).await? {
+            let event = Event::warning(kind, &report.finding.object, report.finding.to_string());
+            events::record(metadata, now_us, event).await;
+        }
+    }
+    Ok(())
 }
 
 /// Adds a finding to the entry of its object.
@@ -107,6 +138,10 @@ fn add(objects: &mut Vec<DamagedObject>, branch: &str, damage: Damage) {
             && (&known.damage.object, known.damage.remedy.is_some()) == (&damage.object, damage.remedy.is_some())
     };
     match objects.iter_mut().find(is_same) {
+        // An object that is damaged and repaired again has another event.
+        Some(known) if damage.remedy.is_some() && damage.found_us > known.damage.found_us => {
+            known.damage = Damage { pages: [&known.damage.pages[..], &damage.pages].concat(), ..damage };
+        }
         Some(known) => known.damage.pages.extend(damage.pages),
         None => objects.push(DamagedObject { branch: branch.to_owned(), damage }),
     }
@@ -128,17 +163,29 @@ impl Storage {
     pub async fn repair(&self, branch: &str, scrubs: bool) -> Result<Vec<DamagedObject>, Refusal> {
         let found = self.directory.load().await?;
         let record = live(&found, branch)?;
-        let repairs = record.layout.ids().map(|shard| async move {
-            if scrubs {
-                self.pages.scrub(record.branch, shard, SCRUB_BYTES_PER_SECOND).await?;
-            }
-            self.pages.repair(record.branch, shard).await
-        });
+        let repairs = record.layout.ids().map(|shard| self.repair_shard(record.branch, shard, scrubs));
         let left: Result<Vec<_>, PageError> = futures::future::try_join_all(repairs).await;
         let mut objects = Vec::new();
         for damage in left.map_err(|error| Refusal::new(RefusalKind::Unavailable, error.to_string()))?.concat() {
             add(&mut objects, &record.name, damage);
         }
         Ok(objects)
+    }
+
+    /// A shard that finds its manifest missing is repaired by being attached again, so a failed request is repeated for a while.
+    async fn repair_shard(&self, branch: BranchId, shard: ShardId, scrubs: bool) -> Result<Vec<Damage>, PageError> {
+        let deadline = Instant::now() + FOLLOWED_WITHIN;
+        loop {
+            let attempt = async {
+                if scrubs {
+                    self.pages.scrub(branch, shard, SCRUB_BYTES_PER_SECOND).await?;
+                }
+                self.pages.repair(branch, shard).await
+            };
+            match attempt.await {
+                Err(error) if error.is_transient() && Instant::now() < deadline => sleep(RETRY_AFTER).await,
+                outcome => return outcome,
+            }
+        }
     }
 }

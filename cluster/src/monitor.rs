@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout};
 
-use crate::damage::DAMAGED;
+use crate::damage::{DAMAGED, record_reports, reported_problems};
 use crate::events::{self, Event, Severity};
 use crate::health::{Health, Problem, Roster, Tier};
 use crate::metadata::{change, decode, encode};
@@ -118,11 +118,13 @@ impl Monitor {
     pub async fn inspect(&self, mut health: Health) -> Health {
         let loaded = async {
             let (computes, storage) = (&self.computes, &self.storage);
-            tokio::try_join!(computes.instances(), storage.load(), storage.processes(), self.state())
+            let damage = reported_problems(&*self.metadata);
+            tokio::try_join!(computes.instances(), storage.load(), storage.processes(), self.state(), damage)
         };
         let (loaded, of_shards) = tokio::join!(in_time(loaded), timeout(LOG_TIMEOUT, self.probes.round(&self.storage)));
         match loaded {
-            Ok(((instances, mut unassigned), (branches, servers), reports, (state, _))) => {
+            Ok(((instances, mut unassigned), (branches, servers), reports, (state, _), damage)) => {
+                health.problems.extend(damage);
                 health.problems.extend(of_shards.into_iter().flatten().flatten());
                 // Only branches with an instance are asked, so that idle ones cause no requests.
                 let is_served =
@@ -164,6 +166,10 @@ impl Monitor {
         });
         for (time_us, event) in outage.into_iter().chain(changes) {
             events::record(&*self.metadata, time_us, event).await;
+        }
+        // Without a timeout, which could come between the removal of a report and its event. The log has just answered.
+        if let Err(error) = record_reports(&*self.metadata, begun_us).await {
+            tracing::debug!(%error, "reports of damage wait for the next round");
         }
     }
 
@@ -209,7 +215,7 @@ impl Monitor {
         for problem in differing {
             let known = observations.changing.iter().find(|(known, _)| known.is_same(problem));
             let since = known.map_or(now, |(_, since)| *since);
-            // A page server has confirmed damage before it reports it.
+            // Damage is confirmed before it is reported.
             let is_certain = problem.kind == DAMAGED && lacks(open, problem);
             if now.duration_since(since) < SETTLES_AFTER && !is_certain {
                 changing.push((problem.clone(), since));

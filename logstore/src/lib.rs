@@ -21,6 +21,7 @@ pub mod core;
 pub mod disk;
 mod dropped;
 pub mod filter;
+pub mod findings;
 pub mod grpc;
 pub mod identity;
 pub mod leader_placement;

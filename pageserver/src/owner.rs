@@ -6,7 +6,8 @@ use bytes::Bytes;
 use storage::layer::{LayerName, shard_prefix};
 use storage::layout::ShardLayout;
 use storage::manifest::{Found, Head, Manifest, ManifestError, ReadError, StoredManifest};
-use storage::object::{ObjectError, ObjectStore, SwapError, Versioned};
+use storage::object::finding::{ALTERED, MISSING};
+use storage::object::{Finding, ObjectError, ObjectStore, SwapError, Versioned};
 use storage::{BranchId, Generation, Lsn, ShardId};
 use tokio::sync::Mutex;
 use uuid::Uuid;
@@ -19,6 +20,11 @@ pub enum OwnerError {
     /// Stop: another page server owns the shard now.
     #[error("shard was taken over by generation {generation} of writer {writer}")]
     Lost { generation: Generation, writer: Uuid },
+    /// Stop: the manifest was deleted, perhaps with its branch. Otherwise the shard is attached again.
+    #[error(
+        "object {key} is missing: the shard is being attached again, from the newest kept version of that manifest"
+    )]
+    Missing { key: String },
     /// Stop: the database was restored, and this server belongs to the cluster from before.
     #[error("the shard belongs to timeline {timeline}: the database was restored, and this cluster is fenced")]
     Fenced { timeline: u32 },
@@ -55,6 +61,9 @@ impl From<ReadError> for OwnerError {
 const SKIPPED_GENERATIONS: u64 = 16;
 /// The sequence of an owner's first part. Its layers never reach it.
 pub const FIRST_PART: u64 = 1 << 63;
+/// Repairs that wait to be reported. Further ones are only made.
+const MAX_UNREPORTED: usize = 16;
+const REWRITTEN: &str = "its owner has written it again";
 
 /// The right to change one shard's manifest.
 #[derive(Debug)]
@@ -66,7 +75,7 @@ pub struct ManifestOwner {
     writer: Uuid,
     current: Mutex<Current>,
     /// Damage that was repaired and not reported yet.
-    repaired: parking_lot::Mutex<Option<ManifestError>>,
+    repaired: parking_lot::Mutex<Vec<Finding>>,
 }
 
 #[derive(Debug)]
@@ -106,6 +115,7 @@ impl ManifestOwner {
                 let reason = "it and its kept versions are missing, though the shard has layers: put it back, or restore a backup";
                 return Err(ManifestError::Damaged(reason.to_owned()).into());
             }
+            let has_damaged_part = found.as_ref().is_some_and(|found| found.has_damaged_part);
             let (object, damage) =
                 found.as_ref().map_or((None, None), |found| (found.object.clone(), found.damage.clone()));
             let mut manifest = match of_timeline(found, first)? {
@@ -138,15 +148,20 @@ impl ManifestOwner {
                 Err(SwapError::Conflict { .. }) => continue,
                 Err(error) => return Err(transient(error)),
             };
-            stored.keep_version(&manifest, &object.bytes).await.map_err(transient)?;
-            return Ok(ManifestOwner {
+            let replaced = stored.keep_version(&manifest, &object.bytes).await.map_err(transient)?;
+            let owner = ManifestOwner {
                 store: store.clone(),
                 reader: StoredManifest::new(store, branch, shard),
                 generation: manifest.generation,
                 writer,
                 current: Mutex::new(Current { manifest, object, stored, next_part: FIRST_PART }),
-                repaired: parking_lot::Mutex::new(damage),
-            });
+                repaired: parking_lot::Mutex::default(),
+            };
+            owner.note_repaired(owner.rewritten(damage).into_iter().chain(replaced));
+            if has_damaged_part {
+                owner.repair_parts(&owner.manifest().await).await?;
+            }
+            return Ok(owner);
         }
     }
 
@@ -160,9 +175,20 @@ impl ManifestOwner {
         self.reader.key()
     }
 
-    /// Damage of the manifest that was repaired since the last call.
-    pub fn take_repaired(&self) -> Option<ManifestError> {
-        self.repaired.lock().take()
+    /// The objects of the manifest that were repaired since the last call.
+    pub fn take_repaired(&self) -> Vec<Finding> {
+        std::mem::take(&mut self.repaired.lock())
+    }
+
+    fn note_repaired(&self, findings: impl IntoIterator<Item = Finding>) {
+        let mut repaired = self.repaired.lock();
+        repaired.extend(findings);
+        repaired.truncate(MAX_UNREPORTED);
+    }
+
+    /// The finding of a damaged head that is written again.
+    fn rewritten(&self, damage: Option<ManifestError>) -> Option<Finding> {
+        damage.map(|damage| Finding::repaired(self.key(), &damage.to_string(), REWRITTEN))
     }
 
     /// The manifest in `object` without its parts, or the newest kept version if it is damaged; and that damage.
@@ -185,32 +211,34 @@ impl ManifestOwner {
         Ok(self.is_ours(&self.head_of(&object).await?.0))
     }
 
-    /// Compares the stored manifest with the one in memory, and rewrites the parts that differ. Returns whether the head or its
-    /// newest kept version is damaged, which the next [`ManifestOwner::update`] repairs. If the head is missing, that loses the shard,
+    /// Compares the stored manifest with the one in memory, and rewrites the parts that differ. Returns whether the head or a
+    /// kept version is damaged, which the next calls of [`ManifestOwner::update`] repair. If the head is missing, that loses the shard,
     /// whose branch may have been deleted. The next owner begins with the kept version.
     pub async fn verify(&self) -> Result<bool, OwnerError> {
-        let current = self.current.lock().await;
+        let mut current = self.current.lock().await;
         let Some(object) = self.store.read_versioned(self.key()).await? else { return Ok(true) };
         let (found, damage) = self.head_of(&object).await?;
         if !self.is_ours(&found) {
             return Ok(false);
         }
-        let parts: Vec<_> = current.manifest.encode_parts(|_| true).collect();
+        self.repair_parts(&current.manifest).await?;
+        Ok(current.stored.has_damaged_version().await? || damage.is_some())
+    }
+
+    /// Rewrites the objects of parts that differ from `manifest`, which must not change meanwhile.
+    async fn repair_parts(&self, manifest: &Manifest) -> Result<(), ObjectError> {
+        let parts: Vec<_> = manifest.encode_parts(|_| true).collect();
         for (key, bytes) in parts {
-            match self.store.get(&key).await {
+            let fault = match self.store.get(&key).await {
                 Ok(stored) if stored == bytes => continue,
-                Ok(_) | Err(ObjectError::NotFound { .. }) => self.store.put(&key, bytes).await?,
-                Err(error) => return Err(error.into()),
-            }
-            *self.repaired.lock() = Some(ManifestError::Damaged(format!("its part {key} is not what was written")));
+                Ok(_) => ALTERED,
+                Err(ObjectError::NotFound { .. }) => MISSING,
+                Err(error) => return Err(error),
+            };
+            self.store.put(&key, bytes).await?;
+            self.note_repaired([Finding::repaired(&key, fault, REWRITTEN)]);
         }
-        match self.reader.newest_version().await {
-            Err(ReadError::Manifest(_)) => {
-                *self.repaired.lock() = Some(ManifestError::Damaged("a kept version is unreadable".to_owned()));
-                Ok(true)
-            }
-            version => Ok(version.map(|_| damage.is_some())?),
-        }
+        Ok(())
     }
 
     /// Changes the manifest. Returns only once the change is in or the shard is lost: as long as the outcome of a write
@@ -261,22 +289,21 @@ impl ManifestOwner {
         while current.object.bytes != *head {
             current.object = match self.store.swap(self.key(), Some(&current.object), head.clone()).await {
                 Ok(object) => object,
-                Err(SwapError::Conflict { current: None, .. }) => {
-                    return Err(OwnerError::Lost { generation: Generation(0), writer: Uuid::nil() });
-                }
+                Err(SwapError::Conflict { current: None, key }) => return Err(OwnerError::Missing { key }),
                 Err(SwapError::Conflict { current: Some(object), .. }) => {
                     let (found, damage) = self.head_of(&object).await?;
                     // A later owner has stored a version of its own before doing anything else.
                     if !self.is_ours(&found) {
                         return Err(OwnerError::Lost { generation: found.generation, writer: found.writer });
                     }
-                    *self.repaired.lock() = damage;
+                    self.note_repaired(self.rewritten(damage));
                     object
                 }
                 Err(error) => return Err(transient(error)),
             };
         }
-        current.stored.keep_version(next, head).await.map_err(transient)
+        self.note_repaired(current.stored.keep_version(next, head).await.map_err(transient)?);
+        Ok(())
     }
 }
 
@@ -296,7 +323,7 @@ async fn has_layers(
 /// A restore gives every shard a manifest of its timeline. One of an earlier timeline was written by a fenced server afterwards, for
 /// a shard that did not exist, and counts as absent.
 pub(crate) fn of_timeline(found: Option<Found>, first: Generation) -> Result<Option<Manifest>, OwnerError> {
-    let Some(Found { manifest, object, damage }) = found else { return Ok(None) };
+    let Some(Found { manifest, object, damage, .. }) = found else { return Ok(None) };
     match (manifest.generation.timeline(), damage) {
         (timeline, _) if timeline > first.timeline() => Err(OwnerError::Fenced { timeline }),
         (timeline, _) if timeline == first.timeline() => Ok(Some(manifest)),

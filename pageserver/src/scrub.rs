@@ -1,8 +1,9 @@
 //! Checking a whole shard: that its objects are what was written, and that every page can be made of them.
 //!
-//! 1. Each layer is read from the object store, past all caches: index and blocks by their checksums, entries by their order,
+//! 1. Each layer is read from the object store, past all caches: its header, index and blocks by their checksums, entries by their order,
 //!    range and number, images by their own checksum and structure, records by decoding them.
 //! 2. Each page is made of its image and records, as a rewrite would, and compared with what a reader is answered.
+//! 3. Shard 0 checks the columnar copies of its branch, and discards the damaged ones.
 //!
 //! A layer that fails is handed to the repair task, which records the damage ([`crate::damage`]).
 
@@ -12,7 +13,7 @@ use storage::layer::{LayerDescriptor, LayerError, LayerKind};
 use storage::object::ObjectError;
 use storage::page::Page;
 use storage::record::Record;
-use storage::{Lsn, PageNo};
+use storage::{Lsn, PageNo, ShardId, stored_columns};
 
 use crate::client::{GetPage, PageError, Priority};
 use crate::compaction::{ALL_PAGES, JobError, MadePages, Tiling, image_job};
@@ -126,7 +127,22 @@ pub(crate) async fn check_shard(
         shard.findings.set("", first.into_iter().collect(), "the last check has not found it", found_us);
     }
     report.add(of_pages);
-    checked
+    checked?;
+    check_columns(shard, bytes_per_second, report).await
+}
+
+async fn check_columns(shard: &Shard, bytes_per_second: u64, report: &mut ScrubReport) -> Result<(), PageError> {
+    if shard.config.shard != ShardId(0) || shard.is_secondary() {
+        return Ok(());
+    }
+    let prefix = stored_columns::prefix(shard.config.branch, shard.generation().timeline());
+    let goes_on = |bytes| async move { pace(shard, bytes, bytes_per_second).await.is_ok() };
+    let found = stored_columns::scrub(&shard.store, &prefix, goes_on).await;
+    for finding in found.map_err(|error| PageError::Unavailable { reason: error.to_string() })? {
+        report.note(finding.to_string());
+        shard.findings.note_repaired(finding, shard.config.clock.now_us());
+    }
+    Ok(())
 }
 
 /// Waits as long as reading so much may take.
@@ -146,6 +162,7 @@ async fn check_layer(shard: &Shard, layer: &LayerDescriptor) -> Result<(), Layer
         name: layer.name,
         reason: format!("{reason}; it is object {}", layer.key()),
     };
+    reader.check_head(layer).await?;
     let mut scan = reader.scan(layer, ALL_PAGES).await?;
     let (mut entries, mut last) = (0, None);
     loop {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use parking_lot::{Mutex, RwLock};
 use storage::batch::BatchError;
 use storage::layer::{DiskCache, LayerDescriptor, LayerName, LayerReader, shard_prefix};
-use storage::manifest::Manifest;
+use storage::manifest::{KEPT_VERSIONS, Manifest};
 use storage::object::ObjectStore;
 use storage::{Generation, Lsn, PageNo};
 use tokio::sync::{Notify, watch};
@@ -20,7 +20,7 @@ use crate::caches::Caches;
 use crate::compaction::{Demand, Job, JobContext, LayerId, Throttle, ThrottleBudget};
 use crate::compactors::{Assignment, LeaseId, NAMES_OF_LEASE};
 use crate::config::PageServerConfig;
-use crate::damage::{Damage, Findings};
+use crate::damage::Findings;
 use crate::decode::LogDecoder;
 use crate::metrics as names;
 use crate::owner::{ManifestOwner, OwnerError};
@@ -396,7 +396,10 @@ impl Shard {
     /// Compares the stored manifest with the one in memory, and writes it again if it is damaged. Must not be cancelled.
     pub async fn verify_manifest(&self) -> Result<(), OwnerError> {
         let Role::Owner(owner) = &self.role else { return Ok(()) };
-        if owner.verify().await? {
+        for _ in 0..KEPT_VERSIONS {
+            if !owner.verify().await? {
+                break;
+            }
             self.update_manifest(|_| {}).await?;
         }
         self.note_manifest_repair();
@@ -405,12 +408,9 @@ impl Shard {
 
     /// Makes a finding of damage that the manifest's owner has repaired.
     pub fn note_manifest_repair(&self) {
-        if let Role::Owner(owner) = &self.role
-            && let Some(fault) = owner.take_repaired()
-        {
-            let (object, found_us) = (owner.key().to_owned(), self.config.clock.now_us());
-            let damage = Damage { found_us, object, fault: fault.to_string(), ..Damage::default() };
-            self.findings.note_repaired(damage, "its owner has written it again");
+        let Role::Owner(owner) = &self.role else { return };
+        for finding in owner.take_repaired() {
+            self.findings.note_repaired(finding, self.config.clock.now_us());
         }
     }
 

@@ -9,13 +9,16 @@ use bytes::Buf;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::object::{ObjectError, ObjectStore, SwapError};
+use crate::object::finding::ALTERED;
+use crate::object::{Finding, ObjectError, ObjectStore, SwapError, Versioned};
 use crate::{BranchId, Lsn};
 
 /// The format version of all objects. Objects of other versions are ignored.
 pub const VERSION: u8 = 1;
 /// The name of the manifest below [`prefix`].
 pub const MANIFEST: &str = "manifest";
+/// Numbers of writers that are skipped after the loss of a manifest. A running writer may have no object at that moment.
+const SKIPPED_WRITERS: u64 = 1 << 20;
 
 /// The prefix of a branch's objects. Each timeline has its own: copies from before a restore may show commits that were lost.
 pub fn prefix(branch: BranchId, timeline: u32) -> String {
@@ -31,6 +34,28 @@ pub fn crc_of(key: &str, bytes: &[u8]) -> u32 {
     crc.update(key.as_bytes());
     crc.update(bytes);
     crc.finalize()
+}
+
+/// Whether an object fails its checksum.
+pub fn is_damaged(key: &str, mut bytes: &[u8]) -> bool {
+    bytes.try_get_u32_le().ok().is_none_or(|crc| crc != crc_of(key, bytes))
+}
+
+/// The finding of an object that fails its checksum, once its copy is no longer used.
+pub fn discarded(key: &str) -> Finding {
+    Finding::repaired(key, ALTERED, "the columnar copy is discarded, and computes build it again from the rows")
+}
+
+/// The number of the writer of an object, by its key.
+pub fn writer_of(key: &str) -> Option<u64> {
+    key.rsplit('/').next()?.split_once('-')?.0.parse().ok()
+}
+
+/// The number after which a new manifest counts writers. The writers of a lost manifest may still run. If their numbers were given
+/// out again, one table's segment could replace another's, with a valid checksum.
+pub async fn last_writer(store: &ObjectStore, prefix: &str) -> Result<u64, ObjectError> {
+    let last = store.list(prefix).await?.iter().filter_map(|key| writer_of(key)).max();
+    Ok(last.map_or(0, |last| last.saturating_add(SKIPPED_WRITERS)))
 }
 
 /// The JSON header of an object; `None` if it is unreadable.
@@ -50,6 +75,27 @@ struct Manifest {
     tables: BTreeMap<u64, serde_json::Value>,
 }
 
+impl Manifest {
+    /// The manifest in an object, or an empty one if that is unreadable.
+    async fn of(store: &ObjectStore, prefix: &str, found: &Versioned) -> Result<Manifest, ObjectError> {
+        match header(&format!("{prefix}/{MANIFEST}"), &found.bytes) {
+            Some(manifest) => Ok(manifest),
+            None => Ok(Manifest { writer: last_writer(store, prefix).await?, ..Manifest::default() }),
+        }
+    }
+
+    async fn replace(&mut self, store: &ObjectStore, key: &str, found: &Versioned) -> Result<(), ObjectError> {
+        self.changes += 1;
+        let json = serde_json::to_vec(self).expect("it was JSON before");
+        let rest = [&[VERSION][..], &(json.len() as u32).to_le_bytes(), &json].concat();
+        let bytes = [&crc_of(key, &rest).to_le_bytes()[..], &rest].concat();
+        store.swap(key, Some(found), bytes.into()).await.map(drop).map_err(|error| match error {
+            SwapError::Object(error) => error,
+            error => ObjectError::Transient { key: key.to_owned(), reason: error.to_string() },
+        })
+    }
+}
+
 #[derive(Deserialize)]
 struct State {
     segments: Vec<String>,
@@ -67,18 +113,12 @@ pub fn newest_lsn(key: &str, bytes: &[u8]) -> Option<Lsn> {
 pub async fn expire(store: &ObjectStore, prefix: &str, cutoff: Lsn) -> Result<(), ObjectError> {
     let key = format!("{prefix}/{MANIFEST}");
     let Some(found) = store.read_versioned(&key).await? else { return Ok(()) };
-    let mut manifest: Manifest = header(&key, &found.bytes).unwrap_or_default();
+    let mut manifest = Manifest::of(store, prefix, &found).await?;
     let tables = manifest.tables.len();
     manifest.tables.retain(|_, entry| entry["since"].as_u64().is_some_and(|since| since >= cutoff.0));
-    if manifest.tables.len() < tables {
-        manifest.changes += 1;
-        let json = serde_json::to_vec(&manifest).expect("it was JSON before");
-        let rest = [&[VERSION][..], &(json.len() as u32).to_le_bytes(), &json].concat();
-        let bytes = [&crc_of(&key, &rest).to_le_bytes()[..], &rest].concat();
-        store.swap(&key, Some(&found), bytes.into()).await.map_err(|error| match error {
-            SwapError::Object(error) => error,
-            error => ObjectError::Transient { key: key.clone(), reason: error.to_string() },
-        })?;
+    // Before the objects go that show the writers' numbers.
+    if manifest.tables.len() < tables || is_damaged(&key, &found.bytes) {
+        manifest.replace(store, &key, &found).await?;
     }
     let mut used = HashSet::from([key]);
     let names: Vec<_> = manifest.tables.values().filter_map(|entry| entry["name"].as_str()).collect();
@@ -94,4 +134,50 @@ pub async fn expire(store: &ObjectStore, prefix: &str, cutoff: Lsn) -> Result<()
         }
     }
     Ok(())
+}
+
+/// Reads all copies below `prefix`, and takes those with a damaged or missing object off the manifest. [`expire`] deletes their objects.
+/// `goes_on` is given the size of each object that was read, and ends the check by returning false.
+///
+/// A missing object is no finding: it is also the result of a replacement or an expiry.
+pub async fn scrub<F: Future<Output = bool>>(
+    store: &ObjectStore,
+    prefix: &str,
+    goes_on: impl Fn(u64) -> F,
+) -> Result<Vec<Finding>, ObjectError> {
+    let key = format!("{prefix}/{MANIFEST}");
+    let Some(found) = store.read_versioned(&key).await? else { return Ok(Vec::new()) };
+    let mut manifest = Manifest::of(store, prefix, &found).await?;
+    if is_damaged(&key, &found.bytes) {
+        return manifest.replace(store, &key, &found).await.map(|()| vec![discarded(&key)]);
+    }
+    let (mut findings, mut unusable) = (Vec::new(), HashSet::new());
+    let states: Vec<_> =
+        manifest.tables.values().filter_map(|entry| entry["name"].as_str().map(str::to_owned)).collect();
+    'copies: for state in states {
+        let mut names = vec![state.clone()];
+        while let Some(name) = names.pop() {
+            let key = format!("{prefix}/{name}");
+            let object = store.read_versioned(&key).await?;
+            let Some(Versioned { bytes, .. }) = object.as_ref().filter(|object| !is_damaged(&key, &object.bytes))
+            else {
+                findings.extend(object.map(|_| discarded(&key)));
+                unusable.insert(state);
+                break;
+            };
+            names.extend(header::<State>(&key, bytes).into_iter().flat_map(|state| state.segments));
+            if !goes_on(bytes.len() as u64).await {
+                break 'copies;
+            }
+        }
+    }
+    // Computes have changed the manifest meanwhile.
+    if !unusable.is_empty()
+        && let Some(found) = store.read_versioned(&key).await?
+    {
+        manifest = Manifest::of(store, prefix, &found).await?;
+        manifest.tables.retain(|_, entry| entry["name"].as_str().is_none_or(|name| !unusable.contains(name)));
+        manifest.replace(store, &key, &found).await?;
+    }
+    Ok(findings)
 }

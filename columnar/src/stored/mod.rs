@@ -25,7 +25,7 @@ use serde::{Deserialize, Serialize};
 use sql::functions::DocumentPath;
 use sql::store::Leaf;
 use storage::object::{ObjectError, ObjectStore, SwapError, Versioned};
-use storage::stored_columns::MANIFEST;
+use storage::stored_columns::{MANIFEST, discarded, is_damaged, last_writer, writer_of};
 use storage::{Lsn, TreeId};
 use tokio::time::timeout;
 
@@ -243,6 +243,9 @@ impl StoredCopies {
             trials += 1;
             match self.objects.swap(&key, found.as_ref(), bytes).await {
                 Ok(_) => {
+                    if found.is_some_and(|found| is_damaged(&key, &found.bytes)) {
+                        self.objects.report(discarded(&key));
+                    }
                     self.known.lock().manifest = after.clone();
                     return Ok((before, after));
                 }
@@ -262,7 +265,10 @@ impl StoredCopies {
         if let Some(name) = next(&mut self.known.lock()) {
             return Ok(name);
         }
-        let (_, manifest) = self.change(|manifest| manifest.writer += 1).await?;
+        let last = last_writer(&self.objects, &self.prefix).await?;
+        let count =
+            |manifest: &mut Manifest| manifest.writer = if manifest.writer == 0 { last } else { manifest.writer } + 1;
+        let (_, manifest) = self.change(count).await?;
         if let Err(error) = self.sweep(&manifest).await {
             tracing::debug!(%error, "leftovers of stored columns are not deleted");
         }
@@ -280,8 +286,7 @@ impl StoredCopies {
         }
         for key in self.objects.list(&self.prefix).await? {
             let name = key.rsplit('/').next().unwrap_or_default();
-            let writer = name.split_once('-').and_then(|(writer, _)| writer.parse::<u64>().ok());
-            if writer.is_some_and(|writer| writer + LIVE_WRITERS < manifest.writer) && !named.contains(name) {
+            if writer_of(name).is_some_and(|writer| writer + LIVE_WRITERS < manifest.writer) && !named.contains(name) {
                 self.objects.delete(&key).await?;
             }
         }
@@ -387,7 +392,11 @@ impl StoredCopies {
         if entry.bytes > self.limit_bytes {
             return Err(StoredError::TooLarge);
         }
-        self.load_state(&entry, layout(entry.ids())?).await.map(Some)
+        let loaded = self.load_state(&entry, layout(entry.ids())?).await;
+        if let Err(StoredError::Format { key, error: FormatError::Damaged }) = &loaded {
+            self.objects.report(discarded(key));
+        }
+        loaded.map(Some)
     }
 
     /// Marks a table's stored copy as unusable, so that the next query does not wait for it again and it is stored anew.

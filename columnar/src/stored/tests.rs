@@ -166,3 +166,61 @@ async fn copies_expire_with_the_history_that_they_may_show() {
         assert_eq!((loaded.copy.segments[0].segment.rows, loaded.changed.len()), (rows, 0));
     }
 }
+
+async fn flip(objects: &ObjectStore, key: &str) {
+    let mut bytes = objects.get(key).await.expect("written").to_vec();
+    let middle = bytes.len() / 2;
+    bytes[middle] ^= 1;
+    objects.put(key, bytes.into()).await.expect("written");
+}
+
+#[tokio::test]
+async fn a_flipped_bit_in_any_object_is_reported_by_the_scrubber_or_its_reader() {
+    for (name, scrubs) in ["manifest", "1-1", "1-2"].into_iter().flat_map(|name| [(name, false), (name, true)]) {
+        let (found, key) = (Arc::new(Mutex::new(Vec::new())), format!("branches/7/columns/{name}"));
+        let sink = found.clone();
+        let objects =
+            store().with_sink(storage::object::FindingSink(Arc::new(move |finding| sink.lock().push(finding))));
+        let (first, all) = (copies(&objects, 1 << 20), copy(vec![segment(0)]));
+        for number in [1, 2] {
+            first.save(tree(number), (&all, LSN, &leaves()), None).await.expect("stored");
+        }
+        let scrub = || storage::stored_columns::scrub(&objects, "branches/7/columns", |_| async { true });
+        assert_eq!(scrub().await, Ok(Vec::new()));
+        flip(&objects, &key).await;
+        if scrubs {
+            let findings = scrub().await.expect("it ends");
+            found.lock().extend(findings);
+        }
+        let next = copies(&objects, 1 << 20);
+        next.refresh().await.expect("a manifest");
+        assert_eq!(next.has(tree(2), &[]), name != "manifest", "the other table is kept");
+        assert!(!matches!(next.load(tree(1), layout).await, Ok(Some(_))), "{name}");
+        next.give_up(tree(1));
+        next.save(tree(1), (&all, LSN, &leaves()), None).await.expect("stored");
+        assert!(next.load(tree(1), layout).await.expect("loaded").is_some());
+        assert_eq!(*found.lock(), [discarded(&key)], "{name}, {scrubs}");
+    }
+}
+
+#[tokio::test]
+async fn the_loss_of_the_manifest_gives_no_name_out_twice() {
+    for expires in [false, true] {
+        let objects = store();
+        let (old, new) = (copies(&objects, 1 << 20), copies(&objects, 1 << 20));
+        old.save(tree(1), (&copy(vec![segment(0)]), LSN, &leaves()), None).await.expect("stored");
+        flip(&objects, "branches/7/columns/manifest").await;
+        if expires {
+            storage::stored_columns::expire(&objects, "branches/7/columns", Lsn(0)).await.expect("expired");
+        }
+        // Both writers would now name their next objects 1-3 and 1-4.
+        for (writer, number) in [(&new, 2), (&new, 3), (&old, 1)] {
+            writer
+                .save(tree(number), (&copy(vec![segment(100 * number as i64)]), LSN, &leaves()), None)
+                .await
+                .expect("stored");
+        }
+        let loaded = new.load(tree(3), layout).await.expect("loaded").expect("there is one");
+        assert_eq!(loaded.copy.segments[0].segment.keys().unwrap(), segment(300).keys().unwrap());
+    }
+}

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use axum::extract::{Path, RawQuery, State};
 use axum::http::HeaderMap;
+use backup::Outcome;
 use cluster::damage::{Affected, DamagedObject};
 use cluster::health::Problem;
 use futures::future::join_all;
@@ -39,7 +40,7 @@ pub(super) struct Lookup {
 /// The outcome of a repair.
 #[derive(Serialize, ToSchema)]
 pub(super) struct Repair {
-    /// The keys of the objects that were known as damaged before, and are not any more.
+    /// The keys of the objects that were known as damaged before and are not any more, and of repaired objects that belong to no branch.
     repaired: Vec<String>,
     /// The damage that is left.
     damaged: Vec<Damage>,
@@ -131,9 +132,10 @@ impl Console {
 }
 
 /// Repairs the known damage of a branch from sound copies, and tells what is left. Page servers also do this by themselves.
+/// With `main` it also repairs the objects that belong to no branch: identities, the log's archive, and the catalog and descriptors of backups.
 #[utoipa::path(post, path = "/v1/clusters/{cluster}/branches/{branch}/damage:repair",
     params(("cluster" = String, Path), ("branch" = String, Path),
-        ("scrub" = Option<u32>, Query, description = "1: read all layers first, to find damage that is not known yet")),
+        ("scrub" = Option<u32>, Query, description = "1: read all objects first, to find damage that is not known yet")),
     responses((status = 200, body = Repair), Failures))]
 pub(super) async fn repair_damage(
     State(console): Shared,
@@ -150,7 +152,7 @@ pub(super) async fn repair_damage(
             && object.damage.remedy.is_none()
             && left.iter().all(|left| left.subject() != object.subject())
     };
-    let repaired = before.into_iter().filter(is_repaired).map(|object| object.damage.object).collect();
+    let mut repaired: Vec<_> = before.into_iter().filter(is_repaired).map(|object| object.damage.object).collect();
     let mut damaged = Vec::new();
     for objects in left.chunks(LOOKUPS_IN_ROUND) {
         let answers = join_all(objects.iter().map(|object| console.affected(object))).await;
@@ -159,6 +161,17 @@ pub(super) async fn repair_damage(
             message: object.problem(&affected).message,
             unreadable: affected.unreadable,
         }));
+    }
+    // Last, so that a store of backups that is away holds up no repair of pages.
+    let findings = if branch == "main" { console.backups.repair(scrubs).await? } else { Vec::new() };
+    for finding in findings {
+        match finding.outcome {
+            Outcome::Repaired => repaired.push(finding.object),
+            Outcome::Lasting => {
+                damaged.push(Damage { message: finding.to_string(), object: finding.object, unreadable: Vec::new() });
+            }
+            Outcome::Unneeded => {}
+        }
     }
     Ok(json(&Repair { repaired, damaged }))
 }

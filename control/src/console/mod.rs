@@ -142,7 +142,7 @@ impl Console {
             .with_state(self.clone())
     }
 
-    /// Monitors the cluster and copies the computes' history, until it is dropped.
+    /// Monitors the cluster, copies the computes' history and scrubs the objects that belong to no shard, until it is dropped.
     pub async fn run(self: Arc<Self>) {
         let monitoring = async {
             loop {
@@ -163,6 +163,7 @@ impl Console {
         tokio::select! {
             () = monitoring => {}
             () = copying => {}
+            () = self.backups.scrub_periodically() => {}
         }
     }
 

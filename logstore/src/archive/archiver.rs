@@ -13,7 +13,8 @@ use futures::StreamExt;
 use futures::stream::{BoxStream, FuturesUnordered};
 use metrics::{Counter, Gauge, counter, gauge};
 use parking_lot::Mutex;
-use storage::object::{ObjectError, ProbeError, SwapError};
+use storage::object::finding::{ALTERED, MISSING};
+use storage::object::{Finding, ObjectError, ProbeError, SwapError};
 use storage::{BranchId, Lsn};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -26,11 +27,12 @@ use super::relief::relieve_leader;
 use super::repair::serve_request;
 use super::retention::delete_old_pieces;
 use super::{
-    ARCHIVE_CONSUMER, ARCHIVE_KEY, ArchiveConfig, ArchiveId, ArchivedRange, Piece, RANGE_PREFIX, archived_ranges,
-    identity_key, piece_key, range_key,
+    ARCHIVE_CONSUMER, ARCHIVE_KEY, ArchiveConfig, ArchiveId, ArchivedRange, Piece, RANGE_PREFIX, RecoveryObject,
+    archived_ranges, identity_key, piece_key, range_key,
 };
 use crate::LogStore;
 use crate::client::{LogChunk, LogClient, LogError, MetadataClient, SwapOutcome};
+use crate::findings::report;
 use crate::local::LocalClient;
 use crate::node::Read;
 
@@ -296,7 +298,12 @@ impl Work {
         ranges.retain(|branch, _| !sample.state.streams.contains_key(branch));
         self.reported.lock().retain(|branch, _| sample.state.streams.contains_key(branch));
         let due = (is_due && last.is_ok()).then_some((sample, archived));
-        self.recorder.record((&self.log, &self.config), archive, due).await.and(last).and(repaired)?;
+        let recorded = self.recorder.record((&self.log, &self.config), archive, due).await;
+        if matches!(repaired, Ok(true)) {
+            self.archive = None;
+            self.recorder.step_down();
+        }
+        recorded.and(last).and(repaired)?;
         let deletions = ranges.iter().take(BRANCHES_AT_ONCE).map(|(branch, known)| {
             delete_dropped((&self.log, &self.config), (known.range.archive, *branch), known.version)
         });
@@ -342,23 +349,31 @@ impl Work {
         if self.archive == Some(noted) {
             return Ok(noted);
         }
-        match self.config.store.get(&identity_key(noted)).await {
-            Ok(identity) if identity == noted.encode() => {}
+        let key = identity_key(noted);
+        let fault = match self.config.store.get(&key).await {
             // Its key already says which archive it is.
-            Ok(_) => {
-                tracing::warn!(object = identity_key(noted), "an object is damaged, and is written again");
-                self.config.store.put(&identity_key(noted), noted.encode()).await?;
-            }
+            Ok(identity) => (identity != noted.encode()).then_some(ALTERED),
+            Err(ObjectError::NotFound { .. }) if self.has_point_of(noted).await => Some(MISSING),
             Err(ObjectError::NotFound { .. }) => {
                 let reason =
                     format!("this store does not hold the cluster's archive {noted}: another node uses another");
                 return Err(Trouble::Store(reason));
             }
             Err(error) => return Err(error.into()),
+        };
+        if let Some(fault) = fault {
+            self.config.store.put(&key, noted.encode()).await?;
+            report(&self.log, &Finding::repaired(&key, fault, "it was written again from the log's record")).await;
         }
         self.archive = Some(noted);
         self.reported.lock().clear();
         Ok(noted)
+    }
+
+    /// Whether the store's recovery point names this archive, which also proves that the store holds it.
+    async fn has_point_of(&self, archive: ArchiveId) -> bool {
+        let found = RecoveryObject::read(&self.config.store).await.ok().flatten();
+        found.is_some_and(|(found, _)| found.point.ranges.values().any(|range| range.archive == archive))
     }
 
     /// Archives a branch up to `target`, the end of a group. Returns what is archived.

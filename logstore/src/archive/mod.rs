@@ -32,6 +32,7 @@ mod recovery_point;
 mod relief;
 mod repair;
 mod retention;
+mod scrub;
 
 use std::time::Duration;
 
@@ -48,9 +49,10 @@ pub use range::{ArchiveId, ArchivedRange, archived_ranges};
 pub(crate) use reader::ArchiveReader;
 pub use reader::{ReadError, find_piece};
 pub use recovery_point::{
-    LogState, RECOVERY_OBJECT, RecoveryError, RecoveryObject, RecoveryPoint, Stage, starting_state,
+    LogState, RECOVERY_OBJECT, RecoveryError, RecoveryObject, RecoveryPoint, Stage, mark_fence, starting_state,
 };
-pub use repair::request_repair;
+pub use repair::{request_check, request_repair};
+pub use scrub::{PieceCheck, check_piece};
 
 /// The archive's name among the consumers of a branch.
 pub const ARCHIVE_CONSUMER: &str = "archive";

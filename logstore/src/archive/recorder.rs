@@ -9,19 +9,22 @@ use std::sync::Arc;
 use bytes::Bytes;
 use metrics::gauge;
 use parking_lot::Mutex;
-use storage::object::{SwapError, Versioned};
+use storage::object::finding::{ALTERED, MISSING};
+use storage::object::{Finding, SwapError, Versioned};
 use storage::{BranchId, Lsn};
 use tokio::time::Instant;
 
 use super::archiver::Trouble;
 use super::hedge::hedged;
 use super::notes::{LATE_KEY, POINT_KEY, decode_end, encode_end, end_key};
+use super::recovery_point::fence_key;
 use super::relief::{REACHED_WITHIN, UNREACHABLE, reaches_store};
 use super::{
     ArchiveConfig, ArchiveId, ArchivedRange, LINEAGE_KEY, LateNote, Lineage, LogState, PointNote, RECOVERY_OBJECT,
-    RecoveryObject, RecoveryPoint, Stage,
+    RecoveryError, RecoveryObject, RecoveryPoint, Stage, identity_key,
 };
 use crate::client::{LogError, MetadataClient, SwapOutcome};
+use crate::findings::report;
 use crate::local::LocalClient;
 use crate::node::Read;
 
@@ -61,10 +64,22 @@ pub(super) struct Progress {
     pub(super) failure: Option<String>,
 }
 
+/// The recovery object as it was last read or written.
+struct Stored {
+    lineage: Lineage,
+    /// `None` if it is missing or unreadable.
+    object: Option<RecoveryObject>,
+    version: Option<Versioned>,
+    /// The index of the last point. The next one must have a higher one.
+    index: u64,
+    /// Its damage, which the next point repairs.
+    fault: Option<&'static str>,
+}
+
 /// The part of a leader's archiver that writes points.
 pub(super) struct Recorder {
-    /// The lineage, and the object as it was last read or written. `None`: to be read.
-    stored: Option<(Lineage, Option<(RecoveryObject, Versioned)>)>,
+    /// `None`: to be read.
+    stored: Option<Stored>,
     written_at: Option<Instant>,
     is_noted: bool,
     pub(super) progress: Arc<Mutex<Progress>>,
@@ -75,13 +90,16 @@ impl Recorder {
         Recorder { stored: None, written_at: None, is_noted: false, progress: Arc::default() }
     }
 
-    /// Forgets the object: another node writes it while this one does not lead.
+    /// Forgets the object, so that it is read again. Another node writes it while this one does not lead.
     pub(super) fn step_down(&mut self) {
         (self.stored, self.written_at) = (None, None);
     }
 
     /// Whether `sample` is to become a point.
     pub(super) fn is_due(&self, sample: &Sample, config: &ArchiveConfig) -> bool {
+        if self.stored.as_ref().is_some_and(|stored| stored.fault.is_some()) {
+            return true;
+        }
         self.written_at.is_none_or(|at| at.elapsed() >= config.max_lag / POINTS_IN_MAX_LAG)
             && !sample.is_covered_by(self.progress.lock().archived.as_ref())
     }
@@ -94,19 +112,19 @@ impl Recorder {
         due: Option<(Sample, BTreeMap<BranchId, ArchivedRange>)>,
     ) -> Result<(), Trouble> {
         // After any failure the object is read again.
-        let (lineage, mut stored) = match self.stored.take() {
+        let mut stored = match self.stored.take() {
             Some(known) => known,
             None => {
                 self.is_noted = false;
                 load(log, config, archive).await?
             }
         };
-        let index = stored.as_ref().map_or(0, |(found, _)| found.point.state.index);
+        let Stored { lineage, index, .. } = stored;
         let mut covered_at = None;
         if let Some((Sample { state, time_us, at }, ranges)) = due.filter(|(sample, _)| sample.state.index > index) {
             let point = RecoveryPoint { lineage, time_us, state, ranges };
             let object = RecoveryObject { stage: Stage::Live, fence: lineage.timeline, point };
-            let expected = stored.as_ref().map(|(_, version)| version);
+            let expected = stored.version.as_ref();
             let swapped = hedged(config, || object.swap(&config.store, expected)).await;
             let version = match swapped {
                 Ok(version) => version,
@@ -117,9 +135,14 @@ impl Recorder {
                 }
                 Err(error) => return Err(Trouble::Store(error.to_string())),
             };
-            (stored, covered_at, self.written_at, self.is_noted) = (Some((object, version)), Some(at), Some(at), false);
+            if let Some(fault) = stored.fault {
+                report(log, &Finding::repaired(RECOVERY_OBJECT, fault, "a new recovery point has replaced it")).await;
+            }
+            let index = object.point.state.index;
+            stored = Stored { lineage, object: Some(object), version: Some(version), index, fault: None };
+            (covered_at, self.written_at, self.is_noted) = (Some(at), Some(at), false);
         }
-        if let Some((object, _)) = stored.as_ref().filter(|_| !self.is_noted) {
+        if let Some(object) = stored.object.as_ref().filter(|_| !self.is_noted) {
             {
                 let mut progress = self.progress.lock();
                 progress.archived = Some(object.point.state.clone());
@@ -128,36 +151,49 @@ impl Recorder {
             write_notes(log, config, &object.point).await?;
             self.is_noted = true;
         }
-        self.stored = Some((lineage, stored));
+        self.stored = Some(stored);
         Ok(())
     }
 }
 
 /// Reads the lineage, which begins with the log's first archive, and the object, which must be of that lineage.
-async fn load(
-    log: &LocalClient,
-    config: &ArchiveConfig,
-    archive: ArchiveId,
-) -> Result<(Lineage, Option<(RecoveryObject, Versioned)>), Trouble> {
+async fn load(log: &LocalClient, config: &ArchiveConfig, archive: ArchiveId) -> Result<Stored, Trouble> {
     if log.get(LINEAGE_KEY).await?.is_none() {
         let first = Lineage { log: archive.0, ..Lineage::default() };
         log.compare_and_swap(LINEAGE_KEY, None, Some(first.encode())).await?;
     }
     let lineage = Lineage::read(log).await?;
-    let stored = RecoveryObject::read(&config.store).await.map_err(|error| match error {
-        // It may have been a fence, so only an operator can give it up.
-        super::RecoveryError::Damaged(_) => Trouble::Store(format!(
-            "{error}. Unless a disaster recovery or a newer version has written it, delete it: it is written again after the next commit"
-        )),
-        error => Trouble::Store(error.to_string()),
-    })?;
-    match &stored {
-        Some((found, _)) if found.point.lineage.log != lineage.log || found.stage == Stage::Backup => {
-            Err(Trouble::Store(format!("object {RECOVERY_OBJECT:?} belongs to another log, or to backups")))
+    let version = match RecoveryObject::read(&config.store).await {
+        Ok(Some((found, _))) if found.point.lineage.log != lineage.log || found.stage == Stage::Backup => {
+            return Err(Trouble::Store(format!("object {RECOVERY_OBJECT:?} belongs to another log, or to backups")));
         }
-        Some((found, _)) => refuse_fenced(found, lineage).map(|()| (lineage, stored)),
-        None => Ok((lineage, None)),
+        Ok(Some((found, version))) => {
+            refuse_fenced(&found, lineage)?;
+            let (index, fault) = (found.point.state.index, (!RecoveryObject::is_intact(&version)).then_some(ALTERED));
+            return Ok(Stored { lineage, object: Some(found), version: Some(version), index, fault });
+        }
+        Ok(None) => None,
+        Err(RecoveryError::Damaged(version)) => Some(version),
+        Err(error) => return Err(Trouble::Store(error.to_string())),
+    };
+    let index = PointNote::read(log).await?.map_or(0, |note| note.index);
+    let fault = version.as_ref().map(|_| ALTERED).or((index > 0).then_some(MISSING));
+    if let Some(fault) = fault {
+        let (fence, store) = (fence_key(lineage.timeline + 1), &config.store);
+        let refusal = if store.read_versioned(&fence).await?.is_some() {
+            Some(format!("a disaster recovery has begun. Unless that has changed the store, delete object {fence:?}"))
+        } else if version.is_some() && (index == 0 || store.read_versioned(&identity_key(archive)).await?.is_none()) {
+            Some("it may belong to another log. Unless it does, delete it".to_owned())
+        } else {
+            None
+        };
+        if let Some(reason) = refusal {
+            return Err(Trouble::Store(format!(
+                "object {RECOVERY_OBJECT:?} is damaged ({fault}), and not replaced: {reason}"
+            )));
+        }
     }
+    Ok(Stored { lineage, object: None, version, index, fault })
 }
 
 fn refuse_fenced(found: &RecoveryObject, own: Lineage) -> Result<(), Trouble> {

@@ -8,10 +8,14 @@
 //! Little-endian. The object has these bytes twice, so that a flipped bit loses neither the point nor the fence. A store has one,
 //! which changes by compare-and-swap only. A restore raises its fence, and so ends the
 //! archiver of the cluster before it.
+//!
+//! The leader replaces a damaged object by a new point. An unreadable one may have been a fence, so a restore also leaves the
+//! object `log/fences/<timeline>`, whose existence alone counts.
 
 use std::collections::BTreeMap;
 
 use bytes::{Buf, Bytes};
+use storage::object::duplicated::{has_both_copies, sound_copy};
 use storage::object::{ObjectError, ObjectStore, SwapError, Versioned};
 use storage::{BranchId, Lsn};
 
@@ -118,20 +122,43 @@ pub enum RecoveryError {
     /// The store failed.
     #[error(transparent)]
     Object(#[from] ObjectError),
-    /// The object is damaged, or of a newer version.
-    #[error("object {RECOVERY_OBJECT:?} is damaged or of a newer version: {0}")]
-    Damaged(#[from] Malformed),
+    /// No copy in the object passes its checksum. Has the version that a swap needs.
+    #[error("object {RECOVERY_OBJECT:?} is damaged: it fails its checksum")]
+    Damaged(Versioned),
+    /// The object passes its checksum, so it must not be replaced.
+    #[error("object {RECOVERY_OBJECT:?} is of a newer version: {0}")]
+    Version(#[from] Malformed),
+}
+
+/// Key of the object that exists once a restore as this timeline may have fenced the log of the one before.
+pub(super) fn fence_key(timeline: u32) -> String {
+    format!("log/fences/{timeline}")
+}
+
+/// Records that the fence is about to be raised to `timeline`. From then on the log before it replaces no unreadable recovery point.
+pub async fn mark_fence(store: &ObjectStore, timeline: u32) -> Result<(), ObjectError> {
+    store.put(&fence_key(timeline), Bytes::from_static(b"fence")).await
+}
+
+fn passes_checksum(copy: &[u8]) -> bool {
+    copy.split_last_chunk()
+        .is_some_and(|(rest, crc)| rest.starts_with(&MAGIC) && crc32fast::hash(rest).to_le_bytes() == *crc)
 }
 
 impl RecoveryObject {
     /// Reads a store's object, with the version that a swap needs. `None` if it has none.
     pub async fn read(store: &ObjectStore) -> Result<Option<(RecoveryObject, Versioned)>, RecoveryError> {
         let Some(found) = store.read_versioned(RECOVERY_OBJECT).await? else { return Ok(None) };
-        let (bytes, half) = (&found.bytes, found.bytes.len() / 2);
-        let object =
-            RecoveryObject::decode(bytes.slice(..half)).or_else(|_| RecoveryObject::decode(bytes.slice(half..)));
-        // An older store has one copy. It is refused later, for the version of its pages.
-        Ok(Some((object.or_else(|_| RecoveryObject::decode(bytes.clone()))?, found)))
+        match sound_copy(&found.bytes, passes_checksum) {
+            Some(copy) => Ok(Some((RecoveryObject::decode(copy)?, found))),
+            None => Err(RecoveryError::Damaged(found)),
+        }
+    }
+
+    /// Whether both copies in the stored object are sound.
+    pub fn is_intact(stored: &Versioned) -> bool {
+        let first = &stored.bytes[..stored.bytes.len() / 2];
+        passes_checksum(first) && has_both_copies(&stored.bytes, first)
     }
 
     /// Replaces the version `expected`.

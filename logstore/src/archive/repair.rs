@@ -1,6 +1,6 @@
 //! Repair of a damaged piece from the log, which keeps every group until page servers have stored it.
 //!
-//! A backup that meets damage writes the stream and the position to the metadata map. The leader's next round writes the piece again
+//! A backup or a scrubber that meets damage writes the stream and the position to the metadata map. The leader's next round writes the piece again
 //! and removes the request. The archive is not read without a request, which would double its traffic.
 
 use std::time::Duration;
@@ -14,8 +14,9 @@ use crate::client::{LogError, MetadataClient};
 use crate::local::LocalClient;
 use crate::wire::{get_u64, put_u64};
 
-/// The request: branch u64 · position u64.
+/// The request: branch u64 · position u64, or [`CHECK`].
 const REQUEST_KEY: &str = "log/repair";
+const CHECK: &[u8] = b"check";
 const POLL: Duration = Duration::from_millis(100);
 const POLLS: u32 = 100;
 
@@ -24,6 +25,16 @@ const POLLS: u32 = 100;
 pub async fn request_repair(metadata: &dyn MetadataClient, branch: BranchId, position: Lsn) -> Result<(), LogError> {
     let mut request = Vec::new();
     [branch.0, position.0].into_iter().for_each(|number| put_u64(&mut request, number));
+    send(metadata, request).await
+}
+
+/// Asks the leader to read the archive's identity and recovery point, and waits up to 10 s until it has taken the request. Its next
+/// rounds repair and report their damage.
+pub async fn request_check(metadata: &dyn MetadataClient) -> Result<(), LogError> {
+    send(metadata, CHECK.to_vec()).await
+}
+
+async fn send(metadata: &dyn MetadataClient, request: Vec<u8>) -> Result<(), LogError> {
     metadata.compare_and_swap(REQUEST_KEY, None, Some(request.into())).await?;
     for _ in 0..POLLS {
         tokio::time::sleep(POLL).await;
@@ -34,14 +45,17 @@ pub async fn request_repair(metadata: &dyn MetadataClient, branch: BranchId, pos
     Ok(())
 }
 
-/// Serves the request, if there is one. It is removed also after a failure, which must not hold up later rounds.
+/// Serves the request, if there is one. It is removed also after a failure, which must not hold up later rounds. Returns whether
+/// it is that of [`request_check`], which is left to the caller.
 pub(super) async fn serve_request(
     (log, config): (&LocalClient, &ArchiveConfig),
     range_of: impl Fn(BranchId) -> Option<ArchivedRange>,
-) -> Result<(), Trouble> {
-    let Some(mut request) = log.get(REQUEST_KEY).await? else { return Ok(()) };
+) -> Result<bool, Trouble> {
+    let Some(mut request) = log.get(REQUEST_KEY).await? else { return Ok(false) };
+    let is_check = request.bytes == CHECK;
     let mut number = || get_u64(&mut request.bytes, "request for a repair");
     let outcome = match (number().map(BranchId), number().map(Lsn)) {
+        _ if is_check => Ok(()),
         (Ok(branch), Ok(position)) => {
             match range_of(branch).filter(|range| (range.begin..range.end).contains(&position)) {
                 Some(range) => repair((log, config), branch, range, position).await,
@@ -51,7 +65,7 @@ pub(super) async fn serve_request(
         (Err(error), _) | (_, Err(error)) => Err(error.into()),
     };
     log.compare_and_swap(REQUEST_KEY, Some(request.version), None).await?;
-    outcome
+    outcome.map(|()| is_check)
 }
 
 async fn repair(

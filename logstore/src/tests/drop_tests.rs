@@ -8,10 +8,20 @@ use super::store_tests::{BRANCH, small};
 use crate::LogStore;
 use crate::archive::{ArchiveConfig, Archiver};
 use crate::command::Command;
-use crate::state_machine::{MAX_BRANCHES, StateMachine};
+use crate::state_machine::{MAX_BRANCHES, MAX_CONSUMERS, StateMachine};
 
 fn apply(machine: &mut StateMachine, command: &Command) -> bool {
     machine.apply(machine.applied_index() + 1, Some(command)).is_ok()
+}
+
+#[test]
+fn consumers_beyond_the_limit_are_refused_until_one_has_gone() {
+    let mut machine = StateMachine::default();
+    let mut report = |number: usize, durable_lsn| {
+        apply(&mut machine, &Command::ReportConsumer { branch: BRANCH, consumer: number.to_string(), durable_lsn })
+    };
+    assert_eq!((0..10 * MAX_CONSUMERS).filter(|number| report(*number, Lsn::ZERO)).count(), MAX_CONSUMERS);
+    assert!(report(0, Lsn::ZERO) && report(0, Lsn::MAX) && report(MAX_CONSUMERS, Lsn::ZERO));
 }
 
 #[test]

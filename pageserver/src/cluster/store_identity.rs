@@ -18,9 +18,11 @@ use bytes::Bytes;
 use futures::future::try_join_all;
 use logstore::branch_offset::ShiftedLog;
 use logstore::client::{LogClient, SwapOutcome};
+use logstore::findings::report;
 use storage::layer::shard_prefix;
 use storage::manifest::{Head, ManifestError, manifest_key};
-use storage::object::{ObjectError, ObjectStore};
+use storage::object::finding::{ALTERED, MISSING};
+use storage::object::{Finding, ObjectError, ObjectStore, SwapError};
 use storage::{BranchId, Lsn, ShardId, stored_columns};
 use uuid::Uuid;
 
@@ -45,9 +47,20 @@ pub fn identity_key(identity: &str) -> String {
     format!("identity/{identity}")
 }
 
-/// Whether the content of [`CURRENT`] is an identity, perhaps with one damaged byte. Identities are random, so no other is that near.
-pub fn is_identity(stored: &[u8], identity: &str) -> bool {
-    stored.len() == identity.len() && stored.iter().zip(identity.bytes()).filter(|(a, b)| *a != b).count() <= 1
+/// Whether a store in which [`CURRENT`] has the content `current` is that of `identity`. If that object is missing or damaged, the
+/// one that has the identity in its name decides.
+pub async fn is_paired(store: &ObjectStore, current: Option<&[u8]>, identity: &str) -> Result<bool, ObjectError> {
+    match current {
+        Some(current) if current == identity.as_bytes() => Ok(true),
+        Some(current) if is_other_identity(current, identity) => Ok(false),
+        _ => Ok(store.read_versioned(&identity_key(identity)).await?.is_some()),
+    }
+}
+
+/// Identities are random, so one that differs in a single byte is a damaged copy.
+fn is_other_identity(stored: &[u8], identity: &str) -> bool {
+    Uuid::try_parse_ascii(stored).is_ok()
+        && (stored.len() != identity.len() || stored.iter().zip(identity.bytes()).filter(|(a, b)| *a != b).count() > 1)
 }
 
 pub(super) fn text(bytes: &Bytes) -> String {
@@ -148,17 +161,9 @@ impl Directory {
         log: &Arc<dyn LogClient>,
         new: Uuid,
     ) -> Result<String, DirectoryError> {
-        let stored = read_if_present(store, CURRENT).await?;
-        let (mut current, snapshot) = (stored.as_ref().map(text), self.load().await?);
-        if let Some((stored, recorded)) = stored.zip(snapshot.store.as_ref())
-            && stored != recorded.as_bytes()
-            && is_identity(&stored, recorded)
-        {
-            tracing::warn!(object = CURRENT, "an object is damaged, and is written again");
-            current = None;
-        }
-        match (&current, &snapshot.store) {
-            (Some(current), Some(recorded)) if current == recorded => {}
+        let (stored, snapshot) = (read_if_present(store, CURRENT).await?, self.load().await?);
+        match (stored.as_ref().map(text), &snapshot.store) {
+            (_, Some(recorded)) if is_paired(store, stored.as_deref(), recorded).await? => {}
             (Some(current), Some(recorded)) => {
                 return Err(other_log(&format!("the store holds database {current}, the log database {recorded}")));
             }
@@ -169,13 +174,60 @@ impl Directory {
             (None, None) => self.check_unpaired(store, &**log).await?,
         }
         self.check_positions(store, log, &snapshot).await?;
-        if let Some(current) = current {
-            return Ok(current);
+        if let Some(recorded) = snapshot.store {
+            for finding in self.repair_identity(store).await? {
+                report(&*self.metadata, &finding).await;
+            }
+            return Ok(recorded);
         }
         let identity = self.record_store(store, &new.to_string()).await?;
         self.find_store(store, &identity).await?;
         store.put(CURRENT, Bytes::from(identity.clone())).await?;
         Ok(identity)
+    }
+
+    /// Writes the two objects of the identity again where they differ from the log's record. [`DirectoryError::Mismatch`] if the
+    /// store is not that of this log.
+    pub async fn repair_identity(&self, store: &ObjectStore) -> Result<Vec<Finding>, DirectoryError> {
+        // The object first: a restore that changes it afterwards makes the swap fail.
+        let (current, snapshot) = (store.read_versioned(CURRENT).await?, self.load().await?);
+        let Some(identity) = &snapshot.store else { return Ok(Vec::new()) };
+        if !is_paired(store, current.as_ref().map(|found| &found.bytes[..]), identity).await? {
+            return Err(other_store(&format!("it does not hold database {identity}")));
+        }
+        let (named, bytes, mut findings) = (identity_key(identity), Bytes::from(identity.clone()), Vec::new());
+        for (key, found) in [(CURRENT, current), (&named, store.read_versioned(&named).await?)] {
+            if found.as_ref().is_some_and(|found| found.bytes == bytes) {
+                continue;
+            }
+            self.refuse_restored(store, &snapshot).await?;
+            match store.swap(key, found.as_ref(), bytes.clone()).await {
+                // The first server of a cluster writes the object after the record.
+                Ok(_) if found.is_none() && snapshot.branches.is_empty() => {}
+                Ok(_) => {
+                    let fault = if found.is_some() { ALTERED } else { MISSING };
+                    findings.push(Finding::repaired(key, fault, "it was written again from the log's record"));
+                }
+                Err(SwapError::Object(error)) => return Err(error.into()),
+                Err(error) => {
+                    return Err(ObjectError::Transient { key: key.to_owned(), reason: error.to_string() }.into());
+                }
+            }
+        }
+        Ok(findings)
+    }
+
+    /// Refuses a store that was restored as a later timeline. It still has the named object of this log's identity.
+    async fn refuse_restored(&self, store: &ObjectStore, snapshot: &Snapshot) -> Result<(), DirectoryError> {
+        let own = self.lineage().await?.timeline;
+        let branch =
+            snapshot.branches.values().find(|record| record.is_served()).map_or(MAIN_BRANCH, |record| record.branch);
+        let key = manifest_key(&shard_prefix(branch, ShardId(0)));
+        let head = read_if_present(store, &key).await?.and_then(|bytes| Head::decode(&bytes).ok());
+        match head.map(|head| head.manifest.generation.timeline()).filter(|timeline| *timeline > own) {
+            Some(timeline) => Err(other_log(&format!("the store was restored as timeline {timeline}"))),
+            None => Ok(()),
+        }
     }
 
     /// For a database from before there were identities: refuses an empty log beside its store, and an empty store beside its log.

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use storage::layer::{LayerDescriptor, Recovery};
-use storage::object::ObjectStore;
+use storage::object::{Finding, ObjectStore};
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
@@ -137,10 +137,9 @@ impl Findings {
     }
 
     /// Records damage that was repaired as soon as it was found.
-    pub fn note_repaired(&self, damage: Damage, remedy: &str) {
+    pub fn note_repaired(&self, Finding { object, fault, remedy, .. }: Finding, found_us: u64) {
         metrics::counter!(names::DAMAGED_OBJECTS, "outcome" => "found").increment(1);
-        let now_us = damage.found_us;
-        self.state.lock().add_repaired(damage, remedy, now_us);
+        self.state.lock().add_repaired(Damage { found_us, object, fault, ..Damage::default() }, &remedy, found_us);
     }
 
     /// Forgets the findings of a layer that the manifest no longer names.

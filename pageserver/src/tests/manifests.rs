@@ -7,9 +7,19 @@ use super::*;
 const KEY: &str = "branches/3/shards/0/manifest";
 
 async fn flip(store: &ObjectStore) {
-    let mut bytes = store.get(KEY).await.unwrap().to_vec();
+    damage(store, KEY, false).await;
+}
+
+/// Flips a bit of an object, or deletes it.
+async fn damage(store: &ObjectStore, key: &str, deletes: bool) {
+    let mut bytes = store.get(key).await.unwrap().to_vec();
     bytes[40] ^= 1;
-    store.put(KEY, bytes.into()).await.unwrap();
+    if deletes { store.delete(key).await.unwrap() } else { store.put(key, bytes.into()).await.unwrap() }
+}
+
+/// The number of the latest repairs that are of this object.
+fn repairs(server: &PageServer, key: &str) -> usize {
+    server.check_record("").damage.iter().filter(|damage| damage.object == key && damage.remedy.is_some()).count()
 }
 
 async fn flushed(fixture: &mut Fixture, server: &PageServer) {
@@ -37,7 +47,8 @@ async fn an_idle_owner_notices_a_missing_manifest_and_the_next_one_writes_it_aga
     flushed(&mut fixture, &server).await;
     let layers = server.manifest().await.layers;
     fixture.store.delete(KEY).await.unwrap();
-    let _ = server.scrub(u64::MAX).await;
+    let error = server.scrub(u64::MAX).await.unwrap_err().to_string();
+    assert!(error.contains(&format!("object {KEY} is missing")), "{error}");
     assert!(server.is_lost());
     assert_eq!(fixture.start(config()).await.manifest().await.layers, layers);
     assert!(Head::decode(&fixture.store.get(KEY).await.unwrap()).is_ok());
@@ -113,4 +124,50 @@ async fn a_shard_that_has_layers_does_not_begin_empty() {
     let refused = PageServer::start(config(), fixture.store.clone(), fixture.log.clone()).await;
     assert!(refused.is_err_and(|error| format!("{error:?}").contains("though the shard has layers")));
     assert_eq!(fixture.store.list("branches").await.unwrap(), before);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_scrubber_replaces_every_damaged_kept_version() {
+    for deletes in [false, true] {
+        let mut fixture = Fixture::new(7, 30);
+        let server = fixture.start(config()).await;
+        flushed(&mut fixture, &server).await;
+        for slot in 0..storage::manifest::KEPT_VERSIONS {
+            let key = format!("{KEY}-versions/{slot}");
+            damage(&fixture.store, &key, deletes).await;
+            server.scrub(u64::MAX).await.unwrap();
+            assert!(Head::decode(&fixture.store.get(&key).await.unwrap()).is_ok());
+            assert_eq!(repairs(&server, &key), 1, "{key}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn either_object_of_a_part_is_enough_and_the_other_is_written_again() {
+    let mut fixture = Fixture::new(8, 30);
+    let config = super::repair::without_rewrites();
+    let server = fixture.start(config.clone()).await;
+    while server.manifest().await.layers.part_names().next().is_none() {
+        fixture.workload.run(&fixture.log, 1);
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        server.freeze();
+    }
+    server.shutdown().await;
+    let objects: Vec<_> = server.manifest().await.encode_parts(|_| true).collect();
+    assert_eq!(objects.len(), 2);
+    for (deletes, (number, (key, sound))) in
+        [false, true].into_iter().flat_map(|deletes| objects.iter().enumerate().map(move |object| (deletes, object)))
+    {
+        damage(&fixture.store, key, deletes).await;
+        let server = fixture.start(config.clone()).await;
+        // Time to delete what the manifest does not name.
+        tokio::time::sleep(Duration::from_secs(30)).await;
+        fixture.check(server.client().as_ref(), 50).await;
+        // A start reads the second object only if it needs it.
+        if number == 1 {
+            server.scrub(u64::MAX).await.unwrap();
+        }
+        assert_eq!((fixture.store.get(key).await.as_ref(), repairs(&server, key)), (Ok(sound), 1), "{key}");
+        server.shutdown().await;
+    }
 }

@@ -27,7 +27,7 @@ enum Fault {
 }
 
 /// A server that writes layers and rewrites none.
-fn without_rewrites() -> PageServerConfig {
+pub(super) fn without_rewrites() -> PageServerConfig {
     let mut config = config();
     let compaction = &mut config.compaction;
     (compaction.run_places, compaction.run_trigger, compaction.max_depth) = (usize::MAX - 1, usize::MAX, usize::MAX);
@@ -190,6 +190,22 @@ async fn every_fault_is_repaired_from_a_backup_or_the_local_disk() {
         .await;
         assert!(fixture.store.get(&layer.key()).await.is_ok_and(|bytes| bytes == sound), "{fault:?}");
         server.shutdown().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_scrubber_repairs_a_header_from_the_footer() {
+    let (fixture, layer) = written(522, LayerKind::Delta).await;
+    let (server, sound) =
+        (fixture.start(without_rewrites()).await, fixture.store.get(&layer.key()).await.expect("written"));
+    for byte in 0..storage::layer::format::HEAD_BYTES {
+        let mut flipped = sound.to_vec();
+        flipped[byte] ^= 1;
+        fixture.store.put(&layer.key(), flipped.into()).await.expect("memory");
+        assert_eq!(server.scrub(u64::MAX).await.expect("it ends").damages, 1, "byte {byte}");
+        assert_eq!(server.repair().await, Ok(Vec::new()));
+        assert!(fixture.store.get(&layer.key()).await.is_ok_and(|bytes| bytes == sound), "byte {byte}");
+        assert_eq!(server.check_record("").damage.len(), byte + 1);
     }
 }
 

@@ -133,8 +133,25 @@ impl LayerReader {
             Err(error) if error.is_damage() => Some(reason(error)),
             Err(error) => return Err(error),
         };
-        found.fault = found.fault.or(fault);
+        let of_head = match self.compare_head(layer, &index).await {
+            Err(error) if !error.is_damage() => return Err(error),
+            compared => compared.err().map(reason),
+        };
+        found.fault = found.fault.or(fault).or(of_head);
         Ok(found)
+    }
+
+    /// Checks a layer's header against its footer. No read depends on the header, so no read notices its damage.
+    pub async fn check_head(&self, layer: &LayerDescriptor) -> Result<(), LayerError> {
+        self.compare_head(layer, &*self.stored_index(layer).await?).await
+    }
+
+    async fn compare_head(&self, layer: &LayerDescriptor, index: &LayerIndex) -> Result<(), LayerError> {
+        let stored = self.stored(layer, 0..format::HEAD_BYTES as u64).await?;
+        if stored[..] != format::head(index.version, layer.kind) {
+            return Err(self.damaged(layer, "its header differs from its footer"));
+        }
+        Ok(())
     }
 
     /// Writes a layer's object again as it was, each block from a copy in which it is sound. False, and nothing is written, if a

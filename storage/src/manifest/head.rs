@@ -3,17 +3,17 @@
 //! ```text
 //! head:  magic "ALMH" (4) · crc32 of the rest (4) · parts (4) · reference* · manifest with the inline layers
 //! reference:  generation (8) · sequence (8) · removed layers (2) · position (2)*
-//! part:  twice: crc32 of the object's key and the list (4) · list of layers
+//! part:  crc32 of the object's key and the list (4) · list of layers
 //! ```
 //!
 //! The head of a manifest without parts is that manifest's own encoding. A part is written once and has no earlier versions, so
-//! its object holds it twice.
+//! it is stored in two objects.
 
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-use super::layer_set::{LayerSet, PART_LAYERS, Part};
+use super::layer_set::{LayerSet, PART_LAYERS, Part, object_names};
 use super::{Manifest, ManifestError, NAME_BYTES, decode_layers, encode_layers, get_name, put_name};
 use crate::layer::{LayerDescriptor, LayerName, layer_key, shard_prefix};
 use crate::stored_columns::crc_of;
@@ -42,21 +42,23 @@ impl Head {
         Ok(Head { manifest: Manifest::decode(rest)?, references })
     }
 
-    /// The keys of the parts that `known`, an earlier version of the same manifest, does not have.
-    pub fn missing_parts(&self, known: Option<&Manifest>) -> Vec<String> {
+    /// The keys of both objects of each part that `known`, an earlier version of the same manifest, does not have.
+    pub fn missing_parts(&self, known: Option<&Manifest>) -> Vec<[String; 2]> {
         let is_missing = |name: &LayerName| known.is_none_or(|known| known.layers.part(*name).is_none());
         let names = self.references.iter().map(|(name, _)| *name);
-        names.filter(is_missing).map(|name| self.manifest.part_key(name)).collect()
+        names.filter(is_missing).map(|name| self.manifest.part_keys(name)).collect()
     }
 
-    /// The whole manifest, given the objects of [`Head::missing_parts`] in their order.
+    /// The whole manifest, given either object of each of [`Head::missing_parts`], in their order.
     pub fn complete(self, known: Option<&Manifest>, objects: &[Bytes]) -> Result<Manifest, ManifestError> {
         let (mut manifest, mut objects) = (self.manifest, objects.iter());
         for (name, removed) in self.references {
-            let key = manifest.part_key(name);
+            let [key, second] = manifest.part_keys(name);
             let layers = match known.and_then(|known| known.layers.part(name)) {
                 Some(part) => Some(part.layers.clone()),
-                None => objects.next().and_then(|object| decode_part(&key, object)),
+                None => {
+                    objects.next().and_then(|object| decode_part(&key, object).or_else(|| decode_part(&second, object)))
+                }
             };
             let fits = |layers: &Arc<[LayerDescriptor]>| {
                 layers.len() <= PART_LAYERS && removed.last().is_none_or(|last| usize::from(*last) < layers.len())
@@ -80,37 +82,39 @@ fn get_references(rest: &mut &[u8]) -> Option<Vec<(LayerName, Vec<u16>)>> {
 
 fn encode_part(key: &str, layers: &[LayerDescriptor]) -> Bytes {
     let list = encode_layers(layers);
-    [&crc_of(key, &list).to_le_bytes()[..], &list].concat().repeat(2).into()
+    [&crc_of(key, &list).to_le_bytes()[..], &list].concat().into()
+}
+
+/// The list in a part's object; `None` if it fails its checksum.
+pub(super) fn checked_part<'a>(key: &str, mut object: &'a [u8]) -> Option<&'a [u8]> {
+    (object.try_get_u32_le().ok()? == crc_of(key, object)).then_some(object)
 }
 
 fn decode_part(key: &str, object: &[u8]) -> Option<Arc<[LayerDescriptor]>> {
-    let (first, second) = object.split_at(object.len() / 2);
-    let decode = |mut half: &[u8]| {
-        let is_sound = half.try_get_u32_le().ok()? == crc_of(key, half);
-        is_sound.then(|| decode_layers(half).ok())?
-    };
-    decode(first).or_else(|| decode(second)).map(Arc::from)
+    decode_layers(checked_part(key, object)?).ok().map(Arc::from)
 }
 
 impl Manifest {
-    fn part_key(&self, name: LayerName) -> String {
-        layer_key(&shard_prefix(self.branch, self.shard), name)
+    fn part_keys(&self, name: LayerName) -> [String; 2] {
+        object_names(name).map(|name| layer_key(&shard_prefix(self.branch, self.shard), name))
     }
 
     /// Prepares the successor of `before` for [`Manifest::encode_head`]. Returns the keys and bytes of new parts, which must be
     /// stored first. Parts that are no longer used become garbage. `next_name` gives ascending names that no object has had.
     pub fn repack(&mut self, before: &Manifest, next_name: impl FnMut() -> LayerName) -> Vec<(String, Bytes)> {
         self.layers.repack(next_name);
-        self.garbage.extend(before.layers.part_names().filter(|name| self.layers.part(*name).is_none()));
+        let unused = before.layers.parts.iter().filter(|part| self.layers.part(part.name).is_none());
+        self.garbage.extend(unused.flat_map(|part| object_names(part.name)));
         self.encode_parts(|name| before.layers.part(name).is_none()).collect()
     }
 
-    /// The keys and bytes of some of its parts.
+    /// The keys and bytes of the objects of some of its parts.
     pub fn encode_parts(&self, is_wanted: impl Fn(LayerName) -> bool) -> impl Iterator<Item = (String, Bytes)> {
-        self.layers.parts.iter().filter(move |part| is_wanted(part.name)).map(|part| {
-            let key = self.part_key(part.name);
-            let bytes = encode_part(&key, &part.layers);
-            (key, bytes)
+        self.layers.parts.iter().filter(move |part| is_wanted(part.name)).flat_map(|part| {
+            self.part_keys(part.name).map(|key| {
+                let bytes = encode_part(&key, &part.layers);
+                (key, bytes)
+            })
         })
     }
 

@@ -31,6 +31,11 @@ pub(super) struct Part {
     pub removed: Vec<u16>,
 }
 
+/// The names of the two objects that hold the part of this name. No layer or part has the second one.
+pub(super) fn object_names(name: LayerName) -> [LayerName; 2] {
+    [name, LayerName { sequence: name.sequence | 1 << 62, ..name }]
+}
+
 impl Part {
     fn is_removed(&self, position: usize) -> bool {
         self.removed.binary_search(&(position as u16)).is_ok()
@@ -122,9 +127,9 @@ impl LayerSet {
         self.parts.binary_search_by_key(&name, |part| part.name).ok().map(|at| &self.parts[at])
     }
 
-    /// Names of the parts. Their objects lie beside the shard's layers, and are deleted in the same way.
+    /// Names of the parts' objects, two for each. They lie beside the shard's layers, and are deleted in the same way.
     pub fn part_names(&self) -> impl Iterator<Item = LayerName> {
-        self.parts.iter().map(|part| part.name)
+        self.parts.iter().flat_map(|part| object_names(part.name))
     }
 
     /// Bounds the inline layers and the marks by making new parts. `next_name` gives names above those of all parts so far.

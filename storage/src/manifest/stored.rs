@@ -7,9 +7,11 @@ use bytes::Bytes;
 use futures::future::try_join_all;
 use futures::{StreamExt, TryStreamExt, stream};
 
+use super::head::checked_part;
 use super::{Head, Manifest, ManifestError, manifest_key};
 use crate::layer::shard_prefix;
-use crate::object::{ObjectError, ObjectStore, SwapError, Versioned};
+use crate::object::finding::{ALTERED, MISSING};
+use crate::object::{Finding, ObjectError, ObjectStore, SwapError, Versioned};
 use crate::{BranchId, ShardId};
 
 /// Versions of a manifest that are kept beside it, the current one included.
@@ -39,6 +41,8 @@ pub struct Found {
     pub object: Option<Versioned>,
     /// What is wrong with that object, if the manifest comes from a kept version.
     pub damage: Option<ManifestError>,
+    /// A part was read from its second object, because the first is damaged or missing.
+    pub has_damaged_part: bool,
 }
 
 /// The objects of one shard's manifest.
@@ -48,6 +52,8 @@ pub struct StoredManifest {
     key: String,
     /// The kept versions as this value last saw them.
     versions: [Option<Versioned>; KEPT_VERSIONS],
+    /// The faults of those that were seen damaged, and have not been replaced yet.
+    faults: [Option<&'static str>; KEPT_VERSIONS],
 }
 
 fn slot_of(change: u64) -> usize {
@@ -62,7 +68,7 @@ impl StoredManifest {
     /// Asks the store nothing yet.
     pub fn new(store: &ObjectStore, branch: BranchId, shard: ShardId) -> StoredManifest {
         let key = manifest_key(&shard_prefix(branch, shard));
-        StoredManifest { store: store.clone(), key, versions: Default::default() }
+        StoredManifest { store: store.clone(), key, versions: Default::default(), faults: Default::default() }
     }
 
     /// Key of the manifest's object.
@@ -88,11 +94,13 @@ impl StoredManifest {
             };
             let missing = match self.complete(head, known).await {
                 Err(ReadError::Object(ObjectError::NotFound { key, .. })) => key,
-                outcome => return Ok(Some(Found { manifest: outcome?, object: Some(found), damage })),
+                outcome => return Ok(Some(Found { object: Some(found), damage, ..outcome? })),
             };
             object = self.store.read_versioned(&self.key).await?;
             if object.as_ref() == Some(&found) {
-                return Err(ManifestError::Damaged(format!("its part {missing} is missing")).into());
+                return Err(
+                    ManifestError::Damaged(format!("its part {missing} is missing, and has no sound copy")).into()
+                );
             }
         }
         Err(ObjectError::Transient { key: self.key.clone(), reason: "its parts keep changing".to_owned() }.into())
@@ -109,18 +117,25 @@ impl StoredManifest {
         if let Some(found) = self.read(None).await? {
             return Ok(Some(found));
         }
-        let damage = Some(ManifestError::Damaged("it is missing".to_owned()));
-        Ok(Some(Found { manifest: self.complete(head, None).await?, object: None, damage }))
+        let damage = Some(ManifestError::Damaged(MISSING.to_owned()));
+        Ok(Some(Found { damage, ..self.complete(head, None).await? }))
     }
 
-    async fn complete(&self, head: Head, known: Option<&Manifest>) -> Result<Manifest, ReadError> {
-        let reads: Vec<_> = head.missing_parts(known).into_iter().map(|key| self.get(key)).collect();
-        let objects: Vec<_> = stream::iter(reads).buffered(PARTS_AT_ONCE).try_collect().await?;
-        Ok(head.complete(known, &objects)?)
+    async fn complete(&self, head: Head, known: Option<&Manifest>) -> Result<Found, ReadError> {
+        let reads: Vec<_> = head.missing_parts(known).into_iter().map(|keys| self.read_part(keys)).collect();
+        let parts: Vec<_> = stream::iter(reads).buffered(PARTS_AT_ONCE).try_collect().await?;
+        let has_damaged_part = parts.iter().any(|(_, is_second)| *is_second);
+        let objects: Vec<_> = parts.into_iter().map(|(object, _)| object).collect();
+        Ok(Found { manifest: head.complete(known, &objects)?, object: None, damage: None, has_damaged_part })
     }
 
-    async fn get(&self, key: String) -> Result<Bytes, ObjectError> {
-        self.store.get(&key).await
+    /// One of a part's two objects, and whether it is the second.
+    async fn read_part(&self, [first, second]: [String; 2]) -> Result<(Bytes, bool), ObjectError> {
+        match self.store.get(&first).await {
+            Ok(object) if checked_part(&first, &object).is_some() => Ok((object, false)),
+            Ok(_) | Err(ObjectError::NotFound { .. }) => Ok((self.store.get(&second).await?, true)),
+            Err(error) => Err(error),
+        }
     }
 
     async fn read_version(&self, slot: usize) -> Result<Option<Versioned>, ObjectError> {
@@ -147,24 +162,42 @@ impl StoredManifest {
         Ok(newest.cloned())
     }
 
+    /// Reads the kept versions, and returns whether one is damaged, or missing though this value has seen it. The next
+    /// [`KEPT_VERSIONS`] changes replace them all.
+    pub async fn has_damaged_version(&mut self) -> Result<bool, ObjectError> {
+        let objects = try_join_all((0..KEPT_VERSIONS).map(|slot| self.read_version(slot))).await?;
+        objects.into_iter().enumerate().for_each(|(slot, object)| self.note_version(slot, object));
+        Ok(self.faults.iter().any(Option::is_some))
+    }
+
+    fn note_version(&mut self, slot: usize, object: Option<Versioned>) {
+        self.faults[slot] = match &object {
+            Some(object) => matches!(Head::decode(&object.bytes), Err(ManifestError::Damaged(_))).then_some(ALTERED),
+            None => self.versions[slot].as_ref().map(|_| MISSING).or(self.faults[slot]),
+        };
+        self.versions[slot] = object;
+    }
+
     /// Keeps a version of the manifest, whose object now holds `head`. A writer that was overtaken leaves newer versions alone.
-    pub async fn keep_version(&mut self, manifest: &Manifest, head: &Bytes) -> Result<(), SwapError> {
+    /// Returns the damage of the version that it has replaced.
+    pub async fn keep_version(&mut self, manifest: &Manifest, head: &Bytes) -> Result<Option<Finding>, SwapError> {
         let slot = slot_of(manifest.change);
         let key = self.version_key(slot);
         let is_older =
             |found: &Head| (found.manifest.generation, found.manifest.change) < (manifest.generation, manifest.change);
         loop {
-            let expected = &mut self.versions[slot];
-            if expected.as_ref().is_some_and(|found| Head::decode(&found.bytes).is_ok_and(|found| !is_older(&found))) {
-                return Ok(());
+            let expected = self.versions[slot].as_ref();
+            if expected.is_some_and(|found| Head::decode(&found.bytes).is_ok_and(|found| !is_older(&found))) {
+                return Ok(None);
             }
-            match self.store.swap(&key, expected.as_ref(), head.clone()).await {
+            match self.store.swap(&key, expected, head.clone()).await {
                 Ok(written) => {
-                    *expected = Some(written);
-                    return Ok(());
+                    self.versions[slot] = Some(written);
+                    let repaired = |fault| Finding::repaired(&key, fault, "a newer version has replaced it");
+                    return Ok(self.faults[slot].take().map(repaired));
                 }
                 // Each round has a winner, whose version is newer than the one before, so this ends.
-                Err(SwapError::Conflict { current, .. }) => *expected = current,
+                Err(SwapError::Conflict { current, .. }) => self.note_version(slot, current),
                 Err(error) => return Err(error),
             }
         }

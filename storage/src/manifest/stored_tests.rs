@@ -95,7 +95,8 @@ async fn a_set_in_parts_equals_a_plain_one_after_every_change() {
         let (came, went) = read.layers.changes_since(&known.layers);
         assert_eq!((came.len(), went.iter().map(|layer| layer.id()).collect()), (added.len(), gone.clone()));
         assert!(gone.is_empty() || !read.layers.contains_all(&gone));
-        let retired: Vec<_> = known.layers.part_names().filter(|name| read.layers.part(*name).is_none()).collect();
+        let is_retired = |name: &LayerName| read.layers.part_names().all(|kept| kept != *name);
+        let retired: Vec<_> = known.layers.part_names().filter(is_retired).collect();
         assert_eq!(read.garbage, retired);
         known = read;
     }

@@ -8,7 +8,9 @@
 //! 3. A put counts when it returns: locally the file and its directory have been synced by then.
 //! 4. Correctness never depends on [`ObjectStore::list`].
 
+pub mod duplicated;
 pub mod faults;
+pub mod finding;
 
 mod compare_and_swap;
 mod counted;
@@ -36,6 +38,7 @@ use object_store::{GetOptions, GetRange, ObjectStoreExt, PutMode, PutOptions, Pu
 pub use compare_and_swap::{SwapError, Versioned};
 pub use durable_local::DurableLocal;
 pub use error::ObjectError;
+pub use finding::{Finding, FindingSink};
 pub use foreign::ForeignObject;
 pub use probe::ProbeError;
 pub use retry::RetryPolicy;
@@ -54,6 +57,8 @@ pub struct ObjectStore {
     bare_e_tags: Arc<AtomicBool>,
     /// See [`ObjectStore::with_fallback`].
     fallback: Option<Arc<ObjectStore>>,
+    /// See [`ObjectStore::report`].
+    sink: Option<FindingSink>,
 }
 
 impl ObjectStore {
@@ -67,6 +72,7 @@ impl ObjectStore {
             part_bytes: upload::PART_BYTES,
             bare_e_tags: Arc::default(),
             fallback: None,
+            sink: None,
         }
     }
 
@@ -80,6 +86,18 @@ impl ObjectStore {
     /// a scratch store can serve those of a backup.
     pub fn with_fallback(self, fallback: ObjectStore) -> ObjectStore {
         ObjectStore { fallback: Some(Arc::new(fallback)), ..self }
+    }
+
+    /// The same store with a receiver for [`ObjectStore::report`].
+    pub fn with_sink(self, sink: FindingSink) -> ObjectStore {
+        ObjectStore { sink: Some(sink), ..self }
+    }
+
+    /// Passes damage that a reader has found to the sink, if there is one.
+    pub fn report(&self, finding: Finding) {
+        if let Some(FindingSink(sink)) = &self.sink {
+            sink(finding);
+        }
     }
 
     /// A store that lives as long as this value and its clones.

@@ -7,7 +7,7 @@ use storage::layer::shard_prefix;
 use storage::layout::ShardLayout;
 use storage::manifest::{Manifest, manifest_key};
 use storage::object::{ObjectStore, RetryPolicy};
-use storage::{BranchId, Epoch, Lsn, ShardId};
+use storage::{BranchId, Epoch, Generation, Lsn, ShardId};
 use uuid::Uuid;
 
 use super::servers::Metadata;
@@ -143,4 +143,28 @@ async fn a_flipped_bit_in_the_identity_is_repaired() {
         check(&directory, &store, &[], None).await;
         assert_eq!(store.get("identity/current").await.unwrap(), sound);
     }
+}
+
+#[tokio::test]
+async fn a_truncated_identity_is_repaired_and_reported_unless_the_store_is_another_one() {
+    let (ours, metadata) = (store(), Arc::new(Metadata::default()));
+    let directory = Directory::new(metadata.clone());
+    check(&directory, &ours, &[], None).await;
+    let sound = ours.get("identity/current").await.unwrap();
+    for length in 0..sound.len() {
+        ours.put("identity/current", sound.slice(..length)).await.unwrap();
+        check(&directory, &ours, &[], None).await;
+        assert_eq!(ours.get("identity/current").await.unwrap(), sound);
+        let reports = logstore::findings::reports(&*metadata).await.unwrap();
+        assert!(reports[0].finding.object == "identity/current" && reports[0].remove(&*metadata).await.unwrap());
+    }
+    let other = store();
+    other.put("identity/current", sound.slice(..0)).await.unwrap();
+    check(&directory, &other, &[], Some("does not belong")).await;
+    // A restore leaves the named object of the identity before it.
+    let restored =
+        Manifest { generation: Generation::first_of(1, 0), ..Manifest::empty(MAIN_BRANCH, ShardId(0), two_shards()) };
+    ours.put(&manifest_key(&shard_prefix(MAIN_BRANCH, ShardId(0))), restored.encode()).await.unwrap();
+    ours.put("identity/current", sound.slice(..0)).await.unwrap();
+    check(&directory, &ours, &[], Some("restored as timeline 1")).await;
 }

@@ -89,7 +89,7 @@ impl StoreWatch {
             Key::Archive | Key::Identity | Key::Version => {}
             Key::Manifest(branch, shard) => {
                 let head = Head::decode(bytes).unwrap_or_else(|error| panic!("{key} at {now}: {error}"));
-                let parts: Vec<_> = head.missing_parts(None).iter().map(|key| self.parts[key].clone()).collect();
+                let parts: Vec<_> = head.missing_parts(None).iter().map(|[key, _]| self.parts[key].clone()).collect();
                 let manifest = head.complete(None, &parts).unwrap_or_else(|error| panic!("{key} at {now}: {error}"));
                 self.manifest(branch, shard, manifest);
             }

@@ -1,0 +1,114 @@
+//! The check of a store of backups: its catalog, markers and descriptors. The copied layers and pieces are read by a verification.
+
+use std::collections::HashSet;
+
+use bytes::Bytes;
+use logstore::archive::{RECOVERY_OBJECT, RecoveryError, RecoveryObject, Stage};
+use pageserver::cluster::restored::IDENTITY_OBJECT;
+use storage::object::Finding;
+use storage::object::duplicated::has_both_copies;
+use storage::object::finding::{ALTERED, MISSING, Outcome};
+
+use super::Pass;
+use crate::catalog::{BACKUPS_IDENTITY, BackupRecord, BackupStore, marker, of_backups};
+use crate::chunks;
+use crate::descriptor::{descriptor_key, sound_copy};
+use crate::error::BackupError;
+
+impl Pass<'_> {
+    pub(super) async fn check_backups(&mut self) -> Result<(), BackupError> {
+        let Some(backups) = &self.scrubber.backups else { return Ok(()) };
+        backups.refuse_foreign(self.lineage().await?).await?;
+        if let Some(finding) = backups.repair_catalog().await? {
+            self.found(finding).await;
+        }
+        let mut sound_chunks = HashSet::new();
+        for record in self.check_markers(backups).await? {
+            let key = descriptor_key(record.id);
+            let is_sound = |object: &Bytes| sound_copy(&key, object).ok();
+            let Some(frame) = self.check_duplicated(backups, record.id, &key, is_sound).await? else { continue };
+            for chunk in chunks::keys(&key, frame)? {
+                if sound_chunks.contains(&chunk) {
+                    continue;
+                }
+                let is_sound = |object: &Bytes| chunks::sound_chunk(&chunk, object);
+                match self.check_duplicated(backups, record.id, &chunk, is_sound).await? {
+                    Some(_) => drop(sound_chunks.insert(chunk)),
+                    // Otherwise the next backup would share it.
+                    None if backups.lists(record.id).await? => backups.add_suspects(&[chunk]).await?,
+                    None => break,
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Repairs the two objects that mark the store as one of backups, and returns its backups.
+    async fn check_markers(&mut self, backups: &BackupStore) -> Result<Vec<BackupRecord>, BackupError> {
+        // Before the catalog: a restore closes that before it changes these, so the swaps fail if one has begun since.
+        let store = backups.objects();
+        let (point, identity) = (RecoveryObject::read(store).await, store.read_versioned(IDENTITY_OBJECT).await?);
+        let Some((catalog, _)) = backups.read().await?.filter(|(catalog, _)| !catalog.is_closed) else {
+            return Ok(Vec::new());
+        };
+        // The first backup may have written both since they were read.
+        if catalog.backups.is_empty() {
+            return Ok(Vec::new());
+        }
+        let damaged_point = match point {
+            Ok(Some((found, stored))) => {
+                (found.stage == Stage::Backup && !RecoveryObject::is_intact(&stored)).then_some(Some(stored))
+            }
+            Ok(None) => Some(None),
+            Err(RecoveryError::Damaged(stored)) => Some(Some(stored)),
+            Err(error) => return Err(error.into()),
+        };
+        let repaired = |key, is_there| {
+            Finding::repaired(&of_backups(key), if is_there { ALTERED } else { MISSING }, "it was written again")
+        };
+        if let Some(stored) = damaged_point {
+            marker(self.lineage().await?).swap(store, stored.as_ref()).await?;
+            self.found(repaired(RECOVERY_OBJECT, stored.is_some())).await;
+        }
+        if identity.as_ref().is_none_or(|found| found.bytes != BACKUPS_IDENTITY) {
+            store.swap(IDENTITY_OBJECT, identity.as_ref(), Bytes::from_static(BACKUPS_IDENTITY)).await?;
+            self.found(repaired(IDENTITY_OBJECT, identity.is_some())).await;
+        }
+        Ok(catalog.backups)
+    }
+
+    /// Checks an object of the backup `id` that holds its contents twice, and returns these unless both copies are lost.
+    async fn check_duplicated(
+        &mut self,
+        backups: &BackupStore,
+        id: u64,
+        key: &str,
+        sound_copy: impl Fn(&Bytes) -> Option<Bytes>,
+    ) -> Result<Option<Bytes>, BackupError> {
+        let found = backups.objects().read_versioned(key).await?;
+        let Some((found, copy)) = found.as_ref().and_then(|found| Some((found, sound_copy(&found.bytes)?))) else {
+            // A backup is taken off the list before its objects are deleted.
+            if backups.lists(id).await? {
+                let remedy = format!(
+                    "backup {id} cannot be restored, and no old backup is collected. Run `alluvium ctl backup create`, then \
+                     `alluvium ctl backup delete {id}`"
+                );
+                let fault = if found.is_some() { ALTERED } else { MISSING };
+                self.found(Finding::new(Outcome::Lasting, &of_backups(key), fault, &remedy)).await;
+            }
+            return Ok(None);
+        };
+        if !has_both_copies(&found.bytes, &copy) {
+            backups.objects().swap(key, Some(found), copy.repeat(2).into()).await?;
+            self.found(Finding::repaired(&of_backups(key), ALTERED, "it was written again from its sound half")).await;
+        }
+        self.pace(found.bytes.len() as u64).await;
+        Ok(Some(copy))
+    }
+}
+
+impl BackupStore {
+    async fn lists(&self, id: u64) -> Result<bool, BackupError> {
+        Ok(self.list().await?.iter().any(|record| record.id == id))
+    }
+}

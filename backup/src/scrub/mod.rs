@@ -1,0 +1,209 @@
+//! The scrubber of the objects that belong to no shard. Page servers check the others.
+//!
+//! | objects | repaired from |
+//! |---|---|
+//! | the store's identity | the log's record |
+//! | the archive's identity, the recovery point | the log, by its leader |
+//! | pieces of the archive | the log, a backup, or a copy that `ctl repair --from` has staged |
+//! | the catalog of backups | its sound half, or the descriptors |
+//! | descriptors and their chunks | their sound half |
+//! | the markers of a store of backups | its catalog |
+//!
+//! Each finding is reported at once ([`logstore::findings`]). A complete pass withdraws the reports that it has not found again.
+
+mod backups;
+mod schedule;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster::damage::record_reports;
+use logstore::archive::{
+    ARCHIVE_KEY, ArchiveId, Lineage, PointNote, RANGE_PREFIX, RECOVERY_OBJECT, RecoveryError, RecoveryObject,
+    archived_ranges, check_piece, identity_key, request_check,
+};
+use logstore::client::{LogClient, LogError, MetadataClient};
+use logstore::findings;
+use pageserver::cluster::directory::{Directory, DirectoryError};
+use pageserver::damage::STAGED_PREFIX;
+use storage::object::Finding;
+use storage::object::finding::{ALTERED, MISSING, Outcome};
+use storage::{BranchId, Lsn};
+use tokio::time::{Instant, sleep};
+
+use crate::Stores;
+use crate::catalog::BackupStore;
+use crate::error::BackupError;
+pub(crate) use schedule::make_due;
+
+/// The longest wait for the leader's repair of the identity and the recovery point, and the interval at which they are read.
+const LEADER_REPAIRS_WITHIN: Duration = Duration::from_secs(5);
+const POLL: Duration = Duration::from_millis(100);
+const NOT_REWRITTEN: &str = "the log's leader has not written it again, and a disaster recovery needs it. Check that all log nodes have this store, and read the leader's log";
+const REWRITTEN: &str = "the log's leader has written it again";
+
+/// Reports a finding, and records its event at once: a backup may run without a monitor.
+pub(crate) async fn publish(metadata: &dyn MetadataClient, now_us: u64, finding: &Finding) {
+    findings::report(metadata, finding).await;
+    if let Err(error) = record_reports(metadata, now_us).await {
+        tracing::debug!(%error, "reports of damage are left to the monitor");
+    }
+}
+
+/// See the module.
+pub(crate) struct Scrubber {
+    pub(crate) log: Arc<dyn LogClient>,
+    pub(crate) metadata: Arc<dyn MetadataClient>,
+    pub(crate) stores: Stores,
+    pub(crate) backups: Option<BackupStore>,
+    /// The wall clock, in microseconds since 1970 UTC.
+    pub(crate) clock: Box<dyn Fn() -> u64 + Send + Sync>,
+}
+
+/// A stream and the start of its next piece.
+type Position = (BranchId, Lsn);
+
+/// One pass of a [`Scrubber`].
+struct Pass<'a> {
+    scrubber: &'a Scrubber,
+    bytes_per_second: u64,
+    /// The first [`findings::MAX_REPORTS`].
+    findings: Vec<Finding>,
+    /// The place at which the check of the archive goes on.
+    position: &'a parking_lot::Mutex<Option<Position>>,
+}
+
+impl Scrubber {
+    /// Checks and repairs everything, and returns the findings.
+    pub(crate) async fn scrub(&self, bytes_per_second: u64) -> Result<Vec<Finding>, BackupError> {
+        self.scrub_from(&parking_lot::Mutex::default(), bytes_per_second).await
+    }
+
+    /// The same without the pieces before `position`, which it keeps current.
+    async fn scrub_from(
+        &self,
+        position: &parking_lot::Mutex<Option<Position>>,
+        bytes_per_second: u64,
+    ) -> Result<Vec<Finding>, BackupError> {
+        let is_complete = position.lock().is_none();
+        let earlier = findings::lasting(&*self.metadata).await?;
+        let mut pass = Pass { scrubber: self, bytes_per_second, findings: Vec::new(), position };
+        // It also proves that the store is this cluster's.
+        pass.check_identity().await?;
+        // A store that is away does not keep the other from being checked.
+        let of_backups = pass.check_backups().await;
+        pass.check_archive().await?;
+        *position.lock() = None;
+        of_backups?;
+        for report in earlier.iter().filter(|_| is_complete) {
+            // One that was found again has a new version, and stays.
+            report.remove(&*self.metadata).await?;
+        }
+        Ok(pass.findings)
+    }
+}
+
+impl Pass<'_> {
+    async fn found(&mut self, finding: Finding) {
+        publish(&*self.scrubber.metadata, (self.scrubber.clock)(), &finding).await;
+        self.remember(finding);
+    }
+
+    fn remember(&mut self, finding: Finding) {
+        if self.findings.len() < findings::MAX_REPORTS {
+            self.findings.push(finding);
+        }
+    }
+
+    /// Waits as long as reading so much may take.
+    async fn pace(&self, bytes: u64) {
+        sleep(Duration::from_secs_f64(bytes as f64 / self.bytes_per_second.max(1) as f64)).await;
+    }
+
+    async fn check_identity(&mut self) -> Result<(), BackupError> {
+        let Scrubber { metadata, stores, .. } = self.scrubber;
+        let repaired = Directory::new(metadata.clone()).repair_identity(&stores.objects).await;
+        let repaired = repaired.map_err(|error| match error {
+            DirectoryError::Mismatch(reason) => BackupError::Refused(reason),
+            error => BackupError::Unavailable(error.to_string()),
+        })?;
+        for finding in repaired {
+            self.found(finding).await;
+        }
+        Ok(())
+    }
+
+    async fn check_archive(&mut self) -> Result<(), BackupError> {
+        let Scrubber { log, metadata, stores, backups, .. } = self.scrubber;
+        let Some(noted) = metadata.get(ARCHIVE_KEY).await? else { return Ok(()) };
+        let corrupt = |error: logstore::Malformed| LogError::Corrupt { reason: error.to_string() };
+        if !self.check_point(ArchiveId::decode(noted.bytes).map_err(corrupt)?).await? {
+            return Ok(());
+        }
+        let staged = (&stores.objects, STAGED_PREFIX);
+        let copies: Vec<_> = backups.iter().map(|backups| (backups.objects(), "")).chain([staged]).collect();
+        let ranges: Result<Vec<_>, _> = archived_ranges(&metadata.list(RANGE_PREFIX).await?).collect();
+        let first = self.position.lock().unwrap_or((BranchId(0), Lsn::ZERO));
+        for (branch, range, _) in ranges.map_err(corrupt)?.into_iter().filter(|(branch, ..)| *branch >= first.0) {
+            let mut at = range.begin.max(if branch == first.0 { first.1 } else { Lsn::ZERO });
+            // Pieces that are added meanwhile are left to the next pass.
+            while at < range.end
+                && let Some(check) = check_piece((&**log, &**metadata), &stores.archive, (branch, at), &copies).await?
+            {
+                if let Some(finding) = check.finding {
+                    self.found(finding).await;
+                }
+                *self.position.lock() = Some((branch, check.next));
+                self.pace(check.next.since(at)).await;
+                at = check.next;
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks the archive's identity and the recovery point, which only the leader may write. Returns whether the store holds the
+    /// archive.
+    async fn check_point(&mut self, archive: ArchiveId) -> Result<bool, BackupError> {
+        let damaged = self.faults_of_point(archive).await?;
+        if damaged.is_empty() {
+            return Ok(true);
+        }
+        request_check(&*self.scrubber.metadata).await?;
+        let (deadline, mut left) = (Instant::now() + LEADER_REPAIRS_WITHIN, damaged.clone());
+        while !left.is_empty() && Instant::now() < deadline {
+            sleep(POLL).await;
+            left = self.faults_of_point(archive).await?;
+        }
+        // The leader has reported these.
+        for (key, fault) in damaged.difference(&left) {
+            self.remember(Finding::repaired(key, fault, REWRITTEN));
+        }
+        for (key, fault) in &left {
+            self.found(Finding::new(Outcome::Lasting, key, fault, NOT_REWRITTEN)).await;
+        }
+        Ok(!left.contains(&(identity_key(archive), MISSING)))
+    }
+
+    async fn faults_of_point(&self, archive: ArchiveId) -> Result<BTreeSet<(String, &'static str)>, BackupError> {
+        let (store, key) = (&self.scrubber.stores.archive, identity_key(archive));
+        let of_identity = match store.read_versioned(&key).await? {
+            Some(found) => (found.bytes != archive.encode()).then_some(ALTERED),
+            None => Some(MISSING),
+        };
+        // The note first: it is written after its point.
+        let has_point = PointNote::read(&*self.scrubber.metadata).await?.is_some_and(|note| note.index > 0);
+        let of_point = match RecoveryObject::read(store).await {
+            Ok(Some((_, stored))) => (!RecoveryObject::is_intact(&stored)).then_some(ALTERED),
+            Ok(None) => has_point.then_some(MISSING),
+            Err(RecoveryError::Damaged(_)) => Some(ALTERED),
+            Err(error) => return Err(error.into()),
+        };
+        let faults = [(key, of_identity), (RECOVERY_OBJECT.to_owned(), of_point)];
+        Ok(faults.into_iter().filter_map(|(key, fault)| Some((key, fault?))).collect())
+    }
+
+    async fn lineage(&self) -> Result<Lineage, BackupError> {
+        Ok(Lineage::read(&*self.scrubber.metadata).await?)
+    }
+}

@@ -1,0 +1,99 @@
+//! The scrubber's schedule and position. They lie in the metadata map, so that one process scrubs at a time, and a restart neither
+//! postpones a pass nor begins it anew.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use logstore::client::{LogError, MetadataClient, SwapOutcome};
+use logstore::findings;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use storage::{BranchId, Lsn};
+use tokio::time::{sleep, timeout};
+
+use super::Scrubber;
+
+const SCHEDULE: &str = "volatile/scrubber";
+/// Between two passes.
+const PAUSE_US: u64 = 24 * 3_600_000_000;
+/// The same after a failure, and while damage lasts. Also the time after which the pass of a process that has ended is resumed.
+const RETRY_US: u64 = 600_000_000;
+/// Between two looks at the schedule, and between two updates of the position.
+const TICK: Duration = Duration::from_secs(10);
+const BYTES_PER_SECOND: u64 = 8 << 20;
+
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+struct Schedule {
+    /// Wall clock at which a pass begins or is resumed, in microseconds since 1970 UTC.
+    due_us: u64,
+    /// The stream and the start of the next piece, in an unfinished pass.
+    position: Option<(u64, u64)>,
+}
+
+impl Schedule {
+    /// Returns the new version; `None` if another process has changed the schedule.
+    async fn store(self, metadata: &dyn MetadataClient, expected: Option<u64>) -> Result<Option<u64>, LogError> {
+        let bytes = serde_json::to_vec(&self).expect("numbers are JSON");
+        Ok(match metadata.compare_and_swap(SCHEDULE, expected, Some(bytes.into())).await? {
+            SwapOutcome::Swapped { version } => version,
+            SwapOutcome::Conflict { .. } => None,
+        })
+    }
+}
+
+/// Has a process that knows the stores begin a pass at its next look at the schedule.
+pub(crate) async fn make_due(metadata: &dyn MetadataClient) -> Result<(), LogError> {
+    let version = metadata.get(SCHEDULE).await?.map(|found| found.version);
+    // After a conflict, a pass has just begun or is under way.
+    Schedule::default().store(metadata, version).await.map(drop)
+}
+
+impl Scrubber {
+    /// Scrubs whenever a pass is due, without end.
+    pub(crate) async fn run(&self) {
+        loop {
+            sleep(TICK).await;
+            if let Err(error) = self.scrub_if_due().await {
+                tracing::debug!(%error, "the scrubber's schedule is not available");
+            }
+        }
+    }
+
+    async fn scrub_if_due(&self) -> Result<(), LogError> {
+        let (metadata, now_us) = (&*self.metadata, &self.clock);
+        let Some(found) = metadata.get(SCHEDULE).await? else {
+            return Schedule { due_us: now_us() + PAUSE_US, position: None }.store(metadata, None).await.map(drop);
+        };
+        let schedule: Schedule = serde_json::from_slice(&found.bytes).unwrap_or_default();
+        // A later time is that of a clock that was ahead, or from before a pass on request found damage.
+        let longest_us = if findings::lasting(metadata).await?.is_empty() { PAUSE_US } else { RETRY_US };
+        if (now_us() + 1..=now_us() + 2 * longest_us).contains(&schedule.due_us) {
+            return Ok(());
+        }
+        let position = Mutex::new(schedule.position.map(|(branch, start)| (BranchId(branch), Lsn(start))));
+        let unfinished = || Schedule {
+            due_us: now_us() + RETRY_US,
+            position: position.lock().map(|(branch, start)| (branch.0, start.0)),
+        };
+        let Some(mut version) = unfinished().store(metadata, Some(found.version)).await? else { return Ok(()) };
+        let mut pass = pin!(self.scrub_from(&position, BYTES_PER_SECOND));
+        let outcome = loop {
+            if let Ok(outcome) = timeout(TICK, &mut pass).await {
+                break outcome;
+            }
+            let Some(renewed) = unfinished().store(metadata, Some(version)).await? else { return Ok(()) };
+            version = renewed;
+        };
+        let next = match outcome {
+            Ok(_) => {
+                let pause_us = if findings::lasting(metadata).await?.is_empty() { PAUSE_US } else { RETRY_US };
+                Schedule { due_us: now_us() + pause_us, position: None }
+            }
+            Err(error) => {
+                tracing::warn!(%error, "scrubbing of the archive and the backups is interrupted");
+                unfinished()
+            }
+        };
+        next.store(metadata, Some(version)).await.map(drop)
+    }
+}
