@@ -18,7 +18,7 @@ pub struct RepairArguments {
     #[arg(long)]
     branch: Option<String>,
 
-    /// Read all layers first, to find undetected damage.
+    /// Read all objects first, to find undetected damage.
     #[arg(long)]
     scrub: bool,
 
