@@ -3,7 +3,7 @@
 //! A generator makes a run, a list of steps, from a seed. After each step both servers must have given the same rows, columns, row
 //! counts and SQLSTATEs. A run with a difference is reduced and printed as a script.
 //!
-//! The generators and the environment variables for long searches are described in `docs/generated-tests.md`.
+//! The generators and the environment variables for long searches are described in `docs/internals/generated-tests.md`.
 
 mod client;
 mod compare;

@@ -1,4 +1,4 @@
-//! Runs each fuzz target on its corpus and on seeded mutations of it. See `docs/generated-tests.md`.
+//! Runs each fuzz target on its corpus and on seeded mutations of it. See `docs/internals/generated-tests.md`.
 
 mod mutate;
 mod targets;

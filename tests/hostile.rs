@@ -1,5 +1,5 @@
 //! No statement of an ordinary role takes the server down. A generator feeds every function and operator large and deep values,
-//! inside handlers and recursions, beside a bystander. See `docs/generated-tests.md`.
+//! inside handlers and recursions, beside a bystander. See `docs/internals/generated-tests.md`.
 
 mod bystanders;
 mod known;

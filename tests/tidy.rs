@@ -445,7 +445,7 @@ fn links_lead_somewhere() {
 
 #[test]
 fn every_format_version_is_documented() {
-    let document = read("docs/formats.md");
+    let document = read("docs/internals/formats.md");
     let (mut offenders, mut seen) = (Vec::new(), 0);
     for (path, text) in texts(&[".rs"]).into_iter().filter(|(path, _)| !is_test(path)) {
         for line in text.lines() {
@@ -467,7 +467,10 @@ fn every_format_version_is_documented() {
         }
     }
     assert!(seen >= 9, "only {seen} version constants were found; has their form changed?");
-    report("docs/formats.md has a row with the file, the constant and its value of every format version", &offenders);
+    report(
+        "docs/internals/formats.md has a row with the file, the constant and its value of every format version",
+        &offenders,
+    );
 }
 
 #[test]

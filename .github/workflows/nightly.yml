@@ -1,5 +1,5 @@
 # Searches with seeds that no earlier run has used, and checks the dependencies against the advisory database.
-# A failure prints its seed: see docs/generated-tests.md and docs/simulation.md.
+# A failure prints its seed: see docs/internals/generated-tests.md and docs/internals/simulation.md.
 name: Nightly
 
 on:

@@ -1,4 +1,4 @@
-//! `docs/settings.md` is made from the command line's definition and the table of settings, and checked here.
+//! `docs/reference/settings.md` is made from the command line's definition and the table of settings, and checked here.
 //! `BLESS=1 cargo test -p alluvium documentation` writes it anew.
 
 use std::fmt::Write as _;
@@ -119,12 +119,12 @@ fn render() -> String {
 
 #[test]
 fn the_page_of_settings_is_current() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/settings.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/settings.md");
     let page = render();
     if std::env::var_os("BLESS").is_some() {
         std::fs::write(&path, page).expect("the page can be written");
         return;
     }
     let present = std::fs::read_to_string(&path).unwrap_or_default();
-    assert!(present == page, "docs/settings.md is not current: BLESS=1 writes it anew");
+    assert!(present == page, "docs/reference/settings.md is not current: BLESS=1 writes it anew");
 }

@@ -1,5 +1,5 @@
 //! Which SQL is supported: every statement of `support/statements.sql` is run in a session over the in-memory engine, and
-//! `docs/sql.md` says how it ended. A difference between the two is a failure, so the page cannot promise what does not
+//! `docs/reference/sql.md` says how it ended. A difference between the two is a failure, so the page cannot promise what does not
 //! run. `BLESS=1 cargo test -p alluvium-sql --test support` writes the page anew.
 
 use std::fmt::Write as _;
@@ -191,14 +191,14 @@ fn every_command_of_postgres_runs_or_is_refused_by_name() {
 fn the_page_tells_what_runs() {
     let temporary = tempfile::tempdir().expect("a temporary directory");
     let page = render(&mut connect(temporary.path()));
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/sql.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/sql.md");
     if std::env::var_os("BLESS").is_some() {
         std::fs::write(&path, page).expect("the page can be written");
         return;
     }
     let present = std::fs::read_to_string(&path).unwrap_or_default();
     for (number, (is, should)) in present.lines().zip(page.lines()).enumerate() {
-        assert_eq!(is, should, "docs/sql.md, line {}: BLESS=1 writes it anew", number + 1);
+        assert_eq!(is, should, "docs/reference/sql.md, line {}: BLESS=1 writes it anew", number + 1);
     }
-    assert_eq!(present.lines().count(), page.lines().count(), "docs/sql.md: BLESS=1 writes it anew");
+    assert_eq!(present.lines().count(), page.lines().count(), "docs/reference/sql.md: BLESS=1 writes it anew");
 }

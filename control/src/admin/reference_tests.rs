@@ -1,4 +1,4 @@
-//! `docs/admin-api.md` is made from the OpenAPI document, and checked here. `BLESS=1` writes it anew.
+//! `docs/reference/admin-api.md` is made from the OpenAPI document, and checked here. `BLESS=1` writes it anew.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -80,12 +80,12 @@ fn render() -> String {
 
 #[test]
 fn the_reference_is_current() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/admin-api.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/admin-api.md");
     let page = render();
     if std::env::var_os("BLESS").is_some() {
         std::fs::write(&path, page).expect("the page can be written");
         return;
     }
     let present = std::fs::read_to_string(&path).unwrap_or_default();
-    assert!(present == page, "docs/admin-api.md is not current: BLESS=1 writes it anew");
+    assert!(present == page, "docs/reference/admin-api.md is not current: BLESS=1 writes it anew");
 }

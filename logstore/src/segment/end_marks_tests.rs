@@ -42,7 +42,7 @@ fn a_segment_has_the_room_that_was_asked_for() {
     }
 }
 
-/// As docs/formats.md says it.
+/// As docs/internals/formats.md says it.
 #[test]
 fn marks_stand_in_the_last_two_sectors_in_turns() {
     let disk = SimulatedDisk::new();

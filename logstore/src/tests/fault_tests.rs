@@ -1,4 +1,4 @@
-//! Faults of disks and machines, as docs/faults.md numbers them: a second crash during recovery (2), writes that are torn,
+//! Faults of disks and machines, as docs/internals/faults.md numbers them: a second crash during recovery (2), writes that are torn,
 //! short or misdirected (4), bit rot that others make good (5), crashes at every step of a change of members (19).
 
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Every setting that `SET` and `SHOW` know. `docs/settings.md` is generated from this table.
+//! Every setting that `SET` and `SHOW` know. `docs/reference/settings.md` is generated from this table.
 
 use std::sync::LazyLock;
 

@@ -1,4 +1,4 @@
-//! The limits of SQL in `docs/limits.md`: a statement far beyond each gets the error that the page gives for it.
+//! The limits of SQL in `docs/reference/limits.md`: a statement far beyond each gets the error that the page gives for it.
 
 use super::{answer, connect, server};
 
@@ -79,7 +79,7 @@ fn cases() -> Vec<(&'static str, String)> {
 
 #[test]
 fn statements_beyond_a_limit_get_the_documented_error() {
-    let page = include_str!("../../../docs/limits.md");
+    let page = include_str!("../../../docs/reference/limits.md");
     let temporary = tempfile::tempdir().expect("a temporary directory");
     let mut session = connect(&server(temporary.path()));
     let schema = format!(

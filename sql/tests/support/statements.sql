@@ -1,4 +1,4 @@
--- What docs/sql.md is made of. `## title` begins a section, `= label` a case: the statements below it, up to an empty
+-- What docs/reference/sql.md is made of. `## title` begins a section, `= label` a case: the statements below it, up to an empty
 -- line, are run one after another in one session. `!` instead of a label: preparation, not shown. Cases see what earlier
 -- ones did; what a case leaves open is rolled back. `~ label` is a case whose clauses are accepted and have no effect.
 

@@ -98,7 +98,7 @@ fn row_ids_go_on_behind_the_last_key() {
     assert_eq!(ids.allocate(&store, TreeId(storage::PageNo(78))).expect("id"), 1);
 }
 
-/// The bytes that stand for a long value are a format: see `docs/formats.md`.
+/// The bytes that stand for a long value are a format: see `docs/internals/formats.md`.
 #[test]
 fn long_values_leave_their_rows() {
     struct Numbered(Vec<Vec<u8>>);

@@ -16,7 +16,7 @@ fn parse(name: &str, literal: &str) -> (Datum, DataType) {
     (text::parse(literal, data_type, &EvalContext::detached()).unwrap(), data_type)
 }
 
-/// The expected bytes are those of the formats in `docs/formats.md`.
+/// The expected bytes are those of the formats in `docs/internals/formats.md`.
 #[test]
 fn addresses_keep_their_formats() {
     let context = EvalContext::detached();

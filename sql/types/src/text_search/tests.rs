@@ -6,7 +6,7 @@ use super::matching::matches;
 use super::{Query, Vector, query, query_parser, vector};
 use crate::functions::EvalContext;
 
-/// The stored bytes are those of `docs/formats.md`, and the messages those that PostgreSQL sends.
+/// The stored bytes are those of `docs/internals/formats.md`, and the messages those that PostgreSQL sends.
 #[test]
 fn values_keep_their_formats() {
     let stored = vector::parse("b ab:2A").unwrap();
