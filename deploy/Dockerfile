@@ -22,4 +22,5 @@ COPY --from=build /image /
 COPY --from=build --chown=10001:10001 /mounts /
 USER 10001:10001
 ENTRYPOINT ["/alluvium"]
-HEALTHCHECK --interval=2s --timeout=3s --start-period=60s CMD ["/alluvium", "ctl", "health"]
+# Each check starts the program, at about 30 ms of CPU. `--start-interval` would need Docker 25.
+HEALTHCHECK --interval=30s --timeout=3s --start-period=60s CMD ["/alluvium", "ctl", "health"]

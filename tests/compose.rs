@@ -185,6 +185,31 @@ fn the_image_is_built_once_and_has_every_mount_point() {
 }
 
 #[test]
+fn compose_builds_the_release_profile_and_limits_every_log() {
+    let file = yaml(&read("compose/compose.yaml"));
+    assert_eq!(text(&file["services"]["make-secrets"]["build"]["args"]["PROFILE"]), "release");
+    for (name, found) in file["services"].as_mapping().expect("services") {
+        assert!(!found["logging"]["options"]["max-size"].is_null(), "{name:?} has no limit on its log");
+    }
+}
+
+#[test]
+fn health_checks_take_less_than_two_percent_of_a_core() {
+    /// CPU time of one check, the container engine's included: 11 checks every 2 s took 18 % of a core under Docker.
+    const CHECK_SECONDS: f64 = 0.033;
+    let (file, dockerfile) = (yaml(&read("compose/compose.yaml")), read("Dockerfile"));
+    let mut words = dockerfile.split_whitespace();
+    let default = words.find_map(|word| word.strip_prefix("--interval=")).expect("the image has a health check");
+    let mut cores = 0.0;
+    for (name, found) in own_services(&file).into_iter().filter(|(_, found)| found["healthcheck"]["disable"] != true) {
+        let interval = found["healthcheck"]["interval"].as_str().unwrap_or(default);
+        let seconds = interval.strip_suffix('s').and_then(|number| number.parse::<f64>().ok());
+        cores += CHECK_SECONDS / seconds.unwrap_or_else(|| panic!("{name}: {interval} is not in seconds"));
+    }
+    assert!(cores > 0.0 && cores < 0.02, "{cores} cores");
+}
+
+#[test]
 fn every_container_gets_only_its_own_secrets() {
     let file = yaml(&read("compose/compose.yaml"));
     for (name, found) in file["services"].as_mapping().expect("services") {

@@ -13,12 +13,17 @@
 # also ALLUVIUM_STORE and ALLUVIUM_STORE_REGION, and add `--scale store=0` to the first command.
 name: alluvium
 
+x-logging: &logging
+  driver: json-file
+  options: {max-size: 10m, max-file: "3"}
+
 x-alluvium: &alluvium
   image: ${ALLUVIUM_IMAGE:-alluvium}
   # The service `make-secrets` builds the image. Several concurrent builds of one tag fail.
   pull_policy: never
   restart: unless-stopped
   stop_grace_period: 30s
+  logging: *logging
   depends_on: {bucket: {condition: service_completed_successfully}}
   environment: &environment
     ALLUVIUM_CLUSTER_ID: compose
@@ -74,13 +79,14 @@ services:
   # Creates the secrets that are missing. It prints none: they would stay in its log.
   make-secrets:
     <<: *secrets
-    build: {context: ../.., dockerfile: deploy/Dockerfile}
+    build: {context: ../.., dockerfile: deploy/Dockerfile, args: {PROFILE: "${ALLUVIUM_BUILD_PROFILE:-release}"}}
     profiles: []
     command: ctl secrets /all-secrets --quiet
 
   # MinIO's maintained fork, with MinIO's variables and routes. Any store that honours conditional PUT will do.
   store:
     image: docker.io/pgsty/silo:RELEASE.2026-09-03T13-18-01Z
+    logging: *logging
     restart: unless-stopped
     depends_on: {make-secrets: {condition: service_completed_successfully}}
     command: server /data
@@ -126,18 +132,21 @@ services:
   # Both ports belong to the branch main: 5432 leads to its primary, 5433 to its read pool `reads`, or else to the standby.
   balancer:
     image: docker.io/library/haproxy:3.2-alpine
+    logging: *logging
     restart: unless-stopped
     volumes: ["./haproxy.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro"]
     ports: ["127.0.0.1:${ALLUVIUM_WRITE_PORT:-5432}:5432", "127.0.0.1:${ALLUVIUM_READ_PORT:-5433}:5433"]
 
   prometheus:
     image: docker.io/prom/prometheus:v3.5.0
+    logging: *logging
     profiles: [metrics]
     volumes: ["./prometheus.yml:/etc/prometheus/prometheus.yml:ro", "./rules.yml:/etc/prometheus/rules.yml:ro", "prometheus:/prometheus"]
     ports: ["127.0.0.1:9090:9090"]
 
   grafana:
     image: docker.io/grafana/grafana:12.1.0
+    logging: *logging
     profiles: [metrics]
     depends_on: {make-secrets: {condition: service_completed_successfully}}
     environment: {GF_SECURITY_ADMIN_PASSWORD__FILE: /secrets/grafana-password}
