@@ -11,6 +11,18 @@
 //! 2. A restore fences first: the recovery object, then each manifest. It reads its image after that.
 //! 3. Each operation takes effect by one compare-and-swap at its end, and can be repeated after an interruption at any step.
 //! 4. A backup has the keys of its source, so its store can become a cluster's store without a copy.
+//!
+//! # Further invariants
+//!
+//! - A recovery point is one state of the log's state machine, so it is consistent across branches and shards.
+//! - Layers may be ahead of the point: a restore hides their later records, as a branch does. Dropping history and
+//!   sweeping a deleted branch wait for the point (`pageserver/src/cluster/restored.rs`); commits and flushes never do.
+//! - A new timeline has a new archive, identity, generations, epochs and branch numbers. LSNs *are* reused, so a cache
+//!   that outlives a process must be keyed by the identity.
+//! - An empty log starts beside a used store only from a completed restore, which it claims by compare-and-swap.
+//! - Metadata that changes in an idle cluster must be under one of `VOLATILE_PREFIXES`, or it is archived repeatedly.
+//! - A backup exists once the catalog lists it. It pins nothing in the source: after losing a race with compaction, it
+//!   continues with a newer image.
 
 mod catalog;
 mod chunks;

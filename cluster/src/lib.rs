@@ -16,6 +16,15 @@
 //! instances through [`Computes`].
 //!
 //! None of this is needed for correctness: of two primaries of a branch, the log accepts one, by its epoch.
+//!
+//! # Invariants
+//!
+//! - An operation is stored with the new state of its instance before it takes effect. Any process that reads an
+//!   unfinished operation completes it.
+//! - The log's leader keeps heartbeats in memory. A node considers another one dead only after watching it for two
+//!   seconds.
+//! - Expiry marks a branch, then checks for restore points. Their creators write the point, then check for the mark.
+//!   One of them always sees the other.
 
 mod advice;
 pub mod agent;

@@ -27,6 +27,33 @@
 //! Copies are kept in the object store, too (`stored`), so that the first queries after a start need not wait for them.
 //!
 //! **Absent:** SQL text, DataFusion's planner, durable local state.
+//!
+//! # Invariants
+//!
+//! - A part of a plan is accepted only if its translation over empty tables succeeds, so one piece of code decides what
+//!   is supported and implements it.
+//! - After any error or panic of a part, the row engine's plan runs. Errors of expressions therefore come only from the
+//!   row engine, and a part never fails its statement.
+//! - A copy shows a whole table at one LSN: immutable segments with masks over changed rows, and patches that hold
+//!   those rows. Each row is live in exactly one of them (`columnar/src/copy.rs`).
+//! - A copy is moved to any snapshot by looking up the keys that commits wrote (`compute/src/changed_keys.rs`). Where
+//!   these are unknown, as on a replica, the changed leaves are read again (`columnar/src/changed.rs`).
+//! - Copies are built from committed definitions only. A transaction's own writes are one more patch; such a copy is
+//!   never kept, and its queries are not distributed.
+//! - Each segment holds a column in the narrowest form that fits, and otherwise as bytes (`forms`). Rows with irregular
+//!   values take a separate branch of the plan (`scan::odd`, `translate::branches`).
+//! - Values are compared, hashed and sorted only through their keys (`keys`), whose equality and order are those of
+//!   SQL.
+//! - An expression gives decimals only if all its results have one scale; otherwise the row engine's arithmetic
+//!   computes it. Sums of decimals have 128 bits and are checked.
+//! - An aggregate is an expression over primitive ones whose state is their result (`aggregates::primitive`), so
+//!   groups, grouping sets, window frames and fragments share them.
+//! - A hash join sends its build keys to the scans below its other side, which test them before reading other columns.
+//! - A fragment is sent as our operators with an LSN and a key range, so other computes need neither statistics nor a
+//!   session. datafusion-distributed and Ballista would require DataFusion's planner, and do not know our scans.
+//! - UPDATE, DELETE and MERGE lock and recheck their input, which therefore stays with the row engine.
+//! - COPY FROM the object store converts on other threads, and inserts on the session's thread in the order of the
+//!   files. Its errors are those of a serial COPY.
 
 // Tests may read clocks, sleep and draw at random.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]

@@ -12,6 +12,12 @@
 //!
 //! No safety property rests on this crate. Of two primaries of a branch the log accepts one, by its epoch; a wrong decision here
 //! costs a pause of writes.
+//!
+//! # Invariants
+//!
+//! - A front end has stopped before its compute is promoted or shut down. Only a promotion keeps the cache across
+//!   roles.
+//! - A node with a fixed role exits when the role fails. A node of a pool restarts its role.
 
 mod branch;
 mod election;

@@ -11,6 +11,17 @@
 //! - [`disk`]: one file on the compute's local disk. It starts empty with every compute.
 //! - [`node`]: the memory of an `alluvium cache` process, shared by all computes. [`pool`] is its client side.
 //! - [`page_list`]: the pages in use, from which other computes warm up.
+//!
+//! # Invariants
+//!
+//! - LSNs above the durable one never enter an entry, because a failover uses them again.
+//! - A reused page number needs no invalidation: its new content is a record, so `not_modified_since` is past the old
+//!   entry.
+//! - Keys on cache nodes include the branch and the database's identity, which a restore changes.
+//! - A compute knows no changes from before its start. So computes tell the cache nodes which pages changed in a range
+//!   of the log, and the nodes extend all other entries to its end (`client::Renewal`).
+//! - **Absent:** files (the host supplies the disk), and agreement on the members: a request to the wrong node is a
+//!   miss.
 
 // Tests may read clocks, sleep and draw at random.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]

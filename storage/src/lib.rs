@@ -3,6 +3,17 @@
 //!
 //! Nothing here opens a socket, reads a clock or knows SQL. What is persisted is defined in one file
 //! per format, each with its round-trip and rejection tests.
+//!
+//! # Invariants
+//!
+//! - Bytes become a `Page` only through `Page::load`, which checks checksum and structure. `Page::restore`, for a
+//!   process's own disk cache, checks the checksum alone.
+//! - Every change goes through `redo`, which is pure and keeps the structure valid for any record. The writer and all
+//!   replayers therefore hold the same bytes.
+//! - `btree::prepare` checks all limits before the first record, so a page is never changed halfway.
+//! - An object is written once, or again with the same bytes by a repair. Manifests change only by `ObjectStore::swap`.
+//!   The local store is our own, because that of `object_store` has neither conditional updates nor fsync.
+//! - **Absent:** sibling pointers in trees, and any decision that depends on LIST.
 
 // Tests may read clocks, sleep and draw at random.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]

@@ -2,6 +2,19 @@
 //!
 //! SQL reads and writes only through [`store`]. Compute implements it, and so does [`testing`], in memory.
 //! This crate has no SQL types, syntax or catalog, so a change to those does not rebuild compute.
+//!
+//! # Invariants
+//!
+//! - A statement never sees its own writes, nor those of later statements (`sql/base/src/store/statement.rs`). A *hold*
+//!   keeps its view readable after it has finished, for the cursors and AFTER triggers of STABLE functions.
+//! - Recursion is bounded by the thread's stack, with 54001 beyond it (`sql/base/src/stack.rs`). Code that builds a
+//!   tree by recursion calls `stack::check`; a loop that builds one calls `stack::room_for`. Threads that run
+//!   statements have `stack::STACK_BYTES`. More than half of it lies beyond the guard, so whatever could be built can
+//!   be walked and dropped at any depth.
+//! - A thread that runs a statement is *supervised*: the allocator charges samples of its allocations to the session,
+//!   and raises the interrupt beyond the memory limit (`sql/base/src/memory/`). So one poll serves cancels, timeouts
+//!   and memory. Code whose time or memory is not linear in its input calls `supervision::poll` in its loop, and code
+//!   that allocates much in one step calls `memory::reserve`. Output functions call `memory::grow`.
 
 // Tests may read clocks, sleep and draw at random.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]

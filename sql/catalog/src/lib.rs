@@ -4,6 +4,36 @@
 //!   [`CatalogChanges`] what a transaction has changed on top.
 //! - The crate `ddl` changes it. [`system`] shows it as `pg_catalog` and `information_schema`.
 //! - Descriptors ([`Table`], [`Index`], …) are what planner and executor work with.
+//!
+//! # Invariants
+//!
+//! - After DDL, only the catalog rows that it wrote are read again, and catalogs share the rest
+//!   (`sql/catalog/src/manager.rs`).
+//! - Catalog rows are read only when durable, so no session plans with objects that a lost log tail could take back.
+//! - No plan relies on an index, key or NOT NULL that is newer than its snapshot. REPEATABLE READ plans such a
+//!   statement again without them, or over the table's old trees; where neither can answer, it gets 40001.
+//!   `sql/catalog/src/older_snapshot.rs` has the rule for each kind of DDL.
+//! - Stored definitions (queries of views, defaults, checks, generated columns, index expressions) are bound when they
+//!   are created, and kept as SQL text with identities and typed constants (`sql/catalog/src/stored/`). Loading one
+//!   reads no search path or setting, and a rename changes one row. Built-in functions and operators are stored by
+//!   name, and inside a definition they are resolved before any other, so that a later overload cannot take their
+//!   place.
+//! - DROP, ALTER and `pg_depend` read one dependency graph (`sql/catalog/src/dependents.rs`).
+//! - GIN and GiST are one inverted index in a B-tree. An operator class turns a value into terms, and an operator into
+//!   a search that finds at least the matching rows, which are rechecked (`sql/catalog/src/terms/`,
+//!   `sql/catalog/src/operator_class.rs`).
+//! - The objects of an extension are compiled in. Its row in the catalog makes them exist, in its schema
+//!   (`sql/catalog/src/extension.rs`).
+//! - Only a child stores the link to its parents. The catalog derives an index of children and the sorted bounds
+//!   (`sql/catalog/src/inheritance/`). Columns of parent and child correspond by name. The version of a parent covers
+//!   its descendants, so cached plans notice ATTACH and DETACH.
+//! - System catalogs are computed when they are scanned (`sql/catalog/src/system/`). They refer to each other by
+//!   PostgreSQL's OIDs; that of a relation's row type is derived from the relation's own.
+//! - A temporary object is an ordinary one in the schema `pg_temp_N` of its session, which comes first in the search
+//!   path. The schema is dropped when the session ends, or at start-up after a crash (`sql/catalog/src/temporary.rs`).
+//! - **Absent:** binding, planning and execution. Transaction IDs, except the numbers that `txid_current()` allocates.
+//!   Which of these are in progress, and how the last ones ended, is known only in the primary's memory
+//!   (`sql/catalog/src/transaction_number.rs`).
 
 // Tests may read clocks, sleep and draw at random.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]

@@ -3,6 +3,20 @@
 //! [`execute`] begins the store's statements itself, since some commands need several. An error leaves
 //! the transaction and [`CatalogChanges`] as they were before. Locks come first: names and tables are locked,
 //! then the catalog is read again, then things are decided.
+//!
+//! # Invariants
+//!
+//! - A column of a row type holds a copy of that type's attributes, so that rows are decoded without the catalog. Every
+//!   write of a descriptor brings these copies up to date, under exclusive locks on their tables
+//!   (`sql/ddl/src/row_type.rs`).
+//! - A materialized view is a table with a stored query. REFRESH replaces its trees; CONCURRENTLY changes only the rows
+//!   that differ.
+//! - A copy of a template database has the template's OIDs, and new trees and sequence states
+//!   (`sql/ddl/src/template.rs`). An OID therefore identifies an object only within its database, and table locks take
+//!   their key from `Catalog::lock_key`.
+//! - CREATE INDEX CONCURRENTLY loads a provisional tree and catches up; only its last round blocks writers
+//!   (`sql/ddl/src/online_index.rs`). The tree of pending frees lists that tree until the catalog does, so a failure
+//!   leaves no invalid index.
 
 // Tests may read clocks, sleep and draw at random.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]

@@ -16,6 +16,40 @@
 //!   spill to temporary files (`spill`).
 //! - Every loop over rows polls the interrupt flag, through the cursor loops of the scans and in each loop
 //!   that runs over rows in memory.
+//!
+//! # Invariants
+//!
+//! - Every row that INSERT, ON CONFLICT, UPDATE, DELETE, MERGE or COPY writes goes through `RowWriter`, which has the
+//!   steps and their order (`sql/executor/src/row_writer.rs`). The plan describes the table and its constraints once,
+//!   as a `ResultRelation`.
+//! - A statement that writes does all its work before it returns its first row.
+//! - Uniqueness is decided by `get_latest` under the key's lock, not by the snapshot. The index of a deferrable key
+//!   accepts duplicates until it is checked, so a deferrable primary key is an index, not the order of the rows
+//!   (`sql/executor/src/uniqueness.rs`). So is one with a nondeterministic collation.
+//! - A writer of an EXCLUDE constraint locks the values that are compared by `=`. The index is searched at the newest
+//!   snapshot when the statement or the transaction ends (`sql/executor/src/table/exclusion.rs`).
+//! - The executor checks new references (`sql/executor/src/references.rs`). Referential actions are nested statements,
+//!   which it starts through `StatementRunner`.
+//! - Index expressions and generated columns are immutable and read only their row
+//!   (`sql/executor/src/table/computed.rs`).
+//! - Every assignment to a domain is a cast, and the cast checks the domain's constraints
+//!   (`sql/executor/src/table/domain.rs`). Whatever builds a row or a range checks the domains of its parts.
+//! - A key of an index or a table above 2500 bytes is stored as a prefix and a SHA-256 hash
+//!   (`sql/executor/src/table/long_key.rs`). An ordered scan computes the full keys of entries with the same prefix and
+//!   sorts them; a lookup in a unique index reads one entry. A hash index holds SHA-256 hashes and serves equality
+//!   only.
+//! - A large sort compares normalized keys, which must order values as `Datum::compare` does
+//!   (`sql/executor/src/spill/sort_key.rs`).
+//! - A write through a parent locks and plans a member when the first row reaches it, and checks that it is still
+//!   attached (`sql/executor/src/hierarchy.rs`). Policies, statement triggers and transition tables are those of the
+//!   named table; constraints, indexes and row triggers are the member's (`sql/executor/src/row_writer/members.rs`).
+//! - BEFORE and INSTEAD OF triggers run nested in the statement. AFTER triggers are queued with copies of their rows,
+//!   in a queue that spills, and fire after the referential actions (`sql/executor/src/trigger/`). A plan with triggers
+//!   reads whole rows, holds none back and never starts on a socket thread.
+//! - Long values are stored out of line, in a separate tree for each table (`sql/executor/src/table/long_value.rs`).
+//! - Operators read ahead only after a cache miss, and only inputs without side effects
+//!   (`sql/executor/src/read_ahead.rs`).
+//! - **Absent:** DDL and sessions; rules.
 
 // Tests may read clocks, sleep and draw at random.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]

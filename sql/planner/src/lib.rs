@@ -6,6 +6,43 @@
 //! 3. From the top down every operator asks its input for columns (and an order), and picks the cheapest
 //!    way to give them: access paths (`access`), join orders (`join_order`), the engine (`columnar`).
 //! 4. Column ids become positions (`lower`).
+//!
+//! # Invariants
+//!
+//! - The binder resolves every name and makes every coercion explicit. A plan is immutable and shared.
+//! - No rewrite copies an expression of more than 1,000 nodes (`Scalar::MAX_COPIED_SIZE`). A larger operand is
+//!   evaluated once, as a volatile one is.
+//! - The planner runs no user-defined code. A call holds the function's OID and its resolved types, and the session
+//!   finds the body when the call runs. A body in SQL is inlined only in a statement's plan, and only if every role may
+//!   execute it (`sql/planner/src/binder/routine_inline.rs`).
+//! - A write to a view is bound over the base table. The views contribute column names, conditions on existing rows
+//!   and, with WITH CHECK OPTION, conditions on new rows (`sql/planner/src/binder/write_target.rs`).
+//! - FOR UPDATE on a view or subquery locks the rows of the base tables, or is refused
+//!   (`sql/planner/src/binder/derived_locks.rs`).
+//! - In a filter, the conditions of a view or subquery come before those of the outer query. Only a `security_barrier`
+//!   view guarantees this across joins: predicates that are not leakproof stay above its plan, for reads and writes and
+//!   in both engines (`sql/planner/src/leakproof.rs`).
+//! - The scan of a parent becomes an Append over the members that pruning leaves (`sql/planner/src/hierarchy/`). Its
+//!   rows have the parent's columns and a locator that names the member. Only members that are scanned are locked;
+//!   parameters choose among them before the statement starts.
+//! - Policies are a barrier directly above the table's scan, and checks on the rows that are written
+//!   (`sql/planner/src/binder/row_security.rs`). Referential actions are planned without them. A view with an INSTEAD
+//!   OF trigger is written as a table without storage (`sql/planner/src/binder/trigger.rs`).
+//! - One pass over the bound statement derives collations and replaces the operands of comparisons, sorts and groupings
+//!   by sort keys (`sql/planner/src/binder/collation/`). No operator knows of collations. The pass is skipped where
+//!   neither the statement nor the catalog has one.
+//! - An index holds sort keys and records their version. Rows are stored by bytes, so a primary key of collated text
+//!   gives no order.
+//! - An index can be searched by any value of the column's type family that is known when the search starts. A
+//!   condition that the search does not decide exactly is rechecked on the rows (`sql/planner/src/search.rs`).
+//!   `tests/plan_oracle.rs` fails where PostgreSQL uses an index and this planner scans the table.
+//! - The join order with the fewest loops without an index wins, whatever its estimated cost
+//!   (`sql/planner/src/join_order.rs`). A loop is free only beside an input that is certain to have one row
+//!   (`sql/planner/src/single_row.rs`).
+//! - In a query that reads many rows, the engine is chosen by cost for each subtree (`sql/planner/src/columnar.rs`). A
+//!   columnar part keeps the row engine's plan as its fallback and shows that plan's estimates, so the rest of the
+//!   query keeps its indexes and its join order.
+//! - **Absent:** the executor and the columnar engine.
 
 // Tests may read clocks, sleep and draw at random.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]

@@ -9,6 +9,15 @@
 //! - Variables are slots. SQL reads them as parameters, and a statement is planned when it first runs.
 //! - An expression without tables is compiled over the slots, and opens no statement.
 //! - The engine is reached through [`Host`], which the session implements.
+//!
+//! # Invariants
+//!
+//! - A plan holds for the shapes of the records that it reads, and is made again when one differs
+//!   (`sql/plpgsql/src/expression.rs`).
+//! - The plan of an expression without tables is validated once in a call, and again after anything that changed the
+//!   settings, the catalog or the transaction.
+//! - A block with handlers is a savepoint. Every loop polls the interrupt, and every list of statements checks the
+//!   stack.
 
 mod assign;
 mod control;

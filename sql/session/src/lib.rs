@@ -13,6 +13,35 @@
 //! Statements are planned and run by the runner (`runner`), which statements can call again.
 //!
 //! Calls block (locks, page misses, long statements): see [`Session::scheduling_class`].
+//!
+//! # Invariants
+//!
+//! - The current role, the restriction in force and the running triggers are one stack of frames
+//!   (`sql/session/src/frames.rs`). Only a guard's drop pops a frame, so an error or a panic cannot leave one behind.
+//! - A security-restricted operation runs only the listed kinds of statements (`sql/session/src/nested/utility.rs`). It
+//!   defers no check, creates no temporary object, and sees no cursor of its caller. Its own cursors and settings end
+//!   with it.
+//! - A transaction under `alluvium.as_of` has one time, the catalog of that time and the rights of today
+//!   (`sql/session/src/history.rs`, `sql/catalog/src/past.rs`). Its plans are valid for that one catalog.
+//! - The statements of a VOLATILE routine each have a snapshot; those of any other borrow the caller's statement and
+//!   cannot write (`sql/session/src/nested.rs`). Only a DO or CALL of the client has the session, so only there can a
+//!   transaction end. The cursors of its loops then keep their remaining rows.
+//! - Every routine runs in a frame with its role and settings (`sql/session/src/routines/frame.rs`), and never on a
+//!   socket thread. A STABLE or IMMUTABLE one reads through its caller's statement. CALL evaluates its arguments in a
+//!   query that ends before the procedure begins (`sql/session/src/nested/call.rs`).
+//! - A query runs only as far as rows are fetched, and keeps its statement until its portal closes. DDL on a table that
+//!   an open query of the same session reads gets 55006.
+//! - Sessions share one plan cache. An entry is used only while its text, parameter types, role, search path, settings
+//!   and the version of each relation are unchanged (`sql/session/src/plan_cache.rs`).
+//! - A plan records the catalog lookups that made it (`sql/session/src/plan_dependencies.rs`), including statistics and
+//!   names that were not found. It is checked against the catalog of the session that uses it, so uncommitted DDL,
+//!   rollback and replicas need no invalidation messages.
+//! - A deferred check records a key, not a row, and reads the tables as they are at commit. ROLLBACK TO SAVEPOINT
+//!   therefore has no checks to remove (`sql/session/src/deferred.rs`). It does cut back the log of deferred triggers,
+//!   and the record of which have fired (`sql/session/src/triggers/deferred.rs`).
+//! - Notifications are delivered in commit order, after their commit is durable (`sql/session/src/notifications.rs`).
+//!   They stay in the memory and the temporary files of one primary. A listener that falls too far behind is
+//!   terminated; no commit fails because of it.
 
 // Tests may read clocks, sleep and draw at random.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]

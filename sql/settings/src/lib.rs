@@ -1,4 +1,11 @@
 //! Settings (GUCs) of one session: typed where they are read often, transactional as in Postgres.
+//!
+//! # Invariants
+//!
+//! - Every setting declares its `Effect`: implemented, limited to some values (others are 0A000), or a tuning hint
+//!   without effect (`sql/settings/src/definitions.rs`).
+//! - SET, `set_config`, the start-up packet and the defaults of roles and databases follow the same rules
+//!   (`sql/settings/src/assignment.rs`).
 
 // Tests may read clocks, sleep and draw at random.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]

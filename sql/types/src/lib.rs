@@ -1,4 +1,32 @@
 //! SQL values and their types, with PostgreSQL's representations, limits and OIDs.
+//!
+//! # Invariants
+//!
+//! - A value does not carry its type, except a row value, which has the names and types of its columns
+//!   (`sql/types/src/row_type.rs`). A function that accepts any type is given the declared types of its arguments
+//!   (`functions::Body::Typed`).
+//! - User-defined types are read, written and named through the `TypeLookup` of an explicit `EvalContext`.
+//! - A base type without a variant of `Datum` is one table of operations over its stored bytes
+//!   (`sql/types/src/extension/`).
+//! - An enum value is stored as its label's position, which never changes. Adding or renaming a label touches no row
+//!   (`sql/types/src/enum_label.rs`).
+//! - A composite value is stored by attribute number, with their count, so adding or dropping an attribute rewrites
+//!   nothing (`sql/types/src/codec/shape.rs`). In memory it has only the attributes that are not dropped. `DataType`
+//!   names the outermost domain and the base type; the catalog has those between.
+//! - A bound call holds a `FunctionRef`: a built-in function or a shared `Routine`. Code that treats a function
+//!   specially matches on its `Intrinsic` tag, never on its name; only built-in functions have tags. The binder still
+//!   recognizes plain window functions, ordered-set aggregates, named arguments and `json_*_record` by name.
+//! - Caches and common subexpressions compare values by identity, not by equality: `1.0` is not `1.00`
+//!   (`sql/types/src/identity.rs`).
+//! - A value has a bounded size and depth, with shared parts counted each time (`sql/types/src/value_limit.rs`).
+//!   `FunctionRef::call`, casts, constructors and aggregates check their results, so comparing, hashing and encoding
+//!   need no checks.
+//! - Text is UTF-8, and a `Datum` orders it by its bytes. Another collation is an ICU4X sort key that carries its text
+//!   (`sql/types/src/collation/`). Single-byte client encodings are converted on input and output
+//!   (`sql/types/src/encoding.rs`).
+//! - A cast has one volatility (`sql/types/src/cast/volatility.rs`), which folding, inlining and the checks of index
+//!   expressions share.
+//! - **Absent:** the catalog and the syntax tree.
 
 // Tests may read clocks, sleep and draw at random.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
