@@ -79,7 +79,7 @@ async fn cancels(uri: &str) {
     }
 }
 
-/// The recipe of the README: a dropped table is copied back from a branch of the time before.
+/// The recipe of the manual: a dropped table is copied back from a branch of the time before.
 fn bring_back_a_table(ctl: &Ctl, main: SocketAddr) -> String {
     query(main, "CREATE TABLE orders AS SELECT generate_series(1, 1000) AS id");
     // No pause on either side: a time is exact to the commit.

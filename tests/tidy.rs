@@ -432,6 +432,8 @@ fn links_lead_somewhere() {
                 let shown = resolved.to_string_lossy().into_owned();
                 if !root().join(&resolved).exists() {
                     offenders.push(format!("{path}:{number}: {target}: no such file"));
+                } else if path.starts_with("docs/") && !resolved.starts_with("docs") {
+                    offenders.push(format!("{path}:{number}: {target}: outside the book; name the path instead"));
                 } else if !fragment.is_empty()
                     && pages.get(&shown).is_some_and(|page| !anchors(page).contains(fragment))
                 {
@@ -441,6 +443,56 @@ fn links_lead_somewhere() {
         }
     }
     report("links in Markdown resolve", &offenders);
+}
+
+/// Pages of the manual, with their paths from `docs/`.
+fn manual() -> Vec<(String, String)> {
+    let pages = texts(&[".md"]).into_iter();
+    let pages = pages.filter_map(|(path, text)| Some((path.strip_prefix("docs/")?.to_owned(), text)));
+    pages.filter(|(path, _)| path != "SUMMARY.md").collect()
+}
+
+#[test]
+fn every_page_is_in_the_summary() {
+    let listed: Vec<String> = read("docs/SUMMARY.md").lines().flat_map(links).collect();
+    let offenders = manual().into_iter().filter_map(|(path, _)| {
+        let count = listed.iter().filter(|target| **target == path).count();
+        (count != 1).then(|| format!("docs/{path}: listed {count} times"))
+    });
+    report("docs/SUMMARY.md lists each page once", &offenders.collect::<Vec<_>>());
+}
+
+#[test]
+fn task_pages_are_short_and_begin_with_their_commands() {
+    const MAX_BYTES: usize = 12_000;
+    const NOT_TASKS: [&str; 3] = ["concepts/", "reference/", "internals/"];
+    let mut offenders = Vec::new();
+    for (path, text) in manual().iter().filter(|(path, _)| !NOT_TASKS.iter().any(|folder| path.starts_with(folder))) {
+        if text.len() > MAX_BYTES {
+            offenders.push(format!("docs/{path}: {} bytes", text.len()));
+        }
+        // A migration begins with the differences, which decide whether to migrate at all.
+        if path != "applications/migrating.md" && !text.lines().take(6).any(|line| line.starts_with("```")) {
+            offenders.push(format!("docs/{path}: no commands below the title"));
+        }
+    }
+    report(&format!("a task page has at most {MAX_BYTES} bytes, and its commands come first"), &offenders);
+}
+
+#[test]
+fn source_files_that_documents_name_exist() {
+    let mut offenders = Vec::new();
+    for (path, text) in texts(&[".md", "/lib.rs"]) {
+        let documented = text.lines().enumerate().filter(|(_, line)| path.ends_with(".md") || line.starts_with("//!"));
+        for (number, line) in documented {
+            let words = line.split(|character: char| !(character.is_alphanumeric() || "_-./".contains(character)));
+            let sources = words.map(|word| word.trim_end_matches('.')).filter(|word| word.contains("/src/"));
+            for source in sources.filter(|word| !word.starts_with('.') && !root().join(word).exists()) {
+                offenders.push(format!("{path}:{}: {source}", number + 1));
+            }
+        }
+    }
+    report("paths of source files in Markdown and in crate documentation exist", &offenders);
 }
 
 #[test]
@@ -489,10 +541,10 @@ fn every_metric_is_documented() {
         }
     }
     assert!(in_code.len() > 20, "only {in_code:?} were found; have the metrics moved?");
-    let document = read("docs/operations.md");
+    let document = read("docs/reference/metrics.md");
     let rows = document.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next());
     let documented: BTreeSet<String> = rows.filter(|name| is_name(name)).map(str::to_owned).collect();
-    let missing = in_code.difference(&documented).map(|name| format!("{name}: not in docs/operations.md"));
+    let missing = in_code.difference(&documented).map(|name| format!("{name}: not in docs/reference/metrics.md"));
     let gone = documented.difference(&in_code).map(|name| format!("{name}: documented and not in the code"));
-    report("docs/operations.md tells of every metric", &missing.chain(gone).collect::<Vec<_>>());
+    report("docs/reference/metrics.md tells of every metric", &missing.chain(gone).collect::<Vec<_>>());
 }

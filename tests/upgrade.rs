@@ -1,4 +1,4 @@
-//! A rolling upgrade and a rotation of all tokens under load, by the procedures of `docs/operations.md`.
+//! A rolling upgrade and a rotation of all tokens under load, by the procedures of `docs/deployment/`.
 //!
 //! `ALLUVIUM_OLD_BINARY` names the build that the cluster begins with; without it, this build replaces itself.
 

@@ -1,4 +1,4 @@
-//! The action that each problem asks of an operator. docs/operations.md has the details.
+//! The action that each problem asks of an operator. `docs/operations/troubleshooting.md` has the details.
 
 use crate::health::Problem;
 
@@ -49,6 +49,6 @@ impl Problem {
     pub fn advice(&self) -> &'static str {
         let of_kind = OF_KINDS.iter().find(|(kind, _)| *kind == self.kind);
         let of_reason = || OF_REASONS.iter().find(|(part, _)| self.message.contains(part));
-        of_kind.or_else(of_reason).map_or("See \"What to do when\" in docs/operations.md.", |(_, advice)| advice)
+        of_kind.or_else(of_reason).map_or("See docs/operations/troubleshooting.md.", |(_, advice)| advice)
     }
 }

@@ -1,4 +1,4 @@
-# What is worth being woken for; docs/operations.md says what to do about each.
+# Alerts. docs/operations/monitoring.md says what to do about each.
 groups:
   - name: alluvium
     rules:

@@ -1,5 +1,5 @@
 # Cache nodes lend memory to all computes. They keep no state, and may be added, shrunk and removed at any time.
-# None runs by default: docs/caches.md says when they pay. Raise `replicas` to start them.
+# None runs by default: docs/operations/caches.md says when to use them. Raise `replicas` to start them.
 apiVersion: v1
 kind: Service
 metadata: {name: cache}

@@ -107,7 +107,7 @@ class Cluster:
         return self.engine.call("exec", self.container("control"), "/alluvium", "ctl", *arguments)
 
     def ctl_alone(self, *arguments, options=()):
-        """`alluvium ctl` in a container of its own, as docs/operations.md runs it for backups and restores."""
+        """`alluvium ctl` in a container of its own, as docs/operations/ctl.md runs it for backups and restores."""
         name = f"{self.engine.project}-ctl"
         # Compose over podman can report success for `run --rm` of a command that failed, so the engine is asked for the status.
         self.compose("run", "--detach", "--name", name, "-T", "--no-deps", *options, "control", "ctl", *arguments)

@@ -1,4 +1,4 @@
-"""Drills of planned operations: the procedures of docs/operations.md and the README for branches, upgrades and tokens."""
+"""Drills of planned operations: the procedures of the manual for branches, upgrades and tokens."""
 
 import itertools
 import re
