@@ -26,6 +26,8 @@
 //! - The archive is a chain of objects for each branch, not a copy of the segments, which mix branches and differ
 //!   between nodes. A piece is durable before its range is recorded, and a range shrinks before its pieces are deleted.
 //! - A subscription may have a filter, which the host supplies. Its chunks are contiguous with or without one.
+//! - Every term has a random ID (`history`), so all answers that a page server or compute accepts belong to one
+//!   history.
 //! - **Absent:** a wall clock; I/O and threads in the Raft core and the state machine.
 
 // Tests may read clocks, sleep and draw at random.
