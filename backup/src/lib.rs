@@ -23,6 +23,8 @@
 //! - Metadata that changes in an idle cluster must be under one of `VOLATILE_PREFIXES`, or it is archived repeatedly.
 //! - A backup exists once the catalog lists it. It pins nothing in the source: after losing a race with compaction, it
 //!   continues with a newer image.
+//! - Damage outside a shard is a `storage::object::Finding`. Any process, such as the scrubber (`scrub`), reports it in
+//!   the metadata map, and the cluster's monitor turns reports into events and problems.
 
 mod catalog;
 mod chunks;
