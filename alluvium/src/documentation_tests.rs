@@ -1,4 +1,4 @@
-//! `docs/settings.md` is made from the command line's definition and the table of settings, and checked here.
+//! `docs/reference/settings.md` is made from the command line's definition and the table of settings, and checked here.
 //! `BLESS=1 cargo test -p alluvium documentation` regenerates it.
 
 use std::collections::BTreeSet;
@@ -175,7 +175,7 @@ fn render() -> String {
 
 #[test]
 fn the_page_of_settings_is_current() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/settings.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/settings.md");
     let page = render();
     let rows: Vec<_> = page.lines().filter(|line| line.starts_with("| `--")).collect();
     assert!(rows.len() > 100 && rows.iter().collect::<BTreeSet<_>>().len() == rows.len(), "an option row is repeated");
@@ -184,5 +184,5 @@ fn the_page_of_settings_is_current() {
         return;
     }
     let present = std::fs::read_to_string(&path).unwrap_or_default();
-    assert!(present == page, "docs/settings.md is not current: BLESS=1 regenerates it");
+    assert!(present == page, "docs/reference/settings.md is not current: BLESS=1 regenerates it");
 }
