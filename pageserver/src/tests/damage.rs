@@ -48,7 +48,12 @@ async fn damaged_objects_are_named_and_never_shown() {
     let mut random = Random(5);
     for seed in 410..416 {
         let fixture = written(seed).await;
-        let server = fixture.start(config()).await;
+        let mut config = config();
+        // No repair or compaction may replace the chosen layer, before or after it is damaged.
+        config.repairs_damage = false;
+        (config.compaction.run_places, config.compaction.run_trigger) = (usize::MAX - 1, usize::MAX);
+        config.compaction.layer_target_bytes = u64::MAX;
+        let server = fixture.start(config.clone()).await;
         let layers: Vec<_> = server.manifest().await.layers.into_iter().collect();
         server.shutdown().await;
         let layer = &layers[random.below(layers.len() as u64) as usize];
@@ -61,11 +66,6 @@ async fn damaged_objects_are_named_and_never_shown() {
         fixture.store.delete(&key).await.expect("deleted");
         fixture.store.put(&key, Bytes::from(bytes)).await.expect("put");
 
-        let mut config = config();
-        // Readers are to meet the damage as it is.
-        config.repairs_damage = false;
-        (config.compaction.run_places, config.compaction.run_trigger) = (usize::MAX - 1, usize::MAX);
-        config.compaction.layer_target_bytes = u64::MAX;
         let server = fixture.start(config).await;
         let report = scrub(&server).await;
         assert!(report.damages > 0, "byte {byte} of {key} was not missed");
