@@ -169,10 +169,10 @@ impl BackupStore {
         Ok(Some((Catalog { damage, ..catalog.map_err(|error| BackupError::damaged(CATALOG, error))? }, Some(found))))
     }
 
-    /// A catalog of all readable descriptors. `None` if the store is not one of backups, or has never had a catalog.
+    /// A catalog of all descriptors. `None` if the store is not one of backups, or has never had a catalog.
     ///
     /// The suspects and the deleters of the lost catalog are unknown. So all objects are suspects, and the next backup waits until
-    /// any garbage collection has ended.
+    /// any garbage collection has ended. A damaged descriptor is an error: garbage collection would delete a backup that is left out.
     async fn rebuild(&self, fault: &'static str) -> Result<Option<Catalog>, BackupError> {
         let Some((marker, _)) = RecoveryObject::read(&self.objects).await? else { return Ok(None) };
         if !matches!(marker.stage, Stage::Backup | Stage::Importing(_)) {
@@ -188,7 +188,11 @@ impl BackupStore {
             let key = descriptor_key(*id);
             match chunks::read(&self.objects, &key).await.and_then(|(bytes, _)| Descriptor::decode(&key, bytes)) {
                 Ok(descriptor) => backups.push(descriptor.record),
-                Err(BackupError::Damaged(reason)) => tracing::warn!(id, reason, "the rebuilt catalog lacks a backup"),
+                Err(BackupError::Damaged(reason)) => {
+                    return Err(BackupError::Damaged(format!(
+                        "the catalog of backups cannot be rebuilt: {reason}; restore object {key:?}, or delete it to give up backup {id}"
+                    )));
+                }
                 Err(error) => return Err(error),
             }
         }

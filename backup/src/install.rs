@@ -11,7 +11,7 @@ use logstore::archive::{
 };
 use logstore::state_machine::BranchState;
 use pageserver::cluster::record::HorizonRecord;
-use pageserver::cluster::restored::{IDENTITY_OBJECT, first_unused_number, identity_key};
+use pageserver::cluster::restored::{IDENTITY_OBJECT, SUPERSEDED, first_unused_number, identity_key};
 use storage::object::{ObjectStore, SwapError, Versioned};
 use storage::{BranchId, Epoch, Lsn};
 use uuid::Uuid;
@@ -143,11 +143,16 @@ async fn renewed_state(image: &Image, point: &RecoveryPoint, renewal: Renewal) -
 /// Pairs the store with the new log. Page servers of the old one refuse the store from then on.
 async fn write_identity(target: &Stores, identity: Uuid, held: &Versioned) -> Result<(), BackupError> {
     let bytes = Bytes::from(identity.to_string());
-    target.objects.put(&identity_key(&identity.to_string()), bytes.clone()).await?;
+    let named = identity_key(&identity.to_string());
+    let earlier = target.objects.list("identity").await?;
+    target.objects.put(&named, bytes.clone()).await?;
     // In this order: a later restore changes the recovery object before it changes the identity.
     let before = target.objects.read_versioned(IDENTITY_OBJECT).await?;
     if target.archive.get(RECOVERY_OBJECT).await? != held.bytes {
         return Err(superseded());
+    }
+    for key in earlier.iter().filter(|key| **key != named && *key != IDENTITY_OBJECT && !key.ends_with(SUPERSEDED)) {
+        target.objects.put(&format!("{key}{SUPERSEDED}"), Bytes::from_static(b"superseded")).await?;
     }
     target.objects.swap(IDENTITY_OBJECT, before.as_ref(), bytes).await?;
     Ok(())

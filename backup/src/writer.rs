@@ -243,6 +243,10 @@ impl BackupWriter {
             Ok(())
         };
         let is_listed = self.backups.change(list).await?.backups.contains(&record);
+        if !is_listed {
+            // Its objects may be gone, so a rebuilt catalog must not list it.
+            self.backups.objects().delete(&key).await?;
+        }
         copier.inventory.is_rechecking = false;
         // Only the newest backup's objects are remembered, so that the inventory stays small.
         copier.inventory.known = descriptor.objects.into_iter().map(|object| (object.key.clone(), object)).collect();

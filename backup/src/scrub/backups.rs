@@ -56,9 +56,9 @@ impl Pass<'_> {
             return Ok(Vec::new());
         }
         let damaged_point = match point {
-            Ok(Some((found, stored))) => {
-                (found.stage == Stage::Backup && !RecoveryObject::is_intact(&stored)).then_some(Some(stored))
-            }
+            // The store has become a database's, with an identity of its own.
+            Ok(Some((found, _))) if found.stage != Stage::Backup => return Ok(Vec::new()),
+            Ok(Some((_, stored))) => (!RecoveryObject::is_intact(&stored)).then_some(Some(stored)),
             Ok(None) => Some(None),
             Err(RecoveryError::Damaged(stored)) => Some(Some(stored)),
             Err(error) => return Err(error.into()),

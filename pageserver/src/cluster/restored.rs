@@ -10,7 +10,7 @@ use storage::{BranchId, Lsn, ShardId};
 use super::directory::{BRANCHES, Directory, DirectoryError, NEXT_BRANCH, Snapshot};
 use super::record::encode_number;
 use super::store_identity::STORE;
-pub use super::store_identity::{CURRENT as IDENTITY_OBJECT, first_unused_number, identity_key, is_paired};
+pub use super::store_identity::{CURRENT as IDENTITY_OBJECT, SUPERSEDED, first_unused_number, identity_key, is_paired};
 
 /// Name of a shard as a consumer of the stream of its own branch, or of an ancestor.
 pub fn consumer_name(stream: BranchId, branch: BranchId, shard: ShardId) -> String {

@@ -47,13 +47,20 @@ pub fn identity_key(identity: &str) -> String {
     format!("identity/{identity}")
 }
 
+/// Suffix of the key of an object that marks an identity as replaced by a restore.
+pub const SUPERSEDED: &str = "-superseded";
+
 /// Whether a store in which [`CURRENT`] has the content `current` is that of `identity`. If that object is missing or damaged, the
-/// one that has the identity in its name decides.
+/// one that has the identity in its name decides, unless a restore has replaced that identity.
 pub async fn is_paired(store: &ObjectStore, current: Option<&[u8]>, identity: &str) -> Result<bool, ObjectError> {
     match current {
         Some(current) if current == identity.as_bytes() => Ok(true),
         Some(current) if is_other_identity(current, identity) => Ok(false),
-        _ => Ok(store.read_versioned(&identity_key(identity)).await?.is_some()),
+        _ => {
+            let named = identity_key(identity);
+            let is_superseded = store.read_versioned(&format!("{named}{SUPERSEDED}")).await?.is_some();
+            Ok(!is_superseded && store.read_versioned(&named).await?.is_some())
+        }
     }
 }
 

@@ -168,3 +168,14 @@ async fn a_truncated_identity_is_repaired_and_reported_unless_the_store_is_anoth
     ours.put("identity/current", sound.slice(..0)).await.unwrap();
     check(&directory, &ours, &[], Some("restored as timeline 1")).await;
 }
+
+#[tokio::test]
+async fn a_lost_current_identity_does_not_pair_a_restored_store_with_its_old_log() {
+    use crate::cluster::restored::{SUPERSEDED, identity_key, is_paired};
+
+    let store = store();
+    store.put(&identity_key("old"), "old".into()).await.unwrap();
+    assert!(is_paired(&store, None, "old").await.unwrap());
+    store.put(&(identity_key("old") + SUPERSEDED), "superseded".into()).await.unwrap();
+    assert!(!is_paired(&store, None, "old").await.unwrap());
+}
