@@ -27,8 +27,10 @@ pub struct ControlArguments {
     #[command(flatten)]
     cluster: ClusterArguments,
 
-    /// ID of the log cluster, as its nodes have it. Required to add and remove log nodes through the API.
-    #[arg(long, env = "ALLUVIUM_CLUSTER_ID")]
+    /// ID of the log cluster, as its nodes have it. Enables adding and removing log nodes through the API. An operator token is then
+    /// as powerful as the cluster token, which the log's leader sends to a new node.
+    // No environment variable: deployments share theirs between the tiers, and this must be chosen for `control`.
+    #[arg(long)]
     cluster_id: Option<String>,
 
     /// Address of the admin API.
