@@ -58,7 +58,7 @@ class Cluster:
     def read_token(self):
         """Takes the API's present token, and returns all secrets as they are printed."""
         printed = self.compose("run", "--rm", "-T", "secrets")
-        self.token = re.search(r"to operate +(\S+)", printed)[1]
+        self.token = re.search(r"(?:to operate|operator token) +(\S+)", printed)[1]
         return printed
 
     def write_override(self, log_disk_mib):
@@ -129,9 +129,9 @@ class Cluster:
         try:
             self.health(service, "/healthz")
         except Failure as error:
-            if "is not well: " not in str(error):
+            if "is unhealthy: " not in str(error):
                 raise
-            return str(error).split("is not well: ")[1]
+            return str(error).split("is unhealthy: ")[1]
         return None
 
     def on_volume(self, volume, script):

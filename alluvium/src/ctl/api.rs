@@ -174,7 +174,7 @@ impl ApiArguments {
 }
 
 impl Api {
-    /// The cluster token in use, if requests are served within this process. That has only just begun to watch the cluster.
+    /// The cluster token in use, if requests are served within this process.
     pub fn in_process(&self) -> Option<&Secret> {
         match &self.transport {
             Transport::InProcess(_, secret) => Some(secret),

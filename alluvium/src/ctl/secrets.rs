@@ -233,6 +233,10 @@ pub fn secrets(arguments: &SecretsArguments, output: Output) -> Result<(), Strin
 /// Replaces the cluster token and the managed API tokens, or does one step of that. Goes on where an earlier run has ended.
 pub async fn rotate(arguments: RotateArguments, mut api: ApiArguments, output: Output) -> Result<(), String> {
     let RotateArguments { files, step: only } = arguments;
+    if only.is_none() && !api.is_given() {
+        // The default address may be that of another database.
+        return Err("name the cluster with --api or --log, or do one step with --step".to_owned());
+    }
     let last = files.last_step()?;
     let remaining: Vec<Step> =
         [Step::Add, Step::Switch, Step::Drop].into_iter().filter(|step| Some(*step) > last).collect();
@@ -242,7 +246,7 @@ pub async fn rotate(arguments: RotateArguments, mut api: ApiArguments, output: O
     files.distribute()?;
     api.or_token_file(&files.directory.join("operator-token"));
     let mut watcher = None;
-    if only.is_none() || api.is_given() {
+    if api.is_given() {
         let watcher = watcher.insert(Watcher { api: api.connect(output).await?, seen: BTreeSet::new() });
         watcher.wait_for(&files.cluster_tokens()?).await?;
     }

@@ -9,15 +9,15 @@ pub fn parse(text: &str) -> Result<u64, String> {
     let lower = text.trim().to_ascii_lowercase();
     let prefix = lower.strip_suffix('b').unwrap_or(&lower);
     let binary = if prefix.ends_with(['k', 'm', 'g', 't', 'p']) { format!("{prefix}ib") } else { lower.clone() };
-    // A size that overflows becomes the largest number.
+    // bytesize saturates on overflow; reject that.
     let size = binary.parse::<ByteSize>().ok().filter(|size| size.0 < u64::MAX || text.parse::<u64>().is_ok());
     size.map(|size| size.0).ok_or_else(|| "expected a size such as 512MiB or 4GiB".to_owned())
 }
 
 /// A duration with its unit. Its microseconds fit in 64 bits.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    // `M` is a month and `m` a minute, so the text is tried as it is first.
-    let time = humantime::parse_duration(text).or_else(|_| humantime::parse_duration(&text.to_ascii_lowercase()));
+    // humantime would read `30M` as months.
+    let time = humantime::parse_duration(&text.to_ascii_lowercase());
     let time = time.ok().filter(|time| u64::try_from(time.as_micros()).is_ok());
     time.ok_or_else(|| "expected a duration such as 7d, 12h, 30min, 90s or 500ms".to_owned())
 }
@@ -28,6 +28,7 @@ mod tests {
 
     #[test]
     fn durations() {
+        assert_eq!(parse_duration("30M"), Ok(Duration::from_secs(1800)));
         for (unit, ms) in [("ms", 1), ("s", 1000), ("min", 60_000), ("h", 3_600_000), ("d", 86_400_000)] {
             for text in [format!("7{unit}"), format!("7 {unit}"), format!("7{}", unit.to_uppercase())] {
                 assert_eq!(parse_duration(&text), Ok(Duration::from_millis(7 * ms)), "{text}");
