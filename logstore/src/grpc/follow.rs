@@ -122,10 +122,13 @@ impl Follower {
                 self.connect().await?;
                 continue;
             };
+            let mut has_failed = true;
             let ended = match stream.message().await {
                 Ok(Some(wire::SubscribeResponse { failure: None, position, .. }))
                     if let Err(error) = self.endpoints.seen.accept(self.named, position.map(Into::into)) =>
                 {
+                    // A healthy node, in a new term.
+                    has_failed = false;
                     error
                 }
                 Ok(Some(wire::SubscribeResponse {
@@ -151,7 +154,9 @@ impl Follower {
                 Err(status) => unavailable(&status),
             };
             self.stream = None;
-            self.endpoints.avoid(&self.address);
+            if has_failed {
+                self.endpoints.avoid(&self.address);
+            }
             if self.connected.elapsed() >= STOOD {
                 self.attempts.succeeded();
             }
