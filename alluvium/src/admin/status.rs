@@ -34,12 +34,12 @@ const WORKING_SET_WINDOW: Duration = Duration::from_secs(300);
 /// The branch that a process tells about.
 pub type Served = failover::Served<Arc<Server>>;
 
-/// What a process runs or talks to.
+/// The tiers that a process runs or connects to.
 pub struct Tiers {
     /// A compute changes its role, and its branch with it.
     pub served: watch::Receiver<Served>,
     pub pages: Option<Arc<dyn PageClient>>,
-    /// What is wrong with the page server that runs in this process, by its own account.
+    /// The problems reported by the page server in this process.
     pub page_problems: Option<Box<dyn Fn() -> Vec<String> + Send + Sync>>,
     /// The directory of computes and the secret for asking the primary, in a process without a compute.
     pub computes: Option<(Arc<Computes>, Secret)>,

@@ -36,7 +36,7 @@ fn a_seed_with_failover_repeats_itself() {
     assert!(reports.iter().any(|report| !report.contains("promotions: 0,")), "{reports:?}");
 }
 
-/// FAULTS 14. What must hold is checked in `outage.rs`.
+/// FAULTS 14. The assertions are in `outage.rs`.
 #[test]
 fn an_hour_without_the_object_store_is_made_good() {
     let (holds, report, failure) = simulate(&["--outage"]);
@@ -53,7 +53,7 @@ fn lost_caches_page_servers_and_zones_cause_short_pauses() {
     println!("{report}");
 }
 
-/// What must hold is checked in `pages/branch_computes.rs`.
+/// The assertions are in `pages/branch_computes.rs`.
 #[test]
 fn branch_computes_start_take_over_and_stop() {
     for seed in ["1", "2", "3", "4"] {
@@ -73,7 +73,7 @@ fn seeds_hold() {
     assert!(totals.split(", ").count() >= 8 && totals.split(", ").all(|total| !total.starts_with("0 ")), "{report}");
 }
 
-/// What must hold is checked in `restore/mod.rs`. `ALLUVIUM_SIM_RESTORES` sets how many seeds.
+/// The assertions are in `restore/mod.rs`. `ALLUVIUM_SIM_RESTORES` sets how many seeds.
 #[test]
 fn restores_hold() {
     let seeds = std::env::var("ALLUVIUM_SIM_RESTORES").unwrap_or_else(|_| "12".to_owned());
@@ -84,7 +84,7 @@ fn restores_hold() {
     }
 }
 
-/// What must hold is checked in `ageing/mod.rs`. The two seeds differ in whether the cluster is restarted.
+/// The assertions are in `ageing/mod.rs`. The two seeds differ in whether the cluster is restarted.
 #[test]
 fn an_ageing_database_resolves_times_and_stays_flat() {
     let (holds, report, failures) = simulate(&["--ageing=40", "--seeds", "2", "--from", "3", "--jobs", "2"]);
