@@ -2,52 +2,23 @@
 //! first tells the runtime, so that the worker's other tasks move elsewhere.
 //!
 //! **Interrupts.** A cancel, a timeout, the end of the session or of its client must also end waits deep in the engine:
-//! for a page, for memory, for the log. A session names its statement's [`Interrupt`] with [`interruptible`] for as
-//! long as it runs on this thread; waits ask for it here instead of handing it through every call. Work that must not
+//! for a page, for memory, for the log. A session names its statement's [`Interrupt`] with `interruptible` for as
+//! long as it runs on this thread; waits ask [`base::supervision`] for it instead of handing it through every call. Work that must not
 //! be given up half way is done under `shielded`; threads of the engine's own have none.
 
-use std::cell::RefCell;
 use std::sync::Arc;
 use std::time::Duration;
 
 use base::error::Result;
 use base::interrupt::Wait;
 use base::store::Interrupt;
+use base::supervision::wait_interrupt;
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 use crate::threads;
 
 /// How often a wait without a wake-up checks whether it has been interrupted.
 pub(crate) const INTERRUPT_POLL: Duration = Duration::from_millis(20);
-
-thread_local! {
-    static CURRENT: RefCell<Option<Arc<Interrupt>>> = const { RefCell::new(None) };
-}
-
-/// Puts back what was in force before.
-pub struct Scope(Option<Arc<Interrupt>>);
-
-impl Drop for Scope {
-    fn drop(&mut self) {
-        let before = self.0.take();
-        CURRENT.with(|current| *current.borrow_mut() = before);
-    }
-}
-
-/// Waits of this thread end when `interrupt` is raised, until the scope is dropped.
-pub fn interruptible(interrupt: &Arc<Interrupt>) -> Scope {
-    Scope(CURRENT.with(|current| current.borrow_mut().replace(interrupt.clone())))
-}
-
-/// Waits of this thread are not interrupted, until the scope is dropped.
-pub(crate) fn shielded() -> Scope {
-    Scope(CURRENT.with(|current| current.borrow_mut().take()))
-}
-
-/// The error to stop with, when the statement of this thread was interrupted.
-pub(crate) fn check_interrupt() -> Result<()> {
-    CURRENT.with(|current| current.borrow().as_ref().map_or(Ok(()), |interrupt| interrupt.check()))
-}
 
 /// Ends a wait event when it is dropped.
 pub(crate) struct Waiting(Option<Arc<Interrupt>>);
@@ -63,7 +34,7 @@ impl Drop for Waiting {
 /// Shows a wait event of this thread's statement until the result is dropped.
 #[must_use]
 pub(crate) fn waiting(wait: Wait) -> Waiting {
-    Waiting(CURRENT.with(|current| current.borrow().clone()).inspect(|interrupt| interrupt.set_wait(Some(wait))))
+    Waiting(wait_interrupt().inspect(|interrupt| interrupt.set_wait(Some(wait))))
 }
 
 /// Runs `wait`, which may block the thread for long.
@@ -77,7 +48,7 @@ pub fn blocking<R>(wait: impl FnOnce() -> R) -> R {
 /// Waits for a future from synchronous code, until the statement of this thread is interrupted: the future is
 /// dropped then. The engine is never run on a current-thread runtime's own thread, where this would wait for itself.
 pub fn block_on<F: Future>(runtime: &Handle, future: F) -> Result<F::Output> {
-    let Some(interrupt) = CURRENT.with(|current| current.borrow().clone()) else {
+    let Some(interrupt) = wait_interrupt() else {
         return Ok(blocking(|| threads::block_on(runtime, future)));
     };
     let raised = Arc::new(tokio::sync::Notify::new());

@@ -35,7 +35,6 @@ use super::hooks::Hooks;
 use super::keepalive::Keepalive;
 use super::rows::Rows;
 use super::{backend, limits};
-use compute::blocking::blocking;
 
 /// Why a connection ended.
 #[derive(Debug)]
@@ -117,7 +116,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     pub async fn run(mut self) -> End {
         let end = self.serve().await;
         if self.session.has_temporary_objects() {
-            blocking(|| self.session.close());
+            tokio::task::block_in_place(|| self.session.close());
         }
         end
     }

@@ -10,7 +10,6 @@ use sql::stack::STACK_BYTES;
 use sql::store::Interrupt;
 
 use super::client_gone::{self, Watched};
-use compute::blocking::interruptible;
 
 /// What surrounds everything that a session runs.
 pub struct Hooks {
@@ -42,7 +41,7 @@ impl Hooks {
     pub fn run<T: Send>(&self, class: SchedulingClass, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
         let _running = client_gone::running(self.watched.as_ref(), class == SchedulingClass::Point);
         let work = || {
-            let _scope = interruptible(&self.interrupt);
+            let _scope = sql::supervision::interruptible(&self.interrupt);
             sql::supervision::supervise(&self.interrupt, || guarded(&self.has_panicked, work))
         };
         if class != SchedulingClass::Point {

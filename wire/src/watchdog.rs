@@ -9,7 +9,6 @@ use std::cmp::Reverse;
 use std::sync::Weak;
 use std::time::Duration;
 
-use compute::blocking::blocking;
 use sql::store::{Interrupt, InterruptReason};
 
 use super::client_gone::{Watchers, pause};
@@ -79,5 +78,5 @@ fn terminate_largest(mut sessions: Vec<(usize, &Interrupt)>) {
 /// A blocking section offers the worker to another thread. Once that has taken it, this thread continues without one.
 #[expect(clippy::disallowed_methods, reason = "the other thread must have time to start")]
 fn hand_over_worker() {
-    blocking(|| std::thread::sleep(HAND_OVER));
+    tokio::task::block_in_place(|| std::thread::sleep(HAND_OVER));
 }

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use sql::engine::EngineUse;
 use sql::error::Result;
 use sql::plan::{Expr, Node, Plan};
+use sql::plan_options::EngineUse;
 use sql::store::Statement;
 use tokio::time::timeout;
 

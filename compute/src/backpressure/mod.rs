@@ -29,10 +29,11 @@ use std::time::Duration;
 
 use base::error::Result;
 use base::store::LogLimit;
+use base::supervision::check_interrupt;
 use metrics::{counter, gauge};
 use parking_lot::Mutex;
 
-use crate::blocking::{INTERRUPT_POLL, blocking, check_interrupt};
+use crate::blocking::{INTERRUPT_POLL, blocking};
 use crate::threads;
 pub(crate) use watch::Watch;
 

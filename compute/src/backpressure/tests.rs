@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use base::error::SqlState;
 use base::store::{Interrupt, InterruptReason};
+use base::supervision::interruptible;
 
 use super::control::Component;
 use super::{Backpressure, LONGEST_COMMIT_DELAY, charge};
-use crate::blocking::interruptible;
 
 const MIB: u64 = 1 << 20;
 

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use base::page_reads::Tier;
+use base::supervision::check_interrupt;
 use hashbrown::HashMap;
 use hashbrown::hash_map::Entry;
 use pageserver::client::{GetPage, PageError, PageImage, Priority};
@@ -16,7 +17,7 @@ use tokio::time::Instant;
 
 use super::pool::Frame;
 use super::{CacheError, PageCache, PinnedPage, statistics};
-use crate::blocking::{INTERRUPT_POLL, block_on, blocking, check_interrupt};
+use crate::blocking::{INTERRUPT_POLL, block_on, blocking};
 use crate::reclamation;
 use crate::threads;
 

@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
 use base::error::{Result, SqlError, SqlState};
+use base::supervision::check_interrupt;
 use bytes::Bytes;
 use parking_lot::MutexGuard;
 use smallvec::SmallVec;
@@ -13,7 +14,7 @@ use storage::{Lsn, PageNo, TreeId};
 
 use super::writer::{BatchWriter, NewestReader};
 use super::{Inner, Sequencer, SequencerError};
-use crate::blocking::{INTERRUPT_POLL, blocking, check_interrupt};
+use crate::blocking::{INTERRUPT_POLL, blocking};
 use crate::cache::{CacheError, CopiedPage, GuardedReader, PinnedPage, SnapshotReader};
 use crate::reclamation;
 use crate::serializable::Validation;

@@ -206,7 +206,7 @@ impl EngineTransaction {
     /// Undoes creations, loads, drops and moves after a mark.
     fn undo_trees(&self, state: &mut State, mark: TreesMark) {
         // A cancel must not leave it half done.
-        let _whole = crate::blocking::shielded();
+        let _whole = base::supervision::shielded();
         state.trees.dropped.truncate(mark.dropped);
         self.engine.reclaim_later(state.trees.abandon_adopted(mark.adopted));
         state.moves.rollback_to(mark.moves);

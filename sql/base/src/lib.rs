@@ -25,6 +25,7 @@ pub mod error;
 pub mod interrupt;
 pub mod memory;
 pub mod page_reads;
+pub mod plan_options;
 pub mod priority;
 pub mod pruning;
 pub mod scram;

@@ -3,7 +3,8 @@
 //! This is the only thread-local state of the SQL engine. It lasts for one call of [`supervise`], so a statement can change its
 //! thread between calls. It decides when work stops, and never what the work computes.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::sync::Arc;
 
 use crate::error::Result;
 use crate::interrupt::Interrupt;
@@ -13,6 +14,8 @@ thread_local! {
     /// Null outside of [`supervise`]. Neither has a destructor, so the allocator may read them at any time.
     static CURRENT: Cell<*const Interrupt> = const { Cell::new(std::ptr::null()) };
     pub(crate) static DEPTH: Depth = const { Depth::new() };
+    /// The interrupt that ends waits for pages, memory and the log. It also applies to [`unsupervised`] work.
+    static WAITS: RefCell<Option<Arc<Interrupt>>> = const { RefCell::new(None) };
 }
 
 /// Runs work for the session of `interrupt`: its memory counts for that session, and [`poll`] reads that interrupt.
@@ -68,6 +71,36 @@ pub fn poll() -> Result<()> {
 pub fn descend() -> Result<()> {
     stack::check()?;
     poll()
+}
+
+/// Puts back what was in force before.
+pub struct Scope(Option<Arc<Interrupt>>);
+
+impl Drop for Scope {
+    fn drop(&mut self) {
+        let before = self.0.take();
+        WAITS.with(|current| *current.borrow_mut() = before);
+    }
+}
+
+/// Waits of this thread end when `interrupt` is raised, until the scope is dropped.
+pub fn interruptible(interrupt: &Arc<Interrupt>) -> Scope {
+    Scope(WAITS.with(|current| current.borrow_mut().replace(interrupt.clone())))
+}
+
+/// Waits of this thread are not interrupted, until the scope is dropped.
+pub fn shielded() -> Scope {
+    Scope(WAITS.with(|current| current.borrow_mut().take()))
+}
+
+/// The error that ends a wait, if the interrupt of [`interruptible`] has been raised.
+pub fn check_interrupt() -> Result<()> {
+    WAITS.with(|current| current.borrow().as_ref().map_or(Ok(()), |interrupt| interrupt.check()))
+}
+
+/// The interrupt of [`interruptible`], if this thread has one.
+pub fn wait_interrupt() -> Option<Arc<Interrupt>> {
+    WAITS.with(|current| current.borrow().clone())
 }
 
 /// Iterator methods that [`poll`] before each item.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use base::plan_options::EngineUse;
 use syntax::ast::{self, Dml};
 
 use super::build::EachRow;
@@ -10,7 +11,6 @@ use crate::binder::VariableScope;
 use crate::binder::{ScalarColumns, bind_scalar};
 use crate::catalog::Table;
 use crate::catalog::stored::Definition;
-use crate::engine::EngineUse;
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor::{ExecContext, Execution, Prepared};
 use crate::functions::Volatility;

@@ -13,8 +13,8 @@ use crate::executor::ExecContext;
 use crate::functions::EvalContext;
 pub use crate::functions::information::EngineTable;
 use crate::interrupt::Interrupt;
-pub use crate::plan::{EngineUse, PartOptions, PartPlanner, PlannedPart};
 use crate::plan::{OutputColumn, Plan};
+pub use crate::plan::{PartOptions, PartPlanner, PlannedPart};
 use crate::types::{Datum, Row};
 
 /// An engine that reads whole columns. Its answers are exact at the snapshot of the transaction that asks.

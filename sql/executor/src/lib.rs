@@ -61,6 +61,7 @@ extern crate self as executor;
 extern crate types;
 
 #[cfg(test)]
+use base::plan_options::EngineUse;
 use base::testing;
 use base::{error, interrupt, stack, store};
 use planner::{binder, plan};
@@ -116,7 +117,6 @@ pub use spill::{Spool, entry_sorter, read_tagged, write_tagged};
 pub use trigger::{AfterTriggers, DeferredEvent, EventLog, TransitionTables, TriggerCall};
 
 use crate::catalog::Catalog;
-use crate::engine::EngineUse;
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
 use crate::plan::Plan;

@@ -9,15 +9,17 @@
 
 use std::sync::Arc;
 
+use base::plan_options::{EngineUse, ScanMethods};
+
 use super::column_set::ColumnSet;
 use super::physical::{Demand, Physical};
-use super::{Planner, ScanMethods, cost};
+use super::{Planner, cost};
 use crate::binder::logical::Rel;
 use crate::binder::scalar::ColumnId;
 use crate::error::Result;
 use crate::functions::Volatility;
 use crate::plan::{BULK_COST, Expr, Node, Plan, SortKey};
-use crate::plan::{EngineUse, PartOptions, PartPlanner};
+use crate::plan::{PartOptions, PartPlanner};
 
 /// Deeper subtrees stay with the row engine, because each level plans everything below it twice more.
 const MOST_DEPTH: usize = 48;

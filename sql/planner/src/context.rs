@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use base::plan_options::ScanMethods;
+
 use super::columnar::OtherEngine;
 use crate::binder::VariableScope;
 use crate::catalog::{Access, Catalog, Oid, Table};
@@ -35,33 +37,6 @@ pub struct PlanContext<'a> {
     pub other_engine: Option<OtherEngine<'a>>,
     /// The access methods that the session has enabled.
     pub scans: ScanMethods,
-}
-
-/// The ways in which a plan may read a table. All are enabled by default.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ScanMethods {
-    /// `enable_seqscan`. A table without a usable index is scanned even if this is off.
-    pub sequential: bool,
-    /// `enable_indexscan`: searches and orders of B-trees, the primary key included.
-    pub index: bool,
-    /// `enable_indexonlyscan`.
-    pub index_only: bool,
-    /// `enable_bitmapscan`: inverted indexes, and one search for each branch of an OR.
-    pub bitmap: bool,
-    /// `enable_partition_pruning`.
-    pub pruning: bool,
-}
-
-impl ScanMethods {
-    /// Whole tables, in no order.
-    pub(super) const SEQUENTIAL: Self =
-        Self { sequential: true, index: false, index_only: false, bitmap: false, pruning: true };
-}
-
-impl Default for ScanMethods {
-    fn default() -> Self {
-        Self { sequential: true, index: true, index_only: true, bitmap: true, pruning: true }
-    }
 }
 
 /// What a statement is, for the command tag.

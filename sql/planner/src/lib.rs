@@ -52,6 +52,7 @@ extern crate catalog;
 extern crate self as planner;
 extern crate types;
 
+use base::plan_options::ScanMethods;
 use base::{error, stack, store};
 use types::functions;
 
@@ -102,7 +103,7 @@ use std::sync::Arc;
 use syntax::ast::Dml;
 
 pub use columnar::OtherEngine;
-pub use context::{PlanContext, PlannedStatement, RowEstimate, ScanMethods, StatementKind};
+pub use context::{PlanContext, PlannedStatement, RowEstimate, StatementKind};
 pub use cost::UNKNOWN_ROWS;
 pub use explain::{ExplainOptions, explain};
 pub use explain_format::ExplainFormat;

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::plan_options::EngineUse;
 use storage::Lsn;
 
 use super::Server;
 use crate::catalog::Oid;
-use crate::engine::{EngineUse, FragmentBatches};
+use crate::engine::FragmentBatches;
 use crate::error::{Result, SqlError, SqlState};
 use crate::executor::ExecContext;
 use crate::functions::EvalContext;

@@ -12,11 +12,10 @@
 
 // Modules of this crate reach these as `crate::…`.
 extern crate catalog;
-extern crate planner;
 extern crate types;
 
+use base::plan_options::{EngineUse, ScanMethods};
 use base::{error, store};
-use planner::plan;
 use types::functions;
 
 mod accepted;
@@ -42,7 +41,6 @@ pub use values::isolation;
 use crate::catalog::Oid;
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::DateOrder;
-use crate::plan::EngineUse;
 use crate::store::IsolationLevel;
 use crate::types::datetime::{DateFormat, IntervalStyle};
 use crate::types::encoding::Encoding;
@@ -122,7 +120,7 @@ pub struct Typed {
     pub plan_cache_mode: PlanCacheMode,
     /// Whether `session_replication_role` is `replica`.
     pub is_replica_session: bool,
-    pub scans: crate::planner::ScanMethods,
+    pub scans: ScanMethods,
     /// Which queries may run on columns in memory.
     pub columnar: EngineUse,
     /// Whether other computes may run a fragment of them.

@@ -6,10 +6,10 @@ use super::{
 };
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::DateOrder;
-use crate::plan::EngineUse;
 use crate::store::IsolationLevel;
 use crate::types::datetime::{DateFormat, IntervalStyle, setting_zone};
 use crate::types::encoding::Encoding;
+use base::plan_options::EngineUse;
 use storage::Lsn;
 
 /// `application_name` is cut at this length, as in PostgreSQL. `pg_stat_activity` copies that of every session.

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use sql::plan_options::EngineUse;
 
 use sql::catalog::{
     BOOTSTRAP_ROLE_OID, Catalog, CatalogChanges, CatalogManager, POSTGRES_DATABASE_OID, TemporaryObjects,
 };
 use sql::ddl::{self, DdlContext};
-use sql::engine::EngineUse;
 use sql::error::{Result, SqlError};
 use sql::executor::{ExecContext, Execution, Prepared};
 use sql::functions::EvalContext;

@@ -8,12 +8,12 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use base::error::Result;
 use base::store::{Direction, Interrupt, InterruptReason, KeyRange, Store, TransactionOptions};
+use base::supervision::interruptible;
 use base::testing::Sequential;
 use pageserver::client::{GetPage, PageClient, PageError, PageImage, PageServerStatus};
 use storage::{BranchId, TreeId};
 
 use super::World;
-use crate::blocking::interruptible;
 use crate::testing::{MemoryLog, ReplayPages};
 use crate::{Compute, ComputeConfig};
 

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use base::plan_options::EngineUse;
+
 use crate::catalog::{Catalog, Column, Index, IndexColumn, PrimaryKey, Table};
-use crate::engine::EngineUse;
 use crate::error::{Result, SqlError};
 use crate::executor::{ExecContext, Execution, HashMemory, Prepared};
 use crate::functions::{

@@ -19,7 +19,7 @@ pub(crate) use bulk::BULK_COST;
 pub use constraint::{ForeignKeyLink, Members, PartitionLevel, PolicyCheck, RowCheck};
 pub use expr::{AggregateCall, Expr, HashedExists, RowNames, SortKey, Subquery, SubqueryKind, row_type};
 pub use frame::{FrameBound, FrameExclusion, FrameUnits, WindowFrame};
-pub use part::{EngineUse, PartOptions, PartPlanner, PlannedPart};
+pub use part::{PartOptions, PartPlanner, PlannedPart};
 pub(crate) use pruning::{Branch, KeyComparison, KeyCondition, PruningLevel};
 pub use pruning::{Operand, Pruning};
 pub use trigger::PlannedTrigger;

@@ -35,14 +35,3 @@ pub struct PartOptions {
     /// The query may read only the first rows. A large result is then left to the row engine, which can stop early.
     pub is_limited: bool,
 }
-
-/// Which statements another engine may run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum EngineUse {
-    /// None.
-    Off,
-    /// Those that read much, once the tables' columns are in memory.
-    On,
-    /// All that it can, also if the columns have to be read first. For tests and comparisons.
-    Force,
-}

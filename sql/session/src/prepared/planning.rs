@@ -6,18 +6,19 @@
 
 use std::sync::Arc;
 
+use base::plan_options::{EngineUse, ScanMethods};
 use syntax::ast::ParsedStatement;
 
 use super::{CachedPlan, Prepared, dml_of, hinted_types, oids};
 use crate::binder::{VariableScope, Variables};
 use crate::catalog::Catalog;
-use crate::engine::{Engine, EngineUse};
+use crate::engine::Engine;
 use crate::error::{Result, SqlError, SqlState};
 use crate::nested::Parameters;
 use crate::plan::OutputColumn;
 use crate::plan_cache::KeyRef;
 use crate::plan_dependencies::PlanDependencies;
-use crate::planner::{self, OtherEngine, PlanContext, ScanMethods};
+use crate::planner::{self, OtherEngine, PlanContext};
 use crate::runner::Runner;
 use crate::table_sizes::TableSizes;
 use crate::types::{DataType, Datum};

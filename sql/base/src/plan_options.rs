@@ -1,0 +1,39 @@
+//! Options that a session sets and the planner obeys.
+
+/// The ways in which a plan may read a table. All are enabled by default.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ScanMethods {
+    /// `enable_seqscan`. A table without a usable index is scanned even if this is off.
+    pub sequential: bool,
+    /// `enable_indexscan`: searches and orders of B-trees, the primary key included.
+    pub index: bool,
+    /// `enable_indexonlyscan`.
+    pub index_only: bool,
+    /// `enable_bitmapscan`: inverted indexes, and one search for each branch of an OR.
+    pub bitmap: bool,
+    /// `enable_partition_pruning`.
+    pub pruning: bool,
+}
+
+impl ScanMethods {
+    /// Whole tables, in no order.
+    pub const SEQUENTIAL: Self =
+        Self { sequential: true, index: false, index_only: false, bitmap: false, pruning: true };
+}
+
+impl Default for ScanMethods {
+    fn default() -> Self {
+        Self { sequential: true, index: true, index_only: true, bitmap: true, pruning: true }
+    }
+}
+
+/// Which statements another engine may run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EngineUse {
+    /// None.
+    Off,
+    /// Those that read much, once the tables' columns are in memory.
+    On,
+    /// All that it can, also if the columns have to be read first. For tests and comparisons.
+    Force,
+}
