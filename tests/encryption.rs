@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use logstore::tls::Tls;
+use transport::tls::Tls;
 
 use crate::harness::binary;
 use crate::harness::cluster::Cluster;

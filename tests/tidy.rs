@@ -9,6 +9,7 @@ use std::path::{Component, Path, PathBuf};
 /// Crates, lowest first: one may depend on those before it.
 const CRATES: &[&str] = &[
     "proto",
+    "proto/transport",
     "storage",
     "logstore",
     "pageserver",
@@ -42,20 +43,22 @@ const CRATES: &[&str] = &[
 const MAX_LINES: usize = 800;
 
 /// Dependencies that the crates in a folder must not have: the absences that ARCHITECTURE.md promises. (Crates of our own that
-/// stand above are covered by their order.)
+/// stand above are covered by their order.) The path of a manifest names one crate, without those nested in it.
 const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str])] = &[
     // `sql/syntax` is the only parser.
     ("", &["sqlparser", "pg_query"]),
-    ("proto", &["tokio", "storage", "serde", "datafusion", "arrow"]),
-    ("storage", &["tonic", "axum", "hyper", "raft", "proto", "rand", "datafusion", "arrow"]),
+    ("proto/Cargo.toml", &["tokio"]),
+    ("proto", &["storage", "serde", "datafusion", "arrow"]),
+    ("storage", &["tonic", "axum", "hyper", "raft", "proto", "transport", "rand", "datafusion", "arrow"]),
     ("logstore", &["axum", "object_store", "rand", "datafusion", "arrow"]),
-    ("pagecache", &["axum", "object_store", "raft", "rand", "datafusion", "arrow"]),
+    ("pagecache", &["logstore", "axum", "object_store", "raft", "rand", "datafusion", "arrow"]),
     ("backup", &["axum", "raft", "rand", "tonic"]),
     ("pageserver", &["axum", "raft", "rand", "datafusion", "arrow"]),
     (
         "sql",
         &[
             "proto",
+            "transport",
             "logstore",
             "pageserver",
             "tokio",
@@ -67,6 +70,7 @@ const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str])] = &[
             "object_store",
         ],
     ),
+    ("sql/settings", &["planner", "executor"]),
     ("compute", &["sql", "object_store", "raft", "axum", "datafusion", "arrow"]),
     (
         "failover",
@@ -75,7 +79,7 @@ const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str])] = &[
             "sql", "rand",
         ],
     ),
-    ("wire", &["storage", "logstore", "pageserver", "datafusion", "arrow"]),
+    ("wire", &["compute", "storage", "logstore", "pageserver", "datafusion", "arrow"]),
     ("control", &["storage", "logstore", "pageserver", "sql", "compute", "raft", "datafusion", "arrow"]),
     ("alluvium", &["raft", "datafusion", "arrow"]),
 ];
@@ -266,7 +270,7 @@ fn all_tests_build_with_the_same_features() {
 fn crates_lack_what_they_promise_to_lack() {
     let mut offenders = Vec::new();
     let rules = CRATES.iter().flat_map(|name| {
-        let applies = move |folder: &str| Path::new(name).starts_with(folder);
+        let applies = move |folder: &str| Path::new(name).join("Cargo.toml").starts_with(folder);
         FORBIDDEN_DEPENDENCIES.iter().filter(move |(folder, _)| applies(folder)).map(move |(_, rule)| (name, rule))
     });
     for (name, forbidden) in rules {

@@ -7,13 +7,13 @@ use std::net::SocketAddr;
 use std::os::unix::fs::FileExt;
 use std::time::{Duration, Instant};
 
-use logstore::secret::Secret;
 use pagecache::Keyspace;
 use pagecache::client::CacheClient;
 use pagecache::grpc::GrpcCacheClient;
 use pageserver::client::{GetPage, Priority};
 use sha2::{Digest, Sha256};
 use storage::{Lsn, PageNo};
+use transport::secret::Secret;
 
 use crate::harness::api::Api;
 use crate::harness::ballast::Ballast;

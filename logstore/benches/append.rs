@@ -19,11 +19,11 @@ use futures::stream::{FuturesOrdered, StreamExt};
 use logstore::client::{LogClient, LogError};
 use logstore::cluster::{LogMember, MemberConfig};
 use logstore::grpc::RemoteLog;
-use logstore::secret::Secret;
 use logstore::stream::Credentials;
 use logstore::{LogStore, LogStoreConfig};
 use storage::{BranchId, Lsn};
 use tokio::net::TcpListener;
+use transport::secret::Secret;
 
 const BRANCH: BranchId = BranchId(1);
 const GROUP_BYTES: usize = 600;

@@ -22,6 +22,8 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tonic::transport::{Channel, Endpoint};
+use transport::listener::Incoming;
+use transport::secret::Secret;
 
 use crate::archive::starting_state;
 use crate::client::LogError;
@@ -29,9 +31,8 @@ use crate::cluster_join::{self, Entrance, PeerAnswer};
 use crate::filter::Filtering;
 use crate::grpc::{LogServer, RaftServer, from_failure};
 use crate::node::ClusterView;
-use crate::secret::Secret;
 use crate::store::{LogStore, LogStoreConfig, OpenError};
-use crate::stream::{Credentials, Incoming, PeerTransport, incoming};
+use crate::stream::{Credentials, PeerTransport, incoming};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Between attempts to get in.

@@ -54,7 +54,6 @@ pub mod members;
 pub mod node;
 mod node_metrics;
 mod participants;
-pub mod secret;
 pub mod segment;
 pub mod state_machine;
 pub mod step_driver;
@@ -62,7 +61,6 @@ mod store;
 pub mod stream;
 mod subscription;
 pub mod survivor;
-pub mod tls;
 pub mod transport;
 mod wire;
 

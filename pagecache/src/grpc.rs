@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use logstore::secret::{Secret, ShowSecret};
 use pageserver::client::{GetPage, PageClient, PageError, PageImage, PageServerStatus};
 use pageserver::grpc::{GrpcPageClient, PageService};
 use proto::pagecache::cache_service_client::CacheServiceClient;
@@ -18,6 +17,7 @@ use tonic::service::Routes;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
+use transport::secret::{Secret, ShowSecret};
 
 use crate::client::{CacheClient, CacheUnavailable, Renewal};
 use crate::entry::{CachedPage, Keyspace, Validity};

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use logstore::grpc::{ClusterStatus, NodeStatus, Operator, RemoteConfig, RemoteLog};
-use logstore::secret::Secret;
-use logstore::tls::Tls;
+use transport::secret::Secret;
+use transport::tls::Tls;
 
 use super::ports::{free_port, listen};
 use super::proxy::Wires;

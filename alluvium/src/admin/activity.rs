@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use cluster::{Computes, NodeState};
 use control::status::{ActivityStatus, ColumnarStatus, StatementStatus};
-use logstore::secret::Secret;
 use pageserver::cluster::agent::MAIN_NAME;
 use sql::session::Server;
+use transport::secret::Secret;
 
 use crate::admin::status_token;
 use crate::process::http;

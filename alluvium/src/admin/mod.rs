@@ -22,11 +22,11 @@ use control::admin::{Access, Admin, CurrentAccess, Scope};
 use control::metrics::Metrics;
 use control::status::StatusSource;
 use logstore::client::{LogClient, MetadataClient};
-use logstore::secret::Secret;
 use pageserver::client::PageClient;
 use pageserver::config::WallClock;
 use sha2::{Digest, Sha256};
 use tokio::sync::watch;
+use transport::secret::Secret;
 
 use crate::options::tokens;
 use crate::process::shell;

@@ -10,9 +10,9 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use control::admin::{Access, ErrorBody, Scope};
 use control::console::Question;
-use logstore::secret::Secret;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
+use transport::secret::Secret;
 
 use crate::admin::observed;
 use crate::process::http;

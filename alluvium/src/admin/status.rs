@@ -13,7 +13,6 @@ use control::status::{
 use failover::health::Assessment;
 use failover::{Branch, Clients};
 use logstore::client::LogClient;
-use logstore::secret::Secret;
 use pageserver::client::PageClient;
 use pageserver::cluster::agent::MAIN_NAME;
 use sql::session::Server;
@@ -21,6 +20,7 @@ use sql::store::LogLimit;
 use storage::BranchId;
 use tokio::sync::watch;
 use tokio::time::timeout;
+use transport::secret::Secret;
 
 use crate::admin::activity;
 use crate::process::shell::MAIN_BRANCH;

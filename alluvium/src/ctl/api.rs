@@ -11,10 +11,10 @@ use clap::Args;
 use cluster::check_address;
 use control::admin::{Access, Admin};
 use failover::Clients;
-use logstore::secret::Secret;
 use reqwest::{Client, Url};
 use serde_json::Value;
 use tower::ServiceExt;
+use transport::secret::Secret;
 
 use super::output::Output;
 use crate::admin;

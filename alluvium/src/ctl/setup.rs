@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use logstore::tls::trial;
 use serde_json::json;
+use transport::tls::trial;
 
 use super::output::Output;
 use super::secrets::create;

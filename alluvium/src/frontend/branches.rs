@@ -9,12 +9,12 @@ use cluster::Computes;
 use compute::{Compute, ComputeConfig};
 use failover::{Branch, BranchComputes, BranchHost, BranchLimits, Clients, OpenError};
 use futures::future::BoxFuture;
-use logstore::secret::Secret;
 use pageserver::config::WallClock;
 use parking_lot::Mutex;
 use sql::error::{SqlError, SqlState};
 use storage::BranchId;
 use storage::object::ObjectStore;
+use transport::secret::Secret;
 use wire::{Destination, Hosted, OtherBranches};
 
 use crate::admin::observed::{self, Registration};

@@ -6,8 +6,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::BoxStream;
-use logstore::secret::Secret;
-use logstore::stream::{incoming_calls, serve_calls};
 use metrics::counter;
 use proto::analytics::analytics_service_server::{AnalyticsService, AnalyticsServiceServer};
 use proto::analytics::{TakeShareRequest, TakeShareResponse};
@@ -20,6 +18,8 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tonic::service::Routes;
 use tonic::transport::Server;
 use tonic::{Request, Response, Status};
+use transport::listener::{incoming_calls, serve_calls};
+use transport::secret::Secret;
 
 use crate::admin::status::Served;
 use crate::process::shell;

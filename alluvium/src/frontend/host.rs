@@ -9,7 +9,6 @@ use async_trait::async_trait;
 use cluster::Computes;
 use compute::Compute;
 use failover::{Clients, Host};
-use logstore::secret::Secret;
 use pageserver::cluster::agent::MAIN_NAME;
 use pageserver::config::WallClock;
 use parking_lot::Mutex;
@@ -19,6 +18,7 @@ use storage::object::ObjectStore;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 use tokio::net::TcpListener;
+use transport::secret::Secret;
 use wire::{Authentication, OtherBranches, WireConfig};
 
 use crate::frontend::branches::{BranchSettings, Branches};

@@ -18,7 +18,6 @@ use clap::Args;
 use cluster::Computes;
 use compute::{Compute, SpillBound};
 use failover::{FrontEnd, Sessions};
-use logstore::secret::Secret;
 use sql::session::{History, Server};
 use sql::store::Store;
 use storage::BranchId;
@@ -26,6 +25,7 @@ use storage::object::ObjectStore;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
+use transport::secret::Secret;
 use wire::{Authentication, OtherBranches, TrustedProxy, WireConfig};
 
 use crate::admin::observed;

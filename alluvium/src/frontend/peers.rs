@@ -9,7 +9,6 @@ use cluster::{Computes, InstanceType, NodeState};
 use columnar::{Fragment, Peer};
 use futures::StreamExt;
 use futures::future::BoxFuture;
-use logstore::secret::{Secret, ShowSecret};
 use parking_lot::Mutex;
 use proto::analytics::analytics_service_client::AnalyticsServiceClient;
 use proto::analytics::{TakeShareRequest, TakeShareResponse};
@@ -17,6 +16,7 @@ use storage::BranchId;
 use tokio::time::Instant;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
+use transport::secret::{Secret, ShowSecret};
 
 use crate::process::shell;
 

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use cluster::check_address;
-use logstore::secret::Secret;
-use logstore::tls::Tls;
+use transport::secret::Secret;
+use transport::tls::Tls;
 
 use crate::options::certificates::{at_hangups, read};
 use crate::options::tokens;

@@ -8,13 +8,13 @@ use async_trait::async_trait;
 use clap::Args;
 use logstore::client::{LogError, MetadataClient};
 use logstore::grpc::{Operator, RemoteConfig, RemoteLog};
-use logstore::secret::Secret;
 use pageserver::client::{GetPage, PageClient, PageError, PageImage, PageServerStatus};
 use pageserver::cluster::directory::Directory;
 use pageserver::cluster::routes::RoutedPages;
 use pageserver::compactors::JobSource;
 use pageserver::grpc::{GrpcJobs, GrpcPageClient};
 use storage::BranchId;
+use transport::secret::Secret;
 
 use crate::options::log::SecretOptions;
 use crate::process::shell;

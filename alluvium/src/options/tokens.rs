@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use cluster::processes::{self, Process};
 use logstore::client::LogClient;
-use logstore::secret::Secret;
-use logstore::stream::SERVICE_VERSIONS;
 use metrics::gauge;
 use sha2::{Digest, Sha256};
+use transport::secret::Secret;
+use transport::versions::SERVICE_VERSIONS;
 
 /// Interval at which a file of tokens is read. Mounted secrets change without a signal.
 const READ_EVERY: Duration = Duration::from_millis(500);

@@ -7,11 +7,11 @@ use std::time::Duration;
 use clap::Args;
 use cluster::check_address;
 use cluster::memory::{CacheRecord, MemoryDirectory};
-use logstore::stream::{incoming_calls, serve_calls};
 use pagecache::agent::CacheAgent;
 use pagecache::node::CacheNode;
 use tokio::time::timeout;
 use tonic::transport::Server;
+use transport::listener::{incoming_calls, serve_calls};
 
 use crate::admin;
 use crate::admin::status::Tiers;

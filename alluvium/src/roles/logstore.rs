@@ -11,10 +11,11 @@ use clap::Args;
 use control::status::{ClusterStatus, StatusSource};
 use logstore::cluster::{LogMember, MemberConfig};
 use logstore::grpc::{RemoteConfig, RemoteLog};
-use logstore::stream::{Credentials, Incoming, serve_calls};
+use logstore::stream::Credentials;
 use logstore::{LogStore, LogStoreConfig};
 use pageserver::config::WallClock;
 use pageserver::stream_filter::PageFiltering;
+use transport::listener::{Incoming, serve_calls};
 
 use crate::admin;
 use crate::admin::readiness;

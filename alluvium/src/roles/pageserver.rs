@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use cluster::check_address;
-use logstore::stream::{incoming_calls, serve_calls};
 use pageserver::cluster::agent::{Agent, Identity};
 use pageserver::cluster::descendants::RegisteredDescendants;
 use pageserver::cluster::directory::Directory;
@@ -21,6 +20,7 @@ use storage::layout::{MAX_SHARDS, STRIPE_PAGES, ShardLayout};
 use tokio::sync::watch;
 use tonic::service::Routes;
 use tonic::transport::Server;
+use transport::listener::{incoming_calls, serve_calls};
 use uuid::Uuid;
 
 use crate::admin;

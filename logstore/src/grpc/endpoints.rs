@@ -9,12 +9,12 @@ use proto::logstore::log_service_client::LogServiceClient;
 use tokio::time::Instant;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
+use transport::secret::{Secret, ShowSecret};
 
 use super::MAX_MESSAGE_BYTES;
 use super::seen::Seen;
 use super::versions::{Versioned, telling};
 use crate::client::LogError;
-use crate::secret::{Secret, ShowSecret};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// A node that has stopped without closing its connections is noticed after the sum of these.

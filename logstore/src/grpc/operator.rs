@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use proto::logstore as wire;
+use transport::secret::Secret;
 
 use super::from_failure;
 use crate::client::LogError;
 use crate::cluster::{ask_view, peer_client};
-use crate::secret::Secret;
 use crate::stream::Credentials;
 
 /// How often, and after which pause, a removal is repeated whose node has to let another one lead first.

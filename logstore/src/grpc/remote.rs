@@ -18,6 +18,7 @@ use proto::logstore as wire;
 use storage::{BranchId, Epoch, Lsn};
 use tokio::runtime::Handle;
 use tonic::{Code, Status};
+use transport::secret::Secret;
 
 use super::attempts::Attempts;
 use super::convert::{from_failure, from_replica, from_value, status_request};
@@ -31,7 +32,6 @@ use crate::client::{
 };
 use crate::filter::{Pieces, StreamFilter, StreamPiece};
 use crate::history::LogPosition;
-use crate::secret::Secret;
 use crate::stream::{Append, AppendStream, Queued, Writer};
 
 /// See [`RemoteConfig::patience`].

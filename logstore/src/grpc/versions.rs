@@ -5,8 +5,9 @@ use std::sync::LazyLock;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Status};
+use transport::versions::Versions;
 
-use crate::stream::{CLIENT_VERSIONS, NODE_AND_CLIENT, Versions};
+use crate::stream::{CLIENT_VERSIONS, NODE_AND_CLIENT};
 
 /// Header of a call: oldest and newest version, `1-1`. Without it, the client is older than the header.
 pub(crate) const HEADER: &str = "log-versions";

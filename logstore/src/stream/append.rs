@@ -15,6 +15,8 @@ use tokio::runtime::Handle;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
+use transport::secret::Secret;
+use transport::tls::{ReadHalf, TierStream, WriteHalf};
 
 use super::frame::{FrameReader, Kind, MAX_PAYLOAD_BYTES, decode, put_frame, put_message};
 use super::peers::greet;
@@ -23,8 +25,6 @@ use super::{CLIENT_VERSIONS, CONNECT_TIMEOUT, HELLO_TIMEOUT, open};
 use crate::client::LogError;
 use crate::grpc::{Seen, from_failure};
 use crate::history::LogPosition;
-use crate::secret::Secret;
-use crate::tls::{ReadHalf, TierStream, WriteHalf};
 
 /// Appends that are not answered yet hold this much together; more wait for their turn.
 const IN_FLIGHT_BYTES: usize = 64 << 20;

@@ -9,17 +9,18 @@ use protobuf::Message as _;
 use raft::eraftpb::Message;
 use storage::{BranchId, Epoch, Lsn};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use transport::secret::MISMATCH;
+use transport::tls::{Detached, ReadHalf, WriteHalf};
+use transport::versions::Versions;
 
 use super::frame::{FrameReader, Kind, MAX_HELLO_BYTES, MAX_PAYLOAD_BYTES, decode, put_frame, put_message};
-use super::versions::{NODE_AND_CLIENT, Versions};
+use super::versions::NODE_AND_CLIENT;
 use super::{CLIENT_VERSIONS, Credentials, HELLO_TIMEOUT, PEER_VERSIONS, PREFACE, prepare};
 use crate::client::{LogClient, LogError};
 use crate::grpc::to_failure;
 use crate::identity::node_id;
 use crate::leader_placement::Writers;
 use crate::local::LocalClient;
-use crate::secret::MISMATCH;
-use crate::tls::{Detached, ReadHalf, WriteHalf};
 
 /// Appends of one connection that wait for their answer; more wait in the network.
 const MAX_APPENDS_IN_FLIGHT: usize = 1024;

@@ -19,7 +19,6 @@
 mod append;
 mod connection;
 mod frame;
-mod incoming;
 mod peers;
 mod send_buffer;
 #[cfg(test)]
@@ -28,21 +27,23 @@ mod versions;
 
 pub(crate) use append::{Append, AppendStream, Queued, Writer};
 pub(crate) use connection::Connection;
-pub use incoming::{Incoming, incoming, incoming_calls, serve_calls};
 pub use peers::{Credentials, PeerTransport};
-pub use versions::{CLIENT_VERSIONS, PEER_VERSIONS, SERVICE_VERSIONS, Versions};
-pub(crate) use versions::{NODE_AND_CLIENT, Parties};
+pub(crate) use versions::NODE_AND_CLIENT;
+pub use versions::{CLIENT_VERSIONS, PEER_VERSIONS};
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use socket2::{SockRef, TcpKeepalive};
-use tokio::net::TcpStream;
+use tokio::net::{TcpListener, TcpStream};
+use transport::listener::{FRAMES_MARKER, Incoming, sorted};
+use transport::secret::Secret;
+use transport::tls::{Protocol, TierStream};
 
-use crate::secret::Secret;
-use crate::tls::{Protocol, TierStream};
+use crate::LogStore;
 
 /// What a connection begins with. The first byte is none that HTTP/2 begins with, the last one is the version.
-const PREFACE: [u8; 8] = [0xA1, b'A', b'L', b'V', b'L', b'O', b'G', 1];
+const PREFACE: [u8; 8] = [FRAMES_MARKER, b'A', b'L', b'V', b'L', b'O', b'G', 1];
 /// For the first bytes, and for the hello and its answer.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -51,6 +52,18 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const UNACKNOWLEDGED: Duration = Duration::from_secs(4);
 /// An idle connection is probed after this.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
+
+/// What comes to a log node. Connections of writers, and of nodes that know `credentials`, are served by the store itself as
+/// long as it runs. Ends with the stream that it returns. To be called within a tokio runtime.
+pub fn incoming(listener: TcpListener, store: &LogStore, credentials: Option<Credentials>) -> Incoming {
+    let adopt = store.adopter();
+    let tls = credentials.as_ref().and_then(|own| own.token.tls().cloned());
+    let credentials = credentials.map(Arc::new);
+    sorted(listener, tls, move |stream| match stream.detach() {
+        Ok(stream) => adopt(Connection { stream, credentials: credentials.clone() }),
+        Err(error) => tracing::debug!(%error, "a connection cannot be handed over"),
+    })
+}
 
 /// Connects to a log node, for frames.
 async fn open(address: &str, secret: &Secret) -> std::io::Result<TierStream> {

@@ -17,15 +17,16 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
+use transport::secret::{MISMATCH, Secret};
+use transport::tls::{ReadHalf, TierStream, WriteHalf};
+use transport::versions::{Parties, Versions};
 
 use super::frame::{FrameReader, Kind, MAX_HELLO_BYTES, decode, put_frame, put_message};
 use super::send_buffer::SendBuffer;
-use super::versions::{CLIENT_AND_NODE, CLIENT_VERSIONS, PEER_VERSIONS, Parties, Versions};
+use super::versions::{CLIENT_AND_NODE, CLIENT_VERSIONS, PEER_VERSIONS};
 use super::{CONNECT_TIMEOUT, HELLO_TIMEOUT, PREFACE, open};
 use crate::identity::node_id;
 use crate::members::Members;
-use crate::secret::{MISMATCH, Secret};
-use crate::tls::{ReadHalf, TierStream, WriteHalf};
 use crate::transport::Transport;
 
 /// No message is added to so many bytes that wait for a peer.

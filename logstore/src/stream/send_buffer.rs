@@ -5,8 +5,7 @@ use std::io::{Error, ErrorKind, Result};
 use std::sync::Arc;
 
 use tokio::sync::Notify;
-
-use crate::tls::WriteHalf;
+use transport::tls::WriteHalf;
 
 /// Room that an empty buffer keeps.
 const KEPT_BYTES: usize = 1 << 20;

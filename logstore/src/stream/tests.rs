@@ -11,13 +11,14 @@ use raft::eraftpb::{Entry, Message, MessageType};
 use storage::{BranchId, Epoch, Lsn};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
+use transport::secret::Secret;
+use transport::versions::Versions;
 
 use super::frame::{FrameReader, Kind, MAX_HELLO_BYTES, MAX_PAYLOAD_BYTES, decode, put_frame, put_message};
 use super::peers::greet;
 use super::*;
 use crate::client::{LogClient, LogError};
 use crate::grpc::{RemoteConfig, RemoteLog};
-use crate::secret::Secret;
 use crate::transport::Transport;
 use crate::{LogStore, LogStoreConfig};
 

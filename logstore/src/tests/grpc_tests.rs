@@ -7,11 +7,11 @@ use proto::logstore::log_service_client::LogServiceClient;
 use storage::{BranchId, Epoch, Lsn};
 use tokio::net::TcpListener;
 use tokio_stream::wrappers::TcpListenerStream;
+use transport::secret::Secret;
 
 use super::serve;
 use crate::client::{LogClient, LogError, MetadataClient, SwapOutcome};
 use crate::grpc::{LogServer, RaftServer, RemoteConfig, RemoteLog};
-use crate::secret::Secret;
 use crate::stream::{CLIENT_VERSIONS, Credentials, PEER_VERSIONS};
 use crate::{LogStore, LogStoreConfig};
 

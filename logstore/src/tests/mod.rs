@@ -20,6 +20,7 @@ mod space_tests;
 mod store_tests;
 mod sync_tests;
 mod tail_tests;
+mod tls_tests;
 mod trim_tests;
 
 use std::sync::Arc;

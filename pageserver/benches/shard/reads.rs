@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use logstore::secret::Secret;
 use pageserver::PageServer;
 use pageserver::client::{GetPage, PageClient, Priority};
 use pageserver::grpc::{GrpcPageClient, PageService};
@@ -11,6 +10,7 @@ use storage::{Lsn, PageNo};
 use tokio::net::TcpListener;
 use tonic::transport::server::TcpIncoming;
 use tonic::transport::{Endpoint, Server};
+use transport::secret::Secret;
 
 use super::BRANCH;
 use super::meters::{cpu_seconds, cpu_seconds_of, percentile};

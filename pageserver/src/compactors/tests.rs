@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use logstore::secret::Secret;
 use parking_lot::Mutex;
 use storage::layer::{LayerDescriptor, LayerKind, LayerName, layer_key, shard_prefix};
 use storage::layout::ShardLayout;
@@ -17,6 +16,7 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::transport::{Endpoint, Server};
+use transport::secret::Secret;
 
 use super::*;
 use crate::compaction::{ALL_PAGES, Floor, JobKind, Tile};

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use logstore::secret::{Secret, ShowSecret};
 use parking_lot::Mutex;
 use proto::pageserver::page_service_client::PageServiceClient;
 use proto::pageserver::{
@@ -23,6 +22,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
+use transport::secret::{Secret, ShowSecret};
 
 use super::MAX_PAGES_PER_REQUEST;
 use crate::client::{CommitAt, GetPage, PageClient, PageError, PageImage, PageServerStatus};

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use logstore::secret::{Secret, ShowSecret};
 use proto::compaction as wire;
 use proto::compaction::compaction_service_client::CompactionServiceClient;
 use proto::compaction::compaction_service_server::{self, CompactionServiceServer};
@@ -16,6 +15,7 @@ use storage::{BranchId, Generation, Lsn, PageNo, ShardId};
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
+use transport::secret::{Secret, ShowSecret};
 
 use crate::compaction::{Floor, Job, JobKind, Tile};
 use crate::compactors::{Assignment, JobSource, LeaseId, OfferSeen, SourceError, VERSION, WorkerSeen};

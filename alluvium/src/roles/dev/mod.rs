@@ -18,13 +18,13 @@ use compute::ComputeConfig;
 use control::admin::{Access, Admin};
 use failover::{Clients, register_local_primary};
 use logstore::archive::give_up;
-use logstore::secret::Secret;
 use logstore::{LogStore, LogStoreConfig};
 use pageserver::PageServerConfig;
 use pageserver::cluster::directory::Directory;
 use pageserver::config::WallClock;
 use parking_lot::Mutex;
 use tokio::sync::watch;
+use transport::secret::Secret;
 use uuid::Uuid;
 use wire::Authentication;
 

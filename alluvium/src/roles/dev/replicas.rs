@@ -7,11 +7,11 @@ use std::time::Duration;
 use cluster::{Computes, InstanceType, Node, NodeState};
 use compute::ComputeConfig;
 use failover::{Clients, ComputeNode, LocalPool, NodeConfig, RoleSource};
-use logstore::secret::Secret;
 use parking_lot::Mutex;
 use storage::object::ObjectStore;
 use tokio::net::TcpSocket;
 use tokio::sync::watch;
+use transport::secret::Secret;
 use wire::Authentication;
 
 use crate::admin::status::Served;

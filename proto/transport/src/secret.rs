@@ -2,7 +2,7 @@
 //!
 //! Without it, any process that reaches a log node could take the epoch from the primary and read the log, and any that
 //! reaches a page server could read pages. Calls carry the secret in a header, streams of writers and log nodes in their
-//! hello ([`crate::stream`]). A cluster may have certificates besides ([`crate::tls`]).
+//! hello. A cluster may have certificates besides ([`crate::tls`]).
 //!
 //! A secret is a list of tokens, which can be replaced while it is in use. A process shows the first and accepts all, so a cluster
 //! changes its token in three steps: all accept the new one, all show it, all drop the old one.
@@ -23,8 +23,8 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
 
-use crate::stream::{Parties, SERVICE_VERSIONS, Versions};
 use crate::tls::{Protocol, Tls};
+use crate::versions::{Parties, SERVICE_VERSIONS, Versions};
 
 /// Takes any bytes, as the names of headers that end like this do.
 const HEADER: &str = "cluster-secret-bin";
@@ -37,8 +37,7 @@ static OWN_VERSIONS: LazyLock<MetadataValue<Ascii>> =
     LazyLock::new(|| SERVICE_VERSIONS.to_string().parse().expect("digits and a hyphen make a header's value"));
 
 /// The error for a wrong or missing secret.
-pub(crate) const MISMATCH: &str =
-    "the cluster's secret does not match: all its processes need the same --cluster-token-file";
+pub const MISMATCH: &str = "the cluster's secret does not match: all its processes need the same --cluster-token-file";
 
 /// See the module. The default one is empty: for clusters whose addresses are all on loopback.
 #[derive(Clone, Default)]
@@ -112,7 +111,7 @@ impl Secret {
 
     /// Compares in a time that does not depend on where the texts differ. Without a secret of its own, a process takes
     /// whatever is shown: its cluster may be getting one just now.
-    pub(crate) fn accepts(&self, shown: &[u8]) -> bool {
+    pub fn accepts(&self, shown: &[u8]) -> bool {
         let is_shown = |token: &Arc<str>| {
             let differences = shown.iter().zip(token.as_bytes()).fold(0, |seen, (a, b)| seen | (a ^ b));
             shown.len() == token.len() && std::hint::black_box(differences) == 0

@@ -3,12 +3,12 @@
 use bytes::Bytes;
 use storage::BranchId;
 use tokio::net::TcpListener;
+use transport::secret::Secret;
+use transport::tls::Tls;
+use transport::tls::trial::{TrialCertificates, make};
 
-use super::Tls;
-use super::trial::{TrialCertificates, make};
 use crate::client::LogClient;
 use crate::grpc::{RemoteConfig, RemoteLog};
-use crate::secret::Secret;
 use crate::stream::{Credentials, incoming};
 use crate::{LogStore, LogStoreConfig};
 

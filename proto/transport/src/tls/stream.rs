@@ -23,14 +23,14 @@ pub enum TierStream {
 }
 
 /// One that no runtime knows, to be handed to another.
-pub(crate) struct Detached {
+pub struct Detached {
     socket: std::net::TcpStream,
     session: Option<Box<Connection>>,
 }
 
 impl Detached {
     /// To be called within a tokio runtime.
-    pub(crate) fn attach(self) -> Result<TierStream> {
+    pub fn attach(self) -> Result<TierStream> {
         let socket = TcpStream::from_std(self.socket)?;
         Ok(match self.session {
             None => TierStream::Plain(socket),
@@ -44,14 +44,14 @@ impl TierStream {
         TierStream::Encrypted(Arc::new(Encrypted { socket, session: Mutex::new(session) }))
     }
 
-    pub(crate) fn socket(&self) -> &TcpStream {
+    pub fn socket(&self) -> &TcpStream {
         match self {
             TierStream::Plain(socket) => socket,
             TierStream::Encrypted(encrypted) => &encrypted.socket,
         }
     }
 
-    pub(crate) fn detach(self) -> Result<Detached> {
+    pub fn detach(self) -> Result<Detached> {
         match self {
             TierStream::Plain(socket) => Ok(Detached { socket: socket.into_std()?, session: None }),
             TierStream::Encrypted(encrypted) => {
@@ -62,7 +62,7 @@ impl TierStream {
         }
     }
 
-    pub(crate) fn into_split(self) -> (ReadHalf, WriteHalf) {
+    pub fn into_split(self) -> (ReadHalf, WriteHalf) {
         match self {
             TierStream::Plain(socket) => {
                 let (read, write) = socket.into_split();
@@ -76,20 +76,20 @@ impl TierStream {
 }
 
 /// What reads from a connection.
-pub(crate) enum ReadHalf {
+pub enum ReadHalf {
     Plain(OwnedReadHalf),
     Encrypted(Arc<Encrypted>),
 }
 
 /// What writes to it.
-pub(crate) enum WriteHalf {
+pub enum WriteHalf {
     Plain(OwnedWriteHalf),
     Encrypted(Arc<Encrypted>),
 }
 
 impl WriteHalf {
     /// Writes what the connection takes at once.
-    pub(crate) fn try_write(&self, bytes: &[u8]) -> Result<usize> {
+    pub fn try_write(&self, bytes: &[u8]) -> Result<usize> {
         match self {
             WriteHalf::Plain(write) => write.try_write(bytes),
             WriteHalf::Encrypted(encrypted) => encrypted.try_write(bytes),
@@ -97,7 +97,7 @@ impl WriteHalf {
     }
 
     /// Sends what was written and has not left this process. [`std::io::ErrorKind::WouldBlock`] when some is left.
-    pub(crate) fn try_flush(&self) -> Result<()> {
+    pub fn try_flush(&self) -> Result<()> {
         match self {
             WriteHalf::Plain(_) => Ok(()),
             WriteHalf::Encrypted(encrypted) => encrypted.try_flush(),
@@ -105,7 +105,7 @@ impl WriteHalf {
     }
 
     /// Waits until the socket takes something.
-    pub(crate) async fn writable(&self) -> Result<()> {
+    pub async fn writable(&self) -> Result<()> {
         match self {
             WriteHalf::Plain(write) => write.writable().await,
             WriteHalf::Encrypted(encrypted) => encrypted.socket.writable().await,

@@ -12,11 +12,13 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::service::Routes;
 use tonic::transport::Server;
 
-use super::{Connection, Credentials, HELLO_TIMEOUT, PREFACE};
-use crate::LogStore;
 use crate::secret::Secret;
 use crate::tls::{HANDSHAKE, Protocol, TierStream, Tls};
 
+/// First byte of an unencrypted connection that carries frames. Neither HTTP/2 nor TLS begins with it.
+pub const FRAMES_MARKER: u8 = 0xA1;
+/// Limit for a connection's first byte and its TLS handshake.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Connections that are looked at; further ones wait to be accepted.
 const MAX_UNSORTED: usize = 256;
 /// After an accept that failed: descriptors may have run out.
@@ -24,18 +26,6 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Connections for [`serve_calls`].
 pub type Incoming = ReceiverStream<Result<TierStream>>;
-
-/// What comes to a log node. Connections of writers, and of nodes that know `credentials`, are served by the store itself as
-/// long as it runs. Ends with the stream that it returns. To be called within a tokio runtime.
-pub fn incoming(listener: TcpListener, store: &LogStore, credentials: Option<Credentials>) -> Incoming {
-    let adopt = store.adopter();
-    let tls = credentials.as_ref().and_then(|own| own.token.tls().cloned());
-    let credentials = credentials.map(Arc::new);
-    sorted(listener, tls, move |stream| match stream.detach() {
-        Ok(stream) => adopt(Connection { stream, credentials: credentials.clone() }),
-        Err(error) => tracing::debug!(%error, "a connection cannot be handed over"),
-    })
-}
 
 /// What comes to a process that speaks only gRPC. To be called within a tokio runtime.
 pub fn incoming_calls(listener: TcpListener, secret: &Secret) -> Incoming {
@@ -51,7 +41,12 @@ pub fn serve_calls(
     Box::pin(server.add_routes(routes).serve_with_incoming(incoming))
 }
 
-fn sorted(listener: TcpListener, tls: Option<Tls>, framed: impl Fn(TierStream) + Clone + Send + 'static) -> Incoming {
+/// The gRPC connections of a listener. Those that carry frames go to `framed`.
+pub fn sorted(
+    listener: TcpListener,
+    tls: Option<Tls>,
+    framed: impl Fn(TierStream) + Clone + Send + 'static,
+) -> Incoming {
     let (others, sorted) = mpsc::channel(1);
     let unsorted = Arc::new(Semaphore::new(MAX_UNSORTED));
     tokio::spawn(async move {
@@ -73,7 +68,7 @@ fn sorted(listener: TcpListener, tls: Option<Tls>, framed: impl Fn(TierStream) +
             tokio::spawn(async move {
                 let _permit = permit;
                 // A silent connection is closed.
-                match timeout(HELLO_TIMEOUT, look_at(stream, tls.as_ref())).await {
+                match timeout(HANDSHAKE_TIMEOUT, look_at(stream, tls.as_ref())).await {
                     Ok(Ok((stream, Protocol::Frames))) => framed(stream),
                     Ok(Ok((stream, Protocol::Grpc))) => drop(others.send(Ok(stream)).await),
                     Ok(Err(error)) if error.kind() == ErrorKind::UnexpectedEof => {}
@@ -98,7 +93,7 @@ async fn look_at(stream: TcpStream, tls: Option<&Tls>) -> Result<(TierStream, Pr
         None if is_encrypted => {
             Err(Error::other("the caller uses TLS, and this process has no --cluster-tls-certificate"))
         }
-        None if first[0] == PREFACE[0] => Ok((TierStream::Plain(stream), Protocol::Frames)),
+        None if first[0] == FRAMES_MARKER => Ok((TierStream::Plain(stream), Protocol::Frames)),
         None => Ok((TierStream::Plain(stream), Protocol::Grpc)),
         Some(tls) if is_encrypted => tls.accept(stream).await,
         Some(_) => {

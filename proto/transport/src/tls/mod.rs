@@ -1,13 +1,11 @@
 //! TLS between the processes of a cluster. Each shows a certificate that the cluster's authority has signed, and demands one:
 //! whoever has none is refused before its first byte is read.
 //!
-//! gRPC and the log's frames ([`crate::stream`]) travel on the same streams ([`TierStream`]). Which of the two a caller speaks, it
+//! gRPC and the log's frames travel on the same streams ([`TierStream`]). Which of the two a caller speaks, it
 //! says during the handshake (ALPN, RFC 7301).
 
 mod encrypted;
 mod stream;
-#[cfg(test)]
-mod tests;
 pub mod trial;
 
 use std::fmt;
@@ -22,15 +20,14 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-pub use stream::TierStream;
-pub(crate) use stream::{Detached, ReadHalf, WriteHalf};
+pub use stream::{Detached, ReadHalf, TierStream, WriteHalf};
 
 /// What a connection carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Protocol {
+pub enum Protocol {
     /// HTTP/2.
     Grpc,
-    /// Frames of [`crate::stream`].
+    /// Frames of the log service.
     Frames,
 }
 
@@ -124,7 +121,7 @@ impl Tls {
     }
 
     /// The calling side. `address` is `host:port`, and the other side's certificate must name that host.
-    pub(crate) async fn connect(&self, socket: TcpStream, address: &str, protocol: Protocol) -> IoResult<TierStream> {
+    pub async fn connect(&self, socket: TcpStream, address: &str, protocol: Protocol) -> IoResult<TierStream> {
         let configs = self.0.read().clone();
         let config = if protocol == Protocol::Grpc { configs.grpc } else { configs.frames };
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);

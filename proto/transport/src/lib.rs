@@ -1,0 +1,12 @@
+//! Connections between the processes of a cluster: tokens, mutual TLS, protocol versions, and the set-up of gRPC.
+//!
+//! # Invariants
+//!
+//! - A process with a certificate accepts only encrypted connections, from peers that the same authority has signed.
+//! - Tokens and certificates can be replaced while in use. Open connections stay open.
+//! - **Absent:** the messages and the logic of any tier.
+
+pub mod listener;
+pub mod secret;
+pub mod tls;
+pub mod versions;
