@@ -50,8 +50,10 @@ impl Participants {
         let new = || Seen { epoch: status.epoch, heard: now, has_left: false, asked: now, replicas: BTreeMap::new() };
         let seen = branches.entry(branch).or_insert_with(new);
         let is_writer = matches!(by, Asker::Writer(epoch) if *epoch == status.epoch);
+        // Only the next epoch undoes a departure: a heartbeat that was sent before it may arrive after it.
+        seen.has_left &= seen.epoch == status.epoch;
         if is_writer || seen.epoch != status.epoch || now.duration_since(seen.asked) > UNOBSERVED_AFTER {
-            (seen.epoch, seen.heard, seen.has_left) = (status.epoch, now, false);
+            (seen.epoch, seen.heard) = (status.epoch, now);
         }
         seen.has_left |= matches!(by, Asker::Leaving(epoch) if *epoch == status.epoch);
         seen.asked = now;
@@ -127,6 +129,9 @@ mod tests {
         assert_eq!(silence(2, Asker::Leaving(Epoch(1))), Duration::ZERO, "that one has long been replaced");
         assert_eq!(silence(2, Asker::Leaving(Epoch(2))), HAS_LEFT);
         assert_eq!(silence(2, Asker::Other), HAS_LEFT);
+        assert_eq!(silence(2, Asker::Writer(Epoch(2))), HAS_LEFT, "a late heartbeat");
+        tokio::time::advance(2 * UNOBSERVED_AFTER).await;
+        assert_eq!(silence(2, Asker::Other), HAS_LEFT, "a standby that polls late");
         assert_eq!(silence(3, Asker::Other), Duration::ZERO, "the next one begins");
     }
 
