@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use logstore::client::LogClient;
 use storage::BranchId;
@@ -10,7 +11,7 @@ use crate::harness::cluster::{Cluster, admin_get, query, signal, wait_for_answer
 use crate::harness::log_nodes::LogNodes;
 use crate::harness::ports::{free_port, wait_for_listener};
 use crate::harness::tier::{Tier, spawn};
-use crate::harness::{Program, binary, tools};
+use crate::harness::{Program, binary, config, connect, tools};
 
 const FOREIGN: &str = "the log does not belong to this object store";
 const BEHIND: &str = "the log is behind the object store";
@@ -133,7 +134,7 @@ async fn a_cluster_refuses_a_log_that_is_not_its_stores() {
 }
 
 /// A primary that was paused while the copy was made cannot know what the copy lacks, and writes it past the page server's position.
-/// The end of the stream then proves nothing.
+/// The end of the stream then proves nothing. That commit must not be acknowledged.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn page_servers_refuse_an_older_copy_that_has_overtaken_them() {
     const INSERT: &str = "INSERT INTO t SELECT 0 FROM generate_series(1, 100)";
@@ -158,15 +159,21 @@ async fn page_servers_refuse_an_older_copy_that_has_overtaken_them() {
     signal(cluster.pages["one"].id(), libc::SIGSTOP);
     use_log(&mut cluster, "older").await;
     signal(paused.id(), libc::SIGCONT);
-    query(paused.address("psql"), INSERT);
-    paused.kill();
+    let client = connect(&config(paused.address("psql"))).await;
+    let commit = tokio::spawn(async move { client.batch_execute(INSERT).await });
+    while end(&cluster).await <= reached && !commit.is_finished() {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
     assert!(end(&cluster).await > reached);
     signal(cluster.pages["one"].id(), libc::SIGCONT);
     cluster.pages.remove("one").expect("it runs").wait_for_failure();
+    assert!(cluster.ctl(&["status"]).contains("the log was rolled back or replaced"));
     // A new process has only the object store to compare with.
     cluster.start_pages("one");
     cluster.pages.remove("one").expect("it runs").wait_for_failure();
     assert!(cluster.ctl(&["status"]).contains("the log was rolled back or replaced"));
+    paused.kill();
+    commit.await.expect("it does not panic").expect_err("no page server has accepted the copy");
 
     use_log(&mut cluster, "log-1").await;
     cluster.start_pages("one");

@@ -86,7 +86,7 @@ impl Image {
         let before = std::mem::take(known);
         let (metadata, directory) = MemoryMetadata::of(point.state.clone());
         if directory.load().await?.branches.is_empty() {
-            // Earlier versions of `alluvium dev` kept no record of their one shard.
+            // A recovery point can precede the first page server's record of main.
             let main = BranchRecord::new(MAIN_BRANCH, MAIN_NAME, ShardLayout::SINGLE);
             directory.change_branch(MAIN_BRANCH, &|_| Ok(Some(main.clone()))).await?;
         }
@@ -128,7 +128,8 @@ impl Image {
                 known.insert((branch, manifest.shard), manifest);
             }
             for shard in layout.ids() {
-                let owner = ManifestOwner::attach(&scratch, &history, (shard, layout), (Uuid::nil(), Generation(0)));
+                let owner =
+                    ManifestOwner::attach(&scratch, None, &history, (shard, layout), (Uuid::nil(), Generation(0)));
                 let owner = owner.await.map_err(|error| {
                     BackupError::Damaged(format!("object {:?} is missing or unfit: {error}", key_of(branch, shard)))
                 })?;

@@ -16,10 +16,6 @@ const MAX_RANGES: usize = 2 * MAX_BRANCHES;
 pub(crate) struct DroppedBranches(BTreeMap<u64, u64>);
 
 impl DroppedBranches {
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
     pub fn contains(&self, BranchId(number): BranchId) -> bool {
         self.0.range(..=number).next_back().is_some_and(|(_, last)| number <= *last)
     }

@@ -10,48 +10,63 @@
 //!
 //! Every answer names the node's newest [`LogPosition`]. Every request names the newest one that its client has seen, and is refused
 //! with [`crate::client::LogError::RolledBack`] by a log that lacks it. The check therefore does not depend on timing.
+//!
+//! A client that has seen nothing since the copy was made passes that check. But a copy can only begin with nodes that start from
+//! their disks. So terms form *runs*: a leader continues the run that its process has seen at work, and otherwise begins a new one. In
+//! a new run, a writer waits for another client to pass the check ([`crate::grpc::RemoteConfig::witnesses`]).
+
+use std::collections::VecDeque;
 
 use bytes::Bytes;
+pub use storage::LogPosition;
 
 use crate::wire::{Malformed, get_length, get_u64, put_u64};
 
-/// Terms that are kept. A position from before them cannot be checked, and is accepted.
+/// Terms that are kept one by one. Of older ones, only the last of each run is kept.
 pub(crate) const MAX_TERMS: usize = 128;
+/// Runs that are kept before those terms. An older position cannot be checked, and is refused.
+pub(crate) const MAX_RUNS: usize = 16_384;
 
-/// A committed command, and with it all earlier ones.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LogPosition {
-    /// The random id of the term in which it was proposed.
-    pub term_id: u64,
-    /// The index of its Raft entry.
-    pub index: u64,
-}
-
-/// The last command of each recent term, oldest first. Terms without a command are left out.
+/// The last command of each old run and of each recent term, oldest first. Terms without a command are left out.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct History(Vec<LogPosition>);
+pub(crate) struct History(VecDeque<LogPosition>);
 
 impl History {
     /// The last command; `None` before the first one.
     pub(crate) fn newest(&self) -> Option<LogPosition> {
-        self.0.last().copied()
+        self.0.back().copied()
     }
 
     /// Records the next command.
     pub(crate) fn push(&mut self, position: LogPosition) {
-        self.0.pop_if(|newest| newest.term_id == position.term_id);
-        if self.0.len() == MAX_TERMS {
-            self.0.remove(0);
+        if let Some(newest) = self.0.back_mut().filter(|newest| newest.term_id == position.term_id) {
+            *newest = position;
+            return;
         }
-        self.0.push(position);
+        self.0.push_back(position);
+        let runs = self.old_runs();
+        if runs >= 2 && run_id(self.0[runs - 2]) == run_id(self.0[runs - 1]) {
+            self.0.remove(runs - 2);
+        } else if runs > MAX_RUNS {
+            self.0.pop_front();
+        }
     }
 
-    /// Whether a command is part of this history.
+    fn old_runs(&self) -> usize {
+        self.0.len().saturating_sub(MAX_TERMS)
+    }
+
+    /// Whether a command is known to be part of this history.
     pub(crate) fn contains(&self, position: LogPosition) -> bool {
-        match self.0.iter().rfind(|last| last.term_id == position.term_id) {
-            Some(last) => position.index <= last.index,
-            None => self.0.len() == MAX_TERMS && position.index < self.0[0].index,
-        }
+        let place = self.0.partition_point(|last| last.index < position.index);
+        self.0.get(place).is_some_and(|last| {
+            last.term_id == position.term_id || place < self.old_runs() && run_id(*last) == run_id(position)
+        })
+    }
+
+    /// Whether a command may belong to a run that is no longer kept.
+    pub(crate) fn may_have_forgotten(&self, position: LogPosition) -> bool {
+        self.old_runs() == MAX_RUNS && position.index < self.0[0].index
     }
 
     pub(crate) fn encode(&self, buffer: &mut Vec<u8>) {
@@ -64,15 +79,22 @@ impl History {
 
     pub(crate) fn decode(bytes: &mut Bytes) -> Result<History, Malformed> {
         const WHAT: &str = "log history";
-        let count = get_length(bytes, MAX_TERMS, WHAT)?;
+        let count = get_length(bytes, MAX_RUNS + MAX_TERMS, WHAT)?;
         let terms =
             (0..count).map(|_| Ok(LogPosition { term_id: get_u64(bytes, WHAT)?, index: get_u64(bytes, WHAT)? }));
         terms.collect::<Result<_, _>>().map(History)
     }
 }
 
-/// The id of a term that a node leads. `seed` is drawn at random at each start of the node.
-pub(crate) fn term_id(seed: u64, term: u64) -> u64 {
-    // The odd factor spreads small seeds, which tests use.
-    seed.wrapping_mul(0x9E37_79B9_7F4A_7C15).wrapping_add(term)
+/// The id of a term that a node leads, in `run` or else in a new run. `seed` is drawn at random at each start of the node.
+pub(crate) fn term_id(seed: u64, term: u64, run: Option<u32>) -> u64 {
+    // The odd factor spreads terms, and the small seeds of tests, over both halves.
+    const FACTOR: u64 = 0x9E37_79B9_7F4A_7C15;
+    let random = seed.wrapping_mul(FACTOR).wrapping_add(term).wrapping_mul(FACTOR);
+    run.map_or(random, |run| u64::from(run) << 32 | random >> 32)
+}
+
+/// The run of a command: the upper half of its term's id.
+pub(crate) fn run_id(position: LogPosition) -> u32 {
+    (position.term_id >> 32) as u32
 }

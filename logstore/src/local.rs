@@ -19,7 +19,7 @@ use crate::client::{
 };
 use crate::command::Command;
 use crate::committed_tail::CommittedTail;
-use crate::history::LogPosition;
+use crate::history::{LogPosition, MAX_RUNS};
 use crate::node::Read;
 use crate::participants::Participants;
 use crate::segment::SegmentSet;
@@ -103,9 +103,14 @@ impl LocalClient {
         if self.has_applied(seen) {
             return Ok(());
         }
-        Err(LogError::RolledBack {
-            reason: format!("it lacks the command that was committed as entry {}", position.index),
-        })
+        let index = position.index;
+        let reason = match self.committed_tail.history().may_have_forgotten(position) {
+            true => {
+                format!("entry {index} cannot be checked, because the log was restarted over {MAX_RUNS} times since")
+            }
+            false => format!("it lacks the command that was committed as entry {index}"),
+        };
+        Err(LogError::RolledBack { reason })
     }
 
     /// [`LocalClient::applied`] for a message of a stream. A node that lags within the term of `seen` may serve it: it has a prefix of

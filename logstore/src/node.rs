@@ -29,7 +29,7 @@ use crate::command::{Command, MAX_CONSUMER_BYTES, MAX_KEY_BYTES, MAX_VALUE_BYTES
 use crate::committed_tail::CommittedTail;
 use crate::core::{Core, CoreConfig, FetchRequest, LogIndex, ProposeError, Work};
 use crate::disk::Disk;
-use crate::history::term_id;
+use crate::history::{run_id, term_id};
 use crate::identity::node_id;
 use crate::members::MAX_ADDRESS_BYTES;
 use crate::node_metrics::NodeMetrics;
@@ -111,6 +111,8 @@ pub struct Node {
     owes_entry: bool,
     /// The last term in which this node has proposed a command. The first one carries the id of the term.
     named_term: u64,
+    /// The run that this process has seen at work: see [`crate::history`].
+    live_run: Option<u32>,
     metrics: NodeMetrics,
 }
 
@@ -179,6 +181,7 @@ impl Node {
             membership_index: 0,
             owes_entry: false,
             named_term: 0,
+            live_run: None,
             metrics: NodeMetrics::new(node_id(config.core.node_id)),
             config,
         };
@@ -308,7 +311,7 @@ impl Node {
         }
         let (mut context, data) = command.encode();
         if self.named_term != self.core.term() {
-            context = with_term_id(term_id(self.config.core.election_seed, self.core.term()), &context);
+            context = with_term_id(term_id(self.config.core.election_seed, self.core.term(), self.live_run), &context);
         }
         let bytes = SegmentLog::entry_bytes(context.len(), data.len());
         if let Err(error) = self.admit_command(command, bytes) {
@@ -456,6 +459,10 @@ impl Node {
             let outcome = self.machine.apply(index, command.as_ref());
             if let Some(position) = self.machine.history().newest() {
                 self.committed_tail.history().push(position);
+                // A term ends with its leader's process, so this command does not come from a copy of a disk.
+                if command.is_some() && term == self.core.term() && self.core.leader().is_some() {
+                    self.live_run = Some(run_id(position));
+                }
             }
             let location = self.log.take_location(index);
             match (&outcome, command) {

@@ -23,8 +23,8 @@ pub const MAX_CONSUMERS: usize = 16_384;
 /// Sum of key and value bytes in the metadata map.
 pub const MAX_METADATA_BYTES: usize = 4 << 20;
 
-/// 1 had no members, 2 no dropped branches, and 3 no history. The lowest version from 2 on that can hold the state is written.
-const VERSION: u8 = 4;
+/// The first byte of the encoding. No other version is read.
+pub(crate) const VERSION: u8 = 5;
 
 /// One branch's stream.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -258,12 +258,7 @@ impl StateMachine {
 
     /// The state as bytes, for checkpoints and Raft snapshots.
     pub fn encode(&self) -> Vec<u8> {
-        let version = match self.history.newest() {
-            Some(_) => VERSION,
-            None if self.dropped.is_empty() => 2,
-            None => 3,
-        };
-        let mut buffer = vec![version];
+        let mut buffer = vec![VERSION];
         put_u64(&mut buffer, self.applied_index);
         buffer.extend_from_slice(&(self.branches.len() as u32).to_le_bytes());
         for (id, state) in &self.branches {
@@ -283,12 +278,8 @@ impl StateMachine {
             put_bytes(&mut buffer, &value.bytes);
         }
         self.members.encode(&mut buffer);
-        if version >= 3 {
-            self.dropped.encode(&mut buffer);
-        }
-        if version >= 4 {
-            self.history.encode(&mut buffer);
-        }
+        self.dropped.encode(&mut buffer);
+        self.history.encode(&mut buffer);
         buffer
     }
 
@@ -296,8 +287,7 @@ impl StateMachine {
     pub fn decode(mut bytes: Bytes) -> Result<StateMachine, Malformed> {
         const WHAT: &str = "log state machine";
         let bytes = &mut bytes;
-        let version = get_u8(bytes, WHAT)?;
-        if version == 0 || version > VERSION {
+        if get_u8(bytes, WHAT)? != VERSION {
             return Err(Malformed("log state machine version"));
         }
         let mut machine = StateMachine { applied_index: get_u64(bytes, WHAT)?, ..StateMachine::default() };
@@ -321,15 +311,9 @@ impl StateMachine {
             machine.metadata_bytes += key.len() + value.len();
             machine.metadata.insert(key, MetadataValue { version, bytes: value });
         }
-        if version >= 2 {
-            machine.members = Members::decode(bytes)?;
-        }
-        if version >= 3 {
-            machine.dropped = DroppedBranches::decode(bytes)?;
-        }
-        if version >= 4 {
-            machine.history = History::decode(bytes)?;
-        }
+        machine.members = Members::decode(bytes)?;
+        machine.dropped = DroppedBranches::decode(bytes)?;
+        machine.history = History::decode(bytes)?;
         if bytes.is_empty() { Ok(machine) } else { Err(Malformed(WHAT)) }
     }
 }

@@ -72,7 +72,6 @@ pub mod usage;
 mod buffer;
 mod commit_times;
 mod decode;
-mod log_position;
 mod page_cache;
 mod read;
 mod secondary;

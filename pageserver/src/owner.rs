@@ -3,6 +3,7 @@
 use std::future::Future;
 
 use bytes::Bytes;
+use logstore::client::{LogClient, LogError};
 use storage::layer::{LayerName, shard_prefix};
 use storage::layout::ShardLayout;
 use storage::manifest::{Found, Head, Manifest, ManifestError, ReadError, StoredManifest};
@@ -45,7 +46,7 @@ pub enum OwnerError {
     Layout { found: ShardLayout, expected: ShardLayout },
     /// The log could not be compared with the layers, or lacks some of their commands: retry or stop, as it says.
     #[error(transparent)]
-    Log(#[from] logstore::client::LogError),
+    Log(#[from] LogError),
     /// The object store failed while the shard was being taken over. Retry.
     #[error(transparent)]
     Object(#[from] ObjectError),
@@ -65,7 +66,7 @@ const SKIPPED_GENERATIONS: u64 = 16;
 /// The sequence of an owner's first part. Its layers never reach it.
 pub const FIRST_PART: u64 = 1 << 63;
 /// Repairs that wait to be reported. Further ones are only made.
-const MAX_UNREPORTED: usize = 16;
+pub(crate) const MAX_UNREPORTED: usize = 16;
 const REWRITTEN: &str = "its owner has written it again";
 
 /// The right to change one shard's manifest.
@@ -99,15 +100,22 @@ fn transient(error: SwapError) -> OwnerError {
 
 impl ManifestOwner {
     /// Takes a shard over from its previous owner; `layout` is what the branch is known to have, and `first` the lowest generation
-    /// of the writer's timeline.
+    /// of the writer's timeline. Nothing is written if `log` lacks commands of the layers.
     pub async fn attach(
         store: &ObjectStore,
+        log: Option<&dyn LogClient>,
         branch_history: &BranchHistory,
         (shard, layout): (ShardId, ShardLayout),
         (writer, first): (Uuid, Generation),
     ) -> Result<ManifestOwner, OwnerError> {
         let branch = branch_history.branch();
         let mut stored = StoredManifest::new(store, branch, shard);
+        let checked = |manifest: Manifest| async move {
+            match log {
+                Some(log) => check_log_position(log, &manifest).await.map(|()| manifest),
+                None => Ok(manifest),
+            }
+        };
         loop {
             let found = stored.read_or_recover().await?;
             if found.is_none() && has_layers(store, (branch, shard), first).await? {
@@ -122,14 +130,15 @@ impl ManifestOwner {
             let (object, damage) =
                 found.as_ref().map_or((None, None), |found| (found.object.clone(), found.damage.clone()));
             let mut manifest = match of_timeline(found, first)? {
-                Some(found) => split_in_place(store, found, layout).await?,
+                Some(found) => split_in_place(store, checked(found).await?, layout).await?,
                 None => match branch_history::origin((store, first), branch, shard, layout).await? {
                     Some(origin) => {
+                        let origin = checked(origin).await?;
                         let heirs = layout.heirs(shard).into_iter().filter(|heir| *heir != shard);
                         split_off(store, &origin, heirs, layout).await?;
                         origin.split(shard, layout)
                     }
-                    None => branch_history.initial_manifest((store, first), shard, layout).await?,
+                    None => checked(branch_history.initial_manifest((store, first), shard, layout).await?).await?,
                 },
             };
             if (manifest.branch, manifest.shard) != (branch, shard) {
@@ -183,7 +192,7 @@ impl ManifestOwner {
         std::mem::take(&mut self.repaired.lock())
     }
 
-    fn note_repaired(&self, findings: impl IntoIterator<Item = Finding>) {
+    pub(crate) fn note_repaired(&self, findings: impl IntoIterator<Item = Finding>) {
         let mut repaired = self.repaired.lock();
         repaired.extend(findings);
         repaired.truncate(MAX_UNREPORTED);
@@ -307,6 +316,14 @@ impl ManifestOwner {
         }
         self.note_repaired(current.stored.keep_version(next, head).await.map_err(transient)?);
         Ok(())
+    }
+}
+
+/// Fails if the log lacks commands that a manifest's layers were made of. A log in the same process has no positions.
+pub(crate) async fn check_log_position(log: &dyn LogClient, manifest: &Manifest) -> Result<(), LogError> {
+    match log.position().and(manifest.log_position) {
+        Some(position) => log.check_position(position).await,
+        None => Ok(()),
     }
 }
 

@@ -20,8 +20,7 @@ use crate::caches::Caches;
 use crate::client::PageClient;
 use crate::cluster::plan::ShardKey;
 use crate::config::PageServerConfig;
-use crate::log_position;
-use crate::owner::{OwnerError, of_timeline};
+use crate::owner::{OwnerError, check_log_position, of_timeline};
 use crate::server::LocalPageClient;
 use crate::shard::Shard;
 use crate::tasks;
@@ -47,8 +46,10 @@ async fn read_manifest(
 ) -> Result<Option<Manifest>, OwnerError> {
     let found = StoredManifest::new(store, config.branch, config.shard).read(known).await?;
     let manifest = of_timeline(found, config.first_generation)?;
-    if manifest.as_ref().is_some_and(|found| known.is_none_or(|known| found.durable_lsn > known.durable_lsn)) {
-        log_position::check(config, store, log).await?;
+    if let Some(found) = &manifest
+        && known.is_none_or(|known| found.log_position != known.log_position)
+    {
+        check_log_position(log, found).await?;
     }
     Ok(manifest
         .filter(|found| (found.branch, found.shard, found.layout) == (config.branch, config.shard, config.layout)))

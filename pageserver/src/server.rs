@@ -19,7 +19,6 @@ use crate::caches::Caches;
 use crate::client::{CommitAt, GetPage, PageClient, PageError, PageImage, PageServerStatus, Priority};
 use crate::config::PageServerConfig;
 use crate::damage::{Damage, ShardCheck};
-use crate::log_position;
 use crate::owner::OwnerError;
 use crate::scrub::{self, ScrubReport};
 use crate::shard::Shard;
@@ -71,10 +70,8 @@ impl PageServer {
                 reason = "the shell names the owner; Shard takes the name as an argument"
             )]
             let writer = Uuid::new_v4();
-            let shard = Shard::attach(config, caches, store, writer).await;
+            let shard = Shard::attach(config, caches, store, log.as_ref(), writer).await;
             let shard = Arc::new(shard.map_err(|source| StartError { branch, source })?);
-            let checked = log_position::check(&shard.config, &shard.store, log.as_ref()).await;
-            checked.map_err(|source| StartError { branch, source })?;
             // Before anything else: the log must not be trimmed beyond what this server still needs.
             tasks::report(&shard, log.as_ref(), shard.ingested()).await;
             let mut others = vec![

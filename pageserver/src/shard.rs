@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use logstore::client::LogClient;
 use parking_lot::{Mutex, RwLock};
 use storage::batch::BatchError;
 use storage::layer::{DiskCache, LayerDescriptor, LayerName, LayerReader, shard_prefix};
@@ -108,10 +109,11 @@ impl Shard {
         config: PageServerConfig,
         caches: &Caches,
         store: ObjectStore,
+        log: &dyn LogClient,
         writer: Uuid,
     ) -> Result<Shard, OwnerError> {
         let (shard, writer) = ((config.shard, config.layout), (writer, config.first_generation));
-        let owner = ManifestOwner::attach(&store, &config.branch_history, shard, writer).await?;
+        let owner = ManifestOwner::attach(&store, Some(log), &config.branch_history, shard, writer).await?;
         let manifest = owner.manifest().await;
         Ok(Shard::new(config, caches, store, &manifest, Role::Owner(Box::new(owner))))
     }

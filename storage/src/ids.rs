@@ -109,6 +109,15 @@ impl Generation {
     }
 }
 
+/// A committed command of the log service, and with it all earlier ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LogPosition {
+    /// The random id of the term in which it was proposed.
+    pub term_id: u64,
+    /// The index of its Raft entry, from 1.
+    pub index: u64,
+}
+
 /// A B+tree, named by its root page, which never moves.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TreeId(pub PageNo);

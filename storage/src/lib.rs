@@ -27,6 +27,7 @@ pub mod ids;
 pub mod key;
 pub mod layer;
 pub mod layout;
+pub mod local_cache;
 pub mod manifest;
 pub mod meta;
 pub mod object;
@@ -41,4 +42,4 @@ pub mod stored_columns;
 pub mod testing;
 pub mod varint;
 
-pub use ids::{BranchId, Epoch, Generation, Lsn, PageNo, ShardId, TreeId};
+pub use ids::{BranchId, Epoch, Generation, LogPosition, Lsn, PageNo, ShardId, TreeId};

@@ -1,11 +1,12 @@
 //! The manifest: the one object that says which layers a shard has. Changed by compare-and-swap only.
 //!
-//! Format, version 4, all numbers little-endian:
+//! Format, version 5, all numbers little-endian:
 //!
 //! ```text
 //! magic "ALMF" (4) · version (1) · zero (3) · body length (4) · crc32 of version, length and body (4)
 //! body:  branch (8) · shard (8) · generation (8) · writer id (16) · change number (8) · durable LSN (8) · horizon (8) ·
-//!        latest dropped commit time (8) · shards (4) · stripe pages (4) · layers (4) · garbage (4) · commits (4) ·
+//!        latest dropped commit time (8) · log position: term id (8) · index (8, 0: none) ·
+//!        shards (4) · stripe pages (4) · layers (4) · garbage (4) · commits (4) ·
 //!        layer* · garbage name* · commit*
 //! layer: generation (8) · sequence (8) · kind (1) · level (1) · first page (8) · last page (8) · start LSN (8) ·
 //!        end LSN (8) · size (8) · entries (8) · branch (8) · visible LSN (8) · shard (8)
@@ -19,7 +20,7 @@ use uuid::Uuid;
 use crate::commit::Commit;
 use crate::layer::{LayerDescriptor, LayerKind, LayerName, UNSPLIT_LEVEL};
 use crate::layout::ShardLayout;
-use crate::{BranchId, Generation, Lsn, PageNo, ShardId};
+use crate::{BranchId, Generation, LogPosition, Lsn, PageNo, ShardId};
 
 mod head;
 mod layer_set;
@@ -35,9 +36,9 @@ pub use stored::{Found, KEPT_VERSIONS, ReadError, StoredManifest};
 
 const MAGIC: [u8; 4] = *b"ALMF";
 /// Version written.
-pub const VERSION: u8 = 4;
+pub const VERSION: u8 = 5;
 const HEAD_BYTES: usize = 16;
-const FIXED_BODY_BYTES: usize = 92;
+const FIXED_BODY_BYTES: usize = 108;
 const LAYER_BYTES: usize = 90;
 const COMMIT_BYTES: usize = 16;
 const NAME_BYTES: usize = 16;
@@ -61,6 +62,9 @@ pub struct Manifest {
     pub change: u64,
     /// Everything at or below is in the layers; the log is needed from here on.
     pub durable_lsn: Lsn,
+    /// Covers all log that the layers were made of. The end of a stream cannot tell the log from an older copy that has grown since.
+    /// `None` until the first flush from a log in another process, and after a restore.
+    pub log_position: Option<LogPosition>,
     /// Oldest LSN that the layers can answer for.
     pub horizon: Lsn,
     /// Live layers.
@@ -115,6 +119,7 @@ impl Manifest {
             writer: Uuid::nil(),
             change: 0,
             durable_lsn: Lsn::ZERO,
+            log_position: None,
             horizon: Lsn::ZERO,
             layers: LayerSet::default(),
             garbage: Vec::new(),
@@ -139,6 +144,7 @@ impl Manifest {
         };
         Some(Manifest {
             durable_lsn: self.durable_lsn.min(branch_lsn),
+            log_position: self.log_position,
             horizon: self.horizon,
             layers: self.layers.iter().filter(seen).map(inherit).collect(),
             recent_commits: self.recent_commits.iter().copied().filter(|commit| commit.lsn <= branch_lsn).collect(),
@@ -148,9 +154,10 @@ impl Manifest {
     }
 
     /// This shard as it was at `lsn`: later records are hidden, as they are from a branch. `None` if history that old is no longer kept.
+    /// The result is for a restored log, which has a new history.
     pub fn rewound(&self, lsn: Lsn) -> Option<Manifest> {
         let Manifest { durable_lsn, layers, recent_commits, .. } = self.branched(self.branch, lsn)?;
-        Some(Manifest { durable_lsn, layers, recent_commits, ..self.clone() })
+        Some(Manifest { durable_lsn, layers, recent_commits, log_position: None, ..self.clone() })
     }
 
     /// The first manifest of a shard that comes from this one by a split: the same layers, of which it uses its own pages'.
@@ -159,6 +166,7 @@ impl Manifest {
         assert!(layout.origins(shard).contains(&(self.shard, self.layout)), "shard {shard}");
         Manifest {
             durable_lsn: self.durable_lsn,
+            log_position: self.log_position,
             horizon: self.horizon,
             layers: self.with_layout(layout).layers,
             recent_commits: self.recent_commits.clone(),
@@ -214,6 +222,8 @@ impl Manifest {
         body.put_u64_le(self.durable_lsn.0);
         body.put_u64_le(self.horizon.0);
         body.put_u64_le(self.dropped_time_us);
+        body.put_u64_le(self.log_position.map_or(0, |position| position.term_id));
+        body.put_u64_le(self.log_position.map_or(0, |position| position.index));
         body.put_u32_le(self.layout.shards());
         body.put_u32_le(self.layout.stripe_pages());
         body.put_u32_le(u32::try_from(self.layers.len()).expect("compaction bounds the layers"));
@@ -274,6 +284,8 @@ impl Manifest {
         let change = body.get_u64_le();
         let (durable_lsn, horizon) = (Lsn(body.get_u64_le()), Lsn(body.get_u64_le()));
         let dropped_time_us = body.get_u64_le();
+        let (term_id, index) = (body.get_u64_le(), body.get_u64_le());
+        let log_position = (index > 0).then_some(LogPosition { term_id, index });
         let (shards, stripe_pages) = (body.get_u32_le(), body.get_u32_le());
         let refused = || damaged(format!("{shards} shards, {stripe_pages} pages in a stripe"));
         let layout = ShardLayout::new(shards, stripe_pages).ok_or_else(refused)?;
@@ -291,7 +303,7 @@ impl Manifest {
         let recent_commits = (0..commits).map(commit).collect();
         let writer = Uuid::from_bytes(writer);
         let owned = Manifest { generation, writer, change, ..Manifest::empty(branch, shard, layout) };
-        Ok(Manifest { durable_lsn, horizon, layers, garbage, recent_commits, dropped_time_us, ..owned })
+        Ok(Manifest { durable_lsn, log_position, horizon, layers, garbage, recent_commits, dropped_time_us, ..owned })
     }
 }
 

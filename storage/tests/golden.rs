@@ -303,18 +303,21 @@ async fn check_layer(file: &str, bytes: &[u8], expected: LayerDescriptor, entrie
         damaged[bit / 8] ^= 1 << (bit % 8);
         assert!(read(&damaged).await.is_err(), "{file}: bit {} of byte {} flipped", bit % 8, bit / 8);
     }
-    let mut newer = bytes.to_vec();
-    let footer = newer.len() - 76;
-    newer[footer + 4] = 5;
-    let crc = crc32fast::hash(&newer[footer..newer.len() - 4]);
-    let end = newer.len();
-    newer[end - 4..].copy_from_slice(&crc.to_le_bytes());
-    let refused = read(&newer).await;
-    assert!(matches!(refused, Err(LayerError::Version { version: 5, .. })), "{file}: {refused:?}");
+    for version in [3, 5] {
+        let mut other = bytes.to_vec();
+        let footer = other.len() - 76;
+        other[footer + 4] = version;
+        let crc = crc32fast::hash(&other[footer..other.len() - 4]);
+        let end = other.len();
+        other[end - 4..].copy_from_slice(&crc.to_le_bytes());
+        let refused = read(&other).await;
+        assert!(
+            matches!(refused, Err(LayerError::Version { version: found, .. }) if found == version),
+            "{file}: {refused:?}"
+        );
+    }
 }
 
-/// Version 1 had entries with heads of fixed length, version 2 no form of its own for short ones, version 3 no holes and one copy of
-/// index and footer. They are read, and never written again.
 #[tokio::test]
 async fn layers_of_all_versions() {
     for (name, kind) in [("layer_delta", LayerKind::Delta), ("layer_image", LayerKind::Image)] {
@@ -322,9 +325,6 @@ async fn layers_of_all_versions() {
         let current = format!("{name}_4");
         let bytes = golden(&current, &written_layer(&expected, &entries).await);
         check_layer(&current, &bytes, expected.clone(), &entries).await;
-        for old in [format!("{name}_3"), format!("{name}_2"), name.to_owned()] {
-            check_layer(&old, &stored(&old), expected.clone(), &entries).await;
-        }
     }
 }
 
@@ -340,13 +340,15 @@ fn manifests_of_all_versions() {
     manifest.garbage = vec![LayerName { generation: Generation(2), sequence: 5 }];
     manifest.recent_commits = vec![Commit { lsn: Lsn(300), time_us: 1_700_000_000_000_000 }];
     manifest.dropped_time_us = 1_600_000_000_000_000;
-    let bytes = golden("manifest_4", &manifest.encode());
+    manifest.log_position = Some(storage::LogPosition { term_id: 11, index: 12 });
+    let bytes = golden("manifest_5", &manifest.encode());
     assert_eq!(Manifest::decode(&bytes), Ok(manifest));
-    refuses_damage("manifest_4", &bytes, |bytes| Manifest::decode(bytes).is_ok());
-    // Earlier versions have no exact commit times.
-    for version in 1..=3 {
-        let refused = Manifest::decode(&stored(&format!("manifest_{version}"))).expect_err("it is outdated");
-        assert_eq!(refused, ManifestError::Outdated { version });
+    refuses_damage("manifest_5", &bytes, |bytes| Manifest::decode(bytes).is_ok());
+    // The previous version, alone and as the head of a manifest with one part.
+    let rest = [&[1, 0, 0, 0][..], &[0; 18], &stored("manifest_4")].concat();
+    for bytes in [stored("manifest_4"), [&b"ALMH"[..], &crc32fast::hash(&rest).to_le_bytes(), &rest].concat()] {
+        let refused = storage::manifest::Head::decode(&bytes).expect_err("it is outdated");
+        assert_eq!(refused, ManifestError::Outdated { version: 4 });
         assert!(refused.to_string().contains("dump the database"), "{refused}");
     }
 }

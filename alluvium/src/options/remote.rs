@@ -9,7 +9,7 @@ use clap::Args;
 use logstore::client::{LogError, MetadataClient};
 use logstore::grpc::{Operator, RemoteConfig, RemoteLog};
 use pageserver::client::{GetPage, PageClient, PageError, PageImage, PageServerStatus};
-use pageserver::cluster::directory::Directory;
+use pageserver::cluster::directory::{Directory, SERVERS};
 use pageserver::cluster::routes::RoutedPages;
 use pageserver::compactors::JobSource;
 use pageserver::grpc::{GrpcJobs, GrpcPageClient};
@@ -118,8 +118,14 @@ impl Cluster {
     }
 
     fn open_log(&self, near: String, detects_rollback: bool) -> Result<Arc<RemoteLog>, String> {
-        let config =
-            RemoteConfig { near, detects_rollback, secret: self.secret.clone(), ..RemoteConfig::new(self.log.clone()) };
+        let witnesses = Some(SERVERS);
+        let config = RemoteConfig {
+            near,
+            detects_rollback,
+            witnesses,
+            secret: self.secret.clone(),
+            ..RemoteConfig::new(self.log.clone())
+        };
         RemoteLog::open(config).map(Arc::new).map_err(|error| format!("--log: {error}"))
     }
 

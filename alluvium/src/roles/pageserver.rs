@@ -186,7 +186,8 @@ async fn serve(arguments: PageServerArguments) -> Result<(), String> {
         cluster.secret.clone(),
     );
     let pages = Arc::new(PageHost::new(config, store, log.clone()));
-    let mut agent = Agent::new(identity, directory_of_servers, pages.clone());
+    let mut agent = Agent::new(identity, directory_of_servers, pages.clone())
+        .publishing_refusals_to(Directory::new(cluster.log()?));
     if !arguments.zone.name().is_empty() {
         agent = agent.in_zone(arguments.zone.name(), !arguments.no_secondaries);
     }

@@ -38,6 +38,7 @@ use crate::stream::{Append, AppendStream, Queued, Writer};
 const DEFAULT_PATIENCE: Duration = Duration::from_secs(10);
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
 const LAST_PAUSE: Duration = Duration::from_millis(200);
+const LAST_WITNESS_PAUSE: Duration = Duration::from_millis(40);
 
 /// How a log service is reached.
 pub struct RemoteConfig {
@@ -52,6 +53,10 @@ pub struct RemoteConfig {
     /// Whether a log that lacks an earlier answer is refused ([`crate::history`]): for a process that keeps state derived from the log.
     /// Other clients continue with a restored log.
     pub detects_rollback: bool,
+    /// For a writer that detects a rollback: the prefix of metadata keys that other such clients keep writing. After a restart of the
+    /// whole log, appends are confirmed only once one of these keys has been written: the log may be a copy that lacks nothing
+    /// which this client has seen. Ordinary elections cause no wait.
+    pub witnesses: Option<&'static str>,
 }
 
 impl RemoteConfig {
@@ -63,6 +68,7 @@ impl RemoteConfig {
             near: String::new(),
             secret: Secret::default(),
             detects_rollback: false,
+            witnesses: None,
         }
     }
 }
@@ -77,6 +83,7 @@ struct Shared {
     /// Where the append stream's task runs.
     runtime: Handle,
     patience: Duration,
+    witnesses: Option<&'static str>,
     next_request: AtomicU64,
     writer: Writer,
     appends: Mutex<Option<AppendStream>>,
@@ -101,18 +108,33 @@ impl RemoteLog {
 
     /// The same with other settings than the usual ones.
     pub fn open(config: RemoteConfig) -> Result<RemoteLog, LogError> {
-        let RemoteConfig { addresses, patience, near, secret, detects_rollback } = config;
+        let RemoteConfig { addresses, patience, near, secret, detects_rollback, witnesses } = config;
         let seen = if detects_rollback { Seen::tracking() } else { Seen::default() };
         let shared = Shared {
             endpoints: Arc::new(Endpoints::new(addresses, secret.clone(), seen.clone())?),
             runtime: Handle::current(),
             patience,
+            witnesses,
             next_request: AtomicU64::new(1),
             writer: Writer { near, secret, seen },
             appends: Mutex::new(None),
             open_appends: Mutex::default(),
         };
         Ok(RemoteLog { shared: Arc::new(shared) })
+    }
+
+    /// Waits until a witness has accepted the log that gave the answers so far: see [`RemoteConfig::witnesses`].
+    async fn wait_for_witness(&self) -> Result<(), LogError> {
+        let seen = &self.shared.endpoints.seen;
+        let Some((prefix, since)) = self.shared.witnesses.zip(seen.unwitnessed()) else { return Ok(()) };
+        let mut attempts = Attempts::new(self.shared.patience, FIRST_PAUSE, LAST_WITNESS_PAUSE);
+        // A key's version is the index of the command that wrote it.
+        while !self.list(prefix).await?.iter().any(|(_, value)| value.version > since.index) {
+            let reason = "the log was restarted, and no page server has accepted it yet".to_owned();
+            attempts.pause(LogError::Unavailable { reason }).await?;
+        }
+        seen.witnessed(since);
+        Ok(())
     }
 
     /// Makes a call until it has an answer.
@@ -256,7 +278,14 @@ impl LogClient for RemoteLog {
         let append = Append { branch, epoch, start_lsn, bytes };
         let open = OpenAppend::new(self.shared.clone(), (branch, epoch, start_lsn));
         let queued = self.shared.queue(&append);
-        Box::pin(async move { open.shared.append(append, queued).await })
+        Box::pin(async move {
+            let outcome = open.shared.append(append, queued).await;
+            // A gap confirms an append that the caller has sent again.
+            if let Ok(_) | Err(LogError::Gap { .. }) = outcome {
+                self.wait_for_witness().await?;
+            }
+            outcome
+        })
     }
 
     async fn subscribe(

@@ -2,7 +2,7 @@
 //!
 //! Segments are allocated ahead, so a full disk usually shows long before an append finds no room, and the hand-over delays
 //! commits by one election. Followers report their state with every answer to a heartbeat, in a field that Raft does not use
-//! there. Nodes of earlier versions leave it zero and ignore it.
+//! there.
 
 use std::collections::BTreeMap;
 

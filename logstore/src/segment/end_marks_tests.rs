@@ -1,13 +1,13 @@
-//! Where the end mark stands, and segments from before there was one.
+//! Where the end mark stands, and the refusal of an older log.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use raft::eraftpb::{ConfState, Entry};
 
-use super::format::{RECORD_HEADER_BYTES, RecordKind, decode_header, put_record, record_bytes};
+use super::format::{RECORD_HEADER_BYTES, RecordKind, decode_header, put_record};
 use super::{
-    Checkpoint, MIN_SEGMENT_BYTES, Recovered, SegmentConfig, SegmentLog, Spare, end_marks, file_name, read_entries,
+    Checkpoint, MIN_SEGMENT_BYTES, Recovered, SegmentConfig, SegmentLog, Spare, StoreError, end_marks, file_name,
 };
 use crate::core::TermRuns;
 use crate::disk::Disk;
@@ -16,11 +16,11 @@ use crate::state_machine::StateMachine;
 
 const LENGTH: usize = MIN_SEGMENT_BYTES as usize;
 
-fn open(disk: &SimulatedDisk) -> Recovered {
+fn open(disk: &SimulatedDisk) -> Result<Recovered, StoreError> {
     let disk: Arc<dyn Disk> = Arc::new(disk.clone());
     let config = SegmentConfig { segment_bytes: MIN_SEGMENT_BYTES, checkpoint_every_bytes: 1 << 20, raft_id: 1 };
     let spare = Spare::new(disk.clone(), MIN_SEGMENT_BYTES, false);
-    SegmentLog::open(disk, config, spare, &[1]).expect("the log opens")
+    SegmentLog::open(disk, config, spare, &[1])
 }
 
 fn first_checkpoint() -> Checkpoint {
@@ -46,7 +46,7 @@ fn a_segment_has_the_room_that_was_asked_for() {
 #[test]
 fn marks_stand_in_the_last_two_sectors_in_turns() {
     let disk = SimulatedDisk::new();
-    let mut log = open(&disk).log;
+    let mut log = open(&disk).expect("the log opens").log;
     let marks = || {
         let contents = disk.contents(&file_name(1)).expect("the first segment");
         [LENGTH - 1024, LENGTH - 512].map(|place| {
@@ -66,43 +66,16 @@ fn marks_stand_in_the_last_two_sectors_in_turns() {
     assert_eq!(marks(), [written[2], written[1]]);
 }
 
-/// Entries up to the end of the file, where a end mark would stand now, and a mark between them: such a log is read, and goes on.
 #[test]
-fn a_segment_from_before_there_were_end_marks_goes_on() {
-    for spared_bytes in [160, 600, 1100, 2100, 5000] {
-        let disk = SimulatedDisk::new();
-        let (mut bytes, mut last) = (Vec::new(), 0);
-        let first = first_checkpoint().encode();
-        let header = [&[0][..], &1_u64.to_le_bytes()].concat();
-        put_record(&mut bytes, 1, RecordKind::Header, (1, 0), 0, &[&header]);
-        put_record(&mut bytes, 1, RecordKind::Checkpoint, (0, 0), 0, &[&first]);
-        put_record(&mut bytes, 1, RecordKind::HardState, (0, 1), 0, &[&1_u64.to_le_bytes()]);
-        while bytes.len() + record_bytes(2 + 300) + spared_bytes <= LENGTH {
-            last += 1;
-            let synced = bytes.len() as u64;
-            put_record(&mut bytes, 1, RecordKind::Entry, (last, 1), synced, &[&[0, 0], &entry(last, 300).data]);
-            if last == 9 {
-                put_record(&mut bytes, 1, RecordKind::Mark, (last, 0), synced, &[]);
-            }
-        }
-        let file = disk.create(&file_name(1), MIN_SEGMENT_BYTES).expect("create");
-        file.write_at(0, &bytes).and_then(|()| file.sync()).and_then(|()| disk.sync_directory()).expect("no fault");
-        for life in 0..3 {
-            let mut recovered = open(&disk);
-            assert_eq!(recovered.terms.last_index(), last, "{spared_bytes} bytes spared, life {life}");
-            for index in last + 1..=last + 4 {
-                recovered.log.mark().expect("no fault");
-                let terms = recovered.terms.clone();
-                let checkpoint = || Checkpoint { terms: terms.clone(), ..first_checkpoint() };
-                recovered.log.append(None, &[entry(index, 300)], &checkpoint).expect("no fault");
-                recovered.terms.push(index, 1);
-                recovered.log.sync().expect("no fault");
-            }
-            last += 4;
-            let entries = read_entries(recovered.log.set(), 1, last + 1, u64::MAX).expect("readable");
-            let is_right = |(found, index): (&Entry, u64)| *found == entry(index, 300);
-            assert!(entries.len() as u64 == last && entries.iter().zip(1..).all(is_right));
-            disk.restart(life);
-        }
-    }
+fn a_log_of_an_earlier_release_is_refused_unchanged() {
+    let (disk, mut bytes, mut machine) = (SimulatedDisk::new(), Vec::new(), StateMachine::default().encode());
+    machine[0] -= 1;
+    let first = Checkpoint { machine: machine.into(), ..first_checkpoint() }.encode();
+    put_record(&mut bytes, 1, RecordKind::Header, (1, 0), 0, &[&[0], &1_u64.to_le_bytes()]);
+    put_record(&mut bytes, 1, RecordKind::Checkpoint, (0, 0), 0, &[&first]);
+    put_record(&mut bytes, 1, RecordKind::HardState, (0, 1), 0, &[&1_u64.to_le_bytes()]);
+    bytes.extend(b"a torn tail");
+    disk.create(&file_name(1), MIN_SEGMENT_BYTES).and_then(|file| file.write_at(0, &bytes)).expect("no fault");
+    assert!(open(&disk).is_err_and(|error| error.to_string().contains("dump the database")));
+    assert!(disk.contents(&file_name(1)).expect("it is kept").starts_with(&bytes));
 }

@@ -71,6 +71,17 @@ pub enum StoreError {
         /// What does not match.
         reason: String,
     },
+    /// The log has another format, and was left unchanged.
+    #[error(
+        "the log in {location} was written by another release (format {version}): dump the database with that release and \
+         pg_dump, and restore it into a new one"
+    )]
+    Version {
+        /// The log's directory.
+        location: String,
+        /// The version of its state machine.
+        version: u8,
+    },
     /// A write or fsync failed: the state of the disk is unknown and the node must stop.
     #[error("log I/O failed in {location} while {doing}: {source}")]
     Io {

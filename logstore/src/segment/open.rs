@@ -18,7 +18,7 @@ use super::{MIN_SEGMENT_BYTES, ReadStop, SEGMENT_ALIGNMENT_BYTES, StoreError, en
 use crate::core::TermRuns;
 use crate::disk::Disk;
 use crate::identity::node_id;
-use crate::state_machine::StateMachine;
+use crate::state_machine::{self, StateMachine};
 
 /// What the files hold.
 pub struct Recovered {
@@ -81,9 +81,6 @@ impl SegmentLog {
     ) -> Result<Recovered, StoreError> {
         let io = |doing| StoreError::io(&*disk, doing);
         let names = disk.list().map_err(io("listing segments"))?;
-        if names.iter().any(|name| name == SPARE_NAME) {
-            disk.remove(SPARE_NAME).map_err(io("removing the spare segment"))?;
-        }
         let mut sequences: Vec<u64> = names.iter().filter_map(|name| parse_file_name(name)).collect();
         sequences.sort_unstable();
         for pair in sequences.windows(2) {
@@ -101,6 +98,15 @@ impl SegmentLog {
                 return Err(StoreError::corrupt(&*disk, sequence, length_bytes, reason));
             }
             segments.push(Segment::new(sequence, length_bytes, file, None));
+        }
+        // Before any change. A head that cannot be read is dealt with below.
+        if let Some(Ok((_, checkpoint))) = segments.first().map(|first| first.read_checkpoint())
+            && let Some(&version) = checkpoint.machine.first().filter(|version| **version != state_machine::VERSION)
+        {
+            return Err(StoreError::Version { location: disk.location(), version });
+        }
+        if names.iter().any(|name| name == SPARE_NAME) {
+            disk.remove(SPARE_NAME).map_err(io("removing the spare segment"))?;
         }
         // The one that was prepared, and the one that had just begun.
         let _ = drop_unfinished(&disk, &mut segments)? && drop_unfinished(&disk, &mut segments)?;

@@ -219,9 +219,7 @@ impl SegmentLog {
 
     /// Has the end mark say what is durable by now; true if that is news. Costs no sync: see `end_marks.rs`.
     pub fn mark(&mut self) -> Result<bool, StoreError> {
-        // A segment from before there were end marks may hold entries in their place.
-        let has_place = self.written_bytes <= end_marks::begin(self.active.length_bytes());
-        if self.synced_bytes <= self.marked_bytes || !has_place {
+        if self.synced_bytes <= self.marked_bytes {
             return Ok(false);
         }
         self.put_mark(self.synced_bytes)?;

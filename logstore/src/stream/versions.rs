@@ -2,8 +2,8 @@
 
 use transport::versions::{Parties, Versions};
 
-/// Between log nodes, and between them and operators.
-pub const PEER_VERSIONS: Versions = Versions { newest: 1, lowest: 1 };
+/// Between log nodes, and between them and operators. To be raised with every change of the commands or the state machine.
+pub const PEER_VERSIONS: Versions = Versions { newest: 2, lowest: 2 };
 /// Between log nodes and the log's writers and readers: computes, page servers and tools.
 pub const CLIENT_VERSIONS: Versions = Versions { newest: 1, lowest: 1 };
 

@@ -129,12 +129,14 @@ async fn nodes_without_a_version_in_common_do_not_talk() {
         client.view(wire::ViewRequest { introduction }).await.map(tonic::Response::into_inner)
     };
     let newest = PEER_VERSIONS.newest;
-    for (version, lowest) in [(0, 0), (newest, PEER_VERSIONS.lowest), (newest + 5, newest)] {
+    for (version, lowest) in [(newest, PEER_VERSIONS.lowest), (newest + 5, newest)] {
         assert_eq!(view(version, lowest).await.expect("talks").failure, None, "{lowest} to {version}");
     }
+    let older = view(1, 1).await.expect_err("it cannot read the entries of this version");
+    assert!(older.message().contains("upgrade log node 2 first"), "{}", older.message());
     let refused = view(newest + 5, newest + 1).await.expect_err("no version in common");
     assert_eq!(refused.code(), tonic::Code::PermissionDenied);
-    let told = ["log node 2 speaks versions 2 to 6", "log node 1 1 to 1", "upgrade log node 1 first"];
+    let told = ["log node 2 speaks versions 3 to 7", "log node 1 2 to 2", "upgrade log node 1 first"];
     assert!(told.iter().all(|part| refused.message().contains(part)), "{}", refused.message());
 }
 

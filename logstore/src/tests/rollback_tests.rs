@@ -7,10 +7,12 @@ use bytes::Bytes;
 use futures::StreamExt;
 use storage::{BranchId, Epoch, Lsn};
 
+use super::node_tests::Cluster;
 use super::serve;
 use crate::client::{LogClient, LogError, MetadataClient};
 use crate::grpc::{RemoteConfig, RemoteLog, Seen};
-use crate::history::{History, LogPosition, MAX_TERMS};
+use crate::history::{History, LogPosition, MAX_RUNS, MAX_TERMS, run_id, term_id};
+use crate::segment::parse_file_name;
 use crate::{LogStore, LogStoreConfig};
 
 const BRANCH: BranchId = BranchId(3);
@@ -22,6 +24,14 @@ fn at(term_id: u64, index: u64) -> LogPosition {
 fn open(directory: &Path, election_seed: u64) -> LogStore {
     let sizes = LogStoreConfig { segment_bytes: 64 << 10, max_append_bytes: 8 << 10, ..LogStoreConfig::new(directory) };
     LogStore::open(LogStoreConfig { election_seed, checkpoint_every_bytes: 4 << 10, ..sizes }).expect("it opens")
+}
+
+fn copy_files(from: &Path, to: &Path) {
+    let names = std::fs::read_dir(from).expect("listed").map(|file| file.expect("listed").file_name());
+    // A running node may rename its spare segment meanwhile.
+    for name in names.filter(|name| name.to_str().and_then(parse_file_name).is_some()) {
+        std::fs::copy(from.join(&name), to.join(&name)).expect("copied");
+    }
 }
 
 fn client(addresses: &[&String]) -> RemoteLog {
@@ -45,9 +55,7 @@ async fn an_older_copy_is_refused_however_far_it_has_grown() {
     store.client().acquire_epoch(BRANCH).await.expect("granted");
     append(&*store.client(), 0, 1, 10).await.expect("appended");
     drop(store);
-    for file in std::fs::read_dir(ours.path()).expect("listed").map(|file| file.expect("listed")) {
-        std::fs::copy(file.path(), older.path().join(file.file_name())).expect("copied");
-    }
+    copy_files(ours.path(), older.path());
     let (store, copy) = (open(ours.path(), 2), open(older.path(), 3));
     let ((first, _), (second, _)) = (serve(&store, None).await, serve(&copy, None).await);
     let [writer, reader, watcher] = [(); 3].map(|()| client(&[&first, &second]));
@@ -88,6 +96,61 @@ async fn an_older_copy_is_refused_however_far_it_has_grown() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restarted_log_confirms_appends_only_after_a_witness_has_written() {
+    let (ours, older) = (tempfile::tempdir().expect("tempdir"), tempfile::tempdir().expect("tempdir"));
+    let store = open(ours.path(), 1);
+    let beat = async |store: &LogStore, key| store.metadata().compare_and_swap(key, None, Some(Bytes::new())).await;
+    beat(&store, "witness/before").await.expect("swapped");
+    store.client().acquire_epoch(BRANCH).await.expect("granted");
+    copy_files(ours.path(), older.path());
+    let copy = open(older.path(), 2);
+    let config = RemoteConfig::new(vec![serve(&store, None).await.0, serve(&copy, None).await.0]);
+    let (witnesses, patience) = (Some("witness/"), Duration::from_secs(2));
+    let writer = RemoteLog::open(RemoteConfig { detects_rollback: true, witnesses, patience, ..config });
+    let writer = writer.expect("addresses");
+    writer.status(BRANCH).await.expect("answered");
+    drop(store);
+    // The second attempt finds the first one in the log.
+    for key in ["other/1", "other/2"] {
+        let outcome = append(&writer, 0, 1, 10).await;
+        assert!(
+            matches!(&outcome, Err(LogError::Unavailable { reason }) if reason.contains("restarted")),
+            "{outcome:?}"
+        );
+        beat(&copy, key).await.expect("swapped");
+    }
+    beat(&copy, "witness/after").await.expect("swapped");
+    assert_eq!(append(&writer, 10, 1, 10).await, Ok(Lsn(20)));
+}
+
+#[test]
+fn a_run_lasts_until_all_nodes_are_restarted() {
+    let mut cluster = Cluster::new();
+    let commit = |cluster: &mut Cluster| {
+        let leader = cluster.leader();
+        cluster.acquire(leader);
+        cluster.tick(5);
+        (leader, cluster.nodes[&leader].committed_tail().history().newest().expect("a command"))
+    };
+    let (mut leader, first) = commit(&mut cluster);
+    for _ in 0..4 {
+        cluster.nodes.remove(&leader);
+        cluster.leader();
+        cluster.start(leader);
+        let (next, position) = commit(&mut cluster);
+        assert!(position.term_id != first.term_id && run_id(position) == run_id(first), "{position:?}");
+        leader = next;
+    }
+    cluster.nodes.clear();
+    (1..=3).for_each(|id| cluster.start(id));
+    // The first leader fails before any command, when its followers have applied the old ones.
+    let leader = cluster.leader();
+    cluster.tick(5);
+    cluster.nodes.remove(&leader);
+    assert_ne!(run_id(commit(&mut cluster).1), run_id(first));
+}
+
 #[test]
 fn a_history_contains_its_own_commands_only() {
     let mut history = History::default();
@@ -97,9 +160,33 @@ fn a_history_contains_its_own_commands_only() {
     for (term_id, index, expected) in cases {
         assert_eq!(history.contains(at(term_id, index)), expected, "term {term_id}, entry {index}");
     }
-    (100..99 + MAX_TERMS as u64).for_each(|number| history.push(at(number, number)));
-    assert!(history.contains(at(7, 41)), "its term is forgotten");
-    assert!(!history.contains(at(5, 71)) && !history.contains(at(6, 71)));
+}
+
+#[test]
+fn old_positions_are_checked_by_their_run() {
+    let (mut history, terms) = (History::default(), 10 * MAX_TERMS as u64);
+    let of = |term: u64, index| at(term_id(1, term, Some(term as u32 / 100)), index);
+    (1..=terms).for_each(|term| history.push(of(term, 10 * term)));
+    assert!((1..=terms).all(|term| history.contains(of(term, 10 * term - 1))));
+    // A copy lacks the rest of the run in which it was made, and all later runs.
+    assert!(!history.contains(of(99, 991)) && !history.contains(at(term_id(2, 50, None), 500)));
+    let mut bytes = Vec::new();
+    history.encode(&mut bytes);
+    assert_eq!(bytes.len(), 4 + 16 * (12 + MAX_TERMS));
+}
+
+#[test]
+fn a_position_before_the_kept_runs_is_refused() {
+    let (mut history, runs) = (History::default(), 10 * MAX_RUNS as u64);
+    let of = |run| at(term_id(1, run, None), run);
+    (1..=runs).for_each(|run| history.push(of(run)));
+    let forgotten = runs - (MAX_RUNS + MAX_TERMS) as u64;
+    for (run, is_kept) in [(1, false), (forgotten, false), (forgotten + 1, true), (runs, true)] {
+        assert_eq!((history.contains(of(run)), history.may_have_forgotten(of(run))), (is_kept, !is_kept), "{run}");
+    }
+    let mut bytes = Vec::new();
+    history.encode(&mut bytes);
+    assert_eq!(History::decode(&mut bytes.into()), Ok(history));
 }
 
 #[test]
@@ -119,4 +206,5 @@ fn an_answer_of_another_term_counts_only_if_nothing_was_seen_since_its_request()
         let outcome = seen.accept(named, Some(answered));
         assert_eq!((outcome.is_ok(), seen.get()), (is_accepted, Some(after)), "{named:?}, {answered:?}");
     }
+    assert_eq!(seen.unwitnessed(), None, "both terms are of one run");
 }

@@ -60,6 +60,8 @@ impl Identity {
 pub struct Agent {
     identity: Identity,
     directory: Directory,
+    /// See [`Agent::publishing_refusals_to`].
+    refusals: Directory,
     host: Arc<PageHost>,
     /// `None`: the server has no zone.
     zoning: Option<Zoning>,
@@ -114,7 +116,14 @@ impl Agent {
     pub fn new(identity: Identity, directory: Directory, host: Arc<PageHost>) -> Agent {
         let (seen, targets, deleting) = (HashMap::new(), BTreeMap::new(), HashMap::new());
         let (retirements, wake) = Default::default();
-        Agent { identity, directory, host, zoning: None, seen, targets, deleting, retirements, wake }
+        let refusals = directory.clone();
+        Agent { identity, directory, refusals, host, zoning: None, seen, targets, deleting, retirements, wake }
+    }
+
+    /// Publishes the refusal of a log through another client. One that detects a rollback cannot write to that log.
+    #[must_use]
+    pub fn publishing_refusals_to(self, refusals: Directory) -> Agent {
+        Agent { refusals, ..self }
     }
 
     /// Places the server in a zone. With `takes_secondaries` it keeps secondaries of shards that are owned in other zones.
@@ -153,7 +162,7 @@ impl Agent {
         Box::pin(async move {
             let outcome = self.take_part(layout, stop).await;
             if let Err(DirectoryError::Mismatch(reason)) = &outcome {
-                if let Err(error) = self.directory.set_refusal(Some(reason)).await {
+                if let Err(error) = self.refusals.set_refusal(Some(reason)).await {
                     tracing::warn!(%error, "the refusal could not be published");
                 }
                 // The buffers may hold the only copy of the last commits.
@@ -220,7 +229,10 @@ impl Agent {
                 Ok::<_, DirectoryError>(database)
             };
             match entered.await {
-                Err(DirectoryError::Log(error)) if !matches!(error, LogError::RolledBack { .. }) => {
+                Err(DirectoryError::Log(error @ LogError::RolledBack { .. })) => {
+                    return Err(DirectoryError::Mismatch(error.to_string()));
+                }
+                Err(DirectoryError::Log(error)) => {
                     tracing::warn!(%error, "waiting for the log service");
                     tokio::time::sleep(BEAT).await;
                 }

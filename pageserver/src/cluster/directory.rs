@@ -18,7 +18,8 @@ use super::store_identity::{REFUSAL, STORE, text};
 use crate::branch_history::BranchHistory;
 
 const PREFIX: &str = "pages/";
-const SERVERS: &str = "pages/servers/";
+/// Prefix of the servers' heartbeats. A server writes one only to a log that it has checked, and computes rely on that.
+pub const SERVERS: &str = "pages/servers/";
 pub(super) const BRANCHES: &str = "pages/branches/";
 const ZONES: &str = "pages/zones/";
 const LEASES: &str = "pages/leases/";

@@ -14,8 +14,8 @@
 //! horizon: version (1) · 'H' · generation (8) · LSN (8) · crc32 of everything before (4)
 //! ```
 //!
-//! A retention of all ones in both numbers is that of the page servers' options. Earlier versions of a branch are still read:
-//! 2 has no commit time, and 1 no retention either. A branch's fate is 0: in use, 1: being deleted, 2: being deleted, and what it had may be gone already.
+//! A retention of all ones in both numbers is that of the page servers' options.
+//! A branch's fate is 0: in use, 1: being deleted, 2: being deleted, and what it had may be gone already.
 //! To that are added 4: hidden, 8: retired, 16: an ancestor has been left out.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -121,7 +121,7 @@ pub struct HorizonRecord {
 
 /// The bytes are not a record that this program can use.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a record of the page servers' directory is damaged or of a newer version: {0}")]
+#[error("a record of the page servers' directory is damaged or of another version: {0}")]
 pub struct RecordError(pub &'static str);
 
 fn put_text(bytes: &mut BytesMut, text: &str) {
@@ -141,16 +141,9 @@ struct Input<'a>(&'a [u8]);
 impl<'a> Input<'a> {
     /// Checks version, kind and checksum.
     fn new(bytes: &'a [u8], kind: u8) -> Result<Input<'a>, RecordError> {
-        let (version, input) = Input::versioned(bytes, kind, VERSION)?;
-        debug_assert_eq!(version, VERSION);
-        Ok(input)
-    }
-
-    /// The same for a kind of which there are versions up to `newest`.
-    fn versioned(bytes: &'a [u8], kind: u8, newest: u8) -> Result<(u8, Input<'a>), RecordError> {
         let body = bytes.len().checked_sub(4).filter(|body| *body >= 2).ok_or(RecordError("too short"))?;
-        let version = bytes[0];
-        if !(1..=newest).contains(&version) {
+        let version = if kind == b'B' { BRANCH_VERSION } else { VERSION };
+        if bytes[0] != version {
             return Err(RecordError("unknown version"));
         }
         let (body, mut crc) = bytes.split_at(body);
@@ -160,7 +153,7 @@ impl<'a> Input<'a> {
         if body[1] != kind {
             return Err(RecordError("of another kind"));
         }
-        Ok((version, Input(&body[2..])))
+        Ok(Input(&body[2..]))
     }
 
     fn take(&mut self, length: usize) -> Result<&'a [u8], RecordError> {
@@ -394,7 +387,7 @@ impl BranchRecord {
 
     /// Checks and reads what [`BranchRecord::encode`] gave.
     pub fn decode(bytes: &[u8]) -> Result<BranchRecord, RecordError> {
-        let (version, mut input) = Input::versioned(bytes, b'B', BRANCH_VERSION)?;
+        let mut input = Input::new(bytes, b'B')?;
         let fate = input.take(1)?[0];
         let [hidden, retired, spliced] = [4, 8, 16].map(|flag| fate & flag != 0);
         let (deleting, swept) = match fate & !(4 | 8 | 16) {
@@ -407,12 +400,9 @@ impl BranchRecord {
         let (branch_lsn, created_us) = (Lsn(input.u64()?), input.u64()?);
         let layout = ShardLayout::new(input.u32()?, input.u32()?).ok_or(RecordError("an impossible layout"))?;
         let parent = (parent.0 != 0).then_some((parent, branch_lsn));
-        let retention = match version {
-            1 => None,
-            _ => Some(Retention { bytes: input.u64()?, time_us: input.u64()? }),
-        };
+        let retention = Some(Retention { bytes: input.u64()?, time_us: input.u64()? });
         let retention = retention.filter(|retention| (retention.bytes, retention.time_us) != (u64::MAX, u64::MAX));
-        let commit_us = if version < 3 { None } else { Some(input.u64()?).filter(|time_us| *time_us > 0) };
+        let commit_us = Some(input.u64()?).filter(|time_us| *time_us > 0);
         let named = BranchRecord::new(branch, &input.text()?, layout);
         let mut record = BranchRecord {
             parent,

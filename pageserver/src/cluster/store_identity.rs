@@ -8,6 +8,7 @@
 //!    metadata map, and then writes `identity/current`. A start that ends between these steps can be repeated.
 //! 2. No manifest reaches past the end of its branch's log, or belongs to a branch that the log has not created yet.
 //!    This includes the manifest of columnar copies, which are often newer than the layers and would show rows of the lost commits.
+//! 3. The log has the position that each manifest names: an older copy may have grown past the layers.
 //!
 //! A manifest is read before the log that it is compared with. Both only advance, the log first, so servers that work
 //! meanwhile cause no refusal.
@@ -20,7 +21,8 @@ use logstore::branch_offset::ShiftedLog;
 use logstore::client::{LogClient, SwapOutcome};
 use logstore::findings::report;
 use storage::layer::shard_prefix;
-use storage::manifest::{Head, ManifestError, manifest_key};
+use storage::layout::ShardLayout;
+use storage::manifest::{Head, Manifest, ManifestError, manifest_key};
 use storage::object::finding::{ALTERED, MISSING};
 use storage::object::{Finding, ObjectError, ObjectStore, SwapError};
 use storage::{BranchId, Lsn, ShardId, stored_columns};
@@ -29,7 +31,7 @@ use uuid::Uuid;
 use super::agent::MAIN_BRANCH;
 use super::directory::{Directory, DirectoryError, Snapshot};
 use crate::branch_history::BranchHistory;
-use crate::tasks::consumer_name;
+use crate::owner::check_log_position;
 
 /// Metadata key of the identity.
 pub(super) const STORE: &str = "pages/store";
@@ -98,19 +100,19 @@ async fn read_if_present(store: &ObjectStore, key: &str) -> Result<Option<Bytes>
     }
 }
 
-/// The end of a shard's layers; `None` without a manifest, or with one from before `timeline`.
-async fn stored_lsn(
+/// A shard's manifest without its parts; `None` if there is none, or one from before `timeline`.
+async fn stored_head(
     (store, timeline): (&ObjectStore, u32),
     branch: BranchId,
     shard: ShardId,
-) -> Result<Option<Lsn>, DirectoryError> {
+) -> Result<Option<Manifest>, DirectoryError> {
     let found = read_if_present(store, &manifest_key(&shard_prefix(branch, shard))).await?;
     match found.map(|bytes| Head::decode(&bytes).map(|head| head.manifest)) {
         None => Ok(None),
-        Some(Ok(manifest)) => Ok((manifest.generation.timeline() >= timeline).then_some(manifest.durable_lsn)),
+        Some(Ok(manifest)) => Ok((manifest.generation.timeline() >= timeline).then_some(manifest)),
         Some(Err(outdated @ ManifestError::Outdated { .. })) => Err(DirectoryError::Mismatch(outdated.to_string())),
         // A damaged manifest is reported when its shard is attached, and must not keep other shards from being served.
-        Some(Err(_)) => Ok(Some(Lsn::ZERO)),
+        Some(Err(_)) => Ok(Some(Manifest::empty(branch, shard, ShardLayout::SINGLE))),
     }
 }
 
@@ -127,11 +129,16 @@ async fn check_branch(
         // A single process keeps no record of its one shard.
         (None, _) => (BranchHistory::root(branch), vec![ShardId(0)]),
     };
-    let stored = try_join_all(shards.into_iter().map(|shard| stored_lsn((store, timeline), branch, shard))).await?;
-    let Some(pages_lsn) = stored.into_iter().flatten().max() else { return Ok(()) };
+    let stored = try_join_all(shards.into_iter().map(|shard| stored_head((store, timeline), branch, shard))).await?;
+    let Some(pages_lsn) = stored.iter().flatten().map(|head| head.durable_lsn).max() else { return Ok(()) };
     let key = format!("{}/{}", stored_columns::prefix(branch, timeline), stored_columns::MANIFEST);
     let columns_lsn = read_if_present(store, &key).await?.and_then(|bytes| stored_columns::newest_lsn(&key, &bytes));
-    directory.check_log_end(log, &history, pages_lsn.max(columns_lsn.unwrap_or(Lsn::ZERO))).await
+    directory.check_log_end(log, &history, pages_lsn.max(columns_lsn.unwrap_or(Lsn::ZERO))).await?;
+    // A restore does not rewrite the manifests of other branches.
+    if snapshot.branches.get(&branch).is_none_or(|record| record.is_served()) {
+        try_join_all(stored.iter().flatten().map(|head| check_log_position(&**log, head))).await?;
+    }
+    Ok(())
 }
 
 /// The lowest number that no branch of a directory has had.
@@ -178,7 +185,7 @@ impl Directory {
                 return Err(other_log(&format!("the store holds database {current}, of which the log has no record")));
             }
             (None, Some(recorded)) => self.find_store(store, recorded).await?,
-            (None, None) => self.check_unpaired(store, &**log).await?,
+            (None, None) => self.check_unpaired(store).await?,
         }
         self.check_positions(store, log, &snapshot).await?;
         if let Some(recorded) = snapshot.store {
@@ -237,17 +244,12 @@ impl Directory {
         }
     }
 
-    /// For a database from before there were identities: refuses an empty log beside its store, and an empty store beside its log.
-    async fn check_unpaired(&self, store: &ObjectStore, log: &dyn LogClient) -> Result<(), DirectoryError> {
-        let consumer = consumer_name(MAIN_BRANCH, MAIN_BRANCH, ShardId(0));
-        let consumers = log.status(MAIN_BRANCH).await?.consumers;
-        let is_used = stored_lsn((store, 0), MAIN_BRANCH, ShardId(0)).await?.is_some();
-        if !is_used && consumers.iter().any(|(name, lsn)| *name == consumer && *lsn > Lsn::ZERO) {
-            return Err(other_store("it lacks the layers that were made of this log"));
-        }
-        if is_used && log.status(MAIN_BRANCH).await?.durable_lsn == Lsn::ZERO && self.load().await?.branches.is_empty()
-        {
-            return Err(other_log("the store holds a database, and the log is empty"));
+    /// Refuses a new log beside a used store that has lost [`CURRENT`].
+    async fn check_unpaired(&self, store: &ObjectStore) -> Result<(), DirectoryError> {
+        let is_used = stored_head((store, 0), MAIN_BRANCH, ShardId(0)).await?.is_some();
+        // Another server may have paired the two meanwhile.
+        if is_used && self.metadata.get(STORE).await?.is_none() {
+            return Err(other_log("the store holds a database, of which the log has no record"));
         }
         Ok(())
     }
@@ -267,7 +269,7 @@ impl Directory {
             try_join_all(some.iter().map(|branch| check_branch(store, (log, self), snapshot, *branch))).await?;
         }
         let first = first_unused_number(snapshot);
-        let unused = (first..first + UNUSED_NUMBERS).map(|number| stored_lsn(store, BranchId(number), ShardId(0)));
+        let unused = (first..first + UNUSED_NUMBERS).map(|number| stored_head(store, BranchId(number), ShardId(0)));
         let last = try_join_all(unused).await?.iter().rposition(Option::is_some).map(|offset| first + offset as u64);
         if let Some(branch) = last
             && branch >= first_unused_number(&self.load().await?)
@@ -303,19 +305,8 @@ impl Directory {
 
     /// Records the identity of the cluster's store; answers what is recorded in the end.
     async fn record_store(&self, store: &ObjectStore, new: &str) -> Result<String, DirectoryError> {
-        // A cluster from before there were identities: its store has the layers of its branches.
-        let branches = self.load().await?.branches;
-        // These branches may be younger than the identity that another server has recorded in the meantime.
         if let Some(found) = self.metadata.get(STORE).await? {
             return Ok(text(&found.bytes));
-        }
-        if let Some(record) = branches.values().next() {
-            let shard = record.layout.ids().next().expect("a layout has shards");
-            let served = record.placements.iter().any(|placement| !placement.owner.is_empty());
-            let below = shard_prefix(record.branch, shard);
-            if served && store.list(&below).await.map_err(DirectoryError::Store)?.is_empty() {
-                return Err(other_store(&format!("it has nothing below {below}")));
-            }
         }
         // The object first: an identity that is recorded and whose object is missing is that of another store.
         let bytes = Bytes::copy_from_slice(new.as_bytes());

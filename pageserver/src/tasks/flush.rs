@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use logstore::client::{LogClient, LogError};
-use storage::layer::{LayerDescriptor, LayerError};
+use storage::layer::LayerDescriptor;
 use storage::manifest::Manifest;
 use storage::{BranchId, Lsn, ShardId};
 
@@ -14,7 +14,6 @@ use super::write_buffer::write_buffer;
 use crate::buffer::RecordBuffer;
 use crate::commit_times::StoredTimes;
 use crate::compaction::{ALL_PAGES, Job, JobError, JobKind, run_job};
-use crate::log_position;
 use crate::metrics as names;
 use crate::shard::{Shard, layer_bytes};
 use crate::spill::{SpilledBuffer, is_gone};
@@ -134,10 +133,7 @@ pub(crate) async fn flush(shard: Arc<Shard>, log: Arc<dyn LogClient>) {
             }
             continue;
         }
-        let write = async {
-            log_position::record(&shard.config, &shard.store, log.as_ref()).await.map_err(LayerError::Object)?;
-            Ok((oldest.write_times(&shard).await?, oldest.write(&shard).await?))
-        };
+        let write = async { Ok((oldest.write_times(&shard).await?, oldest.write(&shard).await?)) };
         let (layers, recent_commits) = match shard.in_time(write).await {
             Ok((times, layers)) => ([layers, times.layers].concat(), times.recent),
             Err(JobError::Stopped) => return,
@@ -157,6 +153,7 @@ pub(crate) async fn flush(shard: Arc<Shard>, log: Arc<dyn LogClient>) {
         let change = |manifest: &mut Manifest| {
             manifest.layers.extend(layers);
             manifest.durable_lsn = durable_lsn;
+            manifest.log_position = log.position();
             manifest.recent_commits = recent_commits;
         };
         if shard.update_manifest(change).await.is_err() {

@@ -12,7 +12,7 @@ use futures::stream::BoxStream;
 use logstore::client::{BranchStatus, EpochGrant, LogChunk, LogClient, LogError};
 use logstore::filter::{Filtering, Pieces, StreamFilter, StreamPiece, filtered};
 use parking_lot::Mutex;
-use storage::{BranchId, Epoch, Lsn};
+use storage::{BranchId, Epoch, LogPosition, Lsn};
 use tokio::sync::watch;
 
 use crate::stream_filter::PageFiltering;
@@ -34,6 +34,8 @@ pub struct FakeLog {
     pub deaf: AtomicUsize,
     /// The time before the first chunk of each subscription, as when it comes from a slow archive.
     pub delay: Mutex<Duration>,
+    /// The index of the last command, for a log that has positions.
+    pub newest_index: Mutex<Option<u64>>,
     /// Requests for a status or for the lengths.
     pub requests: AtomicUsize,
     /// Sent to subscribers that wanted only some of it.
@@ -172,6 +174,15 @@ impl LogClient for FakeLog {
     async fn stream_lengths(&self) -> Result<logstore::client::StreamLengths, LogError> {
         self.requests.fetch_add(1, Ordering::SeqCst);
         Ok(self.streams.lock().iter().map(|(branch, stream)| (*branch, stream.end.borrow().0)).collect())
+    }
+
+    fn position(&self) -> Option<LogPosition> {
+        self.newest_index.lock().map(|index| LogPosition { term_id: 1, index })
+    }
+
+    async fn check_position(&self, position: LogPosition) -> Result<(), LogError> {
+        let has_it = Some(position.index) <= *self.newest_index.lock();
+        has_it.then_some(()).ok_or_else(|| LogError::RolledBack { reason: format!("it lacks {position:?}") })
     }
 
     async fn drop_branch(&self, branch: BranchId) -> Result<(), LogError> {

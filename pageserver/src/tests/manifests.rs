@@ -159,6 +159,7 @@ async fn an_overtaken_owner_does_not_take_damage_for_its_own() {
     let history = config().branch_history;
     let old = crate::owner::ManifestOwner::attach(
         &fixture.store,
+        None,
         &history,
         (config().shard, config().layout),
         (uuid::Uuid::from_u128(1), storage::Generation(0)),
@@ -234,4 +235,45 @@ async fn either_object_of_a_part_is_enough_and_the_other_is_written_again() {
         assert_eq!((fixture.store.get(key).await.as_ref(), repairs(&server, key)), (Ok(sound), 1), "{key}");
         server.shutdown().await;
     }
+}
+
+#[tokio::test]
+async fn unreported_repairs_are_bounded() {
+    use crate::owner::{MAX_UNREPORTED, ManifestOwner};
+
+    let (fixture, config, writer) = (Fixture::new(3, 30), config(), (uuid::Uuid::nil(), storage::Generation(0)));
+    let owner =
+        ManifestOwner::attach(&fixture.store, None, &config.branch_history, (config.shard, config.layout), writer);
+    let owner = owner.await.unwrap();
+    owner.note_repaired(vec![storage::object::Finding::repaired(KEY, "fault", "remedy"); 10 * MAX_UNREPORTED]);
+    assert_eq!([owner.take_repaired().len(), owner.take_repaired().len()], [MAX_UNREPORTED, 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_server_with_an_older_log_leaves_the_owner_alone() {
+    let mut fixture = Fixture::new(9, 30);
+    *fixture.log.newest_index.lock() = Some(20);
+    let owner = fixture.start(config()).await;
+    flushed(&mut fixture, &owner).await;
+    let (older, before) = (FakeLog::new(), fixture.store.get(KEY).await);
+    *older.newest_index.lock() = Some(19);
+    let refused = PageServer::start(config(), fixture.store.clone(), Arc::new(older)).await;
+    assert!(refused.is_err_and(|error| error.to_string().contains("rolled back")));
+    assert_eq!(fixture.store.get(KEY).await, before);
+    flushed(&mut fixture, &owner).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_fenced_owner_does_not_change_the_log_position() {
+    let mut fixture = Fixture::new(10, 30);
+    *fixture.log.newest_index.lock() = Some(20);
+    let fenced = fixture.start(config()).await;
+    flushed(&mut fixture, &fenced).await;
+    fixture.start(config()).await.shutdown().await;
+    *fixture.log.newest_index.lock() = Some(19);
+    fixture.workload.run(&fixture.log, 100);
+    tokio::time::sleep(Duration::from_secs(100)).await;
+    assert!(fenced.is_lost());
+    let refused = PageServer::start(config(), fixture.store.clone(), fixture.log.clone()).await;
+    assert!(refused.is_err_and(|error| error.to_string().contains("rolled back")));
 }

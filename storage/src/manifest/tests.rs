@@ -34,6 +34,7 @@ fn sample(layers: Vec<LayerDescriptor>, garbage: Vec<u64>) -> Manifest {
     manifest.layers.extend(layers);
     manifest.recent_commits = (0..3).map(|n| Commit { lsn: Lsn(n * 10), time_us: n * 1000 }).collect();
     manifest.dropped_time_us = 77;
+    manifest.log_position = Some(LogPosition { term_id: 11, index: 12 });
     manifest.garbage = garbage.into_iter().map(|sequence| LayerName { generation: Generation(2), sequence }).collect();
     manifest
 }
@@ -98,6 +99,8 @@ fn a_branch_sees_its_parent_up_to_the_branch_point() {
     assert_eq!((&child.recent_commits[..], child.dropped_time_us), (&parent.recent_commits[..2], 77));
     assert_eq!(parent.branched(BranchId(9), Lsn(40)).expect("kept").durable_lsn, Lsn(30));
     assert_eq!(parent.branched(BranchId(9), Lsn(4)), None);
+    assert_eq!(child.log_position, parent.log_position);
+    assert_eq!(parent.rewound(Lsn(15)).expect("kept").log_position, None);
 }
 
 #[test]

@@ -56,21 +56,8 @@ proptest! {
     }
 }
 
-/// Version 1 had no retention. It is read, and never written again.
 #[test]
-fn branches_of_the_first_version_are_read() {
-    let record = BranchRecord { parent: Some((BranchId(1), Lsn(77))), ..branch(3, &[("a", ""), ("b", "c")]) };
-    let mut bytes = record.encode().to_vec();
-    assert_eq!(bytes[0], BRANCH_VERSION);
-    let retention_at = 3 + 4 * 8 + 2 * 4;
-    assert_eq!(bytes.drain(retention_at..retention_at + 16).collect::<Vec<_>>(), [0xFF; 16]);
-    // The commit time.
-    bytes.drain(retention_at..retention_at + 8);
-    bytes[0] = 1;
-    let body = bytes.len() - 4;
-    let crc = crc32fast::hash(&bytes[..body]);
-    bytes[body..].copy_from_slice(&crc.to_le_bytes());
-    assert_eq!(BranchRecord::decode(&bytes), Ok(record));
+fn leases_and_horizons_are_told_apart() {
     let lease = LeaseRecord { lsn: Lsn(5), until_us: 6 };
     assert_eq!(LeaseRecord::decode(&lease.encode()), Ok(lease));
     let horizon = HorizonRecord { generation: Generation(7), lsn: Lsn(8) };

@@ -161,6 +161,7 @@ async fn shards_split_twice_at_once_keep_their_history() {
         for (shard, layout) in &order {
             let owner = ManifestOwner::attach(
                 &store,
+                None,
                 &branch_history,
                 (ShardId(*shard), *layout),
                 (Uuid::from_u128(1), storage::Generation(0)),

@@ -13,7 +13,7 @@ use uuid::Uuid;
 use super::servers::Metadata;
 use crate::cluster::agent::MAIN_BRANCH;
 use crate::cluster::directory::{Directory, DirectoryError};
-use crate::cluster::record::{BranchRecord, Placement};
+use crate::cluster::record::BranchRecord;
 use crate::tests::fake_log::FakeLog;
 
 fn store() -> ObjectStore {
@@ -69,13 +69,26 @@ async fn an_empty_or_foreign_log_is_refused() {
 }
 
 #[tokio::test]
-async fn a_store_without_an_identity_is_paired_with_a_log_that_continues_it() {
-    let (store, directory) = (store(), empty_directory());
-    put_manifest(&store, 1, 0, 0).await;
-    check(&directory, &store, &[], Some("the log is empty")).await;
+async fn a_used_store_without_an_identity_is_not_paired() {
+    let store = store();
     put_manifest(&store, 1, 0, 100).await;
-    check(&directory, &store, &[99], Some("is behind")).await;
-    check(&directory, &store, &[100], None).await;
+    check(&empty_directory(), &store, &[100], Some("the log has no record")).await;
+}
+
+/// Before the server's first heartbeat, which tells computes that the log was accepted.
+#[tokio::test]
+async fn a_log_that_lacks_a_manifests_position_is_not_joined() {
+    let (store, directory) = (store(), empty_directory());
+    check(&directory, &store, &[], None).await;
+    let log_position = Some(storage::LogPosition { term_id: 1, index: 20 });
+    let manifest = Manifest { log_position, ..Manifest::empty(MAIN_BRANCH, ShardId(0), two_shards()) };
+    store.put(&manifest_key(&shard_prefix(MAIN_BRANCH, ShardId(0))), manifest.encode()).await.unwrap();
+    for index in [19, 20] {
+        let log = FakeLog::new();
+        *log.newest_index.lock() = Some(index);
+        let joined = directory.join_store(&store, &(Arc::new(log) as Arc<dyn LogClient>), Uuid::nil()).await;
+        assert_eq!(joined.is_ok(), index == 20, "{joined:?}");
+    }
 }
 
 #[tokio::test]
@@ -112,23 +125,6 @@ async fn only_the_first_servers_store_is_joined() {
     ] {
         assert!(matches!(&refused, Err(DirectoryError::Mismatch(reason)) if reason.contains("--store")), "{refused:?}");
     }
-}
-
-#[tokio::test]
-async fn a_cluster_without_an_identity_gets_it_from_the_store_that_has_its_layers() {
-    let directory = Directory::new(Arc::new(Metadata::default()));
-    let mut main = BranchRecord::new(MAIN_BRANCH, "main", ShardLayout::new(1, 16).expect("within the limits"));
-    main.placements = vec![Placement { owner: "a".to_owned(), moving_to: String::new() }];
-    directory.change_branch(MAIN_BRANCH, &|_| Ok(Some(main.clone()))).await.expect("nobody else changes it");
-    let (ours, other) = (store(), store());
-    let shard = main.layout.ids().next().expect("there is one");
-    let layer = format!("{}/layer", shard_prefix(MAIN_BRANCH, shard));
-    ours.put(&layer, "pages".into()).await.expect("memory takes it");
-    assert!(matches!(
-        directory.join_store(&other, &log(&[]), Uuid::from_u128(1)).await.map(drop),
-        Err(DirectoryError::Mismatch(_))
-    ));
-    assert_eq!(directory.join_store(&ours, &log(&[]), Uuid::from_u128(2)).await.map(drop), Ok(()));
 }
 
 #[tokio::test]
