@@ -9,7 +9,7 @@ use sql::types::codec::Shape;
 use crate::values::arrow_type;
 
 /// See the module. A column sorts right before its paths.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct ColumnId {
     /// Position in the table.
     pub(crate) position: usize,

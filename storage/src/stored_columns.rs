@@ -14,11 +14,9 @@ use crate::object::{Finding, ObjectError, ObjectStore, SwapError, Versioned};
 use crate::{BranchId, Lsn};
 
 /// The format version of all objects. Objects of other versions are ignored.
-pub const VERSION: u8 = 1;
+pub const VERSION: u8 = 2;
 /// The name of the manifest below [`prefix`].
 pub const MANIFEST: &str = "manifest";
-/// Numbers of writers that are skipped after the loss of a manifest. A running writer may have no object at that moment.
-const SKIPPED_WRITERS: u64 = 1 << 20;
 
 /// The prefix of a branch's objects. Each timeline has its own: copies from before a restore may show commits that were lost.
 pub fn prefix(branch: BranchId, timeline: u32) -> String {
@@ -46,18 +44,6 @@ pub fn discarded(key: &str) -> Finding {
     Finding::repaired(key, ALTERED, "the columnar copy is discarded, and computes build it again from the rows")
 }
 
-/// The number of the writer of an object, by its key.
-pub fn writer_of(key: &str) -> Option<u64> {
-    key.rsplit('/').next()?.split_once('-')?.0.parse().ok()
-}
-
-/// The number after which a new manifest counts writers. The writers of a lost manifest may still run. If their numbers were given
-/// out again, one table's segment could replace another's, with a valid checksum.
-pub async fn last_writer(store: &ObjectStore, prefix: &str) -> Result<u64, ObjectError> {
-    let last = store.list(prefix).await?.iter().filter_map(|key| writer_of(key)).max();
-    Ok(last.map_or(0, |last| last.saturating_add(SKIPPED_WRITERS)))
-}
-
 /// The JSON header of an object; `None` if it is unreadable.
 fn header<T: DeserializeOwned>(key: &str, mut bytes: &[u8]) -> Option<T> {
     if bytes.try_get_u32_le().ok()? != crc_of(key, bytes) || bytes.try_get_u8().ok()? != VERSION {
@@ -76,14 +62,6 @@ struct Manifest {
 }
 
 impl Manifest {
-    /// The manifest in an object, or an empty one if that is unreadable.
-    async fn of(store: &ObjectStore, prefix: &str, found: &Versioned) -> Result<Manifest, ObjectError> {
-        match header(&format!("{prefix}/{MANIFEST}"), &found.bytes) {
-            Some(manifest) => Ok(manifest),
-            None => Ok(Manifest { writer: last_writer(store, prefix).await?, ..Manifest::default() }),
-        }
-    }
-
     async fn replace(&mut self, store: &ObjectStore, key: &str, found: &Versioned) -> Result<(), ObjectError> {
         self.changes += 1;
         let json = serde_json::to_vec(self).expect("it was JSON before");
@@ -113,10 +91,9 @@ pub fn newest_lsn(key: &str, bytes: &[u8]) -> Option<Lsn> {
 pub async fn expire(store: &ObjectStore, prefix: &str, cutoff: Lsn) -> Result<(), ObjectError> {
     let key = format!("{prefix}/{MANIFEST}");
     let Some(found) = store.read_versioned(&key).await? else { return Ok(()) };
-    let mut manifest = Manifest::of(store, prefix, &found).await?;
+    let mut manifest = header::<Manifest>(&key, &found.bytes).unwrap_or_default();
     let tables = manifest.tables.len();
     manifest.tables.retain(|_, entry| entry["since"].as_u64().is_some_and(|since| since >= cutoff.0));
-    // Before the objects go that show the writers' numbers.
     if manifest.tables.len() < tables || is_damaged(&key, &found.bytes) {
         manifest.replace(store, &key, &found).await?;
     }
@@ -147,7 +124,7 @@ pub async fn scrub<F: Future<Output = bool>>(
 ) -> Result<Vec<Finding>, ObjectError> {
     let key = format!("{prefix}/{MANIFEST}");
     let Some(found) = store.read_versioned(&key).await? else { return Ok(Vec::new()) };
-    let mut manifest = Manifest::of(store, prefix, &found).await?;
+    let mut manifest = header::<Manifest>(&key, &found.bytes).unwrap_or_default();
     if is_damaged(&key, &found.bytes) {
         return manifest.replace(store, &key, &found).await.map(|()| vec![discarded(&key)]);
     }
@@ -175,7 +152,7 @@ pub async fn scrub<F: Future<Output = bool>>(
     if !unusable.is_empty()
         && let Some(found) = store.read_versioned(&key).await?
     {
-        manifest = Manifest::of(store, prefix, &found).await?;
+        manifest = header::<Manifest>(&key, &found.bytes).unwrap_or_default();
         manifest.tables.retain(|_, entry| entry["name"].as_str().is_none_or(|name| !unusable.contains(name)));
         manifest.replace(store, &key, &found).await?;
     }

@@ -15,6 +15,7 @@ mod format;
 mod tests;
 
 use std::collections::{BTreeMap, HashSet};
+use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -22,10 +23,9 @@ use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use sql::functions::DocumentPath;
 use sql::store::Leaf;
 use storage::object::{ObjectError, ObjectStore, SwapError, Versioned};
-use storage::stored_columns::{MANIFEST, discarded, is_damaged, last_writer, writer_of};
+use storage::stored_columns::{MANIFEST, discarded, is_damaged};
 use storage::{Lsn, TreeId};
 use tokio::time::timeout;
 
@@ -48,9 +48,6 @@ const LIVE_WRITERS: u64 = 4;
 const LOADED_WITHIN: Duration = Duration::from_secs(30);
 /// How often a change of the manifest is tried beside those of others.
 const SWAPS: usize = 5;
-/// The revision of the code that builds copies. Those of revision 0 may hold a column that was rolled back, and those of revision 1 do not
-/// name their types. A new format version would discard the manifest, and with it the writers' numbers that keep the names of objects unique during a rolling upgrade.
-const REVISION: u32 = 2;
 
 /// See the module.
 pub(crate) struct StoredCopies {
@@ -59,6 +56,9 @@ pub(crate) struct StoredCopies {
     prefix: String,
     /// Room that the copies may take, once loaded: the oldest ones go when there are more.
     limit_bytes: usize,
+    /// The random number after which this writer counts its objects. Writers' numbers repeat after the loss of a manifest, and a
+    /// repeated name would replace one table's segment with another's, under a valid checksum.
+    base_number: u64,
     known: Mutex<Known>,
 }
 
@@ -74,8 +74,7 @@ struct Known {
 impl Known {
     /// A table's state, if it may be loaded.
     fn usable(&self, tree: TreeId) -> Option<&Entry> {
-        let entry = self.manifest.tables.get(&tree.0.0)?;
-        (entry.revision == REVISION && !self.unusable.contains(&entry.name)).then_some(entry)
+        self.manifest.tables.get(&tree.0.0).filter(|entry| !self.unusable.contains(&entry.name))
     }
 }
 
@@ -97,40 +96,16 @@ struct Entry {
     at: u64,
     /// The LSN of the first state that it shares segments with. It holds no row that was gone by then. Page servers delete the
     /// state when that LSN has left the history: [`storage::stored_columns::expire`].
-    #[serde(default)]
     since: u64,
-    /// Positions in the table, ascending.
-    columns: Vec<usize>,
-    /// Paths into the documents at these positions. They are apart from `columns`, so that earlier versions can read the manifest.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    paths: Vec<(usize, DocumentPath)>,
+    /// Ascending.
+    columns: Vec<ColumnId>,
     /// Memory of the copy.
     bytes: usize,
-    /// A copy of another [`REVISION`] is never loaded, and is replaced.
-    #[serde(default)]
-    revision: u32,
 }
 
 impl Entry {
-    fn new(name: String, (since, at): (u64, Lsn), copy: &TableCopy) -> Entry {
-        let all = copy.layout.columns.iter();
-        let columns = all.clone().filter(|column| column.path.is_none()).map(|column| column.position).collect();
-        let paths = all.filter_map(|column| Some((column.position, column.path.clone()?))).collect();
-        Entry { name, at: at.0, since, columns, paths, bytes: copy.bytes(), revision: REVISION }
-    }
-
-    /// The copy's columns, ascending.
-    fn ids(&self) -> Vec<ColumnId> {
-        let paths =
-            self.paths.iter().map(|(position, path)| ColumnId { position: *position, path: Some(path.clone()) });
-        let mut all: Vec<ColumnId> = self.columns.iter().copied().map(ColumnId::from).chain(paths).collect();
-        all.sort();
-        all
-    }
-
     fn has(&self, columns: &[ColumnId]) -> bool {
-        let own = self.ids();
-        columns.iter().all(|column| own.contains(column))
+        columns.iter().all(|column| self.columns.contains(column))
     }
 }
 
@@ -140,7 +115,6 @@ struct State {
     /// The names of the segments in key order.
     segments: Vec<String>,
     /// Those of the columns. A table's may have changed since without a change of its rows.
-    #[serde(default)]
     types: Vec<ColumnType>,
 }
 
@@ -193,7 +167,8 @@ type Result<T> = std::result::Result<T, StoredError>;
 
 impl StoredCopies {
     pub(crate) fn new(objects: ObjectStore, prefix: String, limit_bytes: usize) -> StoredCopies {
-        StoredCopies { objects, prefix, limit_bytes, known: Mutex::default() }
+        let base_number = RandomState::new().hash_one(()) >> 1;
+        StoredCopies { objects, prefix, limit_bytes, base_number, known: Mutex::default() }
     }
 
     fn key(&self, name: &str) -> String {
@@ -265,15 +240,12 @@ impl StoredCopies {
         if let Some(name) = next(&mut self.known.lock()) {
             return Ok(name);
         }
-        let last = last_writer(&self.objects, &self.prefix).await?;
-        let count =
-            |manifest: &mut Manifest| manifest.writer = if manifest.writer == 0 { last } else { manifest.writer } + 1;
-        let (_, manifest) = self.change(count).await?;
+        let (_, manifest) = self.change(|manifest| manifest.writer += 1).await?;
         if let Err(error) = self.sweep(&manifest).await {
             tracing::debug!(%error, "leftovers of stored columns are not deleted");
         }
         let mut known = self.known.lock();
-        known.names = Some((manifest.writer, 0));
+        known.names.get_or_insert((manifest.writer, self.base_number));
         Ok(next(&mut known).expect("there are names now"))
     }
 
@@ -286,7 +258,8 @@ impl StoredCopies {
         }
         for key in self.objects.list(&self.prefix).await? {
             let name = key.rsplit('/').next().unwrap_or_default();
-            if writer_of(name).is_some_and(|writer| writer + LIVE_WRITERS < manifest.writer) && !named.contains(name) {
+            let writer = name.split_once('-').and_then(|(writer, _)| writer.parse::<u64>().ok());
+            if writer.is_some_and(|writer| writer + LIVE_WRITERS < manifest.writer) && !named.contains(name) {
                 self.objects.delete(&key).await?;
             }
         }
@@ -337,7 +310,7 @@ impl StoredCopies {
             Ok(writer.finish(&key))
         });
         self.objects.put(&key, written.map_err(|error| StoredError::Format { key: key.clone(), error })?).await?;
-        let entry = Entry::new(name.clone(), (since, at), copy);
+        let entry = Entry { name: name.clone(), at: at.0, since, columns: columns.clone(), bytes: copy.bytes() };
         let limit_bytes = self.limit_bytes;
         let change = move |manifest: &mut Manifest| {
             manifest.tables.insert(tree.0.0, entry.clone());
@@ -392,7 +365,7 @@ impl StoredCopies {
         if entry.bytes > self.limit_bytes {
             return Err(StoredError::TooLarge);
         }
-        let loaded = self.load_state(&entry, layout(entry.ids())?).await;
+        let loaded = self.load_state(&entry, layout(entry.columns.clone())?).await;
         if let Err(StoredError::Format { key, error: FormatError::Damaged }) = &loaded {
             self.objects.report(discarded(key));
         }
@@ -434,7 +407,7 @@ impl StoredCopies {
         let stored = StoredAs {
             name: entry.name.clone(),
             at,
-            columns: entry.ids(),
+            columns: entry.columns.clone(),
             segments: segments.iter().map(|(segment, name, _)| (Arc::downgrade(segment), name.clone())).collect(),
         };
         let segments = segments.into_iter().map(|(segment, ..)| segment).collect();

@@ -126,23 +126,6 @@ async fn the_oldest_copies_make_room() {
 }
 
 #[tokio::test]
-async fn copies_of_an_earlier_revision_are_replaced_and_never_loaded() {
-    let (objects, all) = (store(), copy(vec![segment(0)]));
-    let earlier = copies(&objects, 1 << 20);
-    earlier.save(tree(1), (&all, LSN, &leaves()), None).await.expect("stored");
-    earlier
-        .change(|manifest| manifest.tables.values_mut().for_each(|entry| entry.revision = 0))
-        .await
-        .expect("changed");
-    let later = copies(&objects, 1 << 20);
-    later.refresh().await.expect("a manifest");
-    assert!(!later.has(tree(1), &ids(&[0])) && later.load(tree(1), layout).await.expect("no error").is_none());
-    later.save(tree(1), (&all, LSN, &leaves()), None).await.expect("stored");
-    assert!(later.has(tree(1), &ids(&[0])));
-    assert_eq!(count(&objects).await, 3, "the manifest, the new state and its segment");
-}
-
-#[tokio::test]
 async fn copies_expire_with_the_history_that_they_may_show() {
     let objects = store();
     let copies = copies(&objects, 1 << 20);
@@ -181,7 +164,7 @@ async fn a_flipped_bit_in_any_object_is_reported_by_the_scrubber_or_its_reader()
         let sink = found.clone();
         let objects =
             store().with_sink(storage::object::FindingSink(Arc::new(move |finding| sink.lock().push(finding))));
-        let (first, all) = (copies(&objects, 1 << 20), copy(vec![segment(0)]));
+        let (first, all) = (StoredCopies { base_number: 0, ..copies(&objects, 1 << 20) }, copy(vec![segment(0)]));
         for number in [1, 2] {
             first.save(tree(number), (&all, LSN, &leaves()), None).await.expect("stored");
         }
@@ -205,7 +188,7 @@ async fn a_flipped_bit_in_any_object_is_reported_by_the_scrubber_or_its_reader()
 
 #[tokio::test]
 async fn the_loss_of_the_manifest_gives_no_name_out_twice() {
-    for expires in [false, true] {
+    for (expires, loses_all) in [(false, false), (true, false), (false, true)] {
         let objects = store();
         let (old, new) = (copies(&objects, 1 << 20), copies(&objects, 1 << 20));
         old.save(tree(1), (&copy(vec![segment(0)]), LSN, &leaves()), None).await.expect("stored");
@@ -213,7 +196,10 @@ async fn the_loss_of_the_manifest_gives_no_name_out_twice() {
         if expires {
             storage::stored_columns::expire(&objects, "branches/7/columns", Lsn(0)).await.expect("expired");
         }
-        // Both writers would now name their next objects 1-3 and 1-4.
+        for key in objects.list("branches/7/columns").await.expect("a list").iter().filter(|_| loses_all) {
+            objects.delete(key).await.expect("deleted");
+        }
+        // Both writers now have the number 1.
         for (writer, number) in [(&new, 2), (&new, 3), (&old, 1)] {
             writer
                 .save(tree(number), (&copy(vec![segment(100 * number as i64)]), LSN, &leaves()), None)
