@@ -116,7 +116,6 @@ pub struct Operation {
     /// Why it failed, if it did.
     pub error: Option<Refusal>,
     /// Nodes that were ready at its end, and how many were wanted.
-    #[serde(default)]
     pub nodes: Option<(usize, usize)>,
 }
 

@@ -37,7 +37,7 @@ pub struct Process {
     pub tier: String,
     /// Its name within the tier.
     pub name: String,
-    /// The version of its program; empty for a program from before these reports.
+    /// The version of its program; empty until its first report.
     pub version: String,
     /// The oldest and the newest version of the protocol between tiers that it speaks, such as `1-1`.
     pub protocol: String,
@@ -63,7 +63,7 @@ pub async fn report(log: &dyn LogClient, describe: impl Fn() -> Process) {
 }
 
 impl Storage {
-    /// The processes that have reported of late, by tier and name. Computes and owners of shards that send no reports are listed
+    /// The processes that have reported of late, by tier and name. Computes and owners of shards that have not reported yet are listed
     /// without a version.
     pub async fn processes(&self) -> Result<Vec<Process>, Refusal> {
         let reports = self.log.status(REPORTS).await?.replicas.into_iter().filter(|found| found.silence < GONE_AFTER);
@@ -81,20 +81,5 @@ impl Storage {
             }
         }
         Ok(found.into_iter().collect())
-    }
-
-    /// A compute whose program predates the reports, if one runs. It would not follow a restore in place.
-    pub(crate) async fn outdated_compute(&self) -> Result<Option<String>, Refusal> {
-        let mut outdated = None;
-        // After a start, or an election in the log service, a heartbeat may arrive before the first report.
-        for pause in [Duration::ZERO, REPORT_EVERY, REPORT_EVERY, REPORT_EVERY] {
-            sleep(pause).await;
-            let processes = self.processes().await?;
-            outdated = processes.into_iter().find(|process| process.tier == COMPUTE && process.version.is_empty());
-            if outdated.is_none() {
-                break;
-            }
-        }
-        Ok(outdated.map(|process| process.name))
     }
 }

@@ -22,18 +22,15 @@ pub enum InstanceType {
 pub struct Instance {
     /// What its nodes do.
     pub instance_type: InstanceType,
-    /// The branch they serve, by name or number.
+    /// The name of the branch that they serve. A request may give its number instead.
     pub branch: String,
     /// How many there are to be.
     pub node_count: u32,
     /// Between which sizes it follows its load; none: it stays as it is.
-    #[serde(default)]
     pub auto_scaling: Option<AutoScaling>,
     /// Time without client sessions after which a primary is suspended; none: never.
-    #[serde(default)]
     pub suspend_after_seconds: Option<u32>,
     /// Its compute is stopped. One node keeps its port open, and starts it again at the first connection.
-    #[serde(default)]
     pub is_suspended: bool,
     /// What its nodes were last told to do once.
     pub order: Option<Order>,
@@ -110,23 +107,18 @@ pub struct Node {
     /// Where it tells its status: host:port.
     pub admin_address: String,
     /// Where it takes shares of other computes' queries: host:port; empty: nowhere.
-    #[serde(default)]
     pub peer_address: String,
     /// What it is now.
     pub state: NodeState,
     /// Share of its processors that it uses, about.
-    #[serde(default)]
     pub load: f64,
     /// The operation of the last order that it has obeyed.
     pub obeyed: Option<String>,
     /// Its zone; empty: none.
-    #[serde(default)]
     pub zone: String,
     /// Its memory; 0: not told.
-    #[serde(default)]
     pub memory_bytes: u64,
     /// Memory to which it can be resized; 0: it cannot.
-    #[serde(default)]
     pub max_memory_bytes: u64,
 }
 

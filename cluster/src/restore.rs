@@ -13,9 +13,8 @@ use storage::Epoch;
 use tokio::time::{sleep, timeout};
 
 use crate::events::Event;
-use crate::metadata::{INSTANCES, change};
 use crate::operation::{Refusal, RefusalKind};
-use crate::record::{Instance, InstanceType};
+use crate::record::InstanceType;
 use crate::storage::{BranchStatus, FOLLOWED_WITHIN, POLL_INTERVAL, Source, Storage, live};
 
 impl Storage {
@@ -27,11 +26,6 @@ impl Storage {
         source: &Source,
         saved_as: Option<&str>,
     ) -> Result<(BranchStatus, BranchStatus), Refusal> {
-        if let Some(compute) = self.outdated_compute().await? {
-            let message =
-                format!("compute {compute} runs a version that cannot follow a restore in place: upgrade it first");
-            return Err(Refusal::new(RefusalKind::FailedPrecondition, message));
-        }
         let found = self.directory.load().await?;
         let old = live(&found, name)?;
         let saved_as = saved_as.map_or_else(|| format!("{}-before-{}", old.name, old.branch), str::to_owned);
@@ -84,11 +78,6 @@ impl Storage {
         }
         self.store_expiry(new.branch, self.expiries().await?.get(&old.branch).copied()).await?;
         let instances = self.instances_of(old).await?;
-        // Instances of earlier versions name their branch by its number.
-        for (id, _) in instances.iter().filter(|(_, instance)| instance.branch != old.name) {
-            let by_name = |instance: Instance| Instance { branch: old.name.clone(), ..instance };
-            change(&*self.metadata, &format!("{INSTANCES}{id}"), |found| found.map(by_name)).await?;
-        }
         // The former state must not expire. Clearing this before the swap means that a crash can lose an expiry, but never data.
         self.store_expiry(old.branch, None).await?;
         Ok(instances

@@ -275,7 +275,7 @@ impl Storage {
         let mut instances = Vec::new();
         for (key, value) in self.metadata.list(INSTANCES).await? {
             let instance: Instance = decode(&key, &value)?;
-            if instance.branch == branch.branch.to_string() || instance.branch == branch.name {
+            if instance.branch == branch.name {
                 instances.push((key.trim_start_matches(INSTANCES).to_owned(), instance));
             }
         }

@@ -71,7 +71,6 @@ pub struct ActivityStatus {
     /// The statements that have taken the most time, with literals left out.
     pub slowest: Vec<StatementStatus>,
     /// The tables whose columns take the most memory.
-    #[serde(default)]
     pub columnar: Vec<ColumnarStatus>,
 }
 

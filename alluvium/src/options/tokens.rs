@@ -34,8 +34,8 @@ pub fn read(path: &Path) -> Result<String, String> {
     std::fs::read_to_string(path).map_err(|error| format!("cannot read {}: {error}", path.display()))
 }
 
-/// The tokens of a `--cluster-token-file`. Unless it begins with the marker, the whole text is one token, as in earlier
-/// versions. A token may span lines.
+/// The tokens of a `--cluster-token-file`. Unless it begins with the marker, the whole text is one token.
+/// A token may span lines.
 pub fn cluster_tokens(text: &str, path: &Path) -> Result<Vec<String>, String> {
     let tokens: Vec<String> = match text.trim().strip_prefix(MARKER) {
         Some(list) => list.split(MARKER).map(str::trim).map(str::to_owned).collect(),
@@ -50,7 +50,7 @@ pub fn cluster_tokens(text: &str, path: &Path) -> Result<Vec<String>, String> {
     Ok(tokens)
 }
 
-/// The text from which [`cluster_tokens`] reads `tokens`. A single token has no marker, so earlier versions can read it.
+/// The text from which [`cluster_tokens`] reads `tokens`. A single token has no marker.
 pub fn cluster_token_text(tokens: &[String]) -> String {
     match tokens {
         [token] => token.clone(),

@@ -16,7 +16,7 @@ pub(super) struct RunningProcess {
     tier: String,
     /// The process name, unique within the tier.
     name: String,
-    /// The program version; empty if the process is too old to report it.
+    /// The program version; empty until the process has reported it.
     version: String,
     /// The range of internal protocol versions that the process supports, such as `1-1`.
     protocol: String,
