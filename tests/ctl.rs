@@ -146,6 +146,8 @@ async fn run_common_commands(ctl: &Ctl, primary: SocketAddr, secrets: &str) {
     assert_eq!(ctl.run("shard split")["shardCount"], 2);
     ctl.refuses("shard scrub 9", "has no shard 9");
     ctl.refuses("forget cache nothing", "nothing");
+    ctl.refuses("disaster-recovery --yes", "the log is running");
+    ctl.refuses("disaster-recovery --yes --from-dev data", "--from-dev cannot be used with --api");
 
     // A token that may only read changes nothing by the routes of log nodes, archive, shards and tokens.
     let reader = Ctl { api: ctl.api.clone(), token_file: format!("{secrets}/reader-token"), lines: RefCell::default() };
@@ -155,7 +157,11 @@ async fn run_common_commands(ctl: &Ctl, primary: SocketAddr, secrets: &str) {
         reader.refuses(line, "read-only");
     }
     let old_token = std::fs::read_to_string(&ctl.token_file).expect("a token");
-    assert_ne!(ctl.run(&format!("rotate-tokens {secrets}"))["operatorToken"], old_token.as_str());
+    let unnamed = program(&format!("ctl rotate-tokens {secrets}"), &[]);
+    assert!(String::from_utf8_lossy(&unnamed.stderr).contains("--api or --log"), "{unnamed:?}");
+    std::fs::write(format!("{secrets}/copy"), &old_token).expect("it is ours");
+    let rotated = ctl.run(&format!("rotate-tokens {secrets} --token-file {secrets}/copy"));
+    assert_ne!(rotated["operatorToken"], old_token.as_str());
     ctl.read("events", "tokens.rotated");
     ctl.run("log abandon-archive");
     ctl.read("events", "archive.abandoned");
@@ -262,6 +268,10 @@ async fn every_command_works_against_a_cluster() {
     ctl.run(&format!("log add 2 {}", log.reserve(2)));
     assert_eq!(ctl.run("log status")["nodes"][1]["id"], 2);
     ctl.run("log remove 2");
+    let plain = start(format!("control --tokens {secrets}/tokens"));
+    Ctl::new(plain.address("watch"), &secrets).refuses("log add 3 127.0.0.1:1", "--cluster-id");
+    let line = format!("ctl log status --log {} {token}", log.address(1));
+    succeeded(&line, program(&line, &[("ALLUVIUM_API", "http://127.0.0.1:1")]));
 
     // The shards of a server that stands still are assigned to it, and do not answer.
     signal(one.id(), libc::SIGSTOP);

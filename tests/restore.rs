@@ -233,6 +233,22 @@ async fn the_api_fences_no_log_that_it_cannot_reach() {
     let (status, answer) = api.call("POST", "/v1/clusters/main/disasterRecovery", r#"{"confirm": true}"#);
     signal(cluster.log.process(1), libc::SIGCONT);
     assert!(status == 400 && answer.to_string().contains("the log may be running"), "{answer}");
+
+    // A node with an empty directory confirms that the log is lost.
+    cluster.query("CREATE TABLE kept AS SELECT 7");
+    cluster.ctl(&["backup", "create", "--store", &store, "--backup-to", &url(&directory.path().join("backups"))]);
+    (cluster.compute, cluster.pages) = Default::default();
+    cluster.log.kill(1);
+    std::fs::remove_dir_all(cluster.log.data_dir(1)).expect("it is ours");
+    cluster.log.start_node(1);
+    let (address, token) = (format!("http://{}", api.address), format!("{}/token", directory.path().display()));
+    std::fs::write(&token, api.token).expect("it is ours");
+    let recovery = ["disaster-recovery", "--api", &address, "--token-file", &token, "--yes"];
+    assert_refused(&recovery[..5], "confirm with --yes");
+    assert!(ctl(&recovery).contains("The store is restored"));
+    cluster.start_pages("a");
+    cluster.start_compute();
+    assert_eq!(cluster.query("TABLE kept"), "7");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

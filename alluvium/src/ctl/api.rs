@@ -7,7 +7,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::http::{Method, Request, StatusCode};
-use clap::Args;
+use clap::{ArgMatches, Args, FromArgMatches};
 use cluster::check_address;
 use control::admin::{Access, Admin};
 use failover::Clients;
@@ -60,7 +60,8 @@ pub struct ApiArguments {
     #[command(flatten)]
     http: HttpArguments,
 
-    /// Log nodes (host:port,host:port) through which to reach a cluster without `alluvium control`. --api takes precedence.
+    /// Log nodes (host:port,host:port) through which to reach a cluster without `alluvium control`. --api takes precedence,
+    /// but its environment variable does not override the command line.
     #[arg(long, env = "ALLUVIUM_LOG_SERVICE", value_delimiter = ',', value_parser = check_address, global = true)]
     log: Vec<String>,
 
@@ -131,6 +132,13 @@ pub struct Api {
 }
 
 impl ApiArguments {
+    /// The options of a command. Of `--api` and `--log`, one on the command line overrides the other in the environment.
+    pub fn of(matches: &ArgMatches) -> Result<ApiArguments, String> {
+        let mut arguments = ApiArguments::from_arg_matches(matches).map_err(|error| error.to_string())?;
+        arguments.http.api.take_if(|_| matches.value_source("log") > matches.value_source("api"));
+        Ok(arguments)
+    }
+
     /// Whether `--api` or `--log` is given.
     pub fn is_given(&self) -> bool {
         self.http.api.is_some() || !self.log.is_empty()
@@ -166,7 +174,7 @@ impl ApiArguments {
             let transport = Transport::InProcess(router.merge(console), secret);
             return Ok(Api { transport, cluster: format!("/v1/clusters/{}", shell::CLUSTER), output });
         }
-        let api = Api { transport: Transport::Http(self.http.open()?), cluster: String::new(), output };
+        let api = Api::over_http(&self.http, output)?;
         let found = api.get("/v1/clusters").await?;
         let name = found["clusters"][0]["name"].as_str().ok_or("the admin API lists no cluster")?;
         Ok(Api { cluster: format!("/v1/{name}"), ..api })
@@ -174,6 +182,18 @@ impl ApiArguments {
 }
 
 impl Api {
+    /// A client that does not know the cluster's name, for paths with a leading slash.
+    pub fn over_http(http: &HttpArguments, output: Output) -> Result<Api, String> {
+        Ok(Api { transport: Transport::Http(http.open()?), cluster: String::new(), output })
+    }
+
+    /// Replaces `--token-file` for the next requests.
+    pub fn set_token_file(&mut self, path: PathBuf) {
+        if let Transport::Http(http) = &mut self.transport {
+            http.token_file = Some(path);
+        }
+    }
+
     /// The cluster token in use, if requests are served within this process.
     pub fn in_process(&self) -> Option<&Secret> {
         match &self.transport {

@@ -5,12 +5,14 @@ use std::sync::Arc;
 
 use backup::{BackupError, BackupStore, Progress, Restore, Source, Summary, repair_archive, verify_for_restore};
 use bytesize::ByteSize;
-use clap::Args;
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args};
 use control::admin::DisasterRecovery;
 use logstore::survivor::Survivor;
 use serde_json::json;
 use storage::object::ObjectStore;
 
+use super::api::{self, Api, HttpArguments, list};
 use super::output::{Consent, Output, with_progress};
 use crate::options::archive::StoreOptions;
 use crate::options::backup::{BackupS3Arguments, open_backups, renewal};
@@ -18,6 +20,10 @@ use crate::options::log::SecretOptions;
 use crate::options::remote::ClusterArguments;
 use crate::process::directory::DataDirectory;
 use crate::process::shell;
+
+/// The options that the admin API lacks.
+const LOCAL_OPTIONS: &[&str] =
+    &["store", "archive", "survivor", "from", "backup", "from_dev", "verify", "log", "repair_from", "force"];
 
 /// Settings of `alluvium ctl disaster-recovery`.
 #[derive(Args)]
@@ -76,6 +82,9 @@ pub struct RecoveryArguments {
 
     #[command(flatten)]
     backup_s3: BackupS3Arguments,
+
+    #[command(flatten)]
+    http: HttpArguments,
 }
 
 fn text(error: impl std::fmt::Display) -> String {
@@ -112,8 +121,40 @@ async fn check_log_is_down(arguments: &RecoveryArguments) -> Result<(), String> 
     confirmed.map_err(|reason| format!("{reason}. Nothing was changed."))
 }
 
-/// Plans, asks, and restores.
-pub async fn run(arguments: RecoveryArguments, output: Output) -> Result<(), String> {
+/// Has `alluvium control` recover from its own store.
+async fn through_api(arguments: &RecoveryArguments, output: Output) -> Result<(), String> {
+    let api = Api::over_http(&arguments.http, output)?;
+    let request = async |confirm: bool| {
+        let found = api.scan("/v1/clusters/-/disasterRecovery", json!({ "confirm": confirm })).await?;
+        for branch in list(&found, "branches") {
+            output.note(format!("Branch {} ends at {}.", api::text(branch, "name"), api::text(branch, "lsn")));
+        }
+        output.note(format!("Commits and branches after {} are lost.", api::text(&found, "recoveryTime")));
+        Ok::<_, String>(found)
+    };
+    let mut outcome = request(arguments.consent.yes).await?;
+    if outcome["done"] == false && !arguments.dry_run {
+        arguments
+            .consent
+            .confirm("The old cluster is fenced, and other backups in its own store are lost. Restore?")?;
+        outcome = request(true).await?;
+    }
+    if outcome["done"] == true {
+        output.note("The store is restored. Log nodes with empty directories can now start from it.");
+    }
+    output.finish(&outcome);
+    Ok(())
+}
+
+/// Plans, asks, and restores. `ALLUVIUM_API` counts only if no store is given.
+pub async fn run(arguments: RecoveryArguments, matches: &ArgMatches, output: Output) -> Result<(), String> {
+    let is_explicit = |option: &str| matches.value_source(option) == Some(ValueSource::CommandLine);
+    if is_explicit("api") || (matches.contains_id("api") && arguments.stores.store.is_none()) {
+        return match LOCAL_OPTIONS.iter().find(|option| is_explicit(option)) {
+            Some(option) => Err(format!("--{} cannot be used with --api", option.replace('_', "-"))),
+            None => through_api(&arguments, output).await,
+        };
+    }
     let log = arguments.survivor.as_deref().or(arguments.from_dev.as_deref()).map(open_log).transpose()?;
     let source = match (&log, &arguments.from_dev, &arguments.from) {
         (Some((locked, survivor)), Some(_), _) => {

@@ -23,14 +23,14 @@ mod tests;
 
 use std::fmt::Write as _;
 
-use clap::{ArgMatches, Args, Command, FromArgMatches, Subcommand};
+use clap::{ArgMatches, Args, Command, Subcommand};
 
 use self::api::ApiArguments;
 use self::output::Output;
 use crate::process::shell;
 
 /// The commands without `--api`.
-const OFFLINE: &[&str] = &["secrets", "certificates", "prepare-store", "disaster-recovery"];
+const OFFLINE: &[&str] = &["secrets", "certificates", "prepare-store"];
 
 /// The sections of `alluvium ctl --help`.
 const SUBJECTS: &[(&str, &[&str])] = &[
@@ -39,7 +39,7 @@ const SUBJECTS: &[(&str, &[&str])] = &[
         "Sessions and queries",
         &["connection", "sql", "sessions", "locks", "cancel", "terminate", "tables", "insights", "charts"],
     ),
-    ("Branches and backups", &["branch", "restore-point", "backup"]),
+    ("Branches and backups", &["branch", "restore-point", "backup", "disaster-recovery"]),
     ("Compute", &["instance", "node", "cache"]),
     ("Storage", &["storage", "shard", "compactors", "repair", "log"]),
     ("Security", &["rotate-tokens"]),
@@ -97,7 +97,7 @@ enum CtlCommand {
     Log(log::LogCommand),
     /// Replaces the cluster token and the API tokens while the cluster runs.
     ///
-    /// Without --token-file, the command authenticates with the directory's operator-token.
+    /// The command authenticates with the directory's operator-token. --token-file applies only before the first step.
     RotateTokens(secrets::RotateArguments),
     /// Generates the passwords and tokens of a new cluster.
     ///
@@ -113,9 +113,9 @@ enum CtlCommand {
     PrepareStore(setup::PrepareArguments),
     /// Rebuilds a cluster after the log's disks were lost.
     ///
-    /// It runs while the cluster is down, so it has no --api. The source is the cluster's object store, a surviving log node, a
-    /// backup, or the directory of `alluvium dev`. The command reports what may be lost, and asks for confirmation. For
-    /// point-in-time recovery, use `alluvium ctl branch restore`.
+    /// The source is the cluster's object store, a surviving log node, a backup, or the directory of `alluvium dev`. With --api
+    /// instead of --store, `alluvium control` recovers from its own store. The command reports what may be lost, and asks for
+    /// confirmation. For point-in-time recovery, use `alluvium ctl branch restore`.
     DisasterRecovery(Box<disaster_recovery::RecoveryArguments>),
 }
 
@@ -132,8 +132,8 @@ pub fn arrange(ctl: Command) -> Command {
     }
     let options = ApiArguments::augment_args(Command::new("options"));
     ctl.help_template(format!("{help}\n{header}Options:{header:#}\n{{options}}")).mut_subcommands(|command| {
-        // `health` declares those for HTTP only.
-        match OFFLINE.contains(&command.get_name()) || command.get_name() == "health" {
+        // Two commands declare those for HTTP only.
+        match OFFLINE.contains(&command.get_name()) || ["health", "disaster-recovery"].contains(&command.get_name()) {
             true => command,
             false => command.args(options.get_arguments().map(|arg| arg.clone().help_heading("Connection options"))),
         }
@@ -153,7 +153,7 @@ pub fn run(arguments: CtlArguments, matches: &ArgMatches) -> Result<(), String> 
 
 async fn dispatch(CtlArguments { output, command }: CtlArguments, matches: &ArgMatches) -> Result<(), String> {
     let (_, matches) = matches.subcommand().expect("a command is required");
-    let target = || ApiArguments::from_arg_matches(matches).map_err(|error| error.to_string());
+    let target = || ApiArguments::of(matches);
     let api = async || target()?.connect(output).await;
     match command {
         CtlCommand::Status => status::run(&api().await?).await,
@@ -173,7 +173,7 @@ async fn dispatch(CtlArguments { output, command }: CtlArguments, matches: &ArgM
         CtlCommand::Secrets(arguments) => secrets::secrets(&arguments, output),
         CtlCommand::Certificates(arguments) => setup::certificates(arguments, output),
         CtlCommand::PrepareStore(arguments) => setup::prepare_store(arguments, output).await,
-        CtlCommand::DisasterRecovery(arguments) => disaster_recovery::run(*arguments, output).await,
+        CtlCommand::DisasterRecovery(arguments) => disaster_recovery::run(*arguments, matches, output).await,
     }
 }
 

@@ -244,11 +244,14 @@ pub async fn rotate(arguments: RotateArguments, mut api: ApiArguments, output: O
         return Err(format!("the next step is {:?}", remaining[0]).to_lowercase());
     }
     files.distribute()?;
-    api.or_token_file(&files.directory.join("operator-token"));
+    let operator_token = files.directory.join("operator-token");
+    api.or_token_file(&operator_token);
     let mut watcher = None;
     if api.is_given() {
         let watcher = watcher.insert(Watcher { api: api.connect(output).await?, seen: BTreeSet::new() });
         watcher.wait_for(&files.cluster_tokens()?).await?;
+        // --token-file may be a copy of the token that the last step revokes.
+        watcher.api.set_token_file(operator_token);
     }
     for step in remaining.into_iter().filter(|step| only.is_none_or(|only| only == *step)) {
         files.take(step)?;

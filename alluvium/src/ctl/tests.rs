@@ -42,3 +42,11 @@ fn the_help_lists_every_command_under_one_subject() {
     }
     assert!(SUBJECTS.iter().all(|(subject, _)| help.contains(&format!("\n{subject}:\n"))), "{help}");
 }
+
+/// The tiers share their environment, and with this option an operator token can obtain the cluster token.
+#[test]
+fn control_takes_its_cluster_id_only_from_the_command_line() {
+    let program = crate::command();
+    let mut options = program.find_subcommand("control").expect("it exists").get_arguments();
+    assert_eq!(options.find(|arg| arg.get_id() == "cluster_id").expect("it exists").get_env(), None);
+}

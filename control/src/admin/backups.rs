@@ -290,7 +290,8 @@ async fn abandon_archive(
 }
 
 /// Recovers the database from its object store after the log's disks were lost, and fences the old cluster. It is refused while
-/// the log may have a leader. `alluvium ctl disaster-recovery` does the same, and can also use backups.
+/// the log may have a leader. `alluvium ctl disaster-recovery` does the same, and can also use backups. The cluster may be
+/// given as `-`, because clusters cannot be listed while the log is down.
 #[utoipa::path(post, path = "/v1/clusters/{cluster}/disasterRecovery", params(("cluster" = String, Path)),
     request_body = DisasterRecoveryRequest, responses((status = 200, body = DisasterRecovery), openapi::Failures))]
 async fn recover(
@@ -300,7 +301,7 @@ async fn recover(
     headers: HeaderMap,
     bytes: axum::body::Bytes,
 ) -> Answer {
-    admin.check(&headers, Scope::Operate, &cluster)?;
+    admin.check(&headers, Scope::Operate, if cluster == "-" { &admin.cluster } else { &cluster })?;
     Query::parse_immediate(query.as_deref(), &[])?;
     let request =
         if bytes.is_empty() { Ok(DisasterRecoveryRequest::default()) } else { serde_json::from_slice(&bytes) };
