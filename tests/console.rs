@@ -83,6 +83,8 @@ fn sql_runs_with_limits_and_only_for_this_machines_pages() {
         (many["results"][1]["rows"].as_array().map(Vec::len), &many["results"][1]["rowCount"]),
         (Some(1000), &json!(1500))
     );
+    let wide = &run("SELECT repeat('x', 100000) FROM t LIMIT 420", None)["results"][0];
+    assert_eq!((wide["rows"].as_array().map(Vec::len), &wide["rowCount"]), (Some(41), &json!(420)), "4 of 40 MiB");
     assert!(run("BEGIN; DELETE FROM t", None)["notices"].to_string().contains("rolled back"));
     assert_eq!(run("DELETE FROM t", Some("ANALYZE"))["plan"][0]["Plan"]["Relation Name"], "t");
     assert_eq!(run("SELECT 1; COMMIT; DELETE FROM t", Some("PLAN"))["failure"]["sqlstate"], "42601");

@@ -31,7 +31,7 @@ const WRITER_GONE_AFTER: Duration = Duration::from_millis(700);
 /// Interval of the waits for sessions and for a writer.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Logins in the queue for a start. Further ones wait to enter it.
-const MAX_QUEUED_LOGINS: usize = 64;
+pub(crate) const MAX_QUEUED_LOGINS: usize = 64;
 
 /// The process that branch computes run in. Errors are messages for the client. All methods may block.
 pub trait BranchHost: Send + Sync + 'static {

@@ -18,7 +18,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 /// A page server this far behind makes reads of new pages wait.
 const LAG_WARNING_BYTES: u64 = 256 << 20;
 /// A standby that is further behind would take long to take over.
-const MAX_READY_LAG_BYTES: u64 = 64 << 20;
+pub(crate) const MAX_READY_LAG_BYTES: u64 = 64 << 20;
 
 /// The result of one health check.
 #[derive(Default)]

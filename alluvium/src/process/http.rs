@@ -54,3 +54,21 @@ fn cause(error: reqwest::Error) -> String {
     }
     cause.to_string()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_response_beyond_the_limit_is_an_error() {
+        const BYTES: usize = 10 << 20;
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        tokio::spawn(axum::serve(listener, axum::Router::new().fallback(async || vec![0_u8; BYTES])).into_future());
+        let length = async |limit| send(plain().get(&url), limit).await.map(|(_, body)| body.len());
+        assert_eq!(length(BYTES).await, Ok(BYTES));
+        for limit in [BYTES - 1, BYTES / 10] {
+            assert_eq!(length(limit).await, Err(format!("the response exceeds {limit} bytes")));
+        }
+    }
+}

@@ -4,4 +4,5 @@ mod election;
 mod fixture;
 mod follower;
 mod history_lease;
+mod limits;
 mod roles;

@@ -25,6 +25,17 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_search_in_a_repetitive_object_is_bounded() {
+        let trials = std::cell::Cell::new(0);
+        let is_sound = |_: &[u8]| {
+            trials.set(trials.get() + 1);
+            false
+        };
+        assert_eq!(sound_copy(&vec![0; 20 * MAX_POSITIONS].into(), is_sound), None);
+        assert_eq!(trials.get(), 2 + MAX_POSITIONS);
+    }
+
+    #[test]
     fn a_copy_is_found_whenever_one_is_complete() {
         let contents: Vec<u8> = (0..700_u32).map(|at| (at * at / 7) as u8).collect();
         let object = Bytes::from(contents.repeat(2));
