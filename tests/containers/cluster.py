@@ -58,7 +58,7 @@ class Cluster:
     def read_token(self):
         """Takes the API's present token, and returns all secrets as they are printed."""
         printed = self.compose("run", "--rm", "-T", "secrets")
-        self.token = re.search(r"(?:to operate|operator token) +(\S+)", printed)[1]
+        self.token = re.search(r"operator token +(\S+)", printed)[1]
         return printed
 
     def write_override(self, log_disk_mib):
@@ -104,13 +104,16 @@ class Cluster:
         self.compose(*recreate)
 
     def ctl(self, *arguments):
+        if "control" in self.old_services:
+            # The drills use the new binary's syntax, and `secrets` always runs that binary.
+            return self.ctl_alone(*arguments, service="secrets")
         return self.engine.call("exec", self.container("control"), "/alluvium", "ctl", *arguments)
 
-    def ctl_alone(self, *arguments, options=()):
+    def ctl_alone(self, *arguments, options=(), service="control"):
         """`alluvium ctl` in a container of its own, as docs/operations/ctl.md runs it for backups and restores."""
         name = f"{self.engine.project}-ctl"
         # Compose over podman can report success for `run --rm` of a command that failed, so the engine is asked for the status.
-        self.compose("run", "--detach", "--name", name, "-T", "--no-deps", *options, "control", "ctl", *arguments)
+        self.compose("run", "--detach", "--name", name, "-T", "--no-deps", *options, service, "ctl", *arguments)
         try:
             status = self.engine.call("wait", name)
             said = subprocess.run([self.engine.name, "logs", name], capture_output=True, text=True, check=True)
