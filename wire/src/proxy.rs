@@ -4,17 +4,15 @@
 //! The header may also name the branch that the connection is meant for. Health checks alone cannot keep branches apart: a load
 //! balancer takes every server for healthy until its first check, and a compute can change its branch between two checks.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 
 use bytes::{Buf, BytesMut};
+use ppp::v2::{Addresses, Builder, Command, Header, ParseError, Protocol, TypeLengthValues, Version};
 use sql::error::{SqlError, SqlState};
 use tokio::io::AsyncRead;
 
 use super::startup::{OpeningError, fill};
 
-const SIGNATURE: &[u8; 12] = b"\r\n\r\n\0\r\nQUIT\n";
-/// Signature, version and command, family, length.
-const HEAD_BYTES: usize = 16;
 /// Longest rest: addresses, and what else proxies tell.
 const MAX_REST_BYTES: usize = 4096;
 
@@ -48,18 +46,13 @@ pub struct Policy {
 /// The header with which a process connects on behalf of a client. Without `is_local`, the client needs a password even where
 /// loopback is trusted.
 pub fn proxy_header(client: SocketAddr, branch: &str, is_local: bool) -> Vec<u8> {
-    let (family, address) = match client.ip().to_canonical() {
-        IpAddr::V4(address) => (0x11, address.octets().to_vec()),
-        IpAddr::V6(address) => (0x21, address.octets().to_vec()),
-    };
+    let client = SocketAddr::new(client.ip().to_canonical(), client.port());
     // The destination is not used.
-    let mut rest = [&address[..], &vec![0; address.len()], &client.port().to_be_bytes(), &[0, 0]].concat();
-    let name = [BRANCH_PREFIX, branch.as_bytes()].concat();
-    rest.extend([&[UNIQUE_ID][..], &(name.len() as u16).to_be_bytes(), &name].concat());
-    if !is_local {
-        rest.extend([NEEDS_PASSWORD, 0, 0]);
-    }
-    [&SIGNATURE[..], &[0x21, family], &(rest.len() as u16).to_be_bytes(), &rest].concat()
+    Builder::with_addresses(Version::Two | Command::Proxy, Protocol::Stream, (client, client))
+        .write_tlv(UNIQUE_ID, &[BRANCH_PREFIX, branch.as_bytes()].concat())
+        .and_then(|header| if is_local { Ok(header) } else { header.write_tlv(NEEDS_PASSWORD, &[]) })
+        .and_then(Builder::build)
+        .expect("a branch's name is shorter than 64 KiB")
 }
 
 impl Origin {
@@ -82,53 +75,40 @@ pub async fn origin<S: AsyncRead + Unpin>(
     let violation = |message: &str| OpeningError::Tell(SqlError::new(SqlState::PROTOCOL_VIOLATION, message));
     let unknown = || violation("this server takes connections from a proxy that speaks the PROXY protocol, version 2");
     // A client that comes by itself sends less than a header at first, and waits for an answer.
-    for bytes in 1..=HEAD_BYTES {
-        if !fill(stream, input, bytes).await? {
+    let header = loop {
+        match Header::try_from(&input[..]) {
+            Ok(header) if header.length() <= MAX_REST_BYTES => break header.to_owned(),
+            Err(ParseError::Incomplete(_) | ParseError::Partial(_, ..=MAX_REST_BYTES)) => {}
+            Ok(_) | Err(ParseError::Partial(..)) => return Err(violation("the proxy's header is too long")),
+            Err(ParseError::Prefix) if !is_required => {
+                return Ok(Some(Origin { client: peer, branch: None, is_local: peer.ip().is_loopback() }));
+            }
+            Err(_) => return Err(unknown()),
+        }
+        if !fill(stream, input, input.len() + 1).await? {
             return Ok(None);
         }
-        if input.iter().zip(SIGNATURE).any(|(found, expected)| found != expected) {
-            let direct = Origin { client: peer, branch: None, is_local: peer.ip().is_loopback() };
-            return if is_required { Err(unknown()) } else { Ok(Some(direct)) };
+    };
+    input.advance(header.len());
+    let (client, fields): (SocketAddr, &[u8]) = match (header.command, header.protocol, header.addresses) {
+        (Command::Proxy, Protocol::Stream, Addresses::IPv4(ends)) => {
+            ((ends.source_address, ends.source_port).into(), header.tlv_bytes())
         }
-    }
-    if input[12] >> 4 != 2 {
-        return Err(unknown());
-    }
-    let (command, family) = (input[12] & 0xF, input[13]);
-    let length = usize::from(u16::from_be_bytes([input[14], input[15]]));
-    if length > MAX_REST_BYTES {
-        return Err(violation("the proxy's header is too long"));
-    }
-    if !fill(stream, input, HEAD_BYTES + length).await? {
-        return Ok(None);
-    }
-    let mut rest = input.split_to(HEAD_BYTES + length);
-    rest.advance(HEAD_BYTES);
-    let (client, mut fields): (SocketAddr, &[u8]) = match (command, family) {
-        // Both ends' addresses, then both ports.
-        (1, 0x11) if length >= 12 => {
-            let client = Ipv4Addr::from(rest.get_u32());
-            rest.advance(4);
-            ((IpAddr::V4(client), rest.get_u16()).into(), &rest[2..])
+        (Command::Proxy, Protocol::Stream, Addresses::IPv6(ends)) => {
+            ((ends.source_address, ends.source_port).into(), header.tlv_bytes())
         }
-        (1, 0x21) if length >= 36 => {
-            let client = Ipv6Addr::from(rest.get_u128());
-            rest.advance(16);
-            ((IpAddr::V6(client), rest.get_u16()).into(), &rest[2..])
-        }
-        (0 | 1, 0) => (peer, &rest[..]),
-        (0, _) => (peer, &[]),
+        // Without an address family, `ppp` takes the fields for addresses.
+        (_, Protocol::Unspecified, Addresses::Unspecified) => (peer, header.address_bytes()),
+        (Command::Local, ..) => (peer, &[]),
         _ => return Err(violation("the proxy's header names no address that this server knows")),
     };
     let (mut branch, mut needs_password) = (None, false);
-    while let [kind, high, low, tail @ ..] = fields {
-        let field = tail.split_at_checked(usize::from(u16::from_be_bytes([*high, *low])));
-        let (value, tail) = field.ok_or_else(|| violation("a field of the proxy's header is truncated"))?;
-        if let Some(name) = value.strip_prefix(BRANCH_PREFIX).filter(|_| *kind == UNIQUE_ID) {
+    for field in TypeLengthValues::from(fields) {
+        let field = field.map_err(|_| violation("a field of the proxy's header is truncated"))?;
+        if let Some(name) = field.value.strip_prefix(BRANCH_PREFIX).filter(|_| field.kind == UNIQUE_ID) {
             branch = Some(String::from_utf8_lossy(name).into_owned());
         }
-        needs_password |= *kind == NEEDS_PASSWORD;
-        fields = tail;
+        needs_password |= field.kind == NEEDS_PASSWORD;
     }
     if !is_trusted && (is_required || branch.is_none()) {
         return Err(violation("this server takes client addresses only from its --trusted-proxies"));
@@ -157,7 +137,7 @@ mod tests {
 
     fn header(command: u8, family: u8, rest: &[u8]) -> Vec<u8> {
         let length = (rest.len() as u16).to_be_bytes();
-        [&SIGNATURE[..], &[0x20 | command, family], &length, rest].concat()
+        [ppp::v2::PROTOCOL_PREFIX, &[0x20 | command, family], &length, rest].concat()
     }
 
     #[tokio::test]
@@ -189,6 +169,9 @@ mod tests {
         assert_eq!(read(&header(1, 0x21, &v6)).await, Ok(Some("[2001:db8::1]:12345".parse().unwrap())));
         assert_eq!(read(&header(0, 0, &[])).await, Ok(Some("127.0.0.1:9".parse().unwrap())));
         assert_eq!(read(&header(1, 0x11, &v4)[..20]).await, Ok(None));
+        let too_long = header(0, 0, &[0; MAX_REST_BYTES + 2]);
+        assert!(read(&too_long).await.is_err() && read(&too_long[..16]).await.is_err());
+        assert!(read(&header(0, 0, &[UNIQUE_ID, 0, 9])).await.is_err(), "fields count without an address too");
         for wrong in [header(1, 0x11, &v4[..8]), header(1, 0x31, &v4), header(2, 0x11, &v4), vec![0; 40]] {
             assert!(read(&wrong).await.is_err(), "{wrong:?}");
         }

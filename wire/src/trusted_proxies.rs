@@ -5,6 +5,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ipnet::IpNet;
 use parking_lot::Mutex;
 
 /// Interval at which host names are resolved. A container gets another address when it is recreated.
@@ -13,8 +14,8 @@ const RESOLVE_EVERY: Duration = Duration::from_secs(2);
 /// One entry of the list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TrustedProxy {
-    /// An address and the number of its leading bits that count.
-    Network(IpAddr, u32),
+    /// A network, or a single address.
+    Network(IpNet),
     /// All addresses of a host name.
     Host(String),
 }
@@ -23,16 +24,13 @@ impl FromStr for TrustedProxy {
     type Err = String;
 
     fn from_str(text: &str) -> Result<TrustedProxy, String> {
-        let invalid = || format!("{text:?} is not an address, a network such as 10.0.0.0/8, or a host name");
-        let (address, bits) = text.split_once('/').map_or((text, None), |(address, bits)| (address, Some(bits)));
-        let Ok(address) = address.parse::<IpAddr>() else {
-            let is_name = text.bytes().any(|byte| byte.is_ascii_alphabetic())
-                && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
-            return if is_name { Ok(TrustedProxy::Host(text.to_owned())) } else { Err(invalid()) };
-        };
-        let width = if address.is_ipv4() { 32 } else { 128 };
-        let bits = bits.map_or(Some(width), |bits| bits.parse().ok().filter(|bits| *bits <= width));
-        Ok(TrustedProxy::Network(address, bits.ok_or_else(invalid)?))
+        let is_name = text.bytes().any(|byte| byte.is_ascii_alphabetic())
+            && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
+        match text.parse::<IpAddr>().map(IpNet::from).or_else(|_| text.parse()) {
+            Ok(network) => Ok(TrustedProxy::Network(network)),
+            Err(_) if is_name => Ok(TrustedProxy::Host(text.to_owned())),
+            Err(_) => Err(format!("{text:?} is not an address, a network such as 10.0.0.0/8, or a host name")),
+        }
     }
 }
 
@@ -49,15 +47,9 @@ impl TrustedProxies {
 
     pub(crate) fn contains(&self, peer: IpAddr) -> bool {
         let peer = peer.to_canonical();
-        self.entries.iter().any(|(entry, resolved)| match (entry, peer) {
-            (TrustedProxy::Network(IpAddr::V4(network), bits), IpAddr::V4(peer)) => {
-                (network.to_bits() ^ peer.to_bits()).leading_zeros() >= *bits
-            }
-            (TrustedProxy::Network(IpAddr::V6(network), bits), IpAddr::V6(peer)) => {
-                (network.to_bits() ^ peer.to_bits()).leading_zeros() >= *bits
-            }
-            (TrustedProxy::Network(..), _) => false,
-            (TrustedProxy::Host(_), _) => resolved.lock().contains(&peer),
+        self.entries.iter().any(|(entry, resolved)| match entry {
+            TrustedProxy::Network(network) => network.contains(&peer),
+            TrustedProxy::Host(_) => resolved.lock().contains(&peer),
         })
     }
 

@@ -8,7 +8,7 @@ pub mod host;
 pub mod peers;
 pub mod timeline;
 
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -112,10 +112,7 @@ impl FrontArguments {
 
     fn trusted_proxies(&self) -> Vec<TrustedProxy> {
         if self.proxy_protocol && self.trusted_proxies.is_empty() {
-            return vec![
-                TrustedProxy::Network(Ipv4Addr::LOCALHOST.into(), 8),
-                TrustedProxy::Network(Ipv6Addr::LOCALHOST.into(), 128),
-            ];
+            return ["127.0.0.0/8", "::1"].map(|loopback| loopback.parse().expect("a network")).into();
         }
         self.trusted_proxies.clone()
     }

@@ -1,26 +1,19 @@
 //! SCRAM-SHA-256 verifiers (RFC 5803), as `pg_authid.rolpassword` holds them.
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use hmac::{Hmac, KeyInit, Mac};
 use sha2::{Digest, Sha256};
 
 /// Rounds of hashing, Postgres' default.
 pub const ITERATIONS: u32 = 4096;
 /// Bytes of a salt.
 pub const SALT_BYTES: usize = 16;
-const BLOCK_BYTES: usize = 64;
 
 /// HMAC-SHA-256 (RFC 2104).
 pub fn hmac(key: &[u8], parts: &[&[u8]]) -> [u8; 32] {
-    let mut padded = [0; BLOCK_BYTES];
-    if key.len() > BLOCK_BYTES {
-        padded[..32].copy_from_slice(&Sha256::digest(key));
-    } else {
-        padded[..key.len()].copy_from_slice(key);
-    }
-    let mut inner = Sha256::new_with_prefix(padded.map(|byte| byte ^ 0x36));
-    parts.iter().for_each(|part| inner.update(part));
-    let mut outer = Sha256::new_with_prefix(padded.map(|byte| byte ^ 0x5c));
-    outer.update(inner.finalize());
-    outer.finalize().into()
+    let keyed = Hmac::<Sha256>::new_from_slice(key).expect("HMAC takes a key of any length");
+    parts.iter().fold(keyed, Mac::chain_update).finalize().into_bytes().into()
 }
 
 /// SASLprep as libpq has it: the prohibited characters and the rules for right-to-left text apply before normalization, not after
@@ -89,19 +82,7 @@ pub fn is_verifier(text: &str) -> bool {
 
 /// Base64 with padding (RFC 4648).
 pub fn base64(bytes: &[u8]) -> String {
-    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for chunk in bytes.chunks(3) {
-        let word = chunk.iter().fold(0u32, |word, byte| word << 8 | u32::from(*byte)) << (8 * (3 - chunk.len()));
-        for digit in 0..4 {
-            if digit <= chunk.len() {
-                text.push(char::from(ALPHABET[(word >> (18 - 6 * digit)) as usize & 63]));
-            } else {
-                text.push('=');
-            }
-        }
-    }
-    text
+    STANDARD.encode(bytes)
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use hmac::{EagerHash, Hmac, KeyInit, Mac};
 use rand::RngCore;
 use sha2::Digest;
 
@@ -178,16 +179,14 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("uuid_ns_url", &[], T::UUID, |_, _| Ok(known(uuid::Uuid::NAMESPACE_URL))),
     scalar("uuid_ns_x500", &[], T::UUID, |_, _| Ok(known(uuid::Uuid::NAMESPACE_X500))),
     scalar("digest", &[T::TEXT, T::TEXT], T::BYTEA, |_, args| {
-        hash(string(&args[1])?, &[string(&args[0])?.as_bytes()]).map(|hash| Datum::Bytea(hash.into()))
+        hash(string(&args[1])?, None, string(&args[0])?.as_bytes())
     }),
-    scalar("digest", &[T::BYTEA, T::TEXT], T::BYTEA, |_, args| {
-        hash(string(&args[1])?, &[bytea(&args[0])?]).map(|hash| Datum::Bytea(hash.into()))
-    }),
+    scalar("digest", &[T::BYTEA, T::TEXT], T::BYTEA, |_, args| hash(string(&args[1])?, None, bytea(&args[0])?)),
     scalar("hmac", &[T::TEXT, T::TEXT, T::TEXT], T::BYTEA, |_, args| {
-        hmac(string(&args[2])?, string(&args[1])?.as_bytes(), string(&args[0])?.as_bytes())
+        hash(string(&args[2])?, Some(string(&args[1])?.as_bytes()), string(&args[0])?.as_bytes())
     }),
     scalar("hmac", &[T::BYTEA, T::BYTEA, T::TEXT], T::BYTEA, |_, args| {
-        hmac(string(&args[2])?, bytea(&args[1])?, bytea(&args[0])?)
+        hash(string(&args[2])?, Some(bytea(&args[1])?), bytea(&args[0])?)
     }),
     scalar("gen_random_bytes", &[T::INT4], T::BYTEA, |_, args| {
         let length = usize::try_from(int4(&args[0])?).ok().filter(|length| (1..=1024).contains(length));
@@ -241,33 +240,25 @@ fn named(args: &[Datum]) -> Result<Vec<u8>> {
     Ok([&space[..], string(&args[1])?.as_bytes()].concat())
 }
 
-/// The hash of pieces by the name of its algorithm.
-fn hash(algorithm: &str, pieces: &[&[u8]]) -> Result<Vec<u8>> {
-    fn of<D: Digest>(pieces: &[&[u8]]) -> Vec<u8> {
-        pieces.iter().fold(D::new(), |hash, piece| hash.chain_update(piece)).finalize().to_vec()
+/// The digest of data by the name of its algorithm; with a key, its HMAC.
+fn hash(algorithm: &str, key: Option<&[u8]>, data: &[u8]) -> Result<Datum> {
+    fn of<D: EagerHash + Digest>(key: Option<&[u8]>, data: &[u8]) -> Datum {
+        let Some(key) = key else { return Datum::Bytea(D::digest(data).to_vec().into()) };
+        let keyed = Hmac::<D>::new_from_slice(key).expect("HMAC takes a key of any length");
+        Datum::Bytea(keyed.chain_update(data).finalize().into_bytes().to_vec().into())
     }
     Ok(match algorithm.to_ascii_lowercase().as_str() {
-        "md5" => of::<md5::Md5>(pieces),
-        "sha1" => of::<sha1::Sha1>(pieces),
-        "sha224" => of::<sha2::Sha224>(pieces),
-        "sha256" => of::<sha2::Sha256>(pieces),
-        "sha384" => of::<sha2::Sha384>(pieces),
-        "sha512" => of::<sha2::Sha512>(pieces),
+        "md5" => of::<md5::Md5>(key, data),
+        "sha1" => of::<sha1::Sha1>(key, data),
+        "sha224" => of::<sha2::Sha224>(key, data),
+        "sha256" => of::<sha2::Sha256>(key, data),
+        "sha384" => of::<sha2::Sha384>(key, data),
+        "sha512" => of::<sha2::Sha512>(key, data),
         _ => {
             let message = format!("Cannot use \"{algorithm}\": No such hash algorithm");
             return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
         }
     })
-}
-
-/// HMAC (RFC 2104).
-fn hmac(algorithm: &str, key: &[u8], data: &[u8]) -> Result<Datum> {
-    let block_bytes = if matches!(algorithm.to_ascii_lowercase().as_str(), "sha384" | "sha512") { 128 } else { 64 };
-    let mut key = if key.len() > block_bytes { hash(algorithm, &[key])? } else { key.to_vec() };
-    key.resize(block_bytes, 0);
-    let padded = |pad: u8| key.iter().map(|byte| byte ^ pad).collect::<Vec<_>>();
-    let inner = hash(algorithm, &[&padded(0x36), data])?;
-    Ok(Datum::Bytea(hash(algorithm, &[&padded(0x5C), &inner])?.into()))
 }
 
 #[cfg(test)]
