@@ -4,24 +4,29 @@
 //! still reads. Eviction is second-chance FIFO (Corbató, *A paging experiment with the Multics system*, 1968). Columns are immutable, so
 //! each is written at most once.
 
-mod spill_file;
 #[cfg(test)]
 mod tests;
 
 use std::collections::VecDeque;
+use std::io;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 
 use arrow::datatypes::DataType;
 use metrics::{counter, gauge};
 use parking_lot::Mutex;
 use sql::error::{Result, SqlError, SqlState};
 use sql::supervision::unsupervised;
+use storage::local_cache::{LocalCache, LocalFile, Location};
 
 use crate::packed::Column;
 use crate::stored::{decode_column, encode_column};
-use spill_file::{Extent, SpillFile};
+
+const BLOCK_BYTES: usize = 16 << 10;
+
+/// The blocks of a column on disk. They are never evicted, because they may be its only copy.
+type Extent = Vec<(u64, Location)>;
 
 /// See the module.
 pub(crate) struct ColumnCache {
@@ -29,7 +34,11 @@ pub(crate) struct ColumnCache {
     resident_bytes: AtomicUsize,
     /// The columns in memory; the first is the next candidate for eviction.
     queue: Mutex<VecDeque<Weak<CachedColumn>>>,
-    file: SpillFile,
+    directory: PathBuf,
+    disk_bytes: u64,
+    /// Created by the first write. The file has no name, so it ends with the process.
+    blocks: OnceLock<LocalCache<u64>>,
+    next_block: AtomicU64,
     has_lost_columns: AtomicBool,
 }
 
@@ -56,7 +65,10 @@ impl ColumnCache {
             limit_bytes,
             resident_bytes: AtomicUsize::new(0),
             queue: Mutex::default(),
-            file: SpillFile::new(directory, disk_bytes),
+            directory,
+            disk_bytes: disk_bytes as u64,
+            blocks: OnceLock::new(),
+            next_block: AtomicU64::new(0),
             has_lost_columns: AtomicBool::new(false),
         })
     }
@@ -95,6 +107,32 @@ impl ColumnCache {
         gauge!("alluvium_columnar_memory_bytes").decrement(bytes as f64);
     }
 
+    fn blocks(&self) -> io::Result<&LocalCache<u64>> {
+        if let Some(blocks) = self.blocks.get() {
+            return Ok(blocks);
+        }
+        let file = LocalFile::new(tempfile::tempfile_in(&self.directory)?, |read| read());
+        Ok(self.blocks.get_or_init(|| LocalCache::new(Box::new(file), BLOCK_BYTES, self.disk_bytes)))
+    }
+
+    fn spill(&self, bytes: &[u8]) -> io::Result<Extent> {
+        let (blocks, mut extent) = (self.blocks()?, Extent::new());
+        for block in bytes.chunks(BLOCK_BYTES) {
+            let key = self.next_block.fetch_add(1, Ordering::Relaxed);
+            let at = blocks.write(key, (), block, false).transpose();
+            let at = at.unwrap_or_else(|| Err(io::Error::other("--columnar-disk is used up")));
+            extent.push((key, at.inspect_err(|_| self.free(&extent))?));
+            gauge!("alluvium_columnar_disk_bytes").increment(BLOCK_BYTES as f64);
+        }
+        Ok(extent)
+    }
+
+    fn free(&self, extent: &Extent) {
+        gauge!("alluvium_columnar_disk_bytes").decrement((extent.len() * BLOCK_BYTES) as f64);
+        // In reverse, so that the next column gets adjacent slots.
+        extent.iter().rev().for_each(|(key, _)| self.blocks.get().expect("they were written").remove(key));
+    }
+
     /// Evicts columns until `bytes` more fit.
     fn make_room(&self, bytes: usize) -> Result<()> {
         while self.resident_bytes.load(Ordering::Relaxed) + bytes > self.limit_bytes {
@@ -125,7 +163,8 @@ impl CachedColumn {
             self.cache.has_lost_columns.store(true, Ordering::Relaxed);
             SqlError::new(SqlState::IO_ERROR, format!("could not read a column from local disk: {error}"))
         };
-        let bytes = self.cache.file.read(&extent).map_err(|error| lost(&error))?;
+        let mut bytes = vec![0; extent.iter().map(|(_, at)| at.length as usize).sum()];
+        self.cache.blocks().and_then(|blocks| blocks.read(&extent, &mut bytes)).map_err(|error| lost(&error))?;
         counter!("alluvium_columnar_disk_read_bytes_total").increment(bytes.len() as u64);
         // The cache has a limit of its own.
         let column = unsupervised(|| decode_column(bytes.into(), &self.of));
@@ -150,7 +189,7 @@ impl CachedColumn {
         let mut places = self.places.lock();
         if let Places { resident: Some(column), spilled: spilled @ None } = &mut *places {
             let bytes = encode_column(column).map_err(|error| SqlError::internal(error.to_string()))?;
-            *spilled = Some(self.cache.file.write(&bytes).map_err(|error| {
+            *spilled = Some(unsupervised(|| self.cache.spill(&bytes)).map_err(|error| {
                 SqlError::new(SqlState::DISK_FULL, format!("could not write a column to local disk: {error}"))
             })?);
         }
@@ -168,7 +207,7 @@ impl Drop for CachedColumn {
             self.cache.release(self.bytes);
         }
         if let Some(extent) = places.spilled.take() {
-            self.cache.file.free(extent);
+            self.cache.free(&extent);
         }
     }
 }

@@ -33,7 +33,6 @@ mod entry;
 pub mod grpc;
 pub mod node;
 pub mod page_list;
-mod policy;
 pub mod pool;
 pub mod shared;
 pub mod testing;

@@ -9,12 +9,12 @@ use bytes::Bytes;
 use hashbrown::HashMap;
 use pageserver::client::{GetPage, PageImage};
 use parking_lot::Mutex;
+use storage::local_cache::Replacement;
 use storage::page::PAGE_SIZE_BYTES;
 use storage::{Lsn, PageNo};
 
 use crate::client::{CacheClient, CacheUnavailable, Renewal};
 use crate::entry::{CachedPage, Keyspace, Validity};
-use crate::policy::Replacement;
 
 /// Memory that one page is charged with, its index entry included.
 pub const ENTRY_BYTES: u64 = PAGE_SIZE_BYTES as u64 + 192;
@@ -53,12 +53,12 @@ impl CacheNode {
             // The lock is taken for each page, so that readers go on.
             loop {
                 let mut partition = partition.lock();
-                if partition.len() <= self.capacity_of(number) || partition.evict().is_none() {
+                if partition.count() <= self.capacity_of(number) || partition.evict().is_none() {
                     break;
                 }
             }
             let mut partition = partition.lock();
-            if partition.len() == 0 {
+            if partition.count() == 0 {
                 *partition = Partition::default();
             }
         }
@@ -74,7 +74,7 @@ impl CacheNode {
 
     /// Memory of the pages that it holds.
     pub fn used_bytes(&self) -> u64 {
-        self.partitions.iter().map(|partition| partition.lock().len() as u64 * ENTRY_BYTES).sum()
+        self.partitions.iter().map(|partition| partition.lock().count() as u64 * ENTRY_BYTES).sum()
     }
 
     /// Requests answered with a page, and without.
@@ -84,7 +84,7 @@ impl CacheNode {
 
     pub(crate) fn read(&self, space: Keyspace, request: &GetPage) -> Option<PageImage> {
         let mut partition = self.partition(request.page).lock();
-        let found = partition.read((space, request.page)).filter(|(validity, _)| validity.answers(request));
+        let found = partition.read(&(space, request.page)).filter(|(validity, _)| validity.answers(request));
         let counter = if found.is_some() { &self.hits } else { &self.misses };
         counter.fetch_add(1, Ordering::Relaxed);
         found.map(|(validity, bytes)| PageImage { bytes: bytes.clone(), page_lsn: validity.page_lsn })
@@ -93,11 +93,11 @@ impl CacheNode {
     pub(crate) fn store(&self, space: Keyspace, CachedPage { page, validity, bytes }: CachedPage) {
         let mut partition = self.partition(page).lock();
         let capacity = self.capacity_of(page.0 % PARTITIONS);
-        match partition.peek((space, page)).map(|(known, _)| known.merge(validity)) {
+        match partition.peek(&(space, page)).map(|(known, _)| known.merge(validity)) {
             Some(true) => {}
             Some(false) => return,
             None if capacity == 0 => return,
-            None if partition.len() >= capacity => drop(partition.evict()),
+            None if partition.count() >= capacity => drop(partition.evict()),
             None => {}
         }
         // A slice would keep its whole message in memory.

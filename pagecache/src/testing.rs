@@ -4,8 +4,9 @@ use std::io;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use storage::local_cache::Disk;
 
-use crate::disk::{CacheDisk, CacheFile};
+use crate::disk::CacheDisk;
 
 /// The faults of a disk, and its newest file.
 #[derive(Debug, Default)]
@@ -30,21 +31,21 @@ pub struct DiskState {
 pub struct MemoryDisk(pub Arc<Mutex<DiskState>>);
 
 impl CacheDisk for MemoryDisk {
-    fn create(&self) -> io::Result<Box<dyn CacheFile>> {
+    fn create(&self) -> io::Result<Box<dyn Disk>> {
         Ok(Box::new(self.clone()))
     }
 }
 
-impl CacheFile for MemoryDisk {
-    fn read_at(&self, bytes: &mut [u8], offset: u64) -> io::Result<()> {
+impl Disk for MemoryDisk {
+    fn read(&self, _: &str, offset: u64, bytes: &mut [u8]) -> io::Result<Option<u32>> {
         let mut state = self.0.lock();
         let stored = state.bytes.get(offset as usize..offset as usize + bytes.len()).filter(|_| !state.fails_reads);
         bytes.copy_from_slice(stored.ok_or(io::ErrorKind::UnexpectedEof)?);
         state.reads += 1;
-        Ok(())
+        Ok(None)
     }
 
-    fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
+    fn write(&self, _: &str, offset: u64, bytes: &[u8], _: u32) -> io::Result<()> {
         let (mut state, end) = (self.0.lock(), offset as usize + bytes.len());
         if state.full_at.is_some_and(|full_at| end as u64 > full_at) {
             return Err(io::ErrorKind::StorageFull.into());

@@ -1,7 +1,5 @@
 //! The cache at its limits, and with a damaged file.
 
-use std::os::unix::fs::FileExt;
-
 use arrow::array::{ArrayRef, Int64Array};
 
 use super::*;
@@ -39,7 +37,7 @@ fn both_limits_hold_and_dropped_columns_free_their_room() {
 fn a_damaged_file_gives_an_error_and_no_values() {
     let cache = ColumnCache::new(COLUMN_BYTES, std::env::temp_dir(), 1 << 20);
     let columns = fill(&cache);
-    cache.file.file().unwrap().write_all_at(b"damage", 20_000).unwrap();
+    cache.blocks().unwrap().disk.write("", 20_000, b"damage", 0).unwrap();
     assert!(columns[1].get().is_ok() && !cache.take_loss());
     assert_eq!(columns[0].get().err().map(|error| error.state()), Some(SqlState::IO_ERROR));
     assert!(cache.take_loss());

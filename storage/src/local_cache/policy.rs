@@ -14,13 +14,15 @@ const PROBATION_SHARE: usize = 10;
 /// Rounds of the clock that an entry survives without a read.
 const MOST_USES: u8 = 3;
 
+#[derive(Debug)]
 struct Entry<V> {
     value: V,
     uses: u8,
 }
 
 /// A map with an order of eviction. Every key is in exactly one of the two queues.
-pub(crate) struct Replacement<K, V> {
+#[derive(Debug)]
+pub struct Replacement<K, V> {
     entries: HashMap<K, Entry<V>>,
     probation: VecDeque<K>,
     main: VecDeque<K>,
@@ -31,46 +33,42 @@ pub(crate) struct Replacement<K, V> {
 
 impl<K, V> Default for Replacement<K, V> {
     fn default() -> Self {
-        Replacement {
-            entries: HashMap::new(),
-            probation: VecDeque::new(),
-            main: VecDeque::new(),
-            ghosts: HashSet::new(),
-            ghost_order: VecDeque::new(),
-        }
+        let (entries, probation, main, ghosts, ghost_order) = Default::default();
+        Replacement { entries, probation, main, ghosts, ghost_order }
     }
 }
 
-impl<K: Copy + Eq + Hash, V> Replacement<K, V> {
-    pub fn len(&self) -> usize {
+impl<K: Clone + Eq + Hash, V> Replacement<K, V> {
+    /// The number of entries.
+    pub fn count(&self) -> usize {
         self.entries.len()
     }
 
     /// A value, without counting a use.
-    pub fn peek(&mut self, key: K) -> Option<&mut V> {
-        self.entries.get_mut(&key).map(|entry| &mut entry.value)
+    pub fn peek(&mut self, key: &K) -> Option<&mut V> {
+        self.entries.get_mut(key).map(|entry| &mut entry.value)
     }
 
     /// A value. The use counts even if the value turns out to be too old: its successor takes its place.
-    pub fn read(&mut self, key: K) -> Option<&V> {
-        let entry = self.entries.get_mut(&key)?;
+    pub fn read(&mut self, key: &K) -> Option<&V> {
+        let entry = self.entries.get_mut(key)?;
         entry.uses = (entry.uses + 1).min(MOST_USES);
         Some(&entry.value)
     }
 
     /// Adds an entry, or replaces the value of one.
     pub fn insert(&mut self, key: K, value: V) {
-        if let Some(known) = self.peek(key) {
+        if let Some(known) = self.peek(&key) {
             *known = value;
             return;
         }
-        self.entries.insert(key, Entry { value, uses: 0 });
+        self.entries.insert(key.clone(), Entry { value, uses: 0 });
         let queue = if self.ghosts.remove(&key) { &mut self.main } else { &mut self.probation };
         queue.push_back(key);
     }
 
     /// Removes the entry that is least worth keeping.
-    pub fn evict(&mut self) -> Option<V> {
+    pub fn evict(&mut self) -> Option<(K, V)> {
         loop {
             let is_probation = self.main.is_empty() || self.probation.len() * PROBATION_SHARE > self.entries.len();
             let key = if is_probation { self.probation.pop_front() } else { self.main.pop_front() }?;
@@ -81,14 +79,14 @@ impl<K: Copy + Eq + Hash, V> Replacement<K, V> {
                 continue;
             }
             if is_probation {
-                self.remember(key);
+                self.remember(key.clone());
             }
-            return self.entries.remove(&key).map(|entry| entry.value);
+            return self.entries.remove(&key).map(|entry| (key, entry.value));
         }
     }
 
     fn remember(&mut self, key: K) {
-        self.ghosts.insert(key);
+        self.ghosts.insert(key.clone());
         self.ghost_order.push_back(key);
         while self.ghost_order.len() > self.entries.len()
             && let Some(oldest) = self.ghost_order.pop_front()
@@ -106,11 +104,11 @@ impl<K: Copy + Eq + Hash, V> Replacement<K, V> {
 
     /// All entries, in no order.
     pub fn iter_mut(&mut self) -> impl Iterator<Item = (K, &mut V)> {
-        self.entries.iter_mut().map(|(key, entry)| (*key, &mut entry.value))
+        self.entries.iter_mut().map(|(key, entry)| (key.clone(), &mut entry.value))
     }
 
-    /// All keys: those of the main queue, then those on probation, the newest first in each.
-    pub fn keys(&self) -> impl Iterator<Item = K> {
-        self.main.iter().rev().chain(self.probation.iter().rev()).copied()
+    /// All entries: those of the main queue, then those on probation, the newest first in each.
+    pub fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
+        self.main.iter().rev().chain(self.probation.iter().rev()).map(|key| (key, &self.entries[key].value))
     }
 }

@@ -1,0 +1,150 @@
+//! The disk of a cache: one file, or a directory with a file for each entry. The simulator supplies its own.
+
+use std::fs::File;
+use std::io::{self, IoSliceMut, Read, Write};
+use std::ops::Range;
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+pub(super) const CHECKSUM_BYTES: usize = 4;
+/// The file counts as cold until so many reads in a row have not waited for the device.
+const COLD_READS: u32 = 4096;
+
+/// Storage for entries, which it finds either by name or by offset.
+pub trait Disk: std::fmt::Debug + Send + Sync {
+    /// Fills `bytes`. A disk that survives restarts returns the checksum that was written with them.
+    fn read(&self, name: &str, offset: u64, bytes: &mut [u8]) -> io::Result<Option<u32>>;
+    /// Writes all of `bytes`.
+    fn write(&self, name: &str, offset: u64, bytes: &[u8], checksum: u32) -> io::Result<()>;
+    /// Frees the space of a name.
+    fn remove(&self, _name: &str) {}
+    /// Frees the space from an offset on.
+    fn truncate(&self, _length: u64) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+    /// Whether recent reads have waited for the device.
+    fn is_cold(&self) -> bool {
+        false
+    }
+    /// Starts to read bytes that [`Disk::read`] will be asked for.
+    fn read_ahead(&self, _bytes: Range<u64>) {}
+    /// Starts to pass the written bytes on to the device. The kernel would otherwise write those of many seconds at once, and
+    /// reads and syncs on the same device would wait behind them.
+    fn start_writeback(&self) {}
+}
+
+/// One file, whose content is of no use to another process.
+#[derive(Debug)]
+pub struct LocalFile {
+    file: File,
+    wait: fn(&mut dyn FnMut() -> io::Result<()>) -> io::Result<()>,
+    /// Reads for which it still counts as cold.
+    cold_reads: AtomicU32,
+}
+
+impl LocalFile {
+    /// `wait` runs the reads that wait for the device.
+    pub fn new(file: File, wait: fn(&mut dyn FnMut() -> io::Result<()>) -> io::Result<()>) -> LocalFile {
+        LocalFile { file, wait, cold_reads: AtomicU32::new(0) }
+    }
+
+    /// Reads without waiting for the device; `None` where the system cannot tell whether that is possible.
+    #[cfg(target_os = "linux")]
+    fn read_cached(&self, bytes: &mut [u8], offset: u64) -> Option<bool> {
+        let part = libc::iovec { iov_base: bytes.as_mut_ptr().cast(), iov_len: bytes.len() };
+        // SAFETY: the descriptor is open, and the one buffer is `bytes`, which is borrowed for the call.
+        let read = unsafe { libc::preadv2(self.file.as_raw_fd(), &part, 1, offset.try_into().ok()?, libc::RWF_NOWAIT) };
+        match usize::try_from(read) {
+            Ok(length) => Some(length == bytes.len()),
+            Err(_) => (io::Error::last_os_error().kind() == io::ErrorKind::WouldBlock).then_some(false),
+        }
+    }
+
+    #[cfg(not(target_os = "linux"))]
+    fn read_cached(&self, _: &mut [u8], _: u64) -> Option<bool> {
+        None
+    }
+}
+
+impl Disk for LocalFile {
+    fn read(&self, _: &str, offset: u64, bytes: &mut [u8]) -> io::Result<Option<u32>> {
+        // Handing a runtime's worker to another thread costs more than a read from the kernel's cache.
+        match self.read_cached(bytes, offset) {
+            Some(true) => {
+                let _ = self.cold_reads.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
+            }
+            Some(false) => {
+                self.cold_reads.store(COLD_READS, Ordering::Relaxed);
+                (self.wait)(&mut || self.file.read_exact_at(bytes, offset))?;
+            }
+            None => self.file.read_exact_at(bytes, offset)?,
+        }
+        Ok(None)
+    }
+
+    fn write(&self, _: &str, offset: u64, bytes: &[u8], _: u32) -> io::Result<()> {
+        self.file.write_all_at(bytes, offset)
+    }
+
+    fn is_cold(&self) -> bool {
+        self.cold_reads.load(Ordering::Relaxed) > 0
+    }
+
+    #[cfg(target_os = "linux")]
+    fn read_ahead(&self, bytes: Range<u64>) {
+        let (offset, length) = (bytes.start.cast_signed(), (bytes.end - bytes.start).cast_signed());
+        // SAFETY: the descriptor is open. The advice changes no content, and failing costs only speed.
+        unsafe { libc::posix_fadvise(self.file.as_raw_fd(), offset, length, libc::POSIX_FADV_WILLNEED) };
+    }
+
+    fn start_writeback(&self) {
+        start_writeback(&self.file);
+    }
+
+    fn truncate(&self, length: u64) -> io::Result<()> {
+        self.file.set_len(length)
+    }
+}
+
+impl Drop for LocalFile {
+    fn drop(&mut self) {
+        // The next start removes the file in any case.
+        let _ = self.file.set_len(0);
+    }
+}
+
+fn start_writeback(_file: &File) {
+    #[cfg(target_os = "linux")]
+    // SAFETY: the descriptor is open. The call changes no content, and failing leaves the writeback to the kernel.
+    let _ = unsafe { libc::sync_file_range(_file.as_raw_fd(), 0, 0, libc::SYNC_FILE_RANGE_WRITE) };
+}
+
+/// A file for each entry: its bytes and its checksum. The directory may be deleted at any time.
+#[derive(Debug)]
+pub(super) struct Directory(pub PathBuf);
+
+impl Disk for Directory {
+    fn read(&self, name: &str, _: u64, bytes: &mut [u8]) -> io::Result<Option<u32>> {
+        let (mut file, mut checksum) = (File::open(self.0.join(name))?, [0; CHECKSUM_BYTES]);
+        let length = file.read_vectored(&mut [IoSliceMut::new(bytes), IoSliceMut::new(&mut checksum)])?;
+        let is_whole = length == bytes.len() + CHECKSUM_BYTES;
+        if is_whole { Ok(Some(u32::from_le_bytes(checksum))) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
+    }
+
+    fn write(&self, name: &str, _: u64, bytes: &[u8], checksum: u32) -> io::Result<()> {
+        static COUNTER: AtomicU32 = AtomicU32::new(0);
+        let staged = format!("{}-{}.staged", std::process::id(), COUNTER.fetch_add(1, Ordering::Relaxed));
+        let moved = File::create(self.0.join(&staged)).and_then(|mut file| {
+            file.write_all(&[bytes, &checksum.to_le_bytes()].concat())?;
+            start_writeback(&file);
+            std::fs::rename(self.0.join(&staged), self.0.join(name))
+        });
+        moved.inspect_err(|_| self.remove(&staged))
+    }
+
+    fn remove(&self, name: &str) {
+        let _ = std::fs::remove_file(self.0.join(name));
+    }
+}
