@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use logstore::client::LogClient;
 use pagecache::Keyspace;
-use pagecache::disk::{DiskCacheConfig, DiskStatus};
+use pagecache::disk::DiskCacheConfig;
 use pagecache::page_list::PageList;
 use pagecache::pool::CachePool;
 use pagecache::shared::SharedCache;
@@ -118,11 +118,6 @@ impl Compute {
     /// Whether memory and the disk cache are full, so that a warm-up would only displace other pages.
     pub fn caches_are_full(&self) -> bool {
         !self.engine().cache.has_unused_room()
-    }
-
-    /// The counters of its disk cache, if it has one.
-    pub fn disk_cache_status(&self) -> Option<DiskStatus> {
-        self.engine().cache.lower.disk.as_ref().map(|disk| disk.status())
     }
 }
 

@@ -2,16 +2,14 @@
 //! password verifiers. Today's code writes it byte by byte as it stands, reads it, and refuses catalog rows that
 //! are cut short or newer.
 //!
-//! When this test fails on the newest file, a format has changed: databases that exist might not be read any more. What
-//! is written then gets a new file *beside* the old ones, which stay readable. `BLESS=1` writes the newest file if it is
-//! missing; it never replaces one.
+//! When this test fails, a format has changed: databases that exist might not be read any more. `BLESS=1` writes the file if it
+//! is missing; it never replaces one.
 
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use sql::catalog::object::Object;
-use sql::catalog::{Catalog, CatalogManager, CustomType, POSTGRES_DATABASE_OID, Table, View};
+use sql::catalog::{Catalog, CatalogManager, POSTGRES_DATABASE_OID};
 use sql::error::Result;
 use sql::functions::EvalContext;
 use sql::plan::OutputColumn;
@@ -26,12 +24,7 @@ const VERIFIER: &str = "SCRAM-SHA-256$4096:W22ZaJ0SNY7soEsUEjb6gQ==$WG5d8oPm3Otc
                         wfPLwcE6nTWhTAmQ7tl2KeoiWGPlZqQxSrmfPwDl2dU=";
 
 /// What is written today.
-const NEWEST: &str = "database_7";
-
-/// What was written once and must be read: before tables had foreign keys, and trees of long values; before schemas had
-/// privileges; before definitions were bound; before routines, partitions and locales; before views kept the origins of their columns;
-/// before the template had the locale `C`.
-const OLDER: &[&str] = &["database_1", "database_2", "database_3", "database_4", "database_5", "database_6"];
+const NEWEST: &str = "database";
 
 /// Every type, as primary key, indexed both ways, NULL and not; every kind of object.
 fn script() -> Vec<String> {
@@ -183,12 +176,7 @@ fn a_database_of_every_type_and_object() {
     let store = MemoryStore::new();
     let mut session = connect(&open(&store));
     script().iter().for_each(|statement| drop(query(&mut session, statement)));
-    let written = dump(&store);
-    let newest = golden(&written);
-    let older = OLDER.iter().map(|name| (*name, stored(name)));
-    for (name, rows_stored) in older.chain([(NEWEST, newest)]) {
-        read(name, &rows(&rows_stored), &mut session);
-    }
+    read(NEWEST, &rows(&golden(&dump(&store))), &mut session);
 }
 
 /// A new server on golden rows finds what `session`, which made such rows just now, finds.
@@ -250,75 +238,13 @@ fn catalog_rows_that_are_cut_or_newer_are_refused() {
     drop(CatalogManager::open(Arc::new(store)).expect("the store itself is sound"));
 }
 
-/// The queries of `formats/definitions_1.sql` with the rows that the version which stored them gave.
-const FORMAT_1_ANSWERS: &[(&str, &str)] = &[
-    ("SELECT id, name, feels, kind FROM owners", "1|Ann|ok|cat"),
-    ("SELECT * FROM counted LIMIT 1", "Ann|1"),
-    ("TABLE kinds", "cat|ok"),
-];
-
-fn state(session: &mut Session, text: &str) -> String {
-    let error = try_query(session, text).expect_err(text);
-    session.statement_failed();
-    error.code().to_owned()
-}
-
-/// `definitions_1.txt` is what the last version with catalog format 1 wrote for `definitions_1.sql`.
 #[test]
-fn definitions_of_format_1_are_bound_once() {
-    let store = store_of(&rows(&stored("definitions_1")));
-    let session = &mut connect(&open(&store));
-    let upgraded = dump(&store);
-    drop(open(&store));
-    assert!(upgraded == dump(&store), "a second start has changed the catalog");
-    let catalog = CatalogManager::open(Arc::new(store)).and_then(|manager| manager.committed(POSTGRES_DATABASE_OID));
-    let catalog = catalog.expect("the catalog opens");
-    let objects = catalog.tables().map(|table| (&table.name, Object::Table(Table::clone(table))));
-    let objects = objects.chain(catalog.views().map(|view| (&view.name, Object::View(View::clone(view)))));
-    let objects =
-        objects.chain(catalog.custom_types().map(|custom| (&custom.name, Object::Type(CustomType::clone(custom)))));
-    let unbound: Vec<_> = objects.filter(|(_, object)| object.has_unbound_definition()).map(|(name, _)| name).collect();
-    assert_eq!(unbound, ["broken"]);
-
-    // Under format 1 each of these rewrote a definition, or changed its meaning.
-    query(session, "ALTER TYPE mood RENAME VALUE 'sad' TO 'blue'; ALTER TABLE app.person RENAME name TO called");
-    query(session, "ALTER TABLE animal ADD feels mood; ALTER SCHEMA app RENAME TO people");
-    for (question, answer) in FORMAT_1_ANSWERS {
-        assert_eq!(query(session, question), [*answer], "{question}");
-    }
-    assert_eq!(state(session, "ALTER TABLE people.person DROP CONSTRAINT person_pkey"), "2BP01");
-    assert_eq!(state(session, "ALTER TABLE animal DROP species"), "2BP01");
-
-    // The index has the entries that its condition selected in UTC. The default's date is valid in one style only.
-    query(session, "SET timezone = 'Asia/Tokyo'; SET datestyle = 'ISO, MDY'");
-    assert_eq!(state(session, "INSERT INTO people.person (called, at) VALUES ('ANN', '2025-01-01')"), "23505");
-    let insert =
-        "INSERT INTO people.person (called, at) VALUES ('aNN', '2023-12-31 23:00+00') RETURNING moods, born, loud";
-    assert_eq!(query(session, insert), ["{ok,blue}|2000-01-31|ANN"]);
-    assert_eq!(state(session, "INSERT INTO people.person (called) VALUES ('')"), "23514");
-    assert_eq!(state(session, "SELECT '2019-01-01'::recent"), "23514");
-    assert_eq!(query(session, "SELECT * FROM alluvium_check()"), Vec::<String>::new());
-
-    // The view that was ambiguous before the upgrade still is. It can be shown, protects its tables, and can be mended.
-    assert_eq!(state(session, "TABLE broken"), "42702");
-    assert!(query(session, "SELECT pg_get_viewdef('broken')")[0].contains("public.other"));
-    assert_eq!(state(session, "DROP TABLE other"), "2BP01");
-    query(session, "CREATE OR REPLACE VIEW broken AS SELECT animal.species FROM animal");
-    assert_eq!(query(session, "TABLE broken"), ["cat"]);
-}
-
-#[test]
-fn a_replica_reads_format_1_as_it_is() {
-    let store = store_of(&rows(&stored("definitions_1")));
+fn an_older_catalog_is_refused_untouched() {
+    let (mut rows, catalog_tree) = (rows(&stored(NEWEST)), MemoryStore::new().catalog_tree());
+    rows.iter_mut().filter(|(tree, ..)| *tree == catalog_tree).for_each(|(.., value)| value[0] -= 1);
+    let store = store_of(&rows);
     let before = dump(&store);
-    let session = &mut connect(&open(&store.as_standby()));
-    for (question, answer) in FORMAT_1_ANSWERS {
-        assert_eq!(query(session, question), [*answer], "{question}");
-    }
-    let defaults =
-        "SELECT column_default FROM information_schema.columns WHERE table_name = 'person' AND column_name = 'id'";
-    assert_eq!(query(session, defaults), ["nextval('app.person_id_seq'::regclass)"]);
-    let edges = "SELECT refobjid::regclass FROM pg_depend WHERE classid = 'pg_attrdef'::regclass AND deptype = 'n' AND refobjsubid = 0";
-    assert_eq!(query(session, edges), ["app.person_id_seq"]);
-    assert!(before == dump(&store), "a replica has written");
+    let error = Server::open(Arc::new(store.clone()), std::env::temp_dir(), Arc::new(|| 0)).err().expect("refused");
+    assert!(error.to_string().contains("dump it"), "{error}");
+    assert!(before == dump(&store), "the store has changed");
 }

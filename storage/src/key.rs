@@ -34,8 +34,6 @@ pub struct KeyOrder {
 impl KeyOrder {
     /// ASC NULLS LAST, the default of SQL.
     pub const ASCENDING: KeyOrder = KeyOrder { descending: false, nulls_first: false };
-    /// DESC NULLS FIRST, the default of DESC.
-    pub const DESCENDING: KeyOrder = KeyOrder { descending: true, nulls_first: true };
 }
 
 /// The bytes are not a key of the expected shape.

@@ -15,7 +15,6 @@
 //! memory), then from the counter, so that allocation never waits for a page. When the own list is full,
 //! the page being freed becomes a free-list page that takes it over.
 
-use crate::batch::BatchEncoder;
 use crate::btree::PageWriter;
 use crate::ids::{PageNo, TreeId};
 use crate::page::{HEADER_BYTES, PAGE_SIZE_BYTES, Page, PageDamage, PageKind};
@@ -59,16 +58,6 @@ pub fn initialize<W: PageWriter>(writer: &mut W) -> Result<(), W::Error> {
         writer.apply(tree.0, &RedoOp::Format { level: 0, flags: 0, tree, prefix: &[] })?;
     }
     Ok(())
-}
-
-/// The batch that [`initialize`] makes, encoded into `encoder`, for a writer that has no pages yet.
-pub fn encode_initial_batch(encoder: &mut BatchEncoder) {
-    let next_page = PageNo(PENDING_FREES_TREE.0.0 + 1);
-    encoder
-        .push(META_PAGE, &RedoOp::MetaFormat { catalog: CATALOG_TREE, pending_frees: PENDING_FREES_TREE, next_page });
-    for tree in [CATALOG_TREE, PENDING_FREES_TREE] {
-        encoder.push(tree.0, &RedoOp::Format { level: 0, flags: 0, tree, prefix: &[] });
-    }
 }
 
 /// Takes a free page number, or a new one. Its page is made by the first record written to it.

@@ -274,14 +274,10 @@ mod tests {
     #[test]
     fn rows_of_types_keep_their_format() {
         let mood = r#"{"oid":16400,"schema":2200,"name":"mood","owner":10,"kind":{"Enum":[{"oid":16401,"position":4611687117939015680,"name":"sad"}]},"privileges":[]}"#;
-        let positive = r##"{"oid":16402,"schema":2200,"name":"positive","owner":10,"kind":{"Domain":{"data_type":{"base":"Int4","array":false,"modifier":-1},"not_null":true,"default":"1","checks":[{"oid":16403,"name":"above","expression":"VALUE > 0"}]}},"privileges":[]}"##;
+        let positive = r##"{"oid":16402,"schema":2200,"name":"positive","owner":10,"kind":{"Domain":{"data_type":{"base":"Int4","array":false,"modifier":-1},"not_null":true,"default":{"text":"1"},"checks":[{"oid":16403,"name":"above","expression":{"text":"VALUE > 0"}}]}},"privileges":[]}"##;
         for stored in [mood, positive] {
-            let converted = crate::stored::format_1::convert(ObjectKind::Type, stored.as_bytes()).expect("it converts");
-            let read: CustomType = serde_json::from_slice(&converted).expect("it is readable");
-            let expected = ["1", "VALUE > 0"].iter().fold(stored.to_owned(), |row, text| {
-                row.replace(&format!(r#":"{text}""#), &format!(r#":{{"text":"{text}","unbound":true}}"#))
-            });
-            assert_eq!(serde_json::to_string(&read).expect("it can be written"), expected);
+            let read: CustomType = serde_json::from_str(stored).expect("it is readable");
+            assert_eq!(serde_json::to_string(&read).expect("it can be written"), stored);
         }
         let column = r#"{"base":"Enum","array":true,"modifier":-1,"custom":16400}"#;
         let read: DataType = serde_json::from_str(column).expect("it is readable");

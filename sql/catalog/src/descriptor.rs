@@ -356,9 +356,6 @@ pub enum IndexMethod {
     /// Entries begin with a hash of the value, which may therefore have any length. Only equality finds them.
     #[serde(rename = "Sha256")]
     Hash,
-    /// The earlier format of a hash index: that of [`IndexMethod::BTree`]. REINDEX converts it.
-    #[serde(rename = "Hash")]
-    OrderedHash,
     /// Of ranges of pages in Postgres: a B-tree finds what it finds, and takes more room.
     Brin,
     /// Inverted: an entry for each term of a value, see [`crate::terms`].
@@ -372,7 +369,7 @@ impl IndexMethod {
     pub fn name(self) -> &'static str {
         match self {
             Self::BTree => "btree",
-            Self::Hash | Self::OrderedHash => "hash",
+            Self::Hash => "hash",
             Self::Brin => "brin",
             Self::Gin => "gin",
             Self::Gist => "gist",
@@ -656,7 +653,7 @@ pub struct View {
     /// The collations of the columns where they are not those of their types, by position.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub collations: Vec<(usize, Oid)>,
-    /// For each output column that is a table's column, the table and the column's number. Empty in views of earlier versions.
+    /// For each output column that is a table's column, the table and the column's number.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub origins: Vec<Option<(Oid, i16)>>,
     /// The defining query.
@@ -731,9 +728,6 @@ pub struct Database {
     pub settings: Vec<(String, String)>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub privileges: Vec<Grant>,
-    /// False in databases of earlier versions, in which some extensions can be used without CREATE EXTENSION.
-    #[serde(default)]
-    pub requires_extensions: bool,
 }
 
 impl Default for ColumnStatistics {
@@ -756,7 +750,6 @@ impl Database {
             name: name.into(),
             owner,
             allow_connections: true,
-            requires_extensions: true,
             template: false,
             locale: Locale::default(),
             shares_oids: false,

@@ -6,9 +6,6 @@ use super::{Catalog, Extension, Oid, PG_CATALOG_OID};
 use crate::functions::extensions::extension_of_function;
 use crate::types::DataType;
 
-/// The extensions whose objects were in `pg_catalog` before they had to be created.
-const FORMERLY_BUILT_IN: &[&str] = &["citext", "hstore", "pg_trgm", "pgcrypto", "uuid-ossp"];
-
 impl Catalog {
     /// The extension of a name, if it has been created.
     pub fn extension_named(&self, name: &str) -> Option<&Arc<Extension>> {
@@ -16,12 +13,11 @@ impl Catalog {
     }
 
     /// Whether the objects of an extension are found as if they were in `pg_catalog`, whether or not it has been created. So they
-    /// are in a database of an earlier version, and in the empty catalog with which stored definitions are bound.
+    /// are in the empty catalog with which stored definitions are bound.
     fn has_implicitly(&self, extension: &str) -> bool {
         let database = self.database(self.database_oid());
         // Its view is always there.
-        extension == "pg_stat_statements"
-            || database.is_none_or(|database| !database.requires_extensions && FORMERLY_BUILT_IN.contains(&extension))
+        extension == "pg_stat_statements" || database.is_none()
     }
 
     /// The schema of an extension's objects; `None` if they do not exist.

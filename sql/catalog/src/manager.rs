@@ -20,7 +20,7 @@ use storage::Lsn;
 
 use super::counter::OidAllocator;
 use super::footprint::Charge;
-use super::object::{Object, ObjectKey, ObjectKind, UNBOUND_VERSION, decode_row};
+use super::object::{Object, ObjectKey, ObjectKind, decode_row};
 use super::older_snapshot::SnapshotTables;
 use super::past::PastCatalog;
 use super::pinned::PinnedCatalog;
@@ -276,24 +276,6 @@ impl CatalogManager {
                 && schema.name.starts_with(TEMPORARY_SCHEMA_PREFIX)
             {
                 found.push((key.database, schema.name));
-            }
-        }
-        drop(cursor);
-        transaction.rollback();
-        Ok(found)
-    }
-
-    /// The databases that have rows of format 1 with definitions. An upgrade writes all of those anew.
-    pub fn databases_to_upgrade(&self) -> Result<Vec<Oid>> {
-        let transaction = self.store.begin(TransactionOptions::default(), Arc::new(Interrupt::default()))?;
-        let statement = transaction.begin_statement_at_newest()?;
-        let mut cursor = statement.scan(self.store.catalog_tree(), KeyRange::ALL, Direction::Forward)?;
-        let mut found = Vec::new();
-        while cursor.advance()? {
-            let key = ObjectKey::decode(cursor.key())?;
-            let is_old = key.kind.has_definitions() && cursor.value().first() == Some(&UNBOUND_VERSION);
-            if is_old && !found.contains(&key.database) && decode_row(key, cursor.value())?.has_unbound_definition() {
-                found.push(key.database);
             }
         }
         drop(cursor);

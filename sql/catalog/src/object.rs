@@ -10,7 +10,7 @@ use storage::{PageNo, TreeId};
 
 use super::datum_codec::{decode_datum, encode_datum};
 use super::extended_statistics::{StatisticsObject, StoredExtendedStatistics};
-use super::stored::{Definition, format_1};
+use super::stored::Definition;
 use super::{
     Check, Column, ColumnStatistics, CustomType, Database, Extension, ForeignKey, Grant, Identity, Index, Materialized,
     Oid, PrimaryKey, Role, Schema, Sequence, Table, TableStatistics, View,
@@ -23,8 +23,6 @@ use crate::types::text_search::objects::TextSearchObject;
 /// Version of the rows' format.
 const FORMAT_VERSION: u8 = 2;
 
-/// The version in which definitions were not bound.
-pub(super) const UNBOUND_VERSION: u8 = 1;
 /// A body longer than this is refused, when written and when read.
 const MAX_BODY_BYTES: usize = 64 << 20;
 
@@ -60,11 +58,6 @@ impl ObjectKind {
             Operator, Cast, TextSearch, Collation,
         ]
     };
-
-    /// Whether rows of this kind can hold definitions.
-    pub(super) fn has_definitions(self) -> bool {
-        matches!(self, Self::Table | Self::View | Self::Type)
-    }
 }
 
 /// The key of a row.
@@ -163,28 +156,6 @@ impl Object {
         }
     }
 
-    /// Whether one of its definitions stems from format 1 and has not been bound.
-    pub fn has_unbound_definition(&self) -> bool {
-        let mut definitions: Vec<&Definition> = Vec::new();
-        match self {
-            Object::Table(table) => {
-                definitions
-                    .extend(table.columns.iter().flat_map(|column| column.default.iter().chain(&column.generated)));
-                definitions.extend(table.checks.iter().map(|check| &check.expression));
-                definitions.extend(table.indexes.iter().flat_map(|index| index.definitions()));
-                definitions.extend(table.materialized.iter().map(|view| &view.query));
-            }
-            Object::View(view) => definitions.push(&view.query),
-            Object::Type(custom) => {
-                if let Some(domain) = custom.domain() {
-                    definitions.extend(domain.checks.iter().map(|check| &check.expression).chain(&domain.default));
-                }
-            }
-            _ => {}
-        }
-        definitions.iter().any(|definition| !definition.is_bound())
-    }
-
     /// Its value.
     pub fn encode(&self) -> Result<Bytes> {
         let body = match self {
@@ -229,20 +200,17 @@ pub fn decode_row(key: ObjectKey, bytes: &[u8]) -> Result<Object> {
     let Some((&[version, a, b, c, d], body)) = bytes.split_first_chunk::<5>() else {
         return Err(corrupt(format!("{} bytes for {key:?}", bytes.len())));
     };
-    if !(UNBOUND_VERSION..=FORMAT_VERSION).contains(&version) {
+    if (1..FORMAT_VERSION).contains(&version) {
+        let message = format!("the catalog has format {version}: dump it with the release that wrote it, and restore");
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    }
+    if version != FORMAT_VERSION {
         return Err(corrupt(format!("format version {version} of {key:?}, this program reads {FORMAT_VERSION}")));
     }
     let length = u32::from_be_bytes([a, b, c, d]) as usize;
     if length != body.len() || length > MAX_BODY_BYTES {
         return Err(corrupt(format!("{key:?} states {length} bytes and has {}", body.len())));
     }
-    let converted;
-    let body = if version == UNBOUND_VERSION && key.kind.has_definitions() {
-        converted = format_1::convert(key.kind, body).map_err(|error| corrupt(format!("{key:?}: {error}")))?;
-        &converted[..]
-    } else {
-        body
-    };
     Ok(match key.kind {
         ObjectKind::Counters => Object::Counters(TreeId(PageNo(parse(key, body)?))),
         ObjectKind::Database => Object::Database(parse(key, body)?),
@@ -281,15 +249,12 @@ struct StoredTable {
     name: String,
     owner: Oid,
     tree: u64,
-    /// Not there in tables without one, and in those written before there were any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     long_values: Option<u64>,
     columns: Vec<StoredColumn>,
     primary_key: Option<PrimaryKey>,
     indexes: Vec<Index>,
     checks: Vec<Check>,
-    /// Not there in rows written before there were foreign keys.
-    #[serde(default)]
     foreign_keys: Vec<ForeignKey>,
     #[serde(default, skip_serializing_if = "super::descriptor::is_default")]
     row_security: super::RowSecurity,

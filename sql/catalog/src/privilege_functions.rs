@@ -154,7 +154,7 @@ impl Call<'_> {
             other => return Err(SqlError::internal(format!("{other:?} is no schema"))),
         };
         let has = |asked: &Asked| match self.catalog.schema(oid).filter(|_| asked.with_option) {
-            Some(schema) => self.catalog.has_option(role, Securable::Schema, schema.owner, schema.grants(), asked),
+            Some(schema) => self.catalog.has_option(role, Securable::Schema, schema.owner, &schema.privileges, asked),
             None if asked.with_option => self.catalog.acts_as(role, BOOTSTRAP_ROLE_OID),
             None => self.catalog.has_schema_privilege(role, oid, asked.privilege),
         };

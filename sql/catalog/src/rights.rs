@@ -172,7 +172,7 @@ impl Catalog {
     pub fn has_schema_privilege(&self, role: Oid, schema: Oid, privilege: Privilege) -> bool {
         match self.schema(schema) {
             Some(schema) => {
-                self.allows(role, Securable::Schema, schema.owner, schema.grants(), privilege)
+                self.allows(role, Securable::Schema, schema.owner, &schema.privileges, privilege)
                     || privilege == Privilege::Usage
                         && (self.acts_as(role, READ_ALL_DATA_OID) || self.acts_as(role, WRITE_ALL_DATA_OID))
             }
@@ -327,16 +327,6 @@ impl Relation {
 }
 
 impl Schema {
-    /// Its privileges. Those of a `public` that was made before schemas had any: everyone may look into it.
-    pub fn grants(&self) -> &[Grant] {
-        static EVERYONE_USES: std::sync::LazyLock<Vec<Grant>> = std::sync::LazyLock::new(|| {
-            let privileges = vec![(Privilege::Usage, false)];
-            vec![Grant { grantee: PUBLIC_ROLE, grantor: BOOTSTRAP_ROLE_OID, privileges, column: None }]
-        });
-        let old = self.privileges.is_empty() && self.oid == super::PUBLIC_SCHEMA_OID;
-        if old { &EVERYONE_USES } else { &self.privileges }
-    }
-
     /// A session's schema for temporary objects. Whatever role the session takes on may use it; other sessions cannot
     /// create there.
     pub fn temporary(oid: Oid, name: &str) -> Self {

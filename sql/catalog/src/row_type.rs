@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::{Catalog, CustomType, CustomTypeKind, Oid, Table, system};
 use crate::error::{Result, SqlError, SqlState};
 use crate::types::codec::{Shape, ShapedField};
-use crate::types::{BaseType, DataType, Datum, Record, Row, RowType};
+use crate::types::{BaseType, DataType, RowType};
 
 /// Deepest nesting of row types in a column. It keeps the column's catalog row within the JSON parser's depth limit.
 const MAX_NESTING: usize = 24;
@@ -56,18 +56,6 @@ impl Table {
     pub fn row_type(&self) -> Arc<RowType> {
         let columns = self.live_columns().map(|(_, column)| (column.name.clone(), column.data_type));
         Arc::new(RowType::new(Some(self.oid), columns.collect()))
-    }
-
-    /// A row of all its columns as a value of [`Table::row_type`].
-    pub fn record_of(&self, row_type: &Arc<RowType>, row: &[Datum]) -> Datum {
-        Record::datum(row_type, self.live_columns().map(|(position, _)| row[position].clone()).collect())
-    }
-
-    /// The inverse of [`Table::record_of`]. Dropped columns are NULL.
-    pub fn row_from(&self, record: &Record) -> Row {
-        let mut row = vec![Datum::Null; self.columns.len()];
-        self.live_columns().zip(&record.values).for_each(|((position, _), value)| row[position] = value.clone());
-        row
     }
 }
 

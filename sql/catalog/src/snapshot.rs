@@ -89,11 +89,7 @@ impl Catalog {
             statement.interrupt().check()?;
             catalog.apply_row(cursor.key(), Some(cursor.value()))?;
         }
-        // Earlier versions stored it like any other extension.
-        let plpgsql = super::predefined::plpgsql();
-        if !catalog.extensions().any(|extension| extension.name == plpgsql.name) {
-            catalog.insert(Object::Extension(plpgsql));
-        }
+        catalog.insert(Object::Extension(super::predefined::plpgsql()));
         Ok(Arc::new(catalog))
     }
 

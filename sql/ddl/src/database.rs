@@ -186,7 +186,6 @@ pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateDatabase) 
     let template = template(work, &statement.options)?;
     if let Some(template) = &template {
         database.locale = template.locale.clone();
-        database.requires_extensions = template.requires_extensions;
     }
     options(work, &statement.options, &mut database)?;
     work.require_new_owner(database.owner, 0)?;

@@ -102,7 +102,6 @@ mod trigger;
 mod truncate;
 mod tuning;
 mod typed_table;
-mod upgrade;
 mod using_index;
 mod view;
 
@@ -117,7 +116,6 @@ pub use self::invalidate::invalidate_constraints;
 pub use self::maintenance::forbidden_in_block;
 pub use self::temporary::{drop_temporary_schema, run_on_commit};
 pub use self::truncate::refill;
-pub use self::upgrade::bind_stored_definitions;
 
 use syntax::ast::{self, AlterObject, Ddl, ObjectAddress, ObjectKind};
 

@@ -6,7 +6,7 @@ use syntax::ast::{Ddl, DetachMode, Ident, Reindex, ReindexScope, RelationRef, Ta
 
 use super::Notice;
 use super::transaction::{DdlTransaction, QualifiedName, qualified, undefined_relation};
-use crate::catalog::{Index, IndexMethod, Oid, Relation, Table};
+use crate::catalog::{Index, Oid, Relation, Table};
 use crate::error::{Result, SqlError, SqlState};
 use crate::store::{TableLockMode, WaitPolicy};
 
@@ -269,8 +269,7 @@ fn rebuild(work: &mut DdlTransaction<'_>, table: Oid, only: Option<Oid>, concurr
     let mut chosen = Vec::new();
     for index in old.indexes.iter().filter(|index| is_chosen(index)) {
         work.context.transaction.drop_tree(index.tree())?;
-        let method = if index.method == IndexMethod::OrderedHash { IndexMethod::Hash } else { index.method };
-        let mut index = Index { method, ..Index::clone(index) };
+        let mut index = Index::clone(index);
         work.collate_index(&old, &mut index)?;
         chosen.push(index);
     }

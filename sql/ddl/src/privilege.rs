@@ -221,7 +221,7 @@ impl Change {
                 };
                 let subject = Subject { kind: Securable::Schema, owner: schema.owner, word: "schema", name: &name };
                 let (wanted, all) = self.wanted(Securable::Schema)?;
-                let mut stored = schema.grants().to_vec();
+                let mut stored = schema.privileges.clone();
                 self.change(work, &subject, &mut stored, None, wanted, all)?;
                 work.put(Object::Schema(Schema { privileges: stored, ..Schema::clone(&schema) }))
             }

@@ -138,14 +138,12 @@ fn reads(work: &DdlTransaction<'_>, query: &Definition, wanted: Oid) -> bool {
 
 /// OR REPLACE cannot change the collation of a column.
 fn require_same_collations(work: &DdlTransaction<'_>, old: &View, new: &[(usize, Oid)]) -> Result<()> {
-    // A view of an earlier version has no record of its collations.
-    let known = work.query_collations(&*old.query.query(&work.catalog)?, &old.columns, true).unwrap_or_default();
     for (at, (column, data_type)) in old.columns.iter().enumerate() {
         let of = |list: &[(usize, Oid)]| {
             let own = list.iter().find(|(of, _)| *of == at).map(|(_, oid)| *oid);
             own.or_else(|| work.catalog.type_collation(*data_type)).and_then(|oid| work.catalog.collation(oid))
         };
-        if let Some((from, to)) = of(&known).zip(of(new)).filter(|(from, to)| from.oid != to.oid) {
+        if let Some((from, to)) = of(&old.collations).zip(of(new)).filter(|(from, to)| from.oid != to.oid) {
             let message = format!(
                 "cannot change collation of view column \"{column}\" from \"{}\" to \"{}\"",
                 from.name, to.name

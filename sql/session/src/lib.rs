@@ -215,7 +215,6 @@ impl Server {
         };
         if !server.store.is_standby() {
             server.drop_left_over_schemas()?;
-            server.upgrade_catalog()?;
         }
         Ok(server)
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::{Scope, Server, Session, Settings};
+use super::{Server, Session};
 use crate::catalog::{BOOTSTRAP_ROLE_OID, Catalog, CatalogChanges, Oid, TemporaryObjects};
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
@@ -69,40 +69,6 @@ impl Server {
     }
 
     fn drop_temporary_schema(&self, database: Oid, schema: &str) -> Result<()> {
-        self.in_own_transaction(database, EvalContext::detached(), |context| {
-            ddl::drop_temporary_schema(context, schema)
-        })
-    }
-
-    /// Binds the definitions that catalog format 1 has stored, in one transaction for each database.
-    pub(super) fn upgrade_catalog(&self) -> Result<()> {
-        for database in self.catalogs.databases_to_upgrade()? {
-            let eval = self.database_defaults(database)?;
-            for failure in self.in_own_transaction(database, eval, ddl::bind_stored_definitions)? {
-                tracing::warn!(database, "a definition stays unbound, and should be created again: {failure}");
-            }
-        }
-        Ok(())
-    }
-
-    /// The settings in which a new session of a database reads dates and times, unless its role or its client has others.
-    fn database_defaults(&self, database: Oid) -> Result<EvalContext> {
-        let (catalog, mut settings) = (self.catalogs.committed(database)?, Settings::default());
-        for (name, value) in catalog.database(database).iter().flat_map(|found| &found.settings) {
-            // A session too goes on without a setting that is invalid.
-            let _ = settings.set(name, value, Scope::Startup);
-        }
-        let typed = settings.typed();
-        Ok(EvalContext { formats: crate::context::formats_of(typed).for_input().into(), ..EvalContext::detached() })
-    }
-
-    /// Runs DDL without a session, and commits it.
-    fn in_own_transaction<T>(
-        &self,
-        database: Oid,
-        eval: EvalContext,
-        run: impl FnOnce(&DdlContext<'_>) -> Result<T>,
-    ) -> Result<T> {
         let transaction = self.store.begin(TransactionOptions::default(), Arc::new(Interrupt::default()))?;
         let changes = Mutex::new(CatalogChanges::default());
         let context = DdlContext {
@@ -116,7 +82,7 @@ impl Server {
             session_role: BOOTSTRAP_ROLE_OID,
             search_path: &[],
             temporary: &TemporaryObjects::new(0),
-            eval: &Arc::new(eval),
+            eval: &Arc::new(EvalContext::detached()),
             work_mem_bytes: WORK_MEM_BYTES,
             hash_memory: &self.hash_memory,
             spill_space: self.new_spill_space(),
@@ -124,8 +90,7 @@ impl Server {
             notices: &Mutex::default(),
             random: &|_| {},
         };
-        let result = run(&context)?;
-        transaction.commit()?;
-        Ok(result)
+        ddl::drop_temporary_schema(&context, schema)?;
+        transaction.commit().map(drop)
     }
 }

@@ -27,7 +27,7 @@ mod token;
 mod unquote;
 mod visit;
 
-pub use grammar::{parse, parse_dml, parse_expression, parse_plpgsql, parse_query, parse_type_name};
+pub use grammar::{parse, parse_dml, parse_expression, parse_plpgsql, parse_query};
 pub use keyword::{Category, Kw};
 pub use parser::MAX_STATEMENT_BYTES;
 pub use print::{Print, Printer, Style};

@@ -66,8 +66,6 @@ pub(crate) struct Parser<'s> {
     groups: OnceCell<Vec<Group>>,
     /// Height of the tallest subtree that the current production has read.
     height: usize,
-    /// Whether the text is a stored definition, which may have the spellings of `grammar/stored.rs`.
-    pub is_stored: bool,
 }
 
 /// Facts about an opening parenthesis. With them the grammar never tries one reading and then another.
@@ -86,7 +84,7 @@ impl<'s> Parser<'s> {
                 .with_detail(format!("It has {} bytes; at most {MAX_STATEMENT_BYTES} are allowed.", source.len())));
         }
         let (tokens, lexical_error) = lexer::tokenize(source);
-        Ok(Self { source, tokens, next: 0, lexical_error, groups: OnceCell::new(), height: 0, is_stored: false })
+        Ok(Self { source, tokens, next: 0, lexical_error, groups: OnceCell::new(), height: 0 })
     }
 
     /// A cursor over some of the tokens alone, with the keyword `first` before them.
@@ -97,7 +95,7 @@ impl<'s> Parser<'s> {
         tokens.splice(0..0, first.map(|keyword| empty(Tk::Keyword(keyword), start)));
         tokens.push(empty(Tk::End, end));
         let source = self.source;
-        Self { source, tokens, next: 0, lexical_error: None, groups: OnceCell::new(), height: 0, is_stored: false }
+        Self { source, tokens, next: 0, lexical_error: None, groups: OnceCell::new(), height: 0 }
     }
 
     /// The whole query string.
@@ -159,16 +157,6 @@ impl<'s> Parser<'s> {
     /// Takes `count` tokens.
     pub fn skip(&mut self, count: usize) {
         self.next = (self.next + count).min(self.tokens.len() - 1);
-    }
-
-    /// Takes the first bytes of an operator. The rest, if any, becomes the next token.
-    pub fn skip_bytes(&mut self, count: u32) {
-        let token = &mut self.tokens[self.next];
-        token.start += count;
-        match lexer::tokenize(token.text(self.source)).0[0].kind {
-            Tk::End => self.skip(1),
-            kind => token.kind = kind,
-        }
     }
 
     /// Whether the pattern comes next.

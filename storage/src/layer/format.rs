@@ -13,8 +13,7 @@
 //!
 //! An entry's page is told by its distance from the one before, in the first entry of a block from the block's first page.
 //! Its LSN is told by its distance, positive or negative (zigzag), from the entry before if that has the same page, else from
-//! the layer's start LSN. Older versions are still read: 3 has no holes, and index and footer once; 2 also has lz4 blocks only;
-//! in 1 an entry is: page (8) · LSN (8) · length (4) · bytes.
+//! the layer's start LSN.
 //!
 //! A block's CRC covers its identity (branch, kind, LSN range, number, first page) besides its bytes, and the index's
 //! CRC covers the footer's identity, so that a block or file that turns up in the wrong place is found out.
@@ -29,12 +28,10 @@ use super::{Hole, LayerDescriptor, LayerEntry, LayerError, LayerKind, LayerName,
 use crate::varint::put_varint;
 use crate::{BranchId, Lsn, PageNo};
 
-/// Version written.
+/// Version of the format.
 pub const VERSION: u8 = 4;
-/// First version that has index and footer twice: without them, all pages of a layer's range are lost.
-const TWO_COPIES_SINCE: u8 = 4;
-/// Oldest version read.
-pub const OLDEST_READABLE: u8 = 1;
+/// Copies of index and footer: without them, all pages of a layer's range are lost.
+const COPIES: usize = 2;
 /// Bytes before the first block.
 pub const HEAD_BYTES: usize = 8;
 /// Bytes of the footer.
@@ -43,8 +40,6 @@ pub const FOOTER_BYTES: usize = 76;
 pub const INDEX_ENTRY_BYTES: usize = 20;
 /// Bytes before a block's compressed part.
 pub const BLOCK_HEAD_BYTES: usize = 8;
-/// Bytes before an entry's own, in version 1.
-const OLD_ENTRY_HEAD_BYTES: usize = 20;
 /// Most bytes before an entry's own: three varints.
 pub const ENTRY_HEAD_BYTES: usize = 25;
 /// A block is closed once it holds this much.
@@ -98,8 +93,6 @@ impl BlockHandle {
 /// What leads into a layer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LayerIndex {
-    /// Of the file.
-    pub version: u8,
     /// In the order of the file, which is that of the pages.
     pub blocks: Vec<BlockHandle>,
     /// The parts that were missing from the layers that it was made of.
@@ -109,8 +102,6 @@ pub struct LayerIndex {
 /// The footer's own content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Footer {
-    /// Of the file.
-    pub version: u8,
     /// The blocks' identity.
     pub identity: LayerIdentity,
     /// First page of the layer's range.
@@ -136,9 +127,9 @@ fn kind_byte(kind: LayerKind) -> u8 {
 }
 
 /// Bytes before the first block.
-pub fn head(version: u8, kind: LayerKind) -> [u8; HEAD_BYTES] {
+pub fn head(kind: LayerKind) -> [u8; HEAD_BYTES] {
     let [a, b, c, d] = MAGIC;
-    [a, b, c, d, version, kind_byte(kind), 0, 0]
+    [a, b, c, d, VERSION, kind_byte(kind), 0, 0]
 }
 
 /// Small for small distances in either direction.
@@ -278,27 +269,8 @@ pub fn encode_block(
     BLOCK_HEAD_BYTES + length
 }
 
-/// Entries of version 1 as they are written today.
-fn renewed(raw: &[u8], start_lsn: Lsn) -> Option<Bytes> {
-    let mut block = BlockBuilder::new(start_lsn);
-    let mut rest = raw;
-    while !rest.is_empty() {
-        let (mut head, after) = rest.split_at_checked(OLD_ENTRY_HEAD_BYTES)?;
-        let (page, lsn) = (PageNo(head.get_u64_le()), Lsn(head.get_u64_le()));
-        let (bytes, after) = after.split_at_checked(head.get_u32_le() as usize)?;
-        if page < block.last.0 || bytes.len() > MAX_ENTRY_BYTES {
-            return None;
-        }
-        block.push(page, lsn, bytes);
-        rest = after;
-    }
-    Some(Bytes::from(block.raw))
-}
-
-/// Checks and decompresses a stored block of a file of some version. What is answered is in the form of [`VERSION`]. `memory` is
-/// used for it, whatever it holds.
+/// Checks and decompresses a stored block. `memory` is used for it, whatever it holds.
 pub fn decode_block(
-    version: u8,
     identity: &LayerIdentity,
     number: u32,
     first_page: PageNo,
@@ -327,10 +299,6 @@ pub fn decode_block(
     let length = lz4_flex::block::decompress_into(stored, &mut memory).map_err(|e| format!("block {number}: {e}"))?;
     if length != raw_bytes {
         return Err(format!("block {number} has {length} bytes, not {raw_bytes}"));
-    }
-    if version == OLDEST_READABLE {
-        return renewed(&memory, identity.start_lsn)
-            .ok_or_else(|| format!("block {number}: entries are out of order or cut off"));
     }
     Ok(memory.freeze())
 }
@@ -449,10 +417,6 @@ impl Iterator for Entries {
     }
 }
 
-fn copies(version: u8) -> usize {
-    if version >= TWO_COPIES_SINCE { 2 } else { 1 }
-}
-
 /// The bytes that follow the blocks of a layer: index and footer. The descriptor's size is not used.
 pub fn encode_tail(layer: &LayerDescriptor, index: &LayerIndex) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(index.blocks.len() * INDEX_ENTRY_BYTES);
@@ -464,7 +428,6 @@ pub fn encode_tail(layer: &LayerDescriptor, index: &LayerIndex) -> Vec<u8> {
     index.holes.iter().for_each(|hole| hole.encode(&mut bytes));
     let LayerDescriptor { branch, kind, start_lsn, end_lsn, first_page, last_page, entries, .. } = *layer;
     let footer = encode_footer(&Footer {
-        version: index.version,
         identity: LayerIdentity { branch, kind, start_lsn, end_lsn },
         first_page,
         last_page,
@@ -473,7 +436,7 @@ pub fn encode_tail(layer: &LayerDescriptor, index: &LayerIndex) -> Vec<u8> {
         blocks: u32::try_from(index.blocks.len()).expect("an index is limited in length"),
         index_crc: crc32fast::hash(&bytes),
     });
-    [bytes.repeat(copies(index.version)), footer.repeat(copies(index.version))].concat()
+    [bytes.repeat(COPIES), footer.repeat(COPIES)].concat()
 }
 
 /// The result of [`decode_tail`].
@@ -496,15 +459,11 @@ pub fn decode_tail(layer: &LayerDescriptor, bytes: &[u8]) -> Result<Tail, LayerE
     let Some(from) = footer.index_offset.checked_sub(layer.size_bytes - bytes.len() as u64) else {
         return Ok(Tail::BeginsAt(footer.index_offset));
     };
-    let copies = copies(footer.version);
-    let indexes = &bytes[usize::try_from(from).expect("within what was read")..bytes.len() - copies * FOOTER_BYTES];
-    let (first, second) = indexes.split_at(indexes.len() / copies);
-    let index = match decode_index(&footer, first) {
-        Err(reason) if copies > 1 => decode_index(&footer, second).map_err(|_| reason),
-        index => index,
-    };
+    let indexes = &bytes[usize::try_from(from).expect("within what was read")..bytes.len() - COPIES * FOOTER_BYTES];
+    let (first, second) = indexes.split_at(indexes.len() / COPIES);
+    let index = decode_index(&footer, first).or_else(|reason| decode_index(&footer, second).map_err(|_| reason));
     let index = index.map_err(|reason| LayerError::Damaged { name: layer.name, reason })?;
-    Ok(Tail::Index(index, copies > 1 && (first != second || last != before)))
+    Ok(Tail::Index(index, first != second || last != before))
 }
 
 /// Checks an index, of the length that [`decode_footer`] has checked, against its footer.
@@ -529,13 +488,13 @@ fn decode_index(footer: &Footer, mut bytes: &[u8]) -> Result<LayerIndex, String>
         return Err(format!("blocks end at {offset}, the index begins at {}", footer.index_offset));
     }
     let holes = bytes.as_chunks::<HOLE_BYTES>().0.iter().map(Hole::decode).collect();
-    Ok(LayerIndex { version: footer.version, blocks, holes })
+    Ok(LayerIndex { blocks, holes })
 }
 
 /// The footer as it is stored.
 fn encode_footer(footer: &Footer) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(FOOTER_BYTES);
-    bytes.extend_from_slice(&head(footer.version, footer.identity.kind));
+    bytes.extend_from_slice(&head(footer.identity.kind));
     bytes.extend_from_slice(&footer.identity.branch.0.to_le_bytes());
     bytes.extend_from_slice(&footer.first_page.0.to_le_bytes());
     bytes.extend_from_slice(&footer.last_page.0.to_le_bytes());
@@ -562,8 +521,7 @@ fn decode_footer(layer: &LayerDescriptor, branch: BranchId, bytes: &[u8]) -> Res
     if crc32fast::hash(content) != crc.get_u32_le() {
         return Err(damaged("the footer fails its checksum".to_owned()));
     }
-    let version = bytes[4];
-    if !(OLDEST_READABLE..=VERSION).contains(&version) {
+    if bytes[4] != VERSION {
         return Err(LayerError::Version { name, version: bytes[4], known: VERSION });
     }
     let kind = match content[5] {
@@ -579,16 +537,14 @@ fn decode_footer(layer: &LayerDescriptor, branch: BranchId, bytes: &[u8]) -> Res
     let identity = LayerIdentity { branch: branch_found, kind, start_lsn, end_lsn };
     let (entries, index_offset) = (rest.get_u64_le(), rest.get_u64_le());
     let (blocks, index_crc) = (rest.get_u32_le(), rest.get_u32_le());
-    let footer = Footer { version, identity, first_page, last_page, entries, index_offset, blocks, index_crc };
+    let footer = Footer { identity, first_page, last_page, entries, index_offset, blocks, index_crc };
     let expected = LayerIdentity { branch, kind: layer.kind, start_lsn: layer.start_lsn, end_lsn: layer.end_lsn };
     if identity != expected || (first_page, last_page, entries) != (layer.first_page, layer.last_page, layer.entries) {
         return Err(damaged(format!("the footer says {footer:?}, the manifest {layer:?} of branch {branch}")));
     }
-    let copies = copies(version) as u64;
-    let without_holes = copies * (u64::from(blocks) * INDEX_ENTRY_BYTES as u64 + FOOTER_BYTES as u64);
+    let without_holes = COPIES as u64 * (u64::from(blocks) * INDEX_ENTRY_BYTES as u64 + FOOTER_BYTES as u64);
     let rest = layer.size_bytes.checked_sub(index_offset).and_then(|tail| tail.checked_sub(without_holes));
-    let are_holes = |rest: u64| rest == 0 || (copies > 1 && rest.is_multiple_of(copies * HOLE_BYTES as u64));
-    if blocks as usize > MAX_BLOCKS || !rest.is_some_and(are_holes) {
+    if blocks as usize > MAX_BLOCKS || !rest.is_some_and(|rest| rest.is_multiple_of((COPIES * HOLE_BYTES) as u64)) {
         return Err(damaged(format!("{blocks} blocks, index at {index_offset}, {} bytes in all", layer.size_bytes)));
     }
     Ok(footer)

@@ -134,7 +134,7 @@ impl LayerReader {
         let index = match self.stored_index(layer).await {
             Err(error) if self.makes_hole(layer, &error) => {
                 let holes = vec![Hole::of(layer, layer.first_page..=layer.last_page)];
-                Arc::new(LayerIndex { version: format::VERSION, blocks: Vec::new(), holes })
+                Arc::new(LayerIndex { blocks: Vec::new(), holes })
             }
             index => index?,
         };
@@ -220,7 +220,7 @@ impl LayerReader {
         memory: BytesMut,
     ) -> Result<Bytes, LayerError> {
         let (identity, first_page) = (identity_of(layer), index.blocks[number].first_page);
-        let raw = format::decode_block(index.version, &identity, block_number(number), first_page, stored, memory);
+        let raw = format::decode_block(&identity, block_number(number), first_page, stored, memory);
         raw.map_err(|reason| self.damaged(layer, &reason))
     }
 

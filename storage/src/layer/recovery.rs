@@ -148,7 +148,7 @@ impl LayerReader {
 
     async fn compare_head(&self, layer: &LayerDescriptor, index: &LayerIndex) -> Result<(), LayerError> {
         let stored = self.stored(layer, 0..format::HEAD_BYTES as u64).await?;
-        if stored[..] != format::head(index.version, layer.kind) {
+        if stored[..] != format::head(layer.kind) {
             return Err(self.damaged(layer, "its header differs from its footer"));
         }
         Ok(())
@@ -169,7 +169,7 @@ impl LayerReader {
 
     async fn copy_sound_parts(&self, layer: &LayerDescriptor, upload: &mut Upload) -> Result<(), LayerError> {
         let index: Arc<LayerIndex> = self.stored_index(layer).await?;
-        upload.write(&format::head(index.version, layer.kind)).await?;
+        upload.write(&format::head(layer.kind)).await?;
         let mut next = 0;
         while next < index.blocks.len() {
             let (numbers, range) = request_of(&index, next..index.blocks.len());

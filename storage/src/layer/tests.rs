@@ -272,9 +272,8 @@ fn lying_lengths_are_refused_before_allocation() {
         stored.truncate(length);
         stored
     };
-    let decode = |number, page, stored: &[u8]| {
-        format::decode_block(format::VERSION, &identity, number, PageNo(page), stored, BytesMut::new())
-    };
+    let decode =
+        |number, page, stored: &[u8]| format::decode_block(&identity, number, PageNo(page), stored, BytesMut::new());
     let long = vec![0; format::MAX_ENTRY_BYTES];
     let refused = decode(0, 0, &encoded(&[&long, &long])).expect_err("too long");
     assert!(refused.contains("claims"), "{refused}");

@@ -151,7 +151,7 @@ impl<N: FnMut() -> LayerName> RunWriter<N> {
         let key = layer_key(&shard_prefix(self.settings.identity.branch, self.settings.shard), name);
         let (upload, local) = (self.store.upload(&key), self.disk.as_ref().map(|disk| WriteThrough::new(disk, &key)));
         let mut open = OpenLayer { name, upload, local, blocks: Vec::new(), entries: 0 };
-        open.write(&format::head(format::VERSION, self.settings.identity.kind)).await?;
+        open.write(&format::head(self.settings.identity.kind)).await?;
         self.layer_first = match self.settings.identity.kind {
             LayerKind::Delta | LayerKind::Times => page,
             LayerKind::Image => self.uncovered,
@@ -204,7 +204,7 @@ impl<N: FnMut() -> LayerName> RunWriter<N> {
             size_bytes: 0,
             entries: open.entries,
         };
-        let index = LayerIndex { version: format::VERSION, blocks: std::mem::take(&mut open.blocks), holes };
+        let index = LayerIndex { blocks: std::mem::take(&mut open.blocks), holes };
         open.write(&format::encode_tail(&layer, &index)).await?;
         self.finished.push(LayerDescriptor { size_bytes: open.upload.written_bytes(), ..layer });
         self.uncovered = PageNo(range_end.0.saturating_add(1));

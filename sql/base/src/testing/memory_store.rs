@@ -117,7 +117,6 @@ impl Shared {
 #[derive(Clone)]
 pub struct MemoryStore {
     shared: Arc<Shared>,
-    is_standby: bool,
 }
 
 impl Default for MemoryStore {
@@ -143,12 +142,7 @@ impl MemoryStore {
             rows_written: AtomicU64::new(0),
             page_read_queries: AtomicU64::new(0),
         };
-        Self { shared: Arc::new(shared), is_standby: false }
-    }
-
-    /// The same trees as a read replica shows them.
-    pub fn as_standby(&self) -> Self {
-        Self { is_standby: true, ..self.clone() }
+        Self { shared: Arc::new(shared) }
     }
 
     /// Rows (of tables, indexes and catalog; deletions too) that commits have written so far.
@@ -179,10 +173,6 @@ impl Store for MemoryStore {
 
     fn batch_pages(&self) -> usize {
         5
-    }
-
-    fn is_standby(&self) -> bool {
-        self.is_standby
     }
 
     fn begin(&self, options: TransactionOptions, interrupt: Arc<Interrupt>) -> Result<Arc<dyn Transaction>> {

@@ -46,7 +46,7 @@ impl Deparser<'_> {
     /// The query of a view whose columns have these names.
     pub fn query(&self, definition: &Definition, columns: &[&str], pretty: bool) -> Result<String> {
         let mut query = self.named_query(definition)?;
-        name_outputs(&mut query, columns, definition.is_bound());
+        name_outputs(&mut query, columns);
         query.walk_mut(&mut Shown { deparser: *self })?;
         let mut out = Printer::new(Style { parenthesizes: !pretty, of_domain: false, indents: true });
         out.node(&query).text(";");
@@ -75,16 +75,14 @@ impl Deparser<'_> {
 
     /// A query with the names of its relations and columns, in the forms that PostgreSQL shows.
     fn named_query(&self, definition: &Definition) -> Result<Box<Query>> {
-        self.named(definition, syntax::parse_query(&definition.text)?)
+        self.named(syntax::parse_query(&definition.text)?)
     }
 
-    fn named<T: Walk>(&self, definition: &Definition, mut query: T) -> Result<T> {
-        if definition.is_bound() {
-            query.walk_mut(&mut ShowUsing { catalog: self.catalog, search_path: self.search_path })?;
-            query.walk_mut(&mut Unmark { shows_casts: true })?;
-            names::of_query(&mut query, self.catalog, Some(self.search_path))?;
-            self.put_equivalents(&mut query)?;
-        }
+    fn named<T: Walk>(&self, mut query: T) -> Result<T> {
+        query.walk_mut(&mut ShowUsing { catalog: self.catalog, search_path: self.search_path })?;
+        query.walk_mut(&mut Unmark { shows_casts: true })?;
+        names::of_query(&mut query, self.catalog, Some(self.search_path))?;
+        self.put_equivalents(&mut query)?;
         Ok(query)
     }
 
@@ -100,7 +98,7 @@ impl Deparser<'_> {
         function: &Function,
         only_value: bool,
     ) -> Result<String> {
-        let mut statement = self.named(definition, syntax::parse_dml(&definition.text)?)?;
+        let mut statement = self.named(syntax::parse_dml(&definition.text)?)?;
         statement.walk_mut(&mut Shown { deparser: *self })?;
         let is_qualified = !matches!(statement, ast::Dml::Query(_));
         statement.walk_mut(&mut ParameterNames { function, is_qualified })?;
@@ -132,7 +130,7 @@ impl Deparser<'_> {
         self.catalog.extension_qualifier(name, self.search_path)
     }
 
-    /// A constant in the session's settings. `None` if the text is not in stored form: format 1 left it as it was written.
+    /// A constant in the session's settings. `None` if the text is not in stored form.
     fn constant(&self, stored: &str, data_type: DataType) -> Option<String> {
         if data_type == DataType::REGCLASS {
             return self.catalog.relation_name(stored.parse().ok()?, self.search_path);
@@ -173,7 +171,7 @@ impl VisitorMut for ParameterNames<'_> {
 }
 
 /// Makes a query give its columns the names that the view has now.
-fn name_outputs(query: &mut Query, columns: &[&str], is_bound: bool) {
+fn name_outputs(query: &mut Query, columns: &[&str]) {
     let (mut open, mut is_named) = (vec![&mut *query], None);
     // The sides of set operations from left to right. The first one names the result.
     while let Some(side) = open.pop() {
@@ -184,7 +182,7 @@ fn name_outputs(query: &mut Query, columns: &[&str], is_bound: bool) {
             }
             // A bound query refers to its outputs by position, so that they can be renamed in place.
             QueryBody::Select(select) => {
-                let targets = select.targets.iter_mut().zip(columns).filter(|_| is_bound);
+                let targets = select.targets.iter_mut().zip(columns);
                 targets.for_each(|(target, name)| target.alias = Some(Ident::new(*name)));
                 true
             }

@@ -26,7 +26,6 @@ mod citext;
 mod condition;
 mod deparse;
 mod equivalents;
-pub(crate) mod format_1;
 pub mod identity;
 pub mod markers;
 mod names;
@@ -145,8 +144,8 @@ impl Definition {
         Self { text, dependencies: vec![Dependency::Regclass(sequence)], unbound: false }
     }
 
-    /// Whether it has identities. It has not if it stems from catalog format 1 and has not been upgraded.
-    pub fn is_bound(&self) -> bool {
+    /// Whether it has identities. A [`Definition::pending`] one has none.
+    fn is_bound(&self) -> bool {
         !self.unbound
     }
 
@@ -202,10 +201,8 @@ impl Definition {
     /// The query, with current names. Every relation has its schema.
     pub fn query(&self, catalog: &Catalog) -> Result<Box<Query>> {
         let mut query = syntax::parse_query(&self.text)?;
-        if self.is_bound() {
-            query.walk_mut(&mut markers::Unmark { shows_casts: false })?;
-            names::of_query(&mut query, catalog, None)?;
-        }
+        query.walk_mut(&mut markers::Unmark { shows_casts: false })?;
+        names::of_query(&mut query, catalog, None)?;
         Ok(query)
     }
 

@@ -120,7 +120,7 @@ fn pg_namespace(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
         row!(rows, oid: oid, nspname: name, nspowner: 10u32, nspacl: first_schema_acl("postgres"));
     }
     for schema in context.catalog.schemas() {
-        let acl = context.catalog.acl_items(Securable::Schema, schema.owner, schema.grants(), None);
+        let acl = context.catalog.acl_items(Securable::Schema, schema.owner, &schema.privileges, None);
         row!(rows,
             oid: schema.oid, nspname: &schema.name, nspowner: schema.owner, nspacl: acl_items(acl));
     }
@@ -130,7 +130,7 @@ fn pg_namespace(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 fn access_method(index: &TableIndex) -> Oid {
     match index.index.as_ref().map_or(IndexMethod::BTree, |index| index.method) {
         IndexMethod::BTree => BTREE,
-        IndexMethod::Hash | IndexMethod::OrderedHash => HASH,
+        IndexMethod::Hash => HASH,
         IndexMethod::Brin => BRIN,
         IndexMethod::Gin => GIN,
         IndexMethod::Gist => GIST,

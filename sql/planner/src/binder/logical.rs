@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use super::scalar::{Aggregate, ColumnId, Order, Scalar, SubqueryKind};
+use super::scalar::{Aggregate, ColumnId, Order, Scalar};
 use crate::catalog::{Index, SystemView, Table};
 use crate::functions::{TableFunctionRef, Volatility};
 use crate::plan::RowCheck;
@@ -569,12 +569,5 @@ impl Scalar {
         if let Scalar::Subquery(subquery) = self {
             visit(&mut subquery.query);
         }
-    }
-}
-
-impl SubqueryKind {
-    /// Whether rows beyond the first matter.
-    pub fn wants_one_row(&self) -> bool {
-        matches!(self, SubqueryKind::Exists { .. })
     }
 }

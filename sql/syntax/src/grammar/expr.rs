@@ -228,8 +228,8 @@ impl Parser<'_> {
                 Ok(ExprKind::InList { operand, list: self.parenthesized_list(Self::expr)?, negated })
             }
             Tk::Keyword(Kw::Between) => {
-                let symmetric = !self.eat(Kw::Asymmetric) && (self.eat(Kw::Symmetric) || self.stored_symmetric());
-                let low = Box::new(self.restricted_or_stored_expr()?);
+                let symmetric = !self.eat(Kw::Asymmetric) && self.eat(Kw::Symmetric);
+                let low = Box::new(self.restricted_expr()?);
                 self.expect(Kw::And)?;
                 let high = self.boxed_above(Level::Membership, Operators::All)?;
                 Ok(ExprKind::Between { operand, low, high, negated, symmetric })
@@ -245,11 +245,6 @@ impl Parser<'_> {
                 self.pattern_match(operand, LikeKind::SimilarTo, negated)
             }
         }
-    }
-
-    /// A restricted expression. In stored definitions it may also have COLLATE and AT TIME ZONE, which catalog format 1 allowed.
-    pub(super) fn restricted_or_stored_expr(&mut self) -> Result<Expr> {
-        if self.is_stored { self.expr_above(Level::Membership, Operators::All) } else { self.restricted_expr() }
     }
 
     fn pattern_match(&mut self, operand: Box<Expr>, kind: LikeKind, negated: bool) -> Result<ExprKind> {

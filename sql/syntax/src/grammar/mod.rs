@@ -18,7 +18,6 @@ mod routine;
 mod setting;
 mod special;
 mod statement;
-mod stored;
 mod transaction;
 mod trigger;
 mod type_name;
@@ -28,7 +27,7 @@ mod window;
 
 use base::error::Result;
 
-use crate::ast::{Expr, Query, TypeName};
+use crate::ast::{Expr, Query};
 use crate::parser::Parser;
 use crate::token::Tk;
 
@@ -50,14 +49,8 @@ pub fn parse_expression(text: &str) -> Result<Expr> {
     parse_whole(text, Parser::expr)
 }
 
-/// Parses a text that is the name of a type.
-pub fn parse_type_name(text: &str) -> Result<TypeName> {
-    parse_whole(text, Parser::type_name)
-}
-
 fn parse_whole<'s, T>(text: &'s str, production: fn(&mut Parser<'s>) -> Result<T>) -> Result<T> {
     let mut parser = Parser::new(text)?;
-    parser.is_stored = true;
     let node = production(&mut parser)?;
     parser.expect(Tk::End)?;
     Ok(node)

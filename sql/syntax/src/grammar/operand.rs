@@ -67,8 +67,7 @@ impl Parser<'_> {
         let first =
             if matches!(self.peek_at(1), Tk::LParen | Tk::String) && self.is_name_at(0, Category::names_function) {
                 self.type_function_name()?
-            } else if self.is_stored || self.at_ident() {
-                // Catalog format 1 stored columns such as `left` without quotes.
+            } else if self.at_ident() {
                 self.non_reserved_word()?
             } else {
                 self.type_function_name()?;

@@ -197,7 +197,7 @@ impl Parser<'_> {
         if self.at_offset(1, Tk::LParen) && self.eat(Kw::Cube) {
             return self.parenthesized_list(Self::expr).map(Grouping::Cube);
         }
-        self.stored_grouping_set()?.map_or_else(|| self.expr().map(Grouping::Expr), Ok)
+        self.expr().map(Grouping::Expr)
     }
 
     /// `[ORDER BY …]`.
@@ -226,7 +226,6 @@ impl Parser<'_> {
 
     /// ORDER BY, then the limits and the locks in either order. The query may have had some inside its parentheses.
     fn query_clauses(&mut self, query: &mut Query) -> Result<()> {
-        self.stored_outer_clauses(query);
         let order_by = self.order_by_clause()?;
         if let Some(first) = order_by.first() {
             self.refuse_second(!query.order_by.is_empty(), "ORDER BY", first.expr.start())?;
@@ -322,9 +321,7 @@ impl Parser<'_> {
         if wait == Some(LockWait::SkipLocked) {
             self.expect(Kw::Locked)?;
         }
-        let mut lock = Locking { strength, of, wait: wait.unwrap_or(LockWait::Wait) };
-        self.stored_key_lock(&mut lock);
-        Ok(lock)
+        Ok(Locking { strength, of, wait: wait.unwrap_or(LockWait::Wait) })
     }
 }
 

@@ -91,7 +91,6 @@ impl Parser<'_> {
         self.advance();
         if let Some(function) = value_function(keyword) {
             use ValueFunction::*;
-            self.stored_empty_parentheses();
             let has_precision =
                 matches!(function, CurrentTime | CurrentTimestamp | LocalTime | LocalTimestamp) && self.at(Tk::LParen);
             let precision = if has_precision { Some(self.parenthesized(Self::unsigned_integer)?) } else { None };
@@ -184,9 +183,9 @@ impl Parser<'_> {
     }
 
     fn position_arguments(&mut self, pos: Pos) -> Result<Expr> {
-        let needle = self.restricted_or_stored_expr()?;
+        let needle = self.restricted_expr()?;
         self.expect(Kw::In)?;
-        Ok(sql_call("position", vec![self.restricted_or_stored_expr()?, needle], pos))
+        Ok(sql_call("position", vec![self.restricted_expr()?, needle], pos))
     }
 
     /// Both take keywords or commas between their arguments.

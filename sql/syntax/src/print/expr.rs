@@ -179,13 +179,7 @@ impl Print for Expr {
             }
             Between { operand, low, high, negated, symmetric } => {
                 out.membership(operand, *negated, " BETWEEN ").text_if(*symmetric, "SYMMETRIC ");
-                // A leading `!!` would be read as the SYMMETRIC of a stored definition.
-                let start = out.text.len();
                 out.restricted_expr(low);
-                if out.text[start..].starts_with("!!") {
-                    out.text.insert(start, '(');
-                    out.text(")");
-                }
                 out.text(" AND ").right_operand(high, own)
             }
             InList { operand, list, negated } => out.membership(operand, *negated, " IN ").parenthesized(list),

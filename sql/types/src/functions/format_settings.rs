@@ -25,14 +25,6 @@ pub struct Formats {
     pub escapes_bytea: bool,
 }
 
-impl Formats {
-    /// The settings that input depends on, with the default output formats.
-    pub fn for_input(&self) -> Self {
-        let Self { date_order, interval_style, .. } = *self;
-        Self { time_zone: self.time_zone.clone(), date_order, interval_style, ..Self::default() }
-    }
-}
-
 impl Default for Formats {
     fn default() -> Self {
         Self {

@@ -32,8 +32,6 @@ use crate::types::DataType;
 pub struct Definer {
     /// The role that needs USAGE on the schemas that are named.
     pub role: Oid,
-    /// Whether the definition stems from catalog format 1, in which each session read its dates and times in its own settings.
-    pub upgrades: bool,
 }
 
 impl Definer {

@@ -22,7 +22,6 @@ use crate::catalog::stored::{Dependency, UniqueNames, identity, own_entries};
 use crate::catalog::{FIRST_USER_OID, Oid, Privilege, Relation};
 use crate::error::{Result, SqlError};
 use crate::functions::extensions::extension_of_type;
-use crate::functions::{DateOrder, EvalContext};
 use crate::types::{BaseType, DataType, Datum};
 
 /// The mark of an entry of FROM in a definition.
@@ -192,20 +191,6 @@ fn plain_name(name: &str) -> Result<Ident> {
         Some(_) => Err(unstorable(&format!("the column name \"{name}\""))),
         None => Ok(Ident::new(name)),
     }
-}
-
-/// The value of a date or time constant of catalog format 1. One that is invalid in the given order of date fields was written in
-/// another. `None` if it keeps its text: `'now'` and the like were read at each use, and a column's default must go on so.
-fn upgraded_time(text: &str, data_type: DataType, eval: &EvalContext) -> Option<Datum> {
-    let lower = text.to_ascii_lowercase();
-    if ["now", "today", "tomorrow", "yesterday"].iter().any(|word| lower.contains(word)) {
-        return None;
-    }
-    [eval.formats.now().date_order, DateOrder::Dmy, DateOrder::Mdy, DateOrder::Ymd].into_iter().find_map(|date_order| {
-        let formats = crate::functions::Formats { date_order, ..eval.formats.now().for_input() }.into();
-        let eval = EvalContext { formats, ..EvalContext::detached() };
-        crate::types::text::parse(text, data_type, &eval).ok()
-    })
 }
 
 impl Recorder {
@@ -599,9 +584,6 @@ impl Binder<'_> {
             Some(relation) => {
                 catalog.require_usage_of_name(recorder.definer.role, name)?;
                 Datum::Oid(relation.oid())
-            }
-            None if recorder.definer.upgrades && super::rewrite::is_time(data_type) => {
-                upgraded_time(text, data_type, &self.context.eval).unwrap_or(Datum::Null)
             }
             None => crate::types::text::parse(text, data_type, &self.context.eval)?,
         };

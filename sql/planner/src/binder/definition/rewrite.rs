@@ -19,7 +19,7 @@ use crate::types::{BaseType, DataType, text};
 const CITEXT: &str = "citext";
 
 /// Whether the meaning of a type's text depends on the time zone, a style setting or the clock.
-pub(super) fn is_time(data_type: DataType) -> bool {
+fn is_time(data_type: DataType) -> bool {
     use BaseType::*;
     matches!(
         data_type.base,
@@ -245,8 +245,7 @@ impl Rewrite<'_> {
         let (data_type, to) = (*data_type, identity::type_name(*data_type));
         if others.iter().any(|(other, _)| *other != data_type) {
             let varies = |of: DataType| is_time(of) || of.custom != 0 || identity::stored_type(of) != of;
-            let is_fixed =
-                self.recorder.definer.upgrades || !varies(data_type) && !others.iter().any(|(of, _)| varies(*of));
+            let is_fixed = !varies(data_type) && !others.iter().any(|(of, _)| varies(*of));
             return if is_fixed { Ok(None) } else { Err(unstorable("a constant that is read as several types")) };
         }
         let operand = if data_type.custom != 0 && data_type.base != BaseType::Enum {
