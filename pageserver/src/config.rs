@@ -124,12 +124,27 @@ impl PageServerConfig {
 
 /// Tells the wall clock, in microseconds since 1970 UTC.
 #[derive(Clone)]
-pub struct WallClock(pub Arc<dyn Fn() -> u64 + Send + Sync>);
+pub struct WallClock {
+    pub(crate) now: Arc<dyn Fn() -> u64 + Send + Sync>,
+    pub(crate) raw: Arc<dyn Fn() -> u64 + Send + Sync>,
+}
 
 impl WallClock {
+    /// A clock that reads `now_us`.
+    pub fn new(now_us: impl Fn() -> u64 + Send + Sync + 'static) -> WallClock {
+        let now = Arc::new(now_us);
+        WallClock { raw: now.clone(), now }
+    }
+
     /// Now.
     pub fn now_us(&self) -> u64 {
-        (self.0)()
+        (self.now)()
+    }
+
+    /// The time including a jump that [`WallClock::steady`] holds back. The start of a grace period is stamped with it: otherwise
+    /// accepting the jump would end that period at once.
+    pub(crate) fn raw_us(&self) -> u64 {
+        (self.raw)()
     }
 }
 
@@ -137,7 +152,7 @@ impl Default for WallClock {
     fn default() -> WallClock {
         #[expect(clippy::disallowed_methods, reason = "how long history is kept; whoever tests it brings a clock")]
         let now = || std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
-        WallClock(Arc::new(move || u64::try_from(now().as_micros()).unwrap_or(u64::MAX)))
+        WallClock::new(move || u64::try_from(now().as_micros()).unwrap_or(u64::MAX))
     }
 }
 

@@ -53,12 +53,13 @@ impl WallClock {
     /// This clock without its jumps ahead of the last day. It is never later than this one.
     #[must_use]
     pub fn steady(self) -> WallClock {
-        let began = Instant::now();
+        let (began, raw) = (Instant::now(), self.raw.clone());
         let offsets = Mutex::new(Offsets { accepted_us: self.now_us().cast_signed(), jump: None });
-        WallClock(Arc::new(move || {
+        let now = Arc::new(move || {
             // In this order: a pause between the readings then looks like a jump, which the next reading takes back.
             let (elapsed_us, wall_us) = (began.elapsed().as_micros() as i64, self.now_us().cast_signed());
             (elapsed_us + offsets.lock().observe(wall_us - elapsed_us)).cast_unsigned()
-        }))
+        });
+        WallClock { now, raw }
     }
 }

@@ -122,8 +122,8 @@ async fn repair_layer(shard: &Arc<Shard>, layer: &LayerDescriptor) -> Result<boo
 }
 
 fn note(shard: &Shard, layer: &LayerDescriptor, found: &Inspection, remedy: &str) {
-    let now_us = shard.config.clock.now_us();
-    shard.findings.set(&layer.key(), Damage::of(layer, found, now_us), remedy, now_us);
+    let clock = &shard.config.clock;
+    shard.findings.set(&layer.key(), Damage::of(layer, found, clock.raw_us()), remedy, clock.now_us());
 }
 
 /// Fills the holes of the first source that has a sound copy.

@@ -43,7 +43,7 @@ async fn every_commit_is_found_until_its_history_is_dropped() {
     const WINDOW_US: u64 = 20_000_000;
     let (mut fixture, mut config, now) = (Fixture::new(61, 20), config(), Arc::new(AtomicU64::new(0)));
     let clock = now.clone();
-    config.clock = WallClock(Arc::new(move || clock.load(Ordering::SeqCst)));
+    config.clock = WallClock::new(move || clock.load(Ordering::SeqCst));
     (config.recent_commits, config.compaction.retention) = (2, Retention { bytes: 0, time_us: WINDOW_US });
     let server = write(&mut fixture, &config, 500).await;
     eventually("time layers are merged", async || server.manifest().await.time_layers()[0].level > 0).await;

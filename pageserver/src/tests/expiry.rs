@@ -20,7 +20,7 @@ impl Aging {
         let (mut config, now_us) = (config(), Arc::new(AtomicU64::new(0)));
         config.compaction.retention = Retention { bytes: 0, time_us: WINDOW_US };
         let clock = now_us.clone();
-        config.clock = WallClock(Arc::new(move || clock.load(Ordering::SeqCst)));
+        config.clock = WallClock::new(move || clock.load(Ordering::SeqCst));
         Aging { fixture: Fixture::new(seed, pages), config, now_us }
     }
 
@@ -32,6 +32,21 @@ impl Aging {
     async fn rest(&self, after_us: u64) {
         self.now_us.store(self.fixture.workload.last_commit().1 + after_us, Ordering::SeqCst);
         tokio::time::sleep(Duration::from_secs(200)).await;
+    }
+
+    /// Damages the only layer that has the last change of page 3. Returns its key and its intact bytes.
+    async fn damage_records(&mut self) -> (String, bytes::Bytes) {
+        let server = self.fixture.start(self.config.clone()).await;
+        self.write(1..20, "ROW");
+        self.rest(2 * WINDOW_US).await;
+        self.write(3..4, "CHANGED");
+        self.rest(0).await;
+        let layers = server.manifest().await.layers;
+        let key = layers.iter().find(|layer| layer.kind == LayerKind::Delta).expect("it is in no image").key();
+        drop(server);
+        let sound = self.fixture.store.get(&key).await.unwrap();
+        self.fixture.store.put(&key, [&sound[..20], &[!sound[20]], &sound[21..]].concat().into()).await.unwrap();
+        (key, sound)
     }
 
     async fn objects(&self) -> Vec<bytes::Bytes> {
@@ -143,18 +158,8 @@ async fn a_load_is_written_as_records_and_as_images_but_not_merged() {
 async fn damage_delays_the_expiry_by_one_window_and_stays_damage() {
     for is_repaired in [true, false] {
         let mut aging = Aging::new(5, 20);
-        let server = aging.fixture.start(aging.config.clone()).await;
-        aging.write(1..20, "ROW");
-        aging.rest(2 * WINDOW_US).await;
-        aging.write(3..4, "CHANGED");
-        aging.rest(0).await;
-        let layers = server.manifest().await.layers;
-        let key = layers.iter().find(|layer| layer.kind == LayerKind::Delta).expect("it is in no image").key();
-        drop(server);
+        let (key, sound) = aging.damage_records().await;
         let (store, at) = (aging.fixture.store.clone(), aging.fixture.workload.end);
-        let sound = store.get(&key).await.unwrap();
-        store.put(&key, [&sound[..20], &[!sound[20]], &sound[21..]].concat().into()).await.unwrap();
-
         let server = aging.fixture.start(aging.config.clone()).await;
         aging.rest(2 * WINDOW_US).await;
         let has_records = async || server.manifest().await.layers.iter().any(|layer| layer.kind == LayerKind::Delta);
@@ -182,7 +187,7 @@ async fn a_jump_of_the_clock_expires_history_only_after_a_day_or_a_restart() {
         let (mut aging, began, error_us) =
             (Aging::new(6, 20), tokio::time::Instant::now(), Arc::new(AtomicU64::new(0)));
         let error = error_us.clone();
-        let clock = WallClock(Arc::new(move || began.elapsed().as_micros() as u64 + error.load(Ordering::SeqCst)));
+        let clock = WallClock::new(move || began.elapsed().as_micros() as u64 + error.load(Ordering::SeqCst));
         aging.config.compaction.retention.time_us = YEAR_US / 52;
         let config = aging.config.clone();
         let config = || PageServerConfig { clock: clock.clone().steady(), ..config.clone() };
@@ -203,5 +208,23 @@ async fn a_jump_of_the_clock_expires_history_only_after_a_day_or_a_restart() {
         tokio::time::sleep(if restarts { HOUR / 10 } else { HOUR * 12 }).await;
         assert!(!aging.holds("OLD-VERSION").await && aging.holds("NEW-VERSION").await);
         aging.fixture.check(server.client().as_ref(), 100).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn damage_that_is_found_during_a_jump_of_the_clock_gets_its_whole_window() {
+    const WEEK_US: u64 = 7 * 24 * 3_600_000_000;
+    let mut aging = Aging::new(5, 20);
+    aging.damage_records().await;
+    aging.config.compaction.retention.time_us = WEEK_US;
+    let held = PageServerConfig { clock: aging.config.clock.clone().steady(), ..aging.config.clone() };
+    aging.rest(10 * WEEK_US).await;
+    let server = aging.fixture.start(held).await;
+    server.scrub(u64::MAX).await.unwrap();
+    assert_ne!(server.repair().await.unwrap(), []);
+    for (weeks, is_kept) in [(10, true), (12, false)] {
+        aging.rest(weeks * WEEK_US).await;
+        tokio::time::sleep(Duration::from_secs(25 * 3600)).await;
+        assert_eq!(server.manifest().await.layers.iter().any(|layer| layer.kind == LayerKind::Delta), is_kept);
     }
 }

@@ -146,7 +146,7 @@ async fn a_wall_clock_that_jumps_makes_no_answer_wrong() {
     let mut config = config();
     config.compaction.retention = Retention { bytes: 0, time_us: HOUR_US / 2 };
     let clock = now.clone();
-    config.clock = WallClock(Arc::new(move || clock.load(Ordering::SeqCst)));
+    config.clock = WallClock::new(move || clock.load(Ordering::SeqCst));
     let mut horizon = Lsn::ZERO;
     let mut server = fixture.start(config.clone()).await;
     for (round, jump_us) in

@@ -62,7 +62,7 @@ fn page_config(window_us: u64) -> PageServerConfig {
         // Every read goes to the store.
         page_cache_bytes: 0,
         block_cache_bytes: 0,
-        clock: WallClock(Arc::new(now_us)),
+        clock: WallClock::new(now_us),
         compaction: CompactionSettings {
             layer_target_bytes: 32 << 10,
             retention: Retention { bytes: 0, time_us: window_us },

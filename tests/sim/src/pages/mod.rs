@@ -219,7 +219,7 @@ impl Plane {
     /// The wall clock of the machine that a process runs on.
     fn clock(&self, id: u64) -> WallClock {
         let (sim, clocks) = (self.sim.clone(), self.clocks.clone());
-        WallClock(Arc::new(move || sim.now() * 1_000 + clocks.lock().get(&id).copied().unwrap_or(0)))
+        WallClock::new(move || sim.now() * 1_000 + clocks.lock().get(&id).copied().unwrap_or(0))
     }
 
     fn live_branches(&self) -> Vec<BranchId> {

@@ -132,7 +132,7 @@ fn page_config(dice: &Dice) -> PageServerConfig {
         // Every read goes to the store.
         page_cache_bytes: 0,
         block_cache_bytes: 0,
-        clock: WallClock(Arc::new(now_us)),
+        clock: WallClock::new(now_us),
         compaction: CompactionSettings {
             layer_target_bytes: dice.between(8, 64) * 1024,
             // With none, only the recovery point keeps history.
