@@ -7,6 +7,7 @@ use logstore::archive::{LINEAGE_KEY, Lineage, RECOVERY_OBJECT, RecoveryObject, R
 use logstore::survivor::Survivor;
 use pageserver::cluster::agent::MAIN_BRANCH;
 use pageserver::cluster::restored::{IDENTITY_OBJECT, first_unused_number, is_paired};
+use pageserver::damage::branch_objects;
 use storage::batch::BatchDecoder;
 use storage::object::{ObjectStore, SwapError, Versioned};
 use storage::{BranchId, Lsn, ShardId, stored_columns};
@@ -481,14 +482,15 @@ async fn later_branches(store: &ObjectStore, image: &Image) -> Result<Vec<Branch
 /// Deletes the lost branches, and the columnar copies of the old timeline.
 async fn delete_leftovers(store: &ObjectStore, image: &Image, lost: &[BranchId]) -> Result<(), BackupError> {
     let branches = image.manifests.iter().filter(|manifest| manifest.shard == ShardId(0));
-    let columns = branches.map(|manifest| stored_columns::prefix(manifest.branch, image.point.lineage.timeline));
-    let prefixes: Vec<String> = columns.chain(lost.iter().map(|branch| format!("branches/{branch}"))).collect();
-    for prefix in prefixes {
-        let keys = store.list(&prefix).await?;
-        let deletions = keys.iter().map(|key| async move { Ok(store.delete(key).await?) }).collect();
-        concurrently(SMALL_REQUESTS, deletions).await?;
+    let mut keys = Vec::new();
+    for manifest in branches {
+        keys.extend(store.list(&stored_columns::prefix(manifest.branch, image.point.lineage.timeline)).await?);
     }
-    Ok(())
+    for branch in lost {
+        keys.extend(branch_objects(store, *branch).await?);
+    }
+    let deletions = keys.iter().map(|key| async move { Ok(store.delete(key).await?) }).collect();
+    concurrently(SMALL_REQUESTS, deletions).await.map(drop)
 }
 
 /// Copies the layers that an interrupted attempt has not. An object appears only once it is whole and checked.

@@ -20,7 +20,7 @@ use crate::branch_history::BranchHistory;
 use crate::caches::Caches;
 use crate::client::{CommitAt, GetPage, PageClient, PageError, PageImage, PageServerStatus};
 use crate::config::PageServerConfig;
-use crate::damage::{Damage, ShardCheck};
+use crate::damage::{Damage, ShardCheck, branch_objects};
 use crate::owner::{OwnerError, of_timeline};
 use crate::scrub::ScrubReport;
 use crate::secondary::Secondaries;
@@ -255,13 +255,13 @@ impl PageHost {
 
     /// Whether a branch has objects of its own.
     pub(crate) async fn has_objects(&self, branch: BranchId) -> Result<bool, String> {
-        let found = self.store.list(&format!("branches/{branch}")).await;
+        let found = branch_objects(&self.store, branch).await;
         found.map(|keys| !keys.is_empty()).map_err(|error| error.to_string())
     }
 
     /// Deletes what a branch has of its own in the object store.
     pub(crate) async fn remove_objects(&self, branch: BranchId) -> Result<(), String> {
-        for key in self.store.list(&format!("branches/{branch}")).await.map_err(|error| error.to_string())? {
+        for key in branch_objects(&self.store, branch).await.map_err(|error| error.to_string())? {
             self.store.delete(&key).await.map_err(|error| error.to_string())?;
         }
         Ok(())

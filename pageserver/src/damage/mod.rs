@@ -16,14 +16,21 @@ use std::ops::Range;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use storage::BranchId;
 use storage::layer::LayerDescriptor;
-use storage::object::ObjectStore;
+use storage::object::{ObjectError, ObjectStore};
 
 pub(crate) use findings::Findings;
 pub use record::{Damage, ScrubPosition, ShardCheck};
 
 /// An object whose key is this prefix and a layer's key counts as a copy of that layer.
 pub const STAGED_PREFIX: &str = "repair/";
+
+/// The keys of a branch's own objects, and of the copies of them that an interrupted repair has left.
+pub async fn branch_objects(store: &ObjectStore, branch: BranchId) -> Result<Vec<String>, ObjectError> {
+    let prefix = format!("branches/{branch}");
+    Ok([store.list(&format!("{STAGED_PREFIX}{prefix}")).await?, store.list(&prefix).await?].concat())
+}
 
 /// A place that may have copies of layers.
 #[async_trait]

@@ -23,6 +23,7 @@ use super::{Agent, DEAD_AFTER, MAIN_NAME};
 use crate::cluster::descendants::{Heirs, manifests_of};
 use crate::cluster::directory::{DirectoryError, Snapshot};
 use crate::cluster::record::BranchRecord;
+use crate::damage::{STAGED_PREFIX, branch_objects};
 
 /// The progress of one server with each hidden branch.
 #[derive(Default)]
@@ -126,7 +127,8 @@ impl Agent {
             return self.splice(&now, branch, parent).await.map(|()| false);
         }
         kept.extend(record.layout.ids().map(|shard| manifest_key(&shard_prefix(branch, shard))));
-        for key in store.list(&format!("branches/{branch}")).await?.iter().filter(|key| !kept.contains(*key)) {
+        let is_unused = |key: &&String| !kept.contains(key.trim_start_matches(STAGED_PREFIX));
+        for key in branch_objects(store, branch).await?.iter().filter(is_unused) {
             store.delete(key).await?;
         }
         Ok(true)

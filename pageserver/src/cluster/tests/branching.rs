@@ -197,6 +197,9 @@ async fn a_branch_with_children_is_deleted() {
         restored.push(branch);
     }
     let objects = async |branch: BranchId| store.list(&format!("branches/{branch}")).await.expect("listed");
+    for branch in [BRANCH, restored[0]] {
+        store.put(&format!("repair/branches/{branch}/shards/0/layers/copy"), "copy".into()).await.expect("put");
+    }
     for saved in ["first", "second"] {
         admin.delete(saved).await.expect("deleted");
         assert!(load(&cluster).await.branch(saved).is_none());
@@ -213,6 +216,7 @@ async fn a_branch_with_children_is_deleted() {
     let inherited = layers.filter(|layer| layer.branch == BRANCH).count();
     assert!(inherited > 0);
     assert_eq!(objects(BRANCH).await.len(), inherited + 2);
+    assert_eq!(store.list("repair").await, Ok(Vec::new()));
     cluster.stop("a").await;
     log.trim();
     cluster.start("b");
