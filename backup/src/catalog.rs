@@ -27,6 +27,8 @@ use crate::descriptor::{DESCRIPTORS, Descriptor, descriptor_key, frame, sound_co
 use crate::error::BackupError;
 
 const CATALOG: &str = "backup/catalog";
+/// The suffix of this store's objects in findings.
+pub(crate) const OF_BACKUPS: &str = " of the backups";
 /// The content of [`IDENTITY_OBJECT`] in a store of backups.
 pub(crate) const BACKUPS_IDENTITY: &[u8] = b"backups";
 /// Numbers that a rebuilt catalog skips. They may be those of deleted backups, or of backups under way.
@@ -92,7 +94,6 @@ pub(crate) struct Catalog {
     /// Goes up before and after objects are deleted. A backup is listed only if it has not changed since the backup began.
     pub(crate) deletions: u64,
     /// The processes that are deleting objects. No backup begins meanwhile: it could adopt an object that is about to go.
-    #[serde(default)]
     pub(crate) deleters: BTreeSet<u64>,
     /// Objects that a verification found damaged, latest first. They may have been repaired since.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -466,7 +467,7 @@ pub(crate) fn marker(lineage: Lineage) -> RecoveryObject {
 
 /// The name of an object of this store in a finding. The database's own store has some of the same keys.
 pub(crate) fn of_backups(key: &str) -> String {
-    format!("{key} of the backups")
+    format!("{key}{OF_BACKUPS}")
 }
 
 fn foreign(key: &str) -> BackupError {

@@ -12,7 +12,7 @@ use object_store::memory::InMemory;
 use object_store::throttle::{ThrottleConfig, ThrottledStore};
 use pageserver::cluster::agent::{MAIN_BRANCH, MAIN_NAME};
 use pageserver::cluster::record::{BranchRecord, LeaseRecord};
-use pageserver::cluster::restored::IDENTITY_OBJECT;
+use pageserver::cluster::restored::{IDENTITY_OBJECT, is_paired};
 use serde_json::{Value, json};
 use storage::layer::format::LayerIdentity;
 use storage::layer::{LayerKind, LayerName, RunSettings, RunWriter};
@@ -379,4 +379,41 @@ async fn a_truncated_layer_that_fails_backups_is_one_event() {
     let events = cluster::events::list(&*log).await.unwrap();
     let is_helpful = |message: &str| message.contains(&key) && message.contains("ctl repair --scrub");
     assert!(matches!(&events[..], [event] if is_helpful(&event.message)), "{events:?}");
+}
+
+#[tokio::test]
+async fn a_catalog_is_not_rebuilt_without_an_unreadable_backup() {
+    let (source, target) = (database(&[]).await, ObjectStore::memory(RetryPolicy::none()));
+    let key = format!("backup/descriptors/{}", back_up(&source, &target, 1).await);
+    truncate(&target, &key, 3).await;
+    target.delete("backup/catalog").await.unwrap();
+    let outcome = BackupStore::new(target, 2).repair_catalog().await;
+    assert!(matches!(&outcome, Err(BackupError::Damaged(reason)) if reason.contains(&key)), "{outcome:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rebuilt_catalog_lacks_a_backup_that_overlapped_with_a_deletion() {
+    let (source, objects) = (database(&[]).await, Arc::new(InMemory::new()));
+    let backups = BackupStore::new(ObjectStore::new(objects.clone(), Default::default(), RetryPolicy::none()), 3);
+    let first = back_up(&source, backups.objects(), 1).await;
+    let slow = ThrottleConfig { wait_put_per_call: Duration::from_secs(2), ..ThrottleConfig::default() };
+    let slow = ObjectStore::new(Arc::new(ThrottledStore::new(objects, slow)), Default::default(), RetryPolicy::none());
+    let (mut writer, progress) =
+        (BackupWriter::new(source, BackupStore::new(slow, 2), Duration::ZERO), Progress::default());
+    // While the descriptor of backup 2 is written.
+    let deletion = async {
+        tokio::time::sleep(Duration::from_secs(3)).await;
+        backups.delete(first).await.unwrap();
+    };
+    let last = tokio::join!(writer.run(BackupKind::Continuous, 0, &progress), deletion).0.unwrap();
+    backups.objects().delete("backup/catalog").await.unwrap();
+    assert_eq!((last.id, backups.list().await.unwrap()), (3, vec![last]));
+}
+
+#[tokio::test]
+async fn a_restore_marks_the_old_identity_as_superseded() {
+    let store = database(&[]).await;
+    restore(&store, Source::Own).await.unwrap();
+    assert_eq!(is_paired(&store.objects, None, "database").await, Ok(false));
+    assert_eq!(is_paired(&store.objects, None, &RENEWAL.identity.to_string()).await, Ok(true));
 }

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cluster::damage::record_reports;
-use logstore::archive::{ArchiveConfig, Archiver, LogState, RECOVERY_OBJECT, RecoveryObject, mark_fence};
+use logstore::archive::{
+    ArchiveConfig, Archiver, LogState, RECOVERY_OBJECT, RecoveryObject, Stage, mark_fence, request_check,
+};
 use logstore::client::MetadataClient;
 use logstore::{LogStore, LogStoreConfig, findings};
 use pageserver::cluster::agent::{MAIN_BRANCH, MAIN_NAME};
@@ -22,7 +24,7 @@ use uuid::Uuid;
 use crate::catalog::of_backups;
 use crate::image::key_of;
 use crate::memory_metadata::MemoryMetadata;
-use crate::scrub::Scrubber;
+use crate::scrub::{Scrubber, make_due};
 use crate::*;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -234,8 +236,11 @@ async fn a_piece_without_a_copy_is_a_problem_only_while_it_is_needed() {
     assert_eq!((outcomes().await, database.events(&key).await.len()), (vec![Outcome::Unneeded], 1));
     log.report_consumer(MAIN_BRANCH, "late", Lsn::ZERO).await.unwrap();
     assert_eq!((outcomes().await, database.lasting().await.len()), (vec![Outcome::Lasting], 1));
+    let rechecked = database.scrubber.recheck(u64::MAX).await.unwrap();
+    assert_eq!((rechecked.len(), database.lasting().await.len()), (1, 1));
     database.store.put(&format!("repair/{key}"), sound).await.unwrap();
     assert_eq!((outcomes().await, database.lasting().await.len()), (vec![Outcome::Repaired], 0));
+    assert_eq!(database.store.list("repair").await, Ok(Vec::new()));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -291,4 +296,74 @@ async fn reports_are_bounded() {
     }
     findings::report(&*metadata, &Finding::repaired("0", "fault", "remedy")).await;
     assert_eq!(findings::lasting(&*metadata).await.unwrap().len(), findings::MAX_REPORTS - 1);
+    let long = |characters| Finding::repaired("0", &"é".repeat(characters), &"ü".repeat(characters));
+    findings::report(&*metadata, &long(2400)).await;
+    assert_eq!(findings::reports(&*metadata).await.unwrap()[0].finding, long(240));
+}
+
+#[tokio::test]
+async fn a_report_stays_until_its_object_is_checked() {
+    let mut database = Database::new(0).await;
+    damage(&database.backups, "backup/descriptors/1", Fault::Truncated).await;
+    database.scrub().await;
+    database.scrubber.backups = None;
+    assert_eq!((database.scrub().await, database.lasting().await.len()), (vec![], 1));
+}
+
+#[tokio::test]
+async fn lasting_damage_is_rechecked_without_reading_the_archive() {
+    let database = Database::new(0).await;
+    let sound = damage(&database.backups, "backup/descriptors/1", Fault::Truncated).await;
+    database.scrub().await;
+    let piece = database.pieces().await.remove(0);
+    // The log's own thread does not follow a paused clock.
+    let metadata = MemoryMetadata::of(LogState::default()).0;
+    for (key, value) in database.scrubber.metadata.list("").await.unwrap() {
+        metadata.set(&key, value.bytes);
+    }
+    drop(database._archiver);
+    tokio::time::pause();
+    let scrubber = Scrubber { metadata, ..database.scrubber };
+    damage(&database.store, &piece, Fault::Truncated).await;
+    for reports in [1, 0] {
+        assert!(tokio::time::timeout(Duration::from_secs(3600), scrubber.run()).await.is_err());
+        assert_eq!(findings::lasting(&*scrubber.metadata).await.unwrap().len(), reports);
+        database.backups.put("backup/descriptors/1", sound.clone()).await.unwrap();
+    }
+    assert_eq!(scrubber.metadata.get("log/repair").await.unwrap(), None, "the damaged piece was read");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_to_the_leader_waits_for_an_earlier_one() {
+    let metadata = MemoryMetadata::of(LogState::default()).0;
+    metadata.set("log/repair", "earlier".into());
+    let leader = async {
+        for expected in ["earlier", "check"] {
+            sleep(Duration::from_secs(1)).await;
+            let request = metadata.get("log/repair").await.unwrap().expect(expected);
+            assert_eq!(request.bytes, expected);
+            metadata.compare_and_swap("log/repair", Some(request.version), None).await.unwrap();
+        }
+    };
+    tokio::join!(request_check(&*metadata), leader).0.unwrap();
+}
+
+#[tokio::test]
+async fn a_request_for_a_pass_survives_a_concurrent_update_of_the_position() {
+    let database = Database::new(0).await;
+    let (metadata, key) = (&*database.scrubber.metadata, "volatile/scrubber");
+    let (requested, updated) =
+        tokio::join!(make_due(metadata), metadata.compare_and_swap(key, None, Some("later".into())));
+    requested.and(updated).unwrap();
+    assert_ne!(metadata.get(key).await.unwrap().unwrap().bytes, "later");
+}
+
+#[tokio::test]
+async fn a_store_of_backups_that_has_become_a_database_keeps_its_identity() {
+    let database = Database::new(0).await;
+    let (marker, stored) = RecoveryObject::read(&database.backups).await.unwrap().unwrap();
+    RecoveryObject { stage: Stage::Live, ..marker }.swap(&database.backups, Some(&stored)).await.unwrap();
+    database.backups.put("identity/current", "live".into()).await.unwrap();
+    database.scrub().await;
+    assert_eq!(database.backups.get("identity/current").await.unwrap(), "live");
 }

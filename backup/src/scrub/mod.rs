@@ -9,7 +9,7 @@
 //! | descriptors and their chunks | their sound half |
 //! | the markers of a store of backups | its catalog |
 //!
-//! Each finding is reported at once ([`logstore::findings`]). A complete pass withdraws the reports that it has not found again.
+//! Each finding is reported at once ([`logstore::findings`]). A report is withdrawn only by a pass that has checked its object.
 
 mod backups;
 mod schedule;
@@ -21,10 +21,10 @@ use std::time::Duration;
 use cluster::damage::record_reports;
 use logstore::archive::{
     ARCHIVE_KEY, ArchiveId, Lineage, PointNote, RANGE_PREFIX, RECOVERY_OBJECT, RecoveryError, RecoveryObject,
-    archived_ranges, check_piece, identity_key, request_check,
+    archived_ranges, check_piece, identity_key, parse_piece_key, piece_key, request_check,
 };
 use logstore::client::{LogClient, LogError, MetadataClient};
-use logstore::findings;
+use logstore::findings::{self, Report};
 use pageserver::cluster::directory::{Directory, DirectoryError};
 use pageserver::damage::STAGED_PREFIX;
 use storage::object::Finding;
@@ -33,7 +33,7 @@ use storage::{BranchId, Lsn};
 use tokio::time::{Instant, sleep};
 
 use crate::Stores;
-use crate::catalog::BackupStore;
+use crate::catalog::{BackupStore, OF_BACKUPS};
 use crate::error::BackupError;
 pub(crate) use schedule::make_due;
 
@@ -64,12 +64,17 @@ pub(crate) struct Scrubber {
 /// A stream and the start of its next piece.
 type Position = (BranchId, Lsn);
 
+/// The position after all pieces. A pass that begins there reads only those that are reported.
+const END: Position = (BranchId(u64::MAX), Lsn::MAX);
+
 /// One pass of a [`Scrubber`].
 struct Pass<'a> {
     scrubber: &'a Scrubber,
     bytes_per_second: u64,
     /// The first [`findings::MAX_REPORTS`].
     findings: Vec<Finding>,
+    /// The earlier reports of lasting damage that this pass has not found again.
+    unconfirmed: Vec<Report>,
     /// The place at which the check of the archive goes on.
     position: &'a parking_lot::Mutex<Option<Position>>,
 }
@@ -80,27 +85,39 @@ impl Scrubber {
         self.scrub_from(&parking_lot::Mutex::default(), bytes_per_second).await
     }
 
-    /// The same without the pieces before `position`, which it keeps current.
+    /// The same without the pieces of the archive that have no report.
+    pub(crate) async fn recheck(&self, bytes_per_second: u64) -> Result<Vec<Finding>, BackupError> {
+        self.scrub_from(&parking_lot::Mutex::new(Some(END)), bytes_per_second).await
+    }
+
+    /// The same without the unreported pieces before `position`, which it keeps current.
     async fn scrub_from(
         &self,
         position: &parking_lot::Mutex<Option<Position>>,
         bytes_per_second: u64,
     ) -> Result<Vec<Finding>, BackupError> {
-        let is_complete = position.lock().is_none();
-        let earlier = findings::lasting(&*self.metadata).await?;
-        let mut pass = Pass { scrubber: self, bytes_per_second, findings: Vec::new(), position };
+        let unconfirmed = findings::lasting(&*self.metadata).await?;
+        let mut pass = Pass { scrubber: self, bytes_per_second, findings: Vec::new(), unconfirmed, position };
         // It also proves that the store is this cluster's.
         pass.check_identity().await?;
+        let staged = self.stores.objects.list(&format!("{STAGED_PREFIX}log")).await?;
         // A store that is away does not keep the other from being checked.
         let of_backups = pass.check_backups().await;
-        pass.check_archive().await?;
-        *position.lock() = None;
-        of_backups?;
-        for report in earlier.iter().filter(|_| is_complete) {
-            // One that was found again has a new version, and stays.
+        let is_archive_checked = pass.check_archive().await?;
+        *position.lock() = Some(END);
+        let is_checked = |report: &&Report| match report.finding.object.ends_with(OF_BACKUPS) {
+            true => self.backups.is_some() && of_backups.is_ok(),
+            false => is_archive_checked,
+        };
+        for report in pass.unconfirmed.iter().filter(is_checked) {
             report.remove(&*self.metadata).await?;
         }
-        Ok(pass.findings)
+        // An interrupted `ctl repair --from` leaves its copies, which must not outlive their pieces.
+        let lasting = findings::lasting(&*self.metadata).await?;
+        for key in staged.iter().filter(|key| !lasting.iter().any(|report| key.ends_with(&report.finding.object))) {
+            self.stores.objects.delete(key).await?;
+        }
+        of_backups.map(|()| pass.findings)
     }
 }
 
@@ -111,6 +128,8 @@ impl Pass<'_> {
     }
 
     fn remember(&mut self, finding: Finding) {
+        self.unconfirmed
+            .retain(|report| finding.outcome != Outcome::Lasting || report.finding.object != finding.object);
         if self.findings.len() < findings::MAX_REPORTS {
             self.findings.push(finding);
         }
@@ -134,32 +153,49 @@ impl Pass<'_> {
         Ok(())
     }
 
-    async fn check_archive(&mut self) -> Result<(), BackupError> {
-        let Scrubber { log, metadata, stores, backups, .. } = self.scrubber;
-        let Some(noted) = metadata.get(ARCHIVE_KEY).await? else { return Ok(()) };
+    /// False if the pieces are not checked, because the store may not be that of the archive.
+    async fn check_archive(&mut self) -> Result<bool, BackupError> {
+        let metadata = &self.scrubber.metadata;
+        let Some(noted) = metadata.get(ARCHIVE_KEY).await? else { return Ok(true) };
         let corrupt = |error: logstore::Malformed| LogError::Corrupt { reason: error.to_string() };
         if !self.check_point(ArchiveId::decode(noted.bytes).map_err(corrupt)?).await? {
-            return Ok(());
+            return Ok(false);
         }
-        let staged = (&stores.objects, STAGED_PREFIX);
-        let copies: Vec<_> = backups.iter().map(|backups| (backups.objects(), "")).chain([staged]).collect();
         let ranges: Result<Vec<_>, _> = archived_ranges(&metadata.list(RANGE_PREFIX).await?).collect();
         let first = self.position.lock().unwrap_or((BranchId(0), Lsn::ZERO));
-        for (branch, range, _) in ranges.map_err(corrupt)?.into_iter().filter(|(branch, ..)| *branch >= first.0) {
+        let reported: Vec<_> = self.unconfirmed.iter().map(|report| report.finding.object.clone()).collect();
+        for (branch, range, _) in ranges.map_err(corrupt)? {
+            let start_of =
+                |key: &String| parse_piece_key(key).filter(|at| *key == piece_key(range.archive, branch, *at));
+            for start in reported.iter().filter_map(start_of).filter(|start| (branch, *start) < first) {
+                self.check_piece((branch, start)).await?;
+            }
             let mut at = range.begin.max(if branch == first.0 { first.1 } else { Lsn::ZERO });
             // Pieces that are added meanwhile are left to the next pass.
-            while at < range.end
-                && let Some(check) = check_piece((&**log, &**metadata), &stores.archive, (branch, at), &copies).await?
+            while branch >= first.0
+                && at < range.end
+                && let Some(next) = self.check_piece((branch, at)).await?
             {
-                if let Some(finding) = check.finding {
-                    self.found(finding).await;
-                }
-                *self.position.lock() = Some((branch, check.next));
-                self.pace(check.next.since(at)).await;
-                at = check.next;
+                *self.position.lock() = Some((branch, next));
+                self.pace(next.since(at)).await;
+                at = next;
             }
         }
-        Ok(())
+        Ok(true)
+    }
+
+    /// Returns the start of the next piece; `None` at the end of the stream.
+    async fn check_piece(&mut self, piece: Position) -> Result<Option<Lsn>, BackupError> {
+        let Scrubber { log, metadata, stores, backups, .. } = self.scrubber;
+        let staged = (&stores.objects, STAGED_PREFIX);
+        let copies: Vec<_> = backups.iter().map(|backups| (backups.objects(), "")).chain([staged]).collect();
+        let Some(check) = check_piece((&**log, &**metadata), &stores.archive, piece, &copies).await? else {
+            return Ok(None);
+        };
+        if let Some(finding) = check.finding {
+            self.found(finding).await;
+        }
+        Ok(Some(check.next))
     }
 
     /// Checks the archive's identity and the recovery point, which only the leader may write. Returns whether the store holds the

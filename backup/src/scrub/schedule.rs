@@ -9,18 +9,20 @@ use logstore::findings;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use storage::{BranchId, Lsn};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
-use super::Scrubber;
+use super::{END, Scrubber};
 
 const SCHEDULE: &str = "volatile/scrubber";
 /// Between two passes.
 const PAUSE_US: u64 = 24 * 3_600_000_000;
-/// The same after a failure, and while damage lasts. Also the time after which the pass of a process that has ended is resumed.
+/// Between two checks of lasting damage. Also the time after which an interrupted pass is resumed.
 const RETRY_US: u64 = 600_000_000;
 /// Between two looks at the schedule, and between two updates of the position.
 const TICK: Duration = Duration::from_secs(10);
 const BYTES_PER_SECOND: u64 = 8 << 20;
+/// Attempts to change the schedule while a pass updates its position.
+const SWAPS: usize = 8;
 
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 struct Schedule {
@@ -43,31 +45,42 @@ impl Schedule {
 
 /// Has a process that knows the stores begin a pass at its next look at the schedule.
 pub(crate) async fn make_due(metadata: &dyn MetadataClient) -> Result<(), LogError> {
-    let version = metadata.get(SCHEDULE).await?.map(|found| found.version);
-    // After a conflict, a pass has just begun or is under way.
-    Schedule::default().store(metadata, version).await.map(drop)
+    for _ in 0..SWAPS {
+        let version = metadata.get(SCHEDULE).await?.map(|found| found.version);
+        if Schedule::default().store(metadata, version).await?.is_some() {
+            return Ok(());
+        }
+    }
+    Err(LogError::Unavailable { reason: "the scrubber's schedule keeps changing".to_owned() })
 }
 
 impl Scrubber {
-    /// Scrubs whenever a pass is due, without end.
+    /// Scrubs whenever a pass is due, and rechecks while damage lasts or the store of backups fails, without end.
     pub(crate) async fn run(&self) {
+        let (mut rechecked, mut has_failed) = (Instant::now(), false);
         loop {
             sleep(TICK).await;
-            if let Err(error) = self.scrub_if_due().await {
+            if let Err(error) = self.scrub_if_due(&mut has_failed).await {
                 tracing::debug!(%error, "the scrubber's schedule is not available");
+            }
+            if rechecked.elapsed() >= Duration::from_micros(RETRY_US) {
+                if has_failed || findings::lasting(&*self.metadata).await.is_ok_and(|reports| !reports.is_empty()) {
+                    let outcome = self.recheck(BYTES_PER_SECOND).await;
+                    has_failed = outcome.inspect_err(|error| tracing::warn!(%error, "scrubbing has failed")).is_err();
+                }
+                rechecked = Instant::now();
             }
         }
     }
 
-    async fn scrub_if_due(&self) -> Result<(), LogError> {
+    async fn scrub_if_due(&self, has_failed: &mut bool) -> Result<(), LogError> {
         let (metadata, now_us) = (&*self.metadata, &self.clock);
         let Some(found) = metadata.get(SCHEDULE).await? else {
             return Schedule { due_us: now_us() + PAUSE_US, position: None }.store(metadata, None).await.map(drop);
         };
         let schedule: Schedule = serde_json::from_slice(&found.bytes).unwrap_or_default();
-        // A later time is that of a clock that was ahead, or from before a pass on request found damage.
-        let longest_us = if findings::lasting(metadata).await?.is_empty() { PAUSE_US } else { RETRY_US };
-        if (now_us() + 1..=now_us() + 2 * longest_us).contains(&schedule.due_us) {
+        // A later time is that of a clock that was ahead.
+        if (now_us() + 1..=now_us() + 2 * PAUSE_US).contains(&schedule.due_us) {
             return Ok(());
         }
         let position = Mutex::new(schedule.position.map(|(branch, start)| (BranchId(branch), Lsn(start))));
@@ -84,16 +97,10 @@ impl Scrubber {
             let Some(renewed) = unfinished().store(metadata, Some(version)).await? else { return Ok(()) };
             version = renewed;
         };
-        let next = match outcome {
-            Ok(_) => {
-                let pause_us = if findings::lasting(metadata).await?.is_empty() { PAUSE_US } else { RETRY_US };
-                Schedule { due_us: now_us() + pause_us, position: None }
-            }
-            Err(error) => {
-                tracing::warn!(%error, "scrubbing of the archive and the backups is interrupted");
-                unfinished()
-            }
-        };
+        *has_failed = outcome.inspect_err(|error| tracing::warn!(%error, "scrubbing has failed")).is_err();
+        let is_archive_read = *position.lock() == Some(END);
+        let next =
+            if is_archive_read { Schedule { due_us: now_us() + PAUSE_US, position: None } } else { unfinished() };
         next.store(metadata, Some(version)).await.map(drop)
     }
 }

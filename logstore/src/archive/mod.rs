@@ -139,7 +139,7 @@ pub fn piece_key(archive: ArchiveId, branch: BranchId, start_lsn: Lsn) -> String
 }
 
 /// Start of the piece that an object is, by its key.
-fn parse_piece_key(key: &str) -> Option<Lsn> {
+pub fn parse_piece_key(key: &str) -> Option<Lsn> {
     let (_, name) = key.rsplit_once('/')?;
     if name.len() != 16 {
         return None;

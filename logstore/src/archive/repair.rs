@@ -10,7 +10,7 @@ use storage::{BranchId, Lsn};
 use super::archiver::{Trouble, next_piece};
 use super::reader::{ReadError, listed_after, walk_to};
 use super::{ArchiveConfig, ArchivedRange, piece_key};
-use crate::client::{LogError, MetadataClient};
+use crate::client::{LogError, MetadataClient, SwapOutcome};
 use crate::local::LocalClient;
 use crate::wire::{get_u64, put_u64};
 
@@ -21,7 +21,7 @@ const POLL: Duration = Duration::from_millis(100);
 const POLLS: u32 = 100;
 
 /// Asks the log's leader to write the piece that holds `position` again if it is damaged or missing, and waits up to 10 s for that.
-/// One request is served at a time, so the caller reads the piece again to learn the outcome.
+/// One request is served at a time, and others wait for their turn. The caller reads the piece again to learn the outcome.
 pub async fn request_repair(metadata: &dyn MetadataClient, branch: BranchId, position: Lsn) -> Result<(), LogError> {
     let mut request = Vec::new();
     [branch.0, position.0].into_iter().for_each(|number| put_u64(&mut request, number));
@@ -35,10 +35,14 @@ pub async fn request_check(metadata: &dyn MetadataClient) -> Result<(), LogError
 }
 
 async fn send(metadata: &dyn MetadataClient, request: Vec<u8>) -> Result<(), LogError> {
-    metadata.compare_and_swap(REQUEST_KEY, None, Some(request.into())).await?;
+    let mut is_sent = false;
     for _ in 0..POLLS {
+        if !is_sent {
+            let outcome = metadata.compare_and_swap(REQUEST_KEY, None, Some(request.clone().into())).await?;
+            is_sent = matches!(outcome, SwapOutcome::Swapped { .. });
+        }
         tokio::time::sleep(POLL).await;
-        if metadata.get(REQUEST_KEY).await?.is_none() {
+        if is_sent && metadata.get(REQUEST_KEY).await?.is_none_or(|found| found.bytes != request) {
             break;
         }
     }
