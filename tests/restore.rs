@@ -203,7 +203,7 @@ async fn a_damaged_piece_of_the_archive_is_repaired_from_the_log_or_a_backup() {
     damage();
     ctl(&["backup", "create", "--store", &store, "--backup-to", &backups, "--log", &log]);
     assert!(std::fs::read(&piece).is_ok_and(|bytes| bytes == sound));
-    assert!(cluster.ctl(&["events"]).contains("it was written again from the log"));
+    assert!(cluster.ctl(&["events"]).contains("it was rewritten from the log"));
 
     cluster.log.kill(1);
     std::fs::remove_dir_all(cluster.log.data_dir(1)).expect("it is ours");

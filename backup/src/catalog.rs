@@ -163,7 +163,7 @@ impl BackupStore {
             Err(damage) => return Ok(Some((self.rebuild(ALTERED).await?.ok_or(damage)?, Some(found)))),
         };
         let damage = (!has_both_copies(&found.bytes, &copy))
-            .then(|| Finding::repaired(&of_backups(CATALOG), ALTERED, "it was written again from its sound half"));
+            .then(|| Finding::repaired(&of_backups(CATALOG), ALTERED, "it was rewritten from its intact copy"));
         let parts = unframe(CATALOG, copy)?;
         let catalog = serde_json::from_slice(parts.first().map_or(&[][..], |part| &part[..]));
         Ok(Some((Catalog { damage, ..catalog.map_err(|error| BackupError::damaged(CATALOG, error))? }, Some(found))))
@@ -350,7 +350,7 @@ impl BackupStore {
         let descriptor = Descriptor::decode(&key, bytes)?;
         let point = &descriptor.image.point;
         if (point.lineage.log, point.time_us) != (catalog.log, record.recovery_us) {
-            return Err(BackupError::damaged(&key, "it belongs to another backup than the catalog lists"));
+            return Err(BackupError::damaged(&key, "its backup ID does not match the catalog"));
         }
         Ok((descriptor, chunks))
     }
@@ -399,7 +399,7 @@ impl BackupStore {
         let deletions = due.iter().map(|key| self.delete_before(key, started + DELETE_FOR)).collect();
         // After a failure the entry stays, since a request may still take effect.
         let left = timeout_at(started + DELETIONS_END_WITHIN, concurrently(SMALL_REQUESTS, deletions)).await;
-        let left = left.map_err(|_| BackupError::Unavailable("the store does not answer deletions".to_owned()))??;
+        let left = left.map_err(|_| BackupError::Unavailable("timed out deleting from the object store".to_owned()))??;
         let leave = |catalog: &mut Catalog| {
             catalog.deletions += 1;
             catalog.deleters.remove(&self.writer);
@@ -471,7 +471,7 @@ pub(crate) fn of_backups(key: &str) -> String {
 
 fn foreign(key: &str) -> BackupError {
     BackupError::Refused(format!(
-        "the store for backups holds a database, or the backups of another one (object {key:?}): choose an empty place"
+        "the backup store holds a database, or the backups of another one (object {key:?}): choose an empty location"
     ))
 }
 

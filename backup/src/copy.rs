@@ -68,7 +68,7 @@ impl Expected<'_> {
         self.read(store, 0, self.size_bytes.min(2)).await?;
         match self.read(store, self.size_bytes.saturating_sub(1), self.size_bytes).await {
             Err(BackupError::Unavailable(reason)) if store.get(self.key).await?.len() as u64 != self.size_bytes => {
-                Err(BackupError::damaged(self.key, format!("it is cut short: {reason}")))
+                Err(BackupError::damaged(self.key, format!("it is truncated: {reason}")))
             }
             outcome => outcome.map(drop),
         }

@@ -71,7 +71,7 @@ impl Descriptor {
     pub(crate) fn decode(key: &str, bytes: Bytes) -> Result<Descriptor, BackupError> {
         let parts = unframe(key, bytes)?;
         let [record, objects, point, manifests @ ..] = &parts[..] else {
-            return Err(BackupError::damaged(key, "it is no descriptor"));
+            return Err(BackupError::damaged(key, "it is not a backup descriptor"));
         };
         let record = serde_json::from_slice(record).map_err(|error| BackupError::damaged(key, error))?;
         let objects = serde_json::from_slice(objects).map_err(|error| BackupError::damaged(key, error))?;
@@ -125,7 +125,7 @@ pub(crate) fn unframe(key: &str, mut bytes: Bytes) -> Result<Vec<Bytes>, BackupE
     let mut parts = Vec::new();
     while !bytes.is_empty() {
         let length = bytes.try_get_u32_le().ok().map(|length| length as usize).filter(|length| *length <= bytes.len());
-        parts.push(bytes.split_to(length.ok_or_else(|| BackupError::damaged(key, "a part is cut short"))?));
+        parts.push(bytes.split_to(length.ok_or_else(|| BackupError::damaged(key, "a section is truncated"))?));
     }
     Ok(parts)
 }

@@ -121,7 +121,7 @@ impl Image {
                 let rewound = manifest.rewound(lsn).ok_or_else(|| {
                     let horizon = manifest.horizon;
                     BackupError::Damaged(format!(
-                        "object {key:?} keeps no history before {horizon}, and the log that is left ends at {lsn}"
+                        "object {key:?} keeps no history before {horizon}, but the remaining log ends at {lsn}"
                     ))
                 })?;
                 scratch.put(&key, Manifest { generation: Generation(0), ..rewound }.encode()).await?;
@@ -130,7 +130,7 @@ impl Image {
             for shard in layout.ids() {
                 let owner = ManifestOwner::attach(&scratch, &history, (shard, layout), (Uuid::nil(), Generation(0)));
                 let owner = owner.await.map_err(|error| {
-                    BackupError::Damaged(format!("object {:?} is missing or unfit: {error}", key_of(branch, shard)))
+                    BackupError::Damaged(format!("object {:?} is missing or invalid: {error}", key_of(branch, shard)))
                 })?;
                 manifests.push(owner.manifest().await);
             }

@@ -134,7 +134,7 @@ async fn renewed_state(image: &Image, point: &RecoveryPoint, renewal: Renewal) -
     }
     let cancelled =
         cluster::cancel_expiries(&*metadata, &directory, renewal.now_us.saturating_add(EXPIRY_MARGIN_US)).await;
-    cancelled.map_err(|error| BackupError::Damaged(format!("the times of expiry: {error}")))?;
+    cancelled.map_err(|error| BackupError::Damaged(format!("cannot cancel scheduled expiries: {error}")))?;
     let message = format!("the database was restored from its object store as timeline {}", point.lineage.timeline);
     events::record(&*metadata, renewal.now_us, Event::warning("cluster.restored", "cluster", message)).await;
     Ok(metadata.state())

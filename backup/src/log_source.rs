@@ -64,7 +64,7 @@ impl LogSource {
                 return Ok(LogSource::archived(archive, point.clone()));
             }
         }
-        let malformed = |error| BackupError::Damaged(format!("the surviving log: {error}"));
+        let malformed = |error| BackupError::Damaged(format!("cannot read the surviving log: {error}"));
         let own = state.metadata.get(LINEAGE_KEY).map(|found| Lineage::decode(found.bytes.clone()));
         let lineage = own.transpose().map_err(malformed)?.or(archived.as_ref().map(|point| point.lineage));
         let entries: Vec<_> = state.metadata.clone().into_iter().collect();

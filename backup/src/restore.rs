@@ -310,7 +310,7 @@ async fn check_covered(prepared: &RecoveryPoint, survivor: &Survivor) -> Result<
     let (committed, state) = survivor.states(0)?;
     if let Some(found) = state.metadata.get(LINEAGE_KEY) {
         let own = Lineage::decode(found.bytes.clone());
-        let own = own.map_err(|error| BackupError::Damaged(format!("the surviving log: {error}")))?;
+        let own = own.map_err(|error| BackupError::Damaged(format!("cannot read the surviving log: {error}")))?;
         // A restore in place keeps the log's number, and takes a higher timeline.
         if (own.log != 0 && own.log != prepared.lineage.log) || own.timeline >= prepared.lineage.timeline {
             return refused("the store was already restored, from another log than the surviving one: keep that log");
@@ -344,7 +344,7 @@ async fn check_pairing(objects: &ObjectStore, point: &RecoveryPoint) -> Result<(
         (stored, logged) => {
             let stored = stored.map(|found| String::from_utf8_lossy(&found.bytes).into_owned());
             let [stored, logged] = [stored, logged].map(|name| name.unwrap_or_else(|| "none".to_owned()));
-            refused(&format!("the log is of database {logged}, but object {IDENTITY_OBJECT:?} names {stored}"))
+            refused(&format!("the log belongs to database {logged}, but object {IDENTITY_OBJECT:?} names {stored}"))
         }
     }
 }
@@ -418,7 +418,7 @@ async fn run_in_place(
         let summary = Summary { lost_branches, ..summarize(&image, &log, &ahead).await? };
         install(target, (&image, &log), (lineage, renewal), &held).await?;
         if let Err(error) = delete_leftovers(&target.objects, &image, &summary.lost_branches).await {
-            tracing::warn!(%error, "objects from before the restore are not deleted; they only cost space");
+            tracing::warn!(%error, "cannot delete obsolete objects from before the restore; this only wastes space");
         }
         return Ok(summary);
     }

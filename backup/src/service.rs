@@ -137,7 +137,7 @@ impl Service {
         let job = Job { kind, backup, progress: Arc::default(), started_us: self.now_us(), ended: None };
         let mut jobs = self.jobs.lock();
         if jobs.iter().any(|other| other.kind == kind && other.ended.is_none()) {
-            return Err(BackupError::Refused("such a job is running already".to_owned()));
+            return Err(BackupError::Refused("a job of this kind is already running".to_owned()));
         }
         jobs.retain(|other| other.kind != kind);
         jobs.push(job.clone());
@@ -206,7 +206,7 @@ impl Service {
             service.end(job.kind, outcome.clone());
             match outcome {
                 Ok(_) => {
-                    let message = format!("backup {id} was opened and is sound");
+                    let message = format!("backup {id} passed verification");
                     service.record(Event::info("backup.verified", &id.to_string(), message)).await;
                 }
                 Err(error) => service.record_failure(&format!("verifying backup {id}"), &error).await,
@@ -228,7 +228,7 @@ impl Service {
             Ok(Some(finding)) => publish(&*self.metadata, self.now_us(), &finding).await,
             Ok(None) => {}
             Err(error @ BackupError::Unavailable(_)) => return Err(error),
-            Err(error) => tracing::warn!(%error, "the catalog of backups is not repaired"),
+            Err(error) => tracing::warn!(%error, "cannot repair the backup catalog"),
         }
         store.list().await
     }

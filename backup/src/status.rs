@@ -84,7 +84,7 @@ pub async fn wait_until_archived(log: &dyn LogClient, metadata: &dyn MetadataCli
         }
         if Instant::now() >= deadline {
             let reason = LateNote::read(metadata).await?.map_or_else(String::new, |late| format!(": {}", late.reason));
-            return Err(BackupError::Unavailable(format!("the log's archive does not catch up{reason}")));
+            return Err(BackupError::Unavailable(format!("the log archive is not catching up{reason}")));
         }
         tokio::time::sleep(LOOK_AGAIN).await;
     }

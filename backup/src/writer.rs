@@ -95,7 +95,7 @@ impl BackupWriter {
     pub async fn source_point(&self) -> Result<RecoveryPoint, BackupError> {
         match RecoveryObject::read(&self.source.archive).await? {
             Some((found, _)) if found.stage == Stage::Live => Ok(found.point),
-            Some(_) => Err(BackupError::Refused("the source is being restored, or is a store of backups".to_owned())),
+            Some(_) => Err(BackupError::Refused("the source is being restored, or is a backup store".to_owned())),
             None => Err(BackupError::Refused(format!(
                 "the source has no object {RECOVERY_OBJECT:?}: it holds no database, or its log is not archived there"
             ))),
@@ -120,7 +120,7 @@ impl BackupWriter {
                     self.reported = None;
                     if let Err(error) = self.collect_garbage(kind).await {
                         counter!("alluvium_backup_failures_total").increment(1);
-                        tracing::warn!(%error, "the objects of old backups are not deleted");
+                        tracing::warn!(%error, "cannot delete the objects of old backups");
                         // A damaged chunk of a descriptor may be the cause. The next backup writes its chunks again.
                         self.inventory.iter_mut().for_each(|inventory| inventory.chunks.clear());
                     }
@@ -139,7 +139,7 @@ impl BackupWriter {
             }
             tokio::time::sleep(ROUND_PAUSE).await;
         }
-        Err(BackupError::Unavailable("the cluster replaces its layers faster than they are copied".to_owned()))
+        Err(BackupError::Unavailable("compaction replaces layers faster than the backup can copy them".to_owned()))
     }
 
     async fn report_failure(&mut self, reason: &str, now_us: u64) {
@@ -177,7 +177,7 @@ impl BackupWriter {
         // The point before the manifests: its log reaches back to any manifest that is read later.
         let point = self.source_point().await?;
         if point.lineage.log != catalog.log {
-            return Err(BackupError::Refused("the source is now another database than that of the backups".to_owned()));
+            return Err(BackupError::Refused("the source database differs from that of the existing backups".to_owned()));
         }
         let (mut image, _) =
             Image::capture_as(&self.source.objects, &point, &Default::default(), Reading::Backup, &mut self.manifests)
@@ -328,11 +328,11 @@ impl Copier<'_> {
             (_, found) => return Ok(found?),
         };
         if let Err(error) = request_repair(log, stream, position).await {
-            tracing::warn!(%error, "the log cannot be asked to repair its archive");
+            tracing::warn!(%error, "cannot request a repair of the log archive");
         }
         let piece = find().await?;
         let key = piece_key(range.archive, stream, piece.start_lsn());
-        publish(log, self.now_us, &Finding::repaired(&key, fault, "it was written again from the log")).await;
+        publish(log, self.now_us, &Finding::repaired(&key, fault, "it was rewritten from the log")).await;
         Ok(piece)
     }
 

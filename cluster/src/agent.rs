@@ -80,7 +80,7 @@ impl Agent {
                 }
             };
             if let Err(error) = outcome {
-                tracing::warn!(%error, "the cluster's directory cannot be used");
+                tracing::warn!(%error, "cannot access the cluster directory");
                 tokio::time::sleep(RETRY).await;
                 continue;
             }
@@ -89,7 +89,7 @@ impl Agent {
             if let Some(step) = seen.step(&self.name, &self.takes, &gone)
                 && let Err(error) = self.act(&step, &seen, &gone).await
             {
-                tracing::warn!(%error, ?step, "a slot cannot be taken or left");
+                tracing::warn!(%error, ?step, "cannot claim or release an instance slot");
             }
         }
     }

@@ -168,7 +168,7 @@ impl Computes {
             SwapOutcome::Swapped { .. } => {}
             SwapOutcome::Conflict { current: Some(same) } => return decode(&key, &same),
             SwapOutcome::Conflict { current: None } => {
-                return refuse(RefusalKind::Aborted, "the operation has vanished");
+                return refuse(RefusalKind::Aborted, "the operation no longer exists");
             }
         }
         self.settle(operation, &view).await
@@ -194,7 +194,7 @@ impl Computes {
             && (current.is_some_and(|(current, _)| is_primary(current))
                 || request.wanted.as_ref().is_some_and(is_primary))
         {
-            let message = "the primary is this process: `alluvium dev` has one, which cannot be changed";
+            let message = "the primary of `alluvium dev` runs in this process and cannot be changed";
             return refuse(RefusalKind::FailedPrecondition, message);
         }
         let changed = |instance: Instance, order| {
@@ -202,10 +202,10 @@ impl Computes {
             Some(Instance { order, changed_by: operation.to_owned(), created_us, updated_us: now_us, ..instance })
         };
         match (request.verb, current) {
-            (Verb::Create, Some(_)) => refuse(RefusalKind::AlreadyExists, format!("there is an instance {id:?}")),
+            (Verb::Create, Some(_)) => refuse(RefusalKind::AlreadyExists, format!("instance {id:?} already exists")),
             (Verb::Create | Verb::Update, _) => {
                 let Some(wanted) = request.wanted.clone() else {
-                    return refuse(RefusalKind::InvalidArgument, "it is not said what the instance is to be");
+                    return refuse(RefusalKind::InvalidArgument, "the request has no instance specification");
                 };
                 if let Some(reason) = invalid_id(id) {
                     return refuse(RefusalKind::InvalidArgument, reason);
@@ -238,7 +238,7 @@ impl Computes {
         if let Some(most) = self.replicas_within
             && wanted.node_count > most
         {
-            let message = format!("there can be {most} read replicas in one process");
+            let message = format!("at most {most} read replicas can run in one process");
             return refuse(RefusalKind::FailedPrecondition, message);
         }
         let is_pool = |(instance, _): &(Instance, u64)| instance.instance_type == InstanceType::ReadPool;
@@ -249,17 +249,17 @@ impl Computes {
         }
         let least = u32::from(wanted.instance_type == InstanceType::Primary);
         if !(least..=MAX_NODES).contains(&wanted.node_count) {
-            let range = format!("an instance of this type has {least} to {MAX_NODES} nodes, not {}", wanted.node_count);
+            let range = format!("an instance of this type must have {least} to {MAX_NODES} nodes, not {}", wanted.node_count);
             return refuse(RefusalKind::InvalidArgument, range);
         }
         if let Some(AutoScaling { min_nodes, max_nodes }) = wanted.auto_scaling
             && (wanted.instance_type != InstanceType::ReadPool || min_nodes > max_nodes || max_nodes > MAX_NODES)
         {
-            let message = format!("a read pool can follow its load between 0 and {MAX_NODES} nodes, the least first");
+            let message = format!("autoscaling limits must be between 0 and {MAX_NODES} nodes, and the minimum must not exceed the maximum");
             return refuse(RefusalKind::InvalidArgument, message);
         }
         if wanted.suspend_after_seconds.is_some() && wanted.instance_type != InstanceType::Primary {
-            let message = "only a primary can be suspended; a read pool can follow its load";
+            let message = "only a primary can be suspended; use autoscaling for a read pool";
             return refuse(RefusalKind::InvalidArgument, message);
         }
         let Some(branch) = self.branch(&wanted.branch).await? else {
@@ -279,7 +279,7 @@ impl Computes {
                 && instance.instance_type == InstanceType::Primary
                 && self.branch(&instance.branch).await? == Some(branch)
             {
-                let message = format!("branch {:?} has a primary: instance {other}", wanted.branch);
+                let message = format!("branch {:?} already has a primary: instance {other}", wanted.branch);
                 return refuse(RefusalKind::FailedPrecondition, message);
             }
         }
@@ -295,7 +295,7 @@ impl Computes {
             let serving = nodes.iter().filter(|node| node.is_present && node.node.state.serves());
             let loads: Vec<f64> = serving.map(|node| node.node.load).collect();
             let Some(node_count) = scaler.decide(&id, limits, instance.node_count, &loads, now) else { continue };
-            tracing::info!(id, from = instance.node_count, to = node_count, ?loads, "a read pool follows its load");
+            tracing::info!(id, from = instance.node_count, to = node_count, ?loads, "autoscaling a read pool");
             let request = Request {
                 verb: Verb::Update,
                 instance: id,
@@ -363,7 +363,7 @@ impl Computes {
             return self.end(operation, (None, progress), now_us).await;
         }
         if now_us.saturating_sub(operation.created_us) > DEADLINE.as_micros() as u64 {
-            let message = format!("not done within {} s, still waiting for {}", DEADLINE.as_secs(), progress.waits_for);
+            let message = format!("timed out after {} s, still waiting for {}", DEADLINE.as_secs(), progress.waits_for);
             let late = Refusal::new(RefusalKind::DeadlineExceeded, message);
             return self.end(operation, (Some(late), progress), now_us).await;
         }
@@ -423,7 +423,7 @@ fn targets(request: &Request, instance: &Instance, members: &[&str], found: &Sna
         _ => {}
     }
     if instance.instance_type != InstanceType::Primary {
-        return refuse(RefusalKind::FailedPrecondition, format!("instance {id} is a read pool: nobody takes over"));
+        return refuse(RefusalKind::FailedPrecondition, format!("instance {id} is a read pool and has no standby to promote"));
     }
     let Some(writer) = members.iter().find(|name| state(name) == Some(NodeState::Primary)) else {
         return refuse(RefusalKind::FailedPrecondition, format!("instance {id} has no primary now"));

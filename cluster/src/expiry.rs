@@ -51,7 +51,7 @@ impl Storage {
 
     pub(crate) fn check_expiry(&self, expires_us: Option<u64>) -> Result<(), Refusal> {
         match expires_us.is_some_and(|expires_us| expires_us <= self.now_us()) {
-            true => Err(Refusal::new(RefusalKind::InvalidArgument, "the time of expiry has already passed")),
+            true => Err(Refusal::new(RefusalKind::InvalidArgument, "the expiry time has already passed")),
             false => Ok(()),
         }
     }

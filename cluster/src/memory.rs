@@ -82,7 +82,7 @@ fn check_size(bytes: u64, least: u64, most: u64) -> Result<(), Refusal> {
 }
 
 fn not_resized(name: &str) -> Refusal {
-    let message = format!("{name} has not published its new size yet; it takes the size when it runs");
+    let message = format!("{name} has not reported its new size yet; the size applies once it is running");
     Refusal::new(RefusalKind::Unavailable, message)
 }
 

@@ -169,7 +169,7 @@ impl Monitor {
         }
         // Without a timeout, which could come between the removal of a report and its event. The log has just answered.
         if let Err(error) = record_reports(&*self.metadata, begun_us).await {
-            tracing::debug!(%error, "reports of damage wait for the next round");
+            tracing::debug!(%error, "cannot record damage reports; retrying in the next round");
         }
     }
 
@@ -232,7 +232,7 @@ impl Monitor {
         let entry = (tier, id.to_owned());
         let subject = format!("{}/{id}", tier.name());
         if !self.state().await?.0.expected.contains(&entry) {
-            return Err(Refusal::new(RefusalKind::NotFound, format!("{subject} is not expected")));
+            return Err(Refusal::new(RefusalKind::NotFound, format!("{subject} is not monitored")));
         }
         let without = |state: Option<State>| {
             let mut state = state?;
@@ -241,7 +241,7 @@ impl Monitor {
             Some(state)
         };
         change(&*self.metadata, STATE, without).await?;
-        let event = Event::info("node.forgotten", &subject, format!("{subject} is no longer expected"));
+        let event = Event::info("node.forgotten", &subject, format!("{subject} is no longer monitored"));
         events::record(&*self.metadata, self.now_us(), event).await;
         Ok(())
     }

@@ -78,9 +78,9 @@ impl State {
 
 fn problem(name: &str, shard: ShardId, doubt: &Doubt, lasted: Duration) -> Option<Problem> {
     let (kind, message) = match doubt {
-        Doubt::Fails(reason) if lasted >= FAILS_AFTER => ("shard.unserved", format!("answers no read: {reason}")),
+        Doubt::Fails(reason) if lasted >= FAILS_AFTER => ("shard.unserved", format!("is not serving reads: {reason}")),
         Doubt::Behind(lsn) if lasted >= STALLS_AFTER => {
-            ("shard.stalled", format!("has read no log beyond {lsn} for {} s", lasted.as_secs()))
+            ("shard.stalled", format!("has not replayed the log past {lsn} for {} s", lasted.as_secs()))
         }
         _ => return None,
     };

@@ -180,6 +180,6 @@ pub fn invalid_id(id: &str) -> Option<String> {
         && id.starts_with(|first: char| first.is_ascii_lowercase())
         && !id.ends_with('-')
         && id.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-');
-    let rule = "up to 63 lower-case letters, digits and hyphens, a letter first and no hyphen last";
-    (!fits).then(|| format!("{id:?} cannot be an instance's name: {rule}"))
+    let rule = "use up to 63 lower-case letters, digits and hyphens; start with a letter and do not end with a hyphen";
+    (!fits).then(|| format!("invalid instance name {id:?}: {rule}"))
 }

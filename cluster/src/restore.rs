@@ -29,7 +29,7 @@ impl Storage {
     ) -> Result<(BranchStatus, BranchStatus), Refusal> {
         if let Some(compute) = self.outdated_compute().await? {
             let message =
-                format!("compute {compute} runs a version that cannot follow a restore in place: upgrade it first");
+                format!("compute {compute} runs a version that does not support in-place restore: upgrade it first");
             return Err(Refusal::new(RefusalKind::FailedPrecondition, message));
         }
         let found = self.directory.load().await?;
@@ -70,7 +70,7 @@ impl Storage {
             Ok::<_, Refusal>(())
         };
         if let Err(error) = discarded.await {
-            tracing::warn!(%error, branch = new.name, "the branch of a failed restore is left over");
+            tracing::warn!(%error, branch = new.name, "cannot delete the branch of a failed restore");
         }
         error
     }

@@ -90,12 +90,12 @@ impl Storage {
     ) -> Result<RestorePoint, Refusal> {
         if name.is_empty() || name.len() > MAX_NAME_BYTES || name.contains(|one: char| one == '/' || one.is_control()) {
             let message =
-                format!("{name:?} cannot be a restore point's name: 1 to {MAX_NAME_BYTES} bytes without slashes");
+                format!("invalid restore point name {name:?}: use 1 to {MAX_NAME_BYTES} bytes without slashes");
             return Err(Refusal::new(RefusalKind::InvalidArgument, message));
         }
         self.check_expiry(expires_us)?;
         if self.restore_points().await?.len() >= MAX_POINTS {
-            let message = format!("there are {MAX_POINTS} restore points: delete some first");
+            let message = format!("the limit of {MAX_POINTS} restore points is reached: delete some first");
             return Err(Refusal::new(RefusalKind::FailedPrecondition, message));
         }
         let (found, now_us) = (self.directory.load().await?, self.now_us());
@@ -116,7 +116,7 @@ impl Storage {
         };
         let key = format!("{POINTS}{name}");
         if let SwapOutcome::Conflict { .. } = self.metadata.compare_and_swap(&key, None, Some(encode(&made))).await? {
-            let message = format!("there is a restore point {name:?} already");
+            let message = format!("restore point {name:?} already exists");
             return Err(Refusal::new(RefusalKind::AlreadyExists, message));
         }
         let until_us = expires_us.unwrap_or(u64::MAX);

@@ -251,7 +251,7 @@ impl Storage {
         let found = self.directory.load().await?;
         for record in found.branches.values().filter(|record| record.name == name) {
             if record.is_live() {
-                return Err(Refusal::new(RefusalKind::AlreadyExists, format!("there is a branch {name:?} already")));
+                return Err(Refusal::new(RefusalKind::AlreadyExists, format!("branch {name:?} already exists")));
             }
             self.directory.release_name(record.branch).await?;
         }

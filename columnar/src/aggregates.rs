@@ -111,7 +111,7 @@ impl AggregateUDFImpl for Function {
                 DataType::Int16 => Box::new(PrimitiveDistinctCountAccumulator::<Int16Type>::new(of)),
                 DataType::Int32 => Box::new(PrimitiveDistinctCountAccumulator::<Int32Type>::new(of)),
                 DataType::Int64 => Box::new(PrimitiveDistinctCountAccumulator::<Int64Type>::new(of)),
-                _ => return not_impl_err!("count of different values of type {of}"),
+                _ => return not_impl_err!("count(DISTINCT) of type {of}"),
             },
         })
     }
@@ -161,7 +161,7 @@ impl AggregateUDFImpl for Function {
             (Kind::Count, DataType::Int64) => Box::new(PrimitiveDistinctCountGroupsAccumulator::<Int64Type>::new()),
             (Kind::Min, of) => with_number!(of, least, return not_impl_err!("min of type {of}")),
             (Kind::Max, of) => with_number!(of, greatest, return not_impl_err!("max of type {of}")),
-            (Kind::Count, of) => return not_impl_err!("count of different values of type {of}"),
+            (Kind::Count, of) => return not_impl_err!("count(DISTINCT) of type {of}"),
         })
     }
 }

@@ -54,7 +54,7 @@ impl Layout {
     /// An error if a column has been dropped, or its type has no columnar form.
     pub(crate) fn new(table: &Table, columns: Vec<ColumnId>, cache: &Arc<ColumnCache>) -> Result<Layout> {
         let types: Option<Vec<ColumnType>> = columns.iter().map(|column| column.type_in(table)).collect();
-        let types = types.ok_or_else(|| refused("a column's type has no columnar form"))?;
+        let types = types.ok_or_else(|| refused("a column's type has no columnar representation"))?;
         Ok(Layout { columns, types, cache: cache.clone() })
     }
 

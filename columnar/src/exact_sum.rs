@@ -39,7 +39,7 @@ fn mantissas(values: &ArrayRef, scale: i8) -> Result<ArrayRef> {
 }
 
 fn add(sum: i128, value: i128) -> Result<i128> {
-    sum.checked_add(value).ok_or_else(|| exec_datafusion_err!("a sum takes more than 128 bits"))
+    sum.checked_add(value).ok_or_else(|| exec_datafusion_err!("sum overflows 128 bits"))
 }
 
 fn decimals(values: Vec<Option<i128>>, scale: i8) -> ArrayRef {

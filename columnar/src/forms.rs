@@ -73,7 +73,7 @@ pub(crate) fn form_of_most(numbers: &BinaryViewArray, of: sql::types::DataType) 
 
 /// The values of a segment in the [`common_form`] of it and others.
 pub(crate) fn converted(array: &ArrayRef, of: sql::types::DataType, form: &DataType) -> Result<ArrayRef> {
-    convert(array, of, form).map_err(|Unfit| SqlError::internal(format!("a column has no form {form}")))
+    convert(array, of, form).map_err(|Unfit| SqlError::internal(format!("cannot convert a column to {form}")))
 }
 
 /// The same values in the narrowest form.
@@ -129,7 +129,7 @@ impl ColumnBuilder {
         if let Builder::Bytes(bytes, _) = &mut self.values {
             bytes.append_array(converted(&before, self.of, &BYTES)?.as_binary_view());
         }
-        self.values.push(odd).map_err(|Unfit| SqlError::internal("a value has no bytes"))
+        self.values.push(odd).map_err(|Unfit| SqlError::internal("cannot encode a value as bytes"))
     }
 
     pub(crate) fn finish(self) -> ArrayRef {

@@ -62,7 +62,7 @@ impl Function {
 /// The error of a kernel that has no result for a value.
 #[cold]
 pub(crate) fn no_result() -> ArrowError {
-    ArrowError::ComputeError("a value has no result in the columnar engine".to_owned())
+    ArrowError::ComputeError("the columnar engine cannot compute a value".to_owned())
 }
 
 /// COALESCE of arguments of one type, all of which are evaluated.

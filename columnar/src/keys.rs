@@ -45,7 +45,7 @@ pub(crate) fn key(value: Physical, of: sql::types::DataType, schema: &Schema) ->
         form if form.is_floating() => form,
         BYTES if of.base == BaseType::Interval && !of.array => SPAN,
         BYTES => BYTES,
-        _ => return Err(refused("a part of a document is compared")),
+        _ => return Err(refused("a partially read JSON document is compared")),
     };
     Ok(Arc::new(Key { value, of: of.beneath(), form }))
 }
@@ -86,7 +86,7 @@ impl Key {
 
     fn index_keys(&self, values: &ArrayRef) -> Result<ArrayRef> {
         let (mut keys, mut key) = (BinaryViewBuilder::with_capacity(values.len()), Vec::new());
-        let failed = || exec_datafusion_err!("a value has no key");
+        let failed = || exec_datafusion_err!("cannot encode a value as a key");
         for row in 0..values.len() {
             match datum(values, row, self.of).ok_or_else(failed)? {
                 Datum::Null => keys.append_null(),

@@ -73,7 +73,7 @@ impl MemoryPool for OperatorMemory {
         }
         let operator = reservation.consumer().name();
         Err(DataFusionError::ResourcesExhausted(format!(
-            "{operator} does not fit in the {limit_bytes} bytes that the hash tables of all statements may take"
+            "{operator} exceeds the {limit_bytes} bytes of memory shared by the hash tables of all statements"
         )))
     }
 

@@ -72,7 +72,7 @@ impl File {
         let columns = std::mem::replace(&mut self.columns, self.types.iter().map(|of| Column::new(*of)).collect());
         let arrays = columns.into_iter().map(Column::finish).collect();
         let batch = RecordBatch::try_new(self.schema.clone(), arrays)
-            .map_err(|error| SqlError::internal(format!("a batch of a Parquet file is not right: {error}")))?;
+            .map_err(|error| SqlError::internal(format!("invalid record batch for a Parquet file: {error}")))?;
         self.rows = 0;
         self.writer.write(&batch).map_err(failed)
     }
@@ -116,9 +116,9 @@ fn failed(error: ParquetError) -> SqlError {
 }
 
 fn unfit(column: &str) -> SqlError {
-    let message = format!("column \"{column}\" holds a value that has no place in a Parquet file");
+    let message = format!("column \"{column}\" holds a value that cannot be represented in a Parquet file");
     SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message)
-        .with_detail("Infinite dates and times or those beyond the year 250,000, NaN in decimals, and arrays of several dimensions have none.")
+        .with_detail("Infinite dates and times or those beyond the year 250,000, NaN in decimals, and multidimensional arrays are not supported.")
         .with_hint("Cast the column to text.")
 }
 

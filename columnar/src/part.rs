@@ -106,7 +106,7 @@ impl Workers {
                 sleep_until(schedule.next()).await;
                 let Some(tables) = tables.upgrade() else { return };
                 let Ok(next) = spawn_blocking(move || schedule.run(&tables)).await else {
-                    tracing::error!("the upkeep of the columnar engine's copies has ended");
+                    tracing::error!("the maintenance task for columnar copies has stopped");
                     return;
                 };
                 schedule = next;
@@ -137,7 +137,7 @@ impl Drop for Workers {
 
 /// An error in computing values, without its message. That may quote a row which the role must not see, and EXPLAIN would show it.
 pub(crate) fn withheld(state: SqlState) -> SqlError {
-    SqlError::new(state, "a value could not be computed by columns")
+    SqlError::new(state, "the columnar engine could not compute a value")
 }
 
 fn failed(error: DataFusionError) -> SqlError {
@@ -167,7 +167,7 @@ fn internal() -> SqlError {
 /// Turns a panic into an error. A part only reads, so that the statement can go on without it.
 fn catching<T>(work: impl FnOnce() -> Result<T>) -> Result<T> {
     std::panic::catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|_| {
-        tracing::error!("the columnar engine panicked; the row engine takes over");
+        tracing::error!("the columnar engine panicked; falling back to the row engine");
         Err(internal())
     })
 }
@@ -243,7 +243,7 @@ impl ColumnarPart {
                 && error.fields().message != window::TOO_LARGE;
             if needs_memory || translator.divided.is_some() {
                 interrupt.check()?;
-                tracing::info!(%error, needs_memory, "a query runs again, without other computes");
+                tracing::info!(%error, needs_memory, "retrying a distributed query locally");
                 drop((batches, operators, translator));
                 return self.compute(context, options, if needs_memory { Attempt::Frugal } else { Attempt::Alone });
             }

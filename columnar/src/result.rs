@@ -58,7 +58,7 @@ fn unbuffered(error: impl std::fmt::Display) -> SqlError {
 }
 
 fn value(batch: &RecordBatch, row: usize, (at, to): (usize, DataType)) -> Result<Datum> {
-    datum(batch.column(at), row, to).ok_or_else(|| refused("a value beyond its type"))
+    datum(batch.column(at), row, to).ok_or_else(|| refused("a value is out of range for its type"))
 }
 
 /// Whether the types alone show that every value of a column can be converted.

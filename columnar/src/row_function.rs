@@ -63,7 +63,7 @@ impl RowFunction {
                 poll()?;
                 values.clear();
                 for (array, of) in arrays.iter().zip(&*self.types) {
-                    values.push(datum(array, row, *of).ok_or_else(|| failed("a value beyond its type"))?);
+                    values.push(datum(array, row, *of).ok_or_else(|| failed("a value is out of range for its type"))?);
                 }
                 let value = compute(&values).map_err(|error| match error.state() {
                     SqlState::OUT_OF_MEMORY => external(error),
@@ -73,7 +73,7 @@ impl RowFunction {
                 if bytes > MOST_BATCH_BYTES {
                     return Err(failed("values too large for a batch"));
                 }
-                results.push(&value).map_err(|_| failed("a value that only rows can hold"))
+                results.push(&value).map_err(|_| failed("a value has no columnar representation"))
             })
         })?;
         Ok(results.finish())

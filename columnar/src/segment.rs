@@ -69,7 +69,7 @@ impl Segment {
         let packed = arrays.map(|array| {
             let array = array?;
             let mut bounds =
-                bounds(&array).map_err(|error| SqlError::internal(format!("a column has no bounds: {error}")))?;
+                bounds(&array).map_err(|error| SqlError::internal(format!("cannot compute the minimum and maximum of a column: {error}")))?;
             bounds.shrink_to_fit();
             Ok((Column::new(array), bounds))
         });
@@ -215,7 +215,7 @@ impl<'t> SegmentWriter<'t> {
                 Some(path) => {
                     // Copies are also built in the background, and any number of paths may lead to one long value.
                     if path_bytes > SEGMENT_BYTES {
-                        return Err(refused("the values at the paths of a row are too large"));
+                        return Err(refused("the values extracted from a row's JSON paths are too large"));
                     }
                     let found = supervise(self.statement.interrupt(), || path.value_in(&self.row[at]))?;
                     builder.push(&found).inspect(|bytes| path_bytes += bytes)?
@@ -238,7 +238,7 @@ impl<'t> SegmentWriter<'t> {
         let arrays = builders.into_iter().map(|builder| Ok(builder.finish()));
         let segment = Segment::pack(&self.layout.cache, keys.finish(), arrays)?;
         self.room_bytes = self.room_bytes.checked_sub(segment.bytes).ok_or_else(|| {
-            refused(format!("the columns of table {} need more room than --columnar-disk gives", self.table.name))
+            refused(format!("the columnar copy of table {} exceeds --columnar-disk", self.table.name))
         })?;
         self.segments.push(segment);
         Ok(())

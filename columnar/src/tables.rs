@@ -166,7 +166,7 @@ impl Tables {
                 Ok(copy) => return Ok(copy),
                 Err(error) => error,
             },
-            None => refused(format!("the columns of table {} are being read", table.name)),
+            None => refused(format!("the columnar copy of table {} is being built", table.name)),
         };
         statement.interrupt().check()?;
         self.forget_dropped(context);
@@ -337,7 +337,7 @@ impl Tables {
         match &outcome {
             Ok(version) => {
                 let (rows, bytes, ms) = (version.copy.rows(), version.copy.bytes(), began.elapsed().as_millis() as u64);
-                tracing::info!(table = table.name, rows, bytes, ms, "the columns of a table are built");
+                tracing::info!(table = table.name, rows, bytes, ms, "built a columnar copy");
                 self.install(source, version.clone(), None);
             }
             Err(error) if is_lasting(error) => {
@@ -384,7 +384,7 @@ impl Tables {
                     matches!(tables.load(&source, &wanted, &Arc::default()), Ok(Some(_)))
                 };
                 if !is_loaded && let Err(error) = tables.read(&source, &[], Arc::default()) {
-                    tracing::info!(table = source.table.name, %error, "the columns of a table are not built");
+                    tracing::info!(table = source.table.name, %error, "cannot build a columnar copy");
                 }
             });
         }
@@ -450,7 +450,7 @@ impl TableSource {
         read: impl FnOnce(&Statement, &dyn Store) -> Result<T>,
     ) -> Result<T> {
         let busy = |reason: String| SqlError::new(SqlState::LOCK_NOT_AVAILABLE, reason);
-        let store = self.store.upgrade().ok_or_else(|| busy("the server stops".to_owned()))?;
+        let store = self.store.upgrade().ok_or_else(|| busy("the server is shutting down".to_owned()))?;
         if let Some(changed_keys) = store.changed_keys() {
             changed_keys.watch(self.table.tree)?;
         }
@@ -461,7 +461,7 @@ impl TableSource {
             let statement = transaction.begin_statement_at_newest()?;
             // A replica has no locks of the primary: its snapshot tells.
             if !is_locked || store.catalog_version() > self.catalog_version {
-                return Err(busy(format!("table {} may be changing its definition", self.table.name)));
+                return Err(busy(format!("table {} may have a concurrent schema change", self.table.name)));
             }
             read(&statement, &*store)
         };

@@ -135,7 +135,7 @@ impl Output {
     fn column(self) -> Result<usize> {
         match self {
             Output::Column(at) => Ok(at),
-            Output::Left => Err(SqlError::internal("a column that nobody wanted is read")),
+            Output::Left => Err(SqlError::internal("a pruned column is referenced")),
         }
     }
 }
@@ -255,13 +255,13 @@ impl<'s> Translator<'s> {
         plan.for_each_node(&mut |plan| plan.for_each_expr(&mut |expr| self.has_time_fields |= time::has_field(expr)));
         let piece = self.node(plan, &(0..plan.columns.len()).collect())?;
         if !reads_table(plan) {
-            return Err(refused("operators that read no table"));
+            return Err(refused("the plan reads no table"));
         }
         let places = piece.outputs.iter().take(plan.columns.len()).map(|output| output.column());
         let (places, schema) = (places.collect::<Result<Vec<_>>>()?, piece.operator.schema());
         for (column, at) in plan.columns.iter().zip(&places) {
             if !comes_back(column.data_type) && *schema.field(*at).data_type() != BYTES {
-                return Err(refused(format!("column {} is of a type that only rows have", column.name)));
+                return Err(refused(format!("the type of column {} requires the row engine", column.name)));
             }
         }
         Ok((gathered(piece.operator), places))
@@ -274,7 +274,7 @@ impl<'s> Translator<'s> {
         wanted: &BTreeSet<usize>,
         range: Range,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        let (scan, _) = divisible(plan).ok_or_else(|| refused("a plan that cannot be divided"))?;
+        let (scan, _) = divisible(plan).ok_or_else(|| refused("the plan cannot be distributed"))?;
         self.documents = paths::Documents::of(plan);
         self.divided = Some(Divided { aggregate: plan, scan, ranges: vec![range], others: None });
         Ok(gathered(self.node(plan, wanted)?.operator))
@@ -343,7 +343,7 @@ impl<'s> Translator<'s> {
             Node::With { ctes, input } => self.with(plan, ctes, input, wanted),
             Node::Values { .. } => self.constant_rows(plan, wanted),
             Node::FunctionScan { function, .. } if function.is_builtin() => self.constant_rows(plan, wanted),
-            _ => Err(refused("an operator that only the row engine has")),
+            _ => Err(refused("a plan node requires the row engine")),
         }
     }
 

@@ -28,7 +28,7 @@ use frame::Frame;
 use ranks::{Counters, Rank};
 
 /// The message of the error for a partition that is too large. No other choice of operators would help.
-pub(crate) const TOO_LARGE: &str = "a partition of a window needs more memory";
+pub(crate) const TOO_LARGE: &str = "a window partition needs more memory";
 /// Rows of the batches that long partitions are cut into.
 const BATCH_ROWS: usize = 8192;
 /// Memory for the frame and the values of a row while one function is computed, and for each result.
@@ -211,7 +211,7 @@ impl Window {
             });
         }
         StreamingExec::over("WindowExec", input, schema, move |input, _, context| {
-            let memory = MemoryConsumer::new("a partition of a window").register(context.memory_pool());
+            let memory = MemoryConsumer::new("a window partition").register(context.memory_pool());
             let partitions = Partitions { window: window.clone(), input: input.fuse(), pending: Vec::new(), memory };
             let results = stream::try_unfold(partitions, |mut partitions| async move {
                 let batches = partitions.next().await?.map(|batch| match batch.num_rows() > 2 * BATCH_ROWS {

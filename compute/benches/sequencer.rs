@@ -31,8 +31,8 @@ const ROUNDS: u64 = 150;
 
 fn main() {
     for (name, log) in [
-        ("a log that answers at once", MemoryLog::default()),
-        ("a log that takes 1 ms", MemoryLog::slow(Duration::from_millis(1))),
+        ("log without latency", MemoryLog::default()),
+        ("log with 1 ms latency", MemoryLog::slow(Duration::from_millis(1))),
     ] {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
         let runtime = runtime.expect("a runtime");

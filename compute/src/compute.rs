@@ -270,7 +270,7 @@ impl Compute {
         let (follower, followed) = (engine.clone(), log.clone());
         let driver = tokio::spawn(async move {
             let reason = standby::follow(follower.clone(), followed, branch, begins_at).await;
-            tracing::error!(%reason, "this replica stops");
+            tracing::error!(%reason, "this replica is shutting down");
             follower.shipper.fail(reason);
         });
         let running = Running {
@@ -544,7 +544,7 @@ impl Store for Compute {
         }
         let asked = timeout(REPLICAS_WITHIN, self.log.status(self.engine.config.branch));
         let unknown = |reason: String| {
-            SqlError::new(SqlState::CONNECTION_FAILURE, format!("the log service does not tell the replicas: {reason}"))
+            SqlError::new(SqlState::CONNECTION_FAILURE, format!("cannot get the list of replicas from the log service: {reason}"))
         };
         let status = block_on(&self.engine.runtime, asked)?.map_err(|_| unknown("no answer".to_owned()))?;
         let replicas = status.map_err(|error| unknown(error.to_string()))?.replicas.into_iter();

@@ -110,7 +110,7 @@ impl Contact {
             }
             if began.elapsed() > PATIENCE {
                 let message = format!(
-                    "this primary does not answer: it has not heard from the log service for {:.1} s",
+                    "this primary is not accepting statements: it has not heard from the log service for {:.1} s",
                     self.silence().as_secs_f64()
                 );
                 return Err(SqlError::new(SqlState::CANNOT_CONNECT_NOW, message)

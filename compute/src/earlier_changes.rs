@@ -60,18 +60,18 @@ impl EarlierChanges {
             return Ok(());
         }
         let unknown = |reason: &dyn std::fmt::Display| {
-            let message = format!("it is not known which pages have changed since {since}: {reason}");
+            let message = format!("cannot determine the pages changed since {since}: {reason}");
             SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
         };
         if self.until.0 - since.0 > MOST_BYTES {
-            return Err(unknown(&"that is too long ago"));
+            return Err(unknown(&"that LSN is too old"));
         }
         let mut chunks = log.subscribe(branch, since).await.map_err(|error| unknown(&error))?;
         let mut decoder = BatchDecoder::new(since);
         let mut pages = HashMap::new();
         while decoder.fed_lsn() < self.until {
             let next = timeout(NEXT_WITHIN, chunks.next()).await.map_err(|_| unknown(&"the log does not answer"))?;
-            let ended = || LogError::Unavailable { reason: "the log ends".to_owned() };
+            let ended = || LogError::Unavailable { reason: "unexpected end of the log".to_owned() };
             let chunk = next.unwrap_or_else(|| Err(ended())).map_err(|error| unknown(&error))?;
             decoder.feed(chunk.start_lsn, chunk.epoch, chunk.bytes).map_err(|error| unknown(&error))?;
             while let Some(batch) = decoder.next_batch() {

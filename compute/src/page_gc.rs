@@ -124,7 +124,7 @@ impl Drop for Reclaimer {
         if let Some(thread) = self.thread.take()
             && !thread.join()
         {
-            tracing::error!("the reclaiming thread panicked");
+            tracing::error!("the page reclamation thread panicked");
         }
     }
 }
@@ -139,7 +139,7 @@ fn until_done<T>(
         let Some(engine) = engine.upgrade() else { return ControlFlow::Break(()) };
         match work(&engine) {
             Ok(done) => return ControlFlow::Continue(done),
-            Err(error) => tracing::warn!(%error, "cannot give pages back now"),
+            Err(error) => tracing::warn!(%error, "cannot reclaim free pages now"),
         }
         drop(engine);
         if queue.pause() {
@@ -166,7 +166,7 @@ fn left_over(engine: &Arc<Engine>, at: storage::Lsn) -> Result<Vec<PendingFree>>
 fn reclaim_unless_damaged(engine: &Arc<Engine>, row: PendingFree) -> Result<()> {
     match reclaim(engine, row) {
         Err(error) if error.state() == SqlState::DATA_CORRUPTED => {
-            tracing::warn!(%error, "the pages of a dropped tree are not given back until it is repaired");
+            tracing::warn!(%error, "cannot reclaim the pages of a dropped B-tree until it is repaired");
             engine.reclaim.state.lock().blocked.push(row);
             Ok(())
         }

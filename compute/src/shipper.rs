@@ -171,8 +171,8 @@ impl Shipper {
     #[cold]
     fn refusal(&self) -> SqlError {
         self.failure.lock().clone().unwrap_or_else(|| {
-            SqlError::new(SqlState::DISK_FULL, "the log service has no room for more")
-                .with_hint("Reading goes on; writing resumes by itself when there is room.")
+            SqlError::new(SqlState::DISK_FULL, "the log service is out of space")
+                .with_hint("Reads still work. Writes resume automatically when space is available.")
         })
     }
 
@@ -407,7 +407,7 @@ impl Shipper {
         }
         let Some(due) = due.filter(|due| *due > self.positions.durable()) else { return };
         if self.given_up.fetch_max(due.0, Ordering::AcqRel) < due.0 {
-            tracing::error!(until = %due, full, "commits cannot be confirmed; their clients are told so");
+            tracing::error!(until = %due, full, "cannot confirm commits; reporting an unknown outcome to their clients");
             self.wake(due);
         }
     }
@@ -491,11 +491,11 @@ async fn append_piece(
             // An earlier group is being resent.
             Err(LogError::Gap { end_lsn: end, .. }) if end <= start_lsn => {}
             Err(LogError::Unavailable { reason }) => {
-                tracing::warn!(%start_lsn, reason, "append not answered; sending again");
+                tracing::warn!(%start_lsn, reason, "no response to a log append; retrying");
             }
             Err(LogError::NoSpace { reason }) => {
                 if !shipper.log_is_full.swap(true, Ordering::Relaxed) {
-                    tracing::error!(reason, "the log is full; commits are refused until there is room");
+                    tracing::error!(reason, "the log is full; commits are refused until space is available");
                 }
             }
             Err(error) => return Err(error),

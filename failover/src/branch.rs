@@ -54,5 +54,5 @@ impl Branch {
 }
 
 fn unknown(error: DirectoryError) -> NodeError {
-    NodeError::Branch(format!("branches cannot be looked up: {error}"))
+    NodeError::Branch(format!("cannot look up branches: {error}"))
 }

@@ -136,7 +136,7 @@ impl<H: BranchHost> BranchComputes<H> {
     pub async fn connect(&self, name: &str) -> Opened<H> {
         let (branch, instance) = self.shared.find(name).await?.ok_or(OpenError::NotFound)?;
         if instance.is_some() {
-            return Err(unavailable("it has just been given an instance: connect again"));
+            return Err(unavailable("an instance has just been created for it: connect again"));
         }
         if let Some(server) = self.shared.server(branch, name) {
             return Ok(server);

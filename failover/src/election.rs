@@ -40,7 +40,7 @@ impl<'a> Election<'a> {
                 match self.claim(status.epoch).await {
                     Ok(true) => return,
                     Ok(false) => {}
-                    Err(error) => tracing::warn!(%error, "the next epoch cannot be claimed"),
+                    Err(error) => tracing::warn!(%error, "cannot claim the next writer epoch"),
                 }
             }
             sleep(POLL_INTERVAL).await;

@@ -28,9 +28,9 @@ pub enum NodeError {
     #[error("{0}")]
     Host(String),
     /// The task of the cluster agent has ended.
-    #[error("the cluster agent has ended, and this node cannot get a role")]
+    #[error("the cluster agent has stopped, so this node cannot be assigned a role")]
     AgentEnded,
     /// The replicas of a [`crate::LocalPool`] took too long to start.
-    #[error("the read replicas do not get ready")]
+    #[error("the read replicas did not become ready")]
     PoolNotReady,
 }

@@ -60,7 +60,7 @@ impl Assessment {
             found.add_compute(compute);
         }
         if let Some(log) = &log {
-            found.warnings.extend(log.silent_nodes.iter().map(|address| format!("log node {address} is silent")));
+            found.warnings.extend(log.silent_nodes.iter().map(|address| format!("log node {address} is not responding")));
             found.warnings.extend(log.full_nodes.iter().map(|address| format!("log node {address} has a full disk")));
         }
         if let Some(pages) = &pages {
@@ -71,10 +71,10 @@ impl Assessment {
 
     fn add_compute(&mut self, compute: &Compute) {
         if let Some(reason) = compute.failure() {
-            self.problems.push(format!("the compute does not write any more: {reason}"));
+            self.problems.push(format!("the compute has stopped accepting writes: {reason}"));
         }
         if compute.log_is_full() {
-            self.problems.push("commits are refused: the log service has no room for more".to_owned());
+            self.problems.push("commits are refused: the log service is out of space".to_owned());
         }
         if let Some(doubt) = compute.doubt() {
             let reasons = if doubt.is_overdue { &mut self.problems } else { &mut self.warnings };
@@ -82,7 +82,7 @@ impl Assessment {
         }
         for limit in compute.log_limits() {
             let (component, bytes, reason) = (limit.component, limit.lag_bytes, limit.reason);
-            self.warnings.push(format!("writers are slowed by {component}: {bytes} bytes of {reason}"));
+            self.warnings.push(format!("writes are throttled by {component}: {bytes} bytes of {reason}"));
         }
     }
 

@@ -47,7 +47,7 @@ impl LocalPool {
             let mut stop = pool.stop.subscribe();
             pool.nodes.spawn(async move {
                 if let Err(error) = node.run(async move { drop(stop.wait_for(|stop| *stop).await) }).await {
-                    tracing::error!(%error, "a read replica has ended");
+                    tracing::error!(%error, "a read replica has stopped");
                 }
             });
         }

@@ -108,7 +108,7 @@ impl<'a, H: Host> RoleMachine<'a, H> {
             };
             let next = match outcome {
                 Err(error) if self.is_of_pool() => {
-                    tracing::warn!(%error, "this node starts its role again");
+                    tracing::warn!(%error, "restarting this node's role");
                     self.pause().await
                 }
                 outcome => outcome?,
@@ -320,7 +320,7 @@ impl<'a, H: Host> RoleMachine<'a, H> {
         role: &Role,
         branch: &Branch,
     ) -> Result<Option<Serving<H::FrontEnd>>, NodeError> {
-        tracing::warn!("the primary is silent or has left: taking over");
+        tracing::warn!("the primary is unresponsive or has shut down: taking over");
         standby.front_end.stop(Duration::ZERO).await.map_err(NodeError::Host)?;
         let pages = self.node.clients.pages.clone();
         let promoted = standby.compute.promote(self.compute_config(role, branch), branch.log.clone(), pages).await;
@@ -371,7 +371,7 @@ impl<'a, H: Host> RoleMachine<'a, H> {
             Reason::Failure(message) if is_primary => Err(NodeError::PrimaryFailed(message)),
             // A replica loses nothing but its cache.
             Reason::Failure(message) => {
-                tracing::warn!(reason = message, "this replica starts again");
+                tracing::warn!(reason = message, "restarting this replica");
                 Ok(self.pause().await)
             }
             Reason::Stop if is_primary => {

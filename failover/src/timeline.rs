@@ -27,7 +27,7 @@ pub async fn left(metadata: &dyn MetadataClient, own: &Lineage) -> String {
             Ok(now) if (now.timeline, now.restored_us) != (own.timeline, own.restored_us) => {
                 let timeline = now.timeline;
                 return format!(
-                    "the database was restored as timeline {timeline}: start this compute again to join it"
+                    "the database was restored as timeline {timeline}: restart this compute to join it"
                 );
             }
             Err(error @ LogError::RolledBack { .. }) => return error.to_string(),

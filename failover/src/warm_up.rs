@@ -97,7 +97,7 @@ async fn keep_warm(compute: &Compute, metadata: &Arc<dyn MetadataClient>, config
         let began = Instant::now();
         let is_complete = compute.warm_up(&list).await;
         let (pages, seconds) = (list.memory.len() + list.disk.len(), began.elapsed().as_secs_f64());
-        tracing::info!(pages, seconds, is_complete, "warm-up has ended");
+        tracing::info!(pages, seconds, is_complete, "cache warm-up finished");
     }
     let (mut published, mut size_bytes) = (PageList::default(), 0);
     loop {

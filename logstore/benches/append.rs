@@ -77,7 +77,7 @@ impl Spent {
         let (now, count) = (Spent::now(), count as f64);
         let cpu_us = (now.cpu_us - self.cpu_us) as f64 / count;
         let switches = now.switches.saturating_sub(self.switches) as f64 / count;
-        format!("{cpu_us:.1} us of CPU and {switches:.1} waits of threads each")
+        format!("{cpu_us:.1} us of CPU and {switches:.1} context switches each")
     }
 }
 
@@ -112,14 +112,14 @@ async fn pipelined(client: &dyn LogClient, depth: usize, bytes: usize, count: us
     let seconds = started.elapsed().as_secs_f64();
     let (rate, mebibytes) = (count as f64 / seconds, (count * bytes) as f64 / seconds / f64::from(1 << 20));
     let each = spent.each(count);
-    println!("{depth:>4} under way, {bytes:>5} bytes: {rate:>7.0}/s, {mebibytes:>6.1} MiB/s, {each}");
+    println!("{depth:>4} in flight, {bytes:>5} bytes: {rate:>7.0}/s, {mebibytes:>6.1} MiB/s, {each}");
 }
 
 async fn measure(setup: &str, client: &dyn LogClient) {
     println!("{setup}");
     let spent = Spent::now();
     tokio::time::sleep(Duration::from_secs(2)).await;
-    println!("idle, for each second: {}", spent.each(2));
+    println!("idle, per second: {}", spent.each(2));
     one_at_a_time(client, 2000).await;
     pipelined(client, 4, GROUP_BYTES, 10_000).await;
     pipelined(client, 64, GROUP_BYTES, 40_000).await;
@@ -174,7 +174,7 @@ fn main() {
         drop(store);
         let started = Instant::now();
         drop(LogStore::open(config).expect("open"));
-        println!("opened again in {:?}", started.elapsed());
+        println!("reopened in {:?}", started.elapsed());
     }
     for (setup, count) in [("one", 1), ("three", 3)] {
         if wanted(setup) {

@@ -100,16 +100,16 @@ pub enum LogError {
     #[error("epoch {epoch} of branch {branch} was fenced by epoch {current}; the stream ends at {end_lsn}")]
     Fenced { branch: BranchId, epoch: Epoch, current: Epoch, end_lsn: Lsn },
     /// Resend from `end_lsn`. If it lies past the group and the epoch is ours, the group is in.
-    #[error("append at {start_lsn} to branch {branch}, whose stream ends at {end_lsn}")]
+    #[error("cannot append at {start_lsn} to branch {branch}: its log ends at {end_lsn}")]
     Gap { branch: BranchId, start_lsn: Lsn, end_lsn: Lsn },
     /// Read from `first_lsn`, or rebuild from pages: what was asked for is no longer in the log.
-    #[error("log of branch {branch} before {first_lsn} has been trimmed; {asked} was asked for")]
+    #[error("log of branch {branch} before {first_lsn} has been trimmed; {asked} was requested")]
     Trimmed { branch: BranchId, asked: Lsn, first_lsn: Lsn },
     /// Send smaller pieces.
     #[error("append of {bytes} bytes to branch {branch} exceeds the limit of {limit_bytes} bytes")]
     TooLarge { branch: BranchId, bytes: usize, limit_bytes: usize },
     /// Ask the leader; nothing was done. Only between nodes and their clients: [`crate::grpc::RemoteLog`] follows it.
-    #[error("this log node does not lead; leader: {}", leader.as_deref().unwrap_or("none is known"))]
+    #[error("this log node is not the leader; leader: {}", leader.as_deref().unwrap_or("none is known"))]
     NotLeader {
         /// Where the leader listens, as far as the node knows.
         leader: Option<String>,
@@ -118,7 +118,7 @@ pub enum LogError {
     #[error("log service unavailable: {reason}")]
     Unavailable { reason: String },
     /// The log's disk is full; nothing was written.
-    #[error("log service has no room: {reason}")]
+    #[error("log service is out of space: {reason}")]
     NoSpace { reason: String },
     /// Tell the operator: bytes of the log do not match their checksum. Names the file and the offset.
     #[error("log is damaged: {reason}")]

@@ -77,7 +77,7 @@ impl LogMember {
         let invalid = |reason: String| Err(OpenError::Config { reason });
         let node = config.store.node_id;
         if config.credentials.node_id != node {
-            return invalid("the node introduces itself by its own number".to_owned());
+            return invalid("the node ID in the credentials must match node_id".to_owned());
         }
         let Some(address) = config.peers.get(&node).cloned() else {
             return invalid(format!("node {node} is not among the peers"));
@@ -236,7 +236,7 @@ impl Joining {
                 };
                 let restored = restored.map_err(|reason| LogError::Unavailable { reason })?;
                 let (nodes, is_restored) = (members.nodes().len(), restored.is_some());
-                tracing::info!(nodes, cluster = members.cluster(), is_restored, "a new log cluster begins");
+                tracing::info!(nodes, cluster = members.cluster(), is_restored, "bootstrapping a new log cluster");
                 store.bootstrap(members, restored).await.map(|_| ())
             }
             Entrance::Wait(reason) => Err(LogError::Unavailable { reason }),

@@ -50,15 +50,15 @@ pub fn enter(
             Some(Ok(answer)) if node_id(answer.raft_id) == node => answer.raft_id,
             Some(Ok(answer)) => {
                 let other = node_id(answer.raft_id);
-                return Entrance::Wait(format!("node {other} listens where node {node} is expected"));
+                return Entrance::Wait(format!("found node {other} at the address of node {node}"));
             }
             Some(Err(reason)) => return Entrance::Wait(format!("node {node}: {reason}")),
-            None => return Entrance::Wait(format!("node {node} was not asked")),
+            None => return Entrance::Wait(format!("node {node} has not been contacted")),
         };
         members.insert(node, Member { raft_id: found, address: address.clone() });
     }
     if members.keys().next() != Some(&own) {
-        return Entrance::Wait("the lowest node begins the cluster".to_owned());
+        return Entrance::Wait("the node with the lowest ID bootstraps the cluster".to_owned());
     }
     Entrance::Begin(Members::new(cluster.to_owned(), members))
 }
@@ -81,7 +81,7 @@ pub fn admit(view: &ClusterView, raft_id: u64, address: &str, is_blank: bool) ->
         return Err(LogError::NotLeader { leader: leader.map(|member| member.address.clone()) });
     }
     let Some(member) = view.members.nodes().get(&node) else {
-        let reason = format!("node {node} is not a member of this log cluster; `alluvium ctl log add` makes it one");
+        let reason = format!("node {node} is not a member of this log cluster; add it with `alluvium ctl log add`");
         return Err(LogError::Invalid { reason });
     };
     if member.raft_id == raft_id && member.address == address {
@@ -89,7 +89,7 @@ pub fn admit(view: &ClusterView, raft_id: u64, address: &str, is_blank: bool) ->
     }
     if member.raft_id != raft_id && !is_blank {
         let reason =
-            format!("node {node} has come back with an empty directory since this one was written; empty it as well");
+            format!("this data directory is stale: node {node} has since rejoined with an empty one; empty this one as well");
         return Err(LogError::Invalid { reason });
     }
     Ok(Admission::Note(member.raft_id))

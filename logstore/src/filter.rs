@@ -111,7 +111,7 @@ pub fn filtered(
     from_lsn: Lsn,
 ) -> Result<Pieces, LogError> {
     let base = filter.base_lsn;
-    let invalid = |reason: String| LogError::Invalid { reason: format!("filter of a subscription: {reason}") };
+    let invalid = |reason: String| LogError::Invalid { reason: format!("invalid subscription filter: {reason}") };
     if filter.bytes.len() > MAX_FILTER_BYTES {
         return Err(invalid(format!("{} bytes exceed the limit of {MAX_FILTER_BYTES}", filter.bytes.len())));
     }
@@ -131,7 +131,7 @@ pub fn filtered(
             let outcome = if length < LONG_CHUNK_BYTES {
                 filter.filter(chunk)
             } else {
-                let given_up = || LogError::Unavailable { reason: "filtering the log was given up".to_owned() };
+                let given_up = || LogError::Unavailable { reason: "log filtering was cancelled".to_owned() };
                 match blocking(move || (filter.filter(chunk), filter)).await {
                     Some((outcome, back)) => {
                         filter = back;

@@ -62,14 +62,14 @@ impl Members {
     pub(crate) fn set(&mut self, node: u64, expected: Option<u64>, member: &Member) -> Result<(), LogError> {
         let invalid = |reason: String| Err(LogError::Invalid { reason });
         if node == 0 || node > MAX_NODE_ID || (member.raft_id != 0 && node_id(member.raft_id) != node) {
-            return invalid(format!("{node} is not the number of a log node"));
+            return invalid(format!("{node} is not a valid log node ID"));
         }
         if self.nodes.is_empty() {
             return invalid("the membership of this log is fixed".to_owned());
         }
         if self.nodes.get(&node).map(|member| member.raft_id) != expected {
             return invalid(match self.nodes.get(&node) {
-                Some(_) => format!("log node {node} is a member already, or has changed meanwhile"),
+                Some(_) => format!("log node {node} is already a member, or was changed concurrently"),
                 None => format!("log node {node} is not a member"),
             });
         }
@@ -87,7 +87,7 @@ impl Members {
             return Err(LogError::Invalid { reason: format!("log node {node} is not a member") });
         }
         if !others {
-            return Err(LogError::Invalid { reason: format!("log node {node} is the only one and stays") });
+            return Err(LogError::Invalid { reason: format!("cannot remove log node {node}: it is the only member") });
         }
         self.nodes.remove(&node);
         Ok(())

@@ -134,7 +134,7 @@ impl Node {
         let recovered = SegmentLog::open(disk.clone(), segment_config, spare, &config.voters)?;
         config.core.node_id = recovered.raft_id;
         if recovered.torn_bytes > 0 {
-            tracing::warn!(bytes = recovered.torn_bytes, "cut a torn tail that had not been acknowledged");
+            tracing::warn!(bytes = recovered.torn_bytes, "truncated an unacknowledged torn write at the end of the log");
         }
         let damaged = |reason: String| StoreError::Io {
             location: disk.location(),
@@ -340,7 +340,7 @@ impl Node {
                     return Err(LogError::TooLarge { branch: *branch, bytes: bytes.len(), limit_bytes });
                 }
                 if bytes.is_empty() {
-                    return invalid("an append holds at least one byte");
+                    return invalid("an append must not be empty");
                 }
                 // Epochs only grow, so what is fenced by an applied one stays fenced.
                 if let Some(state) = self.machine.branch(*branch)
@@ -355,10 +355,10 @@ impl Node {
                 invalid("the consumer's name is too long")
             }
             Command::CompareAndSwap { key, .. } if key.is_empty() || key.len() > MAX_KEY_BYTES => {
-                invalid("metadata keys have 1 to 1024 bytes")
+                invalid("metadata keys must have 1 to 1024 bytes")
             }
             Command::CompareAndSwap { value: Some(value), .. } if value.len() > MAX_VALUE_BYTES => {
-                invalid("metadata values have at most 256 KiB")
+                invalid("metadata values must not exceed 256 KiB")
             }
             Command::SetMember { member, .. } if member.address.len() > MAX_ADDRESS_BYTES => {
                 invalid("the address of a log node is too long")
@@ -484,7 +484,7 @@ impl Node {
                 let answer = if proposed_term == term {
                     outcome
                 } else {
-                    Err(unavailable("another leader's entry took this place: the request was lost"))
+                    Err(unavailable("the request was lost: a new leader overwrote its log entry"))
                 };
                 let _ = reply.send(answer);
             }

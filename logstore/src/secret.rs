@@ -162,7 +162,7 @@ impl Interceptor for AskSecret {
             Some(value) => value.to_str().ok().and_then(Versions::parse),
         };
         let told =
-            told.ok_or_else(|| Status::invalid_argument(format!("{VERSIONS_HEADER} is no range of versions")))?;
+            told.ok_or_else(|| Status::invalid_argument(format!("header {VERSIONS_HEADER} is not a valid version range")))?;
         SERVICE_VERSIONS.check(told, SERVICE_AND_CALLER).map_err(Status::failed_precondition)?;
         Ok(request)
     }

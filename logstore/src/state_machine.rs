@@ -141,7 +141,7 @@ impl StateMachine {
 
     /// Applies the entry at `index`. `None` is the empty entry of a new leader, or one that changes the membership.
     pub fn apply(&mut self, index: u64, command: Option<&Command>) -> Result<Outcome, LogError> {
-        assert_eq!(index, self.applied_index + 1, "entries are applied in order and once");
+        assert_eq!(index, self.applied_index + 1, "entries must be applied in order, exactly once");
         self.applied_index = index;
         // A new leader's empty entry precedes the id of its term, so it must not extend the previous term.
         if let Some(newest) = command.and(self.history.newest()) {

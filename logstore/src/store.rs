@@ -125,28 +125,28 @@ impl LogStoreConfig {
     fn check(&self) -> Result<(), OpenError> {
         let invalid = |reason: &str| Err(OpenError::Config { reason: reason.to_owned() });
         if self.node_id == 0 || self.node_id > MAX_NODE_ID {
-            return invalid("node_id is 1 to 65535");
+            return invalid("node_id must be 1 to 65535");
         }
         if !self.peers.is_empty() && (self.incarnation != 0 || !self.peers.contains(&self.node_id)) {
-            return invalid("node_id is one of the peers, which have no incarnation");
+            return invalid("peers must be plain node IDs and include node_id");
         }
         if self.segment_bytes < MIN_SEGMENT_BYTES || !self.segment_bytes.is_multiple_of(4096) {
-            return invalid("segment_bytes is at least 16 KiB and a multiple of 4096");
+            return invalid("segment_bytes must be at least 16 KiB and a multiple of 4096");
         }
         if self.max_append_bytes == 0 || self.max_append_bytes as u64 > self.segment_bytes / 4 {
-            return invalid("max_append_bytes is at most a quarter of segment_bytes");
+            return invalid("max_append_bytes must be at most a quarter of segment_bytes");
         }
         if self.max_append_bytes > MAX_APPEND_BYTES {
-            return invalid("max_append_bytes is at most 32 MiB");
+            return invalid("max_append_bytes must be at most 32 MiB");
         }
         if self.queue_bytes < self.max_append_bytes + PERMIT_BYTES || self.queue_bytes > 1 << 40 {
-            return invalid("queue_bytes holds at least one append");
+            return invalid("queue_bytes must hold at least one append");
         }
         if self.budget_bytes < 3 * self.segment_bytes {
-            return invalid("budget_bytes holds at least three segments");
+            return invalid("budget_bytes must hold at least three segments");
         }
         if self.tick_ms == 0 || self.heartbeat_ticks == 0 || self.election_ticks <= self.heartbeat_ticks {
-            return invalid("election_ticks exceeds heartbeat_ticks, and neither is zero");
+            return invalid("election_ticks must exceed heartbeat_ticks, and neither may be zero");
         }
         Ok(())
     }
@@ -180,7 +180,7 @@ impl LogStoreConfig {
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// Change the settings.
-    #[error("log settings: {reason}")]
+    #[error("invalid log settings: {reason}")]
     Config {
         /// The rule that is broken.
         reason: String,
@@ -638,7 +638,7 @@ impl Serving {
                     return;
                 }
                 Err(error) => {
-                    tracing::error!(%error, "the log node stops");
+                    tracing::error!(%error, "the log node is stopping");
                     guard.reason = to_log_error(&error);
                     let unknown = LogError::Unavailable { reason: format!("the log node has stopped: {error}") };
                     node.fail_pending(&unknown);

@@ -116,7 +116,7 @@ impl Subscription {
         let (branch, position) = (self.branch, self.position);
         let (cursor, segments) = (self.cursor.take(), self.segments.clone());
         let read = blocking(move || read_portion(cursor, &segments, branch, position, durable)).await;
-        let read = read.ok_or_else(|| LogError::Unavailable { reason: "reading the log was given up".into() })?;
+        let read = read.ok_or_else(|| LogError::Unavailable { reason: "the log read was cancelled".into() })?;
         match read {
             Ok((chunks, cursor)) => {
                 // Trimmed under us: what is left begins further on, and must not be taken for what comes next.
@@ -153,7 +153,7 @@ impl Subscription {
         let Some(archive) = archive else { return Err(error) };
         let Ok(chunks) = archive.read(self.position).await else { return Err(error) };
         metrics::counter!("alluvium_log_damage_bridged_total").increment(1);
-        tracing::error!(%error, branch = %self.branch, position = %self.position, "read from the archive instead");
+        tracing::error!(%error, branch = %self.branch, position = %self.position, "falling back to the log archive");
         self.buffered = chunks.into();
         Ok(())
     }

@@ -53,7 +53,7 @@ impl CacheAgent {
             if let Err(error) = &outcome
                 && !has_failed
             {
-                tracing::warn!(%error, "the cluster's directory cannot be used; trying again");
+                tracing::warn!(%error, "cannot access the cluster directory; retrying");
             }
             has_failed = outcome.is_err();
             let (hits, misses) = self.node.hits_and_misses();
@@ -70,7 +70,7 @@ impl CacheAgent {
         let memory_bytes = wanted.map_or(self.record.memory_bytes, |wanted| wanted.min(self.record.max_memory_bytes));
         let is_resized = memory_bytes != self.record.memory_bytes;
         if is_resized {
-            tracing::info!(memory_bytes, "this cache node is resized");
+            tracing::info!(memory_bytes, "resized this cache node");
             let node = self.node.clone();
             storage::blocking::blocking(move || node.resize(memory_bytes)).await;
             self.record.memory_bytes = memory_bytes;

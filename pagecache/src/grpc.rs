@@ -54,7 +54,7 @@ impl CacheService for Service {
         let PutRequest { keyspace, pages } = request.into_inner();
         for OfferedPage { page, page_lsn, valid_through, bytes } in pages {
             if bytes.len() != PAGE_SIZE_BYTES || page_lsn > valid_through {
-                return Err(Status::invalid_argument(format!("page {page} has a wrong size or interval")));
+                return Err(Status::invalid_argument(format!("page {page} has an invalid size or LSN range")));
             }
             let validity = Validity { page_lsn: Lsn(page_lsn), valid_through: Lsn(valid_through) };
             self.0.store(Keyspace(keyspace), CachedPage { page: PageNo(page), validity, bytes });
@@ -72,7 +72,7 @@ impl CacheService for Service {
         let renewal = Renewal { since: Lsn(since), through: Lsn(through), pages: first_page..end_page, changed };
         let node = self.0.clone();
         let done = storage::blocking::blocking(move || node.extend(Keyspace(keyspace), &renewal)).await;
-        done.map(|()| Response::new(RenewResponse {})).ok_or_else(|| Status::unavailable("the node stops"))
+        done.map(|()| Response::new(RenewResponse {})).ok_or_else(|| Status::unavailable("the node is shutting down"))
     }
 
     async fn renewed_through(

@@ -35,7 +35,7 @@ pub(crate) struct Link {
 impl Link {
     pub fn failed(&self, error: &CacheUnavailable) {
         if self.breaker.failed() {
-            tracing::warn!(address = self.address, %error, "the pages of a cache node are read from page servers");
+            tracing::warn!(address = self.address, %error, "a cache node is unavailable; reading its pages from page servers");
         }
     }
 }

@@ -28,7 +28,7 @@ impl Caches {
             let opened = DiskCache::open(directory, config.cache_disk_bytes);
             opened
                 .inspect_err(|error| {
-                    tracing::warn!(directory = %directory.display(), %error, "no cache of layers on disk");
+                    tracing::warn!(directory = %directory.display(), %error, "running without a disk cache for layers");
                 })
                 .ok()
         });

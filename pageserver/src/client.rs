@@ -76,10 +76,10 @@ pub enum PageError {
     #[error("page {page} does not exist as of {at}")]
     NotFound { page: PageNo, at: Lsn },
     /// History below `horizon` has been dropped.
-    #[error("page {page} as of {at} was asked for, but history before {horizon} is no longer kept")]
+    #[error("cannot read page {page} as of {at}: history before {horizon} is no longer kept")]
     BelowHorizon { page: PageNo, at: Lsn, horizon: Lsn },
     /// The log has not reached the server in time. Retry.
-    #[error("page {page} as of {at}: the page server has reached {reached} only")]
+    #[error("cannot read page {page} as of {at}: the page server has only replayed up to {reached}")]
     Behind { page: PageNo, at: Lsn, reached: Lsn },
     /// XX001. Stored bytes fail their checksum or cannot be replayed.
     #[error("page {page} is damaged: {reason}")]
@@ -193,7 +193,7 @@ pub trait PageClient: Send + Sync {
     }
     /// The commits around a moment. [`crate::cluster::times::find_commit`] waits until the log has been read far enough.
     async fn commit_at(&self, branch: BranchId, moment: Moment) -> Result<CommitAt, PageError> {
-        let reason = format!("the commit of branch {branch} at {moment:?} is not known here");
+        let reason = format!("this page server cannot find the commit of branch {branch} at {moment:?}");
         Err(PageError::Unavailable { reason })
     }
 }

@@ -354,7 +354,7 @@ where
         let answers = ask(key, part);
         async move { (numbers, answers.await) }
     });
-    let missing = Err(PageError::Unavailable { reason: "the page server gave too few answers".to_owned() });
+    let missing = Err(PageError::Unavailable { reason: "the page server returned too few pages".to_owned() });
     let mut answers = vec![missing; requests.len()];
     for (numbers, part) in join_all(asked).await {
         for (number, answer) in numbers.into_iter().zip(part) {

@@ -29,7 +29,7 @@ pub enum OwnerError {
     #[error("the shard belongs to timeline {timeline}: the database was restored, and this cluster is fenced")]
     Fenced { timeline: u32 },
     /// The server stops, and it is not known whether the change was made.
-    #[error("the manifest's change was given up")]
+    #[error("the manifest update was cancelled")]
     Abandoned,
     /// Tell the operator: what is stored cannot be used.
     #[error(transparent)]
@@ -66,7 +66,7 @@ const SKIPPED_GENERATIONS: u64 = 16;
 pub const FIRST_PART: u64 = 1 << 63;
 /// Repairs that wait to be reported. Further ones are only made.
 const MAX_UNREPORTED: usize = 16;
-const REWRITTEN: &str = "its owner has written it again";
+const REWRITTEN: &str = "its page server has rewritten it";
 
 /// The right to change one shard's manifest.
 #[derive(Debug)]

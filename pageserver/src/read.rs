@@ -347,7 +347,7 @@ impl Shard {
             base = None;
         }
         if let Some(hole) = holes.iter().find(|hole| initialized.is_none_or(|lsn| lsn <= hole.end_lsn)) {
-            let reason = format!("object {} has no sound copy of it; run `alluvium ctl repair`", hole.source.key());
+            let reason = format!("object {} has no intact copy of it; run `alluvium ctl repair`", hole.source.key());
             return Err(PageError::Damaged { page, reason });
         }
         let own = self.config.branch;

@@ -124,7 +124,7 @@ pub(crate) async fn check_shard(
         let found_us = shard.config.clock.now_us();
         let first =
             of_pages.damaged.first().map(|fault| Damage { found_us, fault: fault.clone(), ..Damage::default() });
-        shard.findings.set("", first.into_iter().collect(), "the last check has not found it", found_us);
+        shard.findings.set("", first.into_iter().collect(), "the latest check no longer finds the damage", found_us);
     }
     report.add(of_pages);
     checked?;
@@ -176,21 +176,21 @@ async fn check_layer(shard: &Shard, layer: &LayerDescriptor) -> Result<(), Layer
         last = Some((page, lsn));
         let in_range = layer.covers(page) && lsn <= layer.end_lsn;
         if !in_order || !in_range || (layer.kind != LayerKind::Image && lsn <= layer.start_lsn) {
-            return Err(damaged(format!("page {page} at {lsn} is out of place")));
+            return Err(damaged(format!("page {page} at {lsn} is out of order or outside the layer's range")));
         }
         match layer.kind {
             LayerKind::Image => {
                 let image =
                     Page::open_image_entry(bytes, layer.branch, page).map_err(|damage| damaged(damage.to_string()))?;
                 if image.lsn() != lsn {
-                    return Err(damaged(format!("page {page} has LSN {}, its entry {lsn}", image.lsn())));
+                    return Err(damaged(format!("page {page} has LSN {}, but its layer entry has {lsn}", image.lsn())));
                 }
             }
             LayerKind::Times => {}
             LayerKind::Delta => {
                 let record = Record::decode_exact(bytes).map_err(|error| damaged(error.to_string()))?;
                 if record.page != page {
-                    return Err(damaged(format!("a record of page {} stands at page {page}", record.page)));
+                    return Err(damaged(format!("a record for page {} is stored under page {page}", record.page)));
                 }
             }
         }
@@ -228,7 +228,7 @@ async fn check_tile(
                 Ok(answer) if answer.bytes == bytes && answer.page_lsn == lsn => {}
                 Ok(answer) => {
                     let found = answer.page_lsn;
-                    report.note(format!("page {page} as of {at}: readers are given {found}, its records make {lsn}"));
+                    report.note(format!("page {page} as of {at}: reads return LSN {found}, but replay gives {lsn}"));
                 }
                 // History has been dropped meanwhile, or the store is away: nothing is known of this page.
                 Err(error) if error.is_transient() || matches!(error, PageError::BelowHorizon { .. }) => {}

@@ -271,7 +271,7 @@ impl LocalPageClient {
         if branch == served {
             return Ok(());
         }
-        Err(PageError::Unavailable { reason: format!("branch {branch} is not served here, but branch {served}") })
+        Err(PageError::Unavailable { reason: format!("this page server serves branch {served}, not branch {branch}") })
     }
 }
 

@@ -363,7 +363,7 @@ impl Shard {
         };
         if begins {
             let (branch, shard) = (self.config.branch, self.config.shard);
-            tracing::warn!(%branch, %shard, "the object store does not take layers: buffers are set aside on local disk");
+            tracing::warn!(%branch, %shard, "cannot upload layers to the object store; spilling buffers to local disk");
         }
         self.set_spill_gauges(&self.view());
         self.announce_change();
@@ -373,14 +373,14 @@ impl Shard {
     pub fn note_full_spill(&self) {
         if !self.spill_is_full.swap(true, Ordering::Relaxed) {
             let (branch, shard) = (self.config.branch, self.config.shard);
-            tracing::warn!(%branch, %shard, "no room is left to set buffers aside: the log is not read until there is");
+            tracing::warn!(%branch, %shard, "no disk space left to spill buffers; pausing log replay");
         }
     }
 
     /// What was set aside cannot be read. Only the log has it now: the shard is given up, to be taken over anew.
     pub fn lose_spill(&self, error: &(dyn std::fmt::Display + Sync)) {
         let (branch, shard) = (self.config.branch, self.config.shard);
-        tracing::error!(%branch, %shard, %error, "a buffer on local disk is damaged: the shard is given up, to read the log again");
+        tracing::error!(%branch, %shard, %error, "a spilled buffer is damaged; detaching the shard to replay the log");
         self.lost.store(true, Ordering::Release);
         self.spill_due.notify_one();
         self.announce_change();
@@ -545,7 +545,7 @@ impl Shard {
     pub async fn update_manifest(&self, change: impl FnOnce(&mut Manifest)) -> Result<Manifest, OwnerError> {
         let Role::Owner(owner) = &self.role else { unreachable!("a secondary runs no task that writes") };
         let pause = |reason: String| async move {
-            tracing::warn!(branch = %self.config.branch, %reason, "manifest not written");
+            tracing::warn!(branch = %self.config.branch, %reason, "cannot write the manifest");
             metrics::counter!(crate::metrics::BACKGROUND_FAILURES, "work" => "manifest").increment(1);
             self.note_store_failure();
             self.pause(self.config.retry_pause).await;
@@ -568,7 +568,7 @@ impl Shard {
                 self.spill_is_full.store(false, Ordering::Relaxed);
                 if ends {
                     let (branch, shard) = (self.config.branch, self.config.shard);
-                    tracing::info!(%branch, %shard, "all that was set aside on local disk is in the object store");
+                    tracing::info!(%branch, %shard, "uploaded all spilled buffers to the object store");
                 }
                 self.publish();
                 self.announce_change();

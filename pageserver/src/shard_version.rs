@@ -99,7 +99,7 @@ impl ShardVersion {
         spilled.retain(|buffer| buffer.end_lsn() > manifest.durable_lsn);
         let first = frozen.first().unwrap_or(&self.open).start_lsn();
         let first = spilled.first().map_or(first, |buffer| buffer.start_lsn());
-        assert_eq!(first, manifest.durable_lsn, "buffers continue where the layers end");
+        assert_eq!(first, manifest.durable_lsn, "buffers must start at the end LSN of the layers");
         ShardVersion { open: self.open.clone(), frozen, spilled, ..ShardVersion::without_buffers(manifest, layers) }
     }
 

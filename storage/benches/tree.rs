@@ -126,7 +126,7 @@ fn report(what: &str, count: u64, unit: &str, work: impl FnOnce()) {
     work();
     let (seconds, wall) = (used_seconds(start) - before, start.elapsed().as_secs_f64());
     let (rate, each) = (count as f64 / seconds / 1e6, seconds * 1e9 / count as f64);
-    println!("{what:<44} {rate:>8.2} M {unit}/s {each:>9.1} ns each ({wall:.1} s on the wall)");
+    println!("{what:<44} {rate:>8.2} M {unit}/s {each:>9.1} ns each ({wall:.1} s elapsed)");
 }
 
 fn load(pages: &mut Pages, rows: u64) -> TreeId {

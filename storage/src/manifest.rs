@@ -155,7 +155,7 @@ impl Manifest {
 
     /// The first manifest of a shard that comes from this one by a split: the same layers, of which it uses its own pages'.
     pub fn split(&self, shard: ShardId, layout: ShardLayout) -> Manifest {
-        assert!(layout.is_split_of(self.layout), "{layout:?} is no split of {:?}", self.layout);
+        assert!(layout.is_split_of(self.layout), "{layout:?} is not a valid split of {:?}", self.layout);
         assert!(layout.origins(shard).contains(&(self.shard, self.layout)), "shard {shard}");
         Manifest {
             durable_lsn: self.durable_lsn,
@@ -229,8 +229,8 @@ impl Manifest {
             body.put_u64_le(commit.lsn.0);
             body.put_u64_le(commit.time_us);
         }
-        assert_eq!(body.len(), length, "the manifest's length is known beforehand");
-        assert!(HEAD_BYTES + length <= MAX_BYTES, "a manifest of {length} bytes could not be read back");
+        assert_eq!(body.len(), length, "the manifest's length differs from the computed length");
+        assert!(HEAD_BYTES + length <= MAX_BYTES, "a manifest of {length} bytes exceeds the size limit");
         let mut bytes = BytesMut::with_capacity(HEAD_BYTES + length);
         bytes.put_slice(&MAGIC);
         bytes.put_u8(VERSION);
@@ -245,7 +245,7 @@ impl Manifest {
     pub fn decode(bytes: &[u8]) -> Result<Manifest, ManifestError> {
         let damaged = |reason: String| ManifestError::Damaged(reason);
         if bytes.len() < HEAD_BYTES || bytes.len() > MAX_BYTES || bytes[..4] != MAGIC {
-            return Err(damaged(format!("{} bytes that are not a manifest", bytes.len())));
+            return Err(damaged(format!("not a manifest ({} bytes)", bytes.len())));
         }
         let version = bytes[4];
         if bytes[5..8] != [0; 3] {
@@ -255,7 +255,7 @@ impl Manifest {
         head.advance(8);
         let (length, crc) = (head.get_u32_le(), head.get_u32_le());
         if length as usize != body.len() {
-            return Err(damaged(format!("{} bytes of body, not {length}", body.len())));
+            return Err(damaged(format!("body has {} bytes, expected {length}", body.len())));
         }
         if crc_of(version, body) != crc {
             return Err(damaged("it fails its checksum".to_owned()));
@@ -264,7 +264,7 @@ impl Manifest {
         match version {
             ..VERSION => return Err(ManifestError::Outdated { version }),
             VERSION if body.len() >= FIXED_BODY_BYTES => {}
-            VERSION => return Err(damaged(format!("{length} bytes of body are too few"))),
+            VERSION => return Err(damaged(format!("body of {length} bytes is too short"))),
             _ => return Err(ManifestError::Version { version }),
         }
         let (branch, shard) = (BranchId(body.get_u64_le()), ShardId(body.get_u64_le()));
@@ -275,7 +275,7 @@ impl Manifest {
         let (durable_lsn, horizon) = (Lsn(body.get_u64_le()), Lsn(body.get_u64_le()));
         let dropped_time_us = body.get_u64_le();
         let (shards, stripe_pages) = (body.get_u32_le(), body.get_u32_le());
-        let refused = || damaged(format!("{shards} shards, {stripe_pages} pages in a stripe"));
+        let refused = || damaged(format!("invalid layout: {shards} shards, {stripe_pages} pages per stripe"));
         let layout = ShardLayout::new(shards, stripe_pages).ok_or_else(refused)?;
         let [layers, garbage, commits] = [(); 3].map(|()| body.get_u32_le() as usize);
         if layers * LAYER_BYTES + garbage * NAME_BYTES + commits * COMMIT_BYTES != body.len() {

@@ -169,7 +169,7 @@ impl Page {
         next_page: PageNo,
     ) -> Result<(), RedoError> {
         if catalog.0 >= next_page || pending_frees.0 >= next_page {
-            return Err(RedoError("root of a tree lies beyond the branch"));
+            return Err(RedoError("tree root is beyond the last allocated page"));
         }
         self.reset(PageKind::Meta, 0, 0, TreeId::default());
         self.put_u64(CATALOG, catalog.0.0);
@@ -188,7 +188,7 @@ impl Page {
     pub(crate) fn meta_pop(&mut self, count: usize) -> Result<(), RedoError> {
         self.check_is_meta()?;
         let held = self.u16_at(META_COUNT);
-        let left = held.checked_sub(count).ok_or(RedoError("free list has fewer pages"))?;
+        let left = held.checked_sub(count).ok_or(RedoError("free list has too few pages"))?;
         self.bytes_mut()[META_PAGES + 8 * left..META_PAGES + 8 * held].fill(0);
         self.put_u16(META_COUNT, left);
         self.put_u64(FREE_TOTAL, self.free_total() - count as u64);
@@ -226,7 +226,7 @@ impl Page {
         self.check_is_meta()?;
         let words = check_run(pages, META_CAPACITY)?;
         if self.u16_at(META_COUNT) != 0 || self.free_total() < words.len() as u64 {
-            return Err(RedoError("free list does not expect more pages"));
+            return Err(RedoError("free list is not in a state to be refilled"));
         }
         self.bytes_mut()[META_PAGES..META_PAGES + 8 * words.len()].copy_from_slice(words.as_flattened());
         self.put_u16(META_COUNT, words.len());
@@ -249,7 +249,7 @@ impl Page {
 }
 
 fn check_run(pages: PageRun<'_>, limit: usize) -> Result<&[[u8; 8]], RedoError> {
-    let words = pages.words().ok_or(RedoError("page numbers end early"))?;
+    let words = pages.words().ok_or(RedoError("list of page numbers is truncated"))?;
     if words.len() > limit {
         return Err(RedoError("more free pages than fit a page"));
     }
@@ -267,11 +267,11 @@ pub(crate) fn check_meta(page: &Page) -> Result<(), PageDamage> {
         && page.catalog_tree().0 < page.next_page()
         && page.pending_frees_tree().0 < page.next_page()
         && !page.meta_pages().contains(&[0; 8]);
-    if sound { Ok(()) } else { Err(PageDamage::Structure { reason: "meta page does not add up" }) }
+    if sound { Ok(()) } else { Err(PageDamage::Structure { reason: "meta page is inconsistent" }) }
 }
 
 /// Structure of a free-list page.
 pub(crate) fn check_free_list(page: &Page) -> Result<(), PageDamage> {
     let sound = page.u16_at(LIST_COUNT) <= FREE_LIST_CAPACITY && !page.free_list_pages().contains(&[0; 8]);
-    if sound { Ok(()) } else { Err(PageDamage::Structure { reason: "free-list page does not add up" }) }
+    if sound { Ok(()) } else { Err(PageDamage::Structure { reason: "free-list page is inconsistent" }) }
 }

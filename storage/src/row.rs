@@ -240,13 +240,13 @@ impl<'a> RowReader<'a> {
     /// Checks the head and the lengths that follow from it.
     #[inline]
     pub fn new(layout: &'a RowLayout, row: &'a [u8]) -> Result<Self, MalformedRow> {
-        let (head, rest) = row.split_first_chunk::<HEAD_BYTES>().ok_or(MalformedRow("shorter than its head"))?;
+        let (head, rest) = row.split_first_chunk::<HEAD_BYTES>().ok_or(MalformedRow("shorter than its header"))?;
         if head[0] >> 4 != VERSION {
             return Err(MalformedRow("unknown format version"));
         }
         let end_width = head[0] >> END_WIDTH_SHIFT & 3;
         if end_width > 2 {
-            return Err(MalformedRow("unknown width of ends"));
+            return Err(MalformedRow("unknown offset width"));
         }
         let columns = usize::from(u16::from_le_bytes([head[1], head[2]]));
         let &(fixed_bytes, variables) =

@@ -68,7 +68,7 @@ fn behind_transactions<T: Send>(work: impl FnOnce() -> Result<T> + Send) -> Resu
             work()
         });
         let running = running.map_err(|error| {
-            SqlError::new(SqlState::INSUFFICIENT_RESOURCES, format!("there is no thread for the statement: {error}"))
+            SqlError::new(SqlState::INSUFFICIENT_RESOURCES, format!("could not start a thread for the statement: {error}"))
         })?;
         running.join().unwrap_or_else(|_| Err(SqlError::internal("a statement's thread panicked")))
     })
@@ -84,7 +84,7 @@ fn guarded<T>(has_panicked: &AtomicBool, work: impl FnOnce() -> Result<T>) -> Re
             .or_else(|| panic.downcast_ref::<&str>().copied())
             .unwrap_or("unknown");
         tracing::error!(reason, "a statement panicked");
-        Err(SqlError::internal(format!("statement failed on a broken invariant: {reason}"))
+        Err(SqlError::internal(format!("statement failed with an internal error: {reason}"))
             .with_hint("This is a defect of the server. The transaction is rolled back, and the connection closed."))
     })
 }

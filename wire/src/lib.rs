@@ -220,7 +220,7 @@ pub async fn serve(
         stop: stop.clone(),
     });
     if let Err(error) = watchdog::start(Arc::downgrade(&front.watchers)) {
-        tracing::error!(%error, "the watchdog of sessions has no thread");
+        tracing::error!(%error, "cannot start the session watchdog thread");
     }
     let watching = {
         let front = front.clone();
@@ -234,7 +234,7 @@ pub async fn serve(
                 Ok((stream, peer)) => {
                     // Answers are written in one piece; waiting for more only delays them.
                     if let Err(error) = stream.set_nodelay(true) {
-                        tracing::debug!(%peer, %error, "connection lost before it began");
+                        tracing::debug!(%peer, %error, "connection lost before startup");
                         continue;
                     }
                     let front = front.clone();
@@ -259,7 +259,7 @@ pub async fn serve(
     front.server.activity.terminate_all();
     let ended = async { while connections.join_next().await.is_some() {} };
     if tokio::time::timeout(Duration::from_secs(10), ended).await.is_err() {
-        tracing::warn!("sessions did not end in 10 s; they are cut off");
+        tracing::warn!("sessions did not end in 10 s; closing their connections");
     }
 }
 
@@ -281,7 +281,7 @@ impl Front {
                 opened
             }
             () = opening.displaced.notified() => {
-                return tracing::debug!(%peer, "connection gave its slot to another before it had authenticated");
+                return tracing::debug!(%peer, "closed an unauthenticated connection to free its slot");
             }
         };
         drop(opening);

@@ -57,7 +57,7 @@ impl RowSink for Rows<'_> {
     }
 
     fn row(&mut self, row: &[Datum], columns: &[OutputColumn], formats: &[Format], eval: &EvalContext) -> Result<bool> {
-        debug_assert_eq!(row.len(), columns.len(), "a row has the columns that were announced");
+        debug_assert_eq!(row.len(), columns.len(), "a row must match its row description");
         let out = &mut *self.output;
         out.put_u8(b'D');
         let start = out.len();

@@ -26,11 +26,11 @@ impl Tls {
     /// Of a chain of certificates, the server's first, and its private key, both as PEM. Says what is wrong with them.
     pub fn new(certificates: &[u8], key: &[u8]) -> Result<Tls, String> {
         let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(certificates).collect();
-        let chain = chain.map_err(|_| "the certificate is damaged, or no PEM")?;
+        let chain = chain.map_err(|_| "the certificate is damaged or not in PEM format")?;
         let first = chain.first().ok_or("there is no certificate")?;
         let binding = end_point(first);
         let key = PrivateKeyDer::from_pem_slice(key).map_err(|error| {
-            format!("the private key cannot be read; one with a passphrase is of no use here: {error}")
+            format!("the private key cannot be read (keys with a passphrase are not supported): {error}")
         })?;
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let config = rustls::ServerConfig::builder_with_provider(provider)

@@ -69,7 +69,7 @@ fn terminate_largest(mut sessions: Vec<(usize, &Interrupt)>) {
             tracing::warn!(
                 process,
                 bytes,
-                "terminating the session that keeps the most memory: the server is beyond its limit"
+                "the server is over its memory limit; terminating the session that uses the most"
             );
             interrupt.raise(InterruptReason::Shutdown);
         }

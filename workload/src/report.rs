@@ -59,7 +59,7 @@ impl Report {
             writeln!(text, "{name:<14} {:>9} {p50:>9} {p95:>9} {p99:>9} {highest:>9}", found.count)
                 .expect("writing to a String cannot fail");
         }
-        write!(text, "{} {}; {} repeated after an error", shown(self.result), self.unit, self.repeated)
+        write!(text, "{} {}; {} retried after an error", shown(self.result), self.unit, self.repeated)
             .expect("as above");
         text
     }

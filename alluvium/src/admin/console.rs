@@ -148,7 +148,7 @@ impl Backend for ClusterTiers {
             stream.read_u8().await
         };
         let answered = timeout(ANSWER_WITHIN, answered).await.unwrap_or_else(|late| Err(late.into()));
-        answered.map(drop).map_err(|error| format!("the write address {address} leads to no compute: {error}"))
+        answered.map(drop).map_err(|error| format!("no compute is reachable at the write address {address}: {error}"))
     }
 
     async fn ask(&self, admin_address: &str, question: &Question) -> Result<Value, ErrorBody> {

@@ -36,7 +36,7 @@ pub async fn serve(arguments: PageServerArguments) -> Result<(), String> {
     #[expect(clippy::disallowed_methods, reason = "names this process among its like")]
     let name = arguments.id.unwrap_or_else(|| format!("compactor-{:08x}", rand::random::<u32>()));
     if name.is_empty() || name.len() > MAX_TEXT_BYTES {
-        return Err(format!("--id has 1 to {MAX_TEXT_BYTES} bytes"));
+        return Err(format!("--id must have 1 to {MAX_TEXT_BYTES} bytes"));
     }
     crate::options::tokens::report(log.clone(), "compactor", name.clone(), cluster.secret.clone());
     let directory = Directory::new(log.clone());

@@ -116,7 +116,7 @@ impl Request {
 }
 
 fn damaged() -> SqlError {
-    SqlError::new(SqlState::PROTOCOL_VIOLATION, "a request for a fragment of a query is damaged")
+    SqlError::new(SqlState::PROTOCOL_VIOLATION, "malformed query fragment request")
 }
 
 /// Whether a cast from one to the other means the same in all sessions.
@@ -206,7 +206,7 @@ impl Writer<'_> {
         sql::stack::check()?;
         if let Some(value) = (self.constant)(expr)? {
             if matches!(value, Datum::Collated(_)) {
-                return Err(refused("a collation stays with its statement"));
+                return Err(refused("a collation cannot be sent to other computes"));
             }
             self.out.push(0);
             self.data_type(expr.data_type())?;
@@ -302,7 +302,7 @@ impl Writer<'_> {
                 self.expr(expr)?;
                 self.expr(array)
             }
-            _ => Err(refused("an expression that stays with its statement")),
+            _ => Err(refused("an expression cannot be sent to other computes")),
         }
     }
 
@@ -361,7 +361,7 @@ impl Writer<'_> {
                 self.list(aggregates, Self::aggregate)?;
                 self.plan(input)
             }
-            _ => Err(refused("an operator that stays with its statement")),
+            _ => Err(refused("an operator cannot be sent to other computes")),
         }
     }
 
@@ -503,7 +503,7 @@ impl<'r> Reader<'r> {
             Some(Relation::Table(table)) if is_same(&table) => {
                 Ok((table, columns.into_iter().map(|(column, _)| column).collect()))
             }
-            _ => Err(refused("a table has another definition on this compute")),
+            _ => Err(refused("a table has a different definition on this compute")),
         }
     }
 
@@ -583,7 +583,7 @@ pub(crate) fn decode_batch(bytes: &Bytes, schema: &SchemaRef) -> datafusion_comm
     let batch = batch?;
     let types = |schema: &SchemaRef| schema.fields().iter().map(|field| field.data_type().clone()).collect::<Vec<_>>();
     if types(&batch.schema()) != types(schema) {
-        return exec_err!("another compute has sent other columns than expected");
+        return exec_err!("a remote compute returned unexpected columns");
     }
     RecordBatch::try_new(schema.clone(), batch.columns().to_vec()).map_err(DataFusionError::from)
 }

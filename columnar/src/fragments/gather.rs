@@ -82,13 +82,13 @@ impl ExecutionPlan for GatherExec {
             return self.here.execute(partition, context);
         };
         let Some(fragment) = self.others[other].lock().take() else {
-            return exec_err!("the groups of another compute are read twice");
+            return exec_err!("the partial aggregates of a remote compute were read twice");
         };
         let schema = self.here.schema();
         let expected = schema.clone();
         let batches = fragment.map(move |batch| match batch {
             Ok(batch) => decode_batch(&batch, &expected),
-            Err(reason) => Err(DataFusionError::Execution(format!("another compute has given up: {reason}"))),
+            Err(reason) => Err(DataFusionError::Execution(format!("a remote query fragment failed: {reason}"))),
         });
         Ok(Box::pin(RecordBatchStreamAdapter::new(schema, batches)))
     }

@@ -31,12 +31,12 @@ pub(crate) fn serve(
         is_ready &= tables.prepare(table, columns, &context)?;
     }
     if !is_ready {
-        return Err(refused("its columns are being read"));
+        return Err(refused("its columnar copy is being built"));
     }
     let source = Source::Tables { tables, context: &context, waits: false, workers: None };
     let mut translator = Translator::new(source, workers.partitions);
     let operators = translator.fragment(&asked.plan, &asked.wanted, asked.range)?;
-    let failed = |error: &dyn std::fmt::Display| SqlError::internal(format!("a fragment of a query: {error}"));
+    let failed = |error: &dyn std::fmt::Display| SqlError::internal(format!("query fragment failed: {error}"));
     let operators = push_down(operators).and_then(with_yields).map_err(|error| failed(&error))?;
     let mut batches = Batches::start(operators, &translator, workers, &context);
     Ok(Box::new(std::iter::from_fn(move || {

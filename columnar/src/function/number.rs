@@ -38,7 +38,7 @@ impl<'a> Numbers<'a> {
                 Numbers::Decimal(array.as_primitive::<Decimal128Type>().values(), scale.unsigned_abs().into())
             }
             DataType::BinaryView => Numbers::Bytes(array.as_binary_view()),
-            other => return internal_err!("numbers of type {other}"),
+            other => return internal_err!("unsupported numeric type {other}"),
         })
     }
 
@@ -164,7 +164,7 @@ pub(crate) fn floor_of_quotient(operands: Vec<Physical>, result: DataType) -> Ph
     Function::total("floor of a quotient", operands, result.clone(), move |arrays| {
         let (left, right) = (Numbers::of(&arrays[0])?, Numbers::of(&arrays[1])?);
         let (Numbers::Decimal(dividends, left_scale), Numbers::Decimal(divisors, right_scale)) = (&left, &right) else {
-            return internal_err!("a quotient of other than decimals");
+            return internal_err!("the operands of a division are not decimals");
         };
         let factor = |from: u16| 10i64.checked_pow((*left_scale.max(right_scale) - from).into());
         let factors = factor(*left_scale).zip(factor(*right_scale));

@@ -72,7 +72,7 @@ struct Request(JoinHandle<Result<Bytes>>);
 
 impl Request {
     fn wait(mut self, object: &Object) -> Result<Bytes> {
-        let lost = |_| Err(SqlError::internal("a read from the object store was lost"));
+        let lost = |_| Err(SqlError::internal("a read from the object store was aborted"));
         object.runtime.block_on(&mut self.0).unwrap_or_else(lost)
     }
 }

@@ -35,7 +35,7 @@ const LEAST: &str = "least";
 pub(crate) enum FormatError {
     #[error("it is damaged")]
     Damaged,
-    #[error("it has version {0}")]
+    #[error("unsupported format version {0}")]
     Version(u8),
     #[error(transparent)]
     Header(#[from] serde_json::Error),

@@ -179,13 +179,13 @@ pub(crate) enum StoredError {
     Format { key: String, error: FormatError },
     #[error(transparent)]
     Columns(#[from] SqlError),
-    #[error("they need more room than --columnar-disk gives")]
+    #[error("it exceeds --columnar-disk")]
     TooLarge,
-    #[error("the columns have other types now")]
+    #[error("the column types have changed")]
     OtherTypes,
-    #[error("the object store takes too long")]
+    #[error("the object store timed out")]
     Slow,
-    #[error("the server stops")]
+    #[error("the server is shutting down")]
     Stopped,
 }
 
@@ -220,7 +220,7 @@ impl StoredCopies {
                 Ok((manifest, _)) => manifest,
                 // Its tables are stored anew.
                 Err(error) => {
-                    tracing::warn!(key, %error, "the list of stored columns cannot be read");
+                    tracing::warn!(key, %error, "cannot read the list of stored columnar copies");
                     Manifest::default()
                 }
             },
@@ -270,7 +270,7 @@ impl StoredCopies {
             |manifest: &mut Manifest| manifest.writer = if manifest.writer == 0 { last } else { manifest.writer } + 1;
         let (_, manifest) = self.change(count).await?;
         if let Err(error) = self.sweep(&manifest).await {
-            tracing::debug!(%error, "leftovers of stored columns are not deleted");
+            tracing::debug!(%error, "cannot delete orphaned objects of columnar copies");
         }
         let mut known = self.known.lock();
         known.names = Some((manifest.writer, 0));
@@ -346,7 +346,7 @@ impl StoredCopies {
         let (before, after) = self.change(change).await?;
         for (_, gone) in before.tables.iter().filter(|(tree, entry)| after.tables.get(tree) != Some(entry)) {
             if let Err(error) = self.delete(gone, &state.segments).await {
-                tracing::debug!(%error, "an old state of a table's columns is not deleted");
+                tracing::debug!(%error, "cannot delete an old version of a columnar copy");
             }
         }
         Ok((StoredAs { name, at, columns, segments }, rebuilt))

@@ -54,8 +54,8 @@ impl Storing {
         if is_due {
             match self.runtime.block_on(async { timeout(ANSWERS_WITHIN, self.copies.refresh()).await }) {
                 Ok(Ok(())) => {}
-                Ok(Err(error)) => tracing::warn!(%error, "it is not known which columns are stored"),
-                Err(_) => tracing::warn!("the object store does not say in time which columns are stored"),
+                Ok(Err(error)) => tracing::warn!(%error, "cannot list the stored columnar copies"),
+                Err(_) => tracing::warn!("timed out listing the stored columnar copies"),
             }
         }
         self.copies.has(tree, columns)
@@ -88,7 +88,7 @@ impl Tables {
         }
         match self.load_now(storing, source, interrupt) {
             Err(error) if interrupt.check().is_ok() => {
-                tracing::info!(table = source.table.name, %error, "the stored columns of a table cannot be used");
+                tracing::info!(table = source.table.name, %error, "cannot use a stored columnar copy");
                 storing.copies.give_up(tree);
                 Ok(None)
             }
@@ -104,7 +104,7 @@ impl Tables {
         let unusable = |error: &dyn std::fmt::Display| SqlError::new(SqlState::IO_ERROR, error.to_string());
         let Some(loaded) = loaded.map_err(|error| unusable(&error))? else { return Ok(None) };
         let Loaded { copy, at, leaves, changed, stored, read_bytes } = loaded;
-        let store = source.store.upgrade().ok_or_else(|| unusable(&"the server stops"))?;
+        let store = source.store.upgrade().ok_or_else(|| unusable(&"the server is shutting down"))?;
         // A replica that is behind the stored state cannot tell which of its rows are from the future.
         store.block_until_durable(at)?;
         store.learn_changes(at)?;
@@ -119,7 +119,7 @@ impl Tables {
             segments = found.copy.segments.len(),
             changed_rows = found.copy.changed_rows(),
             ms = began.elapsed().as_millis() as u64,
-            "the columns of a table come from the object store"
+            "loaded a columnar copy from the object store"
         );
         self.install(source, found.clone(), None);
         if let Some(known) = self.known.lock().tables.get_mut(&table.tree) {

@@ -57,7 +57,7 @@ impl Tables {
     /// for them, and the next query would have to look all of them up.
     fn upkeep(&self) {
         if self.cache.take_loss() {
-            tracing::warn!("columns on local disk are unreadable: all copies of tables will be built again");
+            tracing::warn!("columnar data on local disk is unreadable; rebuilding all columnar copies");
             self.known.lock().tables.values_mut().for_each(|known| (known.newest, known.older) = (None, None));
         }
         let Some(due) = self.due() else { return };
@@ -71,9 +71,9 @@ impl Tables {
             // Where it cannot be found out what has changed, the whole table is read.
             let renewed = self.renew(&source).or_else(|_| self.read(&source, &[], Arc::default()).map(drop));
             if let Err(error) = renewed {
-                tracing::debug!(table = source.table.name, %error, "the columns of a table are not up to date");
+                tracing::debug!(table = source.table.name, %error, "cannot refresh a columnar copy");
             } else if let Err(error) = self.store(&source) {
-                tracing::warn!(table = source.table.name, %error, "the columns of a table are not stored");
+                tracing::warn!(table = source.table.name, %error, "cannot save a columnar copy to the object store");
             }
             if let Some(known) = self.known.lock().tables.get_mut(&tree) {
                 known.older.take_if(|_| known.pause_rounds > 1);

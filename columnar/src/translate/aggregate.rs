@@ -125,7 +125,7 @@ impl Translator<'_> {
         wanted: &BTreeSet<usize>,
     ) -> Result<Groups> {
         if keys.len() > MOST_KEYS {
-            return Err(crate::copy::refused("groups with very many keys"));
+            return Err(crate::copy::refused("too many grouping keys"));
         }
         let schema = piece.operator.schema();
         let values = self.operands(keys, &piece.outputs, &schema)?;

@@ -64,7 +64,7 @@ impl Translator<'_> {
     fn chosen_inputs(&self, inputs: usize, pruning: Option<&Pruning>) -> Result<Vec<usize>> {
         let operands = pruning.iter().flat_map(|pruning| &pruning.operands).map(|operand| &operand.expr);
         if !operands.clone().all(has_one_value) {
-            return Err(refused("partitions that are chosen by an expression of the row engine"));
+            return Err(refused("partition pruning uses an expression that requires the row engine"));
         }
         match (pruning, &self.source) {
             (Some(pruning), Source::Tables { context, .. }) => pruning

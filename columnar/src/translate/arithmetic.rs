@@ -158,7 +158,7 @@ impl Translator<'_> {
         // Domains check the value, and lengths and precisions other than those of numerics are not applied here.
         let is_plain = to.custom == 0 && !to.array && (to.modifier == -1 || to.base == BaseType::Numeric);
         let found = is_plain.then(|| self.plain_cast(value, to)).flatten();
-        found.ok_or_else(|| refused("a conversion that only the row engine has"))
+        found.ok_or_else(|| refused("a cast requires the row engine"))
     }
 
     fn plain_cast(&self, value: Operand, to: sql::types::DataType) -> Option<Physical> {

@@ -28,7 +28,7 @@ pub(super) fn result_form(of: sql::types::DataType) -> Result<DataType> {
         // NaN has no decimal, and the blanks of a `char` without a length count in its output.
         Some(DataType::Decimal128(..)) if of.base == BaseType::Numeric => Ok(BYTES),
         Some(_) if !comes_back(of) => Ok(BYTES),
-        form => form.ok_or_else(|| refused("a result that only rows can hold")),
+        form => form.ok_or_else(|| refused("a result type requires the row engine")),
     }
 }
 
@@ -76,7 +76,7 @@ impl Translator<'_> {
         };
         if let Some(read) = read {
             if !comes_back(data_type) && super::forms::type_of(&read, schema)? != BYTES {
-                return Err(refused("a column of a type that only rows have"));
+                return Err(refused("a column type requires the row engine"));
             }
             let read = (read, data_type);
             let index = arguments.iter().position(|known| *known == read).unwrap_or_else(|| {

@@ -56,7 +56,7 @@ impl Translator<'_> {
             let mut values = Builder::new(&BYTES);
             rows.iter()
                 .try_for_each(|row| values.push(&row[index]))
-                .map_err(|_| refused("a value that only rows can hold"))?;
+                .map_err(|_| refused("a value has no columnar representation"))?;
             let array = narrowed(values.finish(), of);
             outputs[index] = Output::Column(arrays.len());
             fields.push(Field::new(format!("v{index}"), array.data_type().clone(), true));

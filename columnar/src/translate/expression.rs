@@ -130,7 +130,7 @@ impl Translator<'_> {
                     alike(&all, Keep::Value)?.iter().map(|operand| operand.key(schema)).collect::<Result<Vec<_>>>()?;
                 let (value, of) = (keys.remove(0), super::forms::type_of(&keys[0], schema)?);
                 if !keys.iter().all(|item| literal_as(item, &of).is_some()) {
-                    return Err(refused("a list of something else than constants"));
+                    return Err(refused("a list has non-constant elements"));
                 }
                 in_list(value, keys, negated, schema).map_err(untranslated)?
             }
@@ -148,7 +148,7 @@ impl Translator<'_> {
             }
             Expr::Cast { expr, to, .. } => self.cast(self.operand(expr, outputs, schema)?, *to)?,
             Expr::Call { function, args, data_type } => self.call(function, args, *data_type, outputs, schema)?,
-            _ => return Err(refused("an expression that only the row engine has")),
+            _ => return Err(refused("an expression requires the row engine")),
         })
     }
 
@@ -158,7 +158,7 @@ impl Translator<'_> {
             Some(Datum::Null) | None => null(of),
             Some(value) => null(of).and(scalar(&value)),
         };
-        value.map(literal).ok_or_else(|| refused(format!("a constant of type {:?} has no columnar form", of.base)))
+        value.map(literal).ok_or_else(|| refused(format!("a constant of type {:?} has no columnar representation", of.base)))
     }
 
     /// A date beside midnight of another: both as dates.
@@ -175,7 +175,7 @@ impl Translator<'_> {
             Some(Datum::Timestamp(us)) if us % DAY_US == 0 => us,
             _ => return Ok(None),
         };
-        let day = i32::try_from(us / DAY_US).map_err(|_| refused("a time beyond all dates"))?;
+        let day = i32::try_from(us / DAY_US).map_err(|_| refused("a timestamp is out of range"))?;
         let day = Expr::Literal { value: Datum::Date(day), data_type: sql::types::DataType::DATE };
         self.operands([expr, &day], outputs, schema).map(Some)
     }
@@ -215,7 +215,7 @@ impl Translator<'_> {
         schema: &SchemaRef,
     ) -> Result<Physical> {
         use Intrinsic as I;
-        let unsupported = || refused(format!("function {} is the row engine's", function.name()));
+        let unsupported = || refused(format!("function {} requires the row engine", function.name()));
         let operands = || self.operands(args, outputs, schema);
         let found = match function.intrinsic().ok_or_else(unsupported)? {
             I::Compare(comparison) => Some(self.comparison(comparison, args, outputs, schema)?),
@@ -285,11 +285,11 @@ fn case(conditions: Vec<Physical>, results: &[Operand]) -> Result<Physical> {
 
 /// Two operands in one Arrow type, in which their keys can be compared.
 pub(super) fn comparable(both: &[Operand]) -> Result<[Operand; 2]> {
-    let [left, right] = <[Operand; 2]>::try_from(alike(both, Keep::Value)?).map_err(|_| refused("not two sides"))?;
+    let [left, right] = <[Operand; 2]>::try_from(alike(both, Keep::Value)?).map_err(|_| refused("expected two operands"))?;
     // A time with a zone beside one without depends on the session's zone.
     match (left.of.base == BaseType::Timestamptz) == (right.of.base == BaseType::Timestamptz) {
         true => Ok([left, right]),
-        false => Err(refused("times with and without a zone")),
+        false => Err(refused("timestamps with and without time zone are mixed")),
     }
 }
 

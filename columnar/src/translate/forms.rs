@@ -64,7 +64,7 @@ fn common(left: &DataType, right: &DataType, keep: Keep) -> Result<DataType> {
     Ok(match (left, right, digits(left).zip(digits(right))) {
         _ if left == right => left.clone(),
         _ if left.is_nested() || right.is_nested() => {
-            return Err(refused("documents of which different parts are read"));
+            return Err(refused("JSON documents are read with different sets of paths"));
         }
         _ if *left == BYTES || *right == BYTES => BYTES,
         _ if left.is_integer() && right.is_integer() => DataType::Int64,
@@ -76,7 +76,7 @@ fn common(left: &DataType, right: &DataType, keep: Keep) -> Result<DataType> {
             let (whole, scale) = (left.0.max(right.0), left.1.max(right.1));
             if whole + scale > 38 || keep == Keep::Scale && left.1 != right.1 { BYTES } else { decimal(whole, scale) }
         }
-        _ => return Err(refused(format!("{left} is not compared with {right}"))),
+        _ => return Err(refused(format!("cannot compare {left} with {right}"))),
     })
 }
 

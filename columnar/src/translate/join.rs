@@ -92,7 +92,7 @@ impl Translator<'_> {
             return Err(SqlError::internal("not a hash join"));
         };
         if left_keys.len() > MAX_KEYS {
-            return Err(refused("a join with very many keys"));
+            return Err(refused("too many join keys"));
         }
         let only_left = matches!(kind, JoinKind::Semi | JoinKind::Anti);
         let builds_left = builds_left(*kind, left, right);
@@ -128,7 +128,7 @@ impl Translator<'_> {
         let equality = match (null_safe.iter().any(|safe| *safe), null_safe.iter().all(|safe| *safe)) {
             (false, _) => NullEquality::NullEqualsNothing,
             (_, true) => NullEquality::NullEqualsNull,
-            _ => return Err(refused("a join with both kinds of equality")),
+            _ => return Err(refused("a join mixes = and IS NOT DISTINCT FROM")),
         };
         if merges {
             let (build, probe) = if builds_left { (&mut left, &mut right) } else { (&mut right, &mut left) };

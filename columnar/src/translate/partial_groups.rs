@@ -26,7 +26,7 @@ pub(super) fn partial_groups(ordinary: &Groups, odd: &Groups, partitions: usize)
 }
 
 fn unlike() -> SqlError {
-    refused("partial groups that cannot be converted")
+    refused("partial aggregates cannot be converted")
 }
 
 /// The partial groups of `ordinary`, with the columns that those of `odd` have: the keys, then a state for each call.

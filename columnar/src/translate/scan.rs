@@ -33,7 +33,7 @@ struct Columns<'p> {
 
 impl Columns<'_> {
     fn position(&self, index: usize) -> Result<usize> {
-        self.output.columns.get(index).copied().ok_or_else(|| refused("rows are to be found again"))
+        self.output.columns.get(index).copied().ok_or_else(|| refused("the scan must return row identifiers"))
     }
 
     /// Numbers the columns and paths that a filter reads as `ids` does, and adds those that are missing there.
@@ -60,7 +60,7 @@ impl Columns<'_> {
     fn schema(&self, form: impl Fn(usize, sql::types::DataType) -> DataType) -> Result<SchemaRef> {
         let fields = self.ids.iter().enumerate().map(|(at, id)| {
             let read = &self.table.columns[id.position];
-            let unknown = || refused(format!("column {} is of a type that only rows have", read.name));
+            let unknown = || refused(format!("the type of column {} requires the row engine", read.name));
             let form = form(at, id.type_in(self.table).ok_or_else(unknown)?.data_type);
             Ok(match &id.path {
                 None => Field::new(&read.name, form, !read.not_null),

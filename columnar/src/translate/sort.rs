@@ -197,7 +197,7 @@ impl Translator<'_> {
 
     /// The first row for each value of `on`, by which the input is sorted first.
     pub(super) fn distinct_on(&mut self, sort: &Plan, on: &[Expr], wanted: &BTreeSet<usize>) -> Result<Piece> {
-        let unsorted = || refused("DISTINCT ON of rows that are not sorted here");
+        let unsorted = || refused("DISTINCT ON without a matching Sort node");
         let Node::Sort { input, keys, .. } = &sort.node else { return Err(unsorted()) };
         let prefix = keys.iter().take_while(|key| on.iter().any(|expr| is_same(expr, &key.expr))).count();
         if !on.iter().all(|expr| keys[..prefix].iter().any(|key| is_same(expr, &key.expr))) {

@@ -210,7 +210,7 @@ impl Translator<'_> {
                     let name = aggregate.function.name();
                     let fold = call.primitive.fold(&call.form);
                     let fold =
-                        fold.ok_or_else(|| refused(format!("aggregate {name} over a window is the row engine's")))?;
+                        fold.ok_or_else(|| refused(format!("window aggregate {name} requires the row engine")))?;
                     if let Some(filter) = call.filter {
                         call.arguments[0] = only_if(filter, call.arguments[0].clone())?;
                     }
@@ -229,7 +229,7 @@ impl Translator<'_> {
         let value = value.and_then(|value| value.map_or(Some(least), |value| value.as_i64()));
         value
             .filter(|value| *value >= least)
-            .ok_or_else(|| refused("an argument of a window function that varies or is invalid"))
+            .ok_or_else(|| refused("a non-constant or invalid argument of a window function"))
     }
 
     fn frame(&self, call: &WindowCall, outputs: &[Output], schema: &SchemaRef) -> Result<Frame> {
@@ -250,7 +250,7 @@ impl Translator<'_> {
                 let [key, edge] = comparable(&self.operands([key, edge], outputs, schema)?)?;
                 Ok(Bound::Key([key.key(schema)?, edge.key(schema)?], options(order)))
             }
-            _ => Err(refused("a RANGE offset of this kind")),
+            _ => Err(refused("an unsupported RANGE offset")),
         };
         Ok(Frame { start: bound(&frame.start)?, end: bound(&frame.end)? })
     }

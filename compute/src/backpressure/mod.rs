@@ -99,9 +99,9 @@ impl Backpressure {
         if before == 0
             && let Some(first) = limits.first()
         {
-            tracing::info!(component = first.component, reason = first.reason, "writers are slowed");
+            tracing::info!(component = first.component, reason = first.reason, "writes are throttled");
         } else if before != 0 && delay_ps_per_byte == 0 {
-            tracing::info!("writers are no longer slowed");
+            tracing::info!("writes are no longer throttled");
         }
         *known = limits;
     }

@@ -42,7 +42,7 @@ impl Directory {
     /// The page's slot, made if need be. Panics past [`MAX_PAGES`].
     #[inline]
     pub(super) fn slot(&self, page: PageNo) -> &Slot {
-        assert!(page.0 < MAX_PAGES, "page {page} is beyond the largest branch");
+        assert!(page.0 < MAX_PAGES, "page {page} exceeds the maximum branch size");
         let index = |level: u32| (page.0 >> (level * LEVEL_BITS)) as usize % LEVEL_SIZE;
         let middle = child(&self.root[index(2)], new_branch::<Leaf>);
         let leaf = child(&middle[index(1)], new_leaf);

@@ -24,7 +24,7 @@ pub(crate) enum CacheError {
     #[error("{0}")]
     Interrupted(SqlError),
     /// 53200. Everything in memory is pinned or newer than the durable LSN.
-    #[error("no room in the page cache")]
+    #[error("the page cache is full")]
     NoRoom,
 }
 

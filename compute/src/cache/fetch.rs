@@ -189,7 +189,7 @@ impl PageCache {
                 answers.into_iter().map(|answer| (answer, Tier::PageServer)).collect()
             }
         };
-        let missing = || (Err(PageError::Unavailable { reason: "empty answer".into() }), Tier::PageServer);
+        let missing = || (Err(PageError::Unavailable { reason: "empty response".into() }), Tier::PageServer);
         answers.resize_with(pages.len(), missing);
         answers
     }
@@ -250,7 +250,7 @@ impl PageCache {
                         .0
                 }
             }?;
-            let damaged = |_| CacheError::Damaged { page: *page, reason: "what the page server sent is damaged" };
+            let damaged = |_| CacheError::Damaged { page: *page, reason: "the page server returned a corrupt page" };
             Page::open(&image.bytes, self.branch, *page).map_err(damaged)
         };
         pages.iter().map(answer).collect()
@@ -284,7 +284,7 @@ impl PageCache {
         let loaded = unsafe { self.pool.page_mut(frame) };
         let damaged = |damage: PageDamage| {
             tracing::error!(%page, %at, %damage, "damaged page");
-            CacheError::Damaged { page, reason: "what the page server sent is damaged" }
+            CacheError::Damaged { page, reason: "the page server returned a corrupt page" }
         };
         let checked = loaded.load(&image.bytes, self.branch, page).map_err(damaged);
         let lsn = loaded.lsn();
@@ -292,7 +292,7 @@ impl PageCache {
             if lsn == image.page_lsn && lsn <= at {
                 Ok(())
             } else {
-                Err(CacheError::Damaged { page, reason: "what the page server sent is of another LSN" })
+                Err(CacheError::Damaged { page, reason: "the page server returned a page with an unexpected LSN" })
             }
         });
         if let Err(error) = checked {

@@ -289,13 +289,13 @@ impl PageCache {
             Err(CacheError::Damaged { page, reason })
         };
         if newer.is_some_and(|newer| self.pool.header(newer).lsn() <= at) {
-            return contradicts("the page server's answer misses a record that is in memory");
+            return contradicts("the page from the page server lacks a log record that was applied in memory");
         }
         let last_known = self.last_known_change(slot.evicted_lsn.load(Ordering::Acquire));
         // The newest content there is, or only known to hold at the very LSN that was asked for.
         let is_current = newer.is_none() && at >= last_known;
         if is_current && lsn > last_known {
-            return contradicts("the page server's answer has a record that this writer never wrote");
+            return contradicts("the page from the page server has a log record that this primary never wrote");
         }
         let end = if is_current { CURRENT } else { at.0 + 1 };
         if let Some(same) = next.filter(|older| self.pool.header(*older).lsn() == lsn) {
@@ -305,7 +305,7 @@ impl PageCache {
             return Ok(same);
         }
         if next.is_some_and(|older| self.pool.header(older).is_current()) {
-            return contradicts("the page server's answer has a record that this writer never wrote");
+            return contradicts("the page from the page server has a log record that this primary never wrote");
         }
         let header = self.pool.header(frame);
         header.lsn.store(lsn.0, Ordering::Relaxed);

@@ -287,7 +287,7 @@ impl FramePool {
     /// Keeps a frame from being reused. Only while an epoch guard protects it, or it is pinned already.
     pub(super) fn pin(&self, frame: Frame) {
         let before = self.header(frame).pins.fetch_add(1, Ordering::AcqRel);
-        assert!(before & !ORPHAN < ORPHAN - 1, "frame {frame:?} is pinned too often");
+        assert!(before & !ORPHAN < ORPHAN - 1, "pin count overflow in frame {frame:?}");
     }
 
     /// Ends one [`FramePool::pin`].

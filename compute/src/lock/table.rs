@@ -443,7 +443,7 @@ impl LockTable {
             lock.holders.retain(|(holder, _)| *holder != owner);
             lock.grant_waiters(name, &self.waits);
             if lock.holders.is_empty() {
-                debug_assert!(lock.queue.is_none(), "{name:?} is free and yet awaited");
+                debug_assert!(lock.queue.is_none(), "lock {name:?} has waiters but no holder");
                 shard.remove(&name);
             }
         }

@@ -167,7 +167,7 @@ impl Sequencer {
                 }
                 Err(error) => {
                     // A tree that is younger than the sealed boundary, or damaged: the inside will tell.
-                    tracing::trace!(%error, tree = %tree.tree, "cannot locate ahead");
+                    tracing::trace!(%error, tree = %tree.tree, "cannot locate leaf pages before the commit");
                     continue;
                 }
             };

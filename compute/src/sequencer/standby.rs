@@ -66,5 +66,5 @@ impl Sequencer {
 }
 
 fn damaged(at: Lsn, reason: &str) -> SqlError {
-    SqlError::new(SqlState::DATA_CORRUPTED, format!("the batch at {at} does not suit this replica's pages: {reason}"))
+    SqlError::new(SqlState::DATA_CORRUPTED, format!("cannot replay the log batch at {at} on this replica: {reason}"))
 }

@@ -124,7 +124,7 @@ impl Sequencer {
             .iter()
             .map(|record| Record::decode_exact(record))
             .collect::<Result<_, _>>()
-            .map_err(|error| base::error::SqlError::internal(format!("a loaded page does not decode: {error}")))?;
+            .map_err(|error| base::error::SqlError::internal(format!("cannot decode a bulk-loaded page: {error}")))?;
         let (_, lsn) = self.upkeep_batch(|writer| {
             for record in &decoded {
                 writer.apply(record.page, &record.op)?;

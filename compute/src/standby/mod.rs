@@ -135,7 +135,7 @@ fn apply_ready(engine: &Engine, decoder: &mut BatchDecoder) -> Result<(), SqlErr
 fn ended(error: &LogError) -> Option<SqlError> {
     match error {
         LogError::Unavailable { .. } | LogError::NotLeader { .. } | LogError::NoSpace { .. } => {
-            tracing::warn!(%error, "this replica waits for the log service");
+            tracing::warn!(%error, "this replica is waiting for the log service");
             None
         }
         LogError::Trimmed { .. } => {
@@ -147,5 +147,5 @@ fn ended(error: &LogError) -> Option<SqlError> {
 }
 
 fn damaged(error: &dyn std::fmt::Display) -> SqlError {
-    SqlError::new(SqlState::DATA_CORRUPTED, format!("this replica cannot go on: {error}"))
+    SqlError::new(SqlState::DATA_CORRUPTED, format!("this replica cannot continue replay: {error}"))
 }

@@ -171,7 +171,7 @@ pub(super) fn check_pages(
             Ok(PendingFree::Run { first, pages }) => {
                 for page in (first.0..first.0.saturating_add(pages)).map(PageNo) {
                     space.add(page, &mut |page, reason| {
-                        found(PageProblem { tree: None, page, problem: format!("reserved for a load: {reason}") })
+                        found(PageProblem { tree: None, page, problem: format!("reserved for a bulk load: {reason}") })
                     })?;
                 }
             }

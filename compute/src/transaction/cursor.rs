@@ -211,7 +211,7 @@ impl Cursor for MergeCursor {
         match &self.current {
             Current::Base => self.base.as_ref().expect("on a committed row").cursor.key(),
             Current::Own { key, .. } => key,
-            Current::None => panic!("the cursor is on no row"),
+            Current::None => panic!("the cursor is not positioned on a row"),
         }
     }
 
@@ -220,7 +220,7 @@ impl Cursor for MergeCursor {
         match &self.current {
             Current::Base => self.base.as_ref().expect("on a committed row").cursor.value(),
             Current::Own { value, .. } => value,
-            Current::None => panic!("the cursor is on no row"),
+            Current::None => panic!("the cursor is not positioned on a row"),
         }
     }
 

@@ -133,7 +133,7 @@ fn descend<'r, R: PageReader>(
         path.push(child);
         page = reader.page(child)?;
         if !page.is_slotted() || page.level() + 1 != level {
-            return Err(damaged("not the page that its parent means").into());
+            return Err(damaged("page does not match its parent's downlink").into());
         }
     }
     Ok(Some((path, page)))

@@ -166,7 +166,7 @@ fn chart(name: &str, steps: &Steps<'_>, intervals: &[&Interval]) -> Result<Chart
             let of = |tier: usize| {
                 steps.rate(CACHE_TIERS[tier], TIER_COLORS[tier], |interval| interval.page_reads[tier] as f64)
             };
-            ("Pages read per second from below memory", Unit::PerSecond, true, (1..4).map(of).collect())
+            ("Memory cache misses per second", Unit::PerSecond, true, (1..4).map(of).collect())
         }
         "workingSet" => {
             let used = steps.maximum("used in 5 minutes", 0, |interval| Some(interval.working_set_bytes as f64));

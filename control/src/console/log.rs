@@ -68,7 +68,7 @@ pub(super) struct NewLogNode {
 pub(super) async fn get_log(State(console): Shared, Path(cluster): Path<String>, headers: HeaderMap) -> Answer {
     console.check(&headers, Scope::Read, &cluster)?;
     let (status, zones) = console.storage.log_state().await?;
-    let silent = status.silent_nodes.iter().map(|address| format!("log node {address} is silent"));
+    let silent = status.silent_nodes.iter().map(|address| format!("log node {address} is not responding"));
     let full = status.full_nodes.iter().map(|address| format!("log node {address} has a full disk"));
     let critical = log_zones::indispensable(&zones).into_iter();
     let critical = critical.map(|zone| format!("without zone {zone} the log has no majority, and commits stop"));

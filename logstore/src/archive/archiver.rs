@@ -86,7 +86,7 @@ impl Archiver {
     pub async fn ended(&mut self) -> String {
         match (&mut self.task).await {
             Ok(reason) => reason,
-            Err(error) => format!("the log's archiver has ended: {error}"),
+            Err(error) => format!("the log archiver has stopped: {error}"),
         }
     }
 }
@@ -148,7 +148,7 @@ pub(super) async fn next_piece(
         return Err(LogError::Unavailable { reason: "the log has stopped".to_owned() });
     }
     let piece = Piece { branch, chunks };
-    assert_eq!(piece.start_lsn(), wanted.start, "pieces begin where the one before ends");
+    assert_eq!(piece.start_lsn(), wanted.start, "archive files must be contiguous");
     Ok(piece)
 }
 
@@ -336,12 +336,12 @@ impl Work {
                 self.config.store.put(&identity_key(new), new.encode()).await?;
                 match self.log.compare_and_swap(ARCHIVE_KEY, None, Some(new.encode())).await? {
                     SwapOutcome::Swapped { .. } => {
-                        tracing::info!(archive = %new, "the log is archived from now on");
+                        tracing::info!(archive = %new, "started archiving the log");
                         new
                     }
                     SwapOutcome::Conflict { current: Some(current) } => ArchiveId::decode(current.bytes)?,
                     SwapOutcome::Conflict { current: None } => {
-                        return Err(Trouble::Store("the archive was given up at this moment".to_owned()));
+                        return Err(Trouble::Store("the archive was abandoned concurrently".to_owned()));
                     }
                 }
             }
@@ -356,14 +356,14 @@ impl Work {
             Err(ObjectError::NotFound { .. }) if self.has_point_of(noted).await => Some(MISSING),
             Err(ObjectError::NotFound { .. }) => {
                 let reason =
-                    format!("this store does not hold the cluster's archive {noted}: another node uses another");
+                    format!("this store does not hold the cluster's archive {noted}: the log nodes use different stores");
                 return Err(Trouble::Store(reason));
             }
             Err(error) => return Err(error.into()),
         };
         if let Some(fault) = fault {
             self.config.store.put(&key, noted.encode()).await?;
-            report(&self.log, &Finding::repaired(&key, fault, "it was written again from the log's record")).await;
+            report(&self.log, &Finding::repaired(&key, fault, "it was rewritten from the log's metadata")).await;
         }
         self.archive = Some(noted);
         self.reported.lock().clear();
@@ -392,7 +392,7 @@ impl Work {
             other => {
                 if let Some(known) = other {
                     let end = known.range.end;
-                    tracing::warn!(%branch, %end, %first_lsn, "the archive begins anew: the log does not reach back to it");
+                    tracing::warn!(%branch, %end, %first_lsn, "starting a new archive: the log was trimmed past the end of the old one");
                 }
                 let range = ArchivedRange { archive, begin: first_lsn, end: first_lsn };
                 self.note(branch, range, other.map(|known| known.version)).await?

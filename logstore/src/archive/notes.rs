@@ -23,7 +23,7 @@ pub(super) const POINT_KEY: &str = "log/recovery";
 pub(super) const LATE_KEY: &str = "log/late";
 
 const VERSION: u8 = 1;
-const WHAT: &str = "note of the archive";
+const WHAT: &str = "archive metadata";
 
 /// The identity of a log across restores.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -153,7 +153,7 @@ fn numbers(numbers: &[u64]) -> Vec<u8> {
 
 fn first_number(bytes: &mut Bytes) -> Result<u64, Malformed> {
     if get_u8(bytes, WHAT)? != VERSION {
-        return Err(Malformed("version of a note of the archive"));
+        return Err(Malformed("archive metadata version"));
     }
     get_u64(bytes, WHAT)
 }

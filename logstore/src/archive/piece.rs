@@ -37,10 +37,10 @@ pub struct Piece {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PieceError {
     /// Not the beginning of a piece, or cut short.
-    #[error("not a piece of an archive: {0}")]
+    #[error("invalid archive file: {0}")]
     Malformed(&'static str),
     /// Written by a newer version of this program.
-    #[error("unknown version {0} of a piece")]
+    #[error("unknown archive file version {0}")]
     Version(u8),
     /// The checksum does not match: damaged, or another piece, or another archive's.
     #[error("checksum mismatch")]
@@ -73,7 +73,7 @@ impl Piece {
         buffer.extend_from_slice(&[0; 4]);
         let mut position = self.start_lsn();
         for chunk in &self.chunks {
-            assert_eq!(chunk.start_lsn, position, "the groups of a piece are contiguous");
+            assert_eq!(chunk.start_lsn, position, "the commit groups of an archive file must be contiguous");
             position = position.advance(chunk.bytes.len() as u64);
             buffer.extend_from_slice(&chunk.epoch.0.to_le_bytes());
             let length = u32::try_from(chunk.bytes.len()).expect("an append has at most 64 MiB");
@@ -82,7 +82,7 @@ impl Piece {
         for chunk in &self.chunks {
             buffer.extend_from_slice(&chunk.bytes);
         }
-        assert!(buffer.len() <= MAX_PIECE_BYTES, "a piece of {} bytes", buffer.len());
+        assert!(buffer.len() <= MAX_PIECE_BYTES, "invalid archive file size: {} bytes", buffer.len());
         let crc = checksum(archive, &buffer);
         buffer[36..HEADER_BYTES].copy_from_slice(&crc.to_le_bytes());
         buffer.into()
@@ -98,7 +98,7 @@ impl Piece {
             return Err(PieceError::Version(bytes[4]));
         }
         if bytes.len() > MAX_PIECE_BYTES {
-            return Err(malformed("longer than a piece may be"));
+            return Err(malformed("maximum size exceeded"));
         }
         let mut header = bytes.slice(8..HEADER_BYTES);
         let (found_branch, found_start, end) = (header.get_u64_le(), header.get_u64_le(), header.get_u64_le());
@@ -108,18 +108,18 @@ impl Piece {
         }
         let table_bytes = groups.checked_mul(GROUP_BYTES).filter(|table| *table <= bytes.len() - HEADER_BYTES);
         let mut stream = bytes.slice(HEADER_BYTES..);
-        let mut table = stream.split_to(table_bytes.ok_or(malformed("more groups than fit"))?);
+        let mut table = stream.split_to(table_bytes.ok_or(malformed("commit group count exceeds the file size"))?);
         let (mut position, mut chunks) = (start_lsn, Vec::with_capacity(groups));
         for _ in 0..groups {
             let (epoch, length) = (Epoch(table.get_u64_le()), table.get_u32_le() as usize);
             if length == 0 || length > stream.len() {
-                return Err(malformed("a group's length"));
+                return Err(malformed("invalid commit group length"));
             }
             chunks.push(LogChunk { start_lsn: position, epoch, bytes: stream.split_to(length) });
             position = position.advance(length as u64);
         }
         if chunks.is_empty() || !stream.is_empty() || position.0 != end {
-            return Err(malformed("the groups do not end where the piece does"));
+            return Err(malformed("the commit groups do not end at the file's end LSN"));
         }
         Ok(Piece { branch, chunks })
     }

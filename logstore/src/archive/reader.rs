@@ -67,7 +67,7 @@ impl ArchiveReader {
         let key = range_key(self.branch);
         let found = self.log.get(&key).await.map_err(|error| match error {
             LogError::NotLeader { .. } => LogError::Unavailable {
-                reason: "whether the archive holds what is no longer in the log, the leader knows".to_owned(),
+                reason: "only the leader can look up trimmed log in the archive".to_owned(),
             },
             error => error,
         })?;

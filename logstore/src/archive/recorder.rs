@@ -181,9 +181,9 @@ async fn load(log: &LocalClient, config: &ArchiveConfig, archive: ArchiveId) -> 
     if let Some(fault) = fault {
         let (fence, store) = (fence_key(lineage.timeline + 1), &config.store);
         let refusal = if store.read_versioned(&fence).await?.is_some() {
-            Some(format!("a disaster recovery has begun. Unless that has changed the store, delete object {fence:?}"))
+            Some(format!("a disaster recovery has begun. If it has not changed the store, delete object {fence:?}"))
         } else if version.is_some() && (index == 0 || store.read_versioned(&identity_key(archive)).await?.is_none()) {
-            Some("it may belong to another log. Unless it does, delete it".to_owned())
+            Some("it may belong to another log. If it does not, delete it".to_owned())
         } else {
             None
         };
@@ -239,7 +239,7 @@ async fn write_notes(log: &LocalClient, config: &ArchiveConfig, point: &Recovery
     for (key, value) in changes {
         let expected = noted.get(&key).map(|found| found.version);
         if let SwapOutcome::Conflict { .. } = log.compare_and_swap(&key, expected, value).await? {
-            return Err(Trouble::Log(LogError::Unavailable { reason: "another node archives".to_owned() }));
+            return Err(Trouble::Log(LogError::Unavailable { reason: "another node is archiving".to_owned() }));
         }
     }
     Ok(())

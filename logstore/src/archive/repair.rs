@@ -53,7 +53,7 @@ pub(super) async fn serve_request(
 ) -> Result<bool, Trouble> {
     let Some(mut request) = log.get(REQUEST_KEY).await? else { return Ok(false) };
     let is_check = request.bytes == CHECK;
-    let mut number = || get_u64(&mut request.bytes, "request for a repair");
+    let mut number = || get_u64(&mut request.bytes, "repair request");
     let outcome = match (number().map(BranchId), number().map(Lsn)) {
         _ if is_check => Ok(()),
         (Ok(branch), Ok(position)) => {
@@ -80,7 +80,7 @@ async fn repair(
         Err(damaged) => damaged,
     };
     if start < log.first_lsn(branch) {
-        tracing::warn!(%damage, "a piece of the archive cannot be repaired: the log does not reach back to it");
+        tracing::warn!(%damage, "cannot repair an archive file: the log was trimmed past it");
         return Ok(());
     }
     // Any later piece will do, so a listing that lacks some only makes more work.
@@ -91,6 +91,6 @@ async fn repair(
         config.store.put(&piece_key(range.archive, branch, start), piece.encode(range.archive)).await?;
         start = piece.end_lsn();
     }
-    tracing::warn!(%damage, "a piece of the archive was written again from the log");
+    tracing::warn!(%damage, "rewrote an archive file from the log");
     Ok(())
 }

@@ -31,7 +31,7 @@ pub(super) async fn delete_old_pieces(log: LocalClient, config: ArchiveConfig, f
             Ok(()) | Err(Trouble::Log(_)) => retention.config.pause,
             Err(Trouble::Store(reason) | Trouble::Fatal(reason)) => {
                 failures.increment(1);
-                tracing::warn!(reason, "old log is not being deleted from the archive");
+                tracing::warn!(reason, "cannot delete expired log from the archive");
                 retention.config.longest_pause
             }
         };

@@ -63,14 +63,14 @@ pub async fn check_piece(
     };
     request_repair(metadata, branch, start).await?;
     if let Ok(piece) = read_piece(store, range.archive, branch, start).await {
-        return checked(piece.end_lsn(), Outcome::Repaired, "it was written again from the log");
+        return checked(piece.end_lsn(), Outcome::Repaired, "it was rewritten from the log");
     }
     for (place, prefix) in copies {
         if let Ok(bytes) = place.get(&format!("{prefix}{key}")).await
             && let Ok(piece) = Piece::decode(range.archive, branch, start, bytes.clone())
         {
             store.put(&key, bytes).await.map_err(unavailable)?;
-            return checked(piece.end_lsn(), Outcome::Repaired, "it was written again from a sound copy");
+            return checked(piece.end_lsn(), Outcome::Repaired, "it was rewritten from an intact copy");
         }
     }
     let next = listed_after(store, branch, &range, start).await.map_err(unavailable)?.unwrap_or(range.end);

@@ -61,8 +61,8 @@ impl LogIndex {
     ) -> Self {
         let tail: VecDeque<Entry> = tail.into();
         let next = tail.back().map_or(applied_index, |entry| entry.index);
-        assert_eq!(terms.last_index(), next, "the terms end where the entries do");
-        assert_eq!(terms.first_index(), snapshot.get_metadata().index, "the terms begin with the snapshot");
+        assert_eq!(terms.last_index(), next, "the term index must end at the last entry");
+        assert_eq!(terms.first_index(), snapshot.get_metadata().index, "the term index must begin at the snapshot");
         let tail_bytes = tail.iter().map(cost_bytes).sum();
         let (fetches, fetched) = (RefCell::default(), Vec::new());
         LogIndex {

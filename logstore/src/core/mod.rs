@@ -68,7 +68,7 @@ pub enum ProposeError {
         leader: Option<u64>,
     },
     /// Too much is uncommitted, or leadership is being handed over: retry.
-    #[error("the leader takes no proposal at present")]
+    #[error("the leader is not accepting proposals now")]
     Busy,
 }
 
@@ -263,7 +263,7 @@ impl Core {
     /// Work to do, if any. `is_quick`: this node's own disk is, so that it counts for a majority. The work must go through
     /// [`Core::written`] before anything else is asked of the core.
     pub fn ready(&mut self, is_quick: bool) -> Option<Work> {
-        assert!(self.outstanding.is_none(), "the previous work has not been written");
+        assert!(self.outstanding.is_none(), "the previous Raft batch has not been persisted");
         if !self.node.has_ready() {
             return None;
         }

@@ -150,7 +150,7 @@ impl Follower {
                     }
                     error => return Err(error),
                 },
-                Ok(None) => LogError::Unavailable { reason: "the log node has gone away".to_owned() },
+                Ok(None) => LogError::Unavailable { reason: "lost the connection to the log node".to_owned() },
                 Err(status) => unavailable(&status),
             };
             self.stream = None;

@@ -138,7 +138,7 @@ impl RemoteLog {
                 Ok(Ok((_, Some(failure), _))) => match from_failure(failure) {
                     LogError::NotLeader { leader } => {
                         endpoints.move_on(&address, leader.as_deref());
-                        LogError::Unavailable { reason: format!("{address} does not lead") }
+                        LogError::Unavailable { reason: format!("{address} is not the leader") }
                     }
                     error @ LogError::Unavailable { .. } => {
                         endpoints.move_on(&address, None);
@@ -207,7 +207,7 @@ impl Shared {
                 }
                 Ok(Err(LogError::NotLeader { leader })) => {
                     self.endpoints.move_on(&address, leader.as_deref());
-                    LogError::Unavailable { reason: format!("{address} does not lead") }
+                    LogError::Unavailable { reason: format!("{address} is not the leader") }
                 }
                 Ok(Err(error @ LogError::Unavailable { .. })) => {
                     may_be_in = true;
@@ -268,7 +268,7 @@ impl LogClient for RemoteLog {
         let whole = |piece| match piece {
             StreamPiece::Whole(chunk) => Ok(chunk),
             StreamPiece::Filtered(_) => {
-                Err(LogError::Invalid { reason: "a log node left out what was asked for".to_owned() })
+                Err(LogError::Invalid { reason: "incomplete response from a log node".to_owned() })
             }
         };
         Ok(pieces.map(move |piece| piece.and_then(whole)).boxed())

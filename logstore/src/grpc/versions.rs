@@ -42,7 +42,7 @@ fn check(request: Request<()>) -> Result<Request<()>, Status> {
             .to_str()
             .ok()
             .and_then(Versions::parse)
-            .ok_or_else(|| Status::invalid_argument(format!("the header {HEADER} is no range of versions")))?,
+            .ok_or_else(|| Status::invalid_argument(format!("header {HEADER} is not a valid version range")))?,
     };
     CLIENT_VERSIONS.check(told, NODE_AND_CLIENT).map_err(Status::failed_precondition)?;
     Ok(request)

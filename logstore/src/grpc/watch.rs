@@ -97,7 +97,7 @@ impl Watcher {
                 self.endpoints.seen.accept(self.named, position.map(Into::into))?;
                 Ok(MetadataSnapshot { index, values: values.into_iter().map(from_value).collect() })
             }
-            Ok(None) => Err(LogError::Unavailable { reason: "the log node has gone away".to_owned() }),
+            Ok(None) => Err(LogError::Unavailable { reason: "lost the connection to the log node".to_owned() }),
             Err(status) => Err(unavailable(&status)),
         }
     }

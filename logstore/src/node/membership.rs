@@ -111,7 +111,7 @@ impl Node {
         if members.nodes().is_empty() {
             conf_state.set_voters(vec![self.raft_id()]);
         }
-        assert!(conf_state.get_voters().contains(&self.raft_id()), "a cluster is begun by one of its members");
+        assert!(conf_state.get_voters().contains(&self.raft_id()), "only a member can bootstrap a cluster");
         let machine = match restored {
             Some(state) => state.into_machine(members),
             None => StateMachine::begin(FIRST, members),
@@ -207,7 +207,7 @@ impl Node {
                 _ => {}
             }
             if self.core.propose_step(step) {
-                tracing::info!(?step, "membership of the log cluster changes");
+                tracing::info!(?step, "changing the membership of the log cluster");
             }
             return;
         }
@@ -228,7 +228,7 @@ impl Node {
         }
         self.slow_writes = 0;
         if let Some(successor) = self.hand_over(|_| true) {
-            tracing::warn!(ms, to = node_id(successor), "this node's disk is slow: it hands leadership over");
+            tracing::warn!(ms, to = node_id(successor), "this node's disk is slow; transferring leadership");
         }
     }
 
@@ -244,14 +244,14 @@ impl Node {
             return;
         };
         if let Some(successor) = self.hand_over(|peer| peer == near) {
-            tracing::info!(to = node_id(successor), "leadership goes to the node beside which most is written");
+            tracing::info!(to = node_id(successor), "transferring leadership to the node nearest the busiest writer");
         }
     }
 
     /// Begins to hand leadership over because this node is about to stop. False if it does not lead, or has no successor.
     pub(crate) fn resign(&mut self) -> bool {
         let successor = self.core.is_leader().then(|| self.hand_over(|_| true)).flatten();
-        successor.inspect(|to| tracing::info!(to = node_id(*to), "leadership is handed over before the stop")).is_some()
+        successor.inspect(|to| tracing::info!(to = node_id(*to), "transferring leadership before shutdown")).is_some()
     }
 
     /// Asks the leader to hand over to this follower, which then keeps the leadership for a while.
@@ -290,7 +290,7 @@ impl Node {
         let staying = members.values().map(|member| member.raft_id).filter(|id| *id != removed && voters.contains(id));
         let (live, all) = (staying.filter(|id| is_active(*id)).count(), voters.len());
         let reason =
-            format!("without log node {going}, only {live} of {all} voters would answer, which is no majority");
+            format!("without log node {going}, only {live} of {all} voters would be reachable, which is not a majority");
         (voters.contains(&removed) && live * 2 <= all).then_some(LogError::Invalid { reason })
     }
 

@@ -97,7 +97,7 @@ impl SegmentLog {
             let length_bytes = file.length_bytes().map_err(io("opening a segment"))?;
             // Made at full size before it got its name: a shorter one has lost what was in it.
             if length_bytes < MIN_SEGMENT_BYTES || !length_bytes.is_multiple_of(SEGMENT_ALIGNMENT_BYTES) {
-                let reason = format!("the segment has {length_bytes} bytes: it was cut short");
+                let reason = format!("the segment is truncated to {length_bytes} bytes");
                 return Err(StoreError::corrupt(&*disk, sequence, length_bytes, reason));
             }
             segments.push(Segment::new(sequence, length_bytes, file, None));
@@ -163,7 +163,7 @@ fn drop_unsettled(disk: &Arc<dyn Disk>, segments: &mut Vec<Arc<Segment>>) -> Res
         return Ok(0);
     }
     let bytes = last.reader_at(0).end_of_written(last.length_bytes()).map_err(io("reading a segment"))?;
-    disk.remove(&file_name(last.sequence())).map_err(io("removing an unsettled segment"))?;
+    disk.remove(&file_name(last.sequence())).map_err(io("removing the segment of an interrupted rollover"))?;
     segments.pop();
     Ok(bytes)
 }
@@ -198,7 +198,7 @@ fn check_torn(disk: &Arc<dyn Disk>, segment: &Segment, offset: u64, damage: Dama
     let io = StoreError::io(&**disk, "reading a segment");
     while let Some(later) = reader.resynchronize().map_err(&io)? {
         if later.header.synced_bytes > offset {
-            let reason = format!("{damage}, though all up to {} had been durable", later.header.synced_bytes);
+            let reason = format!("{damage}, although the log was durable up to {}", later.header.synced_bytes);
             return Err(StoreError::corrupt(&**disk, segment.sequence(), offset, reason));
         }
     }
@@ -370,7 +370,7 @@ fn erase_tail(disk: &Arc<dyn Disk>, segment: &Segment, scan: &Scan) -> Result<u6
     let end = segment.reader_at(scan.end_offset).end_of_written(limit).map_err(io("reading a segment"))?;
     if end > scan.end_offset && !scan.sealed {
         let zeros = vec![0; (end - scan.end_offset) as usize];
-        segment.file().write_at(scan.end_offset, &zeros).map_err(io("cutting a torn tail"))?;
+        segment.file().write_at(scan.end_offset, &zeros).map_err(io("truncating a torn write"))?;
     }
     segment.file().sync().map_err(io("syncing a segment"))?;
     disk.sync_directory().map_err(io("syncing the log directory"))?;
@@ -387,7 +387,7 @@ fn find_start(disk: &Arc<dyn Disk>, segments: &[Arc<Segment>], terms: &TermRuns)
             return Ok(checkpoint);
         }
     }
-    Err(StoreError::corrupt(&**disk, segments[0].sequence(), 0, "no checkpoint covers the log that is left"))
+    Err(StoreError::corrupt(&**disk, segments[0].sequence(), 0, "no checkpoint covers the remaining log"))
 }
 
 impl Scan {
@@ -414,7 +414,7 @@ impl Scan {
             let (index, term, offset) = (record.header.index, record.header.term, record.offset);
             // What is durable only grows: sound records of this segment that a stray write has put here are told by it.
             if record.header.synced_bytes < synced_bytes {
-                return Err(corrupt(offset, "a record that was written before those in front of it".to_owned()));
+                return Err(corrupt(offset, "a record is older than the records that precede it".to_owned()));
             }
             synced_bytes = record.header.synced_bytes;
             match record.header.kind {
@@ -493,7 +493,7 @@ impl Scan {
             return Err(format!("entry {index} of term {term} follows one of term {before}"));
         }
         if index <= self.terms.last_index() && self.terms.term(index) == Some(term) {
-            return Err(format!("entry {index} of term {term} comes twice"));
+            return Err(format!("duplicate entry {index} of term {term}"));
         }
         while self.tail.back().is_some_and(|(last, _)| last.index >= index) {
             self.tail.pop_back();

@@ -249,7 +249,7 @@ impl SegmentLog {
     pub fn condemn(&mut self, index: u64) -> StoreError {
         let end = self.written_bytes;
         let condemned = self.put_mark(end + 1).and_then(|()| self.sync());
-        let reason = format!("entry {index} is missing, which this node had acknowledged");
+        let reason = format!("acknowledged entry {index} is missing");
         condemned.err().unwrap_or_else(|| StoreError::corrupt(&*self.disk, self.active.sequence(), end, reason))
     }
 

@@ -109,7 +109,7 @@ pub(crate) struct Queued {
 }
 
 fn broken() -> LogError {
-    LogError::Unavailable { reason: "the connection to the log service ended before the answer".into() }
+    LogError::Unavailable { reason: "the connection to the log service closed before the response arrived".into() }
 }
 
 impl AppendStream {
@@ -130,7 +130,7 @@ impl AppendStream {
                 Ok(()) => broken(),
                 Err(error) => {
                     if error.kind() == std::io::ErrorKind::PermissionDenied {
-                        tracing::warn!(node = served.address, reason = %error, "a log node takes no appends from us");
+                        tracing::warn!(node = served.address, reason = %error, "a log node rejected the append connection");
                     }
                     LogError::Unavailable { reason: format!("{}: {error}", served.address) }
                 }

@@ -35,7 +35,7 @@ impl Connection {
     /// Serves it to its end. To be called on the thread of the node.
     pub(crate) async fn serve(self, client: Arc<LocalClient>, writers: Arc<Writers>) {
         if let Err(error) = self.run(&client, &writers).await {
-            tracing::debug!(%error, "a connection to this log node has ended");
+            tracing::debug!(%error, "an incoming connection to this log node was closed");
         }
     }
 
@@ -49,7 +49,7 @@ impl Connection {
             let mut frames = FrameReader::new(read, MAX_HELLO_BYTES);
             let hello = match frames.next().await? {
                 Some((Kind::Hello, payload)) => decode::<wire::StreamHello>(payload)?,
-                _ => return Err(std::io::Error::other("no hello")),
+                _ => return Err(std::io::Error::other("no handshake received")),
             };
             Ok((preface, hello, frames))
         };
@@ -91,11 +91,11 @@ impl Connection {
 async fn serve_peer(client: &LocalClient, mut frames: FrameReader<ReadHalf>, sender: u64) -> std::io::Result<()> {
     while let Some((kind, payload)) = frames.next().await? {
         if kind != Kind::Raft {
-            return Err(std::io::Error::other(format!("a frame of kind {kind:?} from a log node")));
+            return Err(std::io::Error::other(format!("unexpected frame of kind {kind:?} from a log node")));
         }
         let message = Message::parse_from_bytes(&payload).map_err(std::io::Error::other)?;
         if node_id(message.from) != sender {
-            return Err(std::io::Error::other("a message in another node's name"));
+            return Err(std::io::Error::other("a message's sender does not match the connected node"));
         }
         client.inbox.deliver(message).await;
     }
@@ -146,7 +146,7 @@ async fn serve_writer(
                     running.push(outcome.map(move |outcome| (request_id, outcome)));
                 }
                 Kind::Ping => drop(put_frame(&mut answers, Kind::Pong, |_| true)),
-                _ => return Err(std::io::Error::other(format!("a frame of kind {kind:?} from a writer"))),
+                _ => return Err(std::io::Error::other(format!("unexpected frame of kind {kind:?} from a writer"))),
             }
         }
         while let Some(Some((request_id, outcome))) = running.next().now_or_never() {

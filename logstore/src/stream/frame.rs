@@ -72,7 +72,7 @@ pub(super) fn put_message(buffer: &mut Vec<u8>, kind: Kind, message: &impl Messa
 
 /// A message in a frame's payload.
 pub(super) fn decode<M: Message + Default>(payload: Bytes) -> std::io::Result<M> {
-    M::decode(payload).map_err(|error| invalid(format!("a frame's message does not decode: {error}")))
+    M::decode(payload).map_err(|error| invalid(format!("cannot decode a frame: {error}")))
 }
 
 /// Cuts what comes into frames.
@@ -100,7 +100,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         let number = |at: usize| u32::from_le_bytes(self.buffer[at..at + 4].try_into().expect("four bytes"));
         let (length, crc) = (number(0) as usize, number(4));
         if length == 0 || length > self.limit_bytes + 1 {
-            return Err(invalid(format!("a frame of {length} bytes")));
+            return Err(invalid(format!("invalid frame length: {length} bytes")));
         }
         if self.buffer.len() < HEADER_BYTES + length {
             // Room grows with what comes, not with what is announced.
@@ -116,7 +116,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         if crc32fast::hash(&body) != crc {
             return Err(invalid("a frame's checksum does not match"));
         }
-        let kind = Kind::of(body.get_u8()).ok_or_else(|| invalid("a frame of unknown kind"))?;
+        let kind = Kind::of(body.get_u8()).ok_or_else(|| invalid("unknown frame kind"))?;
         Ok(Some((kind, body)))
     }
 

@@ -33,13 +33,13 @@ pub fn incoming(listener: TcpListener, store: &LogStore, credentials: Option<Cre
     let credentials = credentials.map(Arc::new);
     sorted(listener, tls, move |stream| match stream.detach() {
         Ok(stream) => adopt(Connection { stream, credentials: credentials.clone() }),
-        Err(error) => tracing::debug!(%error, "a connection cannot be handed over"),
+        Err(error) => tracing::debug!(%error, "cannot dispatch an incoming connection"),
     })
 }
 
 /// What comes to a process that speaks only gRPC. To be called within a tokio runtime.
 pub fn incoming_calls(listener: TcpListener, secret: &Secret) -> Incoming {
-    sorted(listener, secret.tls().cloned(), |_| tracing::debug!("a writer took this process for a log node"))
+    sorted(listener, secret.tls().cloned(), |_| tracing::debug!("received a log connection, but this process is not a log node"))
 }
 
 /// Serves gRPC calls on the connections. Not generic, so that the HTTP/2 server is compiled once, in this crate.
@@ -77,7 +77,7 @@ fn sorted(listener: TcpListener, tls: Option<Tls>, framed: impl Fn(TierStream) +
                     Ok(Ok((stream, Protocol::Frames))) => framed(stream),
                     Ok(Ok((stream, Protocol::Grpc))) => drop(others.send(Ok(stream)).await),
                     Ok(Err(error)) if error.kind() == ErrorKind::UnexpectedEof => {}
-                    Ok(Err(error)) => tracing::warn!(%from, %error, "a connection is refused"),
+                    Ok(Err(error)) => tracing::warn!(%from, %error, "rejected a connection"),
                     Err(_) => {}
                 }
             });
@@ -102,7 +102,7 @@ async fn look_at(stream: TcpStream, tls: Option<&Tls>) -> Result<(TierStream, Pr
         None => Ok((TierStream::Plain(stream), Protocol::Grpc)),
         Some(tls) if is_encrypted => tls.accept(stream).await,
         Some(_) => {
-            Err(Error::other("the caller does not use TLS: it needs --cluster-tls-certificate, as this process has"))
+            Err(Error::other("the caller does not use TLS, which this process requires: it needs --cluster-tls-certificate"))
         }
     }
 }

@@ -69,7 +69,7 @@ impl Credentials {
             return Err(MISMATCH.to_owned());
         }
         let other = match shown.node_id {
-            0 => "the operator's program".to_owned(),
+            0 => "the admin client".to_owned(),
             node => format!("log node {node}"),
         };
         let own = format!("log node {}", self.node_id);
@@ -153,7 +153,7 @@ impl PeerTransport {
 impl Transport for PeerTransport {
     fn send(&mut self, message: Message) {
         let Some(peer) = self.peers.get(&node_id(message.to)) else {
-            tracing::debug!(to = node_id(message.to), "no address of this log node: message dropped");
+            tracing::debug!(to = node_id(message.to), "unknown log node address: message dropped");
             return;
         };
         let mut queue = peer.outgoing.queue.lock();
@@ -233,7 +233,7 @@ impl Sender {
             () = end(read) => return true,
             Err(error) = self.write(&write) => error,
         };
-        tracing::debug!(node = self.node, %error, "the connection to a log node has ended");
+        tracing::debug!(node = self.node, %error, "the connection to a log node was closed");
         true
     }
 
@@ -269,7 +269,7 @@ pub(super) async fn greet(
     stream.flush().await?;
     let welcome = match FrameReader::new(stream, MAX_HELLO_BYTES).next().await? {
         Some((Kind::Welcome, payload)) => decode::<wire::StreamWelcome>(payload)?,
-        _ => return Err(std::io::Error::other("no welcome")),
+        _ => return Err(std::io::Error::other("no handshake response")),
     };
     if !welcome.refusal.is_empty() {
         return Err(std::io::Error::new(std::io::ErrorKind::PermissionDenied, welcome.refusal));

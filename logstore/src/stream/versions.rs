@@ -37,10 +37,10 @@ pub(crate) struct Parties<'a> {
 
 /// A node that checks a client.
 pub(crate) const NODE_AND_CLIENT: Parties<'_> =
-    Parties { own: "the log node", other: "the client", protocol: "protocol of the log's clients" };
+    Parties { own: "the log node", other: "the client", protocol: "log client protocol" };
 /// A client that checks a node.
 pub(crate) const CLIENT_AND_NODE: Parties<'_> =
-    Parties { own: "the client", other: "the log node", protocol: "protocol of the log's clients" };
+    Parties { own: "the client", other: "the log node", protocol: "log client protocol" };
 
 impl Versions {
     /// As they were told; zero: not at all.

@@ -67,7 +67,7 @@ impl fmt::Debug for Tls {
 /// Certificates in a PEM file.
 fn certificates(pem: &[u8], what: &str) -> Result<Vec<CertificateDer<'static>>, String> {
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
-    let found = found.map_err(|_| format!("{what} is damaged, or no PEM"))?;
+    let found = found.map_err(|_| format!("{what} is damaged or not in PEM format"))?;
     if found.is_empty() { Err(format!("there is no certificate in {what}")) } else { Ok(found) }
 }
 
@@ -77,15 +77,15 @@ impl Configs {
         let key =
             PrivateKeyDer::from_pem_slice(key).map_err(|error| format!("the private key cannot be read: {error}"))?;
         let mut roots = RootCertStore::empty();
-        for trusted in certificates(authority, "the authority's certificate")? {
-            roots.add(trusted).map_err(|error| format!("the authority's certificate cannot be used: {error}"))?;
+        for trusted in certificates(authority, "the CA certificate")? {
+            roots.add(trusted).map_err(|error| format!("the CA certificate cannot be used: {error}"))?;
         }
         let roots = Arc::new(roots);
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let cannot = |error: rustls::Error| format!("the certificate and the key cannot be used: {error}");
         let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone())
             .build()
-            .map_err(|error| format!("the authority's certificate cannot be used: {error}"))?;
+            .map_err(|error| format!("the CA certificate cannot be used: {error}"))?;
         let mut server = ServerConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&[&rustls::version::TLS13])
             .map_err(cannot)?

@@ -69,11 +69,11 @@ impl FileLog {
 #[async_trait]
 impl LogClient for FileLog {
     async fn acquire_epoch(&self, _: BranchId) -> Result<EpochGrant, LogError> {
-        Err(LogError::Unavailable { reason: "this log is only read".to_owned() })
+        Err(LogError::Unavailable { reason: "this log is read-only".to_owned() })
     }
 
     async fn append(&self, _: BranchId, _: Epoch, _: Lsn, _: Bytes) -> Result<Lsn, LogError> {
-        Err(LogError::Unavailable { reason: "this log is only read".to_owned() })
+        Err(LogError::Unavailable { reason: "this log is read-only".to_owned() })
     }
 
     async fn subscribe(

@@ -119,7 +119,7 @@ async fn decoded_only(directory: &Path, log: &Arc<FileLog>, from: Lsn, end: Lsn,
     reached(&server, log.end()).await;
     let spent = cpu_seconds() - began;
     let bytes = log.end().since(from) as f64 / MIB;
-    println!("into memory of one of {shards} shards: {bytes:.0} MiB of log at {:.0} MiB a CPU second", bytes / spent);
+    println!("ingest into memory, one of {shards} shards: {bytes:.0} MiB of log at {:.0} MiB a CPU second", bytes / spent);
 }
 
 /// The log into layers of level 0 that nobody rewrites: what is left to a page server whose rewrites compactors do.
@@ -143,7 +143,7 @@ async fn flushed_only(directory: &Path, log: &Arc<FileLog>, from: Lsn, end: Lsn)
     let spent = cpu_seconds() - began;
     let manifest = server.manifest().await;
     let (bytes, layers) = (log.end().since(from) as f64 / MIB, manifest.layers.len());
-    println!("into {layers} layers, without rewrites: {bytes:.0} MiB of log at {:.0} MiB a CPU second", bytes / spent);
+    println!("ingest into {layers} layers, without compaction: {bytes:.0} MiB of log at {:.0} MiB a CPU second", bytes / spent);
     server.shutdown().await;
     rewrites::run(&directory.join("flushed"), manifest).await;
 }
@@ -186,7 +186,7 @@ async fn ingest(
         println!("  {:.0} MiB of log a CPU second, compaction and reads included", bytes / MIB / (cpu_seconds() - cpu));
         println!("  {:.2} bytes to the object store for each byte of log", (meters.written_bytes() - written) / bytes);
         println!(
-            "  layers touched by a read: p50 {}, p99 {}, most {} of {} reads; deepest part of the page space {deepest}",
+            "  layers per read: p50 {}, p99 {}, max {} of {} reads; maximum layer depth {deepest}",
             percentile(&mut layers, 0.5),
             percentile(&mut layers, 0.99),
             percentile(&mut layers, 1.0),
@@ -204,11 +204,11 @@ async fn ingest(
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     let spent = cpu_seconds() - all;
-    println!("until nothing was left to do: {:.0} MiB of log a CPU second in all", end.0 as f64 / MIB / spent);
+    println!("including all background work: {:.0} MiB of log a CPU second", end.0 as f64 / MIB / spent);
     let manifest = server.manifest().await;
     let stored: u64 = manifest.layers.iter().map(|layer| layer.size_bytes).sum();
     println!(
-        "at rest: {} layers of {:.0} MiB, written by work: {}",
+        "final state: {} layers of {:.0} MiB, written by task: {}",
         manifest.layers.len(),
         stored as f64 / MIB,
         meters.written()

@@ -76,7 +76,7 @@ async fn measure(directory: &Path, layers: u64, pages: u64) -> [f64; 3] {
     let manifest = history(&store, layers, pages).await;
     let began = cpu_seconds();
     drop(LayerMap::new(&manifest));
-    println!("{layers} layers: a new layer map, as after new images, takes {:.1} ms", (cpu_seconds() - began) * 1e3);
+    println!("{layers} layers: rebuilding the layer map takes {:.1} ms", (cpu_seconds() - began) * 1e3);
 
     let log = Arc::new(FileLog::create(&directory.join(format!("log-{layers}-{pages}"))));
     log.push(Lsn::ZERO, &vec![0; manifest.durable_lsn.0 as usize]);

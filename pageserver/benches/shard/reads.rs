@@ -82,7 +82,7 @@ pub async fn run(server: &PageServer, at: Lsn, workload: &Workload) {
     let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
     let serving = tokio::spawn(service.serve_with_incoming(incoming));
     let local = server.client();
-    cold("made from layers, one client in process", local.as_ref(), workload.account_pages(), at).await;
+    cold("reconstructed from layers, one client in process", local.as_ref(), workload.account_pages(), at).await;
     for page in 0..WARM_PAGES {
         ask(local.as_ref(), &[request(page, at)]).await;
     }

@@ -54,15 +54,15 @@ pub async fn run(directory: &Path, manifest: Manifest) {
         let entries: u64 = made.iter().map(|layer| layer.entries).sum();
         let written = bytes_of(&made);
         println!(
-            "{what}: {read:.0} MiB of records, {written:.0} MiB with {entries} entries made of them, {spent:.2} CPU s"
+            "{what}: read {read:.0} MiB of records, wrote {written:.0} MiB in {entries} entries, {spent:.2} CPU s"
         );
         println!("  {:.0} MiB of records a CPU second", read / spent);
         made
     };
     let merge = plan_merge(&LayerMap::new(&manifest), &settings, &HashSet::new()).expect("there are runs");
     measured("merge of all runs", merge).await;
-    let made = measured("images of nothing but records", images(&half).await).await;
+    let made = measured("images from records only", images(&half).await).await;
     let mut manifest = manifest;
     manifest.layers.extend(made);
-    measured("images of images and records", images(&manifest).await).await;
+    measured("images from older images and records", images(&manifest).await).await;
 }

@@ -45,7 +45,7 @@ impl Default for AdmissionSettings {
 
 /// The request was not taken on: too many wait already.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{waiting} requests of {} priority wait already", priority.name())]
+#[error("{waiting} requests of {} priority are already queued", priority.name())]
 pub struct Overloaded {
     /// Of the request.
     pub priority: Priority,

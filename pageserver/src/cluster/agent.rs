@@ -76,12 +76,12 @@ pub struct Agent {
 
 /// Another process has taken this server's name.
 fn usurped(id: &str) -> DirectoryError {
-    DirectoryError::Refused(format!("another process is now page server {id:?}; each needs an --id of its own"))
+    DirectoryError::Refused(format!("another process has registered as page server {id:?}; each needs a unique --id"))
 }
 
 fn failed(error: &DirectoryError) {
     metrics::counter!(names::BACKGROUND_FAILURES, "work" => "cluster").increment(1);
-    tracing::warn!(%error, "the page servers' directory cannot be used; trying again");
+    tracing::warn!(%error, "cannot access the page server directory; retrying");
 }
 
 fn rounds() -> tokio::time::Interval {
@@ -154,7 +154,7 @@ impl Agent {
             let outcome = self.take_part(layout, stop).await;
             if let Err(DirectoryError::Mismatch(reason)) = &outcome {
                 if let Err(error) = self.directory.set_refusal(Some(reason)).await {
-                    tracing::warn!(%error, "the refusal could not be published");
+                    tracing::warn!(%error, "cannot publish the reason for refusing to start");
                 }
                 // The buffers may hold the only copy of the last commits.
                 self.host.shutdown().await;
@@ -239,7 +239,7 @@ impl Agent {
         let change = |found: Option<ServerRecord>| Ok(found.filter(|found| found.incarnation != incarnation));
         // Otherwise the others find out by themselves, a little later.
         if let Err(error) = self.directory.change_server(&self.identity.id, &change).await {
-            tracing::warn!(%error, "the page server did not sign off");
+            tracing::warn!(%error, "cannot deregister the page server");
         } else if self.zoning.is_some() {
             let change = |found: Option<ZoneRecord>| Ok(found.filter(|found| found.incarnation != incarnation));
             // Without the server's record it means nothing.
@@ -377,7 +377,7 @@ impl Agent {
             }
             // Making a branch and deleting its parent at the same time leaves one of them undone.
             if !record.swept && !snapshot.descendants(record.branch).is_empty() {
-                tracing::error!(branch = %record.branch, "a branch that is to be deleted has descendants; it stays");
+                tracing::error!(branch = %record.branch, "cannot remove a deleted branch that has descendants");
                 self.directory.keep_branch(record.branch).await?;
                 continue;
             }
@@ -396,7 +396,7 @@ impl Agent {
             }
             match self.host.sweep(&branch_history, record.layout).await {
                 Ok(()) => self.directory.forget_branch(record.branch).await?,
-                Err(error) => tracing::warn!(branch = %record.branch, %error, "a deleted branch is not swept yet"),
+                Err(error) => tracing::warn!(branch = %record.branch, %error, "cannot remove the objects of a deleted branch yet"),
             }
         }
         Ok(())
@@ -426,7 +426,7 @@ impl Agent {
         let removed = match record.deleting {
             true => self.host.remove_objects(branch).await,
             false => self.host.has_objects(branch).await.and_then(|has| match has {
-                true => Err("an ancestor is missing from the directory, and there are objects".to_owned()),
+                true => Err("an ancestor is missing from the directory, but the branch still has objects".to_owned()),
                 false => Ok(()),
             }),
         };
@@ -436,7 +436,7 @@ impl Agent {
                 self.directory.forget_branch(branch).await
             }
             Err(error) => {
-                tracing::error!(%branch, %error, "a branch that comes from none is not removed");
+                tracing::error!(%branch, %error, "cannot remove an orphaned branch");
                 Ok(())
             }
         }
@@ -487,7 +487,7 @@ impl Agent {
                 if snapshot.is_gone(key.0)
                     && let Err(error) = self.host.remove_objects(key.0).await
                 {
-                    tracing::warn!(branch = %key.0, %error, "what was written of a deleted branch is not removed");
+                    tracing::warn!(branch = %key.0, %error, "cannot remove the objects written for a deleted branch");
                 }
             }
             Step::Finish(key) => {

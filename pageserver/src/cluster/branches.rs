@@ -86,12 +86,12 @@ impl Branches {
         // A number as a name could be taken for the number of another branch.
         let has_others = |character: char| character == '/' || character.is_control();
         if name.is_empty() || name.len() > MAX_TEXT_BYTES || name.parse::<u64>().is_ok() || name.contains(has_others) {
-            let rule = "1 to 255 bytes without slashes, and not a mere number";
-            return refused(format!("{name:?} cannot be a branch's name: {rule}"));
+            let rule = "use 1 to 255 bytes without slashes, and not only digits";
+            return refused(format!("invalid branch name {name:?}: {rule}"));
         }
         let snapshot = self.directory.load().await?;
         if snapshot.branches.values().any(|record| record.name == name) {
-            return refused(format!("there is a branch {name:?} already"));
+            return refused(format!("branch {name:?} already exists"));
         }
         let Some(parent) = snapshot.branch(wanted.parent) else {
             return refused(format!("there is no branch {:?}", wanted.parent));
@@ -114,7 +114,7 @@ impl Branches {
         };
         let make = |found: Option<BranchRecord>| match found {
             // An answer that got lost: the record is ours.
-            Some(found) if found != record => refused(format!("there is a branch {branch} already")),
+            Some(found) if found != record => refused(format!("branch {branch} already exists")),
             _ => Ok(Some(record.clone())),
         };
         self.directory.change_branch(branch, &make).await?;
@@ -128,11 +128,11 @@ impl Branches {
         let parent_stays = now.branches.get(&parent.branch).is_some_and(BranchRecord::is_live);
         if split {
             self.take_back(branch).await?;
-            return refused(format!("branch {:?} was split meanwhile; try again", wanted.parent));
+            return refused(format!("the shards of branch {:?} were split concurrently; try again", wanted.parent));
         }
         if !parent_stays || same_name > 1 {
             self.take_back(branch).await?;
-            return refused(format!("branch {:?} was deleted meanwhile, or {name:?} made", wanted.parent));
+            return refused(format!("branch {:?} was deleted, or {name:?} created, concurrently", wanted.parent));
         }
         // The same with history: who drops some tells so in the directory first, and looks for children then. So what was told
         // by now counts, and not what a server answers: it may have been overtaken.
@@ -141,7 +141,7 @@ impl Branches {
             return Ok(record);
         }
         self.take_back(branch).await?;
-        refused(format!("history of branch {} from before {horizon} was dropped meanwhile", parent.name))
+        refused(format!("history of branch {} from before {horizon} was removed concurrently", parent.name))
     }
 
     /// Undoes the making of a branch. Page servers may have begun to serve it: it is swept as a deleted one, or its manifests
@@ -181,7 +181,7 @@ impl Branches {
         now_us: u64,
     ) -> Result<(), DirectoryError> {
         if name.is_empty() || name.len() > MAX_TEXT_BYTES || name.contains('/') {
-            return refused(format!("{name:?} cannot be a lease's name"));
+            return refused(format!("invalid lease name {name:?}"));
         }
         let snapshot = self.directory.load().await?;
         let Some(record) = snapshot.branch(branch) else { return refused(format!("there is no branch {branch:?}")) };
@@ -308,11 +308,11 @@ impl Branches {
         let now = self.directory.load().await?;
         if !hidden && !now.descendants(branch).is_empty() {
             self.directory.keep_branch(branch).await?;
-            return refused(format!("a branch was made from {:?} meanwhile", record.name));
+            return refused(format!("a branch was created from {:?} concurrently", record.name));
         }
         if now.branches.get(&branch).is_some_and(|now| now.name != record.name && !now.is_unnamed()) {
             self.directory.keep_branch(branch).await?;
-            return refused(format!("branch {:?} was restored meanwhile", record.name));
+            return refused(format!("branch {:?} was restored concurrently", record.name));
         }
         // Whoever still writes to it must not be told that anything is kept.
         self.log.acquire_epoch(branch).await?;

@@ -48,7 +48,7 @@ pub enum DirectoryError {
     #[error("{0}")]
     Mismatch(String),
     /// Retry: others keep changing it.
-    #[error("the record of {0} keeps changing")]
+    #[error("too many concurrent updates of the record of {0}")]
     Busy(String),
 }
 

@@ -41,7 +41,7 @@ impl Directory {
             names.retain(|branch, _| !snapshot.is_gone(*branch));
             for (record, other) in [(old, new), (new, old)] {
                 if names.insert(record.branch, other.name.clone()).is_some_and(|name| name != record.name) {
-                    return Err(DirectoryError::Refused(format!("branch {:?} was restored meanwhile", record.name)));
+                    return Err(DirectoryError::Refused(format!("branch {:?} was restored concurrently", record.name)));
                 }
             }
             Ok(Some(names))

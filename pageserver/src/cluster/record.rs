@@ -125,7 +125,7 @@ pub struct HorizonRecord {
 pub struct RecordError(pub &'static str);
 
 fn put_text(bytes: &mut BytesMut, text: &str) {
-    assert!(text.len() <= MAX_TEXT_BYTES, "texts are checked where they come in: {text:?}");
+    assert!(text.len() <= MAX_TEXT_BYTES, "string length was not validated: {text:?}");
     bytes.put_u16_le(u16::try_from(text.len()).expect("limited above"));
     bytes.put_slice(text.as_bytes());
 }
@@ -158,13 +158,13 @@ impl<'a> Input<'a> {
             return Err(RecordError("checksum"));
         }
         if body[1] != kind {
-            return Err(RecordError("of another kind"));
+            return Err(RecordError("unexpected record kind"));
         }
         Ok((version, Input(&body[2..])))
     }
 
     fn take(&mut self, length: usize) -> Result<&'a [u8], RecordError> {
-        let (taken, rest) = self.0.split_at_checked(length).ok_or(RecordError("cut short"))?;
+        let (taken, rest) = self.0.split_at_checked(length).ok_or(RecordError("truncated"))?;
         self.0 = rest;
         Ok(taken)
     }
@@ -180,13 +180,13 @@ impl<'a> Input<'a> {
     fn text(&mut self) -> Result<String, RecordError> {
         let length = usize::from(self.take(2)?.get_u16_le());
         if length > MAX_TEXT_BYTES {
-            return Err(RecordError("a text that is too long"));
+            return Err(RecordError("string is too long"));
         }
-        String::from_utf8(self.take(length)?.to_vec()).map_err(|_| RecordError("a text that is not UTF-8"))
+        String::from_utf8(self.take(length)?.to_vec()).map_err(|_| RecordError("string is not valid UTF-8"))
     }
 
     fn end(self) -> Result<(), RecordError> {
-        if self.0.is_empty() { Ok(()) } else { Err(RecordError("bytes at its end")) }
+        if self.0.is_empty() { Ok(()) } else { Err(RecordError("trailing bytes")) }
     }
 }
 
@@ -368,8 +368,8 @@ impl BranchRecord {
     /// As it is stored.
     pub fn encode(&self) -> Bytes {
         let mut bytes = BytesMut::new();
-        assert!(self.deleting || !self.swept, "branch {} is swept and in use", self.branch);
-        assert!(self.hidden || !self.retired, "branch {} is retired and in use", self.branch);
+        assert!(self.deleting || !self.swept, "branch {} is marked as removed but is in use", self.branch);
+        assert!(self.hidden || !self.retired, "branch {} is marked as retired but is in use", self.branch);
         let flags = u8::from(self.hidden) << 2 | u8::from(self.retired) << 3 | u8::from(self.spliced) << 4;
         bytes.put_slice(&[BRANCH_VERSION, b'B', flags | (u8::from(self.deleting) + u8::from(self.swept))]);
         let (parent, branch_lsn) = self.parent.unwrap_or_default();
@@ -384,7 +384,7 @@ impl BranchRecord {
         bytes.put_u64_le(retention.time_us);
         bytes.put_u64_le(self.commit_us.unwrap_or(0));
         put_text(&mut bytes, &self.name);
-        assert_eq!(self.placements.len(), self.layout.shards() as usize, "one placement for each shard");
+        assert_eq!(self.placements.len(), self.layout.shards() as usize, "each shard must have one placement");
         for placement in &self.placements {
             put_text(&mut bytes, &placement.owner);
             put_text(&mut bytes, &placement.moving_to);
@@ -401,11 +401,11 @@ impl BranchRecord {
             0 => (false, false),
             1 => (true, false),
             2 => (true, true),
-            _ => return Err(RecordError("neither live nor being deleted")),
+            _ => return Err(RecordError("invalid branch state")),
         };
         let (branch, parent) = (BranchId(input.u64()?), BranchId(input.u64()?));
         let (branch_lsn, created_us) = (Lsn(input.u64()?), input.u64()?);
-        let layout = ShardLayout::new(input.u32()?, input.u32()?).ok_or(RecordError("an impossible layout"))?;
+        let layout = ShardLayout::new(input.u32()?, input.u32()?).ok_or(RecordError("invalid shard layout"))?;
         let parent = (parent.0 != 0).then_some((parent, branch_lsn));
         let retention = match version {
             1 => None,

@@ -287,7 +287,7 @@ impl PageClient for RoutedPages {
             async move { client.commit_at(branch, moment).await }
         });
         let known = join_all(asked).await.into_iter().reduce(CommitAt::better);
-        known.unwrap_or_else(|| Err(unavailable(format!("nobody serves branch {branch}"))))
+        known.unwrap_or_else(|| Err(unavailable(format!("no page server serves branch {branch}"))))
     }
 
     async fn status(&self, branch: BranchId) -> Result<PageServerStatus, PageError> {
@@ -302,7 +302,7 @@ impl PageClient for RoutedPages {
         let mut status: Option<PageServerStatus> = None;
         for address in addresses {
             if address.is_empty() {
-                return Err(unavailable(format!("branch {branch} has shards that nobody serves")));
+                return Err(unavailable(format!("branch {branch} has shards without a page server")));
             }
             let one = self.client(&address).status(branch).await?;
             status = Some(status.map_or(one, |all| all.beside(one)));

@@ -172,7 +172,7 @@ impl Directory {
         match (stored.as_ref().map(text), &snapshot.store) {
             (_, Some(recorded)) if is_paired(store, stored.as_deref(), recorded).await? => {}
             (Some(current), Some(recorded)) => {
-                return Err(other_log(&format!("the store holds database {current}, the log database {recorded}")));
+                return Err(other_log(&format!("the store holds database {current}, but the log belongs to database {recorded}")));
             }
             (Some(current), None) => {
                 return Err(other_log(&format!("the store holds database {current}, of which the log has no record")));
@@ -213,7 +213,7 @@ impl Directory {
                 Ok(_) if found.is_none() && snapshot.branches.is_empty() => {}
                 Ok(_) => {
                     let fault = if found.is_some() { ALTERED } else { MISSING };
-                    findings.push(Finding::repaired(key, fault, "it was written again from the log's record"));
+                    findings.push(Finding::repaired(key, fault, "it was rewritten from the log's metadata"));
                 }
                 Err(SwapError::Object(error)) => return Err(error.into()),
                 Err(error) => {
@@ -243,7 +243,7 @@ impl Directory {
         let consumers = log.status(MAIN_BRANCH).await?.consumers;
         let is_used = stored_lsn((store, 0), MAIN_BRANCH, ShardId(0)).await?.is_some();
         if !is_used && consumers.iter().any(|(name, lsn)| *name == consumer && *lsn > Lsn::ZERO) {
-            return Err(other_store("it lacks the layers that were made of this log"));
+            return Err(other_store("it lacks the layers that were written from this log"));
         }
         if is_used && log.status(MAIN_BRANCH).await?.durable_lsn == Lsn::ZERO && self.load().await?.branches.is_empty()
         {
@@ -314,7 +314,7 @@ impl Directory {
             let served = record.placements.iter().any(|placement| !placement.owner.is_empty());
             let below = shard_prefix(record.branch, shard);
             if served && store.list(&below).await.map_err(DirectoryError::Store)?.is_empty() {
-                return Err(other_store(&format!("it has nothing below {below}")));
+                return Err(other_store(&format!("it has no objects under {below}")));
             }
         }
         // The object first: an identity that is recorded and whose object is missing is that of another store.

@@ -96,7 +96,7 @@ impl Zoning {
         }
         for (key, secondary) in &running {
             if secondary.is_lost() || wanted.get(key) != Some(&secondary.layout()) {
-                tracing::info!(branch = %key.0, shard = %key.1, "stopping a secondary");
+                tracing::info!(branch = %key.0, shard = %key.1, "stopping a secondary shard");
                 host.secondaries().remove(*key);
                 self.targets.remove(key);
             }
@@ -131,16 +131,16 @@ async fn start(host: &PageHost, snapshot: &Snapshot, key: ShardKey, layout: Shar
         let started = Secondary::start(config, host.caches(), host.store().clone(), log).await;
         started.map(|secondary| secondary.map(|secondary| (secondary, target))).map_err(|error| error.to_string())
     });
-    match started.await.unwrap_or_else(|_| Err("no answer in time".to_owned())) {
+    match started.await.unwrap_or_else(|_| Err("timed out".to_owned())) {
         Ok(started) => {
             let (secondary, target) = started?;
-            tracing::info!(branch = %key.0, shard = %key.1, "started a secondary");
+            tracing::info!(branch = %key.0, shard = %key.1, "started a secondary shard");
             host.secondaries().insert(key, secondary);
             Some((key, target))
         }
         Err(error) => {
             metrics::counter!(names::BACKGROUND_FAILURES, "work" => "secondary").increment(1);
-            tracing::warn!(branch = %key.0, shard = %key.1, %error, "a secondary could not be started; trying again");
+            tracing::warn!(branch = %key.0, shard = %key.1, %error, "cannot start a secondary shard; retrying");
             None
         }
     }

@@ -49,7 +49,7 @@ pub enum JobError {
     #[error(transparent)]
     Replay(#[from] ReplayError),
     /// A broken invariant, already printed. Repeating the job may give the same.
-    #[error("the rewrite panicked: {0}")]
+    #[error("compaction panicked: {0}")]
     Panicked(String),
     /// The server stops.
     #[error("stopped")]

@@ -38,7 +38,7 @@ pub async fn compare_samples(
             }
         };
         if !same {
-            return Err(format!("page {page} is not what the job's layers make of it"));
+            return Err(format!("page {page} differs between the compaction's input and output"));
         }
     }
     Ok(())

@@ -28,13 +28,13 @@ pub fn check(assignment: &Assignment, layers: &[LayerDescriptor]) -> Result<(), 
     for layer in layers {
         let name = layer.name;
         if !assignment.owns(name) || !names.insert(name) {
-            return Err(format!("layer {name} is not named by lease {lease}, or twice"));
+            return Err(format!("layer {name} is a duplicate, or does not belong to lease {lease}"));
         }
         if (layer.branch, layer.shard, layer.kind, layer.level) != (lease.branch, lease.shard, kind, job.level) {
-            return Err(format!("layer {name} belongs elsewhere: {layer:?}"));
+            return Err(format!("layer {name} does not match the compaction job: {layer:?}"));
         }
         if (layer.start_lsn, layer.end_lsn) != lsns || layer.visible_lsn != layer.end_lsn {
-            return Err(format!("layer {name} is not of {lsns:?}: {layer:?}"));
+            return Err(format!("layer {name} does not match LSN range {lsns:?}: {layer:?}"));
         }
         if layer.first_page > layer.last_page || next.is_none_or(|next| layer.first_page < next) {
             return Err(format!("layer {name} overlaps another one: {layer:?}"));
@@ -54,7 +54,7 @@ pub fn check(assignment: &Assignment, layers: &[LayerDescriptor]) -> Result<(), 
     let entries = |layers: &mut dyn Iterator<Item = &LayerDescriptor>| layers.map(|layer| layer.entries).sum::<u64>();
     let (read, made) = (entries(&mut job.runs.iter().flatten()), entries(&mut layers.iter()));
     if kind == LayerKind::Delta && made > read {
-        return Err(format!("{made} records came out of {read}"));
+        return Err(format!("compaction wrote {made} records from {read} input records"));
     }
     // Nothing may be left out of a layer that lies above the floors, is seen as a whole and holds no other shard's pages: with several
     // shards, layers from before a split may.
@@ -64,7 +64,7 @@ pub fn check(assignment: &Assignment, layers: &[LayerDescriptor]) -> Result<(), 
     };
     let least = entries(&mut job.runs.iter().flatten().filter(|layer| above_floors(layer)));
     if kind == LayerKind::Delta && made < least {
-        return Err(format!("of {read} records {made} are left, and {least} were not to be left out"));
+        return Err(format!("compaction kept {made} of {read} records, but must keep at least {least}"));
     }
     Ok(())
 }

@@ -57,7 +57,7 @@ impl Discovery {
                     let known = Server { client, not_before: Mutex::new(None) };
                     servers.insert(server.address.clone(), Arc::new(known));
                 }
-                Err(reason) => tracing::warn!(reason, "a page server cannot be asked for jobs"),
+                Err(reason) => tracing::warn!(reason, "cannot poll a page server for compaction jobs"),
             }
         }
         Ok(())

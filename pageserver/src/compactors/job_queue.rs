@@ -67,7 +67,7 @@ impl State {
         match self.workers.get_mut(worker) {
             Some(heard) => *heard = now,
             None => {
-                tracing::info!(worker, "a compactor has come");
+                tracing::info!(worker, "a compactor has connected");
                 self.workers.insert(worker.to_owned(), now);
             }
         }
@@ -120,7 +120,7 @@ impl JobQueue {
             }
             let offer = Offer { assignment, since, stage: Stage::Open, changed: changed.clone() };
             let before = state.offers.insert(lease, offer);
-            assert!(before.is_none(), "lease {lease} was given twice");
+            assert!(before.is_none(), "lease {lease} was granted twice");
         }
         let _withdrawal = Withdrawal { offers: self, lease };
         loop {

@@ -97,7 +97,7 @@ impl Worker {
                 (Ok(layers), "done")
             }
             Err(error) => {
-                tracing::warn!(%lease, %error, "a job was not done");
+                tracing::warn!(%lease, %error, "a compaction job failed");
                 (Err(error.to_string()), "failed")
             }
         };
@@ -167,7 +167,7 @@ impl Worker {
         let prefix = storage::layer::shard_prefix(lease.branch, lease.shard);
         for name in written {
             if let Err(error) = self.store.delete(&storage::layer::layer_key(&prefix, name)).await {
-                tracing::warn!(%lease, %error, "a layer that is not needed was not deleted");
+                tracing::warn!(%lease, %error, "cannot delete an unused layer");
                 return;
             }
         }
@@ -184,7 +184,7 @@ impl Worker {
             match source.finish(lease, outcome.clone()).await {
                 Ok(taken) => return Ok(taken),
                 Err(error) if trial == FINISH_TRIALS => {
-                    tracing::warn!(%lease, %error, "what a job made could not be handed back");
+                    tracing::warn!(%lease, %error, "cannot report the result of a compaction job");
                     return Err(error);
                 }
                 Err(_) => {

@@ -58,7 +58,7 @@ struct State {
 impl State {
     fn add_repaired(&mut self, damage: Damage, remedy: &str, now_us: u64) {
         metrics::counter!(names::DAMAGED_OBJECTS, "outcome" => "repaired").increment(1);
-        tracing::warn!(object = damage.object, remedy, "a damaged object is repaired");
+        tracing::warn!(object = damage.object, remedy, "repaired a damaged object");
         if self.repaired.len() == MAX_REPAIRS {
             self.repaired.pop_front();
         }

@@ -60,7 +60,7 @@ impl Damage {
     pub(crate) fn of(layer: &LayerDescriptor, inspection: &Inspection, found_us: u64) -> Vec<Damage> {
         let mut objects: BTreeMap<String, (&str, Vec<RangeInclusive<PageNo>>)> = BTreeMap::new();
         if let (Some(fault), LayerKind::Times) = (&inspection.fault, layer.kind) {
-            let fault = format!("{fault}; the commit times that it holds cannot be restored to");
+            let fault = format!("{fault}; point-in-time restore to the commit times in it is not possible");
             return vec![Damage { found_us, layer: layer.key(), object: layer.key(), fault, ..Damage::default() }];
         }
         if let Some(fault) = &inspection.fault {

@@ -107,11 +107,11 @@ impl GrpcPageClient {
         let pages = requests.iter().map(super::asked).collect();
         let request = GetPagesRequest { request_id, branch: branch.0, pages };
         link.requests.send(request).await.map_err(|_| unavailable("the stream to the page server ended"))?;
-        let answers = answered.await.map_err(|_| unavailable("the stream to the page server broke"))?;
+        let answers = answered.await.map_err(|_| unavailable("the stream to the page server failed"))?;
         if answers.len() == requests.len() {
             return Ok(answers);
         }
-        Err(unavailable(format!("{} pages asked for, {} answered", requests.len(), answers.len())))
+        Err(unavailable(format!("requested {} pages, received {}", requests.len(), answers.len())))
     }
 }
 
@@ -127,7 +127,7 @@ async fn distribute(mut incoming: Streaming<GetPagesResponse>, waiting: Waiting)
             }
             Ok(None) => break,
             Err(error) => {
-                tracing::warn!(%error, "stream of pages broke");
+                tracing::warn!(%error, "page stream failed");
                 break;
             }
         }

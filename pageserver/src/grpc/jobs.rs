@@ -39,7 +39,7 @@ fn job_kind(number: i32) -> Result<JobKind, Nonsense> {
     match wire::JobKind::try_from(number) {
         Ok(wire::JobKind::Merge) => Ok(JobKind::Merge),
         Ok(wire::JobKind::Image) => Ok(JobKind::Image),
-        Ok(wire::JobKind::Unknown) | Err(_) => Err("an unknown kind of job".to_owned()),
+        Ok(wire::JobKind::Unknown) | Err(_) => Err("unknown job kind".to_owned()),
     }
 }
 
@@ -60,7 +60,7 @@ fn layers(bytes: &[u8]) -> Result<Vec<LayerDescriptor>, Nonsense> {
 }
 
 fn one_layer(bytes: &[u8]) -> Result<LayerDescriptor, Nonsense> {
-    let [layer] = layers(bytes)?.try_into().map_err(|layers: Vec<_>| format!("{} images of one tile", layers.len()))?;
+    let [layer] = layers(bytes)?.try_into().map_err(|layers: Vec<_>| format!("{} image layers for one page range", layers.len()))?;
     Ok(layer)
 }
 
@@ -106,7 +106,7 @@ fn assignment(assignment: wire::Assignment) -> Result<Assignment, Nonsense> {
         last_page: PageNo(floor.last_page),
         lsn: Lsn(floor.lsn),
     };
-    let layout = ShardLayout::new(job.shards, job.stripe_pages).ok_or("an impossible layout")?;
+    let layout = ShardLayout::new(job.shards, job.stripe_pages).ok_or("invalid shard layout")?;
     let job = Job {
         kind: job_kind(job.kind)?,
         pages: PageNo(job.first_page)..=PageNo(job.last_page),
@@ -116,7 +116,7 @@ fn assignment(assignment: wire::Assignment) -> Result<Assignment, Nonsense> {
         holds: (lease.shard, layout),
         start_lsn: Lsn(job.start_lsn),
         end_lsn: Lsn(job.end_lsn),
-        level: u8::try_from(job.level).map_err(|_| "a level beyond 255")?,
+        level: u8::try_from(job.level).map_err(|_| "level exceeds 255")?,
     };
     Ok(Assignment { lease, job, layer_target_bytes, names })
 }
@@ -149,11 +149,11 @@ impl compaction_service_server::CompactionService for JobService {
     ) -> Result<Response<wire::TakeJobResponse>, Status> {
         let wire::TakeJobRequest { worker, version } = request.into_inner();
         if version != VERSION {
-            let message = format!("jobs have version {VERSION} here, the worker knows {version}");
+            let message = format!("job format mismatch: the page server has version {VERSION}, the compactor {version}");
             return Err(Status::failed_precondition(message));
         }
         if worker.is_empty() || worker.len() > MAX_TEXT_BYTES {
-            return Err(refused("a worker's name has 1 to 1024 bytes".to_owned()));
+            return Err(refused("a compactor name must have 1 to 1024 bytes".to_owned()));
         }
         let taken = self.jobs.take(&worker).await.map_err(failed)?;
         Ok(Response::new(wire::TakeJobResponse { assignment: taken.as_ref().map(wire_assignment) }))
@@ -223,7 +223,7 @@ impl GrpcJobs {
 }
 
 fn nonsense(reason: Nonsense) -> SourceError {
-    SourceError(format!("the page server's answer makes no sense: {reason}"))
+    SourceError(format!("invalid response from the page server: {reason}"))
 }
 
 #[async_trait]

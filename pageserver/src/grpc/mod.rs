@@ -96,6 +96,6 @@ fn outcome(answer: PageAnswer) -> Result<PageImage, PageError> {
                 Kind::Unavailable => PageError::Unavailable { reason: failure.reason },
             })
         }
-        None => Err(PageError::Unavailable { reason: "the page server gave an empty answer".to_owned() }),
+        None => Err(PageError::Unavailable { reason: "empty response from the page server".to_owned() }),
     }
 }

@@ -170,7 +170,7 @@ pub(crate) async fn flush(shard: Arc<Shard>, log: Arc<dyn LogClient>) {
 pub(crate) async fn report(shard: &Shard, log: &dyn LogClient, durable_lsn: Lsn) {
     // Repeated with the next flush anyway: until then the log keeps more than it has to.
     if let Err(error) = try_report(shard, log, durable_lsn).await {
-        tracing::warn!(branch = %shard.config.branch, %error, "progress not reported to the log");
+        tracing::warn!(branch = %shard.config.branch, %error, "cannot report flush progress to the log service");
     }
 }
 

@@ -146,7 +146,7 @@ pub(crate) async fn delete_garbage(shard: Arc<Shard>, log: Arc<dyn LogClient>) {
             swept = Some(Instant::now());
             if let Err(error) = delete_strays(&shard, log.as_ref()).await {
                 // Costs space until the next trial.
-                tracing::warn!(branch = %shard.config.branch, %error, "leftovers not deleted");
+                tracing::warn!(branch = %shard.config.branch, %error, "cannot delete orphaned objects");
                 shard.sweep_again();
             }
         }

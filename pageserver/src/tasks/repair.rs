@@ -98,7 +98,7 @@ async fn repair_layer(shard: &Arc<Shard>, layer: &LayerDescriptor) -> Result<boo
             return Ok(false);
         }
     }
-    note(shard, layer, &found, "it is sound again");
+    note(shard, layer, &found, "it is intact again");
     if !shard.config.repairs_damage || (found.fault.is_none() && found.holes.is_empty()) {
         return Ok(false);
     }
@@ -106,7 +106,7 @@ async fn repair_layer(shard: &Arc<Shard>, layer: &LayerDescriptor) -> Result<boo
         let is_mended = found.fault.is_some() && shard.reader.mend(layer).await?;
         if is_mended {
             found = Inspection { holes: std::mem::take(&mut found.holes), ..Inspection::default() };
-            note(shard, layer, &found, "it was written again from a sound copy");
+            note(shard, layer, &found, "it was rewritten from an intact copy");
         }
         let is_replaced = match layer.kind {
             LayerKind::Delta if found.fault.is_none() => fill(shard, layer, &found.holes).await?,
@@ -116,7 +116,7 @@ async fn repair_layer(shard: &Arc<Shard>, layer: &LayerDescriptor) -> Result<boo
         Ok::<_, JobError>(is_mended || is_replaced)
     };
     Ok(repaired.await.unwrap_or_else(|error| {
-        tracing::warn!(layer = layer.key(), %error, "a damaged layer is not repaired now");
+        tracing::warn!(layer = layer.key(), %error, "cannot repair a damaged layer now");
         false
     }))
 }
@@ -138,7 +138,7 @@ async fn fill(shard: &Arc<Shard>, layer: &LayerDescriptor, holes: &[Hole]) -> Re
         };
         if let Some(made) = apart(work).await? {
             let is_better = |hole: &Hole| ![source, layer.id()].contains(&hole.source.id());
-            return replace(shard, layer, made, is_better, "its records were taken from a sound copy").await;
+            return replace(shard, layer, made, is_better, "its records were restored from an intact copy").await;
         }
     }
     Ok(false)
@@ -160,7 +160,7 @@ async fn remake(shard: &Arc<Shard>, image: &LayerDescriptor) -> Result<bool, Job
         let (next_name, stopped) = (|| owned.next_name(), || owned.stopping() || owned.is_lost());
         run_job(&owned.job_context((&owned.reader, &owned.store), &next_name, &stopped), &job).await
     };
-    replace(shard, image, apart(work).await?, |_| false, "its pages were made again from their history").await
+    replace(shard, image, apart(work).await?, |_| false, "its pages were rebuilt from their history").await
 }
 
 /// Puts layers in the place of a damaged one, if all their holes are accepted. Otherwise they are garbage.

@@ -30,7 +30,7 @@ pub(crate) async fn scrub_again_and_again(shard: Arc<Shard>) {
         }
         let (branch, id, mut report) = (config.branch, config.shard, ScrubReport::default());
         if let Err(error) = shard.verify_manifest().await {
-            tracing::warn!(%branch, shard = %id, %error, "the manifest is not checked");
+            tracing::warn!(%branch, shard = %id, %error, "cannot verify the manifest");
         }
         let reached = |position| shard.findings.set_scrub_position(position);
         match check_shard(&shard, config.scrub_bytes_per_second, (position, &reached), &mut report).await {

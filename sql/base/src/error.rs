@@ -235,7 +235,7 @@ impl SqlError {
     /// A statement has read more rows than it may where it runs. It is repeated elsewhere, and no client hears of it.
     #[cold]
     pub fn beyond_allowance() -> Self {
-        Self::new(BEYOND_ALLOWANCE, "this statement reads more rows than was thought")
+        Self::new(BEYOND_ALLOWANCE, "the statement read more rows than estimated")
     }
 
     /// Whether this is [`SqlError::beyond_allowance`].
@@ -302,7 +302,7 @@ impl SqlError {
                 let (used, free) = (used_bytes / 1024, free_bytes / 1024);
                 return Self::new(SqlState::DISK_FULL, "temporary file size exceeds this session's share of the disk")
                     .with_detail(format!("Its temporary files would take {used}kB and leave {free}kB to other sessions."))
-                    .with_hint("A session may take as much as it leaves free. Add disk space, or set temp_file_limit to replace this bound.");
+                    .with_hint("A session may use at most half of the available disk space. Add disk space, or set temp_file_limit to replace this limit.");
             }
             SpillError::TooLong => SqlState::PROGRAM_LIMIT_EXCEEDED,
             SpillError::Damaged => SqlState::DATA_CORRUPTED,

@@ -459,7 +459,7 @@ pub trait Store: Send + Sync {
     /// error when that cannot be known any more.
     fn learn_changes(&self, since: Lsn) -> Result<()> {
         let _ = since;
-        Err(SqlError::unsupported("asking a store without a log for earlier changes"))
+        Err(SqlError::unsupported("listing earlier changes in a store without a log"))
     }
 
     /// Begins a transaction. `interrupt` is the session's; it outlives its transactions.

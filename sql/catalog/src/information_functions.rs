@@ -330,7 +330,7 @@ impl Call<'_> {
                 .role_by_name(name)
                 .map(|role| role.oid)
                 .ok_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, format!("role \"{name}\" does not exist"))),
-            other => Err(SqlError::internal(format!("{other:?} is no role"))),
+            other => Err(SqlError::internal(format!("{other:?} is not a role"))),
         }
     }
 }

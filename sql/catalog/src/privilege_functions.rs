@@ -77,7 +77,7 @@ impl Call<'_> {
             if let Datum::Oid(oid) = object {
                 Ok(oid)
             } else {
-                Err(SqlError::internal(format!("{object:?} is no OID")))
+                Err(SqlError::internal(format!("{object:?} is not an OID")))
             }
         };
         // The object's one privilege, and whether PUBLIC has it; `None` if there is no such object.
@@ -140,7 +140,7 @@ impl Call<'_> {
         match object {
             Datum::Oid(oid) => Ok(self.catalog.relation_by_oid(*oid)),
             Datum::Text(name) => Ok(self.catalog.relation_by_oid(self.relation(name)?)),
-            other => Err(SqlError::internal(format!("{other:?} is no relation"))),
+            other => Err(SqlError::internal(format!("{other:?} is not a relation"))),
         }
     }
 
@@ -151,7 +151,7 @@ impl Call<'_> {
             })?,
             Datum::Oid(oid) if self.catalog.schema_name(*oid).is_none() => return Ok(None),
             Datum::Oid(oid) => *oid,
-            other => return Err(SqlError::internal(format!("{other:?} is no schema"))),
+            other => return Err(SqlError::internal(format!("{other:?} is not a schema"))),
         };
         let has = |asked: &Asked| match self.catalog.schema(oid).filter(|_| asked.with_option) {
             Some(schema) => self.catalog.has_option(role, Securable::Schema, schema.owner, schema.grants(), asked),
@@ -240,7 +240,7 @@ pub(super) fn named_database<'c>(catalog: &'c Catalog, database: &Datum) -> Resu
             SqlError::new(SqlState::INVALID_CATALOG_NAME, format!("database \"{name}\" does not exist"))
         }),
         Datum::Oid(oid) => Ok(catalog.database(*oid)),
-        other => Err(SqlError::internal(format!("{other:?} is no database"))),
+        other => Err(SqlError::internal(format!("{other:?} is not a database"))),
     }
 }
 
@@ -269,7 +269,7 @@ fn column_position(relation: &Relation, column: &Datum) -> Result<Option<Option<
             Some(position) if position < built_in.len() => Some(None),
             position => position.filter(|position| relation.column_positions().any(|at| at == *position)).map(Some),
         }),
-        other => Err(SqlError::internal(format!("{other:?} is no column"))),
+        other => Err(SqlError::internal(format!("{other:?} is not a column"))),
     }
 }
 

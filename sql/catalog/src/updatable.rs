@@ -84,7 +84,7 @@ fn updatable(query: ast::Query) -> std::result::Result<Box<ast::Select>, &'stati
 pub fn source(select: &ast::Select) -> Result<(&QualifiedName, Option<&ast::Alias>)> {
     match select.from.as_slice() {
         [FromItem::Relation { relation, alias, .. }] => Ok((&relation.name, alias.as_ref())),
-        _ => Err(SqlError::internal("a view that is written through has one source")),
+        _ => Err(SqlError::internal("an updatable view must have exactly one base relation")),
     }
 }
 

@@ -162,7 +162,7 @@ fn put_relation(
             change(&mut sequence.schema, &mut sequence.owner, &mut sequence.name);
             work.put(Object::Sequence(sequence))
         }
-        Relation::Index(_) | Relation::System(_) => Err(SqlError::internal("no relation of its own")),
+        Relation::Index(_) | Relation::System(_) => Err(SqlError::internal("not a standalone relation")),
     }
 }
 

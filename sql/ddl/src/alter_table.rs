@@ -95,7 +95,7 @@ fn refuse_unless_table(found: &Relation, action: &TableAction) -> Result<()> {
 
 /// A table that the statement has locked, as changed so far.
 pub(super) fn table_of(work: &DdlTransaction<'_>, oid: Oid) -> Result<Arc<Table>> {
-    work.catalog.table(oid).cloned().ok_or_else(|| SqlError::internal("a locked table is gone"))
+    work.catalog.table(oid).cloned().ok_or_else(|| SqlError::internal("a locked table no longer exists"))
 }
 
 /// Position of a column, or 42703.

@@ -154,7 +154,7 @@ impl DdlTransaction<'_> {
         self.lock(oid, TableLockMode::AccessShare)?;
         self.refresh()?;
         let dropped =
-            || SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("function {} was dropped meanwhile", function.name));
+            || SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("function {} was concurrently dropped", function.name));
         self.catalog.function(oid).map(drop).ok_or_else(dropped)
     }
 }

@@ -275,7 +275,7 @@ impl IndexBuilder {
             let mut row = Row::new();
             match work.statement().get(table.tree, row_key)? {
                 Some(value) => codec.decode_all(&value, &work.statement(), &mut row)?,
-                None => return Err(SqlError::internal("an indexed row is gone")),
+                None => return Err(SqlError::internal("an indexed row no longer exists")),
             }
             let values = access.values(work.context.eval, &row)?.unwrap_or_default();
             Ok(work.not_unique(access.violation(table, &values, work.context.eval), &access.index().name))

@@ -149,7 +149,7 @@ pub(super) fn alter(work: &mut DdlTransaction<'_>, name: &ast::QualifiedName, ac
             work.notice(SqlState::SUCCESSFUL_COMPLETION, format!("changing version from {from} to {to}"));
             Collation { version: Some(to.to_owned()), ..old }
         }
-        other => return Err(SqlError::internal(format!("a collation has no action {other:?}"))),
+        other => return Err(SqlError::internal(format!("unexpected action for a collation: {other:?}"))),
     };
     work.lock_name(changed.schema, &changed.name)?;
     if let Some(other) = work.catalog.collation_in(changed.schema, &changed.name)

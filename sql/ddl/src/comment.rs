@@ -108,7 +108,7 @@ pub(super) fn comment(work: &mut DdlTransaction<'_>, Comment { kind, object, tex
         }
         ObjectKind::Constraint => {
             let ObjectAddress::OnRelation { name, relation } = object else {
-                return Err(SqlError::internal("a constraint is of a table or a domain"));
+                return Err(SqlError::internal("a constraint must belong to a table or a domain"));
             };
             let table = qualified(relation, work)?;
             let Some(oid) = constraint(work, &table, &name.name)? else { return not_kept(work, &name.name) };

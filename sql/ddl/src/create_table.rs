@@ -155,7 +155,7 @@ impl DdlTransaction<'_> {
         }
         self.require_free_type_name(schema, &name)?;
         if persistence == Persistence::Unlogged {
-            let message = format!("table \"{name}\" is logged like any other: the log is where its rows live");
+            let message = format!("table \"{name}\" is logged like any other: all tables are stored through the log");
             self.notice(SqlState::SUCCESSFUL_COMPLETION, message);
         }
         Ok(Some((schema, name)))

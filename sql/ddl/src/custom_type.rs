@@ -147,7 +147,7 @@ pub(super) fn alter(
                 new.privileges = grants_of_new_owner(Securable::Type, &old.privileges, old.owner, new.owner);
             }
         }
-        other => return Err(SqlError::internal(format!("a type has no action {other:?}"))),
+        other => return Err(SqlError::internal(format!("unexpected action for a type: {other:?}"))),
     }
     work.put(Object::Type(new))
 }

@@ -154,7 +154,7 @@ fn template(work: &mut DdlTransaction<'_>, options: &[DatabaseOption]) -> Result
     };
     work.lock(oid, TableLockMode::Share)?;
     work.refresh()?;
-    let dropped = || SqlError::new(SqlState::INVALID_CATALOG_NAME, "the template database was dropped meanwhile");
+    let dropped = || SqlError::new(SqlState::INVALID_CATALOG_NAME, "the template database was concurrently dropped");
     let found = work.catalog.database(oid).ok_or_else(dropped)?;
     if !found.template && !work.catalog.acts_as(work.context.role, found.owner) {
         let message = format!("permission denied to copy database \"{}\"", found.name);
@@ -256,7 +256,7 @@ pub(super) fn alter_object(work: &mut DdlTransaction<'_>, name: &str, action: &O
             work.require_superuser_or(|role| role.create_db, "permission denied to change owner of database")?;
             work.give_database(&database, owner)
         }
-        other => Err(SqlError::internal(format!("a database has no action {other:?}"))),
+        other => Err(SqlError::internal(format!("unexpected action for a database: {other:?}"))),
     }
 }
 

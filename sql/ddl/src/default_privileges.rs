@@ -43,7 +43,7 @@ pub(super) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterDefaultPrivi
 }
 
 fn alter_one(work: &mut DdlTransaction<'_>, role: Oid, schema: Oid, kind: Securable, change: &Change) -> Result<()> {
-    let found = work.catalog.role(role).ok_or_else(|| SqlError::internal("a locked role is gone"))?;
+    let found = work.catalog.role(role).ok_or_else(|| SqlError::internal("a locked role no longer exists"))?;
     let mut changed = Role::clone(found);
     let database = work.context.database;
     let same = |known: &DefaultPrivileges| known.database == database && known.schema == schema && known.kind == kind;

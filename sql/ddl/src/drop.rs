@@ -292,7 +292,7 @@ fn drop_index(work: &mut DdlTransaction<'_>, name: &QualifiedName, statement: &D
         work.lock_yielding(table.oid, TableLockMode::AccessExclusive, || Ok(()))?;
     }
     work.context.transaction.drop_tree(plain.tree())?;
-    let table = work.catalog.table(table.oid).ok_or_else(|| SqlError::internal("a locked table is gone"))?;
+    let table = work.catalog.table(table.oid).ok_or_else(|| SqlError::internal("a locked table no longer exists"))?;
     let mut table = Table::clone(table);
     table.indexes.retain(|index| index.oid != plain.oid);
     work.delete_comments(class::RELATION, plain.oid)?;

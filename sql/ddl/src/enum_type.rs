@@ -37,7 +37,7 @@ fn checked_label(label: &str) -> Result<String> {
 
 fn repeated_label(label: &str) -> SqlError {
     let message = "duplicate key value violates unique constraint \"pg_enum_typid_label_index\"";
-    SqlError::new(SqlState::UNIQUE_VIOLATION, message).with_detail(format!("Label \"{label}\" stands there twice."))
+    SqlError::new(SqlState::UNIQUE_VIOLATION, message).with_detail(format!("Label \"{label}\" is specified more than once."))
 }
 
 fn existing_label(label: &str) -> String {
@@ -78,7 +78,7 @@ pub(super) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterType) -> Res
             let Some(position) = EnumLabel::position_at(labels, at) else {
                 let message = format!("there is no room for another label beside \"{label}\"");
                 return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)
-                    .with_hint("Make a new type with all labels in their order, and give it to the columns."));
+                    .with_hint("Create a new type with all labels in order, and alter the columns to use it."));
             };
             labels.insert(at, EnumLabel { oid: work.allocate_oid()?, position, name: label });
             work.put(Object::Type(new))

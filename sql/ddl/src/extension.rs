@@ -37,7 +37,7 @@ pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateExtension)
     let Some(available) = EXTENSIONS.iter().find(|available| available.name == name) else {
         let names: Vec<_> = EXTENSIONS.iter().map(|available| available.name).collect();
         let message = format!("extension \"{name}\" is not available");
-        let hint = format!("There are {}; others cannot be added.", names.join(", "));
+        let hint = format!("The available extensions are {}; others cannot be added.", names.join(", "));
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_hint(hint));
     };
     if let Some(version) = statement.version.as_deref().filter(|version| *version != available.version) {

@@ -250,7 +250,7 @@ impl DdlTransaction<'_> {
             part.map_or(Ok(()), |part| self.validate_foreign_key(partition, part))?;
         }
         let parent = if constraint.parent == table.oid { Some(table) } else { self.catalog.table(constraint.parent) };
-        let parent = parent.ok_or_else(|| SqlError::internal("a locked table is gone"))?;
+        let parent = parent.ok_or_else(|| SqlError::internal("a locked table no longer exists"))?;
         let access = ForeignKeyAccess::new(constraint, table, parent, self.context.eval)?;
         // Both tables are read at one snapshot, which shows the keys that this statement has built.
         self.next_step_at_newest()?;

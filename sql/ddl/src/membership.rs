@@ -81,7 +81,7 @@ impl DdlTransaction<'_> {
         if catalog.is_member(role, member) {
             return invalid(format!("role \"{}\" is a member of role \"{}\"", name(role), name(member)));
         }
-        let Some(found) = catalog.role(member) else { return Err(SqlError::internal("a role is gone")) };
+        let Some(found) = catalog.role(member) else { return Err(SqlError::internal("a role no longer exists")) };
         let mut changed = Role::clone(found);
         match changed.member_of.iter_mut().find(|membership| membership.role == role) {
             Some(known) if known.admin_option || !admin_option => {

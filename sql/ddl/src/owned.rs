@@ -181,7 +181,7 @@ impl DdlTransaction<'_> {
             Relation::Sequence(sequence) => {
                 Relation::Sequence(Arc::new(Sequence { owner, ..Sequence::clone(&sequence) }))
             }
-            Relation::Index(_) | Relation::System(_) => return Err(SqlError::internal("no relation of its own")),
+            Relation::Index(_) | Relation::System(_) => return Err(SqlError::internal("not a standalone relation")),
         };
         self.put_with_privileges(given, privileges)
     }

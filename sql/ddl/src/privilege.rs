@@ -253,7 +253,7 @@ impl Change {
                 work.lock(oid, TableLockMode::ShareUpdateExclusive)?;
                 work.refresh()?;
                 let database = work.catalog.database(oid).cloned();
-                let database = database.ok_or_else(|| SqlError::internal("a locked database is gone"))?;
+                let database = database.ok_or_else(|| SqlError::internal("a locked database no longer exists"))?;
                 let subject =
                     Subject { kind: Securable::Database, owner: database.owner, word: "database", name: &name };
                 let (wanted, all) = self.wanted(Securable::Database)?;

@@ -99,7 +99,7 @@ fn options(work: &DdlTransaction<'_>, options: &[RoleOption], mut role: Role) ->
                 note_option(&mut given, "VALID UNTIL")?;
                 role.valid_until_us = match crate::types::text::parse(text, DataType::TIMESTAMPTZ, work.context.eval)? {
                     Datum::Timestamptz(microseconds) => Some(microseconds),
-                    other => return Err(SqlError::internal(format!("{other:?} is no timestamptz"))),
+                    other => return Err(SqlError::internal(format!("{other:?} is not a timestamptz"))),
                 };
             }
             RoleOptionKind::InRoles(roles) => {
@@ -123,7 +123,7 @@ impl DdlTransaction<'_> {
     /// Makes the memberships of a new or altered role.
     fn join(&mut self, role: Oid, memberships: &Memberships) -> Result<()> {
         for of in memberships.of.iter().copied() {
-            let found = self.catalog.role(of).cloned().ok_or_else(|| SqlError::internal("a role is gone"))?;
+            let found = self.catalog.role(of).cloned().ok_or_else(|| SqlError::internal("a role no longer exists"))?;
             self.require_admin_of(&found)?;
             self.add_member(of, role, false, self.context.role)?;
         }

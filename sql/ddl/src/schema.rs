@@ -14,7 +14,7 @@ pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateSchema) ->
     let role = statement.owner.as_ref().map_or_else(|| work.current_role().cloned(), |owner| work.role(owner))?;
     let (name, owner) = (statement.name.as_ref().map_or(&role.name, |name| &name.name).clone(), role.oid);
     let database = work.catalog.database(work.context.database).cloned();
-    let database = database.ok_or_else(|| SqlError::internal("the open database is gone"))?;
+    let database = database.ok_or_else(|| SqlError::internal("the current database no longer exists"))?;
     if !work.catalog.has_database_privilege(work.context.role, &database, Privilege::Create) {
         return Err(denied("database", &database.name));
     }
@@ -100,7 +100,7 @@ pub(super) fn alter(work: &mut DdlTransaction<'_>, name: &str, action: &ObjectAc
             work.require_new_owner(owner, 0)?;
             work.give_schema(&schema, owner)
         }
-        other => Err(SqlError::internal(format!("a schema has no action {other:?}"))),
+        other => Err(SqlError::internal(format!("unexpected action for a schema: {other:?}"))),
     }
 }
 

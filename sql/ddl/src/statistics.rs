@@ -180,7 +180,7 @@ pub(super) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterObject) -> R
             }
             object.target = target.filter(|target| *target >= 0).map(|target| target.min(MAX_TARGET));
         }
-        other => return Err(SqlError::internal(format!("a {NOUN} has no action {other:?}"))),
+        other => return Err(SqlError::internal(format!("unexpected action for a {NOUN}: {other:?}"))),
     }
     work.lock_name(object.schema, &object.name)?;
     if let Some((_, other)) = work.catalog.statistics_object_in(object.schema, &object.name)

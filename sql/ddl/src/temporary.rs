@@ -72,7 +72,7 @@ impl DdlTransaction<'_> {
         self.context.eval.session.require_unrestricted("create temporary table")?;
         let temporary = self.context.temporary;
         let database = self.catalog.database(self.context.database).cloned();
-        let database = database.ok_or_else(|| SqlError::internal("the open database is gone"))?;
+        let database = database.ok_or_else(|| SqlError::internal("the current database no longer exists"))?;
         if !self.catalog.has_database_privilege(self.context.role, &database, Privilege::Temporary) {
             let message = format!("permission denied to create temporary tables in database \"{}\"", database.name);
             return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));

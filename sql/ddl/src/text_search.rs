@@ -136,7 +136,7 @@ pub(super) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterTextSearch) 
             dictionary.validate()?;
         }
         (TextSearchDefinition::Configuration(mappings), action) => change_mappings(work, mappings, action)?,
-        (_, action) => return Err(SqlError::internal(format!("a dictionary has no action {action:?}"))),
+        (_, action) => return Err(SqlError::internal(format!("unexpected action for a dictionary: {action:?}"))),
     }
     work.put(Object::TextSearch(object))
 }
@@ -211,7 +211,7 @@ pub(super) fn alter_object(
             }
             work.put(Object::TextSearch(TextSearchObject { owner, ..old }))
         }
-        other => Err(SqlError::internal(format!("a text search object has no action {other:?}"))),
+        other => Err(SqlError::internal(format!("unexpected action for a text search object: {other:?}"))),
     }
 }
 

@@ -342,7 +342,7 @@ impl<'a> DdlTransaction<'a> {
         self.refresh()?;
         match self.catalog.schema_name(schema) {
             Some(_) => Ok(schema),
-            None => Err(SqlError::new(SqlState::INVALID_SCHEMA_NAME, "the schema was dropped meanwhile")),
+            None => Err(SqlError::new(SqlState::INVALID_SCHEMA_NAME, "the schema was concurrently dropped")),
         }
     }
 

@@ -333,7 +333,7 @@ impl Compiler {
             }
             plan::Node::NestedLoopJoin { kind, left, right, on, lateral } => {
                 if *lateral && matches!(kind, JoinKind::Right | JoinKind::Full) {
-                    return Err(SqlError::internal("a lateral join keeps its left side only"));
+                    return Err(SqlError::internal("a lateral join cannot be a right or full join"));
                 }
                 let (left_code, right_code) = self.input_of(plan, left, |inner| {
                     if *lateral { inner.nested(|inner| inner.boxed(right)) } else { inner.boxed(right) }
@@ -350,7 +350,7 @@ impl Compiler {
             }
             plan::Node::IndexJoin { kind, left, table, index, range, output, filter } => {
                 if matches!(kind, JoinKind::Right | JoinKind::Full) {
-                    return Err(SqlError::internal("a join by index keeps its left side only"));
+                    return Err(SqlError::internal("an index join cannot be a right or full join"));
                 }
                 let (left, is_pure) = self.pure(|inner| inner.boxed(left))?;
                 let (mut searched, is_repeatable) =

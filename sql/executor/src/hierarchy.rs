@@ -140,7 +140,7 @@ impl Members {
     }
 
     fn plan(&self, oid: Oid, catalog: &Arc<Catalog>, cx: &Context) -> Result<Member> {
-        let newest = catalog.table(oid).ok_or_else(|| SqlError::internal("a locked partition is gone"))?;
+        let newest = catalog.table(oid).ok_or_else(|| SqlError::internal("a locked partition no longer exists"))?;
         let adapted =
             self.plan.adapted.iter().find(|table| table.oid == oid && table.newest().trees().eq(newest.trees()));
         let table = adapted.unwrap_or(newest);

@@ -298,7 +298,7 @@ impl RowWriter {
         Ok(match statement.follow_row(access.tree(), &mut key, mode, WaitPolicy::Block)? {
             LockedRow::Unchanged if is_long => {
                 let bytes = statement.get(access.tree(), &key)?;
-                let bytes = bytes.ok_or_else(|| SqlError::internal("a locked row is gone"))?;
+                let bytes = bytes.ok_or_else(|| SqlError::internal("a locked row no longer exists"))?;
                 TargetState::Unchanged(TargetRow {
                     key,
                     long_values: access.codec().long_values(&bytes)?,

@@ -122,7 +122,7 @@ impl Planner<'_> {
         operands: &mut Operands,
         leaves: &mut Vec<Arc<Table>>,
     ) -> Result<PruningLevel> {
-        let (catalog, gone) = (&self.context.catalog, || SqlError::internal("the catalog has lost a partition"));
+        let (catalog, gone) = (&self.context.catalog, || SqlError::internal("a partition is missing from the catalog"));
         let partitions = catalog.partitions(table.oid).ok_or_else(gone)?.clone();
         // An older snapshot may show rows outside the present bounds.
         let condition =

@@ -202,7 +202,7 @@ impl Planner<'_> {
         } else if method == Method::Index {
             let path = Orderer::new(self, graph, infos)
                 .index_path(left_set, at)
-                .ok_or_else(|| SqlError::internal("the index of a join is gone"))?;
+                .ok_or_else(|| SqlError::internal("the index of a join no longer exists"))?;
             let predicates = Orderer::new(self, graph, infos).lookup_predicates(
                 left_set,
                 at,

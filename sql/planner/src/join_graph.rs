@@ -21,7 +21,7 @@ pub(super) type Leaves = u64;
 
 /// Joins that are ordered together. Those below them in a longer list are a leaf, ordered on their own.
 const MAX_JOINS: usize = 60;
-const _: () = assert!(MAX_JOINS < Leaves::BITS as usize, "a bit for each leaf");
+const _: () = assert!(MAX_JOINS < Leaves::BITS as usize, "too many relations for the join bitmap");
 
 /// A join's input that is planned on its own.
 #[derive(Clone, Debug)]

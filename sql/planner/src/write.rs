@@ -356,7 +356,7 @@ fn may_change(table: &Table, assigned: Option<&[usize]>, columns: &[usize]) -> b
 }
 
 fn no_parent(key: &ForeignKey) -> SqlError {
-    SqlError::internal(format!("foreign key {} refers to table {}, which is not there", key.name, key.parent))
+    SqlError::internal(format!("foreign key {} refers to table {}, which does not exist", key.name, key.parent))
 }
 
 /// Columns of the target by position, its key, then the others.

@@ -270,7 +270,7 @@ fn with_elements(
         let (lower, upper) = match step {
             Step::Slice(lower, upper) => (lower.as_ref(), upper.as_ref()),
             Step::Index(index) => (Some(&one), Some(index)),
-            Step::Field(_) => return Err(SqlError::internal("a field stands among subscripts")),
+            Step::Field(_) => return Err(SqlError::internal("unexpected field selection among subscripts")),
         };
         for bound in [lower, upper] {
             let (value, from) = bound.unwrap_or(&one).clone();

@@ -235,7 +235,7 @@ impl Resolver<'_> {
 
     fn data_type(&self, written: &PlType, source: &str) -> Result<DataType> {
         match written {
-            PlType::Given => Err(SqlError::internal("a declared variable has a type")),
+            PlType::Given => Err(SqlError::internal("a declared variable must have a type")),
             PlType::Named(name) => data_type_of(name, self.host.eval(), self.search_path)
                 .map_err(|error| name.name.pos.mark(error, source)),
             PlType::OfVariable(PlTarget { variable, field: None }) => Ok(self.slots[*variable].data_type),

@@ -442,7 +442,7 @@ impl SessionContext {
         notices.push(Notice { severity, fields: fields.clone() });
         if *bytes >= MAX_NOTICE_BYTES {
             let warning =
-                SqlError::new(SqlState::WARNING, "too many notices: the statement's further ones are not sent");
+                SqlError::new(SqlState::WARNING, "too many notices: further notices of this statement are suppressed");
             notices.push(Notice { severity: Severity::Warning, fields: warning.fields().clone() });
         }
     }

@@ -199,7 +199,7 @@ impl Session {
         let is_parquet = options.format == CopyFormat::Parquet;
         let lines = CopyOut::new(&columns, options)?;
         let State::Running(running) = self.start_plan(&prepared, Arc::from([]))? else {
-            return Err(SqlError::internal("a query gives rows"));
+            return Err(SqlError::internal("a query must return rows"));
         };
         let writer = if is_parquet {
             let lsn = match running.statement() {
@@ -261,14 +261,14 @@ impl Session {
                 copy.progress().bytes_processed.add(bytes.len() as u64);
                 copy.push(bytes).map_err(|error| self.with_schema_name(error))
             }
-            _ => Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, "there is no COPY that takes data")),
+            _ => Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, "no COPY FROM is in progress")),
         }
     }
 
     /// CopyDone: the command tag.
     pub fn copy_done(&mut self) -> Result<String> {
         let Some(CopyInProgress::In(load)) = self.copy_in.take() else {
-            return Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, "there is no COPY that takes data"));
+            return Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, "no COPY FROM is in progress"));
         };
         self.finish_copy_in(load)
     }
@@ -283,7 +283,7 @@ impl Session {
     /// the command tag.
     pub fn copy_out(&mut self, take: &mut dyn FnMut(&[u8]) -> bool) -> Result<Option<String>> {
         let Some(CopyInProgress::Out(out)) = &mut self.copy_in else {
-            return Err(SqlError::internal("there is no COPY that gives data"));
+            return Err(SqlError::internal("no COPY TO is in progress"));
         };
         let Some(tag) = out.give(take)? else { return Ok(None) };
         self.copy_in = None;

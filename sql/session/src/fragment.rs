@@ -23,7 +23,7 @@ impl Server {
     /// Runs a fragment of a query that another compute runs. `request`: as its engine has written it.
     pub fn run_fragment(&self, request: &[u8], interrupt: &Arc<Interrupt>) -> Result<FragmentBatches> {
         let Some(engine) = &self.engine else {
-            return Err(SqlError::unsupported("a fragment of a query on a compute without columns"));
+            return Err(SqlError::unsupported("a query fragment on a compute without the columnar engine"));
         };
         engine.run_fragment(request, &|database, lsn| self.read_at(database, lsn, interrupt))
     }

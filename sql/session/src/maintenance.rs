@@ -13,7 +13,7 @@ impl Session {
         }
         let message = "CHECKPOINT has nothing to do: a restart replays nothing";
         let notice = SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message)
-            .with_detail("Commits are durable in the log; page servers make pages of it at their own pace.");
+            .with_detail("Commits are durable in the log; page servers apply it in the background.");
         self.notify(Severity::Notice, notice);
         done("CHECKPOINT")
     }

@@ -497,7 +497,7 @@ impl Session {
     /// Starts a query whose rows SQL reads.
     pub(super) fn start_cursor(&mut self, prepared: &Prepared, parameters: Arc<[Datum]>, keep: Keep) -> Result<State> {
         let State::Running(mut running) = self.start_plan(prepared, parameters)? else {
-            return Err(SqlError::internal("a plan gives rows"));
+            return Err(SqlError::internal("a plan must return rows"));
         };
         running.suspend(&self.context)?;
         Ok(running.into_cursor(0, keep))

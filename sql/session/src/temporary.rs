@@ -79,7 +79,7 @@ impl Server {
         for database in self.catalogs.databases_to_upgrade()? {
             let eval = self.database_defaults(database)?;
             for failure in self.in_own_transaction(database, eval, ddl::bind_stored_definitions)? {
-                tracing::warn!(database, "a definition stays unbound, and should be created again: {failure}");
+                tracing::warn!(database, "cannot resolve a stored definition; recreate the object: {failure}");
             }
         }
         Ok(())

@@ -31,7 +31,7 @@ impl SessionContext {
                     self.catalog()?.counters(),
                 )?;
                 let bytes =
-                    stored(snapshot).ok_or_else(|| SqlError::internal("the numbers of a snapshot are out of order"))?;
+                    stored(snapshot).ok_or_else(|| SqlError::internal("the transaction IDs of a snapshot are out of order"))?;
                 Ok(if function == F::PgCurrentSnapshot { &PG_SNAPSHOT } else { &TXID_SNAPSHOT }.datum(bytes))
             }
         }

@@ -106,7 +106,7 @@ impl Session {
                     let prepared = self.runner()?.prepare_current_of(&cursor.name, dml, parsed, given)?;
                     Ok(Utility::Running(self.start_plan(&prepared, parameters.clone())?))
                 }
-                None => Err(SqlError::internal("a statement with a plan is no utility statement")),
+                None => Err(SqlError::internal("a planned statement was run as a utility statement")),
             },
             Statement::Discard(target) => self.discard(*target),
             Statement::Lock(_) if !self.is_in_block(parsed) => Err(SqlError::new(
@@ -139,7 +139,7 @@ impl Session {
                 }
                 done(&self.runner()?.run_command(parsed).map_err(|error| in_source(error, &parsed.source))?)
             }
-            Statement::Call(_) | Statement::Do(_) => Err(SqlError::internal("CALL and DO run in their portal")),
+            Statement::Call(_) | Statement::Do(_) => Err(SqlError::internal("CALL and DO must run in a portal")),
             // Whatever its outcome, it ends the transaction block.
             Statement::Unsupported(statement) if statement.feature == Unsupported::PREPARE_TRANSACTION => {
                 self.abort_transaction();
@@ -333,7 +333,7 @@ impl Runner {
             _ => None,
         };
         if kept.is_some() && options.analyze {
-            return Err(SqlError::unsupported("EXPLAIN ANALYZE of a statement that makes a relation"));
+            return Err(SqlError::unsupported("EXPLAIN ANALYZE of a statement that creates a relation"));
         }
         let (prepared, parameters) = match kept.as_ref().unwrap_or(&explain.statement) {
             Statement::Execute(_) => executed.ok_or_else(|| SqlError::internal("EXECUTE was not resolved"))?,

@@ -66,7 +66,7 @@ pub const LIMITED: &[Definition] = &[
     superuser(limited("pg_stat_statements.track_planning", Kind::Bool, &["off"], "Planning is not timed separately.")),
     superuser(limited("pg_stat_statements.track_utility", Kind::Bool, &["on"], "Utility statements are counted.")),
     limited("quote_all_identifiers", Kind::Bool, &["off"], "Identifiers are quoted only where necessary."),
-    reported(limited("standard_conforming_strings", Kind::Bool, &["on"], "Backslashes in '…' are ordinary.")),
+    reported(limited("standard_conforming_strings", Kind::Bool, &["on"], "Backslashes in '…' are treated literally.")),
     limited(
         "synchronous_commit",
         Kind::Enum(&["local", "remote_write", "remote_apply", "on", "off"]),

@@ -11,13 +11,13 @@ const COUNT: Kind = integer(0, i32::MAX as i64, Unit::None);
 /// Sorted by name. The listener overwrites its own when a session begins.
 pub const SERVER: &[Definition] = &[
     fact("block_size", COUNT, "8192", "Size of a page, bytes."),
-    fact("fsync", Kind::Bool, "on", "A commit is on the disks of the log before it is reported."),
-    fact("max_connections", COUNT, "0", "Most sessions of this listener, as --max-connections sets it."),
+    fact("fsync", Kind::Bool, "on", "A commit is synced to the log's disks before it is acknowledged."),
+    fact("max_connections", COUNT, "0", "Maximum number of connections, set by --max-connections."),
     fact("max_replication_slots", COUNT, "0", "There are no replication slots."),
     fact("max_wal_senders", COUNT, "0", "There is no replication protocol."),
     fact("shared_preload_libraries", Kind::Text, "", "No libraries are loaded."),
     fact("ssl", Kind::Bool, "off", "Whether this listener offers TLS."),
-    fact("superuser_reserved_connections", COUNT, "0", "Sessions of max_connections that only superusers get."),
-    fact("track_commit_timestamp", Kind::Bool, "off", "Rows carry no time of their commit."),
+    fact("superuser_reserved_connections", COUNT, "0", "Connection slots reserved for superusers."),
+    fact("track_commit_timestamp", Kind::Bool, "off", "Commit timestamps of rows are not recorded."),
     fact("wal_level", Kind::Text, "replica", "The log serves replicas; there is no logical decoding."),
 ];

@@ -26,7 +26,7 @@ pub enum BatchError {
     #[error("batch at {at} is damaged: {reason}")]
     Damaged { at: Lsn, reason: &'static str },
     /// Written by a newer program.
-    #[error("batch at {at} has format version {version}, not known to this program")]
+    #[error("batch at {at} has unsupported format version {version}")]
     Version { at: Lsn, version: u8 },
     /// Longer than [`MAX_BATCH_BYTES`].
     #[error("batch at {at} exceeds {MAX_BATCH_BYTES} bytes")]
@@ -204,7 +204,7 @@ impl BatchDecoder {
             let end_lsn = at.advance(part.length);
             if end_lsn > expected {
                 if at < expected || self.parts.pending_bytes() > 0 {
-                    return Err(BatchError::Damaged { at, reason: "a filtered part begins where none does" });
+                    return Err(BatchError::Damaged { at, reason: "a filtered part does not start at a part boundary" });
                 }
                 if self.held_bytes() + part.length > MAX_BATCH_BYTES {
                     return Err(BatchError::TooLong { at });
@@ -222,7 +222,7 @@ impl BatchDecoder {
         let Part { length, flags, records, commit_time_us, payload } = part;
         let end_lsn = start_lsn.advance(length);
         if (flags & FLAG_CONTINUES != 0) != self.unfinished.is_some() {
-            return Err(BatchError::Damaged { at: start_lsn, reason: "parts of a batch do not follow each other" });
+            return Err(BatchError::Damaged { at: start_lsn, reason: "parts of a batch are not contiguous" });
         }
         let mut batch = self.unfinished.take().unwrap_or_else(|| Batch {
             start_lsn,

@@ -40,7 +40,7 @@ pub struct PageFilter {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FilterError {
     /// Of a newer program.
-    #[error("unknown version {0} of a filter")]
+    #[error("unknown filter version {0}")]
     Version(u8),
     /// Not a filter.
     #[error("malformed filter: {0}")]
@@ -84,10 +84,10 @@ impl PageFilter {
         }
         let mut number = || input.u32().map_err(|_| malformed("ends early"));
         let (stripe_pages, shards) = (number()?, number()?);
-        let layout = ShardLayout::new(shards, stripe_pages).ok_or(malformed("no such layout"))?;
+        let layout = ShardLayout::new(shards, stripe_pages).ok_or(malformed("invalid shard layout"))?;
         let bits = input.rest();
         if bits.len() != shards.div_ceil(8) as usize {
-            return Err(malformed("as many bits as shards are needed"));
+            return Err(malformed("bitmap length does not match the shard count"));
         }
         let mut words = [0; WORDS * 8];
         words[..bits.len()].copy_from_slice(bits);
@@ -95,7 +95,7 @@ impl PageFilter {
         let wanted = std::array::from_fn(|number| u64::from_le_bytes(words[number]));
         let filter = PageFilter { layout, wanted };
         let surplus = (shards..MAX_SHARDS).any(|shard| filter.wanted[shard as usize / 64] & 1 << (shard % 64) != 0);
-        if surplus { Err(malformed("wants shards that the layout does not have")) } else { Ok(filter) }
+        if surplus { Err(malformed("selects shards outside the layout")) } else { Ok(filter) }
     }
 }
 
@@ -141,7 +141,7 @@ impl BatchFilter {
         while !input.is_empty() {
             let before = input.rest();
             let page =
-                Record::pass(&mut input).map_err(|_| BatchError::Damaged { at, reason: "a record does not decode" })?;
+                Record::pass(&mut input).map_err(|_| BatchError::Damaged { at, reason: "cannot decode a log record" })?;
             if self.filter.wants(page) {
                 kept.extend_from_slice(&before[..before.len() - input.rest().len()]);
                 records += 1;

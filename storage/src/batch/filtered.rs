@@ -115,7 +115,7 @@ impl FilteredLog {
                 return Err(damaged("unknown flags"));
             }
             if !(HEADER_BYTES as u64..=MAX_BATCH_BYTES).contains(&length) {
-                return Err(damaged("length of a filtered part"));
+                return Err(damaged("invalid length of a filtered part"));
             }
             let (mut records, mut payload) = (0, Bytes::new());
             if flags & FLAG_NONE_HERE == 0 {
@@ -124,9 +124,9 @@ impl FilteredLog {
                 // Records are two bytes or longer.
                 let plausible = count > 0 && count <= taken.len() as u64 / 2;
                 records =
-                    u32::try_from(count).ok().filter(|_| plausible).ok_or(damaged("records of a filtered part"))?;
+                    u32::try_from(count).ok().filter(|_| plausible).ok_or(damaged("invalid record count in a filtered part"))?;
                 if taken.len() as u64 > length - HEADER_BYTES as u64 {
-                    return Err(damaged("a filtered part holds more than it had"));
+                    return Err(damaged("a filtered part is larger than the original"));
                 }
                 payload = bytes.slice_ref(taken);
             }
@@ -135,7 +135,7 @@ impl FilteredLog {
             total = total.saturating_add(length);
         }
         if parts.is_empty() || at.0.checked_add(total) != Some(end_lsn.0) {
-            return Err(damaged("the parts of filtered log do not end where it does"));
+            return Err(damaged("the parts of filtered log do not end at its end LSN"));
         }
         Ok(parts)
     }

@@ -58,7 +58,7 @@ pub fn visit_tree<R: PageReader>(
     }
     visit.summary.height = u32::from(root.level()) + 1;
     if visit.overflow_seen && root.flags() & FLAG_OVERFLOW == 0 {
-        visit.visitor.problem(tree.0, "root does not tell of values out of line")?;
+        visit.visitor.problem(tree.0, "root lacks the flag for out-of-line values")?;
     }
     Ok(visit.summary)
 }
@@ -76,7 +76,7 @@ impl<'r, R: PageReader> Visit<'r, R> {
     fn open(&mut self, number: PageNo) -> Result<Option<R::Ref<'r>>, R::Error> {
         self.visitor.poll()?;
         if !self.visitor.reach(number) {
-            self.visitor.problem(number, "page is reached twice, or is not the tree's to use")?;
+            self.visitor.problem(number, "page is referenced twice, or does not belong to the tree")?;
             return Ok(None);
         }
         match self.reader.page(number) {
@@ -88,7 +88,7 @@ impl<'r, R: PageReader> Visit<'r, R> {
     fn report(&mut self, number: PageNo, problem: &TreeError) -> Result<(), R::Error> {
         let reason = match problem {
             TreeError::Damaged { reason, .. } => reason,
-            _ => "not what its parent means",
+            _ => "page does not match its parent's downlink",
         };
         self.visitor.problem(number, reason)
     }
@@ -96,14 +96,14 @@ impl<'r, R: PageReader> Visit<'r, R> {
     /// Checks a page and everything below it. Keys must lie in `low..high`.
     fn page(&mut self, number: PageNo, page: &Page, low: Option<&[u8]>, high: Option<&[u8]>) -> Result<(), R::Error> {
         if page.check().is_err() {
-            return self.visitor.problem(number, "structure of page is broken");
+            return self.visitor.problem(number, "invalid page structure");
         }
         let mut key = Vec::new();
         for slot in [page.first_key_slot(), page.slot_count().wrapping_sub(1)] {
             if slot < page.slot_count() && slot >= page.first_key_slot() {
                 page.read_key(slot, &mut key);
                 if low.is_some_and(|low| key.as_slice() < low) || high.is_some_and(|high| key.as_slice() >= high) {
-                    self.visitor.problem(number, "keys lie outside what the parent says")?;
+                    self.visitor.problem(number, "keys are outside the parent's bounds")?;
                 }
             }
         }
@@ -153,7 +153,7 @@ impl<'r, R: PageReader> Visit<'r, R> {
     fn piece(&mut self, number: PageNo) -> Result<Option<Piece>, R::Error> {
         let Some(page) = self.open(number)? else { return Ok(None) };
         if check_overflow(&page, self.tree, number).is_err() || page.check().is_err() {
-            self.visitor.problem(number, "not a piece of a value")?;
+            self.visitor.problem(number, "not an overflow page")?;
             return Ok(None);
         }
         self.summary.overflow_pages += 1;
@@ -164,7 +164,7 @@ impl<'r, R: PageReader> Visit<'r, R> {
     fn overflow(&mut self, reference: OverflowRef) -> Result<(), R::Error> {
         let length = usize::try_from(reference.length_bytes).unwrap_or(usize::MAX);
         if length > super::MAX_VALUE_BYTES {
-            return self.visitor.problem(reference.first, "value exceeds the longest value");
+            return self.visitor.problem(reference.first, "value exceeds the maximum length");
         }
         let most = overflow_pages(length);
         let (mut bytes, mut pages) = (0, 0);
@@ -183,7 +183,7 @@ impl<'r, R: PageReader> Visit<'r, R> {
             head = piece.next;
         }
         if bytes != reference.length_bytes || pages != most {
-            self.visitor.problem(reference.first, "value is not as long as its leaf says")?;
+            self.visitor.problem(reference.first, "value length does not match its leaf entry")?;
         }
         Ok(())
     }
@@ -197,7 +197,7 @@ struct Piece {
     next: Option<PageNo>,
 }
 
-const _: () = assert!(HEAD_FANOUT <= 1024, "a piece's page numbers stay small");
+const _: () = assert!(HEAD_FANOUT <= 1024, "relative page number is out of range");
 
 /// What a tree consists of, page by page, and what is wrong with it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

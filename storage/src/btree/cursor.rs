@@ -59,7 +59,7 @@ impl<R: PageReader> Cursor<R> {
 
     /// The row's key. Panics when on no row.
     pub fn key(&self) -> &[u8] {
-        assert!(self.on_row(), "the cursor is on no row");
+        assert!(self.on_row(), "the cursor is not positioned on a row");
         &self.key
     }
 

@@ -179,7 +179,7 @@ pub fn read_overflow<R: PageReader>(
     let damaged = |page, reason| TreeError::Damaged { tree, page, reason };
     let length = usize::try_from(reference.length_bytes).unwrap_or(usize::MAX);
     if length > super::MAX_VALUE_BYTES {
-        return Err(damaged(reference.first, "value exceeds the longest value").into());
+        return Err(damaged(reference.first, "value exceeds the maximum length").into());
     }
     let end = out.len() + length;
     out.reserve(length);
@@ -199,11 +199,11 @@ pub fn read_overflow<R: PageReader>(
         }
         // Also what ends a chain that runs in a circle: every piece but the last adds bytes.
         if out.len() > end || page.overflow_data().is_empty() {
-            return Err(damaged(number, "value is longer than its leaf says").into());
+            return Err(damaged(number, "value is longer than the length in its leaf entry").into());
         }
         head = page.overflow_next();
     }
-    if out.len() == end { Ok(()) } else { Err(damaged(reference.first, "value is shorter than its leaf says").into()) }
+    if out.len() == end { Ok(()) } else { Err(damaged(reference.first, "value is shorter than the length in its leaf entry").into()) }
 }
 
 pub(super) fn check_root(page: &Page, tree: TreeId) -> Result<(), TreeError> {
@@ -220,7 +220,7 @@ pub(super) fn check_child(page: &Page, tree: TreeId, number: PageNo, level: u8) 
     if sound {
         Ok(())
     } else {
-        Err(TreeError::Damaged { tree, page: number, reason: "not the page that its parent means" })
+        Err(TreeError::Damaged { tree, page: number, reason: "page does not match its parent's downlink" })
     }
 }
 
@@ -228,6 +228,6 @@ pub(super) fn check_overflow(page: &Page, tree: TreeId, number: PageNo) -> Resul
     if page.kind() == PageKind::Overflow && page.tree() == tree {
         Ok(())
     } else {
-        Err(TreeError::Damaged { tree, page: number, reason: "not a piece of a value of this tree" })
+        Err(TreeError::Damaged { tree, page: number, reason: "not an overflow page of this tree" })
     }
 }

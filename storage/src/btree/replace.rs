@@ -196,7 +196,7 @@ fn reaches<W: PageWriter>(writer: &W, path: &Path, key: &[u8]) -> Result<bool, W
 pub fn replace_leaf<W: PageWriter>(writer: &mut W, tree: TreeId, replacement: &Replacement) -> Result<(), W::Error> {
     let (path, leaf) = locate_above_leaf(writer, tree, &replacement.first_key)?;
     if leaf != replacement.leaf {
-        return Err(TreeError::Inconsistent("a leaf to be replaced is not in its place").into());
+        return Err(TreeError::Inconsistent("a leaf to be replaced is not at the expected position").into());
     }
     if replacement.has_overflow {
         let flags = writer.latest(tree.0)?.flags();

@@ -102,7 +102,7 @@ impl SpaceCheck {
         problem: &mut dyn FnMut(PageNo, &'static str) -> Result<(), E>,
     ) -> Result<bool, E> {
         if !self.is_known(page) {
-            problem(page, "page was never handed out")?;
+            problem(page, "page was never allocated")?;
             return Ok(false);
         }
         if !self.used.insert(page) {
@@ -116,7 +116,7 @@ impl SpaceCheck {
     pub fn finish<E>(self, problem: &mut dyn FnMut(PageNo, &'static str) -> Result<(), E>) -> Result<(), E> {
         for page in (0..self.next_page.0).map(PageNo) {
             if !self.used.contains(page) {
-                problem(page, "page is lost: neither used nor free")?;
+                problem(page, "page is leaked: neither used nor free")?;
             }
         }
         Ok(())

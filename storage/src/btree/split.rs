@@ -85,7 +85,7 @@ fn push_down<W: PageWriter>(writer: &mut W, tree: TreeId, path: &mut Path) -> Re
     let level = root.level().checked_add(1).ok_or(TreeError::Damaged {
         tree,
         page: tree.0,
-        reason: "tree is higher than any tree can be",
+        reason: "tree exceeds the maximum height",
     })?;
     writer.apply(tree.0, &RedoOp::Format { level, flags: root.flags(), tree, prefix: &[] })?;
     let entry = EntryBytes { suffix: &[], value: &child.0.to_le_bytes(), out_of_line: false };

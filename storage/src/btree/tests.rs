@@ -334,7 +334,7 @@ fn damage_is_reported_where_it_is() {
     let trees = [CATALOG_TREE, PENDING_FREES_TREE].map(|tree| check_tree(&pages, tree).expect("readable").pages);
     let space = check_space(&pages, trees.into_iter().flatten().chain(report.pages)).expect("readable");
     assert!(space.contains(&(third, "page is used twice")), "{space:?}");
-    assert!(space.contains(&(second, "page is lost: neither used nor free")), "{space:?}");
+    assert!(space.contains(&(second, "page is leaked: neither used nor free")), "{space:?}");
     // A page of another tree is never taken for one of this.
     let to_catalog = CATALOG_TREE.0.0.to_le_bytes();
     let op = crate::record::RedoOp::Update { slot: 0, value: &to_catalog, out_of_line: false };

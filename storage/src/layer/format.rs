@@ -319,7 +319,7 @@ pub fn decode_block(
     // Filled here, and not by the allocator: jemalloc gives pages of such a length back to the kernel to have them zeroed.
     memory.resize(raw_bytes + xor::SPARE_BYTES, 0);
     if form & SHORT_ENTRIES > 0 {
-        xor::decode(stored, &mut memory).ok_or_else(|| format!("block {number}: its entries do not decode"))?;
+        xor::decode(stored, &mut memory).ok_or_else(|| format!("block {number}: cannot decode its entries"))?;
         memory.truncate(raw_bytes);
         return Ok(memory.freeze());
     }
@@ -330,7 +330,7 @@ pub fn decode_block(
     }
     if version == OLDEST_READABLE {
         return renewed(&memory, identity.start_lsn)
-            .ok_or_else(|| format!("block {number}: entries are out of order or cut off"));
+            .ok_or_else(|| format!("block {number}: entries are out of order or truncated"));
     }
     Ok(memory.freeze())
 }
@@ -417,7 +417,7 @@ impl Entries {
             }
             None => {
                 self.at = self.raw.len();
-                Some(Err(format!("an entry after page {} at {} is cut off", self.page, self.lsn)))
+                Some(Err(format!("an entry after page {} at {} is truncated", self.page, self.lsn)))
             }
         }
     }
@@ -546,7 +546,7 @@ fn encode_footer(footer: &Footer) -> Vec<u8> {
     bytes.extend_from_slice(&footer.blocks.to_le_bytes());
     bytes.extend_from_slice(&footer.index_crc.to_le_bytes());
     bytes.extend_from_slice(&crc32fast::hash(&bytes).to_le_bytes());
-    assert_eq!(bytes.len(), FOOTER_BYTES, "a footer has a fixed length");
+    assert_eq!(bytes.len(), FOOTER_BYTES, "invalid footer length");
     bytes
 }
 
@@ -555,7 +555,7 @@ fn decode_footer(layer: &LayerDescriptor, branch: BranchId, bytes: &[u8]) -> Res
     let name: LayerName = layer.name;
     let damaged = |reason: String| LayerError::Damaged { name, reason };
     if bytes.len() != FOOTER_BYTES || bytes[..4] != MAGIC {
-        return Err(damaged("this is not a layer's footer".to_owned()));
+        return Err(damaged("invalid layer footer".to_owned()));
     }
     // The same in all versions: a flipped bit must not pass for a newer program's file.
     let (content, mut crc) = bytes.split_at(FOOTER_BYTES - 4);
@@ -582,7 +582,7 @@ fn decode_footer(layer: &LayerDescriptor, branch: BranchId, bytes: &[u8]) -> Res
     let footer = Footer { version, identity, first_page, last_page, entries, index_offset, blocks, index_crc };
     let expected = LayerIdentity { branch, kind: layer.kind, start_lsn: layer.start_lsn, end_lsn: layer.end_lsn };
     if identity != expected || (first_page, last_page, entries) != (layer.first_page, layer.last_page, layer.entries) {
-        return Err(damaged(format!("the footer says {footer:?}, the manifest {layer:?} of branch {branch}")));
+        return Err(damaged(format!("footer {footer:?} does not match manifest entry {layer:?} of branch {branch}")));
     }
     let copies = copies(version) as u64;
     let without_holes = copies * (u64::from(blocks) * INDEX_ENTRY_BYTES as u64 + FOOTER_BYTES as u64);

@@ -48,7 +48,7 @@ impl LayerReader {
     pub(super) async fn classified(&self, layer: &LayerDescriptor, error: ObjectError) -> LayerError {
         let may_be_short = self.recovery.is_some() && !matches!(error, ObjectError::NotFound { .. });
         if may_be_short && self.store.is_shorter_than(&layer.key(), layer.size_bytes).await {
-            return self.damaged(layer, "it is cut short");
+            return self.damaged(layer, "it is truncated");
         }
         error.into()
     }

@@ -85,7 +85,7 @@ impl<N: FnMut() -> LayerName> RunWriter<N> {
     }
 
     fn check_order(&self, page: PageNo, lsn: Lsn) {
-        assert!(self.settings.pages.contains(&page), "page {page} is not of {:?}", self.settings.pages);
+        assert!(self.settings.pages.contains(&page), "page {page} is outside {:?}", self.settings.pages);
         if let Some((last_page, last_lsn)) = self.last {
             assert!((last_page, last_lsn) <= (page, lsn), "{page}@{lsn} after {last_page}@{last_lsn}");
             let image = self.settings.identity.kind == LayerKind::Image;

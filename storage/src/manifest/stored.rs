@@ -99,7 +99,7 @@ impl StoredManifest {
             object = self.store.read_versioned(&self.key).await?;
             if object.as_ref() == Some(&found) {
                 return Err(
-                    ManifestError::Damaged(format!("its part {missing} is missing, and has no sound copy")).into()
+                    ManifestError::Damaged(format!("its part {missing} is missing, and has no intact copy")).into()
                 );
             }
         }

@@ -84,7 +84,7 @@ impl ObjectStore {
                 Ok(_) => None,
                 Err(error) => Some(error),
             };
-            reason = error.as_ref().map_or_else(|| "no ETag in the answer".to_owned(), ToString::to_string);
+            reason = error.as_ref().map_or_else(|| "no ETag in the response".to_owned(), ToString::to_string);
             match self.read_versioned(key).await {
                 Ok(Some(current)) if current.bytes == bytes => return Ok(current),
                 // Not made, or not yet. A conflict although nothing changed is what some servers answer to a request that

@@ -81,7 +81,7 @@ impl Syncs {
         match self.failed.get() {
             None => Ok(()),
             Some(reason) => {
-                let source = format!("{reason}; the store takes and gives nothing more until it is opened anew").into();
+                let source = format!("{reason}; the store rejects all reads and writes until it is reopened").into();
                 Err(Error::NotSupported { source })
             }
         }
@@ -390,7 +390,7 @@ impl ObjectStore for DurableLocal {
     }
 
     async fn copy_opts(&self, _from: &Path, _to: &Path, _options: CopyOptions) -> Result<()> {
-        let operation = "copy, which would not be synced".to_owned();
+        let operation = "copy (it would not be durable)".to_owned();
         Err(Error::NotImplemented { operation, implementer: self.to_string() })
     }
 }

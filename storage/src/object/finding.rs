@@ -6,7 +6,7 @@ use std::sync::Arc;
 /// The fault of an object that does not exist.
 pub const MISSING: &str = "it is missing";
 /// The fault of an object that has other bytes than were written.
-pub const ALTERED: &str = "it is not what was written";
+pub const ALTERED: &str = "its content is corrupt";
 
 /// The state of a damaged object after the attempt to repair it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -78,7 +78,7 @@ impl ObjectStore {
 
     /// Uploads go in parts of this size instead of 8 MiB, and objects below it whole: for stores that take smaller parts than S3.
     pub fn with_part_bytes(self, part_bytes: usize) -> ObjectStore {
-        assert!(part_bytes > 0, "a part holds something");
+        assert!(part_bytes > 0, "the part size must be positive");
         ObjectStore { part_bytes, ..self }
     }
 

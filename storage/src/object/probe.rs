@@ -41,11 +41,11 @@ impl ObjectStore {
     async fn probe_below(&self, key: &str) -> Result<(), ProbeError> {
         let one = format!("{key}/one");
         let first = self.must_swap(&one, None, "first").await?;
-        self.must_refuse(&one, PutMode::Create, "an object that exists was created once more").await?;
+        self.must_refuse(&one, PutMode::Create, "a create-only PUT overwrote an existing object").await?;
         let first = self.find_e_tag_form(&one, first).await?;
         let second = self.must_swap(&one, Some(&first), "second").await?;
         let stale = PutMode::Update(self.condition(&first));
-        self.must_refuse(&one, stale, "an object was replaced by a writer that expected an older one").await?;
+        self.must_refuse(&one, stale, "a PUT with a stale ETag replaced an object").await?;
         match self.read_versioned(&one).await? {
             Some(found) if found.bytes == second.bytes => {}
             _ => return Err(ProbeError::Dishonest("a refused PUT changed the object".to_owned())),
@@ -84,7 +84,7 @@ impl ObjectStore {
                 let outcome = self.put_once(key, PutMode::Update(self.condition(&found)), text.clone()).await;
                 // A repeated request collides with itself: only the object tells whether it took effect.
                 let now = self.read_versioned(key).await?;
-                found = now.ok_or_else(|| ProbeError::Dishonest("an object is gone that nobody deleted".to_owned()))?;
+                found = now.ok_or_else(|| ProbeError::Dishonest("an object disappeared without being deleted".to_owned()))?;
                 if found.bytes == text {
                     return Ok(found);
                 }
@@ -127,7 +127,7 @@ impl ObjectStore {
                 Ok(()) => return Err(ProbeError::Dishonest(otherwise.to_owned())),
                 Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) => return Ok(()),
                 Err(Error::NotImplemented { .. }) => {
-                    return Err(ProbeError::Dishonest("the store does not know conditional PUT".to_owned()));
+                    return Err(ProbeError::Dishonest("the store does not support conditional PUT".to_owned()));
                 }
                 Err(error) => last = error.to_string(),
             }

@@ -55,7 +55,7 @@ fn unsupported(operation: &str) -> Error {
 }
 
 async fn off_task<T: Send + 'static>(work: impl FnOnce() -> std::io::Result<T> + Send + 'static) -> Result<T> {
-    let stopped = || std::io::Error::other("the runtime ends");
+    let stopped = || std::io::Error::other("the runtime is shutting down");
     blocking(work).await.unwrap_or_else(|| Err(stopped())).map_err(failed)
 }
 
@@ -136,7 +136,7 @@ impl object_store::ObjectStore for Scratch {
         let gone = |source: std::io::Error| Error::NotFound { path: location.to_string(), source: source.into() };
         let content = match read.await {
             Some(content) => content.map_err(gone)?,
-            None => return Err(failed(std::io::Error::other("the runtime ends"))),
+            None => return Err(failed(std::io::Error::other("the runtime is shutting down"))),
         };
         let stream = futures::stream::once(std::future::ready(Ok(content))).boxed();
         let (payload, attributes) = (GetResultPayload::Stream(stream), Default::default());

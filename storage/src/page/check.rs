@@ -30,7 +30,7 @@ impl Page {
             return broken("unknown flags");
         }
         if (kind == PageKind::Internal) != (self.level() > 0) {
-            return broken("level does not suit the kind of page");
+            return broken("level does not match the page kind");
         }
         match kind {
             PageKind::Leaf | PageKind::Internal => self.check_slotted(),
@@ -45,7 +45,7 @@ impl Page {
     fn check_slotted(&self) -> Result<(), PageDamage> {
         let prefix_len = self.u16_at(PREFIX);
         if prefix_len > MAX_KEY_BYTES {
-            return broken("prefix exceeds the longest key");
+            return broken("prefix exceeds the maximum key length");
         }
         let (count, heap) = (self.slot_count(), self.heap_start());
         // In bounds before any slot is read: the sum cannot overflow, its parts are below 2^20.
@@ -59,7 +59,7 @@ impl Page {
             live += self.check_entry(number)?;
         }
         if live + self.dead_bytes() != PAGE_SIZE_BYTES - heap {
-            return broken("heap accounts do not add up");
+            return broken("heap space accounting is inconsistent");
         }
         let mut suffix = Vec::new();
         for number in self.first_key_slot() + 1..count {
@@ -83,11 +83,11 @@ impl Page {
             return broken("entry lies outside the heap");
         }
         if self.u16_at(PREFIX) + slot.suffix_len > MAX_KEY_BYTES {
-            return broken("key exceeds the longest key");
+            return broken("key exceeds the maximum key length");
         }
         let padding = HEAD_BYTES.saturating_sub(slot.suffix_len);
         if slot.head.to_be_bytes()[HEAD_BYTES - padding..].iter().any(|&byte| byte != 0) {
-            return broken("short key has a long head");
+            return broken("short key has nonzero padding in its slot");
         }
         let len = self.entry_len(slot);
         if slot.offset + len > PAGE_SIZE_BYTES {
@@ -101,7 +101,7 @@ impl Page {
             (false, marked) => !marked && value_len == 8,
         };
         if !suits {
-            return broken("value does not suit the page");
+            return broken("value is invalid for this page kind");
         }
         if number < self.first_key_slot() && slot.suffix_len > 0 {
             return broken("first child has a key");

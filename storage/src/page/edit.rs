@@ -34,7 +34,7 @@ impl EntryBytes<'_> {
     }
 }
 
-const NO_ROOM: RedoError = RedoError("the page has no room");
+const NO_ROOM: RedoError = RedoError("the page is full");
 
 impl Page {
     /// An empty slotted page.
@@ -50,7 +50,7 @@ impl Page {
             return Err(RedoError("level and kind of page disagree"));
         }
         if prefix.len() > MAX_KEY_BYTES {
-            return Err(RedoError("prefix exceeds the longest key"));
+            return Err(RedoError("prefix exceeds the maximum key length"));
         }
         self.reset(kind, level, flags, tree);
         self.put_u16(HEAP, PAGE_SIZE_BYTES);
@@ -302,7 +302,7 @@ impl Page {
             (PageKind::Internal, false) => value.len() == 8,
             _ => false,
         };
-        if fits { Ok(()) } else { Err(RedoError("value does not suit the page")) }
+        if fits { Ok(()) } else { Err(RedoError("value is invalid for this page kind")) }
     }
 
     /// Order is checked too: a record that was meant for another page seldom fits between its neighbours.
@@ -312,7 +312,7 @@ impl Page {
             return Err(RedoError("slot to insert at does not exist"));
         }
         if self.u16_at(PREFIX) + entry.suffix.len() > MAX_KEY_BYTES {
-            return Err(RedoError("key exceeds the longest key"));
+            return Err(RedoError("key exceeds the maximum key length"));
         }
         self.check_value(entry.value, entry.out_of_line)?;
         let first = self.first_key_slot();

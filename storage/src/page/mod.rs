@@ -123,16 +123,16 @@ impl PageKind {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PageDamage {
     /// Not [`PAGE_SIZE_BYTES`] long.
-    #[error("{bytes} bytes are not a page of {PAGE_SIZE_BYTES}")]
+    #[error("page has {bytes} bytes, expected {PAGE_SIZE_BYTES}")]
     Size { bytes: usize },
     /// The checksum belongs to other bytes, or to another page.
-    #[error("page {page} of branch {branch} has checksum {stored:08x}, its bytes give {computed:08x}")]
+    #[error("page {page} of branch {branch} has checksum {stored:08x}, but the computed checksum is {computed:08x}")]
     Checksum { branch: BranchId, page: PageNo, stored: u32, computed: u32 },
     /// Written by a newer program.
-    #[error("page format version {version} is not known to this program")]
+    #[error("unsupported page format version {version}")]
     Version { version: u8 },
     /// The checksum is right and the structure is not: written by a faulty program.
-    #[error("page structure is broken: {reason}")]
+    #[error("invalid page structure: {reason}")]
     Structure { reason: &'static str },
 }
 

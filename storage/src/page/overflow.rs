@@ -96,7 +96,7 @@ impl Page {
 
     pub(super) fn check_overflow(&self) -> Result<(), PageDamage> {
         let fits = 8 * self.u16_at(COUNT) + self.u16_at(LENGTH) <= OVERFLOW_CAPACITY_BYTES;
-        if fits { Ok(()) } else { Err(PageDamage::Structure { reason: "piece of a value exceeds its page" }) }
+        if fits { Ok(()) } else { Err(PageDamage::Structure { reason: "overflow chunk exceeds its page" }) }
     }
 
     pub(crate) fn format_overflow(
@@ -106,9 +106,9 @@ impl Page {
         pages: PageRun<'_>,
         data: &[u8],
     ) -> Result<(), RedoError> {
-        let words = pages.words().ok_or(RedoError("page numbers end early"))?.as_flattened();
+        let words = pages.words().ok_or(RedoError("list of page numbers is truncated"))?.as_flattened();
         if words.len() + data.len() > OVERFLOW_CAPACITY_BYTES {
-            return Err(RedoError("piece of a value exceeds its page"));
+            return Err(RedoError("overflow chunk exceeds its page"));
         }
         self.reset(PageKind::Overflow, 0, 0, tree);
         self.put_u64(NEXT, next.map_or(0, |next| next.0));

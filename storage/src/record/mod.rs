@@ -297,7 +297,7 @@ impl<'a> Record<'a> {
     pub fn decode_exact(bytes: &'a [u8]) -> Result<Self, DecodeError> {
         let mut input = Input::new(bytes);
         let record = Self::decode(&mut input)?;
-        if input.is_empty() { Ok(record) } else { Err(DecodeError("bytes after the record")) }
+        if input.is_empty() { Ok(record) } else { Err(DecodeError("trailing bytes after the record")) }
     }
 }
 
@@ -322,7 +322,7 @@ impl<'a> EntryRun<'a> {
             if left == 0 {
                 let surplus = !input.is_empty();
                 input = Input::new(&[]);
-                return surplus.then_some(Err(DecodeError("bytes after the last entry")));
+                return surplus.then_some(Err(DecodeError("trailing bytes after the last entry")));
             }
             let entry = take_entry(&mut input);
             left = if entry.is_ok() { left - 1 } else { 0 };

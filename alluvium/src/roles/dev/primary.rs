@@ -50,7 +50,7 @@ impl Primary {
 
     /// Leaves a branch that a restore in place has renamed, and opens its successor.
     pub async fn reopen(&self, serving: Serving) -> Result<Serving, String> {
-        tracing::info!("the branch {MAIN_NAME} was restored: its sessions end");
+        tracing::info!("branch {MAIN_NAME} was restored; terminating its sessions");
         self.served.send_modify(|served| (served.compute, served.server) = (None, None));
         serving.front.stop(Duration::ZERO).await?;
         // The restore has fenced it. Commits that are not durable have not been acknowledged.

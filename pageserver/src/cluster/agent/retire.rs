@@ -71,7 +71,7 @@ impl Agent {
             let collected = match self.retire_one(snapshot, record, &heirs).await {
                 Ok(is_collected) => is_collected.then_some(heirs),
                 Err(error) => {
-                    tracing::warn!(%branch, %error, "a deleted ancestor is not reduced yet");
+                    tracing::warn!(%branch, %error, "cannot garbage-collect a deleted ancestor branch yet");
                     None
                 }
             };

@@ -205,7 +205,7 @@ fn resident_bytes() -> usize {
 #[cold]
 pub fn out_of_memory() -> SqlError {
     SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory")
-        .with_detail(format!("The statement would take the server beyond its {} MiB.", LIMIT_BYTES.load(Relaxed) >> 20))
+        .with_detail(format!("The statement would exceed the server's memory limit of {} MiB.", LIMIT_BYTES.load(Relaxed) >> 20))
 }
 
 /// The memory of the process, in bytes.

@@ -172,7 +172,7 @@ impl DdlTransaction<'_> {
             }
         }
         let added = indexes(&*self.table(table.oid)?).find(|oid| indexes(table).all(|known| known != *oid));
-        added.ok_or_else(|| SqlError::internal("a partition has not got its index"))
+        added.ok_or_else(|| SqlError::internal("a partition is missing its index"))
     }
 
     fn foreign_key_part(&mut self, parent: &Table, whole: &ForeignKey, table: &Arc<Table>) -> Result<Oid> {

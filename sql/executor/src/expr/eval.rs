@@ -192,7 +192,7 @@ impl CompiledExpr {
             _ => match self.eval(row, cx)? {
                 Datum::Bool(value) => Ok(Some(value)),
                 Datum::Null => Ok(None),
-                other => Err(SqlError::internal(format!("a predicate gave {other:?}"))),
+                other => Err(SqlError::internal(format!("a predicate returned non-boolean value {other:?}"))),
             },
         }
     }

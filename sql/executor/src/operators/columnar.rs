@@ -60,7 +60,7 @@ impl Operator for Columnar {
         self.running.insert(self.code.part.open(cx)).next(cx, out).or_else(|error| {
             // An interrupt ends the statement in either engine.
             cx.poll()?;
-            tracing::debug!(%error, "the row engine runs a part");
+            tracing::debug!(%error, "falling back to the row engine for a subplan");
             self.running.insert(self.code.fallback.open(cx)).next(cx, out)
         })
     }

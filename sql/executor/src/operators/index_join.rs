@@ -90,7 +90,7 @@ impl Operator for IndexJoin {
                     }
                     JoinKind::Anti => self.searching = false,
                     JoinKind::Right | JoinKind::Full => {
-                        return Err(SqlError::internal(format!("{kind:?} join by index")));
+                        return Err(SqlError::internal(format!("unexpected index join type {kind:?}")));
                     }
                 }
                 continue;

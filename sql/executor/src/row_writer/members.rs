@@ -214,7 +214,7 @@ impl RowWriter {
         let stored = cx.statement().get(access.tree(), &access.locate(&locator)?.0)?;
         let mut values = Row::with_capacity(member.decoders.len() + 1);
         access.codec().decode_all(
-            &stored.ok_or_else(|| SqlError::internal("a scanned row is gone"))?,
+            &stored.ok_or_else(|| SqlError::internal("a scanned row no longer exists"))?,
             cx.statement(),
             &mut values,
         )?;

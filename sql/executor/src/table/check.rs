@@ -63,7 +63,7 @@ pub fn check_table(
             stored.add(cursor.key(), &[]);
         }
         if stored != numbers {
-            let text = format!("{} long values are stored, its rows have {}", stored.entries, numbers.entries);
+            let text = format!("{} out-of-line values are stored, but its rows reference {}", stored.entries, numbers.entries);
             found(&table.name, text)?;
         }
     }
@@ -74,9 +74,9 @@ pub fn check_table(
             stored.add(cursor.key(), cursor.value());
         }
         if stored != *expected {
-            let text = format!("has {} entries, its table's rows ask for {}", stored.entries, expected.entries);
+            let text = format!("has {} entries, but its table's rows require {}", stored.entries, expected.entries);
             let text =
-                if stored.entries == expected.entries { "has other entries than its rows ask for" } else { &text };
+                if stored.entries == expected.entries { "has entries that do not match its table's rows" } else { &text };
             found(&index.index().name, text.to_owned())?;
             name_differences(&access, position, statement, eval, found)?;
         }
@@ -101,13 +101,13 @@ fn each_row(
         row.clear();
         if let Err(error) = access.codec().decode_all(cursor.value(), statement, &mut row) {
             damage(&error)?;
-            found(&table.name, format!("row {} does not decode: {error}", hex(cursor.key())))?;
+            found(&table.name, format!("row {} cannot be decoded: {error}", hex(cursor.key())))?;
             continue;
         }
         key.clear();
         let suits = if access.primary_key(&row, &mut key)? { key == cursor.key() } else { cursor.key().len() == 8 };
         if !suits {
-            found(&table.name, format!("row {} does not stand under its key", hex(cursor.key())))?;
+            found(&table.name, format!("row {} is stored under the wrong key", hex(cursor.key())))?;
         }
         let missing = table.live_columns().find(|(position, column)| column.not_null && row[*position].is_null());
         if let Some((_, column)) = missing {
@@ -139,7 +139,7 @@ fn name_differences(
             let expected: &[u8] = if stands.holds_row_key() { key } else { &[] };
             match statement.get(index.tree(), entry)? {
                 Some(value) if value == expected => {}
-                Some(_) => problems.push(format!("entry of row {} leads to another row", hex(key))),
+                Some(_) => problems.push(format!("entry of row {} points to another row", hex(key))),
                 None => problems.push(format!("row {} has no entry", hex(key))),
             }
             Ok(())
@@ -151,11 +151,11 @@ fn name_differences(
     let mut row = Row::new();
     while problems.len() < MAX_NAMED && cursor.advance()? {
         let Ok(row_key) = index.row_key(cursor.key(), cursor.value()) else {
-            problems.push(format!("entry {} does not decode", hex(cursor.key())));
+            problems.push(format!("entry {} cannot be decoded", hex(cursor.key())));
             continue;
         };
         let Some(bytes) = statement.get(access.tree(), row_key)? else {
-            problems.push(format!("entry {} leads to no row", hex(cursor.key())));
+            problems.push(format!("entry {} points to a missing row", hex(cursor.key())));
             continue;
         };
         row.clear();
@@ -168,7 +168,7 @@ fn name_differences(
             Ok(())
         })?;
         if !belongs {
-            problems.push(format!("entry {} is not that of the row it leads to", hex(cursor.key())));
+            problems.push(format!("entry {} does not match the row it points to", hex(cursor.key())));
         }
     }
     problems.into_iter().try_for_each(|problem| found(&name, problem))
@@ -179,7 +179,7 @@ const MAX_NAMED: usize = 100;
 
 /// Ends a scan that has found enough.
 fn enough() -> SqlError {
-    SqlError::internal("enough differences were named")
+    SqlError::internal("too many differences to list")
 }
 
 fn pass_enough(error: SqlError) -> Result<()> {

@@ -74,7 +74,7 @@ impl RowCodec {
         encoder: &mut RowEncoder,
         out: &mut Vec<u8>,
     ) -> Result<()> {
-        assert_eq!(row.len(), self.columns.len(), "a row has every column of its table");
+        assert_eq!(row.len(), self.columns.len(), "a row must have every column of its table");
         encoder.begin();
         let mut bytes = 0;
         for (datum, column) in row.iter().zip(&self.columns) {

@@ -71,7 +71,7 @@ impl ForeignKeyAccess {
             _ if primary => UniqueKey::Primary,
             Some(position) => UniqueKey::Index(position),
             None => {
-                let message = format!("foreign key {} refers to an index that is not there", constraint.name);
+                let message = format!("foreign key {} refers to an index that does not exist", constraint.name);
                 return Err(SqlError::internal(message));
             }
         };

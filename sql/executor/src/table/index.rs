@@ -227,7 +227,7 @@ impl IndexAccess {
 
     /// The entries of a hash index for the values of all its columns.
     pub(crate) fn hash_range(&self, values: &[Datum]) -> Result<KeyRange> {
-        assert_eq!(values.len(), self.columns.len(), "hash index {} is searched by equality", self.index.name);
+        assert_eq!(values.len(), self.columns.len(), "hash index {} supports only equality searches", self.index.name);
         let mut key = Vec::new();
         for (column, value) in self.columns.iter().zip(values) {
             column.encode(value, &mut key)?;

@@ -73,7 +73,7 @@ impl<'a> Stored<'a> {
 
 #[cold]
 fn damaged(what: &str) -> SqlError {
-    SqlError::new(SqlState::DATA_CORRUPTED, format!("a long value {what}"))
+    SqlError::new(SqlState::DATA_CORRUPTED, format!("an out-of-line value {what}"))
 }
 
 /// The bytes of the value that `stored` stands for.
@@ -96,9 +96,9 @@ pub(super) fn read(tree: Option<TreeId>, stored: &[u8], statement: &Statement) -
     let value = match stored.form {
         Form::Apart => block.to_vec(),
         Form::ApartCompressed | Form::Compressed => lz4_flex::block::decompress(block, stored.bytes)
-            .map_err(|error| damaged(&format!("does not decompress: {error}")))?,
+            .map_err(|error| damaged(&format!("cannot be decompressed: {error}")))?,
     };
-    if value.len() == stored.bytes { Ok(value) } else { Err(damaged("has another length than its row says")) }
+    if value.len() == stored.bytes { Ok(value) } else { Err(damaged("does not have the length recorded in its row")) }
 }
 
 /// The key of a value in the tree of long values, and its pages at most; `None` if it is kept in its row.
@@ -152,7 +152,7 @@ impl LongValueSink for LoadingLongValues<'_> {
         let number = self.context.row_ids.allocate(self.context.store, tree)?;
         match loader.push(&number.to_be_bytes(), &value)? {
             BulkPush::Added => Ok(number),
-            BulkPush::OutOfOrder => Err(SqlError::internal("numbers of long values do not ascend")),
+            BulkPush::OutOfOrder => Err(SqlError::internal("out-of-line value IDs are out of order")),
         }
     }
 }

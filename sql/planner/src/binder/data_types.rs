@@ -88,7 +88,7 @@ pub fn built_in_type(type_name: &TypeName) -> Result<DataType> {
         Some((first, last)) => {
             let digits = numbers.first().map(|digits| (*digits).min(6));
             IntervalFields::between(&first.to_sql(), Some(&last.to_sql()), digits)
-                .ok_or_else(|| SqlError::internal("the grammar reads only valid fields of an interval"))?
+                .ok_or_else(|| SqlError::internal("invalid interval fields"))?
         }
         None => found.modifier_of(&numbers)?,
     };

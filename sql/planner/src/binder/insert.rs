@@ -135,7 +135,7 @@ impl Binder<'_> {
             if let Some((_, column)) = rows.into_iter().find(|(value, _)| is_default(value)) {
                 return Err(match &column.part {
                     Some(part) => super::part::default_for_part(part),
-                    None => SqlError::unsupported("DEFAULT beside a part of a column"),
+                    None => SqlError::unsupported("DEFAULT together with an assignment to a subfield or array element"),
                 });
             }
         }

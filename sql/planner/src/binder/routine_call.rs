@@ -46,7 +46,7 @@ pub(super) struct BoundCall<'a> {
 }
 
 fn reference<F: Builtin>(routine: Routine) -> Result<FunctionRef<F>> {
-    FunctionRef::routine(&Arc::new(routine)).ok_or_else(|| SqlError::internal("a routine is called as another kind"))
+    FunctionRef::routine(&Arc::new(routine)).ok_or_else(|| SqlError::internal("a call does not match the kind of its routine"))
 }
 
 /// The types that these arguments give to the polymorphic types among the declared ones.
@@ -190,7 +190,7 @@ impl<'c> Binder<'c> {
             chosen.as_ref().map_or(RoutineKind::Function, |it| it.function.kind),
             true,
         )?;
-        let chosen = chosen.ok_or_else(|| SqlError::internal("a built-in function is taken for a procedure"))?;
+        let chosen = chosen.ok_or_else(|| SqlError::internal("a built-in function was resolved as a procedure"))?;
         super::call::require_plain_call(call)?;
         let (routine, args) = self.routine_arguments(call, &chosen, args)?;
         let outputs = chosen.function.parameters.iter().enumerate().filter(|(_, parameter)| parameter.mode.is_output());
@@ -232,7 +232,7 @@ impl<'c> Binder<'c> {
         let Some(function) = resolved.function.as_routine().and_then(|routine| catalog.function(routine.oid)) else {
             return Ok(resolved);
         };
-        let mode = &function.aggregate.as_ref().ok_or_else(|| SqlError::internal("an aggregate has no steps"))?.steps;
+        let mode = &function.aggregate.as_ref().ok_or_else(|| SqlError::internal("an aggregate has no support functions"))?.steps;
         self.record_routine(pos, Some(function.oid))?;
         let actual = polymorphic(&function.argument_types(), given, catalog)?;
         let routine = resolved_call(function, &actual, catalog)?;

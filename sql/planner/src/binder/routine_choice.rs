@@ -176,7 +176,7 @@ impl<'c> Binder<'c> {
             Ok(Some(routine)) => {
                 let mut same = offered.into_iter().filter(|(declared, _)| *declared == routine.args);
                 let (_, chosen) =
-                    same.next().ok_or_else(|| SqlError::internal("a routine was chosen but not offered"))?;
+                    same.next().ok_or_else(|| SqlError::internal("the chosen routine is not among the candidates"))?;
                 if !same.any(|(_, other)| other.function.schema == chosen.function.schema) {
                     return Ok(Some(chosen));
                 }

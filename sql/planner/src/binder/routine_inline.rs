@@ -240,7 +240,7 @@ impl Binder<'_> {
         let inlined = self.in_body(function, args.iter().cloned(), |binder, scope| {
             let query = binder.derived_table(&query, Some(scope))?;
             if binder.writes || query.output.len() != columns.len() {
-                return Err(SqlError::internal("the query cannot stand for its function"));
+                return Err(SqlError::internal("the function's query cannot be inlined"));
             }
             let (mut computed, mut listed) = (Vec::new(), Vec::new());
             for (output, (name, data_type)) in query.output.iter().zip(columns) {

@@ -38,7 +38,7 @@ impl Nested<'_> {
     /// Runs a CALL. Returns the call, whose [`RoutineBody::Procedure`] tells the arguments of the output parameters, and the row of
     /// those parameters if there are any.
     pub fn call(&mut self, statement: &NestedStatement, values: Arc<[Datum]>) -> Result<(Arc<Routine>, NestedRows)> {
-        let query = statement.arguments.as_deref().ok_or_else(|| SqlError::internal("the statement is no CALL"))?;
+        let query = statement.arguments.as_deref().ok_or_else(|| SqlError::internal("the statement is not a CALL"))?;
         self.note_started()?;
         let mut again = false;
         let plan = loop {

@@ -110,7 +110,7 @@ impl Inbox {
 
     fn terminate(&self, backlog: &mut Spool, error: &SqlError) {
         let (process, reason) = (self.interrupt.process(), error.message());
-        tracing::warn!(process, reason, "terminating a listener whose notifications cannot be kept");
+        tracing::warn!(process, reason, "terminating a listening session: cannot queue its notifications");
         *backlog = Spool::default();
         self.interrupt.raise(InterruptReason::Shutdown);
     }

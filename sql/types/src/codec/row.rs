@@ -52,7 +52,7 @@ pub fn column_width(data_type: DataType) -> ColumnWidth {
 /// Appends a value's bytes; NULL has none and is the row codec's business. Panics on NULL.
 pub fn encode_value(value: &Datum, out: &mut Vec<u8>) {
     match value {
-        Datum::Null => panic!("NULL has no bytes"),
+        Datum::Null => panic!("NULL cannot be encoded as a value"),
         Datum::Bool(value) => out.push(u8::from(*value)),
         Datum::Int2(value) => out.extend_from_slice(&value.to_le_bytes()),
         Datum::Int4(value) | Datum::Date(value) => out.extend_from_slice(&value.to_le_bytes()),
@@ -295,7 +295,7 @@ pub(super) fn decode_array(element: DataType, bytes: &[u8], decode: impl Fn(&[u8
     }
     match rest {
         [] => Ok(Array { element, dimensions, elements }),
-        _ => Err(corrupted("array goes on after its end")),
+        _ => Err(corrupted("trailing bytes after an array")),
     }
 }
 

@@ -126,7 +126,7 @@ fn decode(data_type: DataType, shape: &Shape, bytes: &[u8]) -> Result<Datum> {
         }
     }
     if !rest.is_empty() {
-        return Err(corrupted("row goes on after its end"));
+        return Err(corrupted("trailing bytes after a row"));
     }
     values.resize(row_type.columns.len(), Datum::Null);
     Ok(Record::datum(row_type, values))

@@ -24,7 +24,7 @@ pub static ROW_POSITION: ScalarFunction =
             let key = &locator[..locator.len().saturating_sub(usize::from(*marked))];
             Ok(Datum::Bytea(crate::types::tid::of_row_key(key, *is_integer)))
         }
-        (other, ..) => Err(SqlError::internal(format!("the locator of a row is {other:?}"))),
+        (other, ..) => Err(SqlError::internal(format!("invalid row locator {other:?}"))),
     });
 
 /// The signatures.

@@ -93,7 +93,7 @@ macro_rules! accessors {
 /// An argument is not of the signature's type: the binder has left out a conversion.
 #[cold]
 pub(crate) fn unexpected(value: &Datum) -> SqlError {
-    SqlError::internal(format!("a function was called with {value:?}"))
+    SqlError::internal(format!("unexpected function argument {value:?}"))
 }
 
 accessors! {

@@ -94,7 +94,7 @@ impl Jobs {
         let asked = self.0.call(|server| ask(server.offers.clone().expect("there are compactors")));
         match tokio::time::timeout(TIMEOUT, asked).await {
             Ok(answer) => answer.map_err(unanswered)?,
-            Err(_) => Err(SourceError("no answer in time".to_owned())),
+            Err(_) => Err(SourceError("timed out".to_owned())),
         }
     }
 }

@@ -185,7 +185,7 @@ impl Reached {
         ask: impl FnOnce(Arc<PageHost>) -> A + Send,
     ) -> Result<T, PageError> {
         let answer = tokio::time::timeout(TIMEOUT, self.call(|server| ask(server.host.clone()))).await;
-        answer.unwrap_or_else(|_| Err(unavailable("no answer in time")))
+        answer.unwrap_or_else(|_| Err(unavailable("timed out")))
     }
 
     /// Has the server do something, if there is a way to it and back.

@@ -192,7 +192,7 @@ impl StoreHandle {
         });
         match tokio::time::timeout(TIMEOUT, answer).await {
             Ok(Ok(done)) => done,
-            _ => Err(outage("no answer in time")),
+            _ => Err(outage("timed out")),
         }
     }
 

@@ -89,7 +89,7 @@ impl Edge {
             self.is_invalid = is_negative(&offset);
             return Ok(());
         }
-        let rows = offset.as_i64().ok_or_else(|| SqlError::internal(format!("a frame offset of {offset:?}")))?;
+        let rows = offset.as_i64().ok_or_else(|| SqlError::internal(format!("invalid frame offset {offset:?}")))?;
         if rows < 0 {
             return Err(invalid_offset(format!("frame {which} offset must not be negative")));
         }

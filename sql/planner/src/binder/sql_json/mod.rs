@@ -19,7 +19,7 @@ impl Binder<'_> {
         use JsonFunction::*;
         let (document, has_jsonb) = match call.function {
             Exists | Value | Query => return self.json_query_call(call, scope),
-            Table => return Err(SqlError::internal("JSON_TABLE stands in an expression")),
+            Table => return Err(SqlError::internal("unexpected JSON_TABLE in an expression")),
             Object | Array => self.json_constructor(call, pos, scope)?,
             ObjectAgg | ArrayAgg => self.json_aggregate(call, pos, scope)?,
             Scalar => {

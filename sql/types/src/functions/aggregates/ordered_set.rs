@@ -58,7 +58,7 @@ impl Percentile {
     fn value(&self, rank: usize) -> Result<&Datum> {
         match self.values.binary_search_by_key(&rank, |(rank, _)| *rank) {
             Ok(at) => Ok(&self.values[at].1),
-            Err(_) => Err(SqlError::internal("a percentile got another number of values than was announced")),
+            Err(_) => Err(SqlError::internal("a percentile received an unexpected number of values")),
         }
     }
 

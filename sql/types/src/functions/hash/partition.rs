@@ -84,7 +84,7 @@ pub(super) fn of_value(value: &Datum, base: BaseType, seed: u64) -> Result<u64> 
         Datum::Array(array) => array.elements.iter().try_fold(1u64, |all, element| {
             of_value(element, base, seed).map(|element| all.wrapping_mul(31).wrapping_add(element))
         })?,
-        other => return Err(SqlError::internal(format!("{other:?} is no key of a hash partition"))),
+        other => return Err(SqlError::internal(format!("{other:?} is not a valid hash partition key"))),
     })
 }
 
