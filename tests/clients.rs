@@ -58,7 +58,6 @@ async fn a_client_that_vanishes_is_noticed_within_a_second() {
     program.stop();
 }
 
-/// A frame.
 fn frame(message_type: u8, body: &[u8]) -> Vec<u8> {
     let mut frame = vec![message_type];
     frame.extend_from_slice(&(body.len() as u32 + 4).to_be_bytes());

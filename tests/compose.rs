@@ -56,7 +56,8 @@ fn own_services(file: &Value) -> Vec<(String, &Value)> {
     services.filter(|(_, found)| text(&found["image"]) == "alluvium").map(|(name, found)| (text(name), found)).collect()
 }
 
-/// What the file says of a service. Its paths lie below a root of its own, which has links to its volumes and to no others.
+/// Parses a service of the file. Its paths lie below a root of its own, which has links to its volumes and to no
+/// others.
 fn service(name: &str, found: &Value, volumes: &Path) -> Service {
     let root = volumes.join("roots").join(name).display().to_string();
     for mount in found["volumes"].as_sequence().into_iter().flatten().map(text) {

@@ -8,7 +8,7 @@ use crate::harness::Program;
 use crate::harness::postgres::Postgres;
 use crate::harness::tools::{client_program, psql_text, repository, succeeded};
 
-/// What a program of PostgreSQL prints.
+/// Runs a PostgreSQL program, and returns its output.
 fn run(program: &str, address: SocketAddr, arguments: &[&str]) -> String {
     let output = client_program(program, address).args(arguments).output().expect("the program starts");
     succeeded(&format!("{program} {}", arguments.join(" ")), output)

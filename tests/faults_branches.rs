@@ -21,7 +21,7 @@ fn digest(address: SocketAddr) -> String {
     query(address, "SELECT count(*), sum(value), sum(value * (n % 1009)), min(note), max(note) FROM ledger")
 }
 
-/// What is to happen beside the making of a branch.
+/// Injects a random event while a branch is being created.
 async fn something_happens(cluster: &mut Cluster<'_>, random: &mut Random) -> String {
     let server = ["one", "two"][random.below(2) as usize];
     match random.below(5) {

@@ -1,5 +1,4 @@
-//! Partitions between processes, processes that are stopped for a while, and who believes after that to be what
-//! another has become: FAULTS 9, 10, 15 and 16.
+//! Network partitions, paused processes, and stale leaders and owners: FAULTS 9, 10, 15 and 16.
 //!
 //! `ALLUVIUM_PAUSE_SECONDS` sets how long processes are stopped and parted (5).
 

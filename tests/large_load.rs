@@ -12,9 +12,9 @@ use bytes::Bytes;
 use futures::SinkExt;
 use tokio_postgres::Client;
 
-/// What the server may take beyond `--memory`: its code, threads, sessions, the log's buffers and the allocator's
-/// slack. A bound for hundreds of megabytes of data: a COPY of 1 GB was seen to take 520 MiB beyond (glibc's
-/// arenas, which keep what the log and the page server gave back).
+/// Memory allowed beyond `--memory`: code, threads, sessions, the log's buffers and allocator slack. A bound for
+/// hundreds of megabytes of data: a COPY of 1 GB was seen to take 520 MiB beyond (glibc's arenas, which keep what the
+/// log and the page server gave back).
 const OVERHEAD_BYTES: u64 = 320 << 20;
 
 /// Bytes of a row's text.

@@ -9,7 +9,7 @@ use crate::harness::tools::{resident_bytes, setting};
 use crate::harness::{Program, pgbench};
 use tokio_postgres::{GenericClient, IsolationLevel};
 
-/// What the server may take beyond `--memory`: its code, threads, sessions and the allocator's slack.
+/// Memory allowed beyond `--memory`: code, threads, sessions and allocator slack.
 const SLACK_BYTES: u64 = 256 << 20;
 
 /// The harness starts the server with this `--memory`.

@@ -1,4 +1,4 @@
-//! Computes that take the role they are given, and the admin API that says how many there are of which.
+//! Compute pools: role assignment, and scaling through the admin API.
 
 use std::net::SocketAddr;
 use std::path::Path;

@@ -146,7 +146,7 @@ fn script() -> String {
     script
 }
 
-/// What each run gave: the SQLSTATEs of its errors.
+/// The SQLSTATEs of each run's errors.
 fn outcomes(address: SocketAddr) -> Vec<(String, Vec<String>)> {
     let output = psql(address, &["-q", "-v", "ON_ERROR_STOP=0"], &script());
     let mut found: Vec<(String, Vec<String>)> = Vec::new();

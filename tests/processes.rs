@@ -10,7 +10,6 @@ use crate::harness::tier::{TestLog, Tier};
 use logstore::client::LogClient;
 use storage::BranchId;
 
-/// What the tiers of a test share.
 struct Places<'a> {
     directory: &'a Path,
     log: String,
@@ -57,7 +56,6 @@ impl<'a> Places<'a> {
         Tier::start(&[&fixed[..], &own[..], &pages[..]].concat())
     }
 
-    /// What `alluvium ctl` prints.
     fn ctl(&self, arguments: &[&str]) -> String {
         let mut command = std::process::Command::new(crate::harness::binary());
         command.args(["ctl", arguments[0], "--log", &self.log]).args(&arguments[1..]);

@@ -15,7 +15,7 @@ use crate::harness::tools::{client_program, psql_text, repository};
 /// A script that begins with this is not compared with PostgreSQL. The rest of the line says why.
 const DIFFERS: &str = "-- Differs from PostgreSQL: ";
 
-/// What psql prints for a script on both streams, in the order in which it prints.
+/// psql's output for a script, with both streams interleaved.
 fn transcript(address: SocketAddr, script: &Path, directory: &Path) -> String {
     let printed = directory.join("printed");
     // Both streams append to one file; psql empties its standard output before it complains.

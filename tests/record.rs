@@ -113,7 +113,7 @@ fn prepare(server: &Arc<Server>) {
     );
 }
 
-/// What pgbench does.
+/// pgbench's transaction.
 fn transfer(session: &mut Session, random: &mut Random) {
     let (account, delta) = (1 + random.below(2000), random.below(1000));
     // Deadlocks and the like cost a transaction, as they would a client.

@@ -1,4 +1,4 @@
-//! Tidiness: what reviewers would otherwise have to look for. Reads the repository's files and nothing else.
+//! Repository style checks. Reads the repository's files and nothing else.
 //!
 //! Each test lists *all* offenders, with the file and the rule, so that one run is enough to mend them.
 

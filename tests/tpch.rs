@@ -90,7 +90,7 @@ fn comparable(number: u32, rows: &[String]) -> Vec<String> {
     rows
 }
 
-/// What differs between two answers; empty when nothing does.
+/// The difference between two answers; empty if they are equal.
 fn difference(number: u32, found: &[String], expected: &[String]) -> String {
     let (found, expected) = (comparable(number, found), comparable(number, expected));
     let mut text = String::new();

@@ -48,7 +48,6 @@ pub enum Source {
 pub struct BranchSummary {
     /// Its number.
     pub branch: BranchId,
-    /// Its name.
     pub name: String,
     /// The end of its log.
     pub end_lsn: Lsn,
@@ -71,7 +70,6 @@ pub struct Summary {
     pub uses_survivor: bool,
     /// A restore has completed before, and no log has begun with it yet. There is nothing to do.
     pub is_complete: bool,
-    /// The branches.
     pub branches: Vec<BranchSummary>,
     /// Branches that were made after that time, and are deleted.
     pub lost_branches: Vec<BranchId>,

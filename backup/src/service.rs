@@ -50,7 +50,6 @@ pub trait Inspector: Send + Sync {
 pub struct Backups {
     /// The URL of the store, for people.
     pub url: String,
-    /// The store.
     pub store: BackupStore,
     /// Age at which backups are deleted.
     pub retention: Duration,

@@ -45,7 +45,7 @@ const OF_REASONS: &[(&str, &str)] = &[
 ];
 
 impl Problem {
-    /// What to do about it, in one or two sentences.
+    /// The recommended action, in one or two sentences.
     pub fn advice(&self) -> &'static str {
         let of_kind = OF_KINDS.iter().find(|(kind, _)| *kind == self.kind);
         let of_reason = || OF_REASONS.iter().find(|(part, _)| self.message.contains(part));

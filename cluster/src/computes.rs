@@ -174,7 +174,7 @@ impl Computes {
         self.settle(operation, &view).await
     }
 
-    /// What the operation makes of the instance, if it can be.
+    /// Validates the operation, and returns the resulting instance.
     async fn check(
         &self,
         request: &Request,

@@ -45,7 +45,6 @@ impl Tier {
 /// One process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Process {
-    /// Its tier.
     pub tier: Tier,
     /// Its name within the tier.
     pub id: String,

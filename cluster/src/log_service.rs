@@ -24,7 +24,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The part of a branch's log that is in the archive.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ArchivedLog {
-    /// The branch.
     pub branch: BranchId,
     /// The first archived LSN.
     pub begin: Lsn,

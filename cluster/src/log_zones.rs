@@ -13,7 +13,6 @@ const PREFIX: &str = "volatile/log-zones/";
 /// The record of a log node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogZone {
-    /// Its zone.
     pub zone: String,
     /// The number of log nodes, those without a zone included.
     pub members: usize,

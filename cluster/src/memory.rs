@@ -48,12 +48,9 @@ pub struct CacheRecord {
     pub used_bytes: u64,
 }
 
-/// A cache node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CacheNodeStatus {
-    /// Its name.
     pub name: String,
-    /// Its record.
     pub record: CacheRecord,
     /// Whether it has sent a heartbeat of late.
     pub is_present: bool,

@@ -55,7 +55,7 @@ pub(crate) async fn change<T: Serialize + DeserializeOwned>(
     Err(Refusal::new(RefusalKind::Aborted, format!("too many concurrent updates of {key}")))
 }
 
-/// What all values below [`ALL`] say.
+/// Decodes all values below [`ALL`].
 pub(crate) fn read_all(values: &[(String, MetadataValue)]) -> Result<(Snapshot, Vec<Operation>), Refusal> {
     let (mut found, mut operations) = (Snapshot::default(), Vec::new());
     for (key, value) in values {

@@ -36,7 +36,6 @@ pub enum RefusalKind {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{message}")]
 pub struct Refusal {
-    /// What the caller can do.
     pub kind: RefusalKind,
     /// For people.
     pub message: String,
@@ -49,7 +48,7 @@ impl Refusal {
     }
 }
 
-/// What is done to an instance.
+/// The kind of operation on an instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Verb {
@@ -67,7 +66,7 @@ pub enum Verb {
 }
 
 impl Verb {
-    /// What nodes are told to do for it; `None`: they see it by themselves.
+    /// The order sent to nodes; `None` if they need none.
     pub fn order(self) -> Option<OrderKind> {
         match self {
             Verb::Create | Verb::Update | Verb::Delete => None,
@@ -82,7 +81,6 @@ impl Verb {
 /// A change that is asked for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
-    /// What to do.
     pub verb: Verb,
     /// The instance, by its id.
     pub instance: String,
@@ -101,11 +99,10 @@ pub struct Request {
 pub struct Operation {
     /// Its name.
     pub id: String,
-    /// What is done.
     pub verb: Verb,
     /// To which instance.
     pub instance: String,
-    /// What it makes of that; `None`: nothing is left.
+    /// The target state; `None` for a deletion.
     pub wanted: Option<Instance>,
     /// The version of the instance that it changes; `None`: there was none.
     pub base: Option<u64>,
@@ -127,6 +124,6 @@ pub struct Progress {
     pub ready: usize,
     /// Nodes that are to be so.
     pub wanted: usize,
-    /// What is still missing, for people. Empty at the end.
+    /// A description of the condition that is not met yet. Empty at the end.
     pub waits_for: String,
 }

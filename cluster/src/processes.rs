@@ -29,7 +29,6 @@ pub const COMPUTE: &str = "compute";
 /// The tier of page servers.
 pub const PAGES: &str = "pages";
 
-/// A process.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Process {

@@ -7,7 +7,6 @@ pub const MAX_NODES: u32 = 20;
 /// Longest name of an instance, as in AlloyDB.
 const MAX_ID_BYTES: usize = 63;
 
-/// The type of an instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 pub enum InstanceType {
@@ -20,7 +19,6 @@ pub enum InstanceType {
 /// A wanted instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Instance {
-    /// What its nodes do.
     pub instance_type: InstanceType,
     /// The branch they serve, by name or number.
     pub branch: String,
@@ -35,7 +33,7 @@ pub struct Instance {
     /// Its compute is stopped. One node keeps its port open, and starts it again at the first connection.
     #[serde(default)]
     pub is_suspended: bool,
-    /// What its nodes were last told to do once.
+    /// The latest one-time order to its nodes.
     pub order: Option<Order>,
     /// The operation that made this of it.
     pub changed_by: String,
@@ -82,7 +80,6 @@ impl Instance {
 pub struct Order {
     /// The operation it belongs to.
     pub operation: String,
-    /// What to do.
     pub kind: OrderKind,
     /// The nodes that are to do it.
     pub nodes: Vec<String>,
@@ -112,7 +109,6 @@ pub struct Node {
     /// Where it takes shares of other computes' queries: host:port; empty: nowhere.
     #[serde(default)]
     pub peer_address: String,
-    /// What it is now.
     pub state: NodeState,
     /// Share of its processors that it uses, about.
     #[serde(default)]

@@ -16,7 +16,7 @@ const QUIET: f64 = 0.5;
 const BUSY_FOR: Duration = Duration::from_secs(5);
 const QUIET_FOR: Duration = Duration::from_secs(60);
 
-/// What one observer has seen of pools.
+/// Autoscaler state: the observed load of pools.
 #[derive(Default)]
 pub struct Scaler {
     /// By instance: whether it was busy or quiet, and since when.

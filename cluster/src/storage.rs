@@ -41,12 +41,9 @@ pub enum Source {
     RestorePoint(String),
 }
 
-/// A branch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BranchStatus {
-    /// Its number.
     pub number: u64,
-    /// Its name.
     pub name: String,
     /// The name of the branch that it comes from, and the LSN at which it leaves that; none also if that has been deleted.
     pub parent: Option<(String, Lsn)>,
@@ -62,10 +59,8 @@ pub struct BranchStatus {
     pub retention: Option<Retention>,
 }
 
-/// A page server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PageServerStatus {
-    /// Its id.
     pub id: String,
     /// Where it answers computes: host:port.
     pub address: String,
@@ -79,7 +74,7 @@ pub struct PageServerStatus {
     pub is_present: bool,
 }
 
-/// What a cluster keeps, and where.
+/// The branches and page servers of a cluster.
 pub struct Storage {
     pub(crate) directory: Directory,
     pub(crate) metadata: Arc<dyn MetadataClient>,

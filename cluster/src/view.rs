@@ -13,12 +13,11 @@ use crate::record::{Instance, InstanceType, Node, NodeState, Order, OrderKind};
 /// Replicas report several times as often.
 const USUAL_SILENCE: Duration = Duration::from_millis(300);
 
-/// An instance as it is.
 #[derive(Clone, Debug, PartialEq)]
 pub struct InstanceStatus {
     /// Its name.
     pub id: String,
-    /// What is wanted.
+    /// The desired state.
     pub instance: Instance,
     /// The branch that it serves.
     pub branch: BranchId,
@@ -41,12 +40,10 @@ impl InstanceStatus {
     }
 }
 
-/// A node as it is.
 #[derive(Clone, Debug, PartialEq)]
 pub struct NodeStatus {
-    /// Its name.
     pub name: String,
-    /// What it says of itself.
+    /// The record that the node publishes.
     pub node: Node,
     /// Whether it has shown itself of late.
     pub is_present: bool,

@@ -1,4 +1,4 @@
-//! The least and the greatest value of each column of a segment, which tell that no row of it can pass a filter.
+//! Zone maps: the minimum and maximum of each column of a segment, for skipping segments.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ pub(crate) fn are_of_nulls(bounds: &ArrayRef) -> bool {
     bounds.null_count() > 0
 }
 
-/// What one of the bounds has to pass for any row to pass a filter.
+/// A condition on a segment's bounds that must hold for any row to pass a filter.
 pub(crate) struct Test {
     column: usize,
     bound: usize,

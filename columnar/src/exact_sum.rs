@@ -1,4 +1,4 @@
-//! `sum` in 128 bits that notices when they are not enough. DataFusion's own wraps around silently.
+//! 128-bit `sum` with overflow detection. DataFusion's own wraps around silently.
 
 use std::sync::{Arc, LazyLock};
 

@@ -34,7 +34,7 @@ pub(crate) struct KeySet(OnceLock<Keys>);
 #[derive(Debug)]
 pub(crate) struct Keys {
     bits: Vec<u64>,
-    /// What the numbers with their own bits begin with; none: bits are shared.
+    /// The value of the first bit in an exact bitmap; `None` if keys share bits.
     least: Option<i64>,
 }
 
@@ -105,7 +105,7 @@ impl Keys {
     }
 }
 
-/// What is left of a join's condition for a scan of its second input: the key may be in the set.
+/// A join filter on the probe side's scan: passes keys that may be in the set.
 #[derive(Clone)]
 pub(crate) struct KeyFilter {
     key: Arc<dyn PhysicalExpr>,

@@ -1,4 +1,4 @@
-//! The columnar engine: runs the parts of queries that read much, on copies of tables that lie by column.
+//! The columnar engine: runs the scan-heavy parts of queries on columnar copies of tables.
 //!
 //! ```text
 //!  Plan ──accept──► Part (the same plan, found to be within what both engines mean alike)
@@ -121,7 +121,7 @@ use tables::{Storing, Tables};
 /// Why a part of a plan is not run here.
 pub(crate) type Refusal = String;
 
-/// What the engine may use.
+/// Resource limits of the engine.
 pub struct Limits {
     /// Memory for the columns of tables.
     pub memory_bytes: usize,

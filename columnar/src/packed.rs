@@ -1,5 +1,5 @@
-//! A column of a segment, packed: numbers as their distances from the least one, in as few bytes as these take; other values of which
-//! there are few as codes. A scan unpacks only the rows that it needs.
+//! Column compression: frame-of-reference encoding for numbers, dictionary encoding for other low-cardinality values. A
+//! scan unpacks only the rows that it needs.
 //!
 //! (Frame of reference and dictionary encoding: Goldstein, Ramakrishnan and Shaft, *Compressing relations and indexes*, 1998.)
 

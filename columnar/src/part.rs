@@ -1,4 +1,4 @@
-//! A part of a plan that this engine has taken over: run for each execution, at the snapshot of that.
+//! A subplan that the columnar engine runs, at the snapshot of each execution.
 
 use std::fmt;
 use std::panic::AssertUnwindSafe;
@@ -193,7 +193,7 @@ enum Attempt {
     Frugal,
 }
 
-/// What became of the last execution, for people.
+/// A description of the last execution.
 type Outcome = Arc<Mutex<String>>;
 
 impl fmt::Debug for ColumnarPart {
@@ -264,7 +264,6 @@ impl ColumnarPart {
     }
 }
 
-/// What operators have written to disk so far.
 fn spilled_bytes(operator: &Arc<dyn ExecutionPlan>) -> usize {
     let own = operator.metrics().and_then(|metrics| metrics.spilled_bytes());
     own.unwrap_or(0) + operator.children().into_iter().map(spilled_bytes).sum::<usize>()

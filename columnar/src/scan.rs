@@ -119,7 +119,7 @@ struct Filter {
     schema: SchemaRef,
 }
 
-/// What the partitions of a scan share.
+/// State shared by the partitions of a scan.
 pub(crate) struct Input {
     /// Of what comes out: the first of the columns that are read.
     schema: SchemaRef,
@@ -408,7 +408,7 @@ impl ExecutionPlan for ScanExec {
     }
 
     fn execute(&self, _: usize, _: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        /// What a partition has at hand.
+        /// The scan position of one partition.
         struct At {
             input: Arc<Input>,
             join_filters: Vec<Arc<ScanFilter>>,

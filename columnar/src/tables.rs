@@ -1,4 +1,4 @@
-//! The copies that there are, and which columns queries want of them.
+//! The registry of columnar copies, and the columns that queries need.
 
 mod storing;
 mod upkeep;
@@ -36,7 +36,7 @@ const MOST_FAILURES: usize = 32;
 const QUICK_ROWS: f64 = 100_000.0;
 /// Characters of texts that are taken for small.
 const LONGEST_SMALL_TEXT: i32 = 10;
-/// What a value of a small column takes, about.
+/// Approximate size of a value in a small column.
 const SMALL_BYTES: usize = 4;
 /// Columns that are read ahead of any query may take this fraction of the room: 1 / `SPARE`.
 const SPARE: usize = 4;
@@ -78,7 +78,7 @@ struct Known {
 #[derive(Default)]
 struct KnownTable {
     newest: Option<Version>,
-    /// What the last query at an older snapshot read. The next statement of its transaction needs it again.
+    /// The version read by the last query at an older snapshot. The next statement of its transaction needs it again.
     older: Option<Version>,
     /// Columns that queries have asked for.
     wanted: BTreeSet<ColumnId>,

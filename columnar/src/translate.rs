@@ -74,7 +74,7 @@ pub(crate) struct Translator<'s> {
     pub(crate) source: Source<'s>,
     /// Threads that may work on an operator at a time.
     pub(crate) partitions: usize,
-    /// What was found of each table, for people.
+    /// A description of each table's scan.
     pub(crate) seen: Vec<String>,
     /// The tables that the plan reads, with the columns.
     pub(crate) reads: Vec<(Arc<Table>, Vec<ColumnId>)>,
@@ -104,7 +104,7 @@ pub(crate) struct Translator<'s> {
     depth: usize,
     /// The documents of which scans give only some paths.
     documents: paths::Documents,
-    /// What subqueries that depend on nothing have answered.
+    /// Results of uncorrelated subqueries.
     answers: RefCell<HashMap<*const Plan, Result<Datum>>>,
 }
 

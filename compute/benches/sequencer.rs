@@ -74,7 +74,7 @@ fn main() {
     }
 }
 
-/// What committing took, without making the commits ready.
+/// The cost of committing, without preparing the commits.
 struct Spent {
     cpu: Duration,
     clock: Duration,

@@ -1,5 +1,4 @@
-//! How synchronous engine code waits: on a thread of its own it just waits, on a runtime's worker it
-//! first tells the runtime, so that the worker's other tasks move elsewhere.
+//! Blocking waits in synchronous code. On a runtime worker, its other tasks first move to another thread.
 //!
 //! **Interrupts.** A cancel, a timeout, the end of the session or of its client must also end waits deep in the engine:
 //! for a page, for memory, for the log. A session names its statement's [`Interrupt`] with [`interruptible`] for as

@@ -59,7 +59,7 @@ struct Running {
     _eviction: Eviction,
 }
 
-/// What only a primary has.
+/// State that only a primary has.
 struct Writing {
     epoch: Epoch,
     _reclaimer: Reclaimer,
@@ -356,7 +356,7 @@ impl Compute {
         self.engine.snapshots.active().first().copied()
     }
 
-    /// What slows writers now, most often nothing.
+    /// The limits that throttle writers now; usually none.
     pub fn log_limits(&self) -> Vec<LogLimit> {
         self.engine.backpressure.limits()
     }

@@ -10,12 +10,11 @@ use storage::spill::FreeBytes;
 use crate::backpressure::BackpressureConfig;
 use crate::tiers::TierConfig;
 
-/// What [`crate::Compute::start`] needs to know.
 #[derive(Clone, Debug)]
 pub struct ComputeConfig {
     /// The branch to write.
     pub branch: BranchId,
-    /// What a read replica is called in `pg_stat_replication`: the address at which it serves clients.
+    /// A read replica's name in `pg_stat_replication`: its client address.
     pub name: String,
     /// Memory of the page cache.
     pub memory_bytes: usize,

@@ -1,4 +1,4 @@
-//! [`Contact`]: whether this compute is certainly still the primary, or was a moment ago.
+//! [`Contact`]: the log's latest confirmation that this compute is still the primary.
 //!
 //! Reads are answered from memory, so a primary that is cut off from the log would not notice that another compute has
 //! taken over, and would answer with old rows for as long as it lives. So the log is asked for the branch's epoch all the

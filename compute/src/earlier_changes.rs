@@ -1,4 +1,4 @@
-//! Which pages changed before this compute began, as far as somebody has asked: read from the log of that time.
+//! Pages changed before this compute started, read from the log on demand.
 //!
 //! The page cache knows of a page that is not in memory only that it has not changed since the compute began, or when it did. For what was
 //! made of the pages earlier, and kept, that is not enough.

@@ -1,4 +1,4 @@
-//! [`Engine`]: what all parts of one compute share.
+//! [`Engine`]: the shared state of one compute.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,4 +1,4 @@
-//! How long commits gather before they leave for the log together.
+//! Group commit: how long to delay a flush so that more commits share it.
 //!
 //! A small group costs the log as much as a larger one, on every node. So when an answer has come, the next group does not leave
 //! with the first commit, but when as many transactions wait for it as are still writing. Writers then work in two halves that take
@@ -25,7 +25,7 @@ pub(crate) struct GroupCommit {
     writers: Writers,
     /// An answer has come, and the next group may be worth waiting for.
     open: AtomicBool,
-    /// What transactions wait for that go on afterwards.
+    /// The LSN awaited by transactions that continue afterwards.
     awaited: AtomicU64,
     /// Waits in vain, one after another.
     misses: AtomicU32,
@@ -46,7 +46,7 @@ impl GroupCommit {
         self.open.load(Ordering::Relaxed)
     }
 
-    /// What has gathered leaves, or if there is nothing, the next commit.
+    /// Ends the delay for the pending group or, if it is empty, for the next commit.
     pub(crate) fn give_up(&self, is_empty: bool) {
         self.open.store(false, Ordering::Relaxed);
         if !is_empty {

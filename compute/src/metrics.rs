@@ -1,5 +1,5 @@
-//! What operators see. Hot paths count in plain atomics of their own; a task copies them to the recorder
-//! every second, so that a metric costs a commit nothing.
+//! Metrics of a compute. Hot paths count in plain atomics of their own; a task copies them to the recorder every
+//! second, so that a metric costs a commit nothing.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -1,4 +1,4 @@
-//! Giving pages back in the background: dropped trees, and what aborts and crashes have left unattached.
+//! Background page reclamation: dropped trees, and pages orphaned by aborts and crashes.
 //!
 //! Every piece of work is a row of the tree of pending frees, and every step is a batch that does some of it and says
 //! so there. So the thread may stop at any time.

@@ -1,4 +1,4 @@
-//! The shipper: groups of batches, on their way to the log.
+//! The shipper: sends groups of batches to the log.
 //!
 //! ```text
 //!   sequencer ──group──► driver task ──append──► log          up to `MAX_GROUPS` under way, in order
@@ -64,7 +64,7 @@ const UNKNOWN_WHILE_FULL_AFTER: Duration = Duration::from_secs(2);
 /// How often it is looked whether commits have waited that long.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
-/// What later commits are told when writing has ended for a reason that only an operator can look into.
+/// The error for commits after writing has stopped for a reason that needs an operator.
 pub(crate) const CANNOT_WRITE: &str = "this compute cannot write any more and must be restarted";
 const FENCED: &str = "this compute is no longer the primary: another one has taken over";
 const EPOCH_ENDED: &str = "this compute stops writing: its branch was deleted or restored, or has another primary";
@@ -413,7 +413,7 @@ impl Shipper {
     }
 }
 
-/// What later commits are told once the log has refused for good.
+/// The error for commits after the log has permanently refused writes.
 fn ended(error: &LogError) -> SqlError {
     let text = if let LogError::Fenced { .. } = error {
         tracing::info!(%error, "{EPOCH_ENDED}");
@@ -444,7 +444,7 @@ impl Answers {
     }
 }
 
-/// What became of a group: its end, the page versions that the cache had made, how long it took.
+/// The result of a group's append: its end LSN, the cache's count of page versions, and its duration.
 type Appended = (Lsn, u64, Duration, std::result::Result<(), LogError>);
 
 /// Appends a group, in as many pieces as the log's limit makes necessary.

@@ -1,5 +1,4 @@
-//! A log and page servers in memory, for tests and benches: the smallest that keep the contracts, and strict
-//! about what they are asked.
+//! Minimal, strict in-memory fakes of the log and page servers, for tests and benchmarks.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -49,7 +48,7 @@ struct LogState {
     faults: Vec<Fault>,
 }
 
-/// What goes wrong with an append.
+/// An injected append failure.
 #[derive(Clone, Debug)]
 pub enum Fault {
     /// It is taken, and its answer is lost.

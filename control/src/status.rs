@@ -15,7 +15,7 @@ pub struct ClusterStatus {
     pub reasons: Vec<String>,
     /// The SQL tier; absent in a process that has none.
     pub compute: Option<ComputeStatus>,
-    /// What clients do; absent where no compute can be asked.
+    /// Client activity; absent if no compute is reachable.
     pub activity: Option<ActivityStatus>,
     /// The log service; absent when there is none to ask, or it does not answer.
     pub log: Option<LogStatus>,
@@ -23,7 +23,6 @@ pub struct ClusterStatus {
     pub page_server: Option<PageServerStatus>,
 }
 
-/// A compute.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct ComputeStatus {
     /// `PRIMARY` or `READ_POOL`.
@@ -59,7 +58,7 @@ pub struct PageReadsStatus {
     pub page_server: u64,
 }
 
-/// What clients of the primary, or of this process's compute, do.
+/// Client activity on the primary, or on this process's compute.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ActivityStatus {
     /// Connected clients.
@@ -82,13 +81,12 @@ pub struct ColumnarStatus {
     pub table: String,
     /// Columns that queries have asked for.
     pub columns: usize,
-    /// Rows.
     pub rows: usize,
     /// Memory that it takes.
     pub bytes: usize,
 }
 
-/// What a statement has cost.
+/// Execution statistics of a statement.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct StatementStatus {
     /// Its text, cut at 200 characters.
@@ -146,7 +144,7 @@ pub struct PageServerStatus {
     pub layers: u64,
 }
 
-/// What clients can use a compute for.
+/// The role of a compute, as clients see it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
     /// Reads and writes.
@@ -158,7 +156,7 @@ pub enum Role {
     },
     /// Reads.
     Replica,
-    /// What is under way. It will end soon.
+    /// Only work in progress continues. It will end soon.
     Draining,
     /// Reads and writes, once somebody has connected.
     Suspended,

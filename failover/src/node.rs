@@ -60,7 +60,6 @@ pub struct NodeConfig {
     pub owns_process: bool,
 }
 
-/// A compute node.
 pub struct ComputeNode<H: Host> {
     /// The process around it.
     pub host: H,

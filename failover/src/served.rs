@@ -9,7 +9,6 @@ use storage::BranchId;
 /// The branch that a node serves, and the compute that serves it. `S` is [`crate::FrontEnd::Server`].
 #[derive(Clone)]
 pub struct Served<S> {
-    /// The branch.
     pub branch: BranchId,
     /// Its name; empty before the first role.
     pub branch_name: String,

@@ -50,7 +50,7 @@ fn bare_loop(directory: &Path) {
     std::fs::remove_file(path).expect("remove");
 }
 
-/// What this process has spent so far.
+/// Resource usage of this process so far.
 #[derive(Clone, Copy)]
 struct Spent {
     cpu_us: u64,

@@ -33,7 +33,7 @@ impl ShiftedLog {
     }
 }
 
-/// What lies before the beginning counts as the beginning; [`Lsn::MAX`] stays what it is.
+/// An LSN before `begin` counts as `begin`; [`Lsn::MAX`] is unchanged.
 fn position(begin: Lsn, lsn: Lsn) -> Lsn {
     if lsn == Lsn::MAX { lsn } else { Lsn(lsn.0.saturating_sub(begin.0)) }
 }

@@ -46,7 +46,7 @@ pub struct BranchStatus {
 /// The bytes that were ever appended to each branch's stream.
 pub type StreamLengths = BTreeMap<BranchId, u64>;
 
-/// What a read replica says of itself.
+/// The status that a read replica reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicaReport {
     /// Its name among the branch's replicas: the address at which it serves clients.
@@ -151,7 +151,7 @@ pub enum SwapOutcome {
     Conflict { current: Option<MetadataValue> },
 }
 
-/// What the keys with a prefix held at some time.
+/// The values of all keys with a prefix, at one instant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetadataSnapshot {
     /// Position in the order of all changes.

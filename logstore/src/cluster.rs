@@ -166,7 +166,7 @@ fn unavailable(status: &tonic::Status) -> LogError {
     LogError::Unavailable { reason: format!("{}: {}", status.code(), status.message()) }
 }
 
-/// What a node sees of its cluster.
+/// Requests a node's view of its cluster.
 pub(crate) async fn ask_view(address: &str, credentials: &Credentials) -> Result<wire::ViewResponse, LogError> {
     let request = wire::ViewRequest { introduction: Some(credentials.introduction()) };
     let view = peer_client(address, &credentials.token)?

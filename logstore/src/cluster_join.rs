@@ -1,5 +1,5 @@
-//! How a node finds its way into a cluster: what to do with the answers of others. Decisions only; [`crate::cluster`] asks
-//! and acts, and so does the simulator.
+//! Decisions of a node that bootstraps or joins a cluster. Decisions only; [`crate::cluster`] asks and acts, and so
+//! does the simulator.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use crate::identity::node_id;
 use crate::members::{Member, Members};
 use crate::node::ClusterView;
 
-/// What a peer said when asked how it sees the cluster.
+/// A peer's view of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerAnswer {
     /// Raft's id of the peer.
@@ -17,7 +17,7 @@ pub struct PeerAnswer {
     pub is_blank: bool,
 }
 
-/// What a node without a log does next.
+/// The next step of a node without a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Entrance {
     /// Another node has a log: ask the leader to join.
@@ -63,7 +63,7 @@ pub fn enter(
     Entrance::Begin(Members::new(cluster.to_owned(), members))
 }
 
-/// What the leader does with a node that shows itself.
+/// The leader's decision on a node that asks to join.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Admission {
     /// It is what is known of it.

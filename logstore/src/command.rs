@@ -1,5 +1,5 @@
-//! What goes into the Raft log: one command per entry. The fields travel in the entry's context and the payload in
-//! its data, so that an append's bytes are never copied to be framed.
+//! Commands of the Raft log, one per entry. The fields travel in the entry's context and the payload in its data, so
+//! that an append's bytes are never copied to be framed.
 
 use bytes::Bytes;
 use storage::{BranchId, Epoch, Lsn};

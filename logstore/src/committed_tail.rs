@@ -1,4 +1,4 @@
-//! What the writing thread publishes to readers: per branch the durable end and the most recent chunks.
+//! The committed tail that readers see: each branch's durable end and most recent chunks.
 //!
 //! Invariants: only committed chunks are here; `chunks` of a branch are contiguous and end at its durable LSN.
 

@@ -1,4 +1,4 @@
-//! Subscriptions that carry only what a reader wants of a stream.
+//! Filtered subscriptions.
 //!
 //! The log knows bytes and positions, not what the bytes mean. What a reader wants, it says in bytes that the log hands to
 //! a [`Filtering`] that the program hands in; what that makes of the stream is passed on as it is. A node
@@ -20,7 +20,7 @@ const OMITTED_BYTES: &str = "alluvium_log_filter_omitted_bytes_total";
 /// Chunks from this length on are filtered beside the runtime's other tasks.
 const LONG_CHUNK_BYTES: usize = 128 << 10;
 
-/// What a reader wants of a stream.
+/// A subscriber's filter on a stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StreamFilter {
     /// For the [`Filtering`] that understands it. At most [`MAX_FILTER_BYTES`].
@@ -47,7 +47,6 @@ pub struct FilteredChunk {
 pub enum StreamPiece {
     /// As it was appended.
     Whole(LogChunk),
-    /// What is wanted of it.
     Filtered(FilteredChunk),
 }
 
@@ -89,8 +88,7 @@ pub trait Filtering: Send + Sync {
 
 /// Filters the chunks of one subscription, in order.
 pub trait ChunkFilter: Send {
-    /// What is wanted of a chunk; `None` while nothing can be said about it before the next one. An error: the chunk is
-    /// damaged.
+    /// Filters a chunk; `None` if the next chunk is needed first. An error: the chunk is damaged.
     fn filter(&mut self, chunk: LogChunk) -> Result<Option<StreamPiece>, String>;
 }
 

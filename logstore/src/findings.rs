@@ -27,7 +27,6 @@ const OUTCOMES: [(Outcome, &str); 3] =
 /// A finding in the map.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
-    /// The finding.
     pub finding: Finding,
     version: u64,
 }

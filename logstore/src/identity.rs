@@ -9,7 +9,7 @@ const NODE_BITS: u32 = 16;
 /// Incarnations have this many bits, so that Raft's id stays well below its reserved values.
 const INCARNATION_BITS: u32 = 46;
 
-/// What Raft calls the node. Incarnation zero is that of a cluster whose members were named when it was begun.
+/// The node's ID in Raft. Incarnation zero is that of a cluster whose members were named when it was begun.
 pub fn raft_id(node_id: u64, incarnation: u64) -> u64 {
     assert!(node_id > 0 && node_id <= MAX_NODE_ID, "node ID must be 1 to {MAX_NODE_ID}, not {node_id}");
     (incarnation & ((1 << INCARNATION_BITS) - 1)) << NODE_BITS | node_id

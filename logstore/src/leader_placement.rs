@@ -1,5 +1,5 @@
-//! Where the writers are. An append to a leader on the writer's own machine saves a journey through the network each way; so
-//! leadership goes to the node beside which most is written.
+//! Leader placement: moves leadership next to the busiest writer. An append to a leader on the writer's own machine
+//! saves a journey through the network each way; so leadership goes to the node beside which most is written.
 //!
 //! Only a preference: nothing but latency depends on which node leads.
 
@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 /// Streams that are remembered; those beyond count as being nowhere.
 const MAX_STREAMS: usize = 1024;
 
-/// What is written to this node, by place. Shared by the streams and the node's thread.
+/// Write volume on this node, by the writer's location. Shared by the streams and the node's thread.
 #[derive(Default)]
 pub struct Writers {
     streams: Mutex<Vec<(String, Weak<AtomicU64>)>>,

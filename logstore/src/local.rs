@@ -129,7 +129,7 @@ impl LocalClient {
         let _ = self.archive.set(archive);
     }
 
-    /// What the archive holds of a branch, as this node has applied it.
+    /// The archived range of a branch, according to this node's applied state.
     pub(crate) async fn archived(&self, branch: BranchId) -> Result<Option<ArchivedRange>, LogError> {
         let prefix = range_key(branch);
         let found = self.read(|reply| Read::Snapshot(prefix, reply)).await?.values;

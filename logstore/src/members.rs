@@ -1,4 +1,4 @@
-//! Which nodes the cluster is to consist of: replicated, and what the leader brings Raft's membership into line with.
+//! The desired membership: replicated state with which the leader reconciles Raft's configuration.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -93,9 +93,9 @@ impl Members {
         Ok(())
     }
 
-    /// What is to change next in Raft's membership, in order of urgency. New nodes come first, without a vote. A voter
-    /// that is to go loses its vote before it is removed: at once if it is silent, since a majority must do without it
-    /// anyway, and else only after its successors have theirs.
+    /// The next changes to Raft's membership, most urgent first. New nodes come first, without a vote. A voter that is
+    /// to go loses its vote before it is removed: at once if it is silent, since a majority must do without it anyway,
+    /// and else only after its successors have theirs.
     pub fn next_steps(
         &self,
         voters: &BTreeSet<u64>,

@@ -191,7 +191,6 @@ impl Node {
         Ok(node)
     }
 
-    /// What Raft calls this node.
     pub fn raft_id(&self) -> u64 {
         self.config.core.node_id
     }

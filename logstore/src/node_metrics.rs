@@ -1,4 +1,4 @@
-//! What a log node measures. Durations are in seconds, as Prometheus wants them.
+//! Metrics of a log node. Durations are in seconds, as Prometheus wants them.
 
 use std::time::Instant;
 
@@ -40,7 +40,7 @@ impl NodeMetrics {
         self.group_entries.record(entries as f64);
     }
 
-    /// What was written was synced.
+    /// Records a completed sync.
     pub(crate) fn synced(&self, started: Instant) {
         self.sync_seconds.record(started.elapsed().as_secs_f64());
     }

@@ -1,4 +1,4 @@
-//! The replicated state machine: what every log node computes alike from the same commands. No I/O, no clocks.
+//! The replicated state machine. No I/O, no clocks.
 //!
 //! Invariants: `end_lsn` of a branch only grows; `epoch` only grows; an append changes state only if its epoch is the
 //! current one and it starts at the end; a consumer's position never moves back.
@@ -49,7 +49,7 @@ pub struct StateMachine {
     history: History,
 }
 
-/// What a command did.
+/// The result of applying a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// The group is in; the stream now ends here.

@@ -51,7 +51,7 @@ impl StepDriver {
         Archiver::start_with((*self.client).clone(), config)
     }
 
-    /// What is to be archived: where each branch ended when the segment that is being written was begun.
+    /// The positions to archive up to: each branch's end at the start of the active segment.
     pub fn sealed(&self) -> Result<Vec<(BranchId, Lsn)>, LogError> {
         self.client.sealed()
     }

@@ -188,15 +188,12 @@ pub enum OpenError {
     /// Stop the other process, or choose another directory.
     #[error("log directory {directory} is in use by another process")]
     InUse {
-        /// The directory.
         directory: PathBuf,
     },
     /// The directory cannot be used.
     #[error("log directory {directory}: {source}")]
     Directory {
-        /// The directory.
         directory: PathBuf,
-        /// What the system said.
         source: std::io::Error,
     },
     /// The files cannot be used.
@@ -204,7 +201,7 @@ pub enum OpenError {
     Store(#[from] StoreError),
 }
 
-/// What reaches the thread.
+/// A request to the log's thread.
 pub(crate) enum Request {
     Propose {
         command: Command,
@@ -446,7 +443,7 @@ impl LogStore {
         &self.writers
     }
 
-    /// What Raft calls this node: its number and incarnation.
+    /// This node's ID in Raft: its number and incarnation.
     pub fn raft_id(&self) -> u64 {
         self.raft_id
     }
@@ -457,7 +454,7 @@ impl LogStore {
         move |connection| inbox.push(Request::Connection(connection))
     }
 
-    /// What this node sees of its cluster, without asking others.
+    /// This node's local view of its cluster.
     pub async fn view(&self) -> Result<ClusterView, LogError> {
         self.local_client().read(Read::View).await
     }

@@ -187,7 +187,6 @@ fn read_on(mut cursor: BranchCursor, durable: Lsn) -> Result<Portion, StoreError
     Ok((chunks, cursor))
 }
 
-/// What a client is told about a failure of the files.
 pub(crate) fn to_log_error(error: &StoreError) -> LogError {
     let reason = error.to_string();
     match error {

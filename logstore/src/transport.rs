@@ -1,4 +1,4 @@
-//! How Raft messages reach the other nodes.
+//! The transport of Raft messages.
 
 use raft::eraftpb::Message;
 use tokio::runtime::Handle;

@@ -16,7 +16,6 @@ pub struct DiskState {
     pub full_at: Option<u64>,
     /// Writes are acknowledged and lost.
     pub loses_writes: bool,
-    /// Reads fail.
     pub fails_reads: bool,
     /// Reads that succeeded.
     pub reads: u64,

@@ -1,4 +1,4 @@
-//! Where a branch's history is: in which logs, and in which manifests.
+//! The logs and manifests that hold a branch's history.
 //!
 //! A branch leaves its parent at an LSN and counts on from there. Its history up to that LSN is its parent's: in the parent's
 //! layers and, as far as these did not reach when the branch was made, in the parent's log.
@@ -59,8 +59,8 @@ impl BranchHistory {
         ancestor.map_or((self.branch, None), |(branch, until)| (*branch, Some(*until)))
     }
 
-    /// What a shard that was never served, and did not come from another one of its branch, consists of: its nearest ancestor's
-    /// layers, or nothing.
+    /// The manifest of a shard that was never served and does not come from a split: its nearest ancestor's layers, or
+    /// none.
     pub async fn initial_manifest(
         &self,
         store: Manifests<'_>,

@@ -22,7 +22,7 @@ pub use self::scan::BufferScan;
 
 /// A buffer is frozen before it holds more, whatever it is allowed: a batch of the greatest length fits then, too.
 pub const MOST_BUFFER_BYTES: usize = 1 << 30;
-/// What a group of pages takes besides its records.
+/// Overhead of a page group beyond its records.
 const GROUP_BYTES: usize = size_of::<PageGroup>() + 32;
 
 /// One page's record: the end of its batch, and its bytes.

@@ -49,7 +49,6 @@ impl Priority {
 /// Asks for a page as of an LSN.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GetPage {
-    /// The page.
     pub page: PageNo,
     /// The page as of this LSN: every record with a batch end at or below it, none above.
     pub at: Lsn,
@@ -137,7 +136,7 @@ impl PageServerStatus {
     }
 }
 
-/// What a shard knows of the commits around a moment. It has read the log up to some place, without a gap.
+/// The commits of a shard around a moment. It has read the log up to some place, without a gap.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CommitAt {
     /// The commit before `next`, or the last of all; `None`: history does not reach back so far.

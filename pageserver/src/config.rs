@@ -74,7 +74,7 @@ pub struct PageServerConfig {
     pub clock: WallClock,
     /// Wait between background retries after a failure.
     pub retry_pause: Duration,
-    /// What other branches need of this one. `None`: there are no other branches.
+    /// The source of other branches' dependencies on this one. `None`: there are no other branches.
     pub descendants: Option<Arc<dyn Descendants>>,
     /// Where rewrites are offered to compactors. `None`: the server does them all itself.
     pub offers: Option<Arc<JobQueue>>,
@@ -127,7 +127,6 @@ impl PageServerConfig {
 pub struct WallClock(pub Arc<dyn Fn() -> u64 + Send + Sync>);
 
 impl WallClock {
-    /// Now.
     pub fn now_us(&self) -> u64 {
         (self.0)()
     }

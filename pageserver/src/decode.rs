@@ -1,4 +1,4 @@
-//! From log chunks to whole batches of records by page. Pure.
+//! Decodes log chunks into batches of records by page. Pure.
 
 use logstore::filter::{FilteredChunk, StreamPiece};
 use smallvec::SmallVec;

@@ -40,7 +40,7 @@ struct Served {
 
 /// Serves any number of shards, of any branches.
 pub struct PageHost {
-    /// What all shards have in common; branch and shard are each one's own.
+    /// Settings common to all shards; branch and shard are set for each.
     config: PageServerConfig,
     /// See [`PageServerConfig::first_generation`].
     first_generation: RwLock<Generation>,
@@ -277,7 +277,7 @@ impl PageHost {
         }
     }
 
-    /// What is served, and whether another owner has taken it over.
+    /// The attached shards, and whether each was taken over by another owner.
     pub fn attached(&self) -> BTreeMap<(BranchId, ShardId), bool> {
         self.shards.read().iter().map(|(key, served)| (*key, served.server.is_lost())).collect()
     }
@@ -307,7 +307,7 @@ impl PageHost {
         join_all(keys.into_iter().map(|(branch, shard)| self.detach(branch, shard, true))).await;
     }
 
-    /// What is wrong with the shards served here, for people.
+    /// Descriptions of the problems of the shards served here.
     pub fn problems(&self) -> Vec<String> {
         self.shards.read().values().flat_map(|served| served.server.problems()).collect()
     }

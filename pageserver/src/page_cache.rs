@@ -1,4 +1,4 @@
-//! Pages once made, kept while memory lasts.
+//! The cache of reconstructed pages.
 
 use bytes::Bytes;
 use moka::sync::Cache;

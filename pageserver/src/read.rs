@@ -32,7 +32,7 @@ const PAGES_TOGETHER: usize = 64;
 
 type Answer = Result<PageImage, PageError>;
 
-/// What reads report. Looked up once: a lookup costs as much as a page from the cache.
+/// Metrics of reads. Looked up once: a lookup costs as much as a page from the cache.
 pub(crate) struct ReadMeters {
     seconds: Histogram,
     layers: Histogram,
@@ -63,7 +63,7 @@ struct Making {
     number: usize,
     page: PageNo,
     at: Lsn,
-    /// What is made is right up to here, besides its own LSN.
+    /// The LSN up to which the reconstructed page is valid.
     known_until: Lsn,
     base: Option<(BranchId, Bytes)>,
     /// LSN of `base` if it came from the cache of pages and is used as it is when nothing follows.

@@ -1,4 +1,4 @@
-//! From an earlier state of a page and the records after it to the page. Pure.
+//! Page reconstruction: applies redo records to an earlier version. Pure.
 
 use bytes::Bytes;
 use storage::page::Page;
@@ -10,9 +10,7 @@ use storage::{BranchId, Lsn, PageNo};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("page {page}: {reason}")]
 pub struct ReplayError {
-    /// The page.
     pub page: PageNo,
-    /// What does not fit.
     pub reason: String,
 }
 

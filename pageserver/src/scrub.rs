@@ -1,4 +1,4 @@
-//! Checking a whole shard: that its objects are what was written, and that every page can be made of them.
+//! Scrubbing a shard: verifies its objects, and that every page can be reconstructed.
 //!
 //! 1. Each layer is read from the object store, past all caches: its header, index and blocks by their checksums, entries by their order,
 //!    range and number, images by their own checksum and structure, records by decoding them.
@@ -24,7 +24,6 @@ use crate::shard::Shard;
 /// Damages that a report lists; more are only counted.
 const MAX_LISTED: usize = 100;
 
-/// What a check found.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ScrubReport {
     /// Layers read.
@@ -35,7 +34,7 @@ pub struct ScrubReport {
     pub pages: u64,
     /// Damages found.
     pub damages: u64,
-    /// What is damaged, for people; the first hundred.
+    /// Descriptions of the first hundred faults.
     pub damaged: Vec<String>,
 }
 

@@ -30,9 +30,7 @@ use crate::usage::ShardUsage;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("page server of branch {branch} cannot take over its shard: {source}")]
 pub struct StartError {
-    /// The branch.
     pub branch: BranchId,
-    /// What stood in the way.
     pub source: OwnerError,
 }
 
@@ -139,7 +137,6 @@ impl PageServer {
         self.shard.ingested()
     }
 
-    /// What it serves, and how.
     pub fn config(&self) -> &PageServerConfig {
         &self.shard.config
     }
@@ -149,7 +146,7 @@ impl PageServer {
         self.shard.is_stranded()
     }
 
-    /// What keeps the shard from being served, for people. Damage does not: see [`PageServer::damage`].
+    /// Descriptions of the problems that keep the shard from being served. Damage does not: see [`PageServer::damage`].
     pub fn problems(&self) -> Vec<String> {
         let config = self.config();
         let shard = format!("shard {} of branch {}", config.shard, config.branch);

@@ -78,7 +78,7 @@ pub(crate) struct Shard {
     pub frozen: Notify,
     /// Counts changes of the layers, and merges that ended.
     changes: watch::Sender<u64>,
-    /// What running jobs read.
+    /// Layers that running jobs read.
     in_use: Arc<Mutex<InUse>>,
     /// Another page server owns the shard: nothing is written any more.
     lost: AtomicBool,
@@ -377,7 +377,7 @@ impl Shard {
         }
     }
 
-    /// What was set aside cannot be read. Only the log has it now: the shard is given up, to be taken over anew.
+    /// Handles an unreadable spilled buffer. Only the log has it now: the shard is given up, to be taken over anew.
     pub fn lose_spill(&self, error: &(dyn std::fmt::Display + Sync)) {
         let (branch, shard) = (self.config.branch, self.config.shard);
         tracing::error!(%branch, %shard, %error, "a spilled buffer is damaged; detaching the shard to replay the log");
@@ -582,7 +582,6 @@ impl Shard {
         outcome
     }
 
-    /// What a rewrite from and to some places needs.
     pub fn job_context<'a>(
         &'a self,
         (reader, store): (&'a LayerReader, &'a ObjectStore),
@@ -677,7 +676,7 @@ impl Shard {
     }
 }
 
-/// What takes the object store longer counts as a failure, once buffers wait: clients wait 30 s for a page.
+/// An upload slower than this counts as failed once buffers are waiting: clients wait 30 s for a page.
 const SLOW_STORE: Duration = Duration::from_secs(10);
 /// Strays are looked for twice: a worker that was slow or paused may write after the first time.
 const SWEEPS: u32 = 2;
@@ -748,7 +747,6 @@ impl Drop for LayersInUse {
     }
 }
 
-/// Bytes of layers.
 pub(crate) fn layer_bytes(layers: &[LayerDescriptor]) -> u64 {
     layers.iter().map(|layer| layer.size_bytes).sum()
 }

@@ -1,4 +1,5 @@
-//! What a shard consists of at a moment: buffers, in memory and set aside, and layers. Readers take it whole; a change makes a new one.
+//! A snapshot of a shard: its buffers, in memory and spilled, and its layers. Readers take it whole; a change makes a
+//! new one.
 
 use std::sync::Arc;
 
@@ -64,7 +65,6 @@ impl ShardVersion {
         self.frozen.iter().map(|buffer| buffer.bytes()).sum()
     }
 
-    /// The layers.
     pub fn layers(&self) -> &Arc<LayerMap> {
         &self.layers
     }

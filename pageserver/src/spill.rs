@@ -1,4 +1,4 @@
-//! Buffers set aside on local disk while the object store does not take layers.
+//! Buffers spilled to local disk while the object store refuses writes.
 //!
 //! Memory for buffers is bounded. Without this the log would not be read any further while the object store is away, and
 //! pages that were changed meanwhile could not be had. A buffer that is set aside is written as the layer it will be, but
@@ -18,7 +18,7 @@ use crate::commit_times::StoredTimes;
 use crate::compaction::JobError;
 use crate::config::PageServerConfig;
 
-/// What the shards of a process may set aside together. Cheap to clone.
+/// The spill space shared by the shards of a process. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct SpillSpace {
     directory: PathBuf,

@@ -1,5 +1,5 @@
-//! What a shard wants of its branch's log, for both ends of the stream: [`filter_of`] says it, [`PageFiltering`] is what
-//! log nodes are given to act on it, without knowing what a page is.
+//! A shard's log filter: [`filter_of`] builds it, and log nodes apply it through [`PageFiltering`] without knowing the
+//! page format.
 
 use logstore::client::LogChunk;
 use logstore::filter::{ChunkFilter, FilteredChunk, Filtering, StreamFilter, StreamPiece};

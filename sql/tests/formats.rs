@@ -25,12 +25,12 @@ use storage::{PageNo, TreeId};
 const VERIFIER: &str = "SCRAM-SHA-256$4096:W22ZaJ0SNY7soEsUEjb6gQ==$WG5d8oPm3OtcPnkdi4Uo7BkeZkBFzpcXkuLmtbsT4qY=:\
                         wfPLwcE6nTWhTAmQ7tl2KeoiWGPlZqQxSrmfPwDl2dU=";
 
-/// What is written today.
+/// The current format.
 const NEWEST: &str = "database_7";
 
-/// What was written once and must be read: before tables had foreign keys, and trees of long values; before schemas had
-/// privileges; before definitions were bound; before routines, partitions and locales; before views kept the origins of their columns;
-/// before the template had the locale `C`.
+/// Older formats that must stay readable: before tables had foreign keys, and trees of long values; before schemas had
+/// privileges; before definitions were bound; before routines, partitions and locales; before views kept the origins of
+/// their columns; before the template had the locale `C`.
 const OLDER: &[&str] = &["database_1", "database_2", "database_3", "database_4", "database_5", "database_6"];
 
 /// Every type, as primary key, indexed both ways, NULL and not; every kind of object.

@@ -84,7 +84,7 @@ fn detail(fields: &ErrorFields) -> String {
     fields.detail.as_ref().map_or(String::new(), |detail| format!("DETAIL:  {detail}\n"))
 }
 
-/// What a client sees of a statement.
+/// A statement's output as a client sees it.
 fn answer(session: &mut Session, statement: &str) -> String {
     let mut lines = Lines::default();
     let result = run(session, statement, &mut lines);

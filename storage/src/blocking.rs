@@ -1,4 +1,4 @@
-//! Work that would hold up a runtime's other tasks: files, long computations.
+//! Runs blocking work off the async runtime.
 //!
 //! On a runtime with several threads it gets a thread of its own. On a runtime with one thread it runs in place: such a
 //! runtime has no other tasks to serve, or is a simulation, where everything happens in one order.

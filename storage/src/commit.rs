@@ -1,4 +1,4 @@
-//! Commits, and the two ways to name a place among them.
+//! Commits, and positions in history by LSN or by time.
 
 use crate::Lsn;
 

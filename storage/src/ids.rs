@@ -1,4 +1,4 @@
-//! The words of the system as types: log positions, epochs, branches, pages, trees, shards.
+//! Identifier types: LSNs, epochs, branches, pages, trees, shards.
 //!
 //! A function that takes a `PageNo` cannot be handed an `Lsn`. None of these types does arithmetic
 //! that its meaning does not have.
@@ -40,7 +40,6 @@ impl fmt::Display for Lsn {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid LSN {text:?}: expected two hexadecimal numbers separated by a slash, such as 16/B374D848")]
 pub struct ParseLsnError {
-    /// What was given.
     pub text: String,
 }
 

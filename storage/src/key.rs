@@ -234,7 +234,7 @@ impl<'a> KeyReader<'a> {
         Self { input: key, descending: false }
     }
 
-    /// What has not been read.
+    /// The unread bytes.
     pub fn rest(&self) -> &'a [u8] {
         self.input
     }

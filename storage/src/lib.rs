@@ -1,5 +1,5 @@
-//! The database's substance without its surroundings: ids, pages, redo records, B+trees over a page
-//! source, key and row codecs, layer files, manifests and the object-store wrapper.
+//! Storage formats and structures: IDs, pages, redo records, B+trees over a page source, key and row codecs, layer
+//! files, manifests and the object-store wrapper.
 //!
 //! Nothing here opens a socket, reads a clock or knows SQL. What is persisted is defined in one file
 //! per format, each with its round-trip and rejection tests.

@@ -47,7 +47,6 @@ pub const MAX_BYTES: usize = 64 << 20;
 /// A shard's state. What it names is durable; what it does not name does not exist.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Manifest {
-    /// Whose pages.
     pub branch: BranchId,
     /// Which of them.
     pub shard: ShardId,

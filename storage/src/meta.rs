@@ -1,4 +1,4 @@
-//! Page 0 of a branch: where everything else begins, and which page numbers are free.
+//! The meta page (page 0 of a branch): tree roots and the free list.
 //!
 //! ```text
 //!  meta page                                 free-list page

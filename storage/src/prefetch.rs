@@ -1,4 +1,4 @@
-//! Telling the processor what is about to be used: what lies apart then comes from memory together, and not one after another.
+//! CPU prefetch hints, so that cache misses overlap.
 
 const LINE_BYTES: usize = 64;
 

@@ -1,4 +1,4 @@
-//! Pages in memory, for tests and benches: the smallest writer and reader that keep the contracts.
+//! A minimal in-memory page reader and writer, for tests and benchmarks.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -36,7 +36,7 @@ pub fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-/// What is left of some bytes being decoded. Every step is bounds-checked.
+/// The remaining bytes of an input being decoded. Every step is bounds-checked.
 #[derive(Clone, Copy, Debug)]
 pub struct Input<'a> {
     rest: &'a [u8],

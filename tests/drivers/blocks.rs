@@ -1,4 +1,4 @@
-//! Transactions: blocks, savepoints, isolation, and those that nobody asked for.
+//! Transactions: blocks, savepoints, isolation, and implicit transactions.
 
 use tokio_postgres::{Client, GenericClient, IsolationLevel, SimpleQueryMessage};
 

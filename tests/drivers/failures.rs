@@ -1,4 +1,4 @@
-//! Errors with all their fields, cancellation, and what we do not have.
+//! Errors with all their fields, cancellation, and unsupported features.
 
 use std::time::{Duration, Instant};
 

@@ -46,7 +46,7 @@ impl ToSql for Raw {
 /// A type of `values.json`.
 struct Kind {
     name: String,
-    /// What is given, and what comes back.
+    /// Pairs of input and expected output.
     values: Vec<(String, String)>,
     /// Malformed text with its SQLSTATE.
     bad: Vec<(String, String)>,

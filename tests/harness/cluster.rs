@@ -131,12 +131,12 @@ impl<'a> Cluster<'a> {
         self.pages.remove(id).expect("it runs").kill();
     }
 
-    /// What psql prints for a statement.
+    /// psql's output for a statement.
     pub fn query(&self, sql: &str) -> String {
         query(self.psql, sql)
     }
 
-    /// What `alluvium ctl` prints.
+    /// The output of `alluvium ctl`.
     pub fn ctl(&self, arguments: &[&str]) -> String {
         let mut command = std::process::Command::new(binary());
         command.args(["ctl", arguments[0], "--log", &self.log.addresses().join(",")]).args(&arguments[1..]);
@@ -165,7 +165,7 @@ impl<'a> Cluster<'a> {
     }
 }
 
-/// What psql prints for a statement.
+/// psql's output for a statement.
 pub fn query(address: SocketAddr, sql: &str) -> String {
     tools::psql_text(address, &["-At", "-c", sql], "").trim().to_owned()
 }

@@ -73,7 +73,6 @@ pub struct Appenders {
     seed: u64,
 }
 
-/// What they did.
 #[derive(Debug)]
 #[expect(dead_code, reason = "tests print what they do not look at")]
 pub struct Seen {

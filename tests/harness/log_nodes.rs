@@ -18,18 +18,18 @@ pub const CLUSTER: &str = "test-cluster";
 pub struct LogNodes {
     directory: PathBuf,
     ports: BTreeMap<u64, u16>,
-    /// Whose addresses every node is told.
+    /// The initial members, whose addresses every node gets.
     first: Vec<u64>,
     running: BTreeMap<u64, Tier>,
-    /// What lies between the nodes and whoever talks to them; none: nothing does.
+    /// Proxies in front of the nodes, if any.
     pub wires: Option<Wires>,
     /// Where nodes listen behind their wires.
     behind: BTreeMap<u64, u16>,
     /// Network namespaces that nodes run in, with their addresses there.
     pub namespaces: BTreeMap<u64, (String, String)>,
-    /// What nodes away from loopback prove that they belong together by; it stands in a file too.
+    /// The cluster token for nodes outside loopback; also stored in a file.
     pub token: String,
-    /// What they encrypt their connections with; its files are among the options.
+    /// The TLS configuration; its files are among the options.
     pub tls: Option<Tls>,
     /// Nodes whose data is not where the others' is.
     pub elsewhere: BTreeMap<u64, PathBuf>,

@@ -60,7 +60,7 @@ impl Program {
         child.wait().expect("the process is ours");
     }
 
-    /// What `alluvium_check()` finds, one problem a line; empty when all is sound.
+    /// The problems that `alluvium_check()` finds, one per line.
     pub fn check(&self) -> String {
         tools::psql_text(self.address, &["-At", "-c", "SELECT * FROM alluvium_check()"], "")
     }

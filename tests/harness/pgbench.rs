@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 
 use super::tools::{client_program, succeeded};
 
-/// What a run reported.
 #[derive(Debug)]
 pub struct Report {
     /// Transactions that committed.

@@ -1,4 +1,4 @@
-//! Ports for programs that must be told theirs, because others have to know it or it must stay over a restart.
+//! Port allocation for programs whose port must be known in advance or survive a restart.
 
 use std::net::{TcpListener, UdpSocket};
 use std::ops::Range;

@@ -1,5 +1,4 @@
-//! Wires between processes that a test can cut: every link goes through a proxy, which knows who connects and lets bytes
-//! through in each direction, or not.
+//! Proxies between processes, with which a test can cut each link in either direction.
 //!
 //! A cut wire loses nothing and refuses nothing: bytes stay where they are, as on a network that has gone silent, and
 //! go on when it is mended. Who connects is told by the kernel: the process that owns the other end's socket.
@@ -28,7 +27,7 @@ pub struct Wires {
     state: Arc<Mutex<State>>,
 }
 
-/// What cut wires are looked at for.
+/// The polling interval for cut links.
 const LOOK: Duration = Duration::from_millis(10);
 
 impl Wires {

@@ -1,4 +1,4 @@
-//! Randomness that a seed repeats.
+//! Seeded random numbers.
 
 /// A random number generator whose whole state is its seed (SplitMix64, Steele et al. 2014).
 pub struct Random(pub u64);

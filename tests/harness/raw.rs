@@ -1,4 +1,4 @@
-//! The protocol by hand, for what no driver would send.
+//! A raw protocol client, for messages that no driver would send.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -31,7 +31,6 @@ impl Raw {
         let _ = self.0.write_all(bytes);
     }
 
-    /// A message.
     pub fn message(&mut self, message_type: u8, body: &[u8]) {
         let mut frame = vec![message_type];
         frame.extend_from_slice(&(body.len() as u32 + 4).to_be_bytes());

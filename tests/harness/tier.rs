@@ -42,7 +42,7 @@ pub fn spawn(namespace: Option<&str>, arguments: &[&str]) -> Child {
 /// A running `alluvium <tier>`; killed when dropped.
 pub struct Tier {
     child: Child,
-    /// What its banner told: `pages`, `psql`, `watch` and so on.
+    /// The entries of its banner: `pages`, `psql`, `watch` and so on.
     told: HashMap<String, String>,
 }
 

@@ -8,7 +8,6 @@ use std::process::{Command, Output};
 /// Where Debian puts the programs of PostgreSQL 15.
 pub const POSTGRES_PROGRAMS: &str = "/usr/lib/postgresql/15/bin";
 
-/// The repository.
 pub fn repository() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate is a folder of the workspace")
 }

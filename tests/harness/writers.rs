@@ -16,7 +16,7 @@ const MONEY: i64 = 1000;
 /// A statement without an answer for this long counts as one whose outcome is unknown.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// What one writer knows of its rows.
+/// The outcomes of one writer's inserts.
 #[derive(Default)]
 struct Told {
     acknowledged: Vec<i64>,
@@ -39,7 +39,7 @@ pub struct Writers {
     running: JoinSet<()>,
 }
 
-/// What the writers saw.
+/// The observations of all writers.
 #[derive(Debug)]
 #[expect(dead_code, reason = "tests print what they do not look at")]
 pub struct Seen {

@@ -54,7 +54,7 @@ impl From<std::io::Error> for End {
     }
 }
 
-/// What goes on between messages.
+/// The protocol state between messages.
 enum Mode {
     /// Ordinary.
     Ready,
@@ -709,7 +709,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
     }
 }
 
-/// What stands at the beginning of the input.
+/// The next item of the input.
 enum Arrived {
     /// A frame: its type and the length of its body.
     Whole(u8, usize),

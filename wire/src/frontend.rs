@@ -9,7 +9,7 @@ use sql::types::encoding::Encoding;
 
 use crate::limits;
 
-/// What is wrong with a frame; the session ends with 08P01 (or 22021 for text that is not UTF-8).
+/// A malformed frame; the session ends with 08P01 (or 22021 for text that is not UTF-8).
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Malformed {
     /// The frame ends inside a field.
@@ -184,7 +184,6 @@ pub fn in_utf8(message_type: u8, body: &[u8], encoding: Encoding) -> Result<Opti
 
 /// Reads a frame's fields from the front.
 pub struct Fields<'a> {
-    /// What has not been read yet.
     pub rest: &'a [u8],
 }
 

@@ -12,7 +12,7 @@ use sql::store::Interrupt;
 use super::client_gone::{self, Watched};
 use compute::blocking::interruptible;
 
-/// What surrounds everything that a session runs.
+/// Hooks around everything that a session runs.
 pub struct Hooks {
     pub interrupt: Arc<Interrupt>,
     pub watched: Option<Arc<Watched>>,

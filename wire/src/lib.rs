@@ -72,7 +72,7 @@ pub use tls::Tls;
 use trusted_proxies::TrustedProxies;
 pub use trusted_proxies::TrustedProxy;
 
-/// Who may connect without a password.
+/// The policy for connections without a password.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Authentication {
     /// Every role from a loopback address, whatever it says; others by SCRAM-SHA-256.
@@ -88,9 +88,8 @@ pub struct WireConfig {
     pub max_connections: usize,
     /// Of these, kept free for superusers.
     pub reserved_connections: usize,
-    /// Who needs a password.
     pub authentication: Authentication,
-    /// What encrypts connections; replaced when there is a new certificate. Without it encryption is declined.
+    /// The TLS configuration; replaced when there is a new certificate. Without it encryption is declined.
     pub tls: Option<watch::Receiver<Arc<Tls>>>,
     /// Refuse clients that do not ask for encryption.
     pub requires_tls: bool,

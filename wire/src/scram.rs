@@ -6,7 +6,7 @@ use base64::engine::general_purpose::STANDARD;
 use sha2::{Digest, Sha256};
 use sql::scram::hmac;
 
-/// What the server keeps of a password.
+/// The stored form of a password.
 pub struct Verifier {
     pub salt: Vec<u8>,
     pub iterations: u32,
@@ -36,7 +36,7 @@ pub struct Malformed(pub &'static str);
 /// An exchange that waits for the client's last message.
 pub struct Exchange {
     verifier: Verifier,
-    /// What the client's last message repeats: the header of its first one, and what the proof is bound to.
+    /// The GS2 header and channel binding data, which the client's final message repeats.
     header: Vec<u8>,
     /// The rest of its first message.
     first: String,

@@ -17,7 +17,7 @@ const SSL_REQUEST: u32 = 80_877_103;
 const GSSENC_REQUEST: u32 = 80_877_104;
 pub const CANCEL_REQUEST: u32 = 80_877_102;
 
-/// What a new connection wants.
+/// The first request of a connection.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Opening {
     /// A session.
@@ -26,7 +26,6 @@ pub enum Opening {
     Cancel {
         /// Process number of the session.
         process: u32,
-        /// Its secret.
         secret: u32,
     },
     /// Encryption. It has been told that it gets it.

@@ -97,7 +97,7 @@ impl Stream {
         Ok(())
     }
 
-    /// What a proof can be bound to: the server's certificate.
+    /// The channel binding data of the server's certificate.
     pub(super) fn binding(&self) -> Option<&[u8]> {
         match self {
             Stream::Encrypted(_, binding) => binding.as_deref(),

@@ -1,4 +1,4 @@
-//! Clients that do the same kind of work side by side, for a time.
+//! The driver: runs concurrent clients for a fixed time.
 
 use std::error::Error as _;
 use std::future::Future;
@@ -33,7 +33,7 @@ pub struct Done {
 
 /// Something that clients do again and again.
 pub trait Workload: Send + Sync + 'static {
-    /// What a client keeps from one piece of work to the next.
+    /// Client state that is kept between transactions.
     type Session: Send;
 
     /// The kinds of work, by name.
@@ -49,7 +49,6 @@ pub trait Workload: Send + Sync + 'static {
     fn reopen(&self, session: &mut Self::Session) -> impl Future<Output = Result<(), Error>> + Send;
 }
 
-/// What came of it.
 #[derive(Clone, Debug)]
 pub struct Outcome {
     /// Time that the clients had.
@@ -58,7 +57,7 @@ pub struct Outcome {
     pub latencies: Vec<(String, Percentiles)>,
     /// Pieces of work that ended with an error that clients repeat, and were repeated.
     pub repeated: u64,
-    /// What counts, in each second.
+    /// Counted transactions in each second.
     pub by_second: Vec<u64>,
 }
 

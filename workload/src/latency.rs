@@ -1,4 +1,4 @@
-//! How long things took.
+//! Latency statistics.
 
 use serde::{Deserialize, Serialize};
 
@@ -28,7 +28,6 @@ impl Latencies {
         self.0.extend(other.0);
     }
 
-    /// What they come to.
     pub fn percentiles(&mut self) -> Percentiles {
         if self.0.is_empty() {
             return Percentiles::default();

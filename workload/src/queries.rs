@@ -1,4 +1,4 @@
-//! Questions that are asked one after another.
+//! Runs queries one after another.
 
 use std::time::{Duration, Instant};
 

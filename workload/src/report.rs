@@ -1,4 +1,4 @@
-//! What a run comes to, for people and for programs.
+//! The report of a run, for display and for programs.
 
 use std::fmt::Write;
 
@@ -13,9 +13,9 @@ const PAGE: &str = include_str!("report.html");
 /// A run's report.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Report {
-    /// What ran, with its size.
+    /// The workload's name and scale.
     pub workload: String,
-    /// What the server calls itself.
+    /// The server's version string.
     pub server: String,
     /// Clients at once.
     pub clients: usize,
@@ -23,13 +23,13 @@ pub struct Report {
     pub seconds: f64,
     /// The figure that counts.
     pub result: f64,
-    /// What it counts, such as `new orders a minute`.
+    /// The unit of the result, such as `new orders a minute`.
     pub unit: String,
     /// Latencies by kind, in milliseconds.
     pub latencies: Vec<(String, Percentiles)>,
     /// Work that was repeated after an error.
     pub repeated: u64,
-    /// What the result counts, in each second.
+    /// The count in each second.
     pub by_second: Vec<u64>,
 }
 

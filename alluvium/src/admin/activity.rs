@@ -1,4 +1,4 @@
-//! What clients do, for the console.
+//! Client activity, for the console.
 
 use std::sync::Arc;
 
@@ -13,7 +13,6 @@ use crate::process::http;
 
 /// Statements, and tables, that are told.
 const SHOWN: usize = 5;
-/// Of their texts.
 const MAX_TEXT_CHARACTERS: usize = 200;
 /// A status is some kilobytes long.
 const MAX_STATUS_BYTES: usize = 1 << 20;

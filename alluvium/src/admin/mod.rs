@@ -69,7 +69,7 @@ pub fn read_tokens(path: &Path) -> Result<Access, String> {
     Ok(Access::Current(CurrentAccess(Arc::new(move || current.borrow().clone()))))
 }
 
-/// What the admin API works on: the cluster that a log service belongs to.
+/// Builds the admin API for the cluster of a log service.
 pub fn api(
     cluster: &str,
     (log, metadata): (Arc<dyn LogClient>, Arc<dyn MetadataClient>),

@@ -1,4 +1,4 @@
-//! Joins what the tiers say into one status.
+//! Combines the status of all tiers.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -150,7 +150,7 @@ pub struct Columns {
     pub objects: Option<ObjectStore>,
     /// Finds the branch's read replicas, which run fragments of queries.
     pub computes: Computes,
-    /// What these want to be shown.
+    /// The secret that peers require.
     pub secret: Secret,
     /// Where this compute runs fragments itself; empty: nowhere.
     pub own_address: String,

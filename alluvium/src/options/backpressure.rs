@@ -1,4 +1,4 @@
-//! How far the tiers behind a compute may lag: options of whatever runs one.
+//! Backpressure options: the lag limits of the tiers behind a compute.
 
 use clap::Args;
 use compute::BackpressureConfig;
@@ -24,7 +24,6 @@ pub struct BackpressureArguments {
 }
 
 impl BackpressureArguments {
-    /// What the compute is told.
     pub fn config(&self) -> BackpressureConfig {
         BackpressureConfig {
             ingest_lag_bytes: self.ingest_lag,

@@ -58,7 +58,7 @@ impl ClusterArguments {
 #[derive(Clone)]
 pub struct Cluster {
     log: Vec<String>,
-    /// What callers have to show.
+    /// The secret that callers must present.
     pub secret: Secret,
     options: SecretOptions,
 }

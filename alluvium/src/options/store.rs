@@ -1,4 +1,4 @@
-//! The object store that the command line names, opened and found fit for use.
+//! Object store options, and the check of the store at startup.
 
 use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! How busy this process is.
+//! CPU load of this process.
 
 use std::time::Duration;
 

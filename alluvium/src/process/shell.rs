@@ -1,4 +1,4 @@
-//! What every subcommand needs of its surroundings: a runtime, a clock, randomness, sockets and signals.
+//! Process setup for every subcommand: runtime, clock, randomness, sockets and signals.
 
 use std::future::Future;
 use std::net::SocketAddr;
@@ -20,7 +20,7 @@ pub const LOG_RETENTION_BYTES: u64 = 256 << 20;
 /// 2000-01-01 in microseconds since 1970-01-01.
 pub const POSTGRES_EPOCH_US: i64 = 946_684_800_000_000;
 
-/// What a cluster is called where nobody said otherwise.
+/// The default cluster name.
 pub const CLUSTER: &str = "main";
 
 /// A connection between tiers that does not come about in this time counts as failed.
@@ -111,8 +111,7 @@ pub async fn bind(address: SocketAddr, option: &str) -> Result<TcpListener, Stri
     })
 }
 
-/// What a process that listens at an address is called in the cluster: the address, with the machine's name in place of one
-/// that means the machine itself.
+/// The default name of a process: its listen address, with the host name in place of a local address.
 pub fn own_name(address: SocketAddr) -> String {
     let is_own = address.ip().is_unspecified() || address.ip().is_loopback();
     match host_name().filter(|name| is_own && !name.is_empty()) {

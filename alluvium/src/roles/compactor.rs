@@ -1,4 +1,4 @@
-//! `alluvium pageserver --role compactor`: does rewrites for the page servers, and keeps nothing.
+//! `alluvium pageserver --role compactor`: a stateless compaction worker.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::process::server_log::say;
 use crate::process::shell;
 use crate::roles::pageserver::PageServerArguments;
 
-/// What one rewrite takes at most, with what is on its way to the object store.
+/// Maximum memory of one compaction job, including uploads in flight.
 const JOB_MEMORY_BYTES: u64 = 64 << 20;
 /// After a signal, what jobs need to notice that they are to end, and to delete what they have begun.
 const END_WITHIN: Duration = Duration::from_secs(10);

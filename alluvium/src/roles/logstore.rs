@@ -193,7 +193,7 @@ fn steady_clock() -> fn() -> u64 {
     || CLOCK.now_us()
 }
 
-/// What this node says of itself: which branch's log it holds is the page server's and the compute's business.
+/// The status source of a log node. It reports no branch.
 struct LogNode {
     store: Arc<LogStore>,
 }

@@ -112,7 +112,7 @@ pub struct PageServerArguments {
     pub memory: u64,
 }
 
-/// What a process of `alluvium pageserver` does.
+/// The role of an `alluvium pageserver` process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Role {
     /// Serves pages.

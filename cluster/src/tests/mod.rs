@@ -1,4 +1,4 @@
-//! Plans for themselves, and agents and expiry around a log service.
+//! Tests of slot assignment, agents and expiry.
 
 #![allow(clippy::disallowed_methods, reason = "tests may read the clock")]
 

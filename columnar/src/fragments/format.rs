@@ -47,7 +47,7 @@ pub(crate) struct Request {
     body: Vec<u8>,
 }
 
-/// What a request asks for.
+/// A decoded fragment request.
 #[derive(Debug)]
 pub(crate) struct Asked {
     pub(crate) range: Range,

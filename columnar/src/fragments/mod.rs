@@ -44,7 +44,7 @@ pub type Fragment = BoxStream<'static, Result<Bytes, String>>;
 
 /// A compute that may run a fragment of a query.
 pub trait Peer: Send + Sync {
-    /// What it is called, for people.
+    /// The display name.
     fn name(&self) -> &str;
 
     /// Asks it. The answer is there once it has begun, or says why it does not.
@@ -113,7 +113,7 @@ fn ranges(between: &[Bytes]) -> Vec<Range> {
     lower.zip(upper).collect()
 }
 
-/// What a compute needs to know to read as the one that asks.
+/// The snapshot of the requesting compute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Snapshot {
     /// OID of the database.

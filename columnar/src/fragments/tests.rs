@@ -9,7 +9,6 @@ use sql::testing::MemoryStore;
 use super::*;
 use crate::tests::{EVENTS, MUCH, TABLES, connect, run, server_with};
 
-/// What another compute does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Does {
     All,

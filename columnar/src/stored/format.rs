@@ -1,4 +1,4 @@
-//! What the objects hold: Arrow's IPC format, with a checksum around it. Columns on local disk have the same form, uncompressed.
+//! The stored format: Arrow IPC with a checksum. Columns on local disk have the same form, uncompressed.
 //!
 //! ```text
 //!   crc u32 of the key and what follows · version u8 · header length u32 · header (JSON) · Arrow IPC streams, each after its length u32

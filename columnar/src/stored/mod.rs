@@ -55,7 +55,6 @@ const REVISION: u32 = 2;
 /// See the module.
 pub(crate) struct StoredCopies {
     objects: ObjectStore,
-    /// What the keys begin with.
     prefix: String,
     /// Room that the copies may take, once loaded: the oldest ones go when there are more.
     limit_bytes: usize,
@@ -144,7 +143,7 @@ struct State {
     types: Vec<ColumnType>,
 }
 
-/// What this process has stored or loaded of a table.
+/// The version of a table that this process has stored or loaded.
 #[derive(Clone, Debug)]
 pub(crate) struct StoredAs {
     /// The state's name; empty: another compute stores the table.
@@ -158,7 +157,7 @@ pub(crate) struct StoredAs {
 /// A copy that was loaded.
 pub(crate) struct Loaded {
     pub(crate) copy: TableCopy,
-    /// What the copy and the changed rows below are as of.
+    /// The LSN of the copy and of the changed rows below.
     pub(crate) at: Lsn,
     pub(crate) leaves: Vec<Leaf>,
     /// Keys of rows that had changed since their segment was read.

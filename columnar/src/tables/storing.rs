@@ -1,4 +1,4 @@
-//! Copies go to the object store while they are in use, and come from there when they are asked for first.
+//! Saving columnar copies to the object store, and loading them on first use.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Groups: each thread makes its own, then they are joined. Many small groups are divided among the threads by key instead.
+//! Aggregation: partial aggregates for each thread, then a merge. Many small groups are divided among the threads by
+//! key instead.
 //!
 //! Grouping sets are made of the groups of all keys together: the state of each of these counts for one group of each set.
 

@@ -1,4 +1,4 @@
-//! What has no operator here is left to the row engine, expression by expression.
+//! Fallback to the row engine for single expressions.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! From lags to a delay: pure, so that tests run it on a clock of their own.
+//! The control law: a pure function from lags to a write delay.
 //!
 //! The delay per byte at `x = (lag − low) / (high − low)`, where low is a quarter of high:
 //!
@@ -71,7 +71,7 @@ impl Component {
         self.samples.back().map_or(0, |last| last.lag_bytes)
     }
 
-    /// What it takes a second when it has all it could take; `None` while that is not known.
+    /// The component's throughput when saturated; `None` while unknown.
     pub(super) fn drain_bytes_per_second(&self) -> Option<u64> {
         let (first, last) = (self.samples.front()?, self.samples.back()?);
         let window = last.at.checked_sub(first.at).filter(|window| *window >= LEAST_WINDOW)?;
@@ -88,7 +88,7 @@ impl Component {
         }
     }
 
-    /// What an appended byte costs because of it, in picoseconds.
+    /// The delay per appended byte, in picoseconds.
     pub(super) fn delay_ps_per_byte(&self) -> u64 {
         let (high, lag) = (self.limit_bytes() as f64, self.lag_bytes() as f64);
         let low = high / 4.0;

@@ -87,7 +87,7 @@ pub(crate) struct Backpressure {
 }
 
 impl Backpressure {
-    /// What limits writers now: nothing, mostly.
+    /// The limits that throttle writers now; usually none.
     pub(crate) fn limits(&self) -> Vec<LogLimit> {
         self.limits.lock().clone()
     }

@@ -1,4 +1,4 @@
-//! The control law on a clock of its own, and the paying of debts.
+//! Tests of the control law and of write delays, on a simulated clock.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};

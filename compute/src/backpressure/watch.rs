@@ -1,5 +1,5 @@
-//! The task that asks the components where they are. It asks the log too, and so finds out that another compute has taken
-//! the next epoch, also while this one does not write.
+//! The task that polls the positions of the log's consumers. It asks the log too, and so finds out that another compute
+//! has taken the next epoch, also while this one does not write.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -63,7 +63,7 @@ struct Observer {
     undroppable: Named,
     /// Of the log itself: how fast it grows.
     head: Component,
-    /// What page servers said last; where this compute began before they said anything.
+    /// The last status of the page servers; initially this compute's start position.
     reached: PageServerStatus,
     pages_answered: Instant,
     /// Where the archiver is; `None`: there is none.

@@ -15,7 +15,6 @@ const LEVEL_SIZE: usize = 1 << LEVEL_BITS;
 /// Pages that a directory can name.
 pub(crate) const MAX_PAGES: u64 = 1 << (3 * LEVEL_BITS);
 
-/// What is known about one page.
 #[derive(Default)]
 pub(super) struct Slot {
     /// Newest version's frame, or zero. Versions follow each other from newer to older.

@@ -1,4 +1,4 @@
-//! What reading a page can fail with, and which SQLSTATE that is.
+//! Page read errors and their SQLSTATEs.
 
 use base::error::{SqlError, SqlState};
 use pageserver::client::PageError;
@@ -11,10 +11,9 @@ pub(crate) enum CacheError {
     /// Raised by guarded readers only: fetch the page, then start over.
     #[error("page {page} as of {at} is not in memory")]
     Missing { page: PageNo, at: Lsn },
-    /// What trees raise.
     #[error(transparent)]
     Tree(#[from] TreeError),
-    /// What page servers answer, retried where that helps.
+    /// A page server error that remains after retries.
     #[error(transparent)]
     Page(#[from] PageError),
     /// XX001. The page's bytes or its history contradict what is known of it.

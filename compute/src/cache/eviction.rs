@@ -86,7 +86,7 @@ impl Drop for Eviction {
 /// Replaced versions that could not go yet.
 #[derive(Default)]
 pub(super) struct Collector {
-    /// Whose end the durable LSN has not reached.
+    /// Replaced versions whose end is beyond the durable LSN.
     undurable: Vec<Replaced>,
     /// By the lowest snapshot that reads them.
     protected: BTreeMap<Lsn, Vec<Replaced>>,

@@ -122,7 +122,6 @@ struct Replaced {
     end: Lsn,
 }
 
-/// What a cache stands on.
 pub(crate) struct CacheConfig {
     pub(crate) branch: BranchId,
     pub(crate) memory_bytes: usize,

@@ -1,4 +1,4 @@
-//! [`FramePool`]: the memory of the page cache, one piece from the start.
+//! [`FramePool`]: the page cache's memory, as one contiguous region.
 //!
 //! A *frame* is a page and, in an array of its own, a header of one cache line. Frames are named by their
 //! index, so that the addresses of both follow from one number and the processor can fetch them side by
@@ -36,7 +36,7 @@ const CHUNK_FRAMES: u32 = 256;
 /// takes a few of them in each pause of the eviction thread.
 const AHEAD_FRAMES: usize = 2048;
 
-/// What is known about a frame's page. All atomics: readers walk chains while others change them.
+/// Metadata of a frame's page. All atomics: readers walk chains while others change them.
 #[repr(align(64))]
 pub(super) struct FrameHeader {
     /// Version's first LSN; [`PENDING`] while its batch is open.

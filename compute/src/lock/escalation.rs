@@ -19,7 +19,7 @@ pub(super) struct Escalated {
     modes: LockModes,
 }
 
-/// What an escalated tree means for a request for one of its rows.
+/// The effect of an escalated tree lock on a row lock request.
 pub(super) enum Passage {
     /// Nothing: go on with the row's own lock.
     Free,

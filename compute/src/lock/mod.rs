@@ -32,7 +32,6 @@ use std::hash::{BuildHasher, Hasher};
 use base::store::{AdvisoryKey, LockTarget};
 use storage::{PageNo, TreeId};
 
-/// What is locked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct LockName {
     /// The row's tree, or [`LockName::TABLES`].
@@ -79,7 +78,7 @@ impl LockName {
         self.space < Self::ADVISORY
     }
 
-    /// What others are told that it is on.
+    /// The lock's target as reported to users.
     fn target(self) -> LockTarget {
         match self.space {
             Self::TABLES => LockTarget::Table(self.key),

@@ -1,4 +1,4 @@
-//! Postgres' table lock modes as sets, and which exclude which.
+//! PostgreSQL's table lock modes and their conflicts.
 
 use base::store::{RowLockMode, TableLockMode};
 

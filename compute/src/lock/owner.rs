@@ -28,7 +28,7 @@ impl OwnerId {
         Self(u64::from(process) | Self::SESSION)
     }
 
-    /// What its session waits as: whichever of its owners asks, it is one thread that waits.
+    /// The session's identity as a waiter: all its owners wait on one thread.
     pub(super) fn session(self) -> Self {
         Self(self.0 & !Self::SESSION)
     }

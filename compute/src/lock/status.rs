@@ -1,4 +1,4 @@
-//! What `pg_locks` shows.
+//! Lock status for `pg_locks`.
 
 use std::sync::Arc;
 

@@ -198,7 +198,6 @@ impl Lock {
     }
 }
 
-/// What became of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Acquired {
     /// The owner did not hold this lock in any mode before: it must release it once.

@@ -1,4 +1,4 @@
-//! The inside of a large commit: leaves built beforehand take their places.
+//! The critical section of a large commit: attaching prebuilt leaves.
 //!
 //! What is left to do here is a pointer for each leaf, so memory is bounded by the tree's inner pages and the time
 //! by the number of leaves, however much was written. A leaf that another commit changed meanwhile is reported:
@@ -14,7 +14,7 @@ use base::error::{Result, SqlError, SqlState};
 
 /// A commit whose leaves are built.
 pub(crate) struct LargeBatch<'a> {
-    /// What it makes visible and drops; its writes are in the other fields.
+    /// The trees that it makes visible and drops; its writes are in the other fields.
     pub(crate) commit: &'a Commit,
     pub(crate) rebuilt: &'a [RebuiltLeaves],
     /// Writes that go the way of small commits: few, in memory. Not to leaves that were rebuilt.
@@ -23,7 +23,6 @@ pub(crate) struct LargeBatch<'a> {
     pub(crate) unused: &'a [PageNo],
 }
 
-/// What became of an attempt.
 pub(crate) enum Attached {
     /// The batch's end.
     Done(Lsn),

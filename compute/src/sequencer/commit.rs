@@ -40,7 +40,7 @@ pub(crate) struct CommitTree {
     pub(crate) bytes: usize,
 }
 
-/// What a write takes beside its key and value.
+/// Overhead of a write beyond its key and value.
 const WRITE_BYTES: usize = 32;
 
 impl CommitTree {
@@ -76,7 +76,7 @@ pub(crate) struct Commit {
     pub(crate) lsn: Option<Arc<OnceLock<Lsn>>>,
 }
 
-/// What a commit has at hand when it enters.
+/// Resources that a commit gathers before it enters the sequencer.
 #[derive(Default)]
 struct Supplies {
     copies: SmallVec<[CopiedPage; 4]>,
@@ -393,7 +393,7 @@ impl Sequencer {
     }
 }
 
-/// What preparing finds wrong has not been applied.
+/// Marks an error from preparation, when nothing has been applied yet.
 pub(super) fn refused(error: SequencerError) -> SequencerError {
     match error {
         SequencerError::Broken(error) => SequencerError::Refused(crate::cache::tree_error(error)),

@@ -78,12 +78,12 @@ pub(crate) struct Sequencer {
     attached: Mutex<HashMap<TreeId, Lsn>>,
     /// The highest of them: later snapshots need not look.
     last_attached: AtomicU64,
-    /// What commits write to trees of which there are copies.
+    /// Keys written to trees that have columnar copies.
     pub(crate) changed_keys: ChangedKeys,
     pub(crate) serializable_writes: WriteHistory,
 }
 
-/// What only the sequencer's holder touches.
+/// State protected by the sequencer's lock.
 pub(crate) struct Inner {
     encoder: BatchEncoder,
     /// The encoder's next buffer.

@@ -1,4 +1,4 @@
-//! [`RebuiltLeaves`]: what a large commit has built for the leaves of one tree, and from what.
+//! [`RebuiltLeaves`]: a large commit's new leaves for one tree, and the leaves that they replace.
 //!
 //! A commit of a gigabyte rebuilds more than a hundred thousand leaves; kept encoded they take some fifty bytes
 //! each.

@@ -1,4 +1,4 @@
-//! Batches that the engine makes for itself: trees created, loaded pages written, pages given back.
+//! Internal batches: creating trees, writing bulk-loaded pages, freeing pages.
 //!
 //! Pages that no tree leads to are named in the tree of pending frees by the very batch that takes their numbers. So a
 //! crash, like an abort, leaves rows that say what to free, and never a lost page.

@@ -1,4 +1,4 @@
-//! The log follower: what drives a read replica in place of the sequencer's commits.
+//! The log follower: replays the log on a read replica.
 //!
 //! ```text
 //!   log ──chunks──► batches ──► pages in memory: redone · others: noted as changed ──► new snapshot
@@ -27,7 +27,7 @@ use crate::engine::Engine;
 pub(crate) use gate::{CatalogGate, GatePass};
 pub(crate) use lag::{Lag, REPORT_EVERY, Reporting};
 
-/// What a read replica has besides the parts of a primary.
+/// State that only a read replica has.
 #[derive(Default)]
 pub(crate) struct Standby {
     pub(crate) gate: CatalogGate,

@@ -58,7 +58,7 @@ pub(crate) struct EngineTransaction {
     shared: Arc<Shared>,
 }
 
-/// What loaders share with their transaction.
+/// State shared by a transaction and its loaders.
 pub(super) struct Shared {
     pub(super) interrupt: Arc<Interrupt>,
     state: Mutex<State>,
@@ -189,7 +189,7 @@ impl EngineTransaction {
         Ok(true)
     }
 
-    /// What this transaction builds on, as long as that is not durable.
+    /// The LSN that this transaction depends on, if it is not durable yet.
     fn undurable(&self) -> Option<Lsn> {
         let lsn = Lsn(self.builds_on.load(Ordering::Acquire));
         (lsn > self.engine.positions.durable()).then_some(lsn)

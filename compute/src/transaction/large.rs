@@ -51,7 +51,7 @@ const PATIENT_ATTEMPTS: u32 = 6;
 const MOST_ATTEMPTS: u32 = 200;
 /// Memory of such writes, for each of these leaves: a few times what fits into one.
 const CONTESTED_LEAF_BYTES: usize = 4 * PAGE_SIZE_BYTES;
-/// What a write takes in memory besides its key and value.
+/// Memory overhead of a write beyond its key and value.
 const WRITE_OVERHEAD_BYTES: usize = 100;
 /// Leaves read at one LSN: beyond it versions would be kept for this commit alone.
 const LEAVES_PER_SNAPSHOT: usize = 64;
@@ -112,7 +112,6 @@ fn count_leaves<'k>(engine: &Engine, tree: TreeId, keys: impl Iterator<Item = &'
     btree::count_leaves(&reader, tree, keys, most).unwrap_or(1)
 }
 
-/// Commits.
 pub(super) fn commit(engine: &Arc<Engine>, interrupt: &Arc<Interrupt>, commit: &Commit) -> Result<storage::Lsn> {
     // Trees that this transaction has made are read like all others.
     engine.block_durable(engine.positions.applied())?;

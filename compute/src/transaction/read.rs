@@ -239,7 +239,7 @@ pub(crate) fn none_stands(sequencer: &Sequencer, tree: TreeId, mut keys: &[&[u8]
     Ok(true)
 }
 
-/// What one leaf tells of keys.
+/// The result of checking keys against one leaf.
 enum Absent {
     /// So many of the first ones belong to it, and are not there.
     Keys(usize),
@@ -273,7 +273,7 @@ fn absent_in_leaf(cache: &PageCache, tree: TreeId, keys: &[&[u8]], at: Lsn) -> R
     Ok(Absent::Keys(passed))
 }
 
-/// What became of a row since a snapshot. The caller holds the row's lock.
+/// The change of a row since a snapshot. The caller holds the row's lock.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Since {
     /// It is as the snapshot has it.

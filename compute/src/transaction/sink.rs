@@ -1,4 +1,4 @@
-//! [`PageSink`]: pages written to the log before anything leads to them.
+//! [`PageSink`]: logs new pages before they are linked into a tree.
 //!
 //! Their numbers come in runs that the tree of pending frees names until they are attached, so neither a crash nor an
 //! abort loses a page. They are logged in bounded batches, and can be evicted once they are
@@ -41,7 +41,6 @@ pub(super) struct PageSink {
     batch_pages: usize,
 }
 
-/// What building can fail with.
 #[derive(Debug)]
 pub(super) enum LoadError {
     Tree(TreeError),

@@ -62,7 +62,7 @@ impl Spilling {
     }
 }
 
-/// What one transaction has claimed; given back when it is dropped.
+/// One transaction's reservation, released on drop.
 pub(super) struct Charge {
     spilling: Arc<Spilling>,
     bytes: usize,

@@ -9,7 +9,6 @@ use bytes::Bytes;
 use storage::TreeId;
 use storage::spill::{Merge, Run, SpillError};
 
-/// What was written to a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Write {
     /// The new value.
@@ -39,7 +38,6 @@ impl Write {
 /// A tree's writes by key, in memory.
 pub(crate) type TreeWrites = BTreeMap<Box<[u8]>, Write>;
 
-/// What a transaction whose writes cannot be set aside ends with.
 #[cold]
 pub(super) fn spill_failed(error: SpillError) -> SqlError {
     match &error {
@@ -259,7 +257,7 @@ impl MemoryCursor {
 /// A position in one map.
 struct MapCursor {
     writes: Arc<TreeWrites>,
-    /// What is left beyond `taken`.
+    /// The lower bound of the range that remains after `taken`.
     lower: Bound<Box<[u8]>>,
     upper: Bound<Box<[u8]>>,
     forward: bool,

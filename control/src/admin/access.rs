@@ -1,4 +1,4 @@
-//! Who may do what: bearer tokens, of which the server knows the hashes.
+//! Authorization by bearer tokens, of which the server stores only hashes.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -9,7 +9,7 @@ use sha2::{Digest, Sha256};
 
 use super::error::ErrorBody;
 
-/// What a token is good for.
+/// The permissions of a token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Scope {
     /// Looking.
@@ -21,9 +21,9 @@ pub enum Scope {
 /// The tokens that are known.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// Whoever reaches the port may do everything: for one machine and one person.
+    /// Full access without a token, for a single-user machine.
     Open,
-    /// Whoever reaches the port may look, and nobody may change anything.
+    /// Read-only access without a token.
     Look,
     /// Only holders of these tokens, each given by the SHA-256 of its text.
     Tokens(Vec<([u8; 32], Scope)>),

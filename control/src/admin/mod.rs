@@ -48,7 +48,7 @@ pub use retention::Retention;
 /// Page that shows the OpenAPI document.
 const REFERENCE: &str = include_str!("reference.html");
 
-/// What the API works on.
+/// State of the admin API.
 pub struct Admin {
     /// The name of the one cluster that there is.
     pub cluster: String,
@@ -58,7 +58,6 @@ pub struct Admin {
     pub storage: Arc<Storage>,
     /// Its archive and its backups.
     pub backups: Arc<backup::Service>,
-    /// Who may call.
     pub access: Access,
     /// The address at which clients reach the primary of `main`, host:port; none: the one that its compute advertises.
     pub write_address: Option<String>,

@@ -31,7 +31,7 @@ pub(super) struct Operations {
     pub(super) operations: Vec<OperationResource>,
 }
 
-/// What every request may be answered instead.
+/// Error responses common to all requests.
 #[derive(IntoResponses)]
 #[expect(dead_code, reason = "only the document is made of it")]
 pub(crate) enum Failures {

@@ -17,7 +17,7 @@ pub(super) struct Query {
     pub(super) restore_point_id: Option<String>,
 }
 
-/// What the OpenAPI document says of those that all have.
+/// The common query parameters, for the OpenAPI document.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Query)]
 #[expect(dead_code, reason = "only the document is made of it")]

@@ -1,4 +1,4 @@
-//! What needs no cluster: tokens and parameters. The API itself is tried on processes, in the program's tests.
+//! Tests of tokens and parameters, without a cluster. The API itself is tried on processes, in the program's tests.
 
 use axum::http::{HeaderMap, HeaderValue, header};
 

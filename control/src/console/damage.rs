@@ -24,7 +24,7 @@ const LOOKUP_WITHIN: Duration = Duration::from_secs(4);
 /// The tables are asked for again after a quarter of the damage's age, within these limits: a table may be dropped or rebuilt.
 const LOOK_AGAIN: (Duration, Duration) = (Duration::from_secs(3), Duration::from_secs(600));
 
-/// What is known of the objects that page servers report now, by subject and by whether they are repaired.
+/// Lookups for the objects that page servers report now, by subject and by whether they are repaired.
 pub(super) type Lookups = HashMap<(String, bool), Lookup>;
 
 pub(super) struct Lookup {

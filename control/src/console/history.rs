@@ -53,7 +53,6 @@ pub struct Interval {
 /// Time that sessions spent in one statement with one wait event.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Load {
-    /// The database.
     pub database: Arc<str>,
     /// The statement, by [`statement_text`]; empty for all others.
     pub statement: Arc<str>,
@@ -66,7 +65,6 @@ pub struct Load {
 /// Completed executions of one statement.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct StatementCost {
-    /// The database.
     pub database: Arc<str>,
     /// The statement, by [`statement_text`].
     pub statement: Arc<str>,

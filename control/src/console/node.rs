@@ -1,4 +1,4 @@
-//! Questions to the compute processes of a cluster.
+//! Requests to the compute processes of a cluster.
 
 use std::time::Duration;
 

@@ -177,7 +177,7 @@ struct Work {
     is_fence_checked: bool,
     /// Probes begun.
     probes: u64,
-    /// What was reported as consumer, by this process.
+    /// The positions that this process has reported as a consumer.
     reported: Mutex<BTreeMap<BranchId, Lsn>>,
     recorder: Recorder,
     metrics: Metrics,

@@ -1,4 +1,4 @@
-//! The archive: the committed streams as objects, so that the log's disks need to hold only what is young.
+//! The archive: the committed log in the object store, so that the log's disks hold only its recent part.
 //!
 //! ```text
 //!   leader ── archiver ──► log/<archive>/<branch>/<stretch>/<start>   pieces, each written once
@@ -74,8 +74,8 @@ pub struct ArchiveConfig {
     /// Names the archive if it is this node that begins it: drawn at random by the caller, since no two logs may share
     /// one.
     pub new_id: u64,
-    /// What drops out of the archive: pieces that lie further behind the end than this and that no consumer needs.
-    /// `None` keeps everything.
+    /// Retention: pieces further behind the end than this are deleted once no consumer needs them. `None` keeps
+    /// everything.
     pub retention_bytes: Option<u64>,
     /// A piece stays for at least this long after its last consumer has passed it, so that a backup can still copy it.
     pub retention_delay: Duration,

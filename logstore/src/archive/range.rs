@@ -1,4 +1,4 @@
-//! What the metadata map says of the archive: which one it is, and from where to where it holds each branch.
+//! Archive metadata: its identity, and the archived range of each branch.
 //!
 //! ```text
 //! log/archive              version u8 · archive u64
@@ -51,7 +51,7 @@ fn begin(bytes: &mut Bytes) -> Result<ArchiveId, Malformed> {
     Ok(ArchiveId(get_u64(bytes, "archive record")?))
 }
 
-/// What of a branch's stream is archived.
+/// The archived part of a branch's stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ArchivedRange {
     /// Which archive.

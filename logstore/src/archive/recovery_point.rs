@@ -38,9 +38,7 @@ const WHAT: &str = "recovery point";
 pub struct LogState {
     /// Index of the entry.
     pub index: u64,
-    /// Its term.
     pub term: u64,
-    /// The streams.
     pub streams: BTreeMap<BranchId, BranchState>,
     /// The metadata map.
     pub metadata: BTreeMap<String, MetadataValue>,
@@ -82,7 +80,6 @@ pub struct RecoveryPoint {
     pub lineage: Lineage,
     /// Wall clock at the state, in microseconds since 1970 UTC. It includes every commit that was acknowledged before.
     pub time_us: u64,
-    /// The state.
     pub state: LogState,
     /// The pieces of each stream. They reach at least to its end; the oldest may have been dropped since.
     pub ranges: BTreeMap<BranchId, ArchivedRange>,

@@ -1,4 +1,4 @@
-//! Relieving a leader that alone cannot reach the object store.
+//! Leadership transfer away from a leader that alone cannot reach the object store.
 //!
 //! A leader whose archive is late tries the store, and says in its [`super::LateNote`] if that fails. A follower that sees this note,
 //! and reaches the store itself, asks for the leadership. While no node reaches the store, the leader stays.

@@ -1,5 +1,4 @@
-//! Fewer messages that say the same: Raft's core answers and appends one proposal at a time, and each message costs its
-//! receiver more than its bytes.
+//! Coalescing of Raft messages: raft-rs emits one per proposal, and each has a fixed cost for its receiver.
 
 use raft::eraftpb::{Message, MessageType};
 

@@ -1,4 +1,4 @@
-//! What raft-rs sees as its storage: terms of the whole log, and the entries of its recent tail, in memory.
+//! The storage for raft-rs, in memory: the terms of the whole log, and its recent entries.
 //!
 //! The tail always holds every entry that has not been applied, so that the core never waits for the disk on its own
 //! behalf. A follower that has fallen behind the tail needs older entries: they are asked for with a

@@ -72,7 +72,7 @@ pub enum ProposeError {
     Busy,
 }
 
-/// What the host is to do next, in this order.
+/// The host's next actions, in this order.
 #[derive(Debug, Default)]
 pub struct Work {
     /// Its place in the order of all work.
@@ -117,7 +117,6 @@ pub struct Core {
 pub struct PeerProgress {
     /// Raft's id of the peer.
     pub raft_id: u64,
-    /// It votes.
     pub votes: bool,
     /// It holds the log up to this index.
     pub matched_index: u64,

@@ -99,8 +99,8 @@ impl QuorumFirst {
         !self.held.is_empty()
     }
 
-    /// What has been held goes out now. If it has waited in vain, because it is not `committed` yet, all followers are needed until
-    /// a race tells which.
+    /// Releases the held messages. If their entries are still not `committed`, all followers are
+    /// needed until a race tells which.
     pub(super) fn release(&mut self, committed: u64) -> Vec<Message> {
         let waited = self.held.iter().filter_map(|held| held.entries.first()).map(|entry| entry.index).min();
         if waited.is_some_and(|index| index > committed) {

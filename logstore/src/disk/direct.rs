@@ -1,4 +1,4 @@
-//! Small writes past the page cache.
+//! Direct I/O for small writes.
 //!
 //! A commit's few hundred bytes become durable with less work when the device is given their blocks at once (`O_DIRECT`) than by
 //! way of the page cache, which has to be searched for what is dirty: two thirds of the CPU, and three quarters of the time.
@@ -10,7 +10,7 @@ use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 
-/// What every device can take; most take less.
+/// An alignment that every device accepts.
 const BLOCK_BYTES: usize = 4096;
 /// The mirrored part of a file. It is read once for as much as is written.
 const WINDOW_BYTES: usize = 64 << 10;

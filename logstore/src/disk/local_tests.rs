@@ -1,4 +1,4 @@
-//! A file holds what was written last, whichever way it went.
+//! Reads return the last write, with direct and with buffered I/O.
 
 use super::*;
 

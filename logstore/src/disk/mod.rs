@@ -1,4 +1,4 @@
-//! The only way to the disk. Everything the log writes goes through [`Disk`] and [`DiskFile`], so that tests can
+//! The interface for all disk I/O. Everything the log writes goes through [`Disk`] and [`DiskFile`], so that tests can
 //! replace the disk by one that crashes, fills up, fails an fsync or flips a bit ([`simulated::SimulatedDisk`]).
 //!
 //! Durability contract, as POSIX gives it: bytes written are durable after [`DiskFile::sync`], names after

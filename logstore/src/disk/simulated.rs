@@ -156,7 +156,7 @@ impl SimulatedDisk {
         self.state.lock().capacity_bytes = capacity_bytes;
     }
 
-    /// What was arranged to fail or to stop the machine, and has not yet, does not happen any more; there is room.
+    /// Cancels all pending injected faults and crashes, and lifts the space limit.
     pub fn heal(&self) {
         let mut state = self.state.lock();
         (state.crash_at_operation, state.fail_next_sync, state.capacity_bytes) = (None, false, None);

@@ -1,4 +1,4 @@
-//! Pauses between attempts: they grow, and there are no more once nothing has succeeded for too long.
+//! Retry backoff with a deadline.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Between the wire messages and this crate's types.
+//! Conversions between wire messages and this crate's types.
 
 use std::time::Duration;
 

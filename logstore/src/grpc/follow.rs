@@ -1,5 +1,4 @@
-//! A subscription that outlives the node it reads from: any node serves committed chunks, so when one goes away the
-//! stream goes on at another, from where it was.
+//! Subscription failover: any node serves committed chunks, so a broken stream resumes at another node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,7 +36,8 @@ struct Follower {
     ended: bool,
 }
 
-/// What `branch` holds from `from_lsn` on, or what `filter` wants of it. Gives up once no node has answered for `patience`.
+/// Streams the log of `branch` from `from_lsn` on, optionally reduced by `filter`. Gives up once no node has answered
+/// for `patience`.
 pub(super) async fn follow(
     endpoints: Arc<Endpoints>,
     branch: BranchId,

@@ -1,5 +1,5 @@
-//! What comes in quick succession on a subscription goes out as one message: each costs its receiver much more than its bytes,
-//! and no commit waits for readers. The first chunk after a pause goes out at once.
+//! Batching of subscription messages: each has a fixed cost for its receiver, and no commit waits for readers. The
+//! first chunk after a pause goes out at once.
 
 use std::time::Duration;
 

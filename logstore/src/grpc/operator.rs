@@ -1,4 +1,4 @@
-//! What operators ask of a log cluster: how it is, and that nodes be added or removed.
+//! Administrative requests to a log cluster: status, adding and removing nodes.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The calling side: a log service elsewhere, as a [`LogClient`] and [`MetadataClient`]. Appends go by [`crate::stream`].
+//! The gRPC client: a remote log service as a [`LogClient`] and [`MetadataClient`]. Appends go by [`crate::stream`].
 //!
 //! A client knows some nodes' addresses and finds the leader by asking: a follower names the leader. Calls that may
 //! be repeated are repeated within a deadline; an append is one of them, because its epoch and start make a second

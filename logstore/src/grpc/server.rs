@@ -1,4 +1,4 @@
-//! The serving side.
+//! The gRPC server.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Versions in calls: each says which ones its client speaks, as the hello of a stream does ([`crate::stream`]).
+//! Version negotiation in gRPC calls, as in the handshake of a stream ([`crate::stream`]).
 
 use std::sync::LazyLock;
 
@@ -14,7 +14,6 @@ pub(crate) const HEADER: &str = "log-versions";
 static TOLD: LazyLock<MetadataValue<Ascii>> =
     LazyLock::new(|| CLIENT_VERSIONS.to_string().parse().expect("digits and a hyphen make a header's value"));
 
-/// What looks at a call before it goes or is served.
 type Interceptor = fn(Request<()>) -> Result<Request<()>, Status>;
 
 /// A client or a service whose calls pass [`tell`] or [`check`].

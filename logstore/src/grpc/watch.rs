@@ -1,4 +1,4 @@
-//! Watching metadata keys at any node: whole states of a prefix, never going back, whichever node they come from.
+//! Metadata watches: monotonic snapshots of a key prefix, from any node.
 
 use std::sync::Arc;
 use std::time::Duration;

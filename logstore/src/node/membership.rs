@@ -1,5 +1,4 @@
-//! The node's part in changing the cluster: how a cluster is begun, and how the leader brings Raft's membership into
-//! line with the replicated [`Members`], one step at a time.
+//! Cluster bootstrap, and the stepwise reconciliation of Raft's configuration with [`Members`].
 
 use std::collections::BTreeSet;
 
@@ -64,7 +63,6 @@ pub struct ClusterView {
 }
 
 impl Node {
-    /// What this node sees now.
     pub fn view(&self) -> ClusterView {
         let conf_state = self.core.index().conf_state();
         ClusterView {
@@ -145,7 +143,7 @@ impl Node {
         Ok(true)
     }
 
-    /// What is on disk says that the last change of the membership is committed.
+    /// Whether the state on disk shows the last membership change as committed.
     pub fn knows_membership(&self) -> bool {
         self.log.hard_state().commit >= self.membership_index
     }

@@ -1,5 +1,4 @@
-//! Reads as of now: each waits until a majority has confirmed that this node still leads, and until what was committed when it
-//! was asked is applied.
+//! Linearizable reads (ReadIndex): each waits until a quorum confirms the leader and the commit index is applied.
 
 use std::collections::BTreeMap;
 
@@ -89,8 +88,8 @@ impl Reads {
     }
 }
 
-/// What comes back when a question is confirmed. Each question about a read has its own, and the answer to any of them will do: all were
-/// asked after the read had come.
+/// The context that Raft returns with a confirmed read. Each question about a read has its own, and the answer to any
+/// of them will do: all were asked after the read had come.
 fn context(id: u64, tick: u64) -> Vec<u8> {
     [id.to_le_bytes(), tick.to_le_bytes()].concat()
 }

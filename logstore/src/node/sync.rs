@@ -31,7 +31,6 @@ const MAX_AHEAD_BYTES: u64 = 32 << 20;
 
 /// A sync for another thread: [`Unsynced::sync`], and then [`Node::synced`].
 pub struct SyncRequest {
-    /// What to sync.
     pub unsynced: Unsynced,
     /// The work that is durable then.
     number: u64,
@@ -66,7 +65,7 @@ pub(super) struct Syncs {
 }
 
 impl Syncs {
-    /// What is written now is durable soon.
+    /// Whether syncs are currently fast.
     pub(super) fn are_quick(&self) -> bool {
         !self.is_slow && !self.is_under_way
     }

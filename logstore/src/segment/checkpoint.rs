@@ -15,7 +15,6 @@ const MAX_CONF_STATE_BYTES: usize = 64 << 10;
 pub struct Checkpoint {
     /// Last applied index.
     pub index: u64,
-    /// Its term.
     pub term: u64,
     /// Terms from the beginning of the log to `index`.
     pub terms: TermRuns,

@@ -35,7 +35,7 @@ pub(super) fn place(length_bytes: u64, number: u64) -> u64 {
     begin(length_bytes) + number % PLACES * SECTOR_BYTES
 }
 
-/// What other records may take of a segment of this length.
+/// The space for other records in a segment of this length.
 pub(super) fn room(length_bytes: u64) -> u64 {
     begin(length_bytes).saturating_sub(MAX_DISTANCE_BYTES.min(length_bytes / 16))
 }

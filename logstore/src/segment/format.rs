@@ -1,4 +1,4 @@
-//! The bytes of a segment file. A segment is a sequence of records, each aligned to 8 bytes:
+//! The segment file format. A segment is a sequence of records, each aligned to 8 bytes:
 //!
 //! ```text
 //!  0  magic u16 = 0xA175   2  version u8 = 1   3  kind u8   4  payload length u32
@@ -24,7 +24,6 @@ pub const MAX_PAYLOAD_BYTES: usize = 64 << 20;
 const MAGIC: u16 = 0xA175;
 const VERSION: u8 = 1;
 
-/// What a record holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecordKind {
     /// First record of a segment: index = the first entry index it was opened for; payload = flags u8, Raft's id of the node u64.
@@ -64,7 +63,6 @@ impl RecordKind {
 /// A decoded header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordHeader {
-    /// What the payload is.
     pub kind: RecordKind,
     /// Bytes of payload, without padding.
     pub length_bytes: usize,

@@ -48,7 +48,7 @@ pub const MIN_SEGMENT_BYTES: u64 = 16 << 10;
 /// Lengths of segments are multiples of this.
 pub const SEGMENT_ALIGNMENT_BYTES: u64 = 4096;
 
-/// What can go wrong with the files. Only [`StoreError::NoSpace`] leaves the node running.
+/// An error of the segment files. Only [`StoreError::NoSpace`] leaves the node running.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
     /// No room for another segment; nothing was written.
@@ -56,7 +56,6 @@ pub enum StoreError {
     NoSpace {
         /// The log's directory.
         location: String,
-        /// What the file system said.
         source: io::Error,
     },
     /// Bytes that had been durable are damaged.
@@ -64,11 +63,9 @@ pub enum StoreError {
     Corrupt {
         /// The log's directory.
         location: String,
-        /// The file.
         file: String,
         /// Where in the file.
         offset: u64,
-        /// What does not match.
         reason: String,
     },
     /// A write or fsync failed: the state of the disk is unknown and the node must stop.
@@ -78,7 +75,6 @@ pub enum StoreError {
         location: String,
         /// The step that failed.
         doing: &'static str,
-        /// What the file system said.
         source: io::Error,
     },
 }

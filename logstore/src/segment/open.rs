@@ -1,4 +1,4 @@
-//! Opening the log: what was durable is found again, a torn tail is cut, anything else that does not fit is an error.
+//! Log recovery: finds the durable entries and truncates a torn tail. Any other inconsistency is an error.
 //!
 //! Only the last segment is read, and the end of the one before it where the checkpoint reaches back. So the time to
 //! open does not depend on the length of the log.
@@ -20,7 +20,7 @@ use crate::disk::Disk;
 use crate::identity::node_id;
 use crate::state_machine::StateMachine;
 
-/// What the files hold.
+/// The state recovered from the files.
 pub struct Recovered {
     /// Ready to append.
     pub log: SegmentLog,
@@ -46,8 +46,8 @@ struct Scan {
     tail: VecDeque<(Entry, Location)>,
     terms: TermRuns,
     hard_state: HardState,
-    /// What was committed when the newest entry came. What a hard state says beyond that may be meant of entries that were written
-    /// behind it and torn off, in place of older ones that are still there.
+    /// The commit index when the newest entry was written. What a hard state says beyond that may be meant of entries
+    /// that were written behind it and torn off, in place of older ones that are still there.
     committed: u64,
     since_checkpoint_bytes: u64,
     sealed: bool,

@@ -21,7 +21,6 @@ pub struct Mark {
     pub branch: BranchId,
     /// Where the group starts in the stream.
     pub start_lsn: Lsn,
-    /// Its epoch.
     pub epoch: Epoch,
     /// Its Raft index.
     pub index: u64,
@@ -29,7 +28,7 @@ pub struct Mark {
     pub offset: u64,
 }
 
-/// What a segment begins with, kept in memory in short form.
+/// An in-memory summary of the start of a segment.
 #[derive(Debug)]
 pub struct Head {
     /// Index of the first entry that the segment was opened for.
@@ -177,7 +176,7 @@ impl SegmentSet {
         }
     }
 
-    /// What a segment begins with; read from the file the first time.
+    /// A segment's head, read from the file on first use.
     pub fn head(&self, segment: &Segment) -> Result<Arc<Head>, StoreError> {
         if let Some(head) = &*segment.head.lock() {
             return Ok(head.clone());

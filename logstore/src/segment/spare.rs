@@ -1,5 +1,4 @@
-//! The next segment's file, made ahead of time: filling it with zeros takes long, and it is where a full disk shows
-//! before anything was promised.
+//! Preallocation of the next segment: zero-filling is slow, and detects a full disk before anything is acknowledged.
 //!
 //! It is durable, and so is its name, before it is written to: a change of segments needs no sync of the directory.
 //! A segment of zeros is one that was never begun.

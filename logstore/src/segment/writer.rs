@@ -82,7 +82,7 @@ pub struct SegmentLog {
     pub(super) marks_written: u64,
 }
 
-/// What is to be synced: the active segment's file, up to what was written when this was made, and the one before.
+/// A pending sync: the active segment up to its length at this point, and the previous segment.
 pub struct Unsynced {
     before: Option<Arc<dyn DiskFile>>,
     file: Arc<dyn DiskFile>,
@@ -112,7 +112,7 @@ impl SegmentLog {
         end_marks::room(self.active.length_bytes()).saturating_sub(used)
     }
 
-    /// What a segment needs beside its entries. Its checkpoint may have grown since the active one's.
+    /// A segment's overhead beyond its entries. Its checkpoint may have grown since the active one's.
     fn beside_entries_bytes(&self) -> u64 {
         RESERVED_BYTES + 2 * self.head_bytes + 4096
     }
@@ -144,7 +144,7 @@ impl SegmentLog {
         end_marks::room(self.config.segment_bytes).saturating_sub(self.beside_entries_bytes())
     }
 
-    /// What an entry takes in a segment.
+    /// The size of an entry in a segment.
     pub fn entry_bytes(context_bytes: usize, data_bytes: usize) -> u64 {
         record_bytes(2 + context_bytes + data_bytes) as u64
     }
@@ -185,7 +185,7 @@ impl SegmentLog {
         Ok(())
     }
 
-    /// What was written and is not known to be durable.
+    /// Writes that are not known to be durable.
     pub fn unsynced(&self) -> Unsynced {
         assert!(self.buffer.is_empty(), "{} bytes were not written", self.buffer.len());
         let (sequence, written_bytes) = (self.active.sequence(), self.written_bytes);

@@ -37,7 +37,6 @@ const SILENCE: Duration = Duration::from_secs(3);
 
 type Outcome = Result<Lsn, LogError>;
 
-/// What is appended.
 #[derive(Clone)]
 pub(crate) struct Append {
     pub(crate) branch: BranchId,
@@ -52,7 +51,7 @@ impl Append {
     }
 }
 
-/// What a writer says of itself.
+/// The identity that a writer presents.
 #[derive(Clone, Default)]
 pub(crate) struct Writer {
     /// Where the log node on its machine listens; empty if there is none.
@@ -93,7 +92,7 @@ struct State {
     buffer: SendBuffer,
     /// Unanswered appends by request id, each with the position that it has named.
     waiting: HashMap<u64, (oneshot::Sender<Outcome>, Option<LogPosition>, OwnedSemaphorePermit)>,
-    /// What is not answered by then never will be.
+    /// Set when the connection ends; pending appends then get no response.
     ended: Option<LogError>,
     /// When the socket last took some of what it had not taken at once: a large append is on its way.
     moved: Instant,

@@ -27,7 +27,7 @@ const MAX_APPENDS_IN_FLIGHT: usize = 1024;
 /// A connection whose first byte says that frames will come.
 pub(crate) struct Connection {
     pub(super) stream: Detached,
-    /// What nodes have to show; none: there are no other nodes.
+    /// The credentials that peers must present; `None` without peers.
     pub(super) credentials: Option<Arc<Credentials>>,
 }
 

@@ -15,7 +15,6 @@ const READ_BYTES: usize = 64 << 10;
 /// hold the whole buffer that it came in.
 const COPIED_BYTES: usize = 8 << 10;
 
-/// What a payload is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(super) enum Kind {
@@ -157,7 +156,7 @@ mod tests {
         buffer.split_off(6)
     }
 
-    /// What a reader makes of bytes that come in pieces of `piece` bytes: frames, and how it ends.
+    /// Reads bytes in chunks of `piece` bytes, and returns the frames and the final result.
     async fn read(bytes: &[u8], piece: usize, limit_bytes: usize) -> (Vec<(Kind, Bytes)>, Result<(), String>) {
         let (mut sender, receiver) = tokio::io::duplex(piece);
         let bytes = bytes.to_vec();

@@ -1,4 +1,4 @@
-//! A listener's connections, sorted: those with frames go to the log's thread, all others to gRPC.
+//! Dispatch of incoming connections: framed ones to the log's thread, all others to gRPC.
 
 use std::io::{Error, ErrorKind, Result};
 use std::sync::Arc;
@@ -25,8 +25,8 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Connections for [`serve_calls`].
 pub type Incoming = ReceiverStream<Result<TierStream>>;
 
-/// What comes to a log node. Connections of writers, and of nodes that know `credentials`, are served by the store itself as
-/// long as it runs. Ends with the stream that it returns. To be called within a tokio runtime.
+/// Incoming connections of a log node. Connections of writers, and of nodes that know `credentials`, are served by the
+/// store itself as long as it runs. Ends with the stream that it returns. To be called within a tokio runtime.
 pub fn incoming(listener: TcpListener, store: &LogStore, credentials: Option<Credentials>) -> Incoming {
     let adopt = store.adopter();
     let tls = credentials.as_ref().and_then(|own| own.token.tls().cloned());
@@ -37,7 +37,7 @@ pub fn incoming(listener: TcpListener, store: &LogStore, credentials: Option<Cre
     })
 }
 
-/// What comes to a process that speaks only gRPC. To be called within a tokio runtime.
+/// Incoming connections of a process that speaks only gRPC. To be called within a tokio runtime.
 pub fn incoming_calls(listener: TcpListener, secret: &Secret) -> Incoming {
     sorted(listener, secret.tls().cloned(), |_| tracing::debug!("received a log connection, but this process is not a log node"))
 }

@@ -1,4 +1,4 @@
-//! What commits travel on: appends from computes and Raft's messages between nodes, as frames on plain TCP connections.
+//! The commit path's transport: appends and Raft messages as frames over TCP.
 //!
 //! gRPC carries everything else. For these, its tasks, queues and threads cost several times what the log itself does: a
 //! frame is read, and its answer written, by the thread that owns the log.
@@ -41,12 +41,12 @@ use tokio::net::TcpStream;
 use crate::secret::Secret;
 use crate::tls::{Protocol, TierStream};
 
-/// What a connection begins with. The first byte is none that HTTP/2 begins with, the last one is the version.
+/// The first bytes of a connection. The first byte is none that HTTP/2 begins with, the last one is the version.
 const PREFACE: [u8; 8] = [0xA1, b'A', b'L', b'V', b'L', b'O', b'G', 1];
 /// For the first bytes, and for the hello and its answer.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// What was sent and not acknowledged by the other machine for so long breaks the connection.
+/// The time after which unacknowledged data breaks the connection.
 #[cfg(target_os = "linux")]
 const UNACKNOWLEDGED: Duration = Duration::from_secs(4);
 /// An idle connection is probed after this.

@@ -38,7 +38,7 @@ const LAST_PAUSE: Duration = Duration::from_secs(1);
 /// Told which of Raft's ids cannot be reached.
 pub type Unreachable = Arc<dyn Fn(u64) + Send + Sync>;
 
-/// Who we are, to be shown to peers.
+/// This node's identity, as presented to peers.
 #[derive(Clone, Debug)]
 pub struct Credentials {
     /// Name of the cluster.
@@ -60,7 +60,7 @@ impl Credentials {
         }
     }
 
-    /// Whoever shows this belongs to our cluster; else, why not.
+    /// Checks that a peer belongs to this cluster.
     pub(crate) fn check(&self, shown: &wire::Introduction) -> Result<(), String> {
         if shown.cluster != self.cluster {
             return Err(format!("this node belongs to log cluster {:?}", self.cluster));

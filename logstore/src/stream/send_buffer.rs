@@ -1,5 +1,4 @@
-//! Frames on their way to the other side of a connection: what the socket takes at once is written by whoever adds them, the
-//! rest by the connection's task.
+//! The send buffer: the caller writes as much as the socket accepts, and the connection's task writes the rest.
 
 use std::io::{Error, ErrorKind, Result};
 use std::sync::Arc;
@@ -25,7 +24,6 @@ impl SendBuffer {
         self.frames.is_empty()
     }
 
-    /// What the socket has not taken yet.
     pub(super) fn unwritten_bytes(&self) -> usize {
         self.frames.len() - self.written_bytes
     }

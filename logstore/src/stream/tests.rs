@@ -1,4 +1,4 @@
-//! Connections to a node and from one, with callers and nodes that do not keep to the rules.
+//! Connections with peers that violate the protocol.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Which versions of a protocol two programs have in common: told when a connection is opened, before anything else is sent.
+//! Protocol version negotiation at the start of a connection.
 //!
 //! Log entries go from node to node as one version writes them, and a node that met one which it cannot read would have to
 //! stop; a client whose append meant something else to the node would write something else than was asked. So programs that have no
@@ -9,7 +9,7 @@ use std::fmt;
 /// The versions of a protocol that a program speaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Versions {
-    /// What it writes, and the newest that it reads.
+    /// The version that it writes, and the newest that it reads.
     pub newest: u32,
     /// The oldest that it reads.
     pub lowest: u32,

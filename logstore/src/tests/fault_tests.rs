@@ -25,7 +25,6 @@ use crate::state_machine::Outcome;
 use crate::transport::NoPeers;
 use crate::{LogStore, LogStoreConfig};
 
-/// What a node knows and holds.
 fn state(node: &Node) -> String {
     let first = node.first_lsn(BRANCH);
     format!("{:?} {first} {:?}", node.machine().branch(BRANCH), read_all(node, BRANCH, first))

@@ -167,7 +167,7 @@ async fn clients_without_a_version_in_common_are_told_why() {
     server.abort();
 }
 
-/// Whoever reaches the port could otherwise take the epoch from the primary.
+/// Without the secret, any client of the port could take the epoch from the primary.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_show_the_clusters_secret() {
     let directory = tempfile::tempdir().expect("tempdir");

@@ -1,4 +1,4 @@
-//! Leadership goes to where the writers are, and does not jump about.
+//! Leadership moves to the writers, and does not flap.
 
 use super::node_tests::Cluster;
 use crate::leader_placement::Writers;

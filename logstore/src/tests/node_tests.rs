@@ -78,7 +78,7 @@ pub(super) fn read_all(node: &Node, branch: BranchId, from: Lsn) -> Vec<LogChunk
     chunks
 }
 
-/// What a client knows: what it sent, and what was acknowledged.
+/// A client's sent and acknowledged appends.
 #[derive(Default)]
 pub(super) struct Client {
     epoch: Epoch,
@@ -529,7 +529,7 @@ impl Cluster {
         node.run(&mut self.wire).expect("no disk fault");
     }
 
-    /// What is answered once all messages have arrived, and those that could wait.
+    /// The response after all messages are delivered, including delayed ones.
     fn answer(&mut self, id: u64, mut answer: Answer) -> <Answer as Future>::Output {
         self.settle();
         if let Ok(answered) = answer.try_recv() {

@@ -47,7 +47,7 @@ fn a_follower_that_stalls_delays_one_commit_by_the_time_that_appends_are_held() 
     assert_eq!(delayed, 1, "one of the followers is needed, the other is not");
 }
 
-/// What is held looks to Raft like what is on its way: it goes out when this node learns of another leader, or with the next tick.
+/// Held messages look in flight to Raft. They are sent when this node learns of another leader, or on the next tick.
 #[test]
 fn nothing_stays_behind_when_the_leader_changes() {
     let mut cluster = Cluster::new();

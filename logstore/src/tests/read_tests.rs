@@ -1,4 +1,4 @@
-//! Linearizable reads of a cluster whose messages take their time.
+//! Linearizable reads under message delays.
 
 use std::collections::VecDeque;
 

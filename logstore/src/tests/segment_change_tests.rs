@@ -1,5 +1,4 @@
-//! The change from one segment to the next while somebody else syncs: a crash at every operation of the disk, and how long
-//! appends wait.
+//! Segment rollover during a background sync: a crash at every disk operation, and append latency.
 
 use std::cell::Cell;
 use std::collections::{BTreeSet, VecDeque};
@@ -191,7 +190,7 @@ fn a_crash_at_every_operation_while_another_syncs_loses_nothing_acknowledged() {
 }
 
 thread_local! {
-    /// What this thread has spent on syncs since it was last asked, in simulated time.
+    /// Simulated time that this thread has spent on syncs since the last query.
     static SPENT_US: Cell<u64> = const { Cell::new(0) };
 }
 

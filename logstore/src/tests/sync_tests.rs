@@ -1,4 +1,4 @@
-//! Syncs that somebody else does: what waits for them, and what does not.
+//! Background syncs, and the operations that wait for them.
 
 use std::collections::VecDeque;
 use std::sync::mpsc::{Receiver, sync_channel};

@@ -19,7 +19,7 @@ const SECTOR_BYTES: usize = 512;
 /// After so many ticks without a write, what says where the log ends is durable.
 const IDLE_TICKS: usize = 25;
 
-/// What lands there instead of, or over, what was written.
+/// The content of a stray write.
 #[derive(Clone, Copy, Debug)]
 enum Stray {
     /// Another file's bytes.

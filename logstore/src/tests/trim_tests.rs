@@ -14,17 +14,18 @@ use crate::state_machine::{Outcome, StateMachine};
 
 const READERS: [&str; 2] = ["shard 1", "shard 2"];
 
-/// What outside the log is true.
+/// The true state outside the log.
 #[derive(Default)]
 struct Outside {
     /// Objects of the archive hold everything below.
     archived: Lsn,
-    /// What each reader has made durable elsewhere.
+    /// The position that each reader has made durable elsewhere.
     readers: BTreeMap<&'static str, Lsn>,
 }
 
 impl Outside {
-    /// What may be trimmed: what nobody is known to need. A reader that was never heard of does not hold the log.
+    /// The LSN below which no consumer is known to need the log. A reader that was never heard of does not hold the
+    /// log.
     fn floor(&self) -> Lsn {
         let readers = self.readers.values().min().copied().unwrap_or(Lsn::ZERO);
         readers.min(self.archived)

@@ -1,4 +1,4 @@
-//! An encrypted connection that several may use at once: the log's frames are written by whoever has them, while a task reads.
+//! A shared TLS connection: any task may write frames while one task reads.
 
 use std::io::{Error, ErrorKind, IoSlice, Read, Result, Write};
 use std::net::Shutdown;

@@ -25,7 +25,6 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 pub use stream::TierStream;
 pub(crate) use stream::{Detached, ReadHalf, WriteHalf};
 
-/// What a connection carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Protocol {
     /// HTTP/2.

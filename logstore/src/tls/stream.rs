@@ -75,13 +75,11 @@ impl TierStream {
     }
 }
 
-/// What reads from a connection.
 pub(crate) enum ReadHalf {
     Plain(OwnedReadHalf),
     Encrypted(Arc<Encrypted>),
 }
 
-/// What writes to it.
 pub(crate) enum WriteHalf {
     Plain(OwnedWriteHalf),
     Encrypted(Arc<Encrypted>),

@@ -1,4 +1,4 @@
-//! A log in a file, given out as far as it is told to go.
+//! A file-backed log with an adjustable end.
 
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};

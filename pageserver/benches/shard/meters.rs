@@ -1,4 +1,4 @@
-//! What the page server reports of itself, gathered without a server for metrics.
+//! In-process collection of the page server's metrics.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};

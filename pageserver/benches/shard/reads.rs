@@ -1,4 +1,4 @@
-//! Reading pages over gRPC: latency of one client, and as many as the server can give.
+//! Page reads over gRPC: single-client latency and maximum throughput.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -71,7 +71,7 @@ async fn many(name: &str, clients: Vec<Arc<dyn PageClient>>, batch: usize, at: L
     );
 }
 
-/// What the clients' threads are called.
+/// The name of client threads.
 const CLIENT: &str = "client";
 
 /// After the log has been taken in.

@@ -1,4 +1,4 @@
-//! Rewrites alone: what merging layers of level 0, and making images of them, cost. The same work each time, whatever else the
+//! The cost of compaction alone: merging level 0 layers and creating images. The same work each time, whatever else the
 //! machine does: the figures to compare two programs by.
 
 use std::collections::HashSet;

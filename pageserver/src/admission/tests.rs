@@ -1,4 +1,4 @@
-//! Who begins when, who is turned away, and that no place is ever lost.
+//! Admission order, rejection, and release of slots.
 
 use futures::FutureExt;
 

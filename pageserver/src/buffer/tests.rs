@@ -73,7 +73,7 @@ fn every_record_comes_back() {
     assert!(expected.is_empty(), "not found: {:?}", expected.keys());
 }
 
-/// What does not fit an entry's word: long records, records far from the page's last one, and much log between them.
+/// Values that overflow an entry's word: long records, records far from the page's last one, and large LSN gaps.
 #[test]
 fn a_group_keeps_what_is_long_and_far() {
     let (mut group, mut distance, mut number) = (PageGroup::default(), 0_u64, 0_u64);

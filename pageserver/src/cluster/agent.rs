@@ -36,7 +36,6 @@ pub const DEAD_AFTER: Duration = Duration::from_millis(2_500);
 
 /// The branch that a new database begins with.
 pub const MAIN_BRANCH: BranchId = BranchId(1);
-/// Its name.
 pub const MAIN_NAME: &str = "main";
 
 /// A server's identity.
@@ -63,7 +62,7 @@ pub struct Agent {
     host: Arc<PageHost>,
     /// `None`: the server has no zone.
     zoning: Option<Zoning>,
-    /// What each server last told, and when that was seen.
+    /// Each server's last heartbeat, and when it was seen.
     seen: HashMap<String, ((Uuid, u64), Instant)>,
     /// Shards that move here, and how far they must have read the log before they are taken over.
     targets: BTreeMap<ShardKey, Lsn>,

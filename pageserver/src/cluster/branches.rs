@@ -37,7 +37,6 @@ pub enum BranchPoint {
 /// A branch that is asked for.
 #[derive(Clone, Debug)]
 pub struct NewBranch<'a> {
-    /// Its name.
     pub name: &'a str,
     /// Name or number of its parent.
     pub parent: &'a str,

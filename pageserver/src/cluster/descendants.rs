@@ -1,4 +1,4 @@
-//! What must be kept of a branch: layers that other branches still need, and history that its retention or a lease asks for.
+//! Limits on garbage collection: layers that other branches need, and history kept by retention or a lease.
 
 use std::collections::{BTreeMap, HashSet};
 use std::fmt;
@@ -21,7 +21,7 @@ pub trait Descendants: fmt::Debug + Send + Sync {
     /// Layers of a shard that are named by manifests of branches that come from it. `None` as long as that is not known:
     /// nothing may be deleted then, and no history dropped.
     async fn named(&self, branch: BranchId, shard: ShardId) -> Option<HashSet<LayerName>>;
-    /// What is to be kept of a branch for other reasons than branches. `None` as long as that is not known.
+    /// The history to keep for reasons other than child branches. `None` as long as that is not known.
     async fn kept(&self, branch: BranchId) -> Option<Kept>;
     /// The last result of [`Descendants::named`], if the heirs have not changed of late. Makes no request, and may be out of date.
     fn named_of_late(&self, _branch: BranchId, _shard: ShardId) -> Option<HashSet<LayerName>> {
@@ -65,7 +65,7 @@ impl Kept {
     }
 }
 
-/// What the directory says.
+/// Descendants according to the directory.
 pub struct RegisteredDescendants {
     directory: Directory,
     store: ObjectStore,

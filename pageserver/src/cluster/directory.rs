@@ -152,7 +152,6 @@ fn parse_shard(name: &str) -> Option<(BranchId, ShardId)> {
     Some((BranchId(branch.parse().ok()?), ShardId(shard.parse().ok()?)))
 }
 
-/// The directory.
 #[derive(Clone)]
 pub struct Directory {
     pub(super) metadata: Arc<dyn MetadataClient>,

@@ -1,5 +1,5 @@
-//! What a server should do about the shards. A pure function of the directory: all servers that see the same decide the same,
-//! and each does only its own part.
+//! Shard placement decisions of one server. A pure function of the directory: all servers that see the same decide the
+//! same, and each does only its own part.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,7 +27,7 @@ pub enum Step {
     CancelMove(ShardKey),
 }
 
-/// What a server sees.
+/// A server's view of the cluster.
 #[derive(Clone, Copy, Debug)]
 pub struct Sight<'a> {
     /// Its id.
@@ -36,7 +36,7 @@ pub struct Sight<'a> {
     pub alive: &'a BTreeSet<String>,
     /// All branches.
     pub branches: &'a BTreeMap<BranchId, BranchRecord>,
-    /// What it serves, and whether it has lost it to another owner.
+    /// The attached shards, and whether each was lost to another owner.
     pub attached: &'a BTreeMap<ShardKey, bool>,
     /// The live server that has a shard's secondary.
     pub secondaries: &'a BTreeMap<ShardKey, String>,

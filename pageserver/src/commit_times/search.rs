@@ -1,4 +1,4 @@
-//! From the answers of single stretches to that of the whole history. Pure.
+//! Combines the search results of single LSN ranges into one for the whole history. Pure.
 
 use storage::Lsn;
 use storage::commit::{Commit, Moment, Neighbours};

@@ -1,4 +1,4 @@
-//! Doing a rewrite: layers in, layers out, streamed with bounded memory.
+//! Execution of a compaction job, streamed with bounded memory.
 
 use std::ops::RangeInclusive;
 
@@ -17,7 +17,6 @@ use super::holes::{ImageHoles, needed};
 use super::{Job, JobKind, Throttle};
 use crate::replay::{Replay, ReplayError, initializes_page};
 
-/// What a job needs besides its layers.
 pub struct JobContext<'a> {
     /// Where layers go.
     pub store: &'a ObjectStore,
@@ -25,9 +24,7 @@ pub struct JobContext<'a> {
     pub disk: Option<&'a storage::layer::DiskCache>,
     /// Where layers come from.
     pub reader: &'a LayerReader,
-    /// The branch.
     pub branch: BranchId,
-    /// The shard.
     pub shard: ShardId,
     /// See [`super::CompactionSettings::layer_target_bytes`].
     pub layer_target_bytes: u64,

@@ -1,4 +1,4 @@
-//! What to rewrite and what to drop. Pure functions of the manifest.
+//! Planning of compaction and garbage collection. Pure functions of the manifest.
 
 use std::collections::HashSet;
 use std::ops::RangeInclusive;
@@ -12,10 +12,8 @@ use super::CompactionSettings;
 use super::tiling::{Tile, Tiling};
 use crate::layer_map::{LayerMap, Run};
 
-/// All pages.
 pub const ALL_PAGES: RangeInclusive<PageNo> = PageNo(0)..=PageNo(u64::MAX);
 
-/// What a job makes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JobKind {
     /// One run of records out of several, which it replaces.
@@ -27,7 +25,6 @@ pub enum JobKind {
 /// Records of some pages that are not needed any more.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Floor {
-    /// First of the pages.
     pub first_page: PageNo,
     /// Last of the pages, inclusive.
     pub last_page: PageNo,
@@ -46,7 +43,7 @@ pub struct Job {
     pub runs: Vec<Vec<LayerDescriptor>>,
     /// For [`JobKind::Image`]: the pages with their images before the records, sorted by page.
     pub base: Vec<Tile>,
-    /// What is left out, sorted by page.
+    /// The floors below which records are omitted, sorted by page.
     pub floors: Vec<Floor>,
     /// The shard and how pages are distributed: what layers from before a split hold of other shards' pages is left out.
     pub holds: (ShardId, ShardLayout),
@@ -80,7 +77,6 @@ impl Job {
     }
 }
 
-/// What can go.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Garbage {
     /// No LSN below this can be asked for afterwards.
@@ -89,7 +85,7 @@ pub struct Garbage {
     pub layers: HashSet<LayerId>,
 }
 
-/// What reading a tile takes.
+/// The cost of reading a tile.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TileLoad {
     /// The pages and their image.

@@ -1,4 +1,4 @@
-//! Rewrites that repair: an image made again from the history below it, and a hole of records filled from its source.
+//! Repair by compaction: rebuilds an image from older history, or fills a hole of records from its source.
 
 use storage::Lsn;
 use storage::layer::{Hole, LayerDescriptor, LayerKind};

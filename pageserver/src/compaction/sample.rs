@@ -1,5 +1,5 @@
-//! Comparing a few pages of a rewrite with what it was made of: what an owner can afford before it names layers that somebody
-//! else has made. It costs a block or two of each run for each page.
+//! Spot check of a compactor's output: the owner compares a few pages with the input before it accepts the layers. It
+//! costs a block or two of each run for each page.
 
 #[cfg(test)]
 mod tests;

@@ -1,4 +1,4 @@
-//! What is planned for which layers.
+//! Tests of compaction planning.
 
 use std::collections::HashSet;
 

@@ -1,4 +1,4 @@
-//! Which image speaks for which pages. Pure.
+//! The mapping of page ranges to image layers. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,6 @@ use storage::{Lsn, PageNo};
 /// Neighbouring pages with the same newest image.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tile {
-    /// First of the pages.
     pub first_page: PageNo,
     /// Last of the pages, inclusive.
     pub last_page: PageNo,

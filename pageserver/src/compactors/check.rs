@@ -1,4 +1,4 @@
-//! Whether what a worker hands back is what the job was to make. Pure.
+//! Validation of a compactor's result against its job. Pure.
 //!
 //! Checked for every job, here: the layers take the place of those that they replace and no other's; a merge has no more records
 //! than came in, and no fewer than must be kept: all of every layer whose records lie above the floors, which is most layers in

@@ -1,4 +1,4 @@
-//! Which page servers there are to ask: those of the directory in the log's metadata map.
+//! Discovery of page servers from the directory in the log's metadata map.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -39,7 +39,7 @@ pub use discovery::Discovery;
 pub use job_queue::{Handed, JobQueue};
 pub use worker::{JobSources, Worker};
 
-/// What a job says: a worker gets none from a server that means something else by it.
+/// The job format version. A worker gets no jobs from a server with another version.
 pub const VERSION: u32 = 1;
 /// Layers that one job may write.
 pub const NAMES_OF_LEASE: u64 = 1 << 20;
@@ -47,9 +47,7 @@ pub const NAMES_OF_LEASE: u64 = 1 << 20;
 /// Which job of which owner: no other lease ever has the same.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LeaseId {
-    /// The branch.
     pub branch: BranchId,
-    /// The shard.
     pub shard: ShardId,
     /// The first of the names that are the lease's alone.
     pub first_name: LayerName,
@@ -66,7 +64,6 @@ impl fmt::Display for LeaseId {
 pub struct Assignment {
     /// Its shard.
     pub lease: LeaseId,
-    /// What to do.
     pub job: Job,
     /// See [`crate::compaction::CompactionSettings::layer_target_bytes`].
     pub layer_target_bytes: u64,
@@ -98,7 +95,6 @@ impl Assignment {
 /// A worker that was heard of.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WorkerSeen {
-    /// Its name.
     pub name: String,
     /// Since then, in milliseconds.
     pub silent_ms: u64,
@@ -109,7 +105,6 @@ pub struct WorkerSeen {
 pub struct OfferSeen {
     /// Which.
     pub lease: LeaseId,
-    /// What it makes.
     pub kind: crate::compaction::JobKind,
     /// Of the layers that it reads.
     pub input_bytes: u64,

@@ -1,5 +1,4 @@
-//! Rewrites by workers that do what they should, and by some that do not: pages stay what direct replay gives, and nothing is
-//! left behind.
+//! Compaction by correct and by faulty workers: pages equal direct replay, and no object leaks.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -26,7 +25,7 @@ use crate::server::PageServer;
 use crate::tests::workload::{BRANCH, Random};
 use crate::tests::{Fixture, config, eventually};
 
-/// What becomes of a job.
+/// The behaviour of a worker on a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Conduct {
     /// Done.

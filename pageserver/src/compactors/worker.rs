@@ -1,4 +1,4 @@
-//! The worker's side: takes a job, does it, hands back what it made. Keeps nothing.
+//! The compactor's loop: takes a job, runs it, and returns the result. Keeps nothing.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -1,4 +1,4 @@
-//! Jobs for compactors over gRPC: the service, the client, and what both say to each other.
+//! Compaction jobs over gRPC: service, client and messages.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +25,7 @@ const MAX_MESSAGE_BYTES: usize = 64 << 20;
 /// Of a worker's name, and of a reason.
 const MAX_TEXT_BYTES: usize = 1024;
 
-/// What a message does not make sense for.
+/// The reason why a message is invalid.
 type Nonsense = String;
 
 fn wire_job_kind(kind: JobKind) -> i32 {

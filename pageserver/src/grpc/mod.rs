@@ -1,4 +1,4 @@
-//! Page servers over gRPC: the service, the client, and what both say to each other.
+//! Page servers over gRPC: service, client and messages.
 //!
 //! Many batches share one bidirectional stream. Each answer names its request and carries a status for each page, so a
 //! page that cannot be given neither ends the stream nor holds up others. Compactors ask for jobs beside it.

@@ -1,4 +1,4 @@
-//! The same questions over a socket, in pipelines, and over broken connections.
+//! Page requests over a socket, pipelined, and over broken connections.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

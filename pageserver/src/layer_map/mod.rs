@@ -78,12 +78,12 @@ impl Run {
     }
 }
 
-/// What has to be read for a page.
+/// The layers to read for a page.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReadPlan {
     /// The page as of this layer's LSN, or no page at all.
     pub image: Option<Arc<LayerDescriptor>>,
-    /// What is at hand takes the place of an image.
+    /// Whether a known version of the page replaces the image.
     pub from_known: bool,
     /// Records after that, oldest layer first.
     pub deltas: Vec<Arc<LayerDescriptor>>,

@@ -78,7 +78,7 @@ pub(crate) async fn compact(shard: Arc<Shard>, compactor: Compactor) {
     }
 }
 
-/// What is worth to be done, with its layers marked as in use.
+/// The next worthwhile job, with its layers marked as in use.
 async fn plan(shard: &Shard, compactor: Compactor) -> Result<Option<(Job, LayersInUse)>, JobError> {
     let settings = &shard.config.compaction;
     if compactor == Compactor::Images {
@@ -153,7 +153,7 @@ fn ended(by: &'static str, outcome: &'static str) {
 /// A job whose worker is gone is offered once more.
 const OFFERED_TIMES: usize = 2;
 
-/// What compactors make of a job; `None`: the server has to do it itself.
+/// Runs a job on a compactor; `None` if the server must run it itself.
 async fn hand_over(shard: &Arc<Shard>, job: &Job) -> Result<Option<Vec<LayerDescriptor>>, JobError> {
     let Some(offers) = &shard.config.offers else { return Ok(None) };
     for _ in 0..OFFERED_TIMES {

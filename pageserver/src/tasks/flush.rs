@@ -1,4 +1,4 @@
-//! Writing what is in memory, or was set aside on local disk, as layers.
+//! Flushing in-memory and spilled buffers to layers.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -22,7 +22,7 @@ use crate::spill::{SpilledBuffer, is_gone};
 /// Buffers set aside that become one run: one after another, they would wait for as many merges.
 const SPILLED_TOGETHER: usize = 8;
 
-/// What is to become a run next.
+/// The next buffer to flush.
 enum Oldest {
     Spilled(Vec<Arc<SpilledBuffer>>),
     Frozen(Arc<RecordBuffer>),

@@ -39,7 +39,6 @@ async fn needed_elsewhere(shard: &Shard) -> Option<HashSet<LayerName>> {
     }
 }
 
-/// What can be dropped now.
 fn due_garbage(shard: &Shard, manifest: &Manifest, keep_from: Lsn) -> Option<Garbage> {
     let mut garbage = plan_garbage(manifest, keep_from, shard.cutoff())?;
     // A merge whose layers have gone is for nothing. It leaves out itself what is not needed any more.

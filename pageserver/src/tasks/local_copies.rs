@@ -1,4 +1,4 @@
-//! Copies of layers on local disk, as far as there is room, so that pages can be had while the object store is away.
+//! Copies of layers on local disk, as space allows, for reads during an object store outage.
 //!
 //! What this server writes is copied before the manifest names it: an outage may begin at any moment, and then the manifest does
 //! not change any more. It is copied as it is uploaded. What others wrote (the owner before, compactors, a parent branch) is fetched.

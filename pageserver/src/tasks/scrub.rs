@@ -1,4 +1,4 @@
-//! Checking the whole shard every now and then. The position is in the shard's record, so restarts and moves do not begin anew.
+//! Periodic scrubbing of the shard. The position is in the shard's record, so restarts and moves do not begin anew.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Setting buffers aside on local disk while the object store does not take layers.
+//! Spilling buffers to local disk while the object store refuses writes.
 
 use std::sync::Arc;
 use std::time::Duration;

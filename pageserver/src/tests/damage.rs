@@ -1,4 +1,4 @@
-//! Flipped bits: in the cache on local disk they cost a fetch, in the object store they are told, never shown as a page.
+//! Bit flips cause a refetch in the disk cache and an error in the object store, but never a wrong page.
 
 use bytes::Bytes;
 use storage::{Lsn, PageNo};

@@ -1,4 +1,4 @@
-//! A shard of several is sent its own records only, and knows everything else as well as one that is sent all.
+//! A shard that receives only its own records behaves like one that receives the whole log.
 
 use std::sync::atomic::Ordering;
 

@@ -1,5 +1,4 @@
-//! Page equality and its enemies: whatever happened to buffers, layers, disks and servers, the answer for a page at an
-//! LSN is what direct replay of the log gives.
+//! Page equality under faults of buffers, layers, disks and servers: page@LSN always equals direct replay of the log.
 
 mod commit_times;
 mod damage;

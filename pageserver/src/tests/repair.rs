@@ -1,4 +1,4 @@
-//! Damage stays where it is: rewrites go on past it, no read gives another content, and a sound copy ends it.
+//! Damage is contained: compaction continues, no read returns wrong data, and an intact copy repairs it.
 
 use std::sync::Arc;
 use std::time::Duration;

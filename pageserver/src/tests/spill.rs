@@ -1,5 +1,5 @@
-//! The object store is away for longer than memory lasts: buffers are set aside on local disk, every page can still be had, and
-//! nothing of it counts before it is in the object store.
+//! A long object store outage: buffers spill to local disk, all pages stay readable, and nothing counts as durable
+//! before its upload.
 
 use std::path::Path as FsPath;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -91,7 +91,7 @@ impl Outage {
         self.fixture.check(server.client().as_ref(), 200).await;
     }
 
-    /// What is in the object store alone is all of it.
+    /// Checks that the object store alone holds all data.
     async fn all_is_stored(&mut self) {
         self.fixture.log.trim();
         let alone = PageServerConfig { cache_dir: None, ..self.config.clone() };

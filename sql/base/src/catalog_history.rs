@@ -18,7 +18,7 @@ pub struct CatalogHistory {
     keys: usize,
 }
 
-/// What has changed between two LSNs.
+/// Catalog changes between two LSNs.
 #[derive(Debug, PartialEq, Eq)]
 pub struct CatalogDelta {
     /// LSN of the last change.
@@ -49,7 +49,7 @@ impl CatalogHistory {
         }
     }
 
-    /// What commits after `after` and up to `until` have changed; `None` when that is not known any more.
+    /// The changes of commits after `after` and up to `until`; `None` if they are no longer known.
     pub fn between(&self, after: Lsn, until: Lsn) -> Option<CatalogDelta> {
         if after < self.complete_after {
             return None;

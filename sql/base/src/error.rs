@@ -199,9 +199,9 @@ pub struct ErrorFields {
     pub state: SqlState,
     /// Primary message: lower case, no full stop, as Postgres writes them.
     pub message: String,
-    /// What exactly was wrong; a full sentence.
+    /// Details of the error, as a full sentence.
     pub detail: Option<String>,
-    /// What to do about it; a full sentence.
+    /// Advice, as a full sentence.
     pub hint: Option<String>,
     /// 1-based character position in the statement's text.
     pub position: Option<u32>,

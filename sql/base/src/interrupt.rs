@@ -165,7 +165,7 @@ impl Interrupt {
         self.reason.load(Ordering::Acquire) >= InterruptReason::Shutdown as u8
     }
 
-    /// What was raised and not yet cleared.
+    /// The pending interrupt, if any.
     pub fn reason(&self) -> Option<InterruptReason> {
         match self.reason.load(Ordering::Acquire) {
             0..=OUT_OF_MEMORY => None,

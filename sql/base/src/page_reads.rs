@@ -11,7 +11,6 @@ pub enum Tier {
     Disk,
     /// The memory of a cache node.
     CacheNode,
-    /// A page server.
     PageServer,
 }
 

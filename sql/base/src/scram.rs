@@ -4,7 +4,6 @@ use sha2::{Digest, Sha256};
 
 /// Rounds of hashing, Postgres' default.
 pub const ITERATIONS: u32 = 4096;
-/// Bytes of a salt.
 pub const SALT_BYTES: usize = 16;
 const BLOCK_BYTES: usize = 64;
 

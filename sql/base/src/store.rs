@@ -85,7 +85,7 @@ pub enum RowLockMode {
     Exclusive,
 }
 
-/// What `pg_advisory_lock` locks: a number, or two, whose meaning only applications know. Each database has its own.
+/// The key of `pg_advisory_lock`: one or two application-defined numbers. Each database has its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct AdvisoryKey {
     /// The database's OID.
@@ -96,7 +96,6 @@ pub struct AdvisoryKey {
     pub pair: bool,
 }
 
-/// What a lock is on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub enum LockTarget {
@@ -122,7 +121,7 @@ pub struct LockStatus {
     pub blocked_by: Vec<u32>,
 }
 
-/// What to do when a lock is held by another.
+/// The behaviour when a lock is not available.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WaitPolicy {
     /// Wait, bounded by lock_timeout (55P03), cancel (57014) and deadlock detection (40P01).
@@ -269,9 +268,7 @@ pub struct CursorMark {
 pub struct PageProblem {
     /// The tree on whose way it was found; none for what belongs to the branch as a whole.
     pub tree: Option<TreeId>,
-    /// The page.
     pub page: PageNo,
-    /// What is wrong, for people.
     pub problem: String,
 }
 
@@ -283,7 +280,6 @@ pub trait Transaction: Statements + Send + Sync {
     fn transaction_snapshot(&self) -> Result<Option<Lsn>>;
     /// The snapshot of the newest open statement, which is final from now on and stays readable until the transaction ends.
     fn retain_snapshot(&self) -> Result<Lsn>;
-    /// Its options.
     fn options(&self) -> TransactionOptions;
     /// Refuses writes from now on, or accepts them again. A transaction that began read-only, or reads history, stays so.
     fn set_read_only(&self, read_only: bool);
@@ -389,14 +385,13 @@ pub trait Transaction: Statements + Send + Sync {
     fn commit(&self) -> Result<Option<Lsn>>;
     /// Drops all writes and locks. Idempotent, and harmless after a commit.
     fn rollback(&self);
-    /// What an owner may do to the statement from outside: cancel and timeouts.
+    /// The handle for cancellation and timeouts.
     fn interrupt(&self) -> &Arc<Interrupt>;
 }
 
 /// A follower of the log that is so far behind that writers are slowed down, as `alluvium_log_rate` shows it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LogLimit {
-    /// Who.
     pub component: String,
     /// Of what it is behind, for people.
     pub reason: String,
@@ -404,9 +399,9 @@ pub struct LogLimit {
     pub lag_bytes: u64,
     /// How far it should be at most; writers are slowed from a quarter of it on.
     pub limit_bytes: u64,
-    /// What it has taken a second of late, as far as that is known.
+    /// The component's recent throughput, if known.
     pub drain_bytes_per_second: Option<u64>,
-    /// What writers have appended to the log a second of late.
+    /// The recent rate of appends to the log.
     pub append_bytes_per_second: u64,
     /// For how long a writer waits for each KiB that it appends, microseconds.
     pub delay_us_per_kib: f64,
@@ -549,11 +544,11 @@ pub trait Store: Send + Sync {
     fn batch_pages(&self) -> usize {
         1
     }
-    /// What commits write; none where that is not noted.
+    /// The keys that commits write; `None` if they are not tracked.
     fn changed_keys(&self) -> Option<&dyn ChangedKeys> {
         None
     }
-    /// What slows writers now. A store without others behind it has nothing that could.
+    /// The limits that throttle writers now. A store without others behind it has nothing that could.
     fn log_limits(&self) -> Vec<LogLimit> {
         Vec::new()
     }

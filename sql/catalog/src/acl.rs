@@ -92,7 +92,7 @@ pub enum Securable {
 }
 
 impl Securable {
-    /// What can be granted on it.
+    /// All privileges that apply to this kind of object.
     pub const fn all(self) -> Privileges {
         use Privilege::*;
         match self {
@@ -106,7 +106,7 @@ impl Securable {
         }
     }
 
-    /// What everyone has until it is revoked.
+    /// The default privileges of PUBLIC.
     const fn of_public(self) -> Privileges {
         match self {
             Self::Database => Privileges::of(&[Privilege::Connect, Privilege::Temporary]),
@@ -116,7 +116,7 @@ impl Securable {
         }
     }
 
-    /// What messages call it.
+    /// Its name in messages.
     pub fn word(self) -> &'static str {
         match self {
             Self::Relation => "table",
@@ -137,9 +137,8 @@ pub struct AclEntry {
     pub grantee: Oid,
     /// By whom.
     pub grantor: Oid,
-    /// What the grantee may do.
     pub held: Privileges,
-    /// What it may pass on.
+    /// Privileges held WITH GRANT OPTION.
     pub options: Privileges,
 }
 
@@ -164,7 +163,6 @@ pub struct AclChange {
     pub grantee: Oid,
     /// In whose name.
     pub grantor: Oid,
-    /// What.
     pub held: Privileges,
     /// Which grant options.
     pub options: Privileges,
@@ -221,8 +219,7 @@ impl Acl {
         self.entries.iter().filter(|entry| !entry.held.is_empty())
     }
 
-    /// What a role may do, and what it may pass on: by its own entries, PUBLIC's and those of the roles whose rights
-    /// it has.
+    /// A role's privileges and grant options: its own, PUBLIC's and inherited ones.
     pub fn rights_of(&self, role: Oid, acts_as: ActsAs<'_>) -> (Privileges, Privileges) {
         let (mut held, mut options) = (Privileges::NONE, Privileges::NONE);
         for entry in &self.entries {
@@ -234,7 +231,7 @@ impl Acl {
         (held, options)
     }
 
-    /// What exactly this role may pass on, without those that it is a member of.
+    /// A role's grant options, without inherited ones.
     pub fn own_options(&self, role: Oid) -> Privileges {
         let own = self.entries.iter().filter(|entry| entry.grantee == role);
         own.fold(Privileges::NONE, |options, entry| options.union(entry.options))

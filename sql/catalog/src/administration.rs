@@ -8,7 +8,6 @@ use crate::functions::{EvalContext, SessionFunction as F};
 use crate::types::text::quote_identifier;
 use crate::types::{Array, DataType, Datum};
 
-/// Bytes of a page.
 const PAGE_BYTES: f64 = 8192.0;
 
 /// Calls such a function; 0A000 when it is none of them.

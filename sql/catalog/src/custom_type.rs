@@ -41,7 +41,6 @@ pub enum CustomTypeKind {
     Domain(Domain),
     /// A row of attributes.
     Composite(Composite),
-    /// A range.
     Range(RangeType),
     /// The multirange type of the range type with this OID.
     Multirange(Oid),

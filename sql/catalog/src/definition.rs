@@ -12,7 +12,7 @@ use crate::error::Result;
 
 use crate::types::text::quote_identifier;
 
-/// What a constraint OID names.
+/// The constraint that an OID identifies.
 #[derive(Clone, Debug)]
 #[allow(missing_docs)]
 pub enum Constraint<'a> {

@@ -31,9 +31,7 @@ pub enum Dependent {
     Statistics(Oid, Oid),
     /// The signature, the defaults or the bound body of a routine.
     Function(Oid),
-    /// An operator.
     Operator(Oid),
-    /// A cast.
     Cast(Oid),
     /// A trigger, by table or view and trigger.
     Trigger(Oid, Oid),

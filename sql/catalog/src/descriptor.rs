@@ -54,7 +54,7 @@ pub struct Table {
     pub disabled_keys: Vec<Oid>,
     /// Its parents, its partition key and its bound.
     pub inheritance: super::Inheritance,
-    /// What ANALYZE found.
+    /// Statistics from ANALYZE.
     pub statistics: Option<Arc<TableStatistics>>,
     /// The objects of CREATE STATISTICS, by OID.
     pub statistics_objects: Vec<StatisticsObject>,
@@ -63,7 +63,7 @@ pub struct Table {
     pub options: Vec<String>,
     /// Privileges granted, the owner's own (which are implied) left out.
     pub privileges: Vec<Grant>,
-    /// What makes it a materialized view; none: it is a table.
+    /// Set for a materialized view; `None` for a table.
     pub materialized: Option<Materialized>,
     /// The composite type that gives a typed table its columns.
     pub of_type: Option<Oid>,
@@ -162,7 +162,6 @@ impl Table {
     }
 }
 
-/// What may be granted on an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[allow(missing_docs)]
 pub enum Privilege {
@@ -189,7 +188,7 @@ pub struct Grant {
     pub grantee: Oid,
     /// By whom.
     pub grantor: Oid,
-    /// What, each with whether it may be granted on.
+    /// The privileges, each with its grant option.
     pub privileges: Vec<(Privilege, bool)>,
     /// The column that they are on; none: the whole object.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -212,10 +211,8 @@ pub struct PrimaryKey {
     pub include: Vec<usize>,
 }
 
-/// A column.
 #[derive(Clone, Debug)]
 pub struct Column {
-    /// Name.
     pub name: String,
     /// Type with modifier.
     pub data_type: DataType,
@@ -278,11 +275,9 @@ pub struct Identity {
 pub struct Index {
     /// `pg_class.oid`
     pub oid: Oid,
-    /// Name.
     pub name: String,
-    /// The table.
     pub table: Oid,
-    /// What is indexed, in order.
+    /// The key columns, in order.
     pub columns: Vec<IndexColumn>,
     /// UNIQUE, and so at every moment: a deferrable constraint's index is not.
     pub unique: bool,
@@ -347,7 +342,7 @@ pub struct IndexExpression {
     pub data_type: DataType,
 }
 
-/// What an index was created USING. All are stored as B-trees: of values, their hashes, or their terms.
+/// The access method of an index. All are stored as B-trees: of values, their hashes, or their terms.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[allow(missing_docs)]
 pub enum IndexMethod {
@@ -447,7 +442,6 @@ impl Index {
     }
 }
 
-/// A column of an index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IndexColumn {
     /// Position in [`Table::columns`].
@@ -504,12 +498,10 @@ pub struct ForeignKey {
     pub parent_index: Oid,
     /// MATCH FULL: some columns may be NULL only if all are.
     pub match_full: bool,
-    /// What happens to rows that refer to a deleted one.
     pub on_delete: ForeignKeyAction,
     /// The columns that ON DELETE SET NULL or SET DEFAULT sets; empty: all of `columns`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub set_columns: Vec<usize>,
-    /// What happens to rows that refer to a changed key.
     pub on_update: ForeignKeyAction,
     /// When it is checked.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -552,7 +544,7 @@ pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// What is done about rows that refer to a key that goes away.
+/// The referential action of ON DELETE or ON UPDATE.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[allow(missing_docs)]
 pub enum ForeignKeyAction {
@@ -590,7 +582,7 @@ impl ForeignKeyAction {
     }
 }
 
-/// What ANALYZE found about a table.
+/// Table statistics from ANALYZE.
 #[derive(Clone, Debug, Default)]
 pub struct TableStatistics {
     /// Rows at the time.
@@ -603,7 +595,7 @@ pub struct TableStatistics {
     pub extended: Vec<ExtendedStatistics>,
 }
 
-/// What ANALYZE found about a column.
+/// Column statistics from ANALYZE.
 #[derive(Clone, Debug)]
 pub struct ColumnStatistics {
     /// Type of the values at the time.
@@ -643,7 +635,6 @@ pub struct Sequence {
     pub privileges: Vec<Grant>,
 }
 
-/// A view.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[allow(missing_docs)]
 pub struct View {
@@ -698,7 +689,6 @@ pub struct Extension {
     pub version: String,
 }
 
-/// A schema.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[allow(missing_docs)]
 pub struct Schema {

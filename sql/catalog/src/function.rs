@@ -31,7 +31,6 @@ pub struct Function {
     pub result: DataType,
     /// `SETOF` or `TABLE`.
     pub returns_set: bool,
-    /// Volatility.
     pub volatility: Volatility,
     /// `STRICT`
     pub strict: bool,
@@ -151,7 +150,6 @@ pub enum SqlBody {
 }
 
 impl SqlBody {
-    /// Its statements.
     pub fn statements(&self) -> &[Definition] {
         match self {
             Self::Return(query) => std::slice::from_ref(query),

@@ -278,7 +278,6 @@ fn comment_class(name: &str) -> Option<Oid> {
     }
 }
 
-/// What such a function is answered from.
 pub(super) struct Call<'a> {
     pub catalog: &'a Catalog,
     search_path: &'a [String],

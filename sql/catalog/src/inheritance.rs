@@ -78,7 +78,6 @@ pub enum PartitionStrategy {
 pub struct KeyPart {
     /// The source of its values.
     pub source: KeySource,
-    /// Their type.
     pub data_type: DataType,
     /// COLLATE, where it is not that of the column.
     #[serde(default, skip_serializing_if = "is_default")]

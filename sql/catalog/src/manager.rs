@@ -36,7 +36,7 @@ pub const POSTGRES_DATABASE_OID: Oid = 5;
 /// `pg_database.oid` of `template1`.
 pub const TEMPLATE_DATABASE_OID: Oid = 1;
 
-/// What the sessions of one store share of the catalog. One for each [`Store`].
+/// Catalog state shared by the sessions of one store. One for each [`Store`].
 pub struct CatalogManager {
     store: Arc<dyn Store>,
     /// Database → newest committed catalog.
@@ -47,8 +47,8 @@ pub struct CatalogManager {
     index_builds: IndexBuilds,
 }
 
-/// What a transaction has changed in the catalog so far: rows of the catalog tree, in order. The session
-/// keeps one for each transaction, and cuts it back when it returns to a savepoint.
+/// A transaction's catalog changes so far: rows of the catalog tree, in order. The session keeps one for each
+/// transaction, and cuts it back when it returns to a savepoint.
 #[derive(Default)]
 pub struct CatalogChanges {
     rows: Vec<(Bytes, Option<Bytes>)>,
@@ -161,7 +161,6 @@ impl CatalogManager {
         })
     }
 
-    /// The store.
     pub fn store(&self) -> &Arc<dyn Store> {
         &self.store
     }

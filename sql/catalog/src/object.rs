@@ -112,7 +112,7 @@ impl ObjectKey {
     }
 }
 
-/// What a row holds.
+/// The content of a catalog row.
 #[derive(Clone, Debug)]
 #[expect(clippy::large_enum_variant, reason = "objects are decoded and moved one at a time")]
 pub enum Object {

@@ -20,7 +20,6 @@ pub enum Relation {
 /// An index with its table. The primary key is an index by name only: the table itself is its tree.
 #[derive(Clone, Debug)]
 pub struct TableIndex {
-    /// The table.
     pub table: Arc<Table>,
     /// The secondary index; none is the primary key.
     pub index: Option<Arc<Index>>,
@@ -35,7 +34,6 @@ impl TableIndex {
         }
     }
 
-    /// Name.
     pub fn name(&self) -> &str {
         match &self.index {
             Some(index) => &index.name,
@@ -101,7 +99,7 @@ impl TableIndex {
         }
     }
 
-    /// What is indexed, in order.
+    /// The key columns, in order.
     pub fn columns(&self) -> Vec<IndexColumn> {
         match &self.index {
             Some(index) => index.columns.clone(),
@@ -171,7 +169,7 @@ impl Relation {
         }
     }
 
-    /// What messages call its kind: `table`, `materialized view`, `index`, `view`, `sequence`.
+    /// Its kind in messages: `table`, `materialized view`, `index`, `view`, `sequence`.
     pub fn kind_name(&self) -> &'static str {
         match self {
             Relation::Table(table) if table.materialized.is_some() => "materialized view",

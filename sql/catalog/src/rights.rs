@@ -9,8 +9,8 @@ use super::{
 };
 use crate::error::{Result, SqlError, SqlState};
 
-/// What a statement does with one relation or schema, and with whose rights. The binder collects them while it resolves
-/// names.
+/// A statement's access to one relation or schema, and the role whose privileges apply. The binder collects them while
+/// it resolves names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Access {
     /// Looks into a schema that it names.
@@ -21,7 +21,6 @@ pub enum Access {
         relation: Oid,
         /// The owner of the view that it stands in; `None`: the role that runs the statement.
         role: Option<Oid>,
-        /// What it does.
         privileges: Privileges,
         /// Positions of the columns that it reads.
         read: Vec<usize>,
@@ -103,7 +102,7 @@ impl Catalog {
     }
 }
 
-/// What a role may do.
+/// Privilege checks.
 impl Catalog {
     /// Whether a list gives a privilege to a role.
     fn allows(&self, role: Oid, kind: Securable, owner: Oid, stored: &[Grant], privilege: Privilege) -> bool {
@@ -133,7 +132,7 @@ impl Catalog {
             || self.has_by_role(role, privilege)
     }
 
-    /// What the predefined roles `pg_read_all_data` and `pg_write_all_data` give.
+    /// Whether `pg_read_all_data` or `pg_write_all_data` gives the privilege.
     fn has_by_role(&self, role: Oid, privilege: Privilege) -> bool {
         match privilege {
             Privilege::Select => self.acts_as(role, READ_ALL_DATA_OID),
@@ -291,7 +290,7 @@ impl Catalog {
 }
 
 impl Relation {
-    /// What can be granted on it is that of this kind.
+    /// The kind of object that determines its privileges.
     pub fn securable(&self) -> Securable {
         if matches!(self, Relation::Sequence(_)) { Securable::Sequence } else { Securable::Relation }
     }

@@ -4,7 +4,6 @@ use serde::{Deserialize, Serialize};
 
 use super::{Grant, Oid};
 
-/// A role.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[allow(missing_docs)]
 pub struct Role {

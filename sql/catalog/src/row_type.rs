@@ -29,7 +29,6 @@ pub struct Composite {
 /// An attribute of a row type.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attribute {
-    /// Name.
     pub name: String,
     /// Type with modifier.
     pub data_type: DataType,

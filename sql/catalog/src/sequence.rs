@@ -40,7 +40,7 @@ pub struct Sequences {
     pruning: Pruning,
 }
 
-/// What a session remembers of sequences: for `currval`, `lastval` and CACHE.
+/// A session's sequence state, for `currval`, `lastval` and CACHE.
 #[derive(Default)]
 pub struct SequenceSession {
     /// Sequence → its last value here.

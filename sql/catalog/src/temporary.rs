@@ -9,10 +9,10 @@ use parking_lot::Mutex;
 
 use super::Oid;
 
-/// What the names of temporary schemas begin with. No user may create such a schema.
+/// The name prefix of temporary schemas. No user may create such a schema.
 pub const TEMPORARY_SCHEMA_PREFIX: &str = "pg_temp_";
 
-/// What a temporary table's rows do when a transaction commits. Rows that stay need no entry.
+/// The ON COMMIT action of a temporary table. Rows that stay need no entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnCommit {
     /// ON COMMIT DELETE ROWS.
@@ -60,7 +60,7 @@ impl TemporaryObjects {
         self.on_commit.lock().push((table, action));
     }
 
-    /// What has to be done before a transaction commits.
+    /// The ON COMMIT actions to run before a transaction commits.
     pub fn on_commit(&self) -> Vec<(Oid, OnCommit)> {
         self.on_commit.lock().clone()
     }

@@ -143,7 +143,6 @@ impl BuiltinTrigger {
         Self::ALL.into_iter().find(|function| *function as Oid == oid)
     }
 
-    /// Its name.
     pub fn name(self) -> &'static str {
         match self {
             Self::SuppressRedundantUpdates => "suppress_redundant_updates_trigger",

@@ -8,7 +8,6 @@ use crate::catalog::{Catalog, Oid, Privilege, Relation, Table, TriggerEvent, Vie
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::FunctionKind;
 
-/// What is done with the target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Write {
     Insert,
@@ -21,7 +20,7 @@ pub enum Write {
 pub struct Layer {
     pub view: Arc<View>,
     pub select: Box<ast::Select>,
-    /// What it reads.
+    /// The underlying relation.
     pub below: Oid,
     /// By column of the view: which column of the table it is.
     pub columns: Vec<Option<usize>>,

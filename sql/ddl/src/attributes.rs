@@ -57,7 +57,6 @@ impl<'a> Attributes<'a> {
         }
     }
 
-    /// The name of a type.
     pub fn type_name(&self, name: &str) -> Result<Option<TypeName>> {
         match self.value(name)? {
             Some(DefinitionValue::Name(found)) => Ok(Some(found.clone())),

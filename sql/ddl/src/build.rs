@@ -22,7 +22,6 @@ use crate::types::{Datum, Row};
 pub type EachRow<'a> = &'a mut dyn FnMut(&[u8], &Row, Option<&[u8]>) -> Result<()>;
 
 impl DdlTransaction<'_> {
-    /// What writing to tables needs.
     pub fn write_context<'a>(&'a self, statement: &'a Statement) -> WriteContext<'a> {
         WriteContext {
             statement,

@@ -70,7 +70,7 @@ pub(super) fn forget_defaults(role: &mut Role) {
 }
 
 impl DdlTransaction<'_> {
-    /// What was set for the objects of a schema goes with it.
+    /// Drops the default privileges of a schema.
     pub fn forget_defaults_in(&mut self, schema: Oid) -> Result<()> {
         let database = self.context.database;
         let here = |known: &DefaultPrivileges| known.database == database && known.schema == schema;

@@ -388,7 +388,7 @@ impl DdlTransaction<'_> {
         Ok(targets)
     }
 
-    /// What goes with a target; whether as a part of it.
+    /// The objects dropped with a target, and whether each is a part of it.
     fn dependents(&self, target: Target) -> Vec<(Target, bool)> {
         let catalog = &self.catalog;
         let mut found = Vec::new();

@@ -295,7 +295,7 @@ impl DdlTransaction<'_> {
         check(&mut references)
     }
 
-    /// What refers to an index, and the shown names of constraint and table.
+    /// The foreign keys that depend on an index.
     fn references_by_index(&self, index: Oid) -> Vec<(Oid, Oid)> {
         let tables = self.catalog.tables();
         let keys = tables.flat_map(|table| table.foreign_keys.iter().map(move |key| (table.oid, key)));

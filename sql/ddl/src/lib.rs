@@ -129,13 +129,11 @@ use crate::functions::EvalContext;
 use crate::store::Transaction;
 use crate::table::RowIds;
 
-/// What a statement that answers with a command tag answers: `CREATE TABLE`, `SELECT 3` …
+/// A command tag, such as `CREATE TABLE` or `SELECT 3`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommandTag(pub String);
 
-/// What DDL works with.
 pub struct DdlContext<'a> {
-    /// The transaction.
     pub transaction: &'a Arc<dyn Transaction>,
     /// Tables that open statements of the session read.
     pub tables_in_use: &'a [Oid],
@@ -143,7 +141,6 @@ pub struct DdlContext<'a> {
     pub runner: Option<&'a Arc<dyn StatementRunner>>,
     /// The store's catalog.
     pub manager: &'a CatalogManager,
-    /// What this transaction has changed in the catalog.
     pub changes: &'a Mutex<CatalogChanges>,
     /// The session's database.
     pub database: Oid,
@@ -159,7 +156,6 @@ pub struct DdlContext<'a> {
     pub eval: &'a Arc<EvalContext>,
     /// Memory for sorts before they go to disk.
     pub work_mem_bytes: usize,
-    /// What hash tables may take.
     pub hash_memory: &'a Arc<HashMemory>,
     /// The temporary files of the session, and their bound.
     pub spill_space: Arc<SpillSpace>,

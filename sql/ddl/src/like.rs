@@ -12,7 +12,7 @@ use crate::catalog::stored::Definition;
 use crate::catalog::{Column, Index, IndexColumn, Oid, Privilege, Relation, Table, class};
 use crate::error::{Result, SqlError, SqlState};
 
-/// What a new table takes from others once it has all its columns.
+/// LIKE clauses to apply once the new table has all its columns.
 #[derive(Default)]
 pub(super) struct Likenesses(Vec<(TableLike, Arc<Table>)>);
 

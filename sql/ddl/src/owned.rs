@@ -210,7 +210,7 @@ impl DdlTransaction<'_> {
         }
     }
 
-    /// What a role owns or has been granted, in any database.
+    /// The objects that a role owns or has privileges on, in any database.
     pub fn dependents_of_role(&self, role: Oid) -> Result<Vec<String>> {
         let granted = |grants: &[Grant], column: bool| {
             grants.iter().any(|grant| grant.grantee == role && grant.column.is_some() == column && !is_nothing(grant))

@@ -26,7 +26,6 @@ pub(super) fn execute(work: &mut DdlTransaction<'_>, statement: &ast::Grant) -> 
     targets.into_iter().try_for_each(|target| change.apply(work, target))
 }
 
-/// What privileges are granted on.
 enum Target {
     Relation(QualifiedName, Securable),
     Schema(String),
@@ -147,7 +146,7 @@ pub(super) struct Change {
 struct Subject<'a> {
     kind: Securable,
     owner: Oid,
-    /// What messages call it: `table`, `view`, …
+    /// Its kind in messages: `table`, `view`, ….
     word: &'a str,
     name: &'a str,
 }
@@ -178,7 +177,7 @@ impl Change {
         Ok(Self { items, grantees, grant, with_option, option_only, cascade: statement.cascade })
     }
 
-    /// What is asked for on a whole object, and whether it was written as ALL.
+    /// The requested object privileges, and whether they were written as ALL.
     fn wanted(&self, kind: Securable) -> Result<(Privileges, bool)> {
         let (mut wanted, mut all) = (Privileges::NONE, false);
         for (word, columns) in &self.items {
@@ -292,7 +291,7 @@ impl Change {
         work.put_with_privileges(found, stored)
     }
 
-    /// What is asked for on single columns. What is revoked on the whole relation is revoked on each column too.
+    /// The requested column privileges. What is revoked on the whole relation is revoked on each column too.
     fn columns(&self, found: &Relation, whole: Privileges) -> Result<Vec<(usize, Privileges, bool)>> {
         let mut columns: Vec<(usize, Privileges, bool)> = Vec::new();
         let mut add = |column: usize, wanted: Privileges, all: bool| match columns

@@ -124,7 +124,6 @@ use crate::store::{OpenStatement, Statement, Store};
 use crate::table::RowIds;
 use crate::types::{Datum, Row};
 
-/// What an execution reads and writes through.
 #[derive(Clone)]
 pub struct ExecContext {
     /// The statement that it runs in.
@@ -137,7 +136,6 @@ pub struct ExecContext {
     pub catalog: Arc<Catalog>,
     /// Values of the statement's parameters.
     pub params: Arc<[Datum]>,
-    /// What functions may ask for.
     pub eval: Arc<EvalContext>,
     /// Row ids of the store.
     pub row_ids: Arc<RowIds>,
@@ -180,7 +178,6 @@ impl Prepared {
         self.shape.routines.is_some()
     }
 
-    /// The plan.
     pub fn plan(&self) -> &Arc<Plan> {
         &self.plan
     }

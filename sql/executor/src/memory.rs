@@ -64,7 +64,6 @@ impl HashMemory {
         self.limit_bytes.load(Ordering::Relaxed)
     }
 
-    /// What has been taken and not given back.
     pub fn taken_bytes(&self) -> usize {
         self.taken_bytes.load(Ordering::Relaxed)
     }

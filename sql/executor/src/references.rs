@@ -58,7 +58,7 @@ struct Gathered {
     references: Vec<(Arc<ForeignKeyAccess>, Wanted, Row)>,
 }
 
-/// What is known of the keys of one constraint.
+/// Lookup results for the keys of one constraint.
 #[derive(Default)]
 struct Found {
     keys: HashSet<Vec<u8>>,
@@ -108,8 +108,8 @@ impl Kept {
     }
 }
 
-/// What a statement leaves to be looked at: referenced keys that it took away or did not find, in order, and keys that
-/// deferrable unique constraints may have twice now. Its AFTER triggers come with them.
+/// A statement's pending checks: referenced keys that it removed or did not find, in order, and possible duplicates in
+/// deferrable unique constraints. Its AFTER triggers come with them.
 pub struct DeletedKeys {
     kept: Kept,
     position: RowPosition,

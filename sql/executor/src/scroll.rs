@@ -33,10 +33,9 @@ pub struct Scroll {
     cursor: RowCursor,
 }
 
-/// What asking for a row gives.
+/// The result of fetching a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scrolled {
-    /// The row.
     Row,
     /// There are fewer rows.
     End,

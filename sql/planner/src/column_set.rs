@@ -5,7 +5,6 @@ use smallvec::SmallVec;
 use crate::binder::logical::{Rel, Scan};
 use crate::binder::scalar::{ColumnId, Scalar};
 
-/// A set of columns.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct ColumnSet(SmallVec<[u64; 4]>);
 
@@ -64,7 +63,7 @@ impl ColumnSet {
         scalar.for_each_column(&mut |id| self.insert(id));
     }
 
-    /// What an operator puts out.
+    /// The output columns of an operator.
     pub fn output(rel: &Rel) -> ColumnSet {
         let mut set = ColumnSet::default();
         rel.for_each_output(&mut |id| set.insert(id));

@@ -27,7 +27,6 @@ const SUBQUERY_DEPTH: usize = 10;
 /// The engine that may take part in a statement.
 #[derive(Clone, Copy)]
 pub struct OtherEngine<'a> {
-    /// The engine.
     pub engine: &'a dyn PartPlanner,
     /// When.
     pub used: EngineUse,

@@ -13,7 +13,6 @@ use crate::types::DataType;
 /// Answers how many rows a table has; none: not known.
 pub type RowEstimate<'a> = dyn Fn(&Table) -> Option<f64> + 'a;
 
-/// What planning needs from its surroundings.
 pub struct PlanContext<'a> {
     /// The catalog as the statement sees it.
     pub catalog: Arc<Catalog>,
@@ -64,7 +63,7 @@ impl Default for ScanMethods {
     }
 }
 
-/// What a statement is, for the command tag.
+/// The kind of statement, for the command tag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub enum StatementKind {
@@ -88,7 +87,7 @@ pub struct PlannedStatement {
     pub partitions: Vec<(Arc<crate::plan::Pruning>, TableLockMode)>,
     /// Views that were expanded, and system views read: with `tables`, all that the plan depends on.
     pub relations: Vec<Oid>,
-    /// What the role that runs it must be allowed to do: [`Catalog::require_access`] checks it at every execution.
+    /// The required privileges, which [`Catalog::require_access`] checks at every execution.
     pub access: Arc<[Access]>,
     /// For the command tag.
     pub kind: StatementKind,

@@ -12,7 +12,6 @@ use crate::types::{DataType, Datum, Place, SearchEnd, cast, place, search_fit};
 
 /// Selectivity of an equality nothing is known about.
 const EQUAL: f64 = 0.005;
-/// Of an inequality.
 const INEQUALITY: f64 = 1.0 / 3.0;
 /// Of a pattern.
 const MATCH: f64 = 0.05;
@@ -22,7 +21,6 @@ const CONTAINS: f64 = 0.005;
 const OTHER: f64 = 0.25;
 
 impl Planner<'_> {
-    /// Rows of a table.
     pub(super) fn table_rows(&self, table: &Table) -> f64 {
         self.counted_rows(table).unwrap_or(cost::UNKNOWN_ROWS).max(1.0)
     }
@@ -35,7 +33,6 @@ impl Planner<'_> {
         counted.or_else(|| table.statistics.as_ref().map(|statistics| statistics.rows))
     }
 
-    /// Pages of a table.
     pub(super) fn table_pages(&self, table: &Table) -> f64 {
         let width = match &table.statistics {
             Some(statistics) if statistics.row_bytes > 0.0 => statistics.row_bytes,
@@ -85,8 +82,8 @@ impl Planner<'_> {
         }
     }
 
-    /// What a scalar gives, as far as it can be known now. The plan may not rest on it: the value of a stable function may
-    /// be another when it runs.
+    /// The value of a scalar, if it is known at plan time. The plan may not rest on it: the value of a stable function
+    /// may be another when it runs.
     pub(super) fn known_value(&self, scalar: &Scalar) -> Option<Datum> {
         match scalar {
             Scalar::Literal { value, .. } => Some(value.clone()),

@@ -18,7 +18,6 @@ use crate::functions::EvalContext;
 use crate::plan::Actuals;
 use crate::plan::{Expr, IndexRange, JoinKind, Node, Plan, ScanOutput, SetOperation};
 
-/// What EXPLAIN is to show.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ExplainOptions {
     /// Run it and show what happened.

@@ -85,7 +85,7 @@ impl Planner<'_> {
     }
 }
 
-/// What the columns of an index are over a scan; `None` where the index may lack rows that the predicates let through.
+/// An index's columns as expressions over a scan; `None` if the index may lack rows that pass the predicates.
 fn indexed_values(scan: &Scan, index: &Index, predicates: &[Scalar], eval: &EvalContext) -> Option<Vec<Scalar>> {
     let bound =
         if index.is_plain() { None } else { Some(super::stored::BoundIndex::of(index, &scan.table, eval).ok()?) };

@@ -80,7 +80,6 @@ pub(super) struct Condition {
     pub sides: Option<(Leaves, Leaves)>,
 }
 
-/// The graph.
 #[derive(Clone, Debug, Default)]
 pub(super) struct JoinGraph<'r> {
     pub leaves: Vec<Leaf<'r>>,
@@ -264,8 +263,8 @@ fn flatten<'r>(rel: &'r Rel, graph: &mut JoinGraph<'r>, conditions: &mut Vec<Sca
 }
 
 impl<'r> JoinGraph<'r> {
-    /// What a lateral leaf is planned as: computed columns are not there yet when it is joined, so that it computes those
-    /// that it reads itself.
+    /// A lateral leaf as it is planned. Computed columns do not exist yet at the join, so it computes those that it
+    /// reads.
     pub fn lateral(&self, rel: &'r Rel) -> Cow<'r, Rel> {
         let free = ColumnSet::free(rel);
         if !self.maps.iter().any(|(id, _)| free.contains(*id)) {

@@ -61,7 +61,6 @@ struct Pair {
     choice: Choice,
 }
 
-/// What is known of a leaf.
 #[derive(Clone, Debug)]
 pub(super) struct LeafInfo {
     /// It is certain to have at most one row.
@@ -436,7 +435,7 @@ impl<'p, 'c, 'g, 'r> Orderer<'p, 'c, 'g, 'r> {
             .min_by(|a, b| a.cost(a.rows(table_rows)).total_cmp(&b.cost(b.rows(table_rows))))
     }
 
-    /// What a lookup into a leaf may use: its own predicates, then the conditions that join it.
+    /// The predicates for a lookup into a leaf: its own, then its join conditions.
     pub fn lookup_predicates(&self, left: Leaves, right: usize, own: &[Scalar]) -> Vec<Scalar> {
         let leaf = &self.graph.leaves[right];
         let mut predicates = own.to_vec();

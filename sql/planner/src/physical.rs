@@ -15,7 +15,7 @@ use crate::types::Datum;
 /// So many of `min` and `max` in one query are looked up one by one.
 const MOST_EXTREMA: usize = 4;
 
-/// What the operator above requires.
+/// The requirements of the parent operator.
 #[derive(Clone, Copy)]
 pub(super) struct Demand<'a> {
     /// Columns, in the order that would suit best.

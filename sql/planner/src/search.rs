@@ -118,7 +118,7 @@ pub(super) fn is_search_value(value: &Scalar, own: &ColumnSet) -> bool {
         })
 }
 
-/// What a search needs to know of its surroundings.
+/// The context of an index search.
 #[derive(Clone, Copy)]
 pub(super) struct Searching<'a> {
     pub scan: &'a Scan,

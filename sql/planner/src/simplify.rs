@@ -71,8 +71,8 @@ pub(super) fn conjuncts(predicate: Scalar, into: &mut Vec<Scalar>) {
     }
 }
 
-/// What an OR over columns of several relations says about each of them alone: from
-/// `(a = 1 AND b = 2) OR (a = 3 AND b = 4)` follows `a = 1 OR a = 3`. The OR itself stays.
+/// Single-relation predicates implied by an OR: `(a = 1 AND b = 2) OR (a = 3 AND b = 4)` implies `a = 1 OR a = 3`. The
+/// OR itself stays.
 pub(super) fn implied_by_or(predicate: &Scalar, columns: &ColumnSet) -> Option<Scalar> {
     let Scalar::Or(branches) = predicate else { return None };
     let mut implied = Vec::with_capacity(branches.len());

@@ -16,8 +16,7 @@ use crate::error::Result;
 use crate::plan::{self, Expr, HashedExists};
 use crate::types::DataType;
 
-/// What a subquery and its copies have in common: the least column that it defines (ids are unique in a statement), its
-/// output and what is asked of it.
+/// The identity of a subquery and its copies: its lowest column ID (unique in a statement), its output and its kind.
 pub(super) type Identity = (ColumnId, Vec<ColumnId>, std::mem::Discriminant<SubqueryKind>);
 
 impl Planner<'_> {

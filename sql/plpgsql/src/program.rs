@@ -31,9 +31,7 @@ pub struct Parameter {
 /// The head of a routine, as far as parsing depends on it.
 #[derive(Clone, Debug)]
 pub struct Declaration {
-    /// Its name.
     pub name: String,
-    /// Its kind.
     pub kind: RoutineKind,
     /// All parameters, in order.
     pub parameters: Vec<Parameter>,

@@ -10,7 +10,7 @@ use crate::catalog::{Database, Role};
 use crate::error::{Result, SqlError, SqlState};
 use crate::interrupt::{Interrupt, InterruptReason};
 
-/// What a session is at, as `pg_stat_activity.state` words it.
+/// A session's `pg_stat_activity.state`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub enum ActivityState {
@@ -56,7 +56,6 @@ pub struct SessionActivity {
     pub started_us: i64,
     /// Raised to cancel or terminate.
     pub interrupt: Arc<Interrupt>,
-    /// What it does now.
     pub now: Mutex<Now>,
 }
 

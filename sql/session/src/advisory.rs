@@ -109,7 +109,7 @@ impl SessionContext {
     }
 }
 
-/// What a session waits for, as `pg_stat_activity` words it.
+/// The wait event of a lock in `pg_stat_activity`.
 pub(super) fn wait_event(lock: &LockStatus) -> (String, String) {
     let event = match lock.target {
         LockTarget::Table(_) => "relation",

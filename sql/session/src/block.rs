@@ -312,7 +312,7 @@ impl Session {
         Ok(())
     }
 
-    /// What belongs to the transaction and can only be done at its end. An error rolls it back.
+    /// Runs the work deferred to the end of the transaction. An error rolls it back.
     fn before_commit(&mut self) -> Result<()> {
         if !matches!(self.block, Block::Implicit(_) | Block::Explicit(_)) {
             return Ok(());

@@ -13,12 +13,11 @@ use crate::catalog::{POSTGRES_DATABASE_OID, Privilege, denied};
 use crate::error::{Result, SqlError, SqlState};
 use crate::interrupt::Interrupt;
 
-/// What a client gave at connection, after authentication.
+/// The startup parameters of an authenticated client.
 #[derive(Clone, Debug, Default)]
 pub struct ConnectionRequest {
     /// Role.
     pub user: String,
-    /// Database.
     pub database: String,
     /// Settings of the start-up packet, in order.
     pub settings: Vec<(String, String)>,

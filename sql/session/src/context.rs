@@ -28,7 +28,6 @@ const MAX_NOTICE_BYTES: usize = 32 << 20;
 pub struct SessionContext {
     /// The compute's shared state.
     pub server: Arc<Server>,
-    /// Settings.
     pub settings: Mutex<Settings>,
     /// Cancel and timeouts.
     pub interrupt: Arc<Interrupt>,
@@ -42,7 +41,7 @@ pub struct SessionContext {
     pub database: Oid,
     /// Values that this session took from sequences.
     pub sequences: Mutex<SequenceSession>,
-    /// What the running transaction has changed in the catalog.
+    /// Catalog changes of the current transaction.
     pub changes: Mutex<CatalogChanges>,
     /// Temporary tables, views and sequences.
     pub temporary: TemporaryObjects,
@@ -51,7 +50,7 @@ pub struct SessionContext {
     state: Mutex<State>,
     /// With their size in bytes.
     notices: Mutex<(Vec<Notice>, usize)>,
-    /// What `pg_prepared_statements` and `pg_cursors` show, noted when a statement that reads them starts.
+    /// The rows of `pg_prepared_statements` and `pg_cursors`, captured when a statement that reads them starts.
     pub(super) listed: Mutex<(Vec<PreparedStatementEntry>, Vec<CursorEntry>)>,
     /// The running calls of PL/pgSQL.
     pub(super) call_stack: plpgsql::CallStack,
@@ -63,10 +62,10 @@ pub struct SessionContext {
     pub(super) sql_statements: Mutex<std::collections::BTreeMap<String, super::prepared::NamedStatement>>,
     /// The environment that statements are planned in.
     environment: Mutex<KnownEnvironment>,
-    /// What the statement that is being planned has asked for.
+    /// Session state read by the statement that is being planned.
     planning: Mutex<Option<PlanningReads>>,
     pub(super) advisory: Mutex<AdvisoryLocks>,
-    /// What the running transaction does to channels when it commits.
+    /// Channel actions to apply when the transaction commits.
     pub(super) announcements: Mutex<Announcements>,
     pub(super) inbox: Arc<Inbox>,
     /// Whether the running transaction has exported a snapshot.
@@ -111,7 +110,7 @@ struct State {
     transaction_started_us: i64,
     /// Whether the client's message that has begun the transaction is still running. The two then have one timestamp.
     is_first_message: bool,
-    /// What `txid_current()` has answered.
+    /// The value that `txid_current()` has returned.
     transaction_number: Option<u64>,
     deferred: Deferred,
 }
@@ -290,7 +289,7 @@ impl SessionContext {
         self.changes.lock().rollback_to(mark);
     }
 
-    /// What planning reads of this session beside the catalog. The same `Arc` comes back as long as it is the same.
+    /// The session state that planning reads, besides the catalog. The same `Arc` comes back as long as it is the same.
     pub(super) fn environment(&self) -> Arc<PlanEnvironment> {
         let (changes, was_superuser) = {
             let frame_role = self.frames.role().map(|frame| frame.role);
@@ -377,7 +376,7 @@ impl SessionContext {
         result
     }
 
-    /// What functions of a statement that starts now may ask.
+    /// The evaluation context for a statement that starts now.
     pub fn eval_context(self: &Arc<Self>) -> Arc<EvalContext> {
         let now = (self.server.clock)();
         let (started, now) = match *self.state.lock() {

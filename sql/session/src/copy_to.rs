@@ -20,7 +20,7 @@ pub(super) struct CopyTo {
     pub(super) progress: Arc<CopyProgress>,
 }
 
-/// What makes bytes of rows.
+/// The row encoder.
 pub(super) enum Writer {
     /// A message for each row.
     Lines { writer: CopyOut, line: Vec<u8>, is_begun: bool },

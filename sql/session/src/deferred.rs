@@ -25,7 +25,7 @@ pub(super) struct Deferred {
     pub triggers: DeferredTriggers,
     /// The number of savepoints.
     savepoints: usize,
-    /// What SET CONSTRAINTS said, in order: for which constraints (none: all), and whether they are deferred.
+    /// SET CONSTRAINTS commands in order: the constraints (`None` for all), and whether they are deferred.
     modes: Vec<(Option<Vec<Oid>>, bool)>,
 }
 

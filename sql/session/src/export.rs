@@ -9,7 +9,7 @@ use crate::catalog::WRITE_SERVER_FILES_OID;
 use crate::engine::ExportFile;
 use crate::error::{Result, SqlError, SqlState};
 
-/// What the names of objects in the server's object store begin with.
+/// The prefix of names in the server's object store.
 pub(super) const STORE_SCHEME: &str = "store://";
 /// Bytes that are written at a time.
 const BUFFER_BYTES: usize = 256 << 10;

@@ -31,7 +31,6 @@ impl FrameRole {
     }
 }
 
-/// The kinds of frames.
 pub(crate) enum FrameKind {
     /// A function or procedure, with its owner if it is SECURITY DEFINER.
     Routine(Option<FrameRole>),

@@ -43,7 +43,6 @@ pub struct NamedLock {
 pub struct TableSize {
     /// Name of its schema.
     pub schema: String,
-    /// Its name.
     pub name: String,
     /// Name of its owner.
     pub owner: String,

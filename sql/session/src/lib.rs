@@ -142,7 +142,7 @@ use crate::executor::HashMemory;
 use crate::store::Store;
 use crate::table::RowIds;
 
-/// What all sessions of one compute share.
+/// State shared by all sessions of one compute.
 pub struct Server {
     /// The engine.
     pub store: Arc<dyn Store>,
@@ -154,7 +154,7 @@ pub struct Server {
     pub activity: Activity,
     /// Microseconds since 2000-01-01 UTC.
     pub clock: Arc<dyn Fn() -> i64 + Send + Sync>,
-    /// What the hash tables of all statements may take together.
+    /// The memory budget for the hash tables of all statements.
     pub hash_memory: Arc<HashMemory>,
     /// Where sorts spill.
     pub temporary_directory: Arc<Path>,
@@ -164,7 +164,6 @@ pub struct Server {
     pub started_us: i64,
     /// Statements that come again, with their plans.
     plans: plan_cache::PlanCache,
-    /// What statements have cost.
     statements: StatementStatistics,
     exported_snapshots: snapshots::ExportedSnapshots,
     copies: copy_progress::RunningCopies,
@@ -236,7 +235,7 @@ impl Server {
         self.engine.as_ref().map_or_else(Vec::new, |engine| engine.tables())
     }
 
-    /// What statements have cost since the server started, or since this was last reset.
+    /// Statement statistics since startup or the last reset.
     pub fn statement_totals(&self) -> Vec<StatementTotals> {
         self.statements.all()
     }
@@ -275,7 +274,6 @@ impl Server {
 pub struct Notice {
     /// NOTICE or WARNING.
     pub severity: Severity,
-    /// What it says.
     pub fields: ErrorFields,
 }
 
@@ -296,7 +294,6 @@ pub struct Session {
 }
 
 impl Session {
-    /// What functions and statements of this session share.
     pub fn context(&self) -> &Arc<SessionContext> {
         &self.context
     }

@@ -40,9 +40,7 @@ const CHANNEL_LIMIT_BYTES: usize = 64;
 pub struct Notification {
     /// The session that sent it.
     pub process: u32,
-    /// Its channel.
     pub channel: String,
-    /// What it says.
     pub payload: String,
 }
 

@@ -30,7 +30,8 @@ use super::plan_dependencies::PlanEnvironment;
 
 /// Parts with locks of their own, so that sessions rarely wait for each other.
 const SHARDS: usize = 16;
-/// What half a shard holds, statements and bytes of their text. Beyond it the half that was used longest ago goes.
+/// The capacity of half a shard, in statements and in bytes of their text. Beyond it the half that was used longest ago
+/// goes.
 const MAX_STATEMENTS: usize = 128;
 const MAX_BYTES: usize = 128 << 10;
 /// Longest text kept, bytes.
@@ -38,7 +39,6 @@ pub(super) const MAX_TEXT_BYTES: usize = 16 << 10;
 /// Hashes of statements that have come once.
 const SEEN: usize = 1024;
 
-/// What identifies a statement.
 pub(super) struct Key {
     text: Box<str>,
     types: Box<[u32]>,

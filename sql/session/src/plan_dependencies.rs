@@ -9,7 +9,7 @@ use crate::catalog::{Catalog, Oid, RelationVersion, Table};
 use crate::planner::PlannedStatement;
 use crate::types::BaseType;
 
-/// What planning reads of a session beside the catalog. Sessions with equal environments share plans.
+/// The session state that planning reads, besides the catalog. Sessions with equal environments share plans.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct PlanEnvironment {
     pub database: Oid,
@@ -23,7 +23,7 @@ pub(super) struct PlanEnvironment {
     pub transition_tables: Vec<(String, crate::functions::information::TransitionTable)>,
 }
 
-/// What was asked of the session while a statement was planned.
+/// The session state read while a statement was planned.
 #[derive(Debug, Default)]
 pub(super) struct PlanningReads {
     /// Names in regclass literals, and what they meant.
@@ -38,7 +38,6 @@ pub(super) struct PlanningReads {
     pub clock: bool,
 }
 
-/// What a plan depends on.
 pub(super) struct PlanDependencies {
     pub environment: Arc<PlanEnvironment>,
     relations: Vec<UsedRelation>,
@@ -55,7 +54,7 @@ pub(super) struct PlanDependencies {
 struct UsedRelation {
     oid: Oid,
     version: RelationVersion,
-    /// What its name alone finds along the search path: a new table may stand before it.
+    /// The relation that its unqualified name resolves to; a new table may shadow it.
     found_by_name: Option<Oid>,
 }
 

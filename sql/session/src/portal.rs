@@ -98,7 +98,7 @@ impl Running {
         Ok(())
     }
 
-    /// What runs, and what its values are formatted with.
+    /// The row source, and the context for formatting its values.
     pub(super) fn into_parts(self) -> (Source, Arc<EvalContext>) {
         (self.source, self.eval)
     }

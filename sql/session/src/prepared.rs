@@ -30,7 +30,7 @@ use crate::types::{DataType, Datum};
 
 /// Executions that are planned for their values before the generic plan is weighed.
 const FIRST_CUSTOM_PLANS: u32 = 5;
-/// What planning once more costs for each table, in the planner's units: a custom plan has to save as much.
+/// The cost of replanning per table, in the planner's units: a custom plan must save this much.
 const PLANNING_COST: f64 = 2.5;
 /// Generic plans kept of one statement: sessions may run it with different search paths.
 const MAX_GENERIC_PLANS: usize = 4;
@@ -41,7 +41,7 @@ const EXECUTIONS_AFTER_LONG: u32 = 32;
 
 /// A prepared statement, or one that is about to run once. Sessions share it through the server's plan cache.
 pub struct Prepared {
-    /// What was parsed; `None` for an empty query.
+    /// `None` for an empty query.
     pub(super) parsed: Option<ParsedStatement>,
     /// Types of `$1`, `$2` ….
     pub(super) parameters: Vec<DataType>,
@@ -49,7 +49,7 @@ pub struct Prepared {
     pub(super) columns: Option<Arc<[OutputColumn]>>,
     /// The system's own statement: no privileges are asked for.
     pub(super) unchecked: bool,
-    /// What types and columns follow from; `None` for a statement without a plan.
+    /// The dependencies of its types and columns; `None` for a statement without a plan.
     dependencies: Option<Arc<PlanDependencies>>,
     /// The names of the parameters, in a nested statement.
     variables: Option<Arc<Variables>>,
@@ -90,7 +90,7 @@ pub(super) struct CachedPlan {
     /// Whether it reads the session's statements and cursors.
     pub lists_session: bool,
     dependencies: Arc<PlanDependencies>,
-    /// What custom plans begin with; only of a plan that values may change.
+    /// The input for custom plans; set only if parameter values may change the plan.
     bound: Option<Bound>,
     /// Rows that its tables were thought to have.
     sizes: Vec<(TreeId, f64)>,
@@ -251,7 +251,6 @@ impl Prepared {
         }
     }
 
-    /// Its text.
     pub fn text(&self) -> &str {
         self.parsed.as_ref().map_or("", |parsed| &parsed.text)
     }
@@ -510,7 +509,6 @@ impl Session {
         self.statements.get(name).map_or_else(|| self.context.sql_statement(name), |named| Ok(named.clone()))
     }
 
-    /// Describe of a statement.
     pub fn describe_statement(&mut self, name: &str) -> Result<Described> {
         self.statement(name).map(|prepared| prepared.describe())
     }

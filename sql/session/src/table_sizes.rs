@@ -10,8 +10,7 @@ use crate::catalog::Table;
 use crate::planner::UNKNOWN_ROWS;
 use crate::store::Transaction;
 
-/// What ANALYZE has counted is believed while the table seems to have no more than so many times as many rows by now, nor
-/// so many times fewer: it counted, and this is a guess.
+/// ANALYZE's row count is trusted while the size-based estimate stays within this factor of it.
 const CHANGED_BY: f64 = 4.0;
 
 /// Asks the store, once for each table.
@@ -25,7 +24,7 @@ impl TableSizes {
         Self { transaction, guessed: RefCell::default() }
     }
 
-    /// What was answered.
+    /// The estimates returned so far.
     pub(super) fn guesses(self) -> Vec<(TreeId, f64)> {
         self.guessed.into_inner().into_iter().filter_map(|(tree, rows)| Some((tree, rows?))).collect()
     }

@@ -598,7 +598,7 @@ fn statements_are_counted_by_their_shape() {
     assert_eq!(query(&mut session, found), "SELECT 0");
 }
 
-/// What is thought to find few rows begins where others wait, and goes elsewhere if it finds many.
+/// A statement estimated to be small starts on a shared thread, and restarts elsewhere if it reads many rows.
 #[test]
 fn a_quick_statement_that_reads_much_begins_anew() {
     let server = server();
@@ -710,7 +710,7 @@ fn what_reads_much_pauses_before_its_first_row() {
     assert_eq!(session.scheduling_class(""), SchedulingClass::Normal, "others may wait for the transaction's locks");
 }
 
-/// What depends on the TimeZone setting has no place in an index; what does not, has.
+/// Index expressions must not depend on the TimeZone setting.
 #[test]
 fn indexes_may_be_on_parts_of_dates_but_not_in_a_zone() {
     let server = server();

@@ -21,11 +21,10 @@ use crate::plan::OutputColumn;
 use crate::planner::{ExplainFormat, ExplainOptions};
 use crate::types::{DataType, Datum, Row};
 
-/// What a utility statement gives.
+/// The result of a utility statement.
 pub(super) enum Utility {
     /// No rows.
     Fetched(Fetched),
-    /// Rows.
     Rows { rows: Vec<Row>, tag: String },
     /// A plan that runs in the portal (EXECUTE).
     Running(super::portal::State),

@@ -8,7 +8,7 @@ use super::accepted::ACCEPTED;
 use super::limited::LIMITED;
 use super::server::SERVER;
 
-/// What values a setting takes.
+/// The value type of a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub enum Kind {
@@ -58,7 +58,7 @@ impl Unit {
     }
 }
 
-/// Who may change a setting.
+/// The context required to change a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Context {
     /// Not by SET: it describes the server.
@@ -103,9 +103,7 @@ pub struct Definition {
     pub kind: Kind,
     /// Value at connection.
     pub default: &'static str,
-    /// Who may change it.
     pub context: Context,
-    /// Its effect.
     pub effect: Effect,
     /// Told to the client by ParameterStatus.
     pub report: bool,

@@ -52,13 +52,13 @@ use storage::Lsn;
 #[derive(Clone, Debug)]
 pub struct Settings {
     current: Values,
-    /// What holds after the transaction, where SET LOCAL differs; by position.
+    /// Values to restore after the transaction where SET LOCAL differs, by position.
     after_transaction: HashMap<usize, Arc<str>>,
     /// The same for settings of extensions and applications.
     custom_after_transaction: HashMap<String, Arc<str>>,
-    /// What holds after a rollback; set by the first change in a transaction or group of statements.
+    /// Values to restore on rollback; set by the first change in a transaction or group of statements.
     at_begin: Option<Box<Values>>,
-    /// What `RESET` goes back to: defaults and what the start-up packet gave.
+    /// The values for `RESET`: defaults and those of the startup packet.
     reset: HashMap<usize, Arc<str>>,
     /// The same for settings of extensions and applications.
     custom_reset: HashMap<String, Arc<str>>,
@@ -127,7 +127,7 @@ pub struct Typed {
     pub columnar: EngineUse,
     /// Whether other computes may run a fragment of them.
     pub distributed: EngineUse,
-    /// What a read replica must have applied before a transaction begins.
+    /// The LSN that a read replica must have applied before a transaction begins.
     pub read_after: Lsn,
     /// The time at which transactions read, as it was written; none: now.
     pub as_of: Option<Arc<str>>,

@@ -32,7 +32,7 @@ pub enum ShapeValue {
 pub struct Shape {
     /// The statement with `$1` … in their places.
     pub text: String,
-    /// What was taken out, in order.
+    /// The extracted literals, in order.
     pub literals: Vec<ShapeValue>,
 }
 

@@ -32,7 +32,7 @@ fn queries() {
     check("queries", include_str!("golden/queries.txt"));
 }
 
-/// What indexes find, whatever the types of the values and where they come from.
+/// Index searches with values of any type and origin.
 #[test]
 fn searches() {
     check("searches", include_str!("golden/searches.txt"));

@@ -68,7 +68,6 @@ impl BitString {
         self.length == 0
     }
 
-    /// The bytes.
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
     }

@@ -21,7 +21,7 @@ pub fn element_of_array(array: u32) -> Option<u32> {
     (of_rows || (ARRAYS..2 * ARRAYS).contains(&array)).then(|| array - ARRAYS)
 }
 
-/// What `format_type` shows of a type that is not there.
+/// The output of `format_type` for a type that does not exist.
 pub(crate) const UNKNOWN_TYPE: &str = "???";
 
 impl EvalContext {

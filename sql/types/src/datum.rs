@@ -15,17 +15,11 @@ pub enum Datum {
     /// SQL NULL, of any type.
     #[default]
     Null,
-    /// bool
     Bool(bool),
-    /// int2
     Int2(i16),
-    /// int4
     Int4(i32),
-    /// int8
     Int8(i64),
-    /// float4
     Float4(f32),
-    /// float8
     Float8(f64),
     /// numeric, exact, of any precision and scale
     Numeric(Numeric),
@@ -35,7 +29,6 @@ pub enum Datum {
     Bpchar(Arc<str>),
     /// citext; compares in lower case
     Citext(Arc<str>),
-    /// bytea
     Bytea(Bytes),
     /// date: days since 2000-01-01; `i32::MIN` and `i32::MAX` are the infinities
     Date(i32),
@@ -45,9 +38,7 @@ pub enum Datum {
     Timestamp(i64),
     /// timestamptz: microseconds since 2000-01-01 00:00 UTC; infinities as timestamp
     Timestamptz(i64),
-    /// interval
     Interval(Arc<Interval>),
-    /// uuid
     Uuid(Arc<[u8; 16]>),
     /// json: the text as given
     Json(Arc<str>),
@@ -55,7 +46,6 @@ pub enum Datum {
     Jsonb(Arc<serde_json::Value>),
     /// oid, regclass, regtype, regproc, xid …
     Oid(u32),
-    /// pg_lsn
     PgLsn(u64),
     /// timetz: microseconds since midnight, and seconds west of Greenwich
     Timetz(i64, i32),
@@ -71,7 +61,6 @@ pub enum Datum {
     Range(Arc<Ranges>),
     /// a type that is defined by a table of operations, such as macaddr
     Extension(Extension),
-    /// an array
     Array(Arc<Array>),
     /// a row
     Record(Arc<Record>),
@@ -95,7 +84,6 @@ pub struct Array {
     pub element: DataType,
     /// Length and lower bound of each dimension; empty for the empty array.
     pub dimensions: Vec<(u32, i32)>,
-    /// The elements.
     pub elements: Vec<Datum>,
 }
 

@@ -9,7 +9,6 @@ use hashbrown::HashMap;
 use super::Datum;
 use crate::error::{Result, SqlError, SqlState};
 
-/// An encoding.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Encoding(Option<&'static Table>);
 
@@ -91,7 +90,6 @@ impl Encoding {
         TABLES.iter().find(|table| plain(table.name) == known).map(|table| (Self(Some(table)), table.name))
     }
 
-    /// Its name.
     pub fn name(self) -> &'static str {
         self.0.map_or("UTF8", |table| table.name)
     }
@@ -101,7 +99,7 @@ impl Encoding {
         self.0.is_some()
     }
 
-    /// What a client sent, as UTF-8; `None` in UTF-8 already.
+    /// Converts client input to UTF-8; `None` if it is UTF-8 already.
     pub fn decode(self, bytes: &[u8]) -> Result<Option<String>> {
         let Some(table) = self.0 else { return Ok(None) };
         let mut text = String::with_capacity(bytes.len());

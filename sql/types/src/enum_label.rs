@@ -5,14 +5,12 @@
 
 use serde::{Deserialize, Serialize};
 
-/// A label of an enum.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EnumLabel {
     /// `pg_enum.oid`
     pub oid: u32,
     /// Its place among all labels; see the module.
     pub position: u64,
-    /// What it is called.
     pub name: String,
 }
 

@@ -41,7 +41,7 @@ impl IntervalFields {
         valid.then_some(mask << 16 | digits.unwrap_or(ANY_DIGITS))
     }
 
-    /// What a modifier says.
+    /// Decodes a type modifier.
     pub fn of_modifier(modifier: i32) -> Self {
         let (mask, digits) = (modifier >> 16 & ALL, modifier & ANY_DIGITS);
         Self { mask: if mask == 0 { ALL } else { mask }, digits: (digits != ANY_DIGITS).then_some(digits) }

@@ -166,7 +166,6 @@ const METHODS: &[(PathMethod, &str)] = &[
 ];
 
 impl PathMethod {
-    /// Its name.
     pub fn name(self) -> &'static str {
         METHODS.iter().find(|(method, _)| *method == self).expect("every method has a name").1
     }

@@ -10,7 +10,6 @@ use crate::error::{Result, SqlError, SqlState};
 /// A value of inet or cidr; the type says which.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Inet {
-    /// The address.
     pub address: IpAddr,
     /// Bits of the network's prefix.
     pub bits: u8,

@@ -13,11 +13,10 @@ use crate::error::{Result, SqlError, SqlState};
 pub struct Ranges {
     /// Type of the bounds.
     pub subtype: DataType,
-    /// The spans.
     pub spans: Vec<Span>,
 }
 
-/// What lies between two bounds; those of integers and dates are `[a,b)`.
+/// The values between two bounds; for integers and dates always `[a,b)`.
 #[derive(Clone, Debug)]
 #[allow(missing_docs)]
 pub struct Span {
@@ -131,7 +130,7 @@ fn successor(value: &Datum) -> Result<Option<Datum>> {
 }
 
 impl Span {
-    /// What lies between two bounds; `None` if nothing does. 22000 if they stand in the wrong order.
+    /// The span between two bounds; `None` if it is empty. 22000 if they are in the wrong order.
     pub fn continuous(lower: Bound<Datum>, upper: Bound<Datum>) -> Result<Option<Self>> {
         if value(&lower).zip(value(&upper)).is_some_and(|(low, high)| low.compare(high).is_gt()) {
             let message = "range lower bound must be less than or equal to range upper bound";

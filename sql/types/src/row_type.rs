@@ -24,7 +24,6 @@ pub struct RowType {
 /// A row as a value.
 #[derive(Clone, Debug)]
 pub struct Record {
-    /// What its columns are.
     pub row_type: Arc<RowType>,
     /// Their values, as many as `row_type` has columns. [`Record::set`] replaces one and keeps the depth right.
     pub values: Vec<Datum>,

@@ -33,7 +33,6 @@ pub enum SearchFit {
     Loose,
 }
 
-/// What a search is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub enum SearchEnd {

@@ -199,7 +199,7 @@ static USER_DEFINED: [TypeInfo; 3] = {
 };
 
 impl BaseType {
-    /// What `pg_type` says of it.
+    /// Its `pg_type` entry.
     pub fn info(self) -> &'static TypeInfo {
         let at = position(self);
         TYPES.get(at).unwrap_or_else(|| &USER_DEFINED[at - TYPES.len()])

@@ -1,4 +1,4 @@
-//! The log's bytes back into batches.
+//! Decodes the log into batches.
 
 use std::collections::VecDeque;
 
@@ -180,7 +180,7 @@ impl BatchDecoder {
         self.unfinished.as_ref().map_or(0, |batch| batch.end_lsn.since(batch.start_lsn))
     }
 
-    /// What an older writer than that of the bytes from `at` on left unfinished stays so.
+    /// Starts a new epoch at `at`. A batch that the previous writer left unfinished is never completed.
     fn entered_epoch(&mut self, before: Epoch, at: Lsn) {
         if self.parts.epoch() > before {
             self.unfinished = None;

@@ -1,5 +1,4 @@
-//! Filtered log says what the log says of the pages that are wanted, and everything of when and where; whatever else it
-//! holds is refused.
+//! Filtered log preserves the selected records and all positions and times; malformed input is rejected.
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -33,7 +32,7 @@ fn encode(base: Lsn, batches: &[(Vec<(u64, usize)>, u64)]) -> (Vec<u8>, Vec<Batc
     (bytes, spans, parts)
 }
 
-/// What a consumer of the wanted pages sees of a batch.
+/// A batch as a filtering consumer sees it.
 type Seen = (Lsn, Lsn, Epoch, u64, Vec<Vec<u8>>);
 
 fn seen(decoder: &mut BatchDecoder, filter: &PageFilter) -> Vec<Seen> {

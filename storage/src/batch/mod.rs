@@ -56,7 +56,6 @@ pub struct BatchSpan {
     pub start_lsn: Lsn,
     /// LSN after its last byte: the new LSN of every page it touched.
     pub end_lsn: Lsn,
-    /// Its parts.
     pub parts: usize,
 }
 

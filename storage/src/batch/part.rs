@@ -1,4 +1,4 @@
-//! From chunks of log, cut anywhere, to whole parts of batches. Pure.
+//! Reassembles parts of batches from arbitrary log chunks. Pure.
 
 use bytes::{Buf, Bytes, BytesMut};
 

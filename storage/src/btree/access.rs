@@ -1,4 +1,4 @@
-//! Where trees get their pages from, and where their changes go.
+//! The interfaces through which trees read and write pages.
 
 use std::ops::Deref;
 
@@ -30,7 +30,7 @@ pub enum TreeError {
 /// Pages as of one LSN. Every answer for a page is the same, so readers need no latches and may come
 /// back to a page at any time.
 pub trait PageReader {
-    /// What reading can fail with: page misses, interrupts, and what trees themselves raise.
+    /// Read errors: page misses, interrupts and tree errors.
     type Error: From<TreeError>;
     /// A page for a short while: until the reader's next step.
     type Ref<'a>: Deref<Target = Page>
@@ -83,7 +83,7 @@ impl<R: PageReader> PageReader for &R {
 /// version must stay, on a fresh unused page where [`RedoOp::initializes_page`] and none is in memory), and
 /// remember the page, to stamp it with the batch's end when that is known.
 pub trait PageWriter {
-    /// What writing can fail with. An error out of `apply` cannot be undone: stop the node.
+    /// Write errors. An error out of `apply` cannot be undone: stop the node.
     type Error: From<TreeError>;
 
     /// The latest version, if it is in memory. Must not wait.

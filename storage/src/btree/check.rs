@@ -1,4 +1,4 @@
-//! The checker of one tree: whether it is what it must be.
+//! The structural check of one tree.
 //!
 //! [`visit_tree`] holds a path of pages and nothing else, however large the tree; what it finds goes to a
 //! [`TreeVisitor`]. [`check_tree`] collects everything, for tests.
@@ -11,12 +11,10 @@ use crate::page::{EntryValue, FLAG_OVERFLOW, HEAD_FANOUT, OverflowRef, Page, ove
 /// Leaves asked for ahead of the one being checked.
 const AHEAD: usize = 64;
 
-/// What a tree consists of.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TreeSummary {
     /// Pages between the root and a row, both ends counted.
     pub height: u32,
-    /// Rows.
     pub rows: u64,
     /// Leaves.
     pub leaf_pages: u64,
@@ -199,14 +197,14 @@ struct Piece {
 
 const _: () = assert!(HEAD_FANOUT <= 1024, "relative page number is out of range");
 
-/// What a tree consists of, page by page, and what is wrong with it.
+/// The pages of a tree, and its problems.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TreeReport {
     /// Sizes.
     pub summary: TreeSummary,
     /// Every page reached, in no order.
     pub pages: Vec<PageNo>,
-    /// What is wrong; empty for a sound tree.
+    /// Empty for an intact tree.
     pub problems: Vec<TreeError>,
 }
 

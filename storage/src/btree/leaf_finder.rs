@@ -7,9 +7,7 @@ use crate::ids::{PageNo, TreeId};
 
 /// A leaf as of a reader's LSN, and where its keys end.
 pub struct LeafAt<P> {
-    /// Its number.
     pub number: PageNo,
-    /// The page.
     pub page: P,
     /// The first key that is not its own; none at the tree's right edge.
     pub upper: Option<Vec<u8>>,

@@ -1,4 +1,4 @@
-//! Giving room back: empty pages are freed, nearly empty ones joined with a sibling.
+//! Page merges: empty pages are freed, and nearly empty ones merged with a sibling.
 //!
 //! A sibling that is not in memory is left alone: saving space is not worth a page fetch.
 

@@ -1,4 +1,4 @@
-//! What a change will need, found out before its first record.
+//! Determines the resources that a change needs, before its first record.
 
 use smallvec::SmallVec;
 
@@ -91,7 +91,7 @@ pub fn prepare<'w, W: PageWriter>(
     Ok(prepared)
 }
 
-/// What the writes to one leaf add to it.
+/// The growth of one leaf under its writes.
 #[derive(Default)]
 struct Growth {
     free_bytes: usize,

@@ -1,4 +1,4 @@
-//! Reading: from the root to a leaf, and values wherever they are.
+//! Lookups: descent to a leaf, and reading inline and out-of-line values.
 
 use std::ops::{Deref, Range};
 

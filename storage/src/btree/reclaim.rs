@@ -1,4 +1,4 @@
-//! Giving a whole tree's pages back, in bounded steps.
+//! Frees all pages of a tree, in bounded steps.
 
 use super::overflow::collect_overflow;
 use super::prepare::Path;

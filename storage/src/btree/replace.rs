@@ -1,4 +1,4 @@
-//! Putting leaves that were built elsewhere in place of one that the tree has.
+//! Replaces a leaf with prebuilt leaves.
 //!
 //! A large transaction does not change its leaves one row after another while other commits wait: it builds
 //! their new contents on new pages beforehand. What is left for the commit is a pointer for each leaf: the
@@ -84,16 +84,14 @@ pub fn collect_value<R: PageReader>(
     Ok(())
 }
 
-/// What is to become of one leaf.
 #[derive(Clone, Debug)]
 pub struct Replacement {
-    /// The leaf.
     pub leaf: PageNo,
     /// Lowest key written to it.
     pub first_key: Box<[u8]>,
     /// Highest key written to it.
     pub last_key: Box<[u8]>,
-    /// What takes its place; nothing, where no row is left.
+    /// The new leaves; empty if no row is left.
     pub leaves: Vec<NewLeaf>,
     /// Pages of values that are gone with it.
     pub outdated: Vec<PageNo>,
@@ -101,7 +99,7 @@ pub struct Replacement {
     pub has_overflow: bool,
 }
 
-/// What putting leaves in place needs at most. Sums up over many.
+/// Upper bounds on the resources for replacing leaves. Sums up over many.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ReplacementNeeds {
     /// Inner pages met, each counted once while leaves come in order.

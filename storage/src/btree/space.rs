@@ -1,4 +1,4 @@
-//! The checker of a branch's page numbers: each one ever handed out is used exactly once, or free.
+//! The page allocation check: every allocated page is used exactly once, or free.
 
 use super::PageReader;
 use crate::ids::PageNo;

@@ -1,4 +1,4 @@
-//! Making room: entries into pages that may be full.
+//! Page splits.
 //!
 //! Where an entry goes to a page's right edge, the page stays as it is and a new page begins with the
 //! entry; at a leaf's left edge the same, mirrored. So rows in ascending or descending order fill pages
@@ -228,7 +228,7 @@ impl SplitPlan {
         }
     }
 
-    /// What the parent is to know the right page by: between leaves the shortest that tells them apart.
+    /// The right page's separator key; between leaves, the shortest that distinguishes them.
     fn separator(&self, page: &Page, new: &NewEntry<'_>) -> Vec<u8> {
         let mut right = Vec::new();
         self.key(page, new, self.cut, &mut right);

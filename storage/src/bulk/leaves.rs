@@ -1,4 +1,4 @@
-//! [`LeafBuilder`]: leaves alone, to be put in place of one that a tree has.
+//! [`LeafBuilder`]: builds the leaves that replace an existing leaf.
 
 use super::{BulkSink, Level, entry_bytes};
 use crate::btree::{TreeError, separator_len};
@@ -9,7 +9,7 @@ use crate::record::RedoOp;
 /// A leaf that nothing leads to yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewLeaf {
-    /// What the parent is to know it by; empty for the first leaf of a builder.
+    /// Its key in the parent; empty for the first leaf of a builder.
     pub separator: Box<[u8]>,
     /// Where it lies.
     pub page: PageNo,

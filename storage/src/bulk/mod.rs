@@ -22,7 +22,6 @@ use crate::redo::redo;
 
 /// Where page numbers come from and finished pages go.
 pub trait BulkSink {
-    /// What either can fail with.
     type Error: From<TreeError>;
     /// A page number of the load's own.
     fn allocate(&mut self) -> Result<PageNo, Self::Error>;
@@ -30,7 +29,6 @@ pub trait BulkSink {
     fn write(&mut self, page: PageNo, op: &RedoOp<'_>) -> Result<(), Self::Error>;
 }
 
-/// What became of a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pushed {
     /// It is in.
@@ -74,11 +72,11 @@ struct Level {
     /// Whole keys, then values, entry by entry.
     bytes: Vec<u8>,
     entries: Vec<Pending>,
-    /// What all compared keys share.
+    /// The length of the common prefix of all compared keys.
     prefix_len: usize,
     /// Bytes of the page's body with that prefix.
     used_bytes: usize,
-    /// What the parent is to know the page by; meaningless for a level's first page.
+    /// The page's key in its parent; meaningless for a level's first page.
     separator: Vec<u8>,
 }
 

@@ -1,4 +1,4 @@
-//! [`LeafRebuilder`]: what one leaf is to become under a run of writes, built on pages of its own.
+//! [`LeafRebuilder`]: applies a run of writes to one leaf, on new pages.
 
 use std::ops::Deref;
 

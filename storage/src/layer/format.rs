@@ -37,7 +37,6 @@ const TWO_COPIES_SINCE: u8 = 4;
 pub const OLDEST_READABLE: u8 = 1;
 /// Bytes before the first block.
 pub const HEAD_BYTES: usize = 8;
-/// Bytes of the footer.
 pub const FOOTER_BYTES: usize = 76;
 /// Bytes of one index entry.
 pub const INDEX_ENTRY_BYTES: usize = 20;
@@ -62,7 +61,7 @@ pub const MAX_BLOCKS: usize = 1 << 20;
 
 const MAGIC: [u8; 4] = *b"ALLY";
 
-/// What the blocks of a layer are bound to.
+/// The identity that a layer's blocks are bound to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LayerIdentity {
     /// The branch whose pages these are.
@@ -95,7 +94,7 @@ impl BlockHandle {
     }
 }
 
-/// What leads into a layer.
+/// The block index of a layer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LayerIndex {
     /// Of the file.
@@ -203,7 +202,7 @@ impl BlockBuilder {
         BlockBuilder { start_lsn, raw, entries: 0, first_page: PageNo(0), last: (PageNo(0), start_lsn) }
     }
 
-    /// What has been appended.
+    /// The bytes appended so far.
     pub fn raw(&self) -> &[u8] {
         &self.raw
     }

@@ -1,4 +1,4 @@
-//! Holes: the parts of page history that a damaged object no longer gives.
+//! Holes: the parts of page history that were lost with a damaged object.
 //!
 //! A reader finds a hole at a damaged block, index or object. A rewrite stores the holes of its inputs in its outputs, so a page
 //! stays damaged and never gets another content. A record that initializes a page after a hole's end makes the page readable again.
@@ -16,7 +16,6 @@ pub const HOLE_BYTES: usize = 15 * 8;
 /// Pages of which any record with `start_lsn < LSN ≤ end_lsn` may be missing. The hole of an image starts at zero.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hole {
-    /// First of the pages.
     pub first_page: PageNo,
     /// Last of the pages, inclusive.
     pub last_page: PageNo,
@@ -40,7 +39,6 @@ impl Hole {
         }
     }
 
-    /// Its pages.
     pub fn pages(&self) -> RangeInclusive<PageNo> {
         self.first_page..=self.last_page
     }

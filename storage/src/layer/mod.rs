@@ -43,7 +43,6 @@ pub use recovery::{Inspection, Recovery};
 pub use scan::LayerScan;
 pub use writer::{RunSettings, RunWriter};
 
-/// What a layer holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum LayerKind {
     /// Records of pages in an LSN range.
@@ -95,7 +94,7 @@ pub struct LayerDescriptor {
     pub shard: ShardId,
     /// Tells its object key, together with branch and shard.
     pub name: LayerName,
-    /// What it holds. The pages of [`LayerKind::Times`] are its first and last commit time.
+    /// The kind of its entries. The pages of [`LayerKind::Times`] are its first and last commit time.
     pub kind: LayerKind,
     /// 0 for what a flush wrote, higher for what compaction wrote. See also [`APPENDED_LEVEL`] and [`UNSPLIT_LEVEL`].
     pub level: u8,
@@ -127,7 +126,6 @@ impl LayerDescriptor {
         self.first_page <= page && page <= self.last_page
     }
 
-    /// What tells it apart from all other layers.
     pub fn id(&self) -> LayerId {
         (self.branch, self.shard, self.name)
     }
@@ -141,7 +139,6 @@ impl LayerDescriptor {
 /// One record (delta) or page (image), with its bytes borrowed from a block.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LayerEntry {
-    /// The page.
     pub page: PageNo,
     /// End of the record's batch; an image's page LSN.
     pub lsn: Lsn,

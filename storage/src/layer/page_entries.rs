@@ -80,7 +80,7 @@ impl PageEntriesBuffer {
         self.count += 1;
     }
 
-    /// What was collected; none if nothing was.
+    /// The collected entries, if any.
     pub fn entries(&self) -> Option<PageEntries<'_>> {
         let PageEntriesBuffer { first_lsn, last_lsn, count, ref encoded } = *self;
         (count > 0).then_some(PageEntries { first_lsn, last_lsn, count, encoded })

@@ -40,7 +40,7 @@ fn identity_of(layer: &LayerDescriptor) -> LayerIdentity {
     LayerIdentity { branch: layer.branch, kind: layer.kind, start_lsn: layer.start_lsn, end_lsn: layer.end_lsn }
 }
 
-/// What is asked of a layer: the entries of a page with `LSN ≤ up_to`.
+/// A request for the entries of a page with `LSN ≤ up_to`.
 pub type Wanted = (PageNo, Lsn);
 
 impl LayerReader {
@@ -101,8 +101,8 @@ impl LayerReader {
         LayerError::Damaged { name: layer.name, reason: format!("{reason}; it is object {}", layer.key()) }
     }
 
-    /// What `decode` makes of a range of a layer. Bytes that are damaged on local disk are fetched from the object store, and those
-    /// that are damaged there from another copy.
+    /// Fetches a range of a layer, and applies `decode` to it. Bytes that are damaged on local disk are fetched from
+    /// the object store, and those that are damaged there from another copy.
     async fn fetch_decoded<T>(
         &self,
         layer: &LayerDescriptor,

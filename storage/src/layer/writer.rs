@@ -10,7 +10,7 @@ use super::{Hole, LayerDescriptor, LayerError, LayerKind, LayerName, PageEntries
 use crate::object::{ObjectStore, Upload};
 use crate::{Lsn, PageNo, ShardId};
 
-/// What all layers of a run have in common.
+/// Settings common to all layers of a run.
 #[derive(Clone, Debug)]
 pub struct RunSettings {
     /// The shard that writes.

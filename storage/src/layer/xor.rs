@@ -1,4 +1,4 @@
-//! Short entries, told by what differs from the one before.
+//! XOR delta encoding of short entries against their predecessors.
 //!
 //! Records of a page mostly do to it what the last one did, with other numbers. LZ4 finds that as well, at several times the cost and in more
 //! bytes. After Gorilla's time series (Pelkonen et al., VLDB 2015), with bytes where these have bits.
@@ -21,7 +21,7 @@ const WORD_BYTES: usize = 8;
 const HIGHEST: u64 = 0x8080_8080_8080_8080;
 /// In an entry's first control: page and length follow.
 const DIFFERS: u8 = 8;
-/// What [`decode`] needs besides the bytes that it gives: words are written whole.
+/// Extra output space that [`decode`] needs, because it writes whole words.
 pub(super) const SPARE_BYTES: usize = 2 * WORD_BYTES;
 
 /// The lowest bytes of a word, up to eight.
@@ -60,7 +60,7 @@ fn varint_bytes(word: u64) -> Option<usize> {
     (ends != 0).then(|| ends.trailing_zeros() as usize / 8 + 1)
 }
 
-/// What a word is compared with: `known` bytes are told by then.
+/// The reference word to compare with, given that `known` bytes are decoded.
 #[inline(always)]
 fn reference(raw: &[u8], at: usize, known: usize) -> u64 {
     if at + WORD_BYTES <= known { word(raw, at) } else { 0 }

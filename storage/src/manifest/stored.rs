@@ -35,11 +35,10 @@ pub enum ReadError {
 /// A manifest as it was read.
 #[derive(Clone, Debug)]
 pub struct Found {
-    /// The manifest.
     pub manifest: Manifest,
     /// Its object, for a swap; `None` if that is missing.
     pub object: Option<Versioned>,
-    /// What is wrong with that object, if the manifest comes from a kept version.
+    /// The damage of that object, if the manifest comes from a kept version.
     pub damage: Option<ManifestError>,
     /// A part was read from its second object, because the first is damaged or missing.
     pub has_damaged_part: bool,

@@ -1,4 +1,4 @@
-//! Compare-and-swap of one object, safe against answers that lie or get lost.
+//! Compare-and-swap of one object, safe against misleading and lost responses.
 //!
 //! Servers report a conflict for a write that took effect (a retried request collides with itself), or nothing at all.
 //! So every conflict and every doubtful answer is settled by reading the object back: its bytes are unique to one

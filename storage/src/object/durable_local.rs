@@ -230,7 +230,7 @@ impl DurableLocal {
         }
     }
 
-    /// What is not found in a store that went away meanwhile may well be there.
+    /// Rechecks the directory: "not found" means nothing if the store has disappeared.
     async fn settled<T>(&self, outcome: Result<T>) -> Result<T> {
         if let Err(Error::NotFound { .. }) = &outcome {
             self.check().await?;

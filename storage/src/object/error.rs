@@ -1,4 +1,4 @@
-//! What can go wrong with an object, named by what the caller must do.
+//! Object store errors, named by what the caller must do.
 
 /// An operation on the object store failed, after its retries.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

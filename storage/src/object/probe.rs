@@ -1,4 +1,4 @@
-//! Finding out whether a store honours conditions on a PUT, before anything rests on it.
+//! The check that a store honours conditional PUT.
 //!
 //! Conditional PUT alone decides which server owns a shard. A store that ignores the conditions, or looks at them a moment
 //! before it writes, lets two servers both believe that they own a shard, and each would delete the other's layers.

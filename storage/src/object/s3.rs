@@ -13,14 +13,13 @@ use super::ObjectError;
 /// How long the order to make a bucket is good for.
 const SIGNED_FOR: Duration = Duration::from_secs(60);
 
-/// What the URL does not say. What is not set here comes from the `AWS_*` environment variables.
+/// Options that are not part of the URL. What is not set here comes from the `AWS_*` environment variables.
 #[derive(Clone, Debug, Default)]
 pub struct S3Options {
     /// `http://host:port` or `https://host:port` of a store other than Amazon's.
     pub endpoint: Option<String>,
     /// The bucket's region.
     pub region: Option<String>,
-    /// Credentials.
     pub credentials: Option<S3Credentials>,
     /// A request, body included, that takes longer is given up, and repeated as after any failure; half a minute if not set.
     pub request_timeout: Option<Duration>,

@@ -58,7 +58,7 @@ impl Upload {
         self.send_part().await
     }
 
-    /// What has grown to this will probably grow to a part: no more copies on the way there.
+    /// Grows the buffer. A large one grows to a full part at once, to avoid further copies.
     fn reserve(&mut self, more_bytes: usize) {
         let part_bytes = self.store.part_bytes;
         if self.pending.len() >= part_bytes / 16 && self.pending.capacity() < part_bytes {

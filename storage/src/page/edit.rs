@@ -1,4 +1,4 @@
-//! Slotted pages, changing. Used by [`crate::redo`] alone, by writers and replay alike.
+//! Modification of slotted pages. Used by [`crate::redo`] alone, by writers and replay alike.
 //!
 //! Every operation is a function of the page's bytes and its arguments, checks its arguments before the
 //! first change, and leaves a page on which [`Page::check`] succeeds. Room is made by compaction where it

@@ -1,4 +1,4 @@
-//! Slotted pages, measuring: what fits, and what a change would take.
+//! Space calculations for slotted pages.
 
 use std::cmp::Ordering;
 
@@ -57,7 +57,7 @@ impl Page {
         if self.size_with_prefix(shared) + new <= BODY_BYTES { Fit::AfterRebuild(shared) } else { Fit::No }
     }
 
-    /// What all compared keys of `slots` begin with; the page's prefix when there are fewer than two.
+    /// The length of the common prefix of the compared keys of `slots`; that of the page if there are fewer than two.
     pub fn shared_prefix_len(&self, slots: std::ops::Range<usize>) -> usize {
         let first = slots.start.max(self.first_key_slot());
         if first + 1 >= slots.end {

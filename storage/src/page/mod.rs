@@ -83,7 +83,6 @@ const PREFIX: usize = 30;
 const _: () = assert!(3 * (MAX_INLINE_ENTRY_BYTES + 10) < PAGE_SIZE_BYTES - HEADER_BYTES);
 const _: () = assert!(3 * (MAX_KEY_BYTES + 18) + 18 < PAGE_SIZE_BYTES - HEADER_BYTES);
 
-/// What a page holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum PageKind {
@@ -226,7 +225,6 @@ impl Page {
         out[start + CRC..start + CRC + 4].copy_from_slice(&crc.to_le_bytes());
     }
 
-    /// What the page holds.
     pub fn kind(&self) -> PageKind {
         PageKind::from_byte(self.bytes[KIND]).unwrap_or(PageKind::Unused)
     }

@@ -22,7 +22,6 @@ use std::cmp::Ordering;
 use super::{DEAD, HEADER_BYTES, HEAP, OverflowRef, PREFIX, Page, PageKind, SLOTS};
 use crate::ids::PageNo;
 
-/// Bytes of a slot.
 pub(super) const SLOT_BYTES: usize = 8;
 /// Bytes of a suffix that are kept in its slot.
 pub(super) const HEAD_BYTES: usize = 4;
@@ -113,7 +112,7 @@ impl Page {
         self.u16_at(SLOTS)
     }
 
-    /// What all keys begin with.
+    /// The common prefix of all keys.
     #[inline]
     pub fn prefix(&self) -> &[u8] {
         &self.bytes()[HEADER_BYTES..HEADER_BYTES + self.u16_at(PREFIX)]

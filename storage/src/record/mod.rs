@@ -19,13 +19,11 @@ use crate::varint::{DecodeError, Input, put_bytes, put_varint};
 /// One operation on one page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Record<'a> {
-    /// The page.
     pub page: PageNo,
-    /// What is done to it.
     pub op: RedoOp<'a>,
 }
 
-/// What can be done to a page.
+/// An operation on a page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RedoOp<'a> {
     /// Makes an empty leaf (level 0) or internal page. The page's earlier content does not matter.

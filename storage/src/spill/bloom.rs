@@ -1,4 +1,4 @@
-//! [`Bloom`]: which keys a run certainly does not hold.
+//! [`Bloom`]: a Bloom filter over the keys of a run.
 
 /// Bits for each key: with five probes about one key in fifty is looked for in vain.
 const BITS_PER_KEY: usize = 8;

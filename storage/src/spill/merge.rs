@@ -93,7 +93,7 @@ impl Merge {
         }
     }
 
-    /// What is left as a run of its own. `distinct`: of equal keys the first only.
+    /// Writes the remaining entries as a new run. `distinct`: of equal keys the first only.
     pub fn into_run(
         mut self,
         space: &Arc<SpillSpace>,

@@ -40,7 +40,6 @@ pub enum SpillError {
     /// The limit of the [`SpillSpace`] is reached.
     #[error("temporary files would exceed {limit_bytes} bytes")]
     Limit {
-        /// The limit.
         limit_bytes: u64,
     },
     /// The [`SpillSpace`] would hold more than stays free on its disk.
@@ -54,7 +53,7 @@ pub enum SpillError {
     /// A block of 4 GiB or more.
     #[error("a row is too long for a temporary file")]
     TooLong,
-    /// What the file system answered; a full disk among it.
+    /// A file system error, including a full disk.
     #[error("could not use a temporary file: {0}")]
     Io(#[from] std::io::Error),
     /// A block is not what was written.
@@ -72,7 +71,7 @@ impl SpillError {
     }
 }
 
-/// What all spaces of this process have written, for metrics.
+/// Totals of all spill spaces of this process, for metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SpillTotals {
     /// Bytes written since the start.

@@ -1,4 +1,4 @@
-//! [`Sorter`]: any number of entries by key, in bounded memory.
+//! [`Sorter`]: an external sort by key, in bounded memory.
 
 use std::sync::Arc;
 
@@ -111,7 +111,7 @@ impl Sorter {
         !self.runs.is_empty()
     }
 
-    /// What was added, by key.
+    /// The entries in key order.
     pub fn finish(self) -> Result<Sorted, SpillError> {
         Ok(self.finish_while(&|| true)?.expect("nothing stops it"))
     }

@@ -1,4 +1,4 @@
-//! What the S3 server holds, and what requests do to it.
+//! The S3 server's objects, and the operations on them.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};

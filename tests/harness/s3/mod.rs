@@ -22,7 +22,6 @@ use contents::{Contents, serve};
 pub use http::Request;
 use http::{Answer, read_request, write_answer};
 
-/// What becomes of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     /// Done and answered.

@@ -1,4 +1,4 @@
-//! What may be wrong with a history, by name.
+//! The kinds of anomalies in a history.
 
 use std::fmt;
 
@@ -23,7 +23,7 @@ pub enum Anomaly {
     NonadjacentCycle,
     /// G2-item: a serializable transaction committed its writes although another had changed what it read.
     WriteSkew,
-    /// What was acknowledged is nowhere.
+    /// An acknowledged append is missing.
     LostAppend,
     /// A value stands in a list twice.
     DuplicateAppend,
@@ -33,7 +33,7 @@ pub enum Anomaly {
     IncompatibleOrder,
     /// A transaction does not find what it has appended itself, as it has.
     OwnAppendsMissing,
-    /// What was acknowledged before was not read.
+    /// A read missed an append that was acknowledged earlier.
     StaleRead,
     /// Something was read before its commit was asked for.
     EarlyRead,

@@ -1,4 +1,4 @@
-//! The points in time at which transactions read and commit, and what lies before what; circles among them.
+//! The dependency graph of reads and commits, and its cycles.
 
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, HashMap, HashSet};
 
@@ -31,12 +31,10 @@ struct Arrow {
     why: Why,
 }
 
-/// What a point stands for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Point {
     /// A transaction, or one of its statements, reads.
     Snapshot { transaction: usize },
-    /// It commits.
     Commit { transaction: usize },
     /// The first of the commits whose appends to a key nobody has seen.
     Unseen,
@@ -153,7 +151,7 @@ impl Graph {
         self.commits.push(commit);
     }
 
-    /// What the statements after one that read see, because that one found it under a lock.
+    /// Adds the commits that later statements see because this one read them under a lock.
     fn add_seen(&mut self, history: &History, commit: usize, (transaction, statement): (usize, usize), why: Why) {
         let next = self.snapshots[transaction].iter().skip(statement + 1).flatten().next().copied();
         if history.transactions[transaction].isolation == Isolation::ReadCommitted
@@ -276,8 +274,8 @@ impl Graph {
         }
     }
 
-    /// What ended before something else began lies before it: of commits everywhere, of snapshots on one primary. A snapshot of a
-    /// primary that was replaced may be old, but none is of the future.
+    /// Adds real-time order: of commits everywhere, of snapshots on one primary. A snapshot of a primary that was
+    /// replaced may be old, but none is of the future.
     fn add_times(&mut self, history: &History) {
         let spans: Vec<(usize, Span)> = self.spans.iter().map(|(point, span)| (*point, *span)).collect();
         let everywhere = self.clock(spans.iter().copied());

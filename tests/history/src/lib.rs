@@ -34,7 +34,7 @@ use std::collections::BTreeMap;
 
 pub use anomaly::{Anomaly, Finding};
 
-/// What the transactions of a test were asked and told. Times are numbers from one counter, drawn when something happens.
+/// The requests and results of a test's transactions. Times are numbers from one counter, drawn when something happens.
 #[derive(Clone, Debug, Default)]
 pub struct History {
     /// In any order; findings name them by their place here.
@@ -67,7 +67,7 @@ pub enum Isolation {
     Serializable,
 }
 
-/// What the client was told.
+/// The outcome reported to the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// At that time.
@@ -88,7 +88,7 @@ pub struct Statement {
     pub operations: Vec<Operation>,
 }
 
-/// What a statement did. No key is given the same value twice.
+/// The effect of a statement. No key is given the same value twice.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Operation {
     Append {
@@ -108,7 +108,7 @@ pub enum Operation {
 }
 
 impl History {
-    /// What is wrong with it.
+    /// Finds the anomalies.
     pub fn check(&self) -> Vec<Finding> {
         let mut findings = Vec::new();
         let lists = lists::Lists::new(self, &mut findings);
@@ -138,7 +138,7 @@ impl Transaction {
         self.statements.push(Statement { begun, ended, undone_at: None, operations });
     }
 
-    /// What the statements from this number on appended is taken back: later ones do not see it.
+    /// Rolls back the appends of the statements from this number on.
     pub fn undo_from(&mut self, first: usize) {
         let now = self.statements.len();
         for statement in &mut self.statements[first..] {

@@ -1,5 +1,4 @@
-//! What the lists tell by themselves: the order of each key's versions, who is known to have committed, and what is wrong with single
-//! reads.
+//! Inference from the lists alone: each key's version order, known commits, and anomalies of single reads.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -23,7 +22,7 @@ pub(crate) struct Read {
     pub key: u64,
     /// Without what the transaction itself has appended.
     pub base: Vec<u64>,
-    /// What it has appended itself by then.
+    /// Its own appends up to that point.
     own: Vec<u64>,
     /// The base is as of the statement's snapshot; else it is what stood there under the row's lock.
     pub of_snapshot: bool,
@@ -51,7 +50,7 @@ impl Lists {
         lists
     }
 
-    /// Who appended a value.
+    /// The origin of a value.
     pub fn appended(&self, key: u64, value: u64) -> Option<Appended> {
         self.appended.get(&(key, value)).copied()
     }
@@ -110,7 +109,7 @@ impl Lists {
         read.of_snapshot || self.committed[read.transaction]
     }
 
-    /// Whoever's appends are seen has committed.
+    /// Infers that a transaction has committed if its appends were read.
     fn conclude(&mut self, history: &History) {
         loop {
             let mut seen = BTreeSet::new();
@@ -226,7 +225,7 @@ fn appends(history: &History) -> HashMap<(u64, u64), Appended> {
     appended
 }
 
-/// What a transaction appended to a key and did not take back.
+/// A transaction's appends to a key, without those rolled back.
 fn appends_of(history: &History, transaction: usize, key: u64) -> Vec<u64> {
     let statements = history.transactions[transaction].statements.iter();
     let kept = statements.filter(|statement| statement.undone_at.is_none());

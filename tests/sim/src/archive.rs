@@ -19,9 +19,9 @@ use crate::pages::store::SimStore;
 use crate::simulation::Sim;
 use crate::world::World;
 
-/// What waits for a node in its own process, in bytes.
+/// The limit of a node's in-process queue.
 const QUEUE_BYTES: usize = 1 << 20;
-/// What a piece takes at most: written, noted, reported, and another one deleted.
+/// Maximum time to write, record and report a piece, and to delete another.
 const PIECE_MS: u64 = 250;
 /// Readers, as partitions know them: they never fail.
 const READER: u64 = 901;

@@ -1,4 +1,4 @@
-//! What was promised, and what is there.
+//! Checks of acknowledged writes against the actual log.
 
 use std::collections::{BTreeMap, BTreeSet};
 

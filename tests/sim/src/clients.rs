@@ -1,5 +1,5 @@
-//! Writers, as computes are: they take an epoch and append groups, several under way; they follow the leader and repeat
-//! what was not answered. Two of them compete for a branch, so that one fences the other again and again.
+//! Simulated writers: they take an epoch, pipeline appends, follow the leader and retry, as computes do. Two of them
+//! compete for a branch, so that one fences the other again and again.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -14,14 +14,12 @@ use crate::pages::tables::Tables;
 use crate::pages::workload::PageWorkload;
 use crate::random::Random;
 
-/// What a client asks of a node.
 #[derive(Clone)]
 pub struct Request {
     pub id: u64,
     pub ask: Ask,
 }
 
-/// What it is.
 #[derive(Clone)]
 pub enum Ask {
     Command(Command),
@@ -31,7 +29,6 @@ pub enum Ask {
     List(String),
 }
 
-/// What a node says.
 pub struct Reply {
     pub request: u64,
     pub outcome: Result<Asked, LogError>,
@@ -57,7 +54,6 @@ struct Group {
     may_be_in: bool,
 }
 
-/// What a writer writes.
 enum Source {
     /// Bytes without a meaning.
     Noise,
@@ -65,7 +61,6 @@ enum Source {
     Pages { workload: Option<Batches>, pieces: VecDeque<Bytes> },
 }
 
-/// What makes batches.
 pub enum Batches {
     Random(PageWorkload),
     Tables(Tables),
@@ -144,7 +139,7 @@ impl Writer {
         }
     }
 
-    /// What comes next in the stream; `None` while that is not known.
+    /// The next group of the stream; `None` while unknown.
     fn next_group(&mut self, now: u64, epoch: Epoch, random: &mut Random) -> Option<Bytes> {
         match &mut self.source {
             Source::Noise => {
@@ -161,7 +156,7 @@ impl Writer {
         }
     }
 
-    /// What it does now; each request goes to `target`.
+    /// Takes the next step; each request goes to `target`.
     pub fn step(
         &mut self,
         now: u64,

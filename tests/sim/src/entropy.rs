@@ -1,4 +1,4 @@
-//! The operating system's randomness, replaced: hash tables, ids and the runtime draw what the seed gives.
+//! Seeded replacement of the operating system's randomness, for hash tables, IDs and the runtime.
 //!
 //! The program's own code draws from the seed. But order also comes from where nobody thinks of chance: `HashMap` hashes
 //! with random keys, the runtime picks among the ready branches of a `select!`, ids are random numbers. All of them ask

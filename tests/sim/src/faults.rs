@@ -1,4 +1,4 @@
-//! What goes wrong, and how it ends.
+//! Faults and their recovery.
 
 use std::collections::BTreeSet;
 

@@ -26,12 +26,11 @@ use tokio::sync::oneshot;
 use crate::clients::{Ask, Asked, Reply, Request};
 use crate::pages::process::Process;
 
-/// What waits while the disk is busy; more is lost, as in a network.
+/// Maximum inputs queued while the disk is busy; more are dropped, as in a network.
 const INBOX_LIMIT: usize = 4096;
 /// Limit of the queue of status requests. It is never reached, because each round empties the queue.
 const STATUS_QUEUE_BYTES: usize = 64 << 20;
 
-/// What reaches a machine.
 pub enum Input {
     Tick,
     Message(Message),
@@ -41,7 +40,6 @@ pub enum Input {
 }
 
 impl Input {
-    /// What it adds to a round.
     fn bytes(&self) -> u64 {
         match self {
             Input::Message(message) => message.entries.iter().map(|entry| entry.data.len() as u64 + 256).sum(),
@@ -66,7 +64,7 @@ impl Transport for Outbox {
     }
 }
 
-/// What a round gave. Times are when it leaves the machine.
+/// The output of a round. Times are when it leaves the machine.
 #[derive(Default)]
 pub struct Round {
     pub messages: Vec<(u64, Message)>,
@@ -93,7 +91,6 @@ type Pending<T> = oneshot::Receiver<Result<T, LogError>>;
 pub struct Sizes {
     pub segment_bytes: u64,
     pub max_append_bytes: usize,
-    /// What the log may take of the disk.
     pub budget_bytes: u64,
 }
 
@@ -131,7 +128,7 @@ pub struct Machine {
     pub is_retired: bool,
     /// Why it did not start.
     pub last_failure: Option<String>,
-    /// What runs in the process beside the node.
+    /// Tasks that run in the node's process.
     pub hosted: Option<Hosted>,
     /// Answers status requests where nothing is hosted. They are the heartbeats of computes, which the node's client records.
     statuses: Option<StepDriver>,
@@ -147,7 +144,7 @@ struct Syncing {
     ends: u64,
     took_ms: u64,
     request: SyncRequest,
-    /// What was written before it began is durable from its begin or from its end: both are allowed, and show different mistakes.
+    /// Earlier writes become durable at the sync's start or at its end: both are allowed, and expose different bugs.
     outcome: Option<std::io::Result<()>>,
 }
 

@@ -133,7 +133,7 @@ impl Running {
         Running { seed, process, began: now() }
     }
 
-    /// What came of it, once it has ended: its report, or what it said.
+    /// Its report or error output, once it has ended.
     fn ended(&mut self, limit: Duration) -> Option<Result<String, String>> {
         let status = match self.process.try_wait().expect("a child can be waited for") {
             Some(status) => Some(status),

@@ -1,4 +1,4 @@
-//! What a seed's run is like. Each seed has its own mixture (swarm testing): faults that hide each other are apart in
+//! Parameters of a seed's run. Each seed has its own mixture (swarm testing): faults that hide each other are apart in
 //! many runs.
 
 use crate::pauses::PAUSE_MS;
@@ -48,11 +48,10 @@ pub struct Options {
     pub writers: bool,
     /// The log nodes' ticks.
     pub tick_ms: u64,
-    /// What a compute's threads wait at least, when they wait for nothing certain.
+    /// The minimum pause of a compute's polling threads.
     pub thread_pause_ms: u64,
     /// Between two looks of who watches metadata.
     pub watch_every_ms: u64,
-    /// What the log may take of a node's disk.
     pub log_budget_bytes: u64,
 }
 
@@ -118,7 +117,7 @@ pub enum Mixture {
 /// Of the object store.
 #[derive(Debug, Default)]
 pub struct StoreOptions {
-    /// What a request takes on each way.
+    /// The one-way latency of a request.
     pub ms: (u64, u64),
     pub refused: u64,
     pub lost_answers: u64,
@@ -151,7 +150,6 @@ pub struct ArchiveOptions {
     /// Between two looks of an archiver.
     pub pause_ms: u64,
     pub piece_bytes: usize,
-    /// What lies further back is dropped.
     pub retention_bytes: Option<u64>,
     /// Archivers try the store out before they use it.
     pub probes: bool,

@@ -20,12 +20,12 @@ const HOUR_MS: u64 = 3_600_000;
 const HEALTHY_MS: u64 = 60_000;
 /// How often is looked at what became of commits. In each of these some are due.
 const LOOK_MS: u64 = 60_000;
-/// What the log may take of a disk: less than what is written in an hour.
+/// The log's disk limit: less than an hour of writes.
 const BUDGET_BYTES: u64 = 1 << 20;
 /// By which the log may be longer: what is no commit goes on, and trimming with it.
 const BEYOND_BYTES: u64 = 2 << 20;
 
-/// What an hour without the object store was like.
+/// The report of an hour without the object store.
 #[derive(Debug)]
 pub struct Outage {
     /// Commits went on for so long.

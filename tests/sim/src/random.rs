@@ -1,4 +1,4 @@
-//! Choices from the seed.
+//! Seeded random choices.
 
 use logstore::disk::simulated::SeededChoice;
 

@@ -11,11 +11,10 @@ use logstore::state_machine::Outcome;
 use crate::clients::{Ask, Asked, Reply, Request};
 use crate::random::Random;
 
-/// The key.
 pub const KEY: &str = "register";
 const TIMEOUT_MS: u64 = 400;
 
-/// What all clients together have seen.
+/// The combined observations of all clients.
 #[derive(Default)]
 pub struct Register {
     /// Highest version that an operation which has ended saw or made.
@@ -60,7 +59,7 @@ pub struct Swapper {
     doing: Doing,
     request: u64,
     began: u64,
-    /// What had been seen by all when the operation began.
+    /// The highest version seen when the operation began.
     floor: u64,
     known: Option<u64>,
     pub successes: u64,

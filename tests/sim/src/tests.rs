@@ -1,4 +1,4 @@
-//! What needs no whole seed. Those are in `tests/seeds.rs`.
+//! Unit tests of the simulator. Whole seeds run in `tests/seeds.rs`.
 
 use crate::latency::{Slow, with_a_slow_disk};
 

@@ -1,5 +1,5 @@
-//! Threads of a simulated process: real ones, of which at most one runs, and only while the simulation's own thread stands
-//! still in the task that stands for it.
+//! Deterministic threads: real threads, of which at most one runs, while the simulator's thread waits in the
+//! corresponding task.
 //!
 //! ```text
 //!   runtime ──poll──► task of the thread ──baton──► thread runs ── waits for a future that is not ready ──┐
@@ -23,9 +23,8 @@ use tokio::runtime::Handle;
 
 use crate::pages::process::Process;
 
-/// What such a thread's stack has room for.
 const STACK_BYTES: usize = 1 << 20;
-/// Who looks again and again for something does so this often, at least.
+/// The maximum polling interval.
 const LONGEST_PAUSE_MS: u64 = 10;
 
 enum Turn {

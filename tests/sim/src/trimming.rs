@@ -1,5 +1,5 @@
-//! Checks of the log's archive: what it holds is what was committed, it has no gaps, and no node ever trims its log above what is
-//! archived and what its readers have said to hold (FAULTS 17).
+//! Checks of the log archive: it equals the committed log without gaps, and no node trims past it or past its consumers
+//! (FAULTS 17).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,7 +31,7 @@ impl PieceKey {
     }
 }
 
-/// What was seen of a node after its last round.
+/// A node's state after its last round.
 struct Seen {
     life: u64,
     archives: bool,
@@ -45,7 +45,7 @@ struct Seen {
 pub struct Trimming {
     /// The highest position that each consumer has ever sent.
     reported: BTreeMap<(BranchId, String), Lsn>,
-    /// What each branch's range said last, with its version.
+    /// Each branch's latest archived range, with its version.
     ranges: BTreeMap<BranchId, (u64, ArchivedRange)>,
     /// Where each piece that is there ends, by where it starts.
     pieces: BTreeMap<(BranchId, Lsn), Lsn>,

@@ -1,4 +1,4 @@
-//! The run: one queue of events in order of time, and what each does.
+//! The event loop: one queue of events in time order, and their handlers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -62,14 +62,12 @@ enum ClientId {
     Swapper(usize),
 }
 
-/// Who has asked a node for something.
 enum Caller {
     Client(ClientId),
     /// A task, of the process with this number.
     Task(u64, oneshot::Sender<Result<Asked, LogError>>),
 }
 
-/// What a run did.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
     /// Hash over all events in their order.
@@ -126,9 +124,8 @@ pub struct World {
     streams: BTreeMap<(ClientId, u64), u64>,
     next_request: u64,
     pub history: History,
-    /// What is archived, and what may be trimmed.
     pub trimming: Trimming,
-    /// What begins to run in a log node's process when it starts.
+    /// Starts tasks in a log node's process.
     pub hosting: Option<Hosting>,
     /// Groups that readers got from nodes whose own log begins behind them.
     pub archived_groups: u64,
@@ -264,7 +261,7 @@ impl World {
         self.oracles[&branch].known_until()
     }
 
-    /// What runs in a log node's process beside it.
+    /// Starts the tasks that run in a log node's process.
     fn host(&mut self, id: u64) {
         let (Some(hosting), Some(archive)) = (self.hosting.clone(), self.options.archive.clone()) else { return };
         let (new_id, points) = (self.random.next_u64(), self.random.between(1, 12));
@@ -663,7 +660,7 @@ impl World {
         }
     }
 
-    /// What `to` answers `from`, if there is a way and it is not busy.
+    /// The response of `to`, if `from` can reach it and it is not busy.
     fn call(&self, from: u64, to: u64) -> Option<ClusterView> {
         let machine = self.machines.get(&to)?;
         let reachable = self.links.carry(from, to) && self.links.carry(to, from) && machine.busy_until <= self.now;

@@ -1,5 +1,4 @@
-//! The mixed workload of CH-benCHmark (Cole et al., DBTest 2011): questions like those of TPC-H about the tables of TPC-C, while its
-//! transactions change them.
+//! The mixed workload of CH-benCHmark (Cole et al., DBTest 2011): TPC-H-like queries on the tables of a running TPC-C.
 
 use std::fmt::Write;
 use std::time::Instant;

@@ -23,7 +23,6 @@ const DISTRICTS: i32 = 10;
 /// How much there is of what does not grow with the warehouses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Size {
-    /// Warehouses.
     pub warehouses: i32,
     /// Items that are sold: 100,000 in TPC-C.
     pub items: i32,
@@ -43,7 +42,6 @@ impl Size {
 pub struct TpcC {
     /// The server: `postgres://role@host:port/database`.
     pub url: String,
-    /// What it holds.
     pub size: Size,
     /// Clients key in and think for as long as the specification says.
     pub thinks: bool,

@@ -1,4 +1,4 @@
-//! The tables as they are in the beginning (clause 4.3.3).
+//! The initial population (clause 4.3.3).
 
 use std::fmt::Write;
 use std::pin::pin;

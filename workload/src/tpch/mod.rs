@@ -1,4 +1,4 @@
-//! TPC-H: 22 questions about parts, suppliers and orders. <https://www.tpc.org/tpch/>
+//! TPC-H: 22 analytic queries. <https://www.tpc.org/tpch/>
 //!
 //! The tables have their keys and no other index. They lie in a schema of their own, as TPC-C has tables of the same names.
 

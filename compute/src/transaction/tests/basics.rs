@@ -1,4 +1,4 @@
-//! One transaction at a time, and what the log may do to it: statements, snapshots, bulk loads, lost answers, fencing.
+//! Single transactions under log faults: statements, snapshots, bulk loads, lost responses, fencing.
 
 use std::sync::Arc;
 use std::thread;
@@ -153,8 +153,8 @@ fn a_commit_is_seen_by_writers_before_it_is_durable_and_by_snapshots_after() {
     assert_eq!(text(next.get(tree, b"a").expect("get")), Some("2".into()));
 }
 
-/// What a lock's holder before has done is seen by who holds it next, although it is not durable yet: in the statements after the
-/// lock, at a REPEATABLE READ that begins with it, and nobody is told to have read what may still be lost.
+/// A lock's next holder sees the previous holder's commit before it is durable: in statements after the lock, and in a
+/// REPEATABLE READ transaction that begins with it. No client receives data that may still be lost.
 #[test]
 fn statements_after_a_lock_see_what_its_holder_before_committed() {
     type Lock = fn(&Sequential, storage::TreeId) -> base::error::Result<()>;

@@ -1,4 +1,4 @@
-//! The consistency check of pages: silent on what is sound, and telling on what is not.
+//! The page consistency check, on intact and on damaged trees.
 
 use std::sync::Arc;
 

@@ -1,5 +1,4 @@
-//! What ends a statement from outside also ends its waits in the engine: for pages, for a fetch of another, for
-//! the log.
+//! Interrupts end a statement's waits for pages, shared fetches and the log.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};

@@ -1,4 +1,4 @@
-//! The test of record: the log replayed from empty is the database, at every batch boundary.
+//! Replaying the log from the start reproduces the database at every batch boundary.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

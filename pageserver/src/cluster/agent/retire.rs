@@ -1,4 +1,4 @@
-//! Deleted branches that others come from.
+//! Deleted branches that still have descendants.
 //!
 //! ```text
 //! hidden     has no name for users; served like any branch, because descendants may still need its log and its manifests

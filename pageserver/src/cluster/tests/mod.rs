@@ -159,7 +159,7 @@ fn plans() {
     }
 }
 
-/// Whatever the state: servers that act in turn come to rest, with every shard served once, evenly.
+/// From any state, servers that act in turn converge: every shard is served once, and the load is even.
 #[test]
 fn plans_come_to_rest() {
     let mut random = crate::tests::workload::Random(5);

@@ -190,7 +190,6 @@ impl Cluster {
         RoutedPages::new(self.directory.clone(), connect)
     }
 
-    /// What a server serves.
     pub fn host(&self, id: &str) -> Arc<PageHost> {
         self.hosts.lock()[id].clone()
     }
@@ -297,7 +296,7 @@ async fn siblings_hold_the_log_of_a_branch_that_begins_later() {
     host.shutdown().await;
 }
 
-/// What a sibling that was never served needs of the log is not trimmed.
+/// The log is not trimmed while a sibling that was never served needs it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn siblings_hold_the_log() {
     let mut fixture = Fixture::new(402, 40);

@@ -139,7 +139,7 @@ impl PageClient for Changing {
     }
 }
 
-/// Who takes a shard over begins with what its manifest knows, however often that happens while a time is looked up (seed 400394).
+/// A shard's new owner starts from its manifest, however often owners change during a time lookup (seed 400394).
 #[tokio::test]
 async fn a_time_is_not_looked_up_by_a_server_that_knows_less_than_the_one_before() {
     let counts: [&[u64]; 5] = [&[200], &[40, 200], &[100, 140, 60, 40, 200], &[140, 149, 200], &[140, 40, 199, 200]];

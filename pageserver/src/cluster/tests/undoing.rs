@@ -1,4 +1,4 @@
-//! Branches that are made while what they come from goes: one of the two is undone, and nothing is left of it.
+//! Branch creation racing with the removal of its source: one of the two is rolled back completely.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -63,7 +63,7 @@ impl MetadataClient for Interrupted {
     }
 }
 
-/// What makes branches of a cluster, interrupted by `meanwhile` once `branch` is in the directory and served.
+/// Branch creation that is interrupted by `meanwhile` once `branch` is in the directory and served.
 fn interrupted(cluster: &Cluster, branch: BranchId, meanwhile: Meanwhile) -> Branches {
     let client = cluster.client();
     let served = move || -> BoxFuture<'static, ()> {

@@ -1,4 +1,4 @@
-//! Layers made by the book, and layers that miss something.
+//! The spot check on correct and on incomplete layers.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

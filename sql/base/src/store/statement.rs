@@ -207,7 +207,6 @@ impl Deref for Statement {
 }
 
 impl Statement {
-    /// Its transaction.
     pub fn transaction(&self) -> &Arc<dyn Transaction> {
         &self.transaction
     }

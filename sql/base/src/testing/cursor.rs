@@ -19,7 +19,7 @@ pub(super) struct MemoryCursor {
     tree: TreeId,
     snapshot: Lsn,
     direction: Direction,
-    /// What is still to be fetched of the committed rows.
+    /// The range of committed rows that is not fetched yet.
     rest: Option<KeyRange>,
     committed: VecDeque<(Bytes, Bytes)>,
     /// Own writes within the range, as they were when the cursor was opened.

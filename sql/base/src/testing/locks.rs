@@ -11,7 +11,6 @@ use crate::error::{Result, SqlError, SqlState};
 use crate::interrupt::Interrupt;
 use crate::store::{AdvisoryKey, LockStatus, LockTarget, RowLockMode, TableLockMode, WaitPolicy};
 
-/// What a lock is on.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) enum LockName {
     Row(TreeId, Bytes),
@@ -19,7 +18,7 @@ pub(super) enum LockName {
     Advisory(AdvisoryKey),
 }
 
-/// Who holds a lock: a transaction, or (0) a session itself; both never wait for others of their process.
+/// A lock holder: a transaction, or (0) the session itself. Holders in one process never wait for each other.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct Owner {
     pub process: u32,
@@ -89,7 +88,7 @@ struct State {
     holders: HashMap<LockName, Vec<(Owner, LockMode)>>,
     /// In the order in which they were taken.
     held: HashMap<Owner, Vec<(LockName, LockMode)>>,
-    /// Whom each waiting transaction waits for, and for what.
+    /// For each waiting transaction, its blockers and the requested lock.
     waits: HashMap<Owner, (Vec<Owner>, LockName, LockMode)>,
 }
 

@@ -22,7 +22,7 @@ pub(super) type Versions = Vec<(Lsn, Option<Bytes>)>;
 /// One tree.
 pub(super) type Tree = BTreeMap<Bytes, Versions>;
 
-/// What a commit writes: for each tree, the keys and their new values.
+/// A commit's writes: for each tree, the keys and their new values.
 pub(super) type Writes = HashMap<TreeId, BTreeMap<Bytes, Option<Bytes>>>;
 
 /// Bytes of log that a commit claims: any positive number keeps the order.

@@ -53,7 +53,6 @@ impl Deparser<'_> {
         Ok(out.finish())
     }
 
-    /// The condition of a policy.
     pub fn policy_condition(&self, definition: &Definition) -> Result<String> {
         let mut out = Printer::new(Style { parenthesizes: true, of_domain: false, indents: true });
         out.node(&self.condition(definition)?.over_table()?);

@@ -141,7 +141,7 @@ pub const DEFAULT_TABLESPACE: u32 = 1663;
 pub const TABLESPACES: [(u32, &str); 2] = [(DEFAULT_TABLESPACE, "pg_default"), (1664, "pg_global")];
 /// `pg_encoding_to_char(6)` is UTF8, the only encoding here.
 const UTF8: i32 = 6;
-/// What stands for a password that is not shown.
+/// The placeholder for a hidden password.
 const HIDDEN: &str = "********";
 
 fn pg_database(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
@@ -501,7 +501,7 @@ fn alluvium_columnar_segments(context: &SystemContext<'_>, rows: &mut Rows) -> R
     Ok(())
 }
 
-/// What slows writers now: nothing, mostly.
+/// The limits that throttle writers now; usually none.
 fn alluvium_log_rate(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     let count = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
     for limit in context.store.log_limits() {

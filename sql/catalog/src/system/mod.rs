@@ -56,11 +56,8 @@ use crate::types::{DataType, Row};
 pub struct SystemView {
     /// `pg_class.oid`: Postgres' own for the tables that have a fixed one.
     pub oid: Oid,
-    /// Schema.
     pub schema: &'static str,
-    /// Name.
     pub name: &'static str,
-    /// Columns.
     pub columns: &'static [(&'static str, DataType)],
     /// Computes all rows.
     pub rows: fn(&SystemContext<'_>) -> Result<Vec<Row>>,
@@ -131,7 +128,6 @@ impl SystemContext<'_> {
         self.catalog.role(oid).map_or_else(|| oid.to_string(), |role| role.name.clone())
     }
 
-    /// Name of the database.
     fn database_name(&self) -> &str {
         self.catalog.database(self.catalog.database_oid()).map_or("", |database| &database.name)
     }

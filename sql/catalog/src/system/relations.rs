@@ -284,7 +284,7 @@ fn add_attribute(
         attacl: acl_items(acl));
 }
 
-/// What `SELECT * FROM sequence` shows.
+/// The columns of `SELECT * FROM sequence`.
 pub const SEQUENCE_COLUMNS: &[(&str, DataType)] =
     &[("last_value", DataType::INT8), ("log_cnt", DataType::INT8), ("is_called", DataType::BOOL)];
 

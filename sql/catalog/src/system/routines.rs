@@ -73,7 +73,7 @@ pub const JOIN_ESTIMATORS: &[(u32, &str)] = &[
     (5041, "matchingjoinsel"),
 ];
 
-/// What `pg_proc` has a row of. Types are OIDs, as some of these functions take types that no value here has.
+/// An entry of `pg_proc`. Types are OIDs, as some of these functions take types that no value here has.
 pub(super) struct Routine {
     pub oid: u32,
     pub name: Cow<'static, str>,

@@ -67,7 +67,7 @@ pub(super) fn type_name(oid: u32) -> String {
     }
 }
 
-/// What differs between types; the rest follows from the name.
+/// The fields that differ between types; the rest follows from the name.
 struct TypeRow<'a> {
     oid: u32,
     name: &'a str,

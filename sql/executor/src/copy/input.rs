@@ -105,7 +105,7 @@ struct Sink {
     context: Context,
     values: Vec<Value>,
     filter: Option<CompiledExpr>,
-    /// What the next line is.
+    /// Whether the next line is a header.
     header: Header,
     /// The end marker has been met; what follows is ignored.
     ended: bool,

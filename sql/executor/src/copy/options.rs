@@ -16,7 +16,7 @@ pub enum CopyFormat {
     Parquet,
 }
 
-/// What the first line is.
+/// The HEADER option.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Header {
     /// A row.

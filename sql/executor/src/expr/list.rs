@@ -6,7 +6,7 @@ use crate::executor::Context;
 use crate::executor::hash::{RowSet, row_bytes};
 use crate::types::Datum;
 
-/// What gives the list of an [`CompiledExpr::InOnce`].
+/// The source of the list of a [`CompiledExpr::InOnce`].
 pub(crate) enum ListSource {
     Items(Box<[CompiledExpr]>),
     Array(Box<CompiledExpr>),

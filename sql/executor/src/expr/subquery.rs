@@ -20,7 +20,7 @@ const REMEMBERED_ANSWERS: usize = 100_000;
 /// The most memory of the result of `ARRAY(…)`, which is one value and cannot spill.
 const MOST_ARRAY_BYTES: usize = 1 << 30;
 
-/// What a compiled subquery is asked.
+/// The kind of a compiled subquery.
 pub(crate) enum SubqueryQuestion {
     Scalar,
     Exists {
@@ -56,7 +56,7 @@ pub(crate) struct SubqueryCode {
     pub(crate) hashed: Option<(Box<SubqueryCode>, usize)>,
 }
 
-/// What an execution remembers of a subquery.
+/// A subquery's state within one execution.
 #[derive(Default)]
 pub(crate) struct SubqueryState {
     answer: Option<Datum>,

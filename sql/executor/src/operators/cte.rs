@@ -27,12 +27,12 @@ pub(crate) struct WithCode {
     pub(crate) unread: Vec<usize>,
 }
 
-/// What an execution keeps of one query of a WITH.
+/// A CTE's state within one execution.
 #[derive(Default)]
 pub(crate) struct CteState {
     producer: Option<Box<Producer>>,
     rows: Option<RowBuffer>,
-    /// What the recursive term reads in this round.
+    /// The working table of this iteration.
     working: Option<Arc<RowBuffer>>,
     /// Enclosing rows where the WITH stands; readers may be deeper in.
     depth: usize,

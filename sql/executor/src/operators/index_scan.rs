@@ -93,7 +93,7 @@ impl RangeEndCode {
     }
 }
 
-/// What is searched, and how.
+/// The target and conditions of an index search.
 pub(crate) struct Searched {
     /// `None`: the table itself, by its primary key.
     pub(crate) index: Option<IndexAccess>,

@@ -22,12 +22,10 @@ use crate::types::Datum;
 use crate::types::codec::encode_key;
 use crate::types::text::quote_identifier;
 
-/// What writing needs besides the row.
 #[derive(Clone, Copy)]
 pub struct WriteContext<'a> {
     /// The running transaction.
     pub statement: &'a Statement,
-    /// Its store.
     pub store: &'a dyn Store,
     /// Row ids of the store.
     pub row_ids: &'a RowIds,

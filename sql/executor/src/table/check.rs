@@ -14,8 +14,8 @@ use crate::functions::EvalContext;
 use crate::store::{Direction, KeyRange, Statement};
 use crate::types::Row;
 
-/// What belongs in an index, or stands in it: a count, and a sum that does not depend on the order. Two
-/// different sets of entries have the same 128 bits by accident only, and no accident is that unlikely.
+/// A digest of expected or actual index entries: a count and an order-independent sum. Two different sets of entries
+/// have the same 128 bits by accident only, and no accident is that unlikely.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Tally {
     entries: u64,

@@ -101,7 +101,6 @@ impl Exclusion {
         })
     }
 
-    /// Its index.
     pub fn index(&self) -> &IndexAccess {
         &self.index
     }

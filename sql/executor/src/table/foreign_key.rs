@@ -26,7 +26,7 @@ use crate::types::cast::cast;
 use crate::types::codec::key_is_exact;
 use crate::types::{BaseType, DataType, Datum, Row, text};
 
-/// What stands behind a key to make the name of its key lock. A row of that very key would share the lock: a wait that
+/// The suffix that turns a key into the name of its key lock. A row of that very key would share the lock: a wait that
 /// need not have been.
 const KEY_LOCK: &[u8] = b"\0foreign key";
 
@@ -46,7 +46,7 @@ pub struct ForeignKeyAccess {
 /// The place of a referenced key: in the referenced table, or in the partition that it belongs to.
 pub struct KeyPlace<'a>(Option<(TreeId, Cow<'a, [u8]>)>);
 
-/// What a row of the referencing table asks for.
+/// The key that a referencing row requires.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Wanted {
     /// Nothing: a column is NULL.
@@ -108,7 +108,6 @@ impl ForeignKeyAccess {
         self.partition.as_ref().map_or(&self.constraint.parent_columns, |(_, columns)| columns)
     }
 
-    /// The constraint.
     pub fn constraint(&self) -> &ForeignKey {
         &self.constraint
     }
@@ -133,7 +132,7 @@ impl ForeignKeyAccess {
         self.constraint.columns.iter().map(|column| self.child.columns[*column].data_type)
     }
 
-    /// What a row of the referencing table asks for.
+    /// The key that a referencing row requires.
     pub fn wanted(&self, row: &[Datum], eval: &EvalContext) -> Result<Wanted> {
         let nulls = self.constraint.columns.iter().filter(|column| row[**column].is_null()).count();
         if nulls > 0 {

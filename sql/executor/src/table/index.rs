@@ -22,7 +22,6 @@ use crate::types::codec::{decode_key, encode_key, skip_key};
 use crate::types::collation::{Collator, VERSION, key_type};
 use crate::types::{DataType, Datum, Row};
 
-/// A column of a key.
 #[derive(Clone, Debug)]
 pub struct KeyColumn {
     /// Position in the table.
@@ -410,7 +409,7 @@ pub(crate) fn key_range(columns: &[KeyColumn], range: &ValueRange<'_>) -> Result
     Ok(KeyRange { lower, upper })
 }
 
-/// What begins a column that is not NULL, see [`storage::key`].
+/// The marker of a non-NULL column, see [`storage::key`].
 const PRESENT: u8 = 1;
 
 /// Behind every key that begins with `prefix`.

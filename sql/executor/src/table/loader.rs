@@ -58,7 +58,6 @@ enum Way {
 
 /// Why a load did not end well.
 pub struct LoadFailure {
-    /// What the statement ends with.
     pub error: SqlError,
     /// The row (from 1, as pushed) that it is about, where that is known.
     pub row: Option<u64>,

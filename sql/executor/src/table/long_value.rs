@@ -40,7 +40,7 @@ enum Form {
     Compressed = 2,
 }
 
-/// What stands in a row for a long value.
+/// The in-row form of a long value.
 struct Stored<'a> {
     form: Form,
     bytes: usize,
@@ -202,7 +202,7 @@ impl LongValues {
         self.columns.is_empty()
     }
 
-    /// What stands for a column's value.
+    /// The in-row form of a column's value.
     pub(super) fn get(&self, column: usize) -> Option<&[u8]> {
         self.columns.iter().find(|(other, _)| *other == column).map(|(_, stored)| &**stored)
     }

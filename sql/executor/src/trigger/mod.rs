@@ -21,9 +21,7 @@ use crate::types::{Datum, Row, RowType};
 pub struct TriggerCall<'a> {
     /// The table, or the view as one.
     pub table: &'a Table,
-    /// The type of its rows.
     pub row_type: &'a Arc<RowType>,
-    /// The trigger.
     pub trigger: &'a Trigger,
     /// The change that fires it.
     pub event: TriggerEvent,

@@ -18,7 +18,7 @@ struct Open {
     updated: Vec<usize>,
 }
 
-/// What is done with one role's rights: the caller's, or a view's owner's.
+/// Accesses checked against one role: the caller, or a view's owner.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Caller {
     /// The view's owner; none: the role that runs the statement.
@@ -66,7 +66,6 @@ impl Accesses {
         }
     }
 
-    /// A column is read.
     pub fn read_column(&mut self, id: ColumnId) {
         if self.caller.read.last() != Some(&id) {
             self.caller.read.push(id);

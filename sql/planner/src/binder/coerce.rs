@@ -192,7 +192,7 @@ impl Binder<'_> {
         }
     }
 
-    /// What stays unknown becomes text, as at the end of a select list.
+    /// Resolves an unknown type to text, as in a select list.
     pub(super) fn settle(&mut self, scalar: Scalar) -> Result<Scalar> {
         if let Scalar::Record { fields, names } = scalar {
             let fields = fields.into_iter().map(|field| self.settle(field)).collect::<Result<_>>()?;

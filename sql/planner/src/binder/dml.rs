@@ -14,7 +14,7 @@ use crate::catalog::{PolicyCommand, Privilege, Table};
 use crate::error::{Result, SqlError, SqlState};
 use crate::plan::{JoinKind, PolicyCheck};
 
-/// What UPDATE or DELETE works on.
+/// The target of UPDATE or DELETE.
 struct Writing {
     target: WriteTarget,
     scan: Scan,

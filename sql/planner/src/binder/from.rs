@@ -19,7 +19,7 @@ use crate::plan::JoinKind;
 use crate::store::TableLockMode;
 use crate::types::{DataType, Datum};
 
-/// What a reference from the right side of a RIGHT or FULL join to its left side is told.
+/// The error for a lateral reference in a RIGHT or FULL join.
 fn no_lateral(error: SqlError) -> SqlError {
     const MISSING: &str = "missing FROM-clause entry for table";
     if error.state() != SqlState::UNDEFINED_TABLE || !error.message().starts_with(MISSING) {

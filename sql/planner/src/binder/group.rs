@@ -12,7 +12,7 @@ use crate::functions::Intrinsic;
 use crate::plan::{FrameBound, SetOperation, WindowFrame};
 use crate::types::{DataType, Datum};
 
-/// What GROUP BY says.
+/// A bound GROUP BY clause.
 pub(super) struct Groups {
     /// Distinct key expressions.
     keys: Vec<(ColumnId, Scalar)>,

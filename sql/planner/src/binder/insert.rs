@@ -310,7 +310,6 @@ impl Binder<'_> {
         })
     }
 
-    /// What a column gets when no value is given.
     pub(super) fn default_value(&mut self, table: &Table, position: usize) -> Result<Scalar> {
         let column = &table.columns[position];
         // A generated column is computed from the whole row before it is written.

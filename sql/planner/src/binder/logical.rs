@@ -135,7 +135,7 @@ pub struct SetCall {
     pub column: ColumnId,
     pub function: TableFunctionRef,
     pub args: Vec<Scalar>,
-    /// What its rows are; a single column is put out as it is.
+    /// The row type; a single column is returned as it is.
     pub row_type: Arc<RowType>,
 }
 
@@ -151,7 +151,6 @@ pub struct WindowCall {
     pub data_type: DataType,
 }
 
-/// What is called over a window.
 #[derive(Clone, Debug)]
 #[allow(missing_docs)]
 pub enum WindowFunction {
@@ -281,7 +280,6 @@ pub struct MergeClause {
     pub action: MergeAction,
 }
 
-/// What a clause of MERGE does.
 #[derive(Clone, Debug)]
 #[allow(missing_docs)]
 pub enum MergeAction {

@@ -176,7 +176,6 @@ impl Binder<'_> {
     }
 }
 
-/// What a clause needs the right for.
 fn privilege(clause: &ast::MergeClause) -> Option<Privilege> {
     match &clause.action {
         ast::MergeAction::Insert { .. } => Some(Privilege::Insert),

@@ -92,10 +92,8 @@ use crate::types::{DataType, RowType};
 use logical::Rel;
 use scalar::{ColumnId, Scalar};
 
-/// What is known of a column of the statement.
 #[derive(Clone, Debug)]
 pub struct ColumnInfo {
-    /// Type.
     pub data_type: DataType,
     /// The table (position in [`Columns::tables`]) and position in it, for a plain table column.
     pub origin: Option<(usize, usize)>,
@@ -110,7 +108,7 @@ pub struct Columns {
     pub infos: Vec<ColumnInfo>,
     /// Tables scanned, with their aliases; one entry for each occurrence.
     pub tables: Vec<(Arc<Table>, String)>,
-    /// What is in computed columns that hold rows.
+    /// Row types of computed columns.
     rows: HashMap<ColumnId, Arc<RowType>>,
     /// The same for parameters, by index.
     parameter_rows: HashMap<usize, Arc<RowType>>,
@@ -216,7 +214,7 @@ pub struct Bound {
     pub tables: Vec<(Oid, TableLockMode)>,
     /// Views and system views it went through.
     pub relations: Vec<Oid>,
-    /// What it needs rights for.
+    /// The accesses that need privileges.
     pub access: Vec<Access>,
     /// Kind, for the tag.
     pub kind: StatementKind,

@@ -26,7 +26,6 @@ pub(super) struct Item {
     pub alias: String,
     /// Schema, when it may be named with it (no alias given).
     pub schema: Option<String>,
-    /// Its columns.
     pub columns: ItemColumns,
     /// The relation's OID, for `tableoid`.
     pub oid: Option<u32>,
@@ -56,7 +55,7 @@ pub(super) enum ItemColumns {
     Listed(Arc<[(String, Scalar)]>),
 }
 
-/// What FROM brings into scope.
+/// The names that FROM brings into scope.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Namespace {
     pub items: Vec<Item>,
@@ -127,7 +126,7 @@ impl Clause {
     }
 }
 
-/// What binding a query level collects.
+/// Binder state of one query level.
 #[derive(Default)]
 pub(super) struct Level {
     pub aggregates: RefCell<Vec<(ColumnId, Aggregate)>>,
@@ -342,7 +341,7 @@ impl Namespace {
     }
 }
 
-/// What a column name was found to be.
+/// A resolved column name.
 pub(super) enum Found {
     Column(Scalar),
     /// A whole row of FROM.

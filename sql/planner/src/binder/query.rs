@@ -10,7 +10,7 @@ use super::{Binder, Output, Query};
 use crate::error::{Result, SqlError, SqlState};
 use crate::types::DataType;
 
-/// What a query's rows are sorted by, as far as its ORDER BY is the last thing that orders them.
+/// A query's sort keys, if its ORDER BY determines the final order.
 fn sort_keys(rel: &Rel) -> &[Order] {
     match rel {
         Rel::Sort { keys, .. } => keys,

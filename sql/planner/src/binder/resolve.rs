@@ -22,7 +22,6 @@ pub(super) struct ResolvedTable {
 }
 
 impl ResolvedTable {
-    /// What its rows are.
     pub fn row_type(&self) -> Arc<RowType> {
         let names = self.function.columns().into_iter().map(|(name, _)| name.to_owned());
         Arc::new(RowType::new(None, names.zip(self.columns.iter().copied()).collect()))

@@ -394,7 +394,7 @@ pub(super) fn is_constructor(scalar: &Scalar) -> bool {
     matches!(scalar, Scalar::Record { names: None, .. })
 }
 
-/// What a common type of a comparison leaves open is settled before a function gets a row.
+/// Resolves the types that a comparison leaves unknown, before a row is passed to a function.
 pub(super) fn settled_row(binder: &mut Binder<'_>, scalar: Scalar) -> Result<Scalar> {
     if is_constructor(&scalar) { binder.settle(scalar) } else { Ok(scalar) }
 }

@@ -41,7 +41,6 @@ pub enum Scalar {
 /// A subquery in an expression.
 #[derive(Clone, Debug)]
 pub struct Subquery {
-    /// What is asked of it.
     pub kind: SubqueryKind,
     /// The query.
     pub query: Rel,
@@ -51,7 +50,6 @@ pub struct Subquery {
     pub data_type: DataType,
 }
 
-/// What a subquery is asked.
 #[derive(Clone, Debug)]
 #[allow(missing_docs)]
 pub enum SubqueryKind {

@@ -14,7 +14,7 @@ use crate::plan::Expr;
 use crate::planner::{PlanContext, lower_over};
 use crate::types::DataType;
 
-/// What a scalar outside a statement may read and what it must give.
+/// The input columns and required result of a standalone expression.
 #[derive(Clone, Copy, Debug)]
 pub struct ScalarColumns<'a> {
     /// Name of the relation, for qualified names; empty for none.

@@ -30,7 +30,7 @@ pub(super) struct Item {
     pub scalar: Scalar,
 }
 
-/// What ORDER BY or DISTINCT ON refers to.
+/// The target of an ORDER BY or DISTINCT ON item.
 enum Target {
     Item(usize),
     Scalar(Scalar),
@@ -349,7 +349,7 @@ impl Binder<'_> {
         (exprs, output)
     }
 
-    /// What an ORDER BY or DISTINCT ON item means: output position, output name, else an expression.
+    /// Resolves an ORDER BY or DISTINCT ON item: as an output position, an output name, or else an expression.
     fn target(&mut self, expr: &ast::Expr, items: &[Item], scope: &Scope<'_>, clause: &str) -> Result<Target> {
         let place = |binder: &Self, error| binder.place(error, expr.start());
         if let Some(position) = order::output_position(expr, items.len(), clause).map_err(|e| place(self, e))? {

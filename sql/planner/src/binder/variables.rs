@@ -18,9 +18,7 @@ pub enum VariableConflict {
     /// 42702.
     #[default]
     Error,
-    /// The variable.
     UseVariable,
-    /// The column.
     UseColumn,
 }
 
@@ -49,7 +47,6 @@ pub struct Variables {
 /// The variables of a statement that is planned for one execution, so that they become constants.
 #[derive(Clone, Copy)]
 pub struct VariableValues<'a> {
-    /// The variables.
     pub variables: &'a Variables,
     /// The type of each parameter.
     pub types: &'a [DataType],
@@ -67,7 +64,6 @@ pub enum VariableScope<'a> {
     None,
     /// Parameters, whose types are the hints of the context.
     Parameters(&'a Variables),
-    /// Constants.
     Constants(VariableValues<'a>),
 }
 

@@ -68,7 +68,7 @@ impl Seen {
 }
 
 impl WriteTarget {
-    /// What the statement names: the table, or the outermost view.
+    /// The relation that the statement names: the table, or the outermost view.
     fn oid(&self) -> Oid {
         self.layers.first().map_or(self.table.oid, |layer| layer.view.oid)
     }

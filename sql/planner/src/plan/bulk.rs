@@ -2,8 +2,8 @@
 
 use super::{Node, Plan};
 
-/// What a plan costs that reads much, in PostgreSQL's units: some hundred thousand rows. Cheaper ones are done before another thread or
-/// another engine has begun.
+/// The cost from which a plan counts as large, in PostgreSQL's units: some hundred thousand rows. Cheaper ones are done
+/// before another thread or another engine has begun.
 pub(crate) const BULK_COST: f64 = 3_000.0;
 
 impl Plan {

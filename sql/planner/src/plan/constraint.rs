@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::catalog::{ForeignKey, Table};
 
-/// What a condition that new rows must meet comes from.
+/// The origin of a check on new rows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RowCheck {
     /// A CHECK constraint of this name. NULL meets it.
@@ -33,7 +33,6 @@ pub enum PolicyCheck {
 /// A foreign key with the two tables that it links.
 #[derive(Clone, Debug)]
 pub struct ForeignKeyLink {
-    /// The constraint.
     pub constraint: ForeignKey,
     /// The referencing table.
     pub child: Arc<Table>,

@@ -139,9 +139,7 @@ pub fn row_type(fields: &[Expr], names: Option<&RowNames>) -> Arc<RowType> {
 /// reaches beyond it; an uncorrelated one is run once per statement.
 #[derive(Clone, Debug)]
 pub struct Subquery {
-    /// What is asked of it.
     pub kind: SubqueryKind,
-    /// The plan.
     pub plan: Arc<Plan>,
     /// Whether it reads rows of enclosing queries.
     pub correlated: bool,
@@ -154,7 +152,7 @@ pub struct Subquery {
 /// `EXISTS (SELECT FROM b WHERE b.x = a.x)` answered from the set of all `b.x`.
 #[derive(Clone, Debug)]
 pub struct HashedExists {
-    /// What is looked for in the set, over the row that asks.
+    /// The probe keys, as expressions over the outer row.
     pub keys: Vec<Expr>,
     /// Gives the set.
     pub plan: Arc<Plan>,
@@ -162,7 +160,6 @@ pub struct HashedExists {
     pub after: f64,
 }
 
-/// What a subquery is asked.
 #[derive(Clone, Debug)]
 #[allow(missing_docs)]
 pub enum SubqueryKind {
@@ -181,10 +178,8 @@ pub enum SubqueryKind {
     Array,
 }
 
-/// An aggregate call.
 #[derive(Clone, Debug)]
 pub struct AggregateCall {
-    /// The function.
     pub function: AggregateRef,
     /// Arguments over the input row; none for `count(*)`.
     pub args: Vec<Expr>,

@@ -16,7 +16,6 @@ pub struct WindowFrame<E> {
     pub key: Option<E>,
 }
 
-/// What offsets count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub enum FrameUnits {

@@ -50,7 +50,6 @@ pub struct Plan {
 pub struct OutputColumn {
     /// Name as the client sees it.
     pub name: String,
-    /// Type.
     pub data_type: DataType,
     /// Table OID and attribute number, where it is a plain column (RowDescription tells it).
     pub origin: Option<(u32, i16)>,
@@ -95,7 +94,7 @@ pub struct ScanOutput {
     /// Columns (positions in [`Table::columns`]) that the statement only hands on with the row: their long values are
     /// not read.
     pub unread: Vec<usize>,
-    /// What the statement calls the table, for EXPLAIN.
+    /// The table's alias, for EXPLAIN.
     pub alias: Arc<str>,
 }
 
@@ -338,7 +337,6 @@ pub struct WindowCall {
     pub data_type: DataType,
 }
 
-/// What is called over a window.
 #[derive(Clone, Debug)]
 #[allow(missing_docs)]
 pub enum WindowFunction {
@@ -390,7 +388,6 @@ pub struct LockTarget {
 /// The table that a statement writes, with the rules for its rows.
 #[derive(Clone, Debug)]
 pub struct ResultRelation {
-    /// The table.
     pub table: Arc<Table>,
     /// Conditions that new rows must meet, over a table row (all columns, by position).
     pub checks: Vec<(RowCheck, Expr)>,
@@ -478,7 +475,6 @@ pub struct Delete {
 pub struct Merge {
     /// The table.
     pub target: ResultRelation,
-    /// What the statement calls it.
     pub alias: Arc<str>,
     /// The source joined with the table.
     pub input: Plan,
@@ -501,7 +497,6 @@ pub struct MergeClause {
     pub action: MergeAction,
 }
 
-/// What a clause of MERGE does.
 #[derive(Clone, Debug)]
 #[allow(missing_docs)]
 pub enum MergeAction {
@@ -514,7 +509,6 @@ pub enum MergeAction {
 }
 
 impl Expr {
-    /// Its type.
     pub fn data_type(&self) -> DataType {
         match self {
             Expr::Literal { data_type, .. }

@@ -7,8 +7,7 @@ use crate::catalog::{Index, Table};
 
 /// More rows of VALUES than this are not point work.
 const MOST_ROWS: usize = 64;
-/// What a plan may cost that is point work by estimate, in the planner's units: some hundred rows in the order of a key, or ten that an
-/// index finds one by one.
+/// Maximum estimated cost of a point query: some hundred rows in key order, or ten index lookups.
 const MOST_COST: f64 = 3.0;
 /// Longer constants are not point work.
 const MOST_BYTES: usize = 8 << 10;

@@ -266,7 +266,7 @@ impl Runner {
     }
 }
 
-/// What a client has been told of the columns.
+/// The column names and types as described to the client.
 fn shape(columns: &[OutputColumn]) -> Vec<(&str, DataType)> {
     columns.iter().map(|column| (column.name.as_str(), column.data_type)).collect()
 }

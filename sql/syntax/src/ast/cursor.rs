@@ -15,7 +15,6 @@ pub struct DeclareCursor {
     pub scroll: Option<bool>,
     /// `WITH HOLD`.
     pub hold: bool,
-    /// The query.
     pub query: Box<Query>,
 }
 
@@ -26,7 +25,6 @@ pub struct Fetch {
     pub moves: bool,
     /// The rows.
     pub direction: FetchDirection,
-    /// The cursor.
     pub cursor: Ident,
 }
 

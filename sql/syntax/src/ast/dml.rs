@@ -25,7 +25,6 @@ pub struct WriteTarget {
 /// A column that is written, or a part of it: `a`, `a[1]`, `a.field`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ColumnTarget {
-    /// The column.
     pub column: Ident,
     /// The path to the part.
     pub steps: Vec<Step>,
@@ -83,7 +82,6 @@ pub struct Insert {
 pub struct OnConflict {
     /// The unique index that is meant.
     pub target: Option<ConflictTarget>,
-    /// The action.
     pub action: ConflictAction,
     /// Position of `ON`.
     pub pos: Pos,
@@ -176,7 +174,6 @@ pub struct MergeClause {
     pub when: MergeWhen,
     /// `AND condition`.
     pub condition: Option<Expr>,
-    /// The action.
     pub action: MergeAction,
 }
 

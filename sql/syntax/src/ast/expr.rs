@@ -256,7 +256,6 @@ impl Call {
 pub struct Argument {
     /// The parameter's name.
     pub name: Option<Ident>,
-    /// The value.
     pub value: Expr,
 }
 

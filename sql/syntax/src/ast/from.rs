@@ -12,7 +12,6 @@ pub enum FromItem {
     Subquery { lateral: bool, query: Box<Query>, alias: Option<Alias>, pos: Pos },
     /// A function, `JSON_TABLE`, or `ROWS FROM (…)`.
     Functions(Box<FromFunctions>),
-    /// A join.
     Join(Box<Join>),
     /// `XMLTABLE`.
     Unsupported(Box<Unsupported>),
@@ -34,7 +33,6 @@ pub struct TableSample {
     pub method: FunctionName,
     /// Its arguments.
     pub args: Vec<Expr>,
-    /// The seed.
     pub seed: Option<Expr>,
 }
 
@@ -60,9 +58,7 @@ pub struct FromFunctions {
 pub struct TypedColumn {
     /// The column's name.
     pub name: Ident,
-    /// Its type.
     pub type_name: TypeName,
-    /// Its collation.
     pub collation: Option<CollationName>,
 }
 
@@ -75,13 +71,11 @@ pub struct Join {
     pub kind: JoinKind,
     /// The right side.
     pub right: FromItem,
-    /// The condition.
     pub condition: JoinCondition,
     /// `(… JOIN …) AS alias`.
     pub alias: Option<Alias>,
 }
 
-/// The kind of a join.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub enum JoinKind {
@@ -91,7 +85,6 @@ pub enum JoinKind {
     Full,
 }
 
-/// The condition of a join.
 #[derive(Clone, Debug, PartialEq)]
 #[allow(missing_docs)]
 pub enum JoinCondition {

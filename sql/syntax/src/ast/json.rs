@@ -47,7 +47,6 @@ impl JsonFunction {
 /// A call with the clauses of all these functions. The grammar fills in only those that the function has.
 #[derive(Clone, Debug, PartialEq)]
 pub struct JsonCall {
-    /// The function.
     pub function: JsonFunction,
     /// The values; for an object, keys and values alternately; for a query function, the document and the path.
     pub args: Vec<JsonValue>,
@@ -152,9 +151,7 @@ pub enum JsonBehavior {
 pub struct JsonTablePath {
     /// The path whose items are the rows.
     pub path: String,
-    /// Its name.
     pub name: Option<Ident>,
-    /// The columns.
     pub columns: Vec<JsonColumn>,
 }
 

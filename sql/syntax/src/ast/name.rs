@@ -136,7 +136,6 @@ impl From<Ident> for QualifiedName {
 /// A reference to a table, view or sequence.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RelationRef {
-    /// Its name.
     pub name: QualifiedName,
     /// `ONLY`: without the tables that inherit from it.
     pub only: bool,
@@ -167,7 +166,6 @@ pub struct ColumnRef {
 /// `pg_catalog.float8`, and `char` is `pg_catalog.bpchar(1)`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TypeName {
-    /// Its name.
     pub name: QualifiedName,
     /// The modifiers in parentheses. For an interval, the precision of its seconds.
     pub modifiers: Vec<Expr>,

@@ -67,14 +67,11 @@ pub type PlQueryId = usize;
 /// An index into [`PlProgram::places`]. It also identifies a block or loop for EXIT and CONTINUE.
 pub type PlPlace = usize;
 
-/// A variable.
 #[derive(Debug)]
 pub struct PlVariable {
-    /// Its name.
     pub name: String,
     /// The place of its declaration; `None` if it has no declaration.
     pub place: Option<PlPlace>,
-    /// Its type.
     pub data_type: PlType,
     /// `COLLATE`.
     pub collation: Option<QualifiedName>,
@@ -110,7 +107,6 @@ pub enum PlType {
 pub struct PlCursor {
     /// The variables that only the query sees.
     pub arguments: Vec<PlVariableId>,
-    /// The query.
     pub query: PlQueryId,
     /// `SCROLL` or `NO SCROLL`, if written.
     pub scroll: Option<bool>,
@@ -141,9 +137,7 @@ pub struct PlReference {
 /// A variable, or a field of one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlTarget {
-    /// The variable.
     pub variable: PlVariableId,
-    /// The field.
     pub field: Option<String>,
 }
 
@@ -372,7 +366,6 @@ pub struct PlRaise {
     pub condition: Option<String>,
     /// The message, in which each `%` stands for a value.
     pub format: Option<String>,
-    /// The values.
     pub values: Vec<PlQueryId>,
     /// The options, named in capitals.
     pub options: Vec<(&'static str, PlQueryId)>,

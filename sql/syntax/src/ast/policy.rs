@@ -5,9 +5,7 @@ use super::{Expr, Ident, QualifiedName, RoleSpec};
 /// `CREATE POLICY name ON table [AS RESTRICTIVE] [FOR command] clauses`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CreatePolicy {
-    /// Its name.
     pub name: Ident,
-    /// The table.
     pub table: QualifiedName,
     /// `AS RESTRICTIVE` rather than `AS PERMISSIVE`, which is the default.
     pub restrictive: bool,
@@ -20,9 +18,7 @@ pub struct CreatePolicy {
 /// `ALTER POLICY name ON table clauses`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AlterPolicy {
-    /// Its name.
     pub name: Ident,
-    /// The table.
     pub table: QualifiedName,
     /// The roles and conditions that change.
     pub clauses: PolicyClauses,

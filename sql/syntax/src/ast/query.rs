@@ -126,7 +126,6 @@ pub struct Target {
 pub struct SelectInto {
     /// The new table.
     pub name: QualifiedName,
-    /// Its persistence.
     pub persistence: Persistence,
 }
 
@@ -160,7 +159,6 @@ pub enum Grouping {
 pub struct OrderBy {
     /// The value.
     pub expr: Expr,
-    /// The direction.
     pub direction: Direction,
     /// `NULLS FIRST` or `NULLS LAST`, if written.
     pub nulls_first: Option<bool>,
@@ -236,7 +234,6 @@ pub struct With {
 /// `name [(columns)] AS [[NOT] MATERIALIZED] (body)`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Cte {
-    /// Its name.
     pub name: Ident,
     /// Names for its columns.
     pub columns: Vec<Ident>,

@@ -12,7 +12,6 @@ pub struct CreateRoutine {
     pub or_replace: bool,
     /// [`ObjectKind::Function`] or [`ObjectKind::Procedure`].
     pub kind: ObjectKind,
-    /// Its name.
     pub name: FunctionName,
     /// The parameters, each with its default.
     pub parameters: Vec<(RoutineParameter, Option<Expr>)>,
@@ -127,7 +126,6 @@ pub struct CreateAggregate {
 /// `CREATE OPERATOR name (attributes)`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CreateOperator {
-    /// Its name.
     pub name: OperatorName,
     /// `FUNCTION`, `LEFTARG` and the others.
     pub attributes: Vec<Definition>,
@@ -136,7 +134,6 @@ pub struct CreateOperator {
 /// `ALTER OPERATOR name (left, right) SET (attributes)`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AlterOperator {
-    /// The operator.
     pub operator: super::ObjectAddress,
     /// `RESTRICT` and `JOIN`.
     pub attributes: Vec<Definition>,

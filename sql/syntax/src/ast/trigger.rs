@@ -9,7 +9,6 @@ pub struct CreateTrigger {
     pub or_replace: bool,
     /// The clauses of a constraint trigger, if it is one.
     pub constraint: Option<ConstraintTrigger>,
-    /// Its name.
     pub name: Ident,
     /// The moment at which it fires.
     pub timing: TriggerTiming,

@@ -100,7 +100,6 @@ impl Printer {
         if condition { self.text(text) } else { self }
     }
 
-    /// A number.
     pub fn number(&mut self, number: impl std::fmt::Display) -> &mut Self {
         self.text(&number.to_string())
     }
@@ -135,7 +134,6 @@ impl Printer {
         self
     }
 
-    /// A node.
     pub fn node(&mut self, node: &(impl Print + ?Sized)) -> &mut Self {
         node.print(self);
         self

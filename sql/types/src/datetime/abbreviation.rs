@@ -49,7 +49,6 @@ const DATED: &[(&str, &str)] = &[
     ("volt", "Europe/Volgograd"), ("yakst", "Asia/Yakutsk"), ("yakt", "Asia/Yakutsk"), ("yekt", "Asia/Yekaterinburg"),
 ];
 
-/// What an abbreviation stands for.
 #[derive(Clone, Debug)]
 pub enum Abbreviation {
     /// Seconds east of UTC.

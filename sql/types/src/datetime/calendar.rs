@@ -78,12 +78,10 @@ pub fn timestamp_from_parts(days: i64, time_us: i64) -> Option<i64> {
     (MIN_TIMESTAMP_US..=MAX_TIMESTAMP_US).contains(&timestamp).then_some(timestamp)
 }
 
-/// Leap year?
 pub fn is_leap_year(year: i32) -> bool {
     year % 4 == 0 && (year % 100 != 0 || year % 400 == 0)
 }
 
-/// Days of a month.
 pub fn days_in_month(year: i32, month: u32) -> u32 {
     match month {
         2 if is_leap_year(year) => 29,

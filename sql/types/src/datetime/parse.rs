@@ -52,7 +52,6 @@ enum Zone {
     Named(TimeZone),
 }
 
-/// What special words stand for.
 enum Special {
     Infinity(bool),
     Epoch,

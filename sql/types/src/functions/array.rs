@@ -297,7 +297,7 @@ fn cut(args: &[Datum]) -> Result<Datum> {
 /// `a[1:2]`: the array, then for each bound its value and whether it was given.
 static SLICE: ScalarFunction = scalar("array slice", &[ANY, T::INT4], ANY, |_, args| slice(args)).variadic().nullable();
 
-/// What the binder makes of a slice; no call by name reaches it.
+/// The internal function for an array slice; not callable by name.
 pub fn slice_function() -> FunctionRef {
     FunctionRef::builtin(&SLICE)
 }

@@ -30,17 +30,17 @@ static MEMBER: ScalarFunction =
     })
     .nullable();
 
-/// What the binder makes of an assignment to an element or, when `slice`, to a part of an array.
+/// The internal function for assigning to an array element or, with `slice`, a slice.
 pub fn array_assignment(slice: bool) -> FunctionRef {
     FunctionRef::builtin(if slice { &SLICE } else { &ELEMENT })
 }
 
-/// What the binder makes of an assignment to a member of a jsonb.
+/// The internal function for assigning to a member of a jsonb.
 pub fn member_assignment() -> FunctionRef {
     FunctionRef::builtin(&MEMBER)
 }
 
-/// What the binder makes of an assignment to a key of an hstore. Its arguments are the hstore, the key and the value.
+/// The internal function for assigning to a key of an hstore. Its arguments are the hstore, the key and the value.
 pub fn key_assignment() -> FunctionRef {
     FunctionRef::builtin(&super::hstore::ASSIGN_KEY)
 }
@@ -206,7 +206,7 @@ fn set_member(args: &[Datum]) -> Result<Datum> {
     Ok(Datum::Jsonb(Arc::new(document)))
 }
 
-/// What a step leads into where nothing is yet: a number into an array, a name into an object.
+/// The container for a missing path step: an array for a number, an object for a name.
 fn container(step: Option<&str>) -> Value {
     if step.is_some_and(|step| step.parse::<i32>().is_ok()) {
         Value::Array(Vec::new())

@@ -81,7 +81,7 @@ pub(super) fn moment(value: &Datum) -> Result<i64> {
     }
 }
 
-/// What works on moments.
+/// Functions on dates and timestamps.
 pub static MOMENTS: &[ScalarFunction] = &[
     scalar("isfinite", &[T::DATE], T::BOOL, |_, args| {
         Ok(Datum::Bool(!matches!(args[0], Datum::Date(i32::MIN | i32::MAX))))

@@ -5,7 +5,7 @@ use super::{Body, EvalContext, ScalarFunction, SessionFunction, Volatility};
 use crate::error::{Result, SqlError};
 use crate::types::{Array, BaseType, DataType, Datum, Interval, Numeric};
 
-/// What a scalar function does.
+/// The implementation of a scalar function.
 pub(crate) type Eval = fn(&EvalContext, &[Datum]) -> Result<Datum>;
 
 /// An immutable, strict function.

@@ -10,7 +10,7 @@ use super::{EvalContext, ScalarFunction};
 use crate::error::{Result, SqlError, SqlState};
 use crate::types::{BaseType, DataType as T, Datum};
 
-/// What CREATE EXTENSION takes.
+/// An extension that CREATE EXTENSION accepts.
 #[derive(Debug)]
 #[allow(missing_docs)]
 pub struct AvailableExtension {
@@ -235,7 +235,7 @@ fn time_based(context: &EvalContext) -> Datum {
     known(uuid::Uuid::from_fields(low, middle, high, &rest))
 }
 
-/// What versions 3 and 5 hash: the name space and the name.
+/// The hash input of versions 3 and 5: the namespace and the name.
 fn named(args: &[Datum]) -> Result<Vec<u8>> {
     let Datum::Uuid(space) = &args[0] else { return Err(super::define::unexpected(&args[0])) };
     Ok([&space[..], string(&args[1])?.as_bytes()].concat())

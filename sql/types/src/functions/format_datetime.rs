@@ -129,7 +129,7 @@ pub(super) const MONTHS: [&str; 12] = [
 pub(super) const DAYS: [&str; 7] = ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"];
 pub(super) const ROMAN_MONTHS: [&str; 12] = ["I", "II", "III", "IV", "V", "VI", "VII", "VIII", "IX", "X", "XI", "XII"];
 
-/// What a template can ask of a moment or an interval.
+/// The fields of a timestamp or interval that a template can use.
 struct Parts {
     year: i64,
     month: i64,
@@ -194,7 +194,7 @@ fn to_char_interval(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     print(&parts, string(&args[1])?)
 }
 
-/// What only a date has.
+/// Template patterns that require a date.
 const CALENDAR: [&str; 14] =
     ["AD", "BC", "A.D.", "B.C.", "MONTH", "MON", "DAY", "DY", "D", "ID", "TZ", "TZH", "TZM", "OF"];
 

@@ -11,13 +11,11 @@ use crate::datetime::{DateFormat, IntervalStyle};
 /// The values of the settings.
 #[derive(Clone, PartialEq)]
 pub struct Formats {
-    /// TimeZone.
     pub time_zone: jiff::tz::TimeZone,
     /// Order of fields in dates: the second word of DateStyle.
     pub date_order: DateOrder,
     /// Output format of dates: the first word of DateStyle.
     pub date_format: DateFormat,
-    /// IntervalStyle.
     pub interval_style: IntervalStyle,
     /// `extra_float_digits`.
     pub extra_float_digits: i32,

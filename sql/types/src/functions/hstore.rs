@@ -50,7 +50,6 @@ fn texts(elements: Vec<Datum>) -> Result<Datum> {
     Ok(Datum::Array(Arc::new(Array::one_dimensional(T::TEXT, elements))))
 }
 
-/// What is left of a value's pairs.
 fn retain(value: &Datum, keep: impl Fn(&str, &Value) -> bool) -> Result<Datum> {
     let kept = map(value)?.iter().filter(|(key, value)| keep(key, value));
     datum(kept.map(|(key, value)| (key.clone(), value.clone())).collect())

@@ -10,7 +10,7 @@ type Oid = u32;
 /// The superuser that a new store begins with (`postgres`), as in Postgres.
 pub const BOOTSTRAP_ROLE_OID: Oid = 10;
 
-/// What only the server knows: sessions, settings, locks. Each list is a snapshot of that moment.
+/// Server state: sessions, settings, locks. Each list is a snapshot of that moment.
 #[allow(unused_variables)]
 pub trait SystemInformation: Send + Sync {
     /// Connected sessions, for `pg_stat_activity`.
@@ -25,7 +25,7 @@ pub trait SystemInformation: Send + Sync {
     fn copies(&self) -> Vec<CopyEntry> {
         Vec::new()
     }
-    /// What statements have cost, for `pg_stat_statements`.
+    /// The rows of `pg_stat_statements`.
     fn statements(&self) -> Vec<StatementTotals> {
         Vec::new()
     }
@@ -122,7 +122,6 @@ pub trait SystemInformation: Send + Sync {
 /// A transition table of a trigger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TransitionTable {
-    /// The trigger.
     pub trigger: Oid,
     /// The table whose columns it has.
     pub table: Oid,
@@ -135,7 +134,7 @@ pub struct NoSystemInformation;
 
 impl SystemInformation for NoSystemInformation {}
 
-/// What all executions of a statement have cost, in milliseconds.
+/// Totals over all executions of a statement; times are in milliseconds.
 #[derive(Clone, Debug, Default)]
 #[allow(missing_docs)]
 pub struct StatementTotals {

@@ -176,7 +176,7 @@ pub(super) fn members(text: &str) -> Result<Vec<(String, &str)>> {
     pieces(text)?.into_iter().map(pair).collect()
 }
 
-/// What stands between the brackets, cut at the commas of the outer level.
+/// Splits the text between the brackets at top-level commas.
 fn pieces(text: &str) -> Result<Vec<&str>> {
     let bytes = text.as_bytes();
     let (mut pieces, mut depth, mut start, mut at) = (Vec::new(), 0, 1, 0);

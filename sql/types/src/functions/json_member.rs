@@ -118,7 +118,7 @@ static MEMBER: ScalarFunction = typed("member of", &[ANY, T::TEXT, ANY], ANY, |c
 })
 .nullable();
 
-/// What the binder makes of a column of a record function; no call by name reaches it.
+/// The internal function for a column of a record function; not callable by name.
 pub fn member_function() -> FunctionRef {
     FunctionRef::builtin(&MEMBER)
 }

@@ -15,7 +15,7 @@ static FIELD: ScalarFunction = scalar("column of", &[T::RECORD, T::INT4], ANY, |
     _ => Err(super::define::unexpected(&args[0])),
 });
 
-/// What the binder makes of `(row).column`; no call by name reaches it.
+/// The internal function for `(row).column`; not callable by name.
 pub fn field_function() -> FunctionRef {
     FunctionRef::builtin(&FIELD)
 }
@@ -104,7 +104,7 @@ static DOMAIN_VALUE: ScalarFunction = scalar("value of domain", &[ANY, T::OID], 
 .nullable()
 .stable();
 
-/// What the binder makes of a cast to a domain; no call by name reaches it.
+/// The internal function for a cast to a domain; not callable by name.
 pub fn domain_function() -> FunctionRef {
     FunctionRef::builtin(&DOMAIN_VALUE)
 }

@@ -107,7 +107,7 @@ use crate::types::datetime::DateStyle;
 use crate::types::encoding::Encoding;
 use crate::types::{BaseType, DataType, Datum, Row, TypeLookup};
 
-/// What a function may ask of its surroundings. The session fills it once a statement.
+/// The context in which functions are evaluated. The session fills it once a statement.
 #[derive(Clone)]
 pub struct EvalContext {
     /// `transaction_timestamp()`: microseconds since 2000-01-01 UTC.
@@ -122,7 +122,7 @@ pub struct EvalContext {
     pub encoding: Encoding,
     /// The catalog, once it has been asked for: see [`EvalContext::types`].
     pub known_catalog: OnceLock<Option<Arc<dyn TypeLookup>>>,
-    /// What needs the session, the catalog or the store (nextval, current_user, pg_get_indexdef …).
+    /// Functions that need the session, the catalog or the store (nextval, current_user, pg_get_indexdef …).
     pub session: Arc<dyn SessionFunctions>,
     /// The running statement, if it calls routines: STABLE and IMMUTABLE ones read through it.
     pub statement: Option<base::store::Statement>,
@@ -254,7 +254,7 @@ pub trait SessionFunctions: Send + Sync {
     fn check(&self, _relation: Option<u32>, _context: &EvalContext) -> Result<Vec<Row>> {
         Err(crate::error::SqlError::unsupported("alluvium_check without a session"))
     }
-    /// What system views ask that is not in the catalog.
+    /// Data for system views that is not in the catalog.
     fn system_information(&self) -> &dyn information::SystemInformation {
         &information::NoSystemInformation
     }
@@ -285,11 +285,10 @@ pub struct ScalarFunction {
     pub strict: bool,
     /// Volatility.
     pub volatility: Volatility,
-    /// What it does.
     pub body: Body,
 }
 
-/// What a scalar function does. Arguments are as many as the call has.
+/// The implementation of a scalar function. Arguments are as many as the call has.
 #[derive(Clone, Copy)]
 pub enum Body {
     /// Needs the values only.

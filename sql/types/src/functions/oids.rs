@@ -12,7 +12,7 @@ use hashbrown::HashMap;
 
 use crate::types::DataType;
 
-/// What `pg_operator` says of an operator.
+/// The OIDs in an operator's `pg_operator` row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OperatorOids {
     /// `pg_operator.oid`

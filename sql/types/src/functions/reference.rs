@@ -39,7 +39,6 @@ pub struct Signature<'a> {
 pub trait Builtin: Sync + 'static {
     /// The kind that the type defines.
     const KIND: FunctionKind;
-    /// Its signature.
     fn signature(&self) -> Signature<'static>;
 }
 
@@ -116,7 +115,6 @@ impl<F: Builtin> FunctionRef<F> {
         (routine.kind() == F::KIND).then(|| Self(Target::Routine(Arc::clone(routine))))
     }
 
-    /// Its signature.
     #[inline]
     pub fn signature(&self) -> Signature<'_> {
         match &self.0 {
@@ -156,7 +154,6 @@ impl<F: Builtin> FunctionRef<F> {
         self.signature().strict
     }
 
-    /// Its volatility.
     pub fn volatility(&self) -> Volatility {
         self.signature().volatility
     }

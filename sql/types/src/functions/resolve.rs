@@ -14,7 +14,6 @@ mod tests;
 /// A resolved call.
 #[derive(Clone, Debug)]
 pub struct Resolved<F> {
-    /// What is called.
     pub function: F,
     /// The type that each argument must be coerced to.
     pub args: Vec<DataType>,

@@ -26,7 +26,6 @@ pub struct Routine {
     pub row_type: Option<Arc<RowType>>,
     /// Returns NULL, or no rows, for a NULL argument.
     pub strict: bool,
-    /// Volatility.
     pub volatility: Volatility,
     /// See [`super::FunctionRef::is_leakproof`].
     pub leakproof: bool,
@@ -81,7 +80,6 @@ impl Routine {
         }
     }
 
-    /// Its signature.
     #[inline]
     pub fn signature(&self) -> Signature<'_> {
         let Self { result, strict, volatility, .. } = *self;

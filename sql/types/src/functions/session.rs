@@ -7,8 +7,8 @@ use crate::types::{BaseType, DataType as T, Datum};
 
 const NAMES: T = T::array_of(BaseType::Name);
 
-/// What gives an identity column its values. It has no entry among the functions: only the binder calls it, and the
-/// table's rights are enough for it.
+/// The function that generates the values of an identity column. It has no entry among the functions: only the binder
+/// calls it, and the table's rights are enough for it.
 pub static IDENTITY_NEXT: ScalarFunction = session(F::IdentityNextval, &[T::REGCLASS], T::INT8).volatile();
 
 /// The signatures.

@@ -51,7 +51,7 @@ struct Big {
     scale: u16,
 }
 
-/// What a numeric is, for matching.
+/// A view of a numeric for pattern matching.
 enum Parts<'a> {
     Small(i128, u16),
     Big(&'a BigInt, u16),
@@ -340,7 +340,7 @@ impl Numeric {
         Ok(rounded)
     }
 
-    /// What a `typmod` says; `None` for -1.
+    /// Decodes a `typmod`; `None` for -1.
     pub fn precision_and_scale(modifier: i32) -> Option<(i32, i32)> {
         let packed = modifier.checked_sub(4).filter(|packed| *packed >= 0)?;
         Some((packed >> 16 & 0xFFFF, ((packed & 0x7FF) ^ 1024) - 1024))

@@ -4,7 +4,6 @@ use std::sync::LazyLock;
 
 use hashbrown::HashMap;
 
-/// What a keyword may be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeywordKind {
     /// Any name.

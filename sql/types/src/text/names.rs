@@ -165,7 +165,7 @@ pub fn type_of_oid(oid: u32, context: &EvalContext) -> Option<DataType> {
     DataType::from_oid(oid).or_else(|| context.types()?.type_of_oid(oid))
 }
 
-/// What `format_type(oid, typmod)` answers.
+/// The result of `format_type(oid, typmod)`.
 pub fn format_type_oid(oid: u32, modifier: i32, context: &EvalContext) -> String {
     match type_of_oid(oid, context) {
         Some(data_type) => data_type.with_modifier(modifier).full_name(context),

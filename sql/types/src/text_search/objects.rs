@@ -72,7 +72,6 @@ pub struct TextSearchObject {
 }
 
 impl TextSearchObject {
-    /// Its kind.
     pub fn kind(&self) -> TextSearchKind {
         match self.definition {
             TextSearchDefinition::Configuration(_) => TextSearchKind::Configuration,

@@ -1,5 +1,4 @@
-//! A toy store, whose histories are right; broken in one way or another, and with histories changed afterwards: checker E finds
-//! it.
+//! A toy store with injectable bugs and altered histories, which checker E must detect.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +19,6 @@ impl Random {
     }
 }
 
-/// What the toy does wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
     Nothing,
@@ -137,7 +135,6 @@ impl Toy {
         self.sessions[session] = Some(running);
     }
 
-    /// What a statement reads.
     fn seen(&self, running: &Running, snapshot: usize, key: u64) -> Vec<u64> {
         let own = running.writes.get(&key);
         // Who has written a key holds its lock: nothing is newer than what it wrote behind.

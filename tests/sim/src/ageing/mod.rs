@@ -52,7 +52,7 @@ fn skip(time_us: u64) {
     SKIPPED_US.fetch_add(time_us, Ordering::Relaxed);
 }
 
-/// What a seed did.
+/// The report of one seed.
 #[derive(Debug, Default)]
 pub struct Ageing {
     pub commits: u64,

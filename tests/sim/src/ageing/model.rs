@@ -1,4 +1,4 @@
-//! What each time of a branch must give, by the true time of its commits.
+//! The model of a branch's expected state at each time, by the true time of its commits.
 
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;

@@ -1,4 +1,4 @@
-//! Operators that make and delete branches while everything else goes wrong.
+//! Operators that create and delete branches under faults.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

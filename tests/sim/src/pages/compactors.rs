@@ -1,5 +1,5 @@
-//! Compactors: stateless workers to whom page servers hand rewrites. They find servers in the directory, read and write the object
-//! store, and end, pause and come too late like everybody else; whatever they do, pages stay what replay gives.
+//! Simulated compactors. They find servers in the directory, read and write the object store, and end, pause and come
+//! too late like everybody else; whatever they do, pages stay what replay gives.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -23,7 +23,7 @@ use super::servers::Reached;
 pub const FIRST_COMPACTOR: u64 = 700;
 /// Jobs that one does at a time.
 const SLOTS: usize = 2;
-/// What the program gives a call.
+/// The real program's call timeout.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A compactor whose process runs.

@@ -1,6 +1,6 @@
-//! Computes: the engine as it is, on threads that run one at a time. Two of them compete for the first branch, so that one
-//! takes over from the other again and again, also while that is paused. A read replica may follow them. In other seeds they are
-//! nodes that elect their primary ([`super::nodes`]).
+//! Computes: the real engine, on threads that run one at a time. Two of them compete for the first branch, so that one
+//! takes over from the other again and again, also while that is paused. A read replica may follow them. In other seeds
+//! they are nodes that elect their primary ([`super::nodes`]).
 //!
 //! Each runs sessions with transactions on the database of [`super::tables`] (checkers B and C, in its own snapshots too), and
 //! remembers what it was told: what was acknowledged is there, for every snapshot that begins later and at the end; what was
@@ -39,7 +39,7 @@ const REPLICA_LIVES: u64 = 1 << 32;
 /// Interval at which a session checks whether the clients are back.
 const AWAY_CHECK_MS: u64 = 100;
 
-/// What sessions were told of the transactions whose items say who appended them.
+/// The outcomes reported to sessions, for transactions with tagged items.
 #[derive(Default)]
 pub struct Ledger {
     next_tag: u64,
@@ -90,7 +90,6 @@ impl Ledger {
     }
 }
 
-/// What sessions of computes were told so far.
 #[derive(Clone, Copy, Debug)]
 pub struct ToldSoFar {
     /// Transactions that were acknowledged.
@@ -99,7 +98,6 @@ pub struct ToldSoFar {
     pub refused_as_full: u64,
 }
 
-/// What came of computes.
 #[derive(Default)]
 pub struct Outcomes {
     /// Transactions that they acknowledged.
@@ -284,7 +282,7 @@ fn live(life: &Arc<Life>, is_replica: bool) {
     process.end();
 }
 
-/// What may befall a statement when others fail. Damage and broken rules may not.
+/// Whether an error is expected under faults. Corruption and broken invariants are not.
 pub fn is_expected(error: &SqlError) -> bool {
     let wrong = [SqlState::DATA_CORRUPTED, SqlState::INTERNAL_ERROR];
     !wrong.contains(&error.state())

@@ -1,4 +1,4 @@
-//! What happens to page servers and the object store.
+//! Faults of page servers and the object store.
 
 use std::sync::Arc;
 

@@ -20,7 +20,7 @@ const AT_A_TIME: u64 = 5;
 /// Values that a list gets before another takes its place, about.
 const LONG: u64 = 60;
 
-/// What all sessions of a run saw.
+/// The observations of all sessions of a run.
 #[derive(Default)]
 pub struct Recorded {
     history: History,

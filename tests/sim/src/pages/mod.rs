@@ -52,23 +52,20 @@ use process::Process;
 use servers::Server;
 use store::SimStore;
 
-/// Who asks the page servers: readers and operators, which never fail.
+/// The process of readers and operators, which never fails.
 pub const CLIENT: u64 = 900;
 /// Page servers are numbered from here.
 const FIRST_SERVER: u64 = 100;
 
-/// What is known of a branch that was made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum BranchState {
     /// Read and written.
     Live,
     /// Being deleted, or perhaps deleted: nobody looks at it.
     Doubtful,
-    /// Deleted.
     Deleted,
 }
 
-/// What came of it.
 #[derive(Default)]
 pub struct PlaneReport {
     /// Pages compared with replay.

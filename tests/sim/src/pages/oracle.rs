@@ -1,5 +1,5 @@
-//! What every page is as of every LSN, according to the log alone: the stream as the log's nodes have shown it, replayed by
-//! `storage::redo`. Page servers are compared with this.
+//! The oracle: every page at every LSN, from replaying the log with `storage::redo`. Page servers are compared with
+//! this.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

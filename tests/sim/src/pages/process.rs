@@ -1,4 +1,4 @@
-//! A simulated process: what it does reaches the world only while it lives and is not paused.
+//! A simulated process, whose actions take effect only while it is alive and not paused.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

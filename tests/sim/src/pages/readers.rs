@@ -1,5 +1,4 @@
-//! Readers: they ask for pages at LSNs, of whoever serves them or of one server whatever it believes to serve, and compare every
-//! answer with the oracle (checker P).
+//! Readers: request pages at LSNs, routed or from one fixed server, and compare each with the oracle (checker P).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,7 +13,7 @@ use super::servers::connect;
 use super::tables::{Fetched, check};
 use crate::world::MAIN;
 
-/// Who is behind must have read on after so long.
+/// The time within which a lagging reader must make progress.
 const STALL_MS: u64 = 20_000;
 
 /// Pages asked for at a time, at most.

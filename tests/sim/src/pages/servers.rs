@@ -25,9 +25,9 @@ use crate::world::MAIN;
 
 /// How long history is kept where clocks jump.
 const RETENTION_US: u64 = 2_000_000;
-/// What buffers may take on local disk, where there is a directory for it, while the object store is away.
+/// The limit on spilled buffers during an object store outage.
 const SPILL_BYTES: u64 = 64 << 20;
-/// What the program gives a call.
+/// The real program's call timeout.
 const TIMEOUT: Duration = Duration::from_secs(35);
 
 /// A server whose process runs.
@@ -160,7 +160,6 @@ pub fn connect(plane: Weak<Plane>, from: Arc<Process>, address: &str) -> Arc<dyn
 /// Reaches one server over the network.
 pub struct Reached {
     plane: Weak<Plane>,
-    /// Who asks.
     from: Arc<Process>,
     id: u64,
 }

@@ -46,7 +46,7 @@ pub(super) fn outage(reason: &'static str) -> Error {
     Error::Generic { store: "simulated", source: reason.into() }
 }
 
-/// What the memory store does, it does at once.
+/// Resolves a future of the memory store, which is always ready.
 fn at_once<T>(done: impl Future<Output = T>) -> T {
     done.now_or_never().expect("a store in memory does not wait")
 }
@@ -106,7 +106,7 @@ impl SimStore {
         }
     }
 
-    /// What a LIST shows: at times what was there a while ago.
+    /// The result of a LIST, which may be stale.
     fn list(&self, prefix: Option<&Path>, lag_ms: u64) -> Vec<ObjectMeta> {
         let (known, deleted) = self.watch.lock().changed_since(self.sim.now().saturating_sub(lag_ms));
         let found: Vec<_> = at_once(self.inner.list(prefix).collect());
@@ -139,7 +139,6 @@ impl fmt::Display for StoreHandle {
     }
 }
 
-/// What becomes of a request.
 struct Fate {
     there_ms: u64,
     back_ms: u64,

@@ -194,7 +194,7 @@ impl Tables {
     }
 }
 
-/// What every database begins with.
+/// The initial content of every database.
 pub fn begun(random: &mut Random) -> Writes {
     let account = |account: u32| (key(ACCOUNT, account, 0), 1_000);
     let node = |node: u32| (key(NODE, node, 0), i64::from((node + 1) % NODES));
@@ -276,7 +276,7 @@ pub struct Rows {
     sum: i64,
     ring: BTreeMap<u32, u32>,
     lists: BTreeMap<u32, u32>,
-    /// Who appended the items.
+    /// The tags of the transactions that appended the items.
     pub tags: BTreeSet<u64>,
     /// Lists of [`super::lists`].
     pub histories: BTreeMap<u32, Vec<u64>>,

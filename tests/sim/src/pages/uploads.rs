@@ -1,5 +1,5 @@
-//! Uploads in parts, as S3 has them: an object that is not there until all of its parts are and their maker says so. Each step is a
-//! request of its own, with its own fate: parts that are lost or come too late, ends that nobody hears of, parts left behind.
+//! Multipart uploads: as in S3, the object appears only when its upload is completed. Each step is a request of its
+//! own, with its own fate: parts that are lost or come too late, ends that nobody hears of, parts left behind.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -47,7 +47,7 @@ const MAX_SHARDS: u32 = 4;
 /// A group that was sent to the log, at its position in the stream, and when it was acknowledged.
 pub type Sent = (LogChunk, Option<u64>);
 
-/// What clients were told. Times are in microseconds.
+/// The outcomes reported to clients. Times are in microseconds.
 #[derive(Clone, Default)]
 pub struct Ledger {
     pub groups: BTreeMap<BranchId, Vec<Sent>>,

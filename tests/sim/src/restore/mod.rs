@@ -41,7 +41,7 @@ const MAX_LAG_US: u64 = 10_000_000;
 /// The time within which a restored cluster serves, and an old one that can reach the store stops.
 const PATIENCE_MS: u64 = 30_000;
 
-/// What a seed did.
+/// The report of one seed.
 #[derive(Debug, Default)]
 pub struct Restores {
     pub from_archive: u64,

@@ -1,4 +1,4 @@
-//! What goes wrong in a run, and how it is healed.
+//! Fault injection and healing.
 
 use std::collections::BTreeMap;
 
@@ -220,8 +220,9 @@ impl World {
         left_dead
     }
 
-    /// What is not as it should be some time after [`World::heal`], if anything is. `before`: the progress then. `committed_index`:
-    /// what had been committed a moment ago. While clients write, followers are always a message behind.
+    /// The problem that remains some time after [`World::heal`], if any. `before`: the progress then.
+    /// `committed_index`: what had been committed a moment ago. While clients write, followers are always a message
+    /// behind.
     pub fn unhealed(&self, before: &BTreeMap<Option<BranchId>, u64>, committed_index: u64) -> Option<String> {
         // Branches made since then, or deleted, do not count.
         let moved = self.progress().iter().all(|(of, now)| before.get(of).is_none_or(|before| now > before));

@@ -1,4 +1,4 @@
-//! How much there is to do: clients are slower late in a run, while a process is paused for long, and when page servers lag.
+//! Load pacing: clients slow down late in a run, during long pauses, and when page servers lag.
 
 use storage::BranchId;
 

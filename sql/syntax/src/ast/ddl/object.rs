@@ -3,7 +3,6 @@
 use crate::ast::{FunctionName, Ident, Literal, OperatorName, QualifiedName, RoleSpec, TypeName};
 
 phrases! {
-    /// A kind of object.
     ObjectKind {
         AccessMethod = "ACCESS METHOD",
         Aggregate = "AGGREGATE",

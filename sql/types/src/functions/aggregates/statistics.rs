@@ -7,7 +7,7 @@ use super::basic::check_overflow;
 use crate::error::Result;
 use crate::types::{DataType, Datum, Numeric};
 
-/// What is asked of the squares.
+/// The statistic to compute from the sums of squares.
 #[derive(Clone, Copy)]
 struct Wanted {
     sample: bool,

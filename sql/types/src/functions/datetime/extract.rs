@@ -180,7 +180,7 @@ fn day_field(unit: &str, days: i64) -> Option<Numeric> {
     }
 }
 
-/// What an infinity answers: itself for units that grow for ever, NULL for those that go round.
+/// A field of an infinite value: infinity for monotonic units, NULL for cyclic ones.
 fn infinite_field(unit: &str, name: &str, value: &Datum, positive: bool) -> Result<Option<Numeric>> {
     match unit {
         "year" | "decade" | "century" | "millennium" | "julian" | "isoyear" | "epoch" => {

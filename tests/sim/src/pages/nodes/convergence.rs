@@ -9,7 +9,6 @@ use crate::options::FailoverOptions;
 use crate::pages::Plane;
 use crate::simulation::RECOVERY_MS;
 
-/// Interval of the checks.
 const CHECK_INTERVAL_MS: u64 = 250;
 /// Limit for the promotion in a healthy cluster. A standby may stay out of the election for 3 s, and wait as long for an old claim.
 const PROMOTION_TIMEOUT_MS: u64 = 10_000;
