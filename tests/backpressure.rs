@@ -76,7 +76,7 @@ async fn a_load_that_page_servers_cannot_follow_is_slowed_and_does_not_fail() {
             worst_lag = worst_lag.max(row.get::<_, i64>(2));
             if limiting == 1 {
                 let status = admin_get(cluster.compute.as_ref().expect("it runs"), "/v1/status");
-                assert!(status.contains("writers are slowed by page servers"), "{status}");
+                assert!(status.contains("writes are throttled by page servers"), "{status}");
             }
         }
         tokio::time::sleep(Duration::from_millis(20)).await;

@@ -187,9 +187,9 @@ async fn every_command_works_against_dev() {
     ctl.read("cache list", "no cache nodes");
     // One process has no other machines, and the API says so.
     for (line, reason) in [
-        ("instance suspend-after primary 5min", "the primary is this process"),
-        ("instance switchover primary", "the primary is this process"),
-        ("instance failover primary", "the primary is this process"),
+        ("instance suspend-after primary 5min", "runs in this process"),
+        ("instance switchover primary", "runs in this process"),
+        ("instance failover primary", "runs in this process"),
         ("node resize replica-1 1GiB", "cannot be resized"),
         ("cache resize a 0", "no cache node"),
         ("cache remove a", "no cache node"),

@@ -129,7 +129,7 @@ async fn the_disk_of_another_page_server_repairs_and_an_unserved_shard_is_a_prob
     let overview =
         || Command::new(binary()).args(["ctl", "overview", "--log", &cluster.log.addresses().join(",")]).output();
     let said = String::from_utf8_lossy(&overview().expect("it starts").stdout).into_owned();
-    assert!(said.contains("shard 0 of branch main answers no read") && said.contains("ctl shard list"), "{said}");
+    assert!(said.contains("shard 0 of branch main is not serving reads") && said.contains("ctl shard list"), "{said}");
 
     let (layer, sound) = flip(&objects);
     cluster.start_pages("b");

@@ -103,7 +103,7 @@ async fn the_bucket_is_enough_and_the_old_log_is_fenced() {
     let log = cluster.log.address(1);
     tokio::time::sleep(Duration::from_secs(3)).await;
     assert_refused(&["disaster-recovery", "--store", &store, "--log", &log, "--yes"], "the log is running");
-    assert_refused(&["disaster-recovery", "--store", &store, "--yes"], "Name its log nodes with --log");
+    assert_refused(&["disaster-recovery", "--store", &store, "--yes"], "List its log nodes with --log");
     // A wrong address, and a node that ctl cannot talk to.
     let mute = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
     for (address, expected) in [

@@ -153,8 +153,8 @@ async fn races_lose_no_update() {
 async fn dishonest_stores_are_refused() {
     let cases = [
         (Honesty::Honest, None),
-        (Honesty::IgnoresConditions, Some("created once more")),
-        (Honesty::IgnoresMatch, Some("that expected an older one")),
+        (Honesty::IgnoresConditions, Some("overwrote an existing object")),
+        (Honesty::IgnoresMatch, Some("with a stale ETag")),
         (Honesty::Racy, Some("simultaneous writers all created the same object")),
         (Honesty::RacyMatch, Some("simultaneous writers all replaced the same version")),
         (Honesty::BareETags, None),

@@ -399,7 +399,8 @@ impl BackupStore {
         let deletions = due.iter().map(|key| self.delete_before(key, started + DELETE_FOR)).collect();
         // After a failure the entry stays, since a request may still take effect.
         let left = timeout_at(started + DELETIONS_END_WITHIN, concurrently(SMALL_REQUESTS, deletions)).await;
-        let left = left.map_err(|_| BackupError::Unavailable("timed out deleting from the object store".to_owned()))??;
+        let left =
+            left.map_err(|_| BackupError::Unavailable("timed out deleting from the object store".to_owned()))??;
         let leave = |catalog: &mut Catalog| {
             catalog.deletions += 1;
             catalog.deleters.remove(&self.writer);

@@ -183,7 +183,7 @@ async fn every_object_of_the_database_is_repaired() {
             messages += &database.check_repair(store, (key, key), fault).await;
         }
     }
-    for remedy in ["from the log's record", "a new recovery point", "from a sound copy"] {
+    for remedy in ["from the log's metadata", "a new recovery point", "from an intact copy"] {
         assert!(messages.contains(remedy), "{remedy}: {messages}");
     }
     let (found, _) = RecoveryObject::read(store).await.unwrap().unwrap();

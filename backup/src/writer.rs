@@ -177,7 +177,9 @@ impl BackupWriter {
         // The point before the manifests: its log reaches back to any manifest that is read later.
         let point = self.source_point().await?;
         if point.lineage.log != catalog.log {
-            return Err(BackupError::Refused("the source database differs from that of the existing backups".to_owned()));
+            return Err(BackupError::Refused(
+                "the source database differs from that of the existing backups".to_owned(),
+            ));
         }
         let (mut image, _) =
             Image::capture_as(&self.source.objects, &point, &Default::default(), Reading::Backup, &mut self.manifests)

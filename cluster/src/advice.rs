@@ -33,7 +33,10 @@ const OF_REASONS: &[(&str, &str)] = &[
         "the log service",
         "Start a majority of the log nodes, and check their disks. Only if those are lost, run `alluvium ctl disaster-recovery`.",
     ),
-    ("is not responding", "Start that log node, and stop no other meanwhile. `alluvium ctl log remove` removes one for good."),
+    (
+        "is not responding",
+        "Start that log node, and stop no other meanwhile. `alluvium ctl log remove` removes one for good.",
+    ),
     ("has a full disk", "Enlarge that disk. The log is trimmed once the archive and the page servers have caught up."),
     ("archive is late", "Check the object store. Keep the log's disks meanwhile."),
     ("object store", "Check the object store, and the page servers' credentials and route to it."),

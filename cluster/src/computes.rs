@@ -249,13 +249,17 @@ impl Computes {
         }
         let least = u32::from(wanted.instance_type == InstanceType::Primary);
         if !(least..=MAX_NODES).contains(&wanted.node_count) {
-            let range = format!("an instance of this type must have {least} to {MAX_NODES} nodes, not {}", wanted.node_count);
+            let range =
+                format!("an instance of this type must have {least} to {MAX_NODES} nodes, not {}", wanted.node_count);
             return refuse(RefusalKind::InvalidArgument, range);
         }
         if let Some(AutoScaling { min_nodes, max_nodes }) = wanted.auto_scaling
             && (wanted.instance_type != InstanceType::ReadPool || min_nodes > max_nodes || max_nodes > MAX_NODES)
         {
-            let message = format!("autoscaling limits must be between 0 and {MAX_NODES} nodes, and the minimum must not exceed the maximum");
+            let message = format!(
+                "autoscaling limits must be between 0 and {MAX_NODES} nodes, and the minimum must not exceed the \
+                 maximum"
+            );
             return refuse(RefusalKind::InvalidArgument, message);
         }
         if wanted.suspend_after_seconds.is_some() && wanted.instance_type != InstanceType::Primary {
@@ -423,7 +427,10 @@ fn targets(request: &Request, instance: &Instance, members: &[&str], found: &Sna
         _ => {}
     }
     if instance.instance_type != InstanceType::Primary {
-        return refuse(RefusalKind::FailedPrecondition, format!("instance {id} is a read pool and has no standby to promote"));
+        return refuse(
+            RefusalKind::FailedPrecondition,
+            format!("instance {id} is a read pool and has no standby to promote"),
+        );
     }
     let Some(writer) = members.iter().find(|name| state(name) == Some(NodeState::Primary)) else {
         return refuse(RefusalKind::FailedPrecondition, format!("instance {id} has no primary now"));

@@ -256,6 +256,8 @@ mod tests {
     fn a_reason_keeps_its_identity_when_its_numbers_change() {
         let of = |reason: &str| Problem::of_reason(Severity::Warning, reason.to_owned());
         assert!(of("the page server is 300 bytes behind").is_same(&of("the page server is 4000 bytes behind")));
-        assert!(!of("log node 10.0.0.1:6300 is silent").is_same(&of("log node 10.0.0.2:6300 is silent")));
+        assert!(
+            !of("log node 10.0.0.1:6300 is not responding").is_same(&of("log node 10.0.0.2:6300 is not responding"))
+        );
     }
 }

@@ -125,7 +125,8 @@ async fn find(store: &ObjectStore, pattern: &str) -> Result<Vec<ForeignObject>> 
     let found = match key.find(['*', '?', '[']) {
         None => store.find(&key).await.map(|object| vec![object]),
         Some(wildcard) => {
-            let glob = Pattern::new(&key).map_err(|error| invalid(&format!("The pattern is invalid: {}.", error.msg)))?;
+            let glob =
+                Pattern::new(&key).map_err(|error| invalid(&format!("The pattern is invalid: {}.", error.msg)))?;
             let options = MatchOptions {
                 require_literal_separator: true,
                 require_literal_leading_dot: true,

@@ -118,7 +118,10 @@ fn failed(error: ParquetError) -> SqlError {
 fn unfit(column: &str) -> SqlError {
     let message = format!("column \"{column}\" holds a value that cannot be represented in a Parquet file");
     SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message)
-        .with_detail("Infinite dates and times or those beyond the year 250,000, NaN in decimals, and multidimensional arrays are not supported.")
+        .with_detail(
+            "Infinite dates and times or those beyond the year 250,000, NaN in decimals, and \
+            multidimensional arrays are not supported.",
+        )
         .with_hint("Cast the column to text.")
 }
 

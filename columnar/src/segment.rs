@@ -68,8 +68,9 @@ impl Segment {
     ) -> Result<Arc<Segment>> {
         let packed = arrays.map(|array| {
             let array = array?;
-            let mut bounds =
-                bounds(&array).map_err(|error| SqlError::internal(format!("cannot compute the minimum and maximum of a column: {error}")))?;
+            let mut bounds = bounds(&array).map_err(|error| {
+                SqlError::internal(format!("cannot compute the minimum and maximum of a column: {error}"))
+            })?;
             bounds.shrink_to_fit();
             Ok((Column::new(array), bounds))
         });

@@ -544,7 +544,10 @@ impl Store for Compute {
         }
         let asked = timeout(REPLICAS_WITHIN, self.log.status(self.engine.config.branch));
         let unknown = |reason: String| {
-            SqlError::new(SqlState::CONNECTION_FAILURE, format!("cannot get the list of replicas from the log service: {reason}"))
+            SqlError::new(
+                SqlState::CONNECTION_FAILURE,
+                format!("cannot get the list of replicas from the log service: {reason}"),
+            )
         };
         let status = block_on(&self.engine.runtime, asked)?.map_err(|_| unknown("no answer".to_owned()))?;
         let replicas = status.map_err(|error| unknown(error.to_string()))?.replicas.into_iter();

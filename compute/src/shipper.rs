@@ -407,7 +407,8 @@ impl Shipper {
         }
         let Some(due) = due.filter(|due| *due > self.positions.durable()) else { return };
         if self.given_up.fetch_max(due.0, Ordering::AcqRel) < due.0 {
-            tracing::error!(until = %due, full, "cannot confirm commits; reporting an unknown outcome to their clients");
+            tracing::error!(until = %due, full, "cannot confirm commits; reporting an unknown outcome to their \
+                clients");
             self.wake(due);
         }
     }

@@ -44,7 +44,7 @@ const BACKUP_COLUMNS = [
   [">Copied", backup => bytes(backup.copiedBytes)],
   [">", ({ id }) => h("div.actions",
     action("Verify", begin(`backups/${id}:verify`, "Verification started")),
-    action("Delete", () => ask({ title: `Delete backup ${id}?`, text: "It cannot be brought back.", confirm: "Delete", danger: true, run: () => remove(`backups/${id}`).then(() => "Deleted") })))],
+    action("Delete", () => ask({ title: `Delete backup ${id}?`, text: "This cannot be undone.", confirm: "Delete", danger: true, run: () => remove(`backups/${id}`).then(() => "Deleted") })))],
 ];
 
 export function backups() {
@@ -55,7 +55,7 @@ export function backups() {
     const [archive, found] = await Promise.all([call("archive"), call("backups")]);
     refill(tiles, archiveTiles(archive, found));
     start.hidden = !found.store;
-    if (!found.store) return refill(lists, card("Backups", null, empty("There is no second store. Start alluvium control or alluvium dev with --backup-to URL.")));
+    if (!found.store) return refill(lists, card("Backups", null, empty("No backup store is configured. Start alluvium control or alluvium dev with --backup-to URL.")));
     const policy = `${found.store} · ${found.continuous ? "continuous" : "on demand"} · kept for ${duration(found.retentionSeconds)}`;
     refill(lists,
       found.jobs.length > 0 && card("Last jobs", null, table(JOB_COLUMNS, found.jobs)),

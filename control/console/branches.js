@@ -110,7 +110,7 @@ export function branches() {
       return branch.state === "READY" && h("div.actions",
         h("button", { onclick: () => showConnection(name) }, "Connect"),
         action("Restore", () => restore(known, name)),
-        name !== "main" && deletion(`Delete branch ${name}?`, "Its sessions are ended, and its data cannot be brought back.", path(name), name));
+        name !== "main" && deletion(`Delete branch ${name}?`, "Its sessions are ended, and its data cannot be recovered.", path(name), name));
     }],
   ];
   const pointColumns = [
@@ -121,7 +121,7 @@ export function branches() {
     [">", point => h("div.actions",
       action("Branch", () => create(known, point.branch, shortName(point))),
       action(`Restore ${point.branch}`, () => restore(known, point.branch, shortName(point))),
-      deletion(`Delete restore point ${shortName(point)}?`, "The history that only it keeps may be removed.", `restorePoints/${encodeURIComponent(shortName(point))}`))],
+      deletion(`Delete restore point ${shortName(point)}?`, "History retained only for this restore point may be removed.", `restorePoints/${encodeURIComponent(shortName(point))}`))],
   ];
   const refresh = async () => {
     Object.assign(known, ...(await Promise.all([call("branches"), call("restorePoints")])));

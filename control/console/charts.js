@@ -40,7 +40,7 @@ function drawn(chart, { startTime, stepSeconds, margins: [left, right] }) {
   };
   const isEmpty = chart.series.every(series => series.values.every(value => value === null));
   const legend = h("div.legend", chart.series.map(series => h("span", { title: series.name }, swatch(series), h("span", series.name))));
-  const plot = isEmpty ? h("div.plot", image, h("p.empty", "No data in this time")) : h("div.plot", { onpointermove }, image, cursor, tip);
+  const plot = isEmpty ? h("div.plot", image, h("p.empty", "No data in this time range")) : h("div.plot", { onpointermove }, image, cursor, tip);
   return card(chart.title, null, plot, legend);
 }
 

@@ -15,7 +15,7 @@ const FORMATS = {
 export async function connectionPanel(branch) {
   const paths = [`branches/${encodeURIComponent(branch)}`, "endpoints", "instances"];
   const [found, endpoints, { instances }] = await Promise.all(paths.map(path => call(path)));
-  if (!found.connectionString) return empty("The address of clients is not known. Start alluvium control with --write-address.");
+  if (!found.connectionString) return empty("The client address is not configured. Start alluvium control with --write-address.");
   const hasReplica = instances.some(one => one.branch === branch && one.nodes.some(node => ["REPLICA", "STANDBY"].includes(node.state)));
   const addresses = [[found.connectionString, "Primary"]];
   if (branch === "main" && hasReplica && endpoints.readConnectionString) addresses.push([endpoints.readConnectionString, "Replicas"]);

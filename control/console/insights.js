@@ -32,7 +32,7 @@ function statements(found) {
     [">Mean time", one => (one.calls ? duration(one.totalMs / one.calls / 1000) : "–")],
     [">Rows per call", one => (one.calls ? decimal(one.rows / one.calls) : "–")],
   ];
-  return table(columns, found.statements, "No statements in this time.");
+  return table(columns, found.statements, "No statements in this time range.");
 }
 
 export function insights() {

@@ -44,12 +44,12 @@ groups:
       - alert: ObjectStoreBehind
         expr: max by (branch, shard) (alluvium_pageserver_ingested_lsn - alluvium_pageserver_durable_lsn) > 1e9
         for: 5m
-        annotations: {summary: "The object store takes no layers, and the log cannot be trimmed"}
+        annotations: {summary: "Uploads to the object store fail, and the log cannot be trimmed"}
       # A compute that is no longer a replica keeps its last lag.
       - alert: ReplicaBehind
         expr: max by (instance) (alluvium_replica_lag_seconds) > 10 and on (instance) alluvium_compute_role{role="replica"} == 1
         for: 1m
-        annotations: {summary: "{{ $labels.instance }} answers with old rows"}
+        annotations: {summary: "{{ $labels.instance }} is lagging and returns stale rows"}
       # The series begins with the first damage. The alert lasts until the page server is restarted.
       - alert: DamageFound
         expr: alluvium_pageserver_damaged_objects_total{outcome="found"} > 0

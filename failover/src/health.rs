@@ -60,7 +60,9 @@ impl Assessment {
             found.add_compute(compute);
         }
         if let Some(log) = &log {
-            found.warnings.extend(log.silent_nodes.iter().map(|address| format!("log node {address} is not responding")));
+            found
+                .warnings
+                .extend(log.silent_nodes.iter().map(|address| format!("log node {address} is not responding")));
             found.warnings.extend(log.full_nodes.iter().map(|address| format!("log node {address} has a full disk")));
         }
         if let Some(pages) = &pages {

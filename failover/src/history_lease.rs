@@ -74,7 +74,7 @@ pub(crate) async fn hold(compute: Arc<Compute>, clients: Clients, config: Comput
             Some(Change::Release) => branches.release(&name, &branch).await,
         };
         if let Err(error) = outcome {
-            tracing::warn!(%error, "cannot renew the history lease; long transactions may lose their snapshots");
+            tracing::warn!(%error, "cannot update the history lease; long transactions may lose their snapshots");
             policy.failed();
         }
     }

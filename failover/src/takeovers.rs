@@ -49,7 +49,8 @@ pub async fn record<S>(
                 )
             } else {
                 let message = format!(
-                    "automatic failover: {name} is the primary of {branch}, because the former one was unresponsive or had shut down"
+                    "automatic failover: {name} is the primary of {branch}, because the former one was unresponsive \
+                     or had shut down"
                 );
                 Event::warning("primary.failover", &name, message)
             };

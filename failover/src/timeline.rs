@@ -26,9 +26,7 @@ pub async fn left(metadata: &dyn MetadataClient, own: &Lineage) -> String {
         match Lineage::read(metadata).await {
             Ok(now) if (now.timeline, now.restored_us) != (own.timeline, own.restored_us) => {
                 let timeline = now.timeline;
-                return format!(
-                    "the database was restored as timeline {timeline}: restart this compute to join it"
-                );
+                return format!("the database was restored as timeline {timeline}: restart this compute to join it");
             }
             Err(error @ LogError::RolledBack { .. }) => return error.to_string(),
             _ => {}

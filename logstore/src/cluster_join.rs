@@ -88,8 +88,9 @@ pub fn admit(view: &ClusterView, raft_id: u64, address: &str, is_blank: bool) ->
         return Ok(Admission::Known);
     }
     if member.raft_id != raft_id && !is_blank {
-        let reason =
-            format!("this data directory is stale: node {node} has since rejoined with an empty one; empty this one as well");
+        let reason = format!(
+            "this data directory is stale: node {node} has since rejoined with an empty one; empty this one as well"
+        );
         return Err(LogError::Invalid { reason });
     }
     Ok(Admission::Note(member.raft_id))

@@ -116,7 +116,9 @@ impl LocalClient {
             return Ok(applied);
         }
         match self.check_applied(seen).await {
-            Err(LogError::NotLeader { .. }) => Err(LogError::Unavailable { reason: "this log node is lagging".to_owned() }),
+            Err(LogError::NotLeader { .. }) => {
+                Err(LogError::Unavailable { reason: "this log node is lagging".to_owned() })
+            }
             checked => checked.map(|()| self.applied()),
         }
     }

@@ -134,7 +134,10 @@ impl Node {
         let recovered = SegmentLog::open(disk.clone(), segment_config, spare, &config.voters)?;
         config.core.node_id = recovered.raft_id;
         if recovered.torn_bytes > 0 {
-            tracing::warn!(bytes = recovered.torn_bytes, "truncated an unacknowledged torn write at the end of the log");
+            tracing::warn!(
+                bytes = recovered.torn_bytes,
+                "truncated an unacknowledged torn write at the end of the log"
+            );
         }
         let damaged = |reason: String| StoreError::Io {
             location: disk.location(),

@@ -161,8 +161,9 @@ impl Interceptor for AskSecret {
             None => Some(Versions::told(0, 0)),
             Some(value) => value.to_str().ok().and_then(Versions::parse),
         };
-        let told =
-            told.ok_or_else(|| Status::invalid_argument(format!("header {VERSIONS_HEADER} is not a valid version range")))?;
+        let told = told.ok_or_else(|| {
+            Status::invalid_argument(format!("header {VERSIONS_HEADER} is not a valid version range"))
+        })?;
         SERVICE_VERSIONS.check(told, SERVICE_AND_CALLER).map_err(Status::failed_precondition)?;
         Ok(request)
     }

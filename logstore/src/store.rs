@@ -128,7 +128,7 @@ impl LogStoreConfig {
             return invalid("node_id must be 1 to 65535");
         }
         if !self.peers.is_empty() && (self.incarnation != 0 || !self.peers.contains(&self.node_id)) {
-            return invalid("peers must be plain node IDs and include node_id");
+            return invalid("with peers, node_id must be one of them and incarnation must be 0");
         }
         if self.segment_bytes < MIN_SEGMENT_BYTES || !self.segment_bytes.is_multiple_of(4096) {
             return invalid("segment_bytes must be at least 16 KiB and a multiple of 4096");
@@ -187,15 +187,10 @@ pub enum OpenError {
     },
     /// Stop the other process, or choose another directory.
     #[error("log directory {directory} is in use by another process")]
-    InUse {
-        directory: PathBuf,
-    },
+    InUse { directory: PathBuf },
     /// The directory cannot be used.
     #[error("log directory {directory}: {source}")]
-    Directory {
-        directory: PathBuf,
-        source: std::io::Error,
-    },
+    Directory { directory: PathBuf, source: std::io::Error },
     /// The files cannot be used.
     #[error(transparent)]
     Store(#[from] StoreError),

@@ -35,7 +35,8 @@ pub(crate) struct Link {
 impl Link {
     pub fn failed(&self, error: &CacheUnavailable) {
         if self.breaker.failed() {
-            tracing::warn!(address = self.address, %error, "a cache node is unavailable; reading its pages from page servers");
+            tracing::warn!(address = self.address, %error, "a cache node is unavailable; reading its pages from page \
+                servers");
         }
     }
 }

@@ -227,7 +227,7 @@ async fn check_tile(
                 Ok(answer) if answer.bytes == bytes && answer.page_lsn == lsn => {}
                 Ok(answer) => {
                     let found = answer.page_lsn;
-                    report.note(format!("page {page} as of {at}: reads return LSN {found}, but replay gives {lsn}"));
+                    report.note(format!("page {page} as of {at}: served at LSN {found}, differs from replay at {lsn}"));
                 }
                 // History has been dropped meanwhile, or the store is away: nothing is known of this page.
                 Err(error) if error.is_transient() || matches!(error, PageError::BelowHorizon { .. }) => {}

@@ -56,7 +56,11 @@ impl PendingFree {
             DROPPED => PendingFree::Dropped { tree: TreeId(page) },
             _ => return Err(DecodeError("unknown pending_frees row")),
         };
-        if key.is_empty() && value.is_empty() { Ok(row) } else { Err(DecodeError("trailing bytes after a pending_frees row")) }
+        if key.is_empty() && value.is_empty() {
+            Ok(row)
+        } else {
+            Err(DecodeError("trailing bytes after a pending_frees row"))
+        }
     }
 }
 

@@ -68,7 +68,10 @@ fn behind_transactions<T: Send>(work: impl FnOnce() -> Result<T> + Send) -> Resu
             work()
         });
         let running = running.map_err(|error| {
-            SqlError::new(SqlState::INSUFFICIENT_RESOURCES, format!("could not start a thread for the statement: {error}"))
+            SqlError::new(
+                SqlState::INSUFFICIENT_RESOURCES,
+                format!("could not start a thread for the statement: {error}"),
+            )
         })?;
         running.join().unwrap_or_else(|_| Err(SqlError::internal("a statement's thread panicked")))
     })

@@ -62,7 +62,9 @@ impl Exchange {
             bytes if binds && bytes.starts_with(BOUND) => BOUND.len(),
             _ if binds => return Err(Malformed("unsupported channel binding type")),
             // Somebody in between has removed the offer.
-            [b'y', ..] if binding.is_some() => return Err(Malformed("the client assumes that the server lacks channel binding, but it was offered")),
+            [b'y', ..] if binding.is_some() => {
+                return Err(Malformed("the client assumes that the server lacks channel binding, but it was offered"));
+            }
             [b'n' | b'y', b',', b',', ..] => 3,
             [b'n' | b'y', b',', b'a', ..] => return Err(Malformed("authorization identities are not supported")),
             _ => return Err(Malformed("channel binding is not offered")),

@@ -102,8 +102,11 @@ async fn check_log_is_down(arguments: &RecoveryArguments) -> Result<(), String> 
         return Ok(());
     }
     if arguments.log.is_empty() {
-        return Err("this fences the cluster that uses --store. List its log nodes with --log, to check that it is no longer running. For a lost `alluvium dev`, which has none, use --force. Nothing was changed."
-            .to_owned());
+        return Err(
+            "this fences the cluster that uses --store. List its log nodes with --log, to check that it is no \
+            longer running. For a lost `alluvium dev`, which has none, use --force. Nothing was changed."
+                .to_owned(),
+        );
     }
     let cluster = ClusterArguments::new(arguments.log.clone(), arguments.secret.clone()).cluster()?;
     // A survivor is a stopped node of this log.
@@ -234,8 +237,9 @@ fn warn(summary: &Summary, arguments: &RecoveryArguments, is_in_place: bool, out
         output.note(format!("Branch number {branch} was created later, and is deleted."));
     }
     if summary.consumes_backups {
-        output
-            .note("The cluster takes over this store: its other backups cannot be restored any more. --from keeps them.");
+        output.note(
+            "The cluster takes over this store: its other backups cannot be restored any more. --from keeps them.",
+        );
         if !arguments.verify {
             output.note(
                 "The content of the layers was NOT read. Add --verify to find damage while the other backups exist.",

@@ -137,7 +137,8 @@ async fn serve(command: BenchCommand) -> Result<(), String> {
         }
         Some(file) => {
             let text = std::fs::read_to_string(file).map_err(|error| format!("{file}: {error}"))?;
-            let read: Report = serde_json::from_str(&text).map_err(|error| format!("{file} is not a benchmark report: {error}"))?;
+            let read: Report =
+                serde_json::from_str(&text).map_err(|error| format!("{file} is not a benchmark report: {error}"))?;
             Some(read)
         }
     };

@@ -102,7 +102,8 @@ impl States for Collect {
     fn emit(&mut self, emitted: EmitTo) -> Result<ArrayRef> {
         let count = if let EmitTo::First(count) = emitted { count } else { self.total };
         let (groups, values) = self.take_pairs()?;
-        i32::try_from(groups.len()).map_err(|_| resources_datafusion_err!("too many values in an aggregate's state"))?;
+        i32::try_from(groups.len())
+            .map_err(|_| resources_datafusion_err!("too many values in an aggregate's state"))?;
         // A counting sort by group, which is stable. The groups that remain come last.
         let place = |group: u32| count.min(group as usize);
         let mut lengths = vec![0; count + 1];

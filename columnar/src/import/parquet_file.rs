@@ -126,7 +126,9 @@ impl File {
             let groups = original.into_builder().take_row_groups();
             let rows = groups.iter().map(|group| group.num_rows()).fold(0, i64::saturating_add);
             if rows != about.num_rows() {
-                return Err(ParquetError::General("the row counts of the row groups do not add up to that of the file".to_owned()));
+                return Err(ParquetError::General(
+                    "the row counts of the row groups do not add up to that of the file".to_owned(),
+                ));
             }
             let about = FileMetaData::new(about.version(), rows, None, None, schema, None);
             ArrowReaderMetadata::try_new(Arc::new(ParquetMetaData::new(about, groups)), ArrowReaderOptions::new())

@@ -42,7 +42,8 @@ impl Column {
 
     /// The column of type `of` again.
     pub(crate) fn from_array(array: &ArrayRef, least: Option<i64>, of: &DataType) -> Result<Column> {
-        let unknown = || DataFusionError::Execution(format!("{} is not a valid representation of {of}", array.data_type()));
+        let unknown =
+            || DataFusionError::Execution(format!("{} is not a valid representation of {of}", array.data_type()));
         if let Some(least) = least {
             let distances = match array.data_type() {
                 DataType::UInt8 => Distances::One(values::<UInt8Type>(array)),

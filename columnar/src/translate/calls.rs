@@ -139,7 +139,8 @@ impl Translator<'_> {
         outputs: &[Output],
         calls: &mut Calls,
     ) -> Result<Physical> {
-        let unsupported = || refused(format!("this form of aggregate {} requires the row engine", call.function.name()));
+        let unsupported =
+            || refused(format!("this form of aggregate {} requires the row engine", call.function.name()));
         // The row engine's states turn the sort keys of a collation back into text.
         let is_collated =
             |arg: &Expr| matches!(arg, Expr::Call { function, .. } if function.intrinsic() == Some(Intrinsic::SortKey));

@@ -158,7 +158,9 @@ impl Translator<'_> {
             Some(Datum::Null) | None => null(of),
             Some(value) => null(of).and(scalar(&value)),
         };
-        value.map(literal).ok_or_else(|| refused(format!("a constant of type {:?} has no columnar representation", of.base)))
+        value
+            .map(literal)
+            .ok_or_else(|| refused(format!("a constant of type {:?} has no columnar representation", of.base)))
     }
 
     /// A date beside midnight of another: both as dates.
@@ -285,7 +287,8 @@ fn case(conditions: Vec<Physical>, results: &[Operand]) -> Result<Physical> {
 
 /// Two operands in one Arrow type, in which their keys can be compared.
 pub(super) fn comparable(both: &[Operand]) -> Result<[Operand; 2]> {
-    let [left, right] = <[Operand; 2]>::try_from(alike(both, Keep::Value)?).map_err(|_| refused("expected two operands"))?;
+    let [left, right] =
+        <[Operand; 2]>::try_from(alike(both, Keep::Value)?).map_err(|_| refused("expected two operands"))?;
     // A time with a zone beside one without depends on the session's zone.
     match (left.of.base == BaseType::Timestamptz) == (right.of.base == BaseType::Timestamptz) {
         true => Ok([left, right]),

@@ -166,7 +166,8 @@ pub(super) fn path_column(expr: &Expr, outputs: &[Output], schema: &SchemaRef) -
     let at = outputs[index].column()?;
     let DataType::Struct(fields) = schema.field(at).data_type() else { return Ok(None) };
     let found = fields.find(path_field(&path, DataType::Null).name());
-    let (field, _) = found.ok_or_else(|| sql::error::SqlError::internal("a JSON path was not extracted by the scan"))?;
+    let (field, _) =
+        found.ok_or_else(|| sql::error::SqlError::internal("a JSON path was not extracted by the scan"))?;
     Ok(Some(Arc::new(Paths { fields: fields.clone(), taken: Some(field), operands: vec![column(schema, at)] })))
 }
 

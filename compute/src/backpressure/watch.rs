@@ -119,13 +119,7 @@ impl Observer {
             is_fenced: false,
             began: now,
             ingest: named("page servers", "log not yet replayed", "ingest", ingest_lag_bytes, true),
-            flush: named(
-                "page servers",
-                "log not yet flushed to the object store",
-                "flush",
-                flush_lag_bytes,
-                false,
-            ),
+            flush: named("page servers", "log not yet flushed to the object store", "flush", flush_lag_bytes, false),
             archive: named("archiver", "log not yet archived", "archive", archive_lag_bytes, false),
             undroppable: named(
                 "log",

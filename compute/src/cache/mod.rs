@@ -14,7 +14,7 @@
 //!   dropped at any time; readers and snapshots do not prevent it, they only make it a bad choice.
 //!
 //! Readers walk chains under an epoch guard, pinned per page. Chains change under the page's `chain` lock.
-//! What leaves a chain is reused an epoch later, or when its last pin is gone.
+//! A frame that leaves a chain is reused an epoch later, or when its last pin is gone.
 
 mod batch;
 mod directory;

@@ -1,6 +1,6 @@
 //! The critical section of a large commit: attaching prebuilt leaves.
 //!
-//! What is left to do here is a pointer for each leaf, so memory is bounded by the tree's inner pages and the time
+//! The remaining work is a pointer for each leaf, so memory is bounded by the tree's inner pages and the time
 //! by the number of leaves, however much was written. A leaf that another commit changed meanwhile is reported:
 //! its writes must be built into its current version.
 

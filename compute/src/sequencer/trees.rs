@@ -120,11 +120,10 @@ impl Sequencer {
 
     /// Writes pages of a load: encoded records, each of which initializes its page.
     pub(crate) fn write_loaded(&self, records: &[Vec<u8>]) -> Result<Lsn> {
-        let decoded: Vec<Record<'_>> = records
-            .iter()
-            .map(|record| Record::decode_exact(record))
-            .collect::<Result<_, _>>()
-            .map_err(|error| base::error::SqlError::internal(format!("cannot decode a bulk-loaded page: {error}")))?;
+        let decoded: Vec<Record<'_>> =
+            records.iter().map(|record| Record::decode_exact(record)).collect::<Result<_, _>>().map_err(|error| {
+                base::error::SqlError::internal(format!("cannot decode a bulk-loaded page: {error}"))
+            })?;
         let (_, lsn) = self.upkeep_batch(|writer| {
             for record in &decoded {
                 writer.apply(record.page, &record.op)?;

@@ -50,7 +50,9 @@ pub(super) fn spill_failed(error: SpillError) -> SqlError {
             let (used, free) = (used_bytes / 1024, free_bytes / 1024);
             SqlError::new(SqlState::DISK_FULL, "uncommitted writes exceed this transaction's share of the disk")
                 .with_detail(format!("They would take {used}kB and leave {free}kB to other sessions."))
-                .with_hint("A transaction may use at most half of the available disk space. Split it, or add disk space.")
+                .with_hint(
+                    "A transaction may use at most half of the available disk space. Split it, or add disk space.",
+                )
         }
         SpillError::Io(_) if error.is_disk_full() => SqlError::new(
             SqlState::DISK_FULL,

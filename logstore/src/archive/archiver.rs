@@ -355,8 +355,9 @@ impl Work {
             Ok(identity) => (identity != noted.encode()).then_some(ALTERED),
             Err(ObjectError::NotFound { .. }) if self.has_point_of(noted).await => Some(MISSING),
             Err(ObjectError::NotFound { .. }) => {
-                let reason =
-                    format!("this store does not hold the cluster's archive {noted}: the log nodes use different stores");
+                let reason = format!(
+                    "this store does not hold the cluster's archive {noted}: the log nodes use different stores"
+                );
                 return Err(Trouble::Store(reason));
             }
             Err(error) => return Err(error.into()),
@@ -392,7 +393,8 @@ impl Work {
             other => {
                 if let Some(known) = other {
                     let end = known.range.end;
-                    tracing::warn!(%branch, %end, %first_lsn, "starting a new archive: the log was trimmed past the end of the old one");
+                    tracing::warn!(%branch, %end, %first_lsn, "starting a new archive: the log was trimmed past the \
+                        end of the old one");
                 }
                 let range = ArchivedRange { archive, begin: first_lsn, end: first_lsn };
                 self.note(branch, range, other.map(|known| known.version)).await?

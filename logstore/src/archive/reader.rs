@@ -66,9 +66,9 @@ impl ArchiveReader {
     async fn newest_range(&self, position: Lsn) -> Result<ArchivedRange, LogError> {
         let key = range_key(self.branch);
         let found = self.log.get(&key).await.map_err(|error| match error {
-            LogError::NotLeader { .. } => LogError::Unavailable {
-                reason: "only the leader can look up trimmed log in the archive".to_owned(),
-            },
+            LogError::NotLeader { .. } => {
+                LogError::Unavailable { reason: "only the leader can look up trimmed log in the archive".to_owned() }
+            }
             error => error,
         })?;
         let found: Vec<_> = found.into_iter().map(|value| (key.clone(), value)).collect();

@@ -287,8 +287,9 @@ impl Node {
         let is_active = |id: u64| id == self.raft_id() || peers.iter().any(|peer| peer.raft_id == id && peer.is_active);
         let staying = members.values().map(|member| member.raft_id).filter(|id| *id != removed && voters.contains(id));
         let (live, all) = (staying.filter(|id| is_active(*id)).count(), voters.len());
-        let reason =
-            format!("without log node {going}, only {live} of {all} voters would be reachable, which is not a majority");
+        let reason = format!(
+            "without log node {going}, only {live} of {all} voters would be reachable, which is not a majority"
+        );
         (voters.contains(&removed) && live * 2 <= all).then_some(LogError::Invalid { reason })
     }
 

@@ -151,7 +151,9 @@ impl Node {
                 return Err(LogError::NoSpace { reason });
             }
             if self.voters_at(Level::Exhausted).count() * 2 >= voters {
-                return Err(LogError::NoSpace { reason: "too few log nodes have free disk space to form a quorum".to_owned() });
+                return Err(LogError::NoSpace {
+                    reason: "too few log nodes have free disk space to form a quorum".to_owned(),
+                });
             }
         }
         let headroom = match command {

@@ -129,7 +129,8 @@ impl AppendStream {
                 Ok(()) => broken(),
                 Err(error) => {
                     if error.kind() == std::io::ErrorKind::PermissionDenied {
-                        tracing::warn!(node = served.address, reason = %error, "a log node rejected the append connection");
+                        tracing::warn!(node = served.address, reason = %error, "a log node rejected the append \
+                            connection");
                     }
                     LogError::Unavailable { reason: format!("{}: {error}", served.address) }
                 }

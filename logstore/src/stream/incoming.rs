@@ -39,7 +39,9 @@ pub fn incoming(listener: TcpListener, store: &LogStore, credentials: Option<Cre
 
 /// Incoming connections of a process that speaks only gRPC. To be called within a tokio runtime.
 pub fn incoming_calls(listener: TcpListener, secret: &Secret) -> Incoming {
-    sorted(listener, secret.tls().cloned(), |_| tracing::debug!("received a log connection, but this process is not a log node"))
+    sorted(listener, secret.tls().cloned(), |_| {
+        tracing::debug!("received a log connection, but this process is not a log node")
+    })
 }
 
 /// Serves gRPC calls on the connections. Not generic, so that the HTTP/2 server is compiled once, in this crate.
@@ -101,8 +103,8 @@ async fn look_at(stream: TcpStream, tls: Option<&Tls>) -> Result<(TierStream, Pr
         None if first[0] == PREFACE[0] => Ok((TierStream::Plain(stream), Protocol::Frames)),
         None => Ok((TierStream::Plain(stream), Protocol::Grpc)),
         Some(tls) if is_encrypted => tls.accept(stream).await,
-        Some(_) => {
-            Err(Error::other("the caller does not use TLS, which this process requires: it needs --cluster-tls-certificate"))
-        }
+        Some(_) => Err(Error::other(
+            "the caller does not use TLS, which this process requires: it needs --cluster-tls-certificate",
+        )),
     }
 }

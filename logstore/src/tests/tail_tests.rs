@@ -206,9 +206,9 @@ fn a_leader_tells_a_node_that_it_has_lost_its_end() {
         }
     }
     let reason = told.err().map(|error| error.to_string()).unwrap_or_default();
-    assert!(reason.contains("which this node had acknowledged"), "{reason:?}");
+    assert!(reason.contains("acknowledged entry"), "{reason:?}");
     drop(node);
     cluster.disks[&damaged].restart(1);
     let refused = reopen(&mut cluster, damaged).err().map(|error| error.to_string()).unwrap_or_default();
-    assert!(refused.contains("had been durable"), "{refused:?}");
+    assert!(refused.contains("was durable up to"), "{refused:?}");
 }

@@ -119,7 +119,10 @@ async fn decoded_only(directory: &Path, log: &Arc<FileLog>, from: Lsn, end: Lsn,
     reached(&server, log.end()).await;
     let spent = cpu_seconds() - began;
     let bytes = log.end().since(from) as f64 / MIB;
-    println!("ingest into memory, one of {shards} shards: {bytes:.0} MiB of log at {:.0} MiB a CPU second", bytes / spent);
+    println!(
+        "ingest into memory, one of {shards} shards: {bytes:.0} MiB of log at {:.0} MiB a CPU second",
+        bytes / spent
+    );
 }
 
 /// The log into layers of level 0 that nobody rewrites: what is left to a page server whose rewrites compactors do.
@@ -143,7 +146,10 @@ async fn flushed_only(directory: &Path, log: &Arc<FileLog>, from: Lsn, end: Lsn)
     let spent = cpu_seconds() - began;
     let manifest = server.manifest().await;
     let (bytes, layers) = (log.end().since(from) as f64 / MIB, manifest.layers.len());
-    println!("ingest into {layers} layers, without compaction: {bytes:.0} MiB of log at {:.0} MiB a CPU second", bytes / spent);
+    println!(
+        "ingest into {layers} layers, without compaction: {bytes:.0} MiB of log at {:.0} MiB a CPU second",
+        bytes / spent
+    );
     server.shutdown().await;
     rewrites::run(&directory.join("flushed"), manifest).await;
 }

@@ -395,7 +395,9 @@ impl Agent {
             }
             match self.host.sweep(&branch_history, record.layout).await {
                 Ok(()) => self.directory.forget_branch(record.branch).await?,
-                Err(error) => tracing::warn!(branch = %record.branch, %error, "cannot remove the objects of a deleted branch yet"),
+                Err(error) => {
+                    tracing::warn!(branch = %record.branch, %error, "cannot remove the objects of a deleted branch yet")
+                }
             }
         }
         Ok(())

@@ -131,7 +131,7 @@ impl Branches {
         }
         if !parent_stays || same_name > 1 {
             self.take_back(branch).await?;
-            return refused(format!("branch {:?} was deleted, or {name:?} created, concurrently", wanted.parent));
+            return refused(format!("branch {:?} was deleted concurrently, or {name:?} was created", wanted.parent));
         }
         // The same with history: who drops some tells so in the directory first, and looks for children then. So what was told
         // by now counts, and not what a server answers: it may have been overtaken.

@@ -58,7 +58,10 @@ impl Kept {
         let now_us = self.log_time_us.map_or(own_us, |log_us| log_us.min(own_us));
         if own_us - now_us > CLOCK_TOLERANCE_US {
             let seconds = (own_us - now_us) / 1_000_000;
-            tracing::warn!(seconds, "this server's clock is ahead of a log node's; using the earlier time for history retention");
+            tracing::warn!(
+                seconds,
+                "this server's clock is ahead of a log node's; using the earlier time for history retention"
+            );
             metrics::counter!(crate::metrics::BACKGROUND_FAILURES, "work" => "clock").increment(1);
         }
         now_us
@@ -151,12 +154,17 @@ impl Descendants for RegisteredDescendants {
         let tell = |found: Option<HorizonRecord>| match found {
             Some(found) if found.generation > generation => {
                 let later = found.generation;
-                Err(DirectoryError::Refused(format!("newer generation {later} of shard {shard} of branch {branch} has published its horizon")))
+                Err(DirectoryError::Refused(format!(
+                    "newer generation {later} of shard {shard} of branch {branch} has published its horizon"
+                )))
             }
             _ => Ok(Some(ours)),
         };
         let told = self.directory.change_horizon(branch, shard, &tell).await;
-        told.inspect_err(|error| tracing::warn!(%error, "cannot publish the garbage collection horizon; keeping all history")).is_ok()
+        told.inspect_err(
+            |error| tracing::warn!(%error, "cannot publish the garbage collection horizon; keeping all history"),
+        )
+        .is_ok()
     }
 
     async fn tell_inherited(&self, branch: BranchId, shard: ShardId, layers: u64) -> bool {

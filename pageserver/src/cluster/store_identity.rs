@@ -172,7 +172,9 @@ impl Directory {
         match (stored.as_ref().map(text), &snapshot.store) {
             (_, Some(recorded)) if is_paired(store, stored.as_deref(), recorded).await? => {}
             (Some(current), Some(recorded)) => {
-                return Err(other_log(&format!("the store holds database {current}, but the log belongs to database {recorded}")));
+                return Err(other_log(&format!(
+                    "the store holds database {current}, but the log belongs to database {recorded}"
+                )));
             }
             (Some(current), None) => {
                 return Err(other_log(&format!("the store holds database {current}, of which the log has no record")));

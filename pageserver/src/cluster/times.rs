@@ -60,7 +60,8 @@ pub(super) fn state_at(found: CommitAt, name: &str, horizon: Lsn, now_us: u64) -
             if is_doubtful { "the primary's clock was set back" } else { "commits are dated ahead of the clock" };
         let near: Vec<_> = [at, next].into_iter().flatten().map(|commit| commit.lsn.to_string()).collect();
         return Err(DirectoryError::Refused(format!(
-            "that time is ambiguous in branch {name}, because {cause}: give an LSN or a restore point instead (the ambiguity is at {})",
+            "that time is ambiguous in branch {name}, because {cause}: give an LSN or a restore point instead (the \
+             ambiguity is at {})",
             near.join(" to ")
         )));
     }

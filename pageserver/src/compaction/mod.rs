@@ -16,7 +16,7 @@
 //! touches at most `max_depth` layers of records and an image; reads of older LSNs start from an older image and see no
 //! more than were there at that time.
 //!
-//! What it costs: each byte of records is written once by its flush, at most `w` times by merges (see [`plan_merge`]), and
+//! Cost: each byte of records is written once by its flush, at most `w` times by merges (see [`plan_merge`]), and
 //! causes at most `1 / image_ratio` bytes of images.
 //!
 //! Planning is pure; a job is a function from layers to layers, which any node can run. Damage does not end a job on the

@@ -60,7 +60,9 @@ fn layers(bytes: &[u8]) -> Result<Vec<LayerDescriptor>, Nonsense> {
 }
 
 fn one_layer(bytes: &[u8]) -> Result<LayerDescriptor, Nonsense> {
-    let [layer] = layers(bytes)?.try_into().map_err(|layers: Vec<_>| format!("{} image layers for one page range", layers.len()))?;
+    let [layer] = layers(bytes)?
+        .try_into()
+        .map_err(|layers: Vec<_>| format!("{} image layers for one page range", layers.len()))?;
     Ok(layer)
 }
 
@@ -149,7 +151,8 @@ impl compaction_service_server::CompactionService for JobService {
     ) -> Result<Response<wire::TakeJobResponse>, Status> {
         let wire::TakeJobRequest { worker, version } = request.into_inner();
         if version != VERSION {
-            let message = format!("job format mismatch: the page server has version {VERSION}, the compactor {version}");
+            let message =
+                format!("job format mismatch: the page server has version {VERSION}, the compactor {version}");
             return Err(Status::failed_precondition(message));
         }
         if worker.is_empty() || worker.len() > MAX_TEXT_BYTES {

@@ -301,8 +301,13 @@ impl SqlError {
             SpillError::Share { used_bytes, free_bytes } => {
                 let (used, free) = (used_bytes / 1024, free_bytes / 1024);
                 return Self::new(SqlState::DISK_FULL, "temporary file size exceeds this session's share of the disk")
-                    .with_detail(format!("Its temporary files would take {used}kB and leave {free}kB to other sessions."))
-                    .with_hint("A session may use at most half of the available disk space. Add disk space, or set temp_file_limit to replace this limit.");
+                    .with_detail(format!(
+                        "Its temporary files would take {used}kB and leave {free}kB to other sessions."
+                    ))
+                    .with_hint(
+                        "A session may use at most half of the available disk space. Add disk space, or set \
+                        temp_file_limit to replace this limit.",
+                    );
             }
             SpillError::TooLong => SqlState::PROGRAM_LIMIT_EXCEEDED,
             SpillError::Damaged => SqlState::DATA_CORRUPTED,

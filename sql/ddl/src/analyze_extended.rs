@@ -87,7 +87,8 @@ fn key_values(
     for (_, expr) in statistics_expressions(object, table, eval)?.iter() {
         types.push(if expr.data_type().is_unknown() { DataType::TEXT } else { expr.data_type() });
         let simple = SimpleExpr::new(expr, eval)?;
-        expressions.push(simple.ok_or_else(|| SqlError::internal("an immutable expression requires a statement context"))?);
+        expressions
+            .push(simple.ok_or_else(|| SqlError::internal("an immutable expression requires a statement context"))?);
     }
     let read: Vec<usize> = (0..table.columns.len()).filter(|at| object.reads(*at)).collect();
     let (evaluator, statement, mut rows) = (Evaluator::new(eval), work.statement(), Vec::new());

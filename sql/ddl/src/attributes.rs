@@ -152,8 +152,9 @@ impl DdlTransaction<'_> {
         self.catalog.require_execute(self.context.role, &function)?;
         self.lock(oid, TableLockMode::AccessShare)?;
         self.refresh()?;
-        let dropped =
-            || SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("function {} was concurrently dropped", function.name));
+        let dropped = || {
+            SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("function {} was concurrently dropped", function.name))
+        };
         self.catalog.function(oid).map(drop).ok_or_else(dropped)
     }
 }

@@ -37,7 +37,8 @@ fn checked_label(label: &str) -> Result<String> {
 
 fn repeated_label(label: &str) -> SqlError {
     let message = "duplicate key value violates unique constraint \"pg_enum_typid_label_index\"";
-    SqlError::new(SqlState::UNIQUE_VIOLATION, message).with_detail(format!("Label \"{label}\" is specified more than once."))
+    SqlError::new(SqlState::UNIQUE_VIOLATION, message)
+        .with_detail(format!("Label \"{label}\" is specified more than once."))
 }
 
 fn existing_label(label: &str) -> String {

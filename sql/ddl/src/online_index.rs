@@ -209,8 +209,9 @@ impl Build {
         added.finish(|entry, row_key| {
             statement.interrupt().check()?;
             if self.index.unique && statement.get_latest(tree, entry)?.is_some() {
-                let stored =
-                    snapshot.get(table.tree, row_key)?.ok_or_else(|| SqlError::internal("an indexed row no longer exists"))?;
+                let stored = snapshot
+                    .get(table.tree, row_key)?
+                    .ok_or_else(|| SqlError::internal("an indexed row no longer exists"))?;
                 let values =
                     self.access.values(&self.eval, &self.decode(table, &snapshot, &stored)?)?.unwrap_or_default();
                 return Err(work.not_unique(self.access.violation(table, &values, work.context.eval), &self.index.name));

@@ -206,7 +206,7 @@ impl DdlTransaction<'_> {
             Relation::Sequence(sequence) => {
                 self.put(Object::Sequence(Sequence { privileges, ..Sequence::clone(&sequence) }))
             }
-            Relation::Index(_) | Relation::System(_) => Err(SqlError::internal("no privileges of its own")),
+            Relation::Index(_) | Relation::System(_) => Err(SqlError::internal("this relation has no ACL")),
         }
     }
 

@@ -61,7 +61,8 @@ fn empty(work: &mut DdlTransaction<'_>, statement: &Truncate, is_refill: bool) -
         work.fire_truncate_triggers(&tables, TriggerTiming::Before)?;
     }
     for &oid in &tables {
-        let table = work.catalog.table(oid).cloned().ok_or_else(|| SqlError::internal("a locked table no longer exists"))?;
+        let table =
+            work.catalog.table(oid).cloned().ok_or_else(|| SqlError::internal("a locked table no longer exists"))?;
         work.require_unused(&table, "TRUNCATE")?;
         let mut emptied = work.with_new_trees(&table)?;
         emptied.truncations += u64::from(!is_refill);

@@ -7,7 +7,7 @@
 //!   becomes a left join with the aggregate grouped by `k`; where there are no rows, what the aggregates
 //!   give over nothing (0 for count) is put in.
 //!
-//! What does not fit one of these stays a subquery and is run as one.
+//! Any other form stays a subquery and is run as one.
 
 use super::Planner;
 use super::column_set::ColumnSet;

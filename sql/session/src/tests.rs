@@ -417,8 +417,8 @@ fn the_check_names_rows_and_entries_that_do_not_fit() {
     // An entry without a row, behind the others.
     store.put_immediate(tree("t_c"), b"\x01\xff\xff\xff\xff\x01\xff\xff\xff\xff", bytes::Bytes::new()).expect("put");
     let found = problems(&mut session);
-    assert!(found.contains("t_c|has 21 entries, its table's rows ask for 20"), "{found}");
-    assert!(found.contains("leads to no row"), "{found}");
+    assert!(found.contains("t_c|has 21 entries, but its table's rows require 20"), "{found}");
+    assert!(found.contains("points to a missing row"), "{found}");
     assert!(!found.contains("t_b|"), "{found}");
     assert_eq!(query(&mut session, "REINDEX INDEX t_c"), "REINDEX");
     assert_eq!(problems(&mut session), "SELECT 0", "REINDEX repairs an index");
@@ -429,12 +429,12 @@ fn the_check_names_rows_and_entries_that_do_not_fit() {
     access.codec().encode(&row, &LongValues::default(), &mut Short, &mut encoder, &mut bytes).expect("encodes");
     store.put_immediate(table.tree, b"\x01\x80\x00\x00\xff", bytes.into()).expect("put");
     let found = problems(&mut session);
-    assert!(found.contains("t|row \\x01800000ff does not stand under its key"), "{found}");
+    assert!(found.contains("t|row \\x01800000ff is stored under the wrong key"), "{found}");
     assert!(found.contains("t_b|row \\x01800000ff has no entry"), "{found}");
     // A row whose bytes are no row.
     store.put_immediate(table.tree, b"\x01\x80\x00\x01\xff", bytes::Bytes::from_static(b"junk")).expect("put");
     let found = problems(&mut session);
-    assert!(found.contains("t|row \\x01800001ff does not decode"), "{found}");
+    assert!(found.contains("t|row \\x01800001ff cannot be decoded"), "{found}");
 }
 
 #[test]

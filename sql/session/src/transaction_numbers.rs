@@ -30,8 +30,8 @@ impl SessionContext {
                     store,
                     self.catalog()?.counters(),
                 )?;
-                let bytes =
-                    stored(snapshot).ok_or_else(|| SqlError::internal("the transaction IDs of a snapshot are out of order"))?;
+                let bytes = stored(snapshot)
+                    .ok_or_else(|| SqlError::internal("the transaction IDs of a snapshot are out of order"))?;
                 Ok(if function == F::PgCurrentSnapshot { &PG_SNAPSHOT } else { &TXID_SNAPSHOT }.datum(bytes))
             }
         }

@@ -25,7 +25,10 @@ use crate::types::{DataType, Datum, Row};
 pub(super) enum Utility {
     /// No rows.
     Fetched(Fetched),
-    Rows { rows: Vec<Row>, tag: String },
+    Rows {
+        rows: Vec<Row>,
+        tag: String,
+    },
     /// A plan that runs in the portal (EXECUTE).
     Running(super::portal::State),
 }

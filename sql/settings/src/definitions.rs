@@ -222,13 +222,15 @@ const OWN: &[Definition] = &[
         "alluvium.columnar",
         Kind::Enum(&["off", "on", "force"]),
         "on",
-        "Whether large queries use the columnar engine: never, when a columnar copy is ready, or always, building the copy first if needed.",
+        "Whether large queries use the columnar engine: never, when a columnar copy is ready, or always, building \
+         the copy first if needed.",
     ),
     user(
         "alluvium.distributed",
         Kind::Enum(&["off", "on", "force"]),
         "off",
-        "Whether columnar queries are distributed over the branch's read replicas: never, when they read millions of rows, or whenever possible.",
+        "Whether columnar queries are distributed over the branch's read replicas: never, when they read millions of \
+         rows, or whenever possible.",
     ),
     timeout(
         "alluvium.max_lag",
@@ -258,12 +260,7 @@ const OWN: &[Definition] = &[
         "20",
         "Time to wait for a lock before checking for a deadlock.",
     )),
-    user(
-        "default_text_search_config",
-        Kind::Text,
-        "pg_catalog.english",
-        "Default text search configuration.",
-    ),
+    user("default_text_search_config", Kind::Text, "pg_catalog.english", "Default text search configuration."),
     user("default_transaction_deferrable", Kind::Bool, "off", "Whether new transactions are deferrable."),
     user("default_transaction_isolation", ISOLATION, "read committed", "Isolation level of new transactions."),
     reported(user("default_transaction_read_only", Kind::Bool, "off", "Whether new transactions are read-only.")),
@@ -297,7 +294,10 @@ const OWN: &[Definition] = &[
         "idle_in_transaction_session_timeout",
         "Maximum idle time within a transaction before the session is terminated. 0 disables the timeout.",
     ),
-    timeout("idle_session_timeout", "Maximum idle time outside a transaction before the session is terminated. 0 disables the timeout."),
+    timeout(
+        "idle_session_timeout",
+        "Maximum idle time outside a transaction before the session is terminated. 0 disables the timeout.",
+    ),
     reported(internal("in_hot_standby", "off", "Whether this compute is a read-only replica.")),
     reported(internal("integer_datetimes", "on", "Whether datetimes are 64-bit integers.")),
     reported(user("IntervalStyle", INTERVAL_STYLES, "postgres", "Output format of intervals.")),
@@ -323,7 +323,12 @@ const OWN: &[Definition] = &[
     internal("max_index_keys", "32", "Maximum number of columns in an index."),
     internal("max_prepared_transactions", "0", "There is no PREPARE TRANSACTION."),
     user("pg_trgm.similarity_threshold", Kind::Real, "0.3", "Similarity threshold of the operator %."),
-    user("pg_trgm.strict_word_similarity_threshold", Kind::Real, "0.5", "Similarity threshold of the operators <<% and %>>."),
+    user(
+        "pg_trgm.strict_word_similarity_threshold",
+        Kind::Real,
+        "0.5",
+        "Similarity threshold of the operators <<% and %>>.",
+    ),
     user("pg_trgm.word_similarity_threshold", Kind::Real, "0.6", "Similarity threshold of the operators <% and %>."),
     user(
         "plan_cache_mode",
@@ -381,7 +386,8 @@ const OWN: &[Definition] = &[
         "temp_file_limit",
         integer(-1, 2_147_483_647, Unit::Kilobytes),
         "-1",
-        "Limit on the temporary files of a session (53400). With -1 they may use half of the available disk space (53100).",
+        "Limit on the temporary files of a session (53400). With -1 they may use half of the available disk space \
+         (53100).",
     )),
     reported(user("TimeZone", Kind::TimeZone, "UTC", "Time zone of timestamptz input and output.")),
     user(
@@ -392,7 +398,10 @@ const OWN: &[Definition] = &[
     ),
     user("transaction_isolation", ISOLATION, "read committed", "Isolation level of the current transaction."),
     user("transaction_read_only", Kind::Bool, "off", "Whether the current transaction is read-only."),
-    timeout("transaction_timeout", "Maximum duration of a transaction before the session is terminated (25P04). 0 disables the timeout."),
+    timeout(
+        "transaction_timeout",
+        "Maximum duration of a transaction before the session is terminated (25P04). 0 disables the timeout.",
+    ),
     user(
         "work_mem",
         Kind::Integer { min: 64, max: 16 * 1024 * 1024, unit: Unit::Kilobytes },

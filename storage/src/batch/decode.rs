@@ -204,7 +204,10 @@ impl BatchDecoder {
             let end_lsn = at.advance(part.length);
             if end_lsn > expected {
                 if at < expected || self.parts.pending_bytes() > 0 {
-                    return Err(BatchError::Damaged { at, reason: "a filtered part does not start at a part boundary" });
+                    return Err(BatchError::Damaged {
+                        at,
+                        reason: "a filtered part does not start at a part boundary",
+                    });
                 }
                 if self.held_bytes() + part.length > MAX_BATCH_BYTES {
                     return Err(BatchError::TooLong { at });

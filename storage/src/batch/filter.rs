@@ -140,8 +140,8 @@ impl BatchFilter {
         let (mut input, mut records) = (Input::new(payload), 0);
         while !input.is_empty() {
             let before = input.rest();
-            let page =
-                Record::pass(&mut input).map_err(|_| BatchError::Damaged { at, reason: "cannot decode a log record" })?;
+            let page = Record::pass(&mut input)
+                .map_err(|_| BatchError::Damaged { at, reason: "cannot decode a log record" })?;
             if self.filter.wants(page) {
                 kept.extend_from_slice(&before[..before.len() - input.rest().len()]);
                 records += 1;

@@ -123,8 +123,10 @@ impl FilteredLog {
                 let taken = input.bytes().map_err(short)?;
                 // Records are two bytes or longer.
                 let plausible = count > 0 && count <= taken.len() as u64 / 2;
-                records =
-                    u32::try_from(count).ok().filter(|_| plausible).ok_or(damaged("invalid record count in a filtered part"))?;
+                records = u32::try_from(count)
+                    .ok()
+                    .filter(|_| plausible)
+                    .ok_or(damaged("invalid record count in a filtered part"))?;
                 if taken.len() as u64 > length - HEADER_BYTES as u64 {
                     return Err(damaged("a filtered part is larger than the original"));
                 }

@@ -195,7 +195,7 @@ struct Piece {
     next: Option<PageNo>,
 }
 
-const _: () = assert!(HEAD_FANOUT <= 1024, "relative page number is out of range");
+const _: () = assert!(HEAD_FANOUT <= 1024, "an overflow page must list few pages");
 
 /// The pages of a tree, and its problems.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -203,7 +203,11 @@ pub fn read_overflow<R: PageReader>(
         }
         head = page.overflow_next();
     }
-    if out.len() == end { Ok(()) } else { Err(damaged(reference.first, "value is shorter than the length in its leaf entry").into()) }
+    if out.len() == end {
+        Ok(())
+    } else {
+        Err(damaged(reference.first, "value is shorter than the length in its leaf entry").into())
+    }
 }
 
 pub(super) fn check_root(page: &Page, tree: TreeId) -> Result<(), TreeError> {

@@ -329,8 +329,8 @@ fn damage_is_reported_where_it_is() {
     pages.commit(|pages| pages.apply(tree.0, &op)).expect("applies");
     let report = check_tree(&pages, tree).expect("readable");
     let reasons: Vec<String> = report.problems.iter().map(ToString::to_string).collect();
-    assert!(reasons.iter().any(|reason| reason.contains("outside what the parent says")), "{reasons:?}");
-    assert!(reasons.iter().any(|reason| reason.contains("reached twice")), "{reasons:?}");
+    assert!(reasons.iter().any(|reason| reason.contains("outside the parent's bounds")), "{reasons:?}");
+    assert!(reasons.iter().any(|reason| reason.contains("referenced twice")), "{reasons:?}");
     let trees = [CATALOG_TREE, PENDING_FREES_TREE].map(|tree| check_tree(&pages, tree).expect("readable").pages);
     let space = check_space(&pages, trees.into_iter().flatten().chain(report.pages)).expect("readable");
     assert!(space.contains(&(third, "page is used twice")), "{space:?}");

@@ -12,7 +12,7 @@ use crate::record::RedoOp;
 /// Applies the writes that `prepared` was made from: the same, in the same order. A value of `None`
 /// deletes; deleting a missing key does nothing.
 ///
-/// What comes out as an error here came after a record may have been applied, and cannot be undone: the
+/// An error here came after a record may have been applied, and cannot be undone: the
 /// tree is damaged, or the caller's contract broken.
 pub fn apply_sorted<'w, W: PageWriter>(
     writer: &mut W,

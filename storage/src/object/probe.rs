@@ -84,7 +84,8 @@ impl ObjectStore {
                 let outcome = self.put_once(key, PutMode::Update(self.condition(&found)), text.clone()).await;
                 // A repeated request collides with itself: only the object tells whether it took effect.
                 let now = self.read_versioned(key).await?;
-                found = now.ok_or_else(|| ProbeError::Dishonest("an object disappeared without being deleted".to_owned()))?;
+                found =
+                    now.ok_or_else(|| ProbeError::Dishonest("an object disappeared without being deleted".to_owned()))?;
                 if found.bytes == text {
                     return Ok(found);
                 }

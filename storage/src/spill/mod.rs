@@ -39,9 +39,7 @@ pub const BLOCK_BYTES: usize = 32 << 10;
 pub enum SpillError {
     /// The limit of the [`SpillSpace`] is reached.
     #[error("temporary files would exceed {limit_bytes} bytes")]
-    Limit {
-        limit_bytes: u64,
-    },
+    Limit { limit_bytes: u64 },
     /// The [`SpillSpace`] would hold more than stays free on its disk.
     #[error("temporary files of {used_bytes} bytes would leave only {free_bytes} bytes free")]
     Share {

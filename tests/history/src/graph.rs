@@ -34,8 +34,12 @@ struct Arrow {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Point {
     /// A transaction, or one of its statements, reads.
-    Snapshot { transaction: usize },
-    Commit { transaction: usize },
+    Snapshot {
+        transaction: usize,
+    },
+    Commit {
+        transaction: usize,
+    },
     /// The first of the commits whose appends to a key nobody has seen.
     Unseen,
     /// A time on the clock.

@@ -57,11 +57,11 @@ fn a_sound_branch_has_no_problems_and_a_forgotten_tree_is_noticed() {
         assert_eq!(problems(&world.compute, &trees[..2], true), []);
         drop((loader, open));
         let lost = problems(&world.compute, &trees[..1], true);
-        assert!(lost.iter().all(|found| found.problem.contains("lost")), "{lost:?}");
+        assert!(lost.iter().all(|found| found.problem.contains("leaked")), "{lost:?}");
         assert!(lost.iter().any(|found| found.page == trees[1].0), "{lost:?}");
         assert_eq!(problems(&world.compute, &trees[..1], false), [], "what is not whole may leave trees out");
         let twice = problems(&world.compute, &[trees[0], trees[0]], false);
-        assert!(twice.iter().any(|found| found.problem.contains("reached twice")), "{twice:?}");
+        assert!(twice.iter().any(|found| found.problem.contains("referenced twice")), "{twice:?}");
     }
 }
 
@@ -120,7 +120,7 @@ fn damage_is_told_by_tree_and_page_and_does_not_end_the_check() {
     let (second, third) = (root.child(1), root.child(2));
     for (fault, wanted) in [
         (Fault::Flipped(second), "damaged"),
-        (Fault::Swapped(second, third), "outside what the parent says"),
+        (Fault::Swapped(second, third), "outside the parent's bounds"),
         (Fault::Missing(third), "never written"),
     ] {
         let log = Arc::new(MemoryLog::holding(world.log.bytes().into()));

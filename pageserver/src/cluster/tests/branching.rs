@@ -90,8 +90,8 @@ async fn what_is_refused_and_what_goes() {
     cluster.fixture.check(&client, 20).await;
     let refused = async |name, parent, point| create(&cluster, name, parent, point).await.expect_err("refused");
     assert!(refused("main", "main", BranchPoint::Now).await.contains("already"));
-    assert!(refused("7", "main", BranchPoint::Now).await.contains("cannot be"));
-    assert!(refused("", "main", BranchPoint::Now).await.contains("cannot be"));
+    assert!(refused("7", "main", BranchPoint::Now).await.contains("invalid branch name"));
+    assert!(refused("", "main", BranchPoint::Now).await.contains("invalid branch name"));
     assert!(refused("x", "nothing", BranchPoint::Now).await.contains("there is no branch"));
     assert!(refused("x", "main", BranchPoint::At(Lsn(end.0 + 1))).await.contains("ends at"));
     assert!(refused("x", "main", BranchPoint::Time(0)).await.contains("not kept"));
@@ -165,7 +165,7 @@ async fn of_two_restores_in_place_one_takes_the_name() {
     let (admin, before) = (branches(&cluster), cluster.directory.load().await.expect("it answers").branches);
     admin.replace(&before[&BRANCH], &before[&first]).await.expect("the first one is in time");
     let late = admin.replace(&before[&BRANCH], &before[&second]).await.expect_err("its record is stale");
-    assert!(late.to_string().contains("restored meanwhile"), "{late}");
+    assert!(late.to_string().contains("restored concurrently"), "{late}");
     let after = cluster.directory.load().await.expect("it answers");
     assert_eq!(after.branches.values().map(|record| &record.name).collect::<Vec<_>>(), ["first", "main", "second"]);
     assert_eq!(after.main_branch(), first);

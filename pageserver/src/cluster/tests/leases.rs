@@ -69,7 +69,7 @@ async fn a_lease_holds_history_and_its_end_lets_it_go() {
     assert!(told(admin.lease("late", "main", held, now_us + HOUR_US, now_us).await).contains("is not kept"));
     assert!(told(admin.lease("long", "main", held, now_us + 25 * HOUR_US, now_us).await).contains("hours at most"));
     assert!(told(admin.lease("x", "nothing", held, now_us, now_us).await).contains("there is no branch"));
-    assert!(told(admin.lease("a/b", "main", held, now_us, now_us).await).contains("cannot be"));
+    assert!(told(admin.lease("a/b", "main", held, now_us, now_us).await).contains("invalid lease name"));
     let leases = cluster.directory.load().await.expect("readable").leases;
     assert!(leases.is_empty(), "what was refused leaves nothing behind: {leases:?}");
     // One that has ended long ago holds nothing.

@@ -123,7 +123,7 @@ async fn a_branch_whose_history_goes_meanwhile_leaves_nothing() {
     };
     let interrupted = interrupted(&cluster, served, Box::new(meanwhile));
     let refused = interrupted.create(&wanted("child", "main", BranchPoint::Now)).await.expect_err("refused");
-    assert!(refused.to_string().contains("was dropped meanwhile"), "{refused}");
+    assert!(refused.to_string().contains("was removed concurrently"), "{refused}");
     cluster.directory.change_horizon(BRANCH, ShardId(0), &|_| Ok(None)).await.expect("removed");
     let again = admin(&cluster).create(&wanted("child", "main", BranchPoint::Now)).await.expect("the name is free");
     assert!(again.branch > served, "numbers are not used again");
@@ -147,7 +147,7 @@ async fn a_branch_whose_parent_goes_meanwhile_leaves_nothing() {
     };
     let interrupted = interrupted(&cluster, child, Box::new(meanwhile));
     let refused = interrupted.create(&wanted("child", "parent", BranchPoint::Now)).await.expect_err("refused");
-    assert!(refused.to_string().contains("was deleted meanwhile"), "{refused}");
+    assert!(refused.to_string().contains("was deleted concurrently"), "{refused}");
     nothing_is_left_but(&cluster, &[BRANCH]).await;
     cluster.fixture.check(&cluster.client(), 20).await;
 }

@@ -138,7 +138,7 @@ async fn what_is_missing_is_found() {
         }
         let shifted: Vec<_> = right.iter().map(|(page, lsn, bytes)| (*page, Lsn(lsn.0 - 1), bytes.clone())).collect();
         for (what, entries, least) in
-            [("truncated", short, 20), ("thinned", thinned, 10), ("mixed", mixed, 10), ("shifted", shifted, 20)]
+            [("cut short", short, 20), ("thinned", thinned, 10), ("mixed", mixed, 10), ("shifted", shifted, 20)]
         {
             let forged = workshop.write(layers, lsns, &entries).await;
             let found = workshop.found(&job, &forged).await;

@@ -204,8 +204,10 @@ fn resident_bytes() -> usize {
 /// 53200.
 #[cold]
 pub fn out_of_memory() -> SqlError {
-    SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory")
-        .with_detail(format!("The statement would exceed the server's memory limit of {} MiB.", LIMIT_BYTES.load(Relaxed) >> 20))
+    SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory").with_detail(format!(
+        "The statement would exceed the server's memory limit of {} MiB.",
+        LIMIT_BYTES.load(Relaxed) >> 20
+    ))
 }
 
 /// The memory of the process, in bytes.

@@ -63,7 +63,8 @@ pub fn check_table(
             stored.add(cursor.key(), &[]);
         }
         if stored != numbers {
-            let text = format!("{} out-of-line values are stored, but its rows reference {}", stored.entries, numbers.entries);
+            let text =
+                format!("{} out-of-line values are stored, but its rows reference {}", stored.entries, numbers.entries);
             found(&table.name, text)?;
         }
     }
@@ -75,8 +76,11 @@ pub fn check_table(
         }
         if stored != *expected {
             let text = format!("has {} entries, but its table's rows require {}", stored.entries, expected.entries);
-            let text =
-                if stored.entries == expected.entries { "has entries that do not match its table's rows" } else { &text };
+            let text = if stored.entries == expected.entries {
+                "has entries that do not match its table's rows"
+            } else {
+                &text
+            };
             found(&index.index().name, text.to_owned())?;
             name_differences(&access, position, statement, eval, found)?;
         }

@@ -46,7 +46,8 @@ pub(super) struct BoundCall<'a> {
 }
 
 fn reference<F: Builtin>(routine: Routine) -> Result<FunctionRef<F>> {
-    FunctionRef::routine(&Arc::new(routine)).ok_or_else(|| SqlError::internal("a call does not match the kind of its routine"))
+    FunctionRef::routine(&Arc::new(routine))
+        .ok_or_else(|| SqlError::internal("a call does not match the kind of its routine"))
 }
 
 /// The types that these arguments give to the polymorphic types among the declared ones.
@@ -232,7 +233,11 @@ impl<'c> Binder<'c> {
         let Some(function) = resolved.function.as_routine().and_then(|routine| catalog.function(routine.oid)) else {
             return Ok(resolved);
         };
-        let mode = &function.aggregate.as_ref().ok_or_else(|| SqlError::internal("an aggregate has no support functions"))?.steps;
+        let mode = &function
+            .aggregate
+            .as_ref()
+            .ok_or_else(|| SqlError::internal("an aggregate has no support functions"))?
+            .steps;
         self.record_routine(pos, Some(function.oid))?;
         let actual = polymorphic(&function.argument_types(), given, catalog)?;
         let routine = resolved_call(function, &actual, catalog)?;

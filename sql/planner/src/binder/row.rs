@@ -304,7 +304,9 @@ impl Binder<'_> {
             let (lower, upper) = match access {
                 Step::Slice(lower, upper) => (lower.as_ref(), upper.as_ref()),
                 Step::Index(index) => (None, Some(index)),
-                Step::Field(_) | Step::Star => return Err(SqlError::internal("unexpected field selection among subscripts")),
+                Step::Field(_) | Step::Star => {
+                    return Err(SqlError::internal("unexpected field selection among subscripts"));
+                }
             };
             let from_one = matches!(access, Step::Index(_));
             for bound in [lower, upper] {

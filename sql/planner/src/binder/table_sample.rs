@@ -36,7 +36,9 @@ static SYSTEM: ScalarFunction = sampling("system", |context, args| is_sampled(co
 
 fn is_sampled(context: &EvalContext, args: &[Datum], ignored_bits: u8) -> Result<Datum> {
     let invalid = |message: &str| Err(SqlError::new(SqlState::INVALID_TABLESAMPLE_ARGUMENT, message));
-    let [Datum::Bytea(key), percent, seed] = args else { return Err(SqlError::internal("a sample is of rows")) };
+    let [Datum::Bytea(key), percent, seed] = args else {
+        return Err(SqlError::internal("invalid TABLESAMPLE arguments"));
+    };
     let share = match percent {
         Datum::Float4(percent) if (0.0..=100.0).contains(percent) => f64::from(*percent) / 100.0,
         Datum::Null => return invalid("TABLESAMPLE parameter cannot be null"),

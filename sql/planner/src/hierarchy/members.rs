@@ -37,7 +37,8 @@ pub fn partition_levels(table: &Table, context: &PlanContext<'_>) -> Result<Vec<
     let (mut levels, mut child) = (Vec::new(), table);
     while let Some(parent) = child.partition_of() {
         let found = context.catalog.table(parent).zip(context.catalog.partitions(parent));
-        let (parent, partitions) = found.ok_or_else(|| SqlError::internal("a partition's parent is missing from the catalog"))?;
+        let (parent, partitions) =
+            found.ok_or_else(|| SqlError::internal("a partition's parent is missing from the catalog"))?;
         levels.push(PartitionLevel {
             key: partition_key(parent, table, context)?,
             partitions: partitions.clone(),

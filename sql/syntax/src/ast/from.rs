@@ -7,9 +7,18 @@ use super::{CollationName, Expr, FunctionName, Ident, Pos, Query, RelationRef, T
 #[allow(missing_docs)]
 pub enum FromItem {
     /// A table, view or common table expression.
-    Relation { relation: RelationRef, alias: Option<Alias>, sample: Option<Box<TableSample>> },
+    Relation {
+        relation: RelationRef,
+        alias: Option<Alias>,
+        sample: Option<Box<TableSample>>,
+    },
     /// `[LATERAL] (SELECT …)`.
-    Subquery { lateral: bool, query: Box<Query>, alias: Option<Alias>, pos: Pos },
+    Subquery {
+        lateral: bool,
+        query: Box<Query>,
+        alias: Option<Alias>,
+        pos: Pos,
+    },
     /// A function, `JSON_TABLE`, or `ROWS FROM (…)`.
     Functions(Box<FromFunctions>),
     Join(Box<Join>),

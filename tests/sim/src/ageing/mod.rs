@@ -198,7 +198,7 @@ impl Run {
         };
         let made = match made {
             Ok(made) => made,
-            Err(refusal) if refusal.message.contains("doubtful") && main.may_refuse(time_us) => return,
+            Err(refusal) if refusal.message.contains("ambiguous") && main.may_refuse(time_us) => return,
             Err(refusal) => panic!("day {day}: no branch of {time_us}: {}", refusal.message),
         };
         let (mut model, reached) = (main.branched(BranchId(made.number), time_us), main.at(time_us).expect("sampled"));
@@ -224,7 +224,7 @@ impl Run {
                 let (expected, what) = (model.at(time_us).expect("sampled"), format!("branch {name} at {time_us}"));
                 let found = match self.cluster.storage.state_at(name, time_us).await {
                     Ok(found) => found,
-                    Err(refusal) if refusal.message.contains("doubtful") && model.may_refuse(time_us) => {
+                    Err(refusal) if refusal.message.contains("ambiguous") && model.may_refuse(time_us) => {
                         self.report.times_refused += 1;
                         continue;
                     }
