@@ -103,7 +103,7 @@ async fn the_bucket_is_enough_and_the_old_log_is_fenced() {
     let log = cluster.log.address(1);
     tokio::time::sleep(Duration::from_secs(3)).await;
     assert_refused(&["disaster-recovery", "--store", &store, "--log", &log, "--yes"], "the log is running");
-    assert_refused(&["disaster-recovery", "--store", &store, "--yes"], "Name its log nodes with --log");
+    assert_refused(&["disaster-recovery", "--store", &store, "--yes"], "List its log nodes with --log");
     // A wrong address, and a node that ctl cannot talk to.
     let mute = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
     for (address, expected) in [
@@ -203,7 +203,7 @@ async fn a_damaged_piece_of_the_archive_is_repaired_from_the_log_or_a_backup() {
     damage();
     ctl(&["backup", "create", "--store", &store, "--backup-to", &backups, "--log", &log]);
     assert!(std::fs::read(&piece).is_ok_and(|bytes| bytes == sound));
-    assert!(cluster.ctl(&["events"]).contains("it was written again from the log"));
+    assert!(cluster.ctl(&["events"]).contains("it was rewritten from the log"));
 
     cluster.log.kill(1);
     std::fs::remove_dir_all(cluster.log.data_dir(1)).expect("it is ours");

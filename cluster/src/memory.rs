@@ -48,12 +48,9 @@ pub struct CacheRecord {
     pub used_bytes: u64,
 }
 
-/// A cache node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CacheNodeStatus {
-    /// Its name.
     pub name: String,
-    /// Its record.
     pub record: CacheRecord,
     /// Whether it has sent a heartbeat of late.
     pub is_present: bool,
@@ -82,7 +79,7 @@ fn check_size(bytes: u64, least: u64, most: u64) -> Result<(), Refusal> {
 }
 
 fn not_resized(name: &str) -> Refusal {
-    let message = format!("{name} has not published its new size yet; it takes the size when it runs");
+    let message = format!("{name} has not reported its new size yet; the size applies once it is running");
     Refusal::new(RefusalKind::Unavailable, message)
 }
 

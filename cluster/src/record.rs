@@ -7,7 +7,6 @@ pub const MAX_NODES: u32 = 20;
 /// Longest name of an instance, as in AlloyDB.
 const MAX_ID_BYTES: usize = 63;
 
-/// The type of an instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 pub enum InstanceType {
@@ -20,7 +19,6 @@ pub enum InstanceType {
 /// A wanted instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Instance {
-    /// What its nodes do.
     pub instance_type: InstanceType,
     /// The name of the branch that they serve. A request may give its number instead.
     pub branch: String,
@@ -32,7 +30,7 @@ pub struct Instance {
     pub suspend_after_seconds: Option<u32>,
     /// Its compute is stopped. One node keeps its port open, and starts it again at the first connection.
     pub is_suspended: bool,
-    /// What its nodes were last told to do once.
+    /// The latest one-time order to its nodes.
     pub order: Option<Order>,
     /// The operation that made this of it.
     pub changed_by: String,
@@ -79,7 +77,6 @@ impl Instance {
 pub struct Order {
     /// The operation it belongs to.
     pub operation: String,
-    /// What to do.
     pub kind: OrderKind,
     /// The nodes that are to do it.
     pub nodes: Vec<String>,
@@ -108,7 +105,6 @@ pub struct Node {
     pub admin_address: String,
     /// Where it takes shares of other computes' queries: host:port; empty: nowhere.
     pub peer_address: String,
-    /// What it is now.
     pub state: NodeState,
     /// Share of its processors that it uses, about.
     pub load: f64,
@@ -172,6 +168,6 @@ pub fn invalid_id(id: &str) -> Option<String> {
         && id.starts_with(|first: char| first.is_ascii_lowercase())
         && !id.ends_with('-')
         && id.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-');
-    let rule = "up to 63 lower-case letters, digits and hyphens, a letter first and no hyphen last";
-    (!fits).then(|| format!("{id:?} cannot be an instance's name: {rule}"))
+    let rule = "use up to 63 lower-case letters, digits and hyphens; start with a letter and do not end with a hyphen";
+    (!fits).then(|| format!("invalid instance name {id:?}: {rule}"))
 }

@@ -64,7 +64,7 @@ impl Storage {
             Ok::<_, Refusal>(())
         };
         if let Err(error) = discarded.await {
-            tracing::warn!(%error, branch = new.name, "the branch of a failed restore is left over");
+            tracing::warn!(%error, branch = new.name, "cannot delete the branch of a failed restore");
         }
         error
     }

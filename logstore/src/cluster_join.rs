@@ -1,5 +1,5 @@
-//! How a node finds its way into a cluster: what to do with the answers of others. Decisions only; [`crate::cluster`] asks
-//! and acts, and so does the simulator.
+//! Decisions of a node that bootstraps or joins a cluster. Decisions only; [`crate::cluster`] asks and acts, and so
+//! does the simulator.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use crate::identity::node_id;
 use crate::members::{Member, Members};
 use crate::node::ClusterView;
 
-/// What a peer said when asked how it sees the cluster.
+/// A peer's view of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerAnswer {
     /// Raft's id of the peer.
@@ -17,7 +17,7 @@ pub struct PeerAnswer {
     pub is_blank: bool,
 }
 
-/// What a node without a log does next.
+/// The next step of a node without a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Entrance {
     /// Another node has a log: ask the leader to join.
@@ -50,20 +50,20 @@ pub fn enter(
             Some(Ok(answer)) if node_id(answer.raft_id) == node => answer.raft_id,
             Some(Ok(answer)) => {
                 let other = node_id(answer.raft_id);
-                return Entrance::Wait(format!("node {other} listens where node {node} is expected"));
+                return Entrance::Wait(format!("found node {other} at the address of node {node}"));
             }
             Some(Err(reason)) => return Entrance::Wait(format!("node {node}: {reason}")),
-            None => return Entrance::Wait(format!("node {node} was not asked")),
+            None => return Entrance::Wait(format!("node {node} has not been contacted")),
         };
         members.insert(node, Member { raft_id: found, address: address.clone() });
     }
     if members.keys().next() != Some(&own) {
-        return Entrance::Wait("the lowest node begins the cluster".to_owned());
+        return Entrance::Wait("the node with the lowest ID bootstraps the cluster".to_owned());
     }
     Entrance::Begin(Members::new(cluster.to_owned(), members))
 }
 
-/// What the leader does with a node that shows itself.
+/// The leader's decision on a node that asks to join.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Admission {
     /// It is what is known of it.
@@ -81,15 +81,16 @@ pub fn admit(view: &ClusterView, raft_id: u64, address: &str, is_blank: bool) ->
         return Err(LogError::NotLeader { leader: leader.map(|member| member.address.clone()) });
     }
     let Some(member) = view.members.nodes().get(&node) else {
-        let reason = format!("node {node} is not a member of this log cluster; `alluvium ctl log add` makes it one");
+        let reason = format!("node {node} is not a member of this log cluster; add it with `alluvium ctl log add`");
         return Err(LogError::Invalid { reason });
     };
     if member.raft_id == raft_id && member.address == address {
         return Ok(Admission::Known);
     }
     if member.raft_id != raft_id && !is_blank {
-        let reason =
-            format!("node {node} has come back with an empty directory since this one was written; empty it as well");
+        let reason = format!(
+            "this data directory is stale: node {node} has since rejoined with an empty one; empty this one as well"
+        );
         return Err(LogError::Invalid { reason });
     }
     Ok(Admission::Note(member.raft_id))

@@ -121,7 +121,9 @@ impl LocalClient {
             return Ok(applied);
         }
         match self.check_applied(seen).await {
-            Err(LogError::NotLeader { .. }) => Err(LogError::Unavailable { reason: "this log node lags".to_owned() }),
+            Err(LogError::NotLeader { .. }) => {
+                Err(LogError::Unavailable { reason: "this log node is lagging".to_owned() })
+            }
             checked => checked.map(|()| self.applied()),
         }
     }
@@ -134,7 +136,7 @@ impl LocalClient {
         let _ = self.archive.set(archive);
     }
 
-    /// What the archive holds of a branch, as this node has applied it.
+    /// The archived range of a branch, according to this node's applied state.
     pub(crate) async fn archived(&self, branch: BranchId) -> Result<Option<ArchivedRange>, LogError> {
         let prefix = range_key(branch);
         let found = self.read(|reply| Read::Snapshot(prefix, reply)).await?.values;

@@ -1,4 +1,4 @@
-//! The replicated state machine: what every log node computes alike from the same commands. No I/O, no clocks.
+//! The replicated state machine. No I/O, no clocks.
 //!
 //! Invariants: `end_lsn` of a branch only grows; `epoch` only grows; an append changes state only if its epoch is the
 //! current one and it starts at the end; a consumer's position never moves back.
@@ -49,7 +49,7 @@ pub struct StateMachine {
     history: History,
 }
 
-/// What a command did.
+/// The result of applying a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// The group is in; the stream now ends here.
@@ -141,7 +141,7 @@ impl StateMachine {
 
     /// Applies the entry at `index`. `None` is the empty entry of a new leader, or one that changes the membership.
     pub fn apply(&mut self, index: u64, command: Option<&Command>) -> Result<Outcome, LogError> {
-        assert_eq!(index, self.applied_index + 1, "entries are applied in order and once");
+        assert_eq!(index, self.applied_index + 1, "entries must be applied in order, exactly once");
         self.applied_index = index;
         // A new leader's empty entry precedes the id of its term, so it must not extend the previous term.
         if let Some(newest) = command.and(self.history.newest()) {

@@ -125,28 +125,28 @@ impl LogStoreConfig {
     fn check(&self) -> Result<(), OpenError> {
         let invalid = |reason: &str| Err(OpenError::Config { reason: reason.to_owned() });
         if self.node_id == 0 || self.node_id > MAX_NODE_ID {
-            return invalid("node_id is 1 to 65535");
+            return invalid("node_id must be 1 to 65535");
         }
         if !self.peers.is_empty() && (self.incarnation != 0 || !self.peers.contains(&self.node_id)) {
-            return invalid("node_id is one of the peers, which have no incarnation");
+            return invalid("with peers, node_id must be one of them and incarnation must be 0");
         }
         if self.segment_bytes < MIN_SEGMENT_BYTES || !self.segment_bytes.is_multiple_of(4096) {
-            return invalid("segment_bytes is at least 16 KiB and a multiple of 4096");
+            return invalid("segment_bytes must be at least 16 KiB and a multiple of 4096");
         }
         if self.max_append_bytes == 0 || self.max_append_bytes as u64 > self.segment_bytes / 4 {
-            return invalid("max_append_bytes is at most a quarter of segment_bytes");
+            return invalid("max_append_bytes must be at most a quarter of segment_bytes");
         }
         if self.max_append_bytes > MAX_APPEND_BYTES {
-            return invalid("max_append_bytes is at most 32 MiB");
+            return invalid("max_append_bytes must be at most 32 MiB");
         }
         if self.queue_bytes < self.max_append_bytes + PERMIT_BYTES || self.queue_bytes > 1 << 40 {
-            return invalid("queue_bytes holds at least one append");
+            return invalid("queue_bytes must hold at least one append");
         }
         if self.budget_bytes < 3 * self.segment_bytes {
-            return invalid("budget_bytes holds at least three segments");
+            return invalid("budget_bytes must hold at least three segments");
         }
         if self.tick_ms == 0 || self.heartbeat_ticks == 0 || self.election_ticks <= self.heartbeat_ticks {
-            return invalid("election_ticks exceeds heartbeat_ticks, and neither is zero");
+            return invalid("election_ticks must exceed heartbeat_ticks, and neither may be zero");
         }
         Ok(())
     }
@@ -180,31 +180,23 @@ impl LogStoreConfig {
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// Change the settings.
-    #[error("log settings: {reason}")]
+    #[error("invalid log settings: {reason}")]
     Config {
         /// The rule that is broken.
         reason: String,
     },
     /// Stop the other process, or choose another directory.
     #[error("log directory {directory} is in use by another process")]
-    InUse {
-        /// The directory.
-        directory: PathBuf,
-    },
+    InUse { directory: PathBuf },
     /// The directory cannot be used.
     #[error("log directory {directory}: {source}")]
-    Directory {
-        /// The directory.
-        directory: PathBuf,
-        /// What the system said.
-        source: std::io::Error,
-    },
+    Directory { directory: PathBuf, source: std::io::Error },
     /// The files cannot be used.
     #[error(transparent)]
     Store(#[from] StoreError),
 }
 
-/// What reaches the thread.
+/// A request to the log's thread.
 pub(crate) enum Request {
     Propose {
         command: Command,
@@ -446,7 +438,7 @@ impl LogStore {
         &self.writers
     }
 
-    /// What Raft calls this node: its number and incarnation.
+    /// This node's ID in Raft: its number and incarnation.
     pub fn raft_id(&self) -> u64 {
         self.raft_id
     }
@@ -457,7 +449,7 @@ impl LogStore {
         move |connection| inbox.push(Request::Connection(connection))
     }
 
-    /// What this node sees of its cluster, without asking others.
+    /// This node's local view of its cluster.
     pub async fn view(&self) -> Result<ClusterView, LogError> {
         self.local_client().read(Read::View).await
     }
@@ -638,7 +630,7 @@ impl Serving {
                     return;
                 }
                 Err(error) => {
-                    tracing::error!(%error, "the log node stops");
+                    tracing::error!(%error, "the log node is stopping");
                     guard.reason = to_log_error(&error);
                     let unknown = LogError::Unavailable { reason: format!("the log node has stopped: {error}") };
                     node.fail_pending(&unknown);

@@ -74,7 +74,7 @@ pub struct PageServerConfig {
     pub clock: WallClock,
     /// Wait between background retries after a failure.
     pub retry_pause: Duration,
-    /// What other branches need of this one. `None`: there are no other branches.
+    /// The source of other branches' dependencies on this one. `None`: there are no other branches.
     pub descendants: Option<Arc<dyn Descendants>>,
     /// Where rewrites are offered to compactors. `None`: the server does them all itself.
     pub offers: Option<Arc<JobQueue>>,
@@ -136,7 +136,6 @@ impl WallClock {
         WallClock { raw: now.clone(), now }
     }
 
-    /// Now.
     pub fn now_us(&self) -> u64 {
         (self.now)()
     }

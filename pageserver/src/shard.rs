@@ -79,7 +79,7 @@ pub(crate) struct Shard {
     pub frozen: Notify,
     /// Counts changes of the layers, and merges that ended.
     changes: watch::Sender<u64>,
-    /// What running jobs read.
+    /// Layers that running jobs read.
     in_use: Arc<Mutex<InUse>>,
     /// Another page server owns the shard: nothing is written any more.
     lost: AtomicBool,
@@ -365,7 +365,7 @@ impl Shard {
         };
         if begins {
             let (branch, shard) = (self.config.branch, self.config.shard);
-            tracing::warn!(%branch, %shard, "the object store does not take layers: buffers are set aside on local disk");
+            tracing::warn!(%branch, %shard, "cannot upload layers to the object store; spilling buffers to local disk");
         }
         self.set_spill_gauges(&self.view());
         self.announce_change();
@@ -375,14 +375,14 @@ impl Shard {
     pub fn note_full_spill(&self) {
         if !self.spill_is_full.swap(true, Ordering::Relaxed) {
             let (branch, shard) = (self.config.branch, self.config.shard);
-            tracing::warn!(%branch, %shard, "no room is left to set buffers aside: the log is not read until there is");
+            tracing::warn!(%branch, %shard, "no disk space left to spill buffers; pausing log replay");
         }
     }
 
-    /// What was set aside cannot be read. Only the log has it now: the shard is given up, to be taken over anew.
+    /// Handles an unreadable spilled buffer. Only the log has it now: the shard is given up, to be taken over anew.
     pub fn lose_spill(&self, error: &(dyn std::fmt::Display + Sync)) {
         let (branch, shard) = (self.config.branch, self.config.shard);
-        tracing::error!(%branch, %shard, %error, "a buffer on local disk is damaged: the shard is given up, to read the log again");
+        tracing::error!(%branch, %shard, %error, "a spilled buffer is damaged; detaching the shard to replay the log");
         self.lost.store(true, Ordering::Release);
         self.spill_due.notify_one();
         self.announce_change();
@@ -547,7 +547,7 @@ impl Shard {
     pub async fn update_manifest(&self, change: impl FnOnce(&mut Manifest)) -> Result<Manifest, OwnerError> {
         let Role::Owner(owner) = &self.role else { unreachable!("a secondary runs no task that writes") };
         let pause = |reason: String| async move {
-            tracing::warn!(branch = %self.config.branch, %reason, "manifest not written");
+            tracing::warn!(branch = %self.config.branch, %reason, "cannot write the manifest");
             metrics::counter!(crate::metrics::BACKGROUND_FAILURES, "work" => "manifest").increment(1);
             self.note_store_failure();
             self.pause(self.config.retry_pause).await;
@@ -570,7 +570,7 @@ impl Shard {
                 self.spill_is_full.store(false, Ordering::Relaxed);
                 if ends {
                     let (branch, shard) = (self.config.branch, self.config.shard);
-                    tracing::info!(%branch, %shard, "all that was set aside on local disk is in the object store");
+                    tracing::info!(%branch, %shard, "uploaded all spilled buffers to the object store");
                 }
                 self.publish();
                 self.announce_change();
@@ -584,7 +584,6 @@ impl Shard {
         outcome
     }
 
-    /// What a rewrite from and to some places needs.
     pub fn job_context<'a>(
         &'a self,
         (reader, store): (&'a LayerReader, &'a ObjectStore),
@@ -679,7 +678,7 @@ impl Shard {
     }
 }
 
-/// What takes the object store longer counts as a failure, once buffers wait: clients wait 30 s for a page.
+/// An upload slower than this counts as failed once buffers are waiting: clients wait 30 s for a page.
 const SLOW_STORE: Duration = Duration::from_secs(10);
 /// Strays are looked for twice: a worker that was slow or paused may write after the first time.
 const SWEEPS: u32 = 2;
@@ -750,7 +749,6 @@ impl Drop for LayersInUse {
     }
 }
 
-/// Bytes of layers.
 pub(crate) fn layer_bytes(layers: &[LayerDescriptor]) -> u64 {
     layers.iter().map(|layer| layer.size_bytes).sum()
 }

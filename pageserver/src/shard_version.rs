@@ -1,4 +1,5 @@
-//! What a shard consists of at a moment: buffers, in memory and set aside, and layers. Readers take it whole; a change makes a new one.
+//! A snapshot of a shard: its buffers, in memory and spilled, and its layers. Readers take it whole; a change makes a
+//! new one.
 
 use std::sync::Arc;
 
@@ -64,7 +65,6 @@ impl ShardVersion {
         self.frozen.iter().map(|buffer| buffer.bytes()).sum()
     }
 
-    /// The layers.
     pub fn layers(&self) -> &Arc<LayerMap> {
         &self.layers
     }
@@ -99,7 +99,7 @@ impl ShardVersion {
         spilled.retain(|buffer| buffer.end_lsn() > manifest.durable_lsn);
         let first = frozen.first().unwrap_or(&self.open).start_lsn();
         let first = spilled.first().map_or(first, |buffer| buffer.start_lsn());
-        assert_eq!(first, manifest.durable_lsn, "buffers continue where the layers end");
+        assert_eq!(first, manifest.durable_lsn, "buffers must start at the end LSN of the layers");
         ShardVersion { open: self.open.clone(), frozen, spilled, ..ShardVersion::without_buffers(manifest, layers) }
     }
 

@@ -23,7 +23,7 @@ use storage::{PageNo, TreeId};
 const VERIFIER: &str = "SCRAM-SHA-256$4096:W22ZaJ0SNY7soEsUEjb6gQ==$WG5d8oPm3OtcPnkdi4Uo7BkeZkBFzpcXkuLmtbsT4qY=:\
                         wfPLwcE6nTWhTAmQ7tl2KeoiWGPlZqQxSrmfPwDl2dU=";
 
-/// What is written today.
+/// The current format.
 const NEWEST: &str = "database";
 
 /// Every type, as primary key, indexed both ways, NULL and not; every kind of object.

@@ -11,7 +11,7 @@ use sql::store::Interrupt;
 
 use super::client_gone::{self, Watched};
 
-/// What surrounds everything that a session runs.
+/// Hooks around everything that a session runs.
 pub struct Hooks {
     pub interrupt: Arc<Interrupt>,
     pub watched: Option<Arc<Watched>>,
@@ -67,7 +67,10 @@ fn behind_transactions<T: Send>(work: impl FnOnce() -> Result<T> + Send) -> Resu
             work()
         });
         let running = running.map_err(|error| {
-            SqlError::new(SqlState::INSUFFICIENT_RESOURCES, format!("there is no thread for the statement: {error}"))
+            SqlError::new(
+                SqlState::INSUFFICIENT_RESOURCES,
+                format!("could not start a thread for the statement: {error}"),
+            )
         })?;
         running.join().unwrap_or_else(|_| Err(SqlError::internal("a statement's thread panicked")))
     })
@@ -83,7 +86,7 @@ fn guarded<T>(has_panicked: &AtomicBool, work: impl FnOnce() -> Result<T>) -> Re
             .or_else(|| panic.downcast_ref::<&str>().copied())
             .unwrap_or("unknown");
         tracing::error!(reason, "a statement panicked");
-        Err(SqlError::internal(format!("statement failed on a broken invariant: {reason}"))
+        Err(SqlError::internal(format!("statement failed with an internal error: {reason}"))
             .with_hint("This is a defect of the server. The transaction is rolled back, and the connection closed."))
     })
 }

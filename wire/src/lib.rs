@@ -72,7 +72,7 @@ pub use tls::Tls;
 use trusted_proxies::TrustedProxies;
 pub use trusted_proxies::TrustedProxy;
 
-/// Who may connect without a password.
+/// The policy for connections without a password.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Authentication {
     /// Every role from a loopback address, whatever it says; others by SCRAM-SHA-256.
@@ -88,9 +88,8 @@ pub struct WireConfig {
     pub max_connections: usize,
     /// Of these, kept free for superusers.
     pub reserved_connections: usize,
-    /// Who needs a password.
     pub authentication: Authentication,
-    /// What encrypts connections; replaced when there is a new certificate. Without it encryption is declined.
+    /// The TLS configuration; replaced when there is a new certificate. Without it encryption is declined.
     pub tls: Option<watch::Receiver<Arc<Tls>>>,
     /// Refuse clients that do not ask for encryption.
     pub requires_tls: bool,
@@ -220,7 +219,7 @@ pub async fn serve(
         stop: stop.clone(),
     });
     if let Err(error) = watchdog::start(Arc::downgrade(&front.watchers)) {
-        tracing::error!(%error, "the watchdog of sessions has no thread");
+        tracing::error!(%error, "cannot start the session watchdog thread");
     }
     let watching = {
         let front = front.clone();
@@ -234,7 +233,7 @@ pub async fn serve(
                 Ok((stream, peer)) => {
                     // Answers are written in one piece; waiting for more only delays them.
                     if let Err(error) = stream.set_nodelay(true) {
-                        tracing::debug!(%peer, %error, "connection lost before it began");
+                        tracing::debug!(%peer, %error, "connection lost before startup");
                         continue;
                     }
                     let front = front.clone();
@@ -259,7 +258,7 @@ pub async fn serve(
     front.server.activity.terminate_all();
     let ended = async { while connections.join_next().await.is_some() {} };
     if tokio::time::timeout(Duration::from_secs(10), ended).await.is_err() {
-        tracing::warn!("sessions did not end in 10 s; they are cut off");
+        tracing::warn!("sessions did not end in 10 s; closing their connections");
     }
 }
 
@@ -281,7 +280,7 @@ impl Front {
                 opened
             }
             () = opening.displaced.notified() => {
-                return tracing::debug!(%peer, "connection gave its slot to another before it had authenticated");
+                return tracing::debug!(%peer, "closed an unauthenticated connection to free its slot");
             }
         };
         drop(opening);

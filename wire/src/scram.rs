@@ -6,7 +6,7 @@ use base64::engine::general_purpose::STANDARD;
 use sha2::{Digest, Sha256};
 use sql::scram::hmac;
 
-/// What the server keeps of a password.
+/// The stored form of a password.
 pub struct Verifier {
     pub salt: Vec<u8>,
     pub iterations: u32,
@@ -36,7 +36,7 @@ pub struct Malformed(pub &'static str);
 /// An exchange that waits for the client's last message.
 pub struct Exchange {
     verifier: Verifier,
-    /// What the client's last message repeats: the header of its first one, and what the proof is bound to.
+    /// The GS2 header and channel binding data, which the client's final message repeats.
     header: Vec<u8>,
     /// The rest of its first message.
     first: String,
@@ -60,9 +60,11 @@ impl Exchange {
         let message = std::str::from_utf8(message).map_err(|_| Malformed("it is not UTF-8"))?;
         let header_end = match message.as_bytes() {
             bytes if binds && bytes.starts_with(BOUND) => BOUND.len(),
-            _ if binds => return Err(Malformed("the client binds to something else than the server's certificate")),
+            _ if binds => return Err(Malformed("unsupported channel binding type")),
             // Somebody in between has removed the offer.
-            [b'y', ..] if binding.is_some() => return Err(Malformed("channel binding was offered")),
+            [b'y', ..] if binding.is_some() => {
+                return Err(Malformed("the client assumes that the server lacks channel binding, but it was offered"));
+            }
             [b'n' | b'y', b',', b',', ..] => 3,
             [b'n' | b'y', b',', b'a', ..] => return Err(Malformed("authorization identities are not supported")),
             _ => return Err(Malformed("channel binding is not offered")),

@@ -137,7 +137,8 @@ async fn serve(command: BenchCommand) -> Result<(), String> {
         }
         Some(file) => {
             let text = std::fs::read_to_string(file).map_err(|error| format!("{file}: {error}"))?;
-            let read: Report = serde_json::from_str(&text).map_err(|error| format!("{file} is no report: {error}"))?;
+            let read: Report =
+                serde_json::from_str(&text).map_err(|error| format!("{file} is not a benchmark report: {error}"))?;
             Some(read)
         }
     };
@@ -161,7 +162,7 @@ fn without_password(url: &str) -> &str {
     url.rsplit_once('@').map_or(url, |(_, host)| host)
 }
 
-/// What a server or a connection says is wrong.
+/// The message of a server or connection error.
 fn told(error: tokio_postgres::Error) -> String {
     error.as_db_error().map_or_else(|| error.to_string(), |error| error.to_string())
 }

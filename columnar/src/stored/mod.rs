@@ -52,7 +52,6 @@ const SWAPS: usize = 5;
 /// See the module.
 pub(crate) struct StoredCopies {
     objects: ObjectStore,
-    /// What the keys begin with.
     prefix: String,
     /// Room that the copies may take, once loaded: the oldest ones go when there are more.
     limit_bytes: usize,
@@ -118,7 +117,7 @@ struct State {
     types: Vec<ColumnType>,
 }
 
-/// What this process has stored or loaded of a table.
+/// The version of a table that this process has stored or loaded.
 #[derive(Clone, Debug)]
 pub(crate) struct StoredAs {
     /// The state's name; empty: another compute stores the table.
@@ -132,7 +131,7 @@ pub(crate) struct StoredAs {
 /// A copy that was loaded.
 pub(crate) struct Loaded {
     pub(crate) copy: TableCopy,
-    /// What the copy and the changed rows below are as of.
+    /// The LSN of the copy and of the changed rows below.
     pub(crate) at: Lsn,
     pub(crate) leaves: Vec<Leaf>,
     /// Keys of rows that had changed since their segment was read.
@@ -153,13 +152,13 @@ pub(crate) enum StoredError {
     Format { key: String, error: FormatError },
     #[error(transparent)]
     Columns(#[from] SqlError),
-    #[error("they need more room than --columnar-disk gives")]
+    #[error("it exceeds --columnar-disk")]
     TooLarge,
-    #[error("the columns have other types now")]
+    #[error("the column types have changed")]
     OtherTypes,
-    #[error("the object store takes too long")]
+    #[error("the object store timed out")]
     Slow,
-    #[error("the server stops")]
+    #[error("the server is shutting down")]
     Stopped,
 }
 
@@ -195,7 +194,7 @@ impl StoredCopies {
                 Ok((manifest, _)) => manifest,
                 // Its tables are stored anew.
                 Err(error) => {
-                    tracing::warn!(key, %error, "the list of stored columns cannot be read");
+                    tracing::warn!(key, %error, "cannot read the list of stored columnar copies");
                     Manifest::default()
                 }
             },
@@ -242,7 +241,7 @@ impl StoredCopies {
         }
         let (_, manifest) = self.change(|manifest| manifest.writer += 1).await?;
         if let Err(error) = self.sweep(&manifest).await {
-            tracing::debug!(%error, "leftovers of stored columns are not deleted");
+            tracing::debug!(%error, "cannot delete orphaned objects of columnar copies");
         }
         let mut known = self.known.lock();
         known.names.get_or_insert((manifest.writer, self.base_number));
@@ -319,7 +318,7 @@ impl StoredCopies {
         let (before, after) = self.change(change).await?;
         for (_, gone) in before.tables.iter().filter(|(tree, entry)| after.tables.get(tree) != Some(entry)) {
             if let Err(error) = self.delete(gone, &state.segments).await {
-                tracing::debug!(%error, "an old state of a table's columns is not deleted");
+                tracing::debug!(%error, "cannot delete an old version of a columnar copy");
             }
         }
         Ok((StoredAs { name, at, columns, segments }, rebuilt))

@@ -1,5 +1,5 @@
-//! The task that asks the components where they are. It asks the log too, and so finds out that another compute has taken
-//! the next epoch, also while this one does not write.
+//! The task that polls the positions of the log's consumers. It asks the log too, and so finds out that another compute
+//! has taken the next epoch, also while this one does not write.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -63,7 +63,7 @@ struct Observer {
     undroppable: Named,
     /// Of the log itself: how fast it grows.
     head: Component,
-    /// What page servers said last; where this compute began before they said anything.
+    /// The last status of the page servers; initially this compute's start position.
     reached: PageServerStatus,
     pages_answered: Instant,
     /// Where the archiver is; `None`: there is none.
@@ -118,18 +118,12 @@ impl Observer {
             epoch,
             is_fenced: false,
             began: now,
-            ingest: named("page servers", "log that they have not read yet", "ingest", ingest_lag_bytes, true),
-            flush: named(
-                "page servers",
-                "log that is not in layers on the object store yet",
-                "flush",
-                flush_lag_bytes,
-                false,
-            ),
-            archive: named("archiver", "log that it has not archived yet", "archive", archive_lag_bytes, false),
+            ingest: named("page servers", "log not yet replayed", "ingest", ingest_lag_bytes, true),
+            flush: named("page servers", "log not yet flushed to the object store", "flush", flush_lag_bytes, false),
+            archive: named("archiver", "log not yet archived", "archive", archive_lag_bytes, false),
             undroppable: named(
                 "log",
-                "pages in memory whose changes it has not confirmed yet",
+                "dirty pages whose changes are not yet durable",
                 "undroppable",
                 undroppable_bytes(engine),
                 false,

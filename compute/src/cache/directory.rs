@@ -15,7 +15,6 @@ const LEVEL_SIZE: usize = 1 << LEVEL_BITS;
 /// Pages that a directory can name.
 pub(crate) const MAX_PAGES: u64 = 1 << (3 * LEVEL_BITS);
 
-/// What is known about one page.
 #[derive(Default)]
 pub(super) struct Slot {
     /// Newest version's frame, or zero. Versions follow each other from newer to older.
@@ -42,7 +41,7 @@ impl Directory {
     /// The page's slot, made if need be. Panics past [`MAX_PAGES`].
     #[inline]
     pub(super) fn slot(&self, page: PageNo) -> &Slot {
-        assert!(page.0 < MAX_PAGES, "page {page} is beyond the largest branch");
+        assert!(page.0 < MAX_PAGES, "page {page} exceeds the maximum branch size");
         let index = |level: u32| (page.0 >> (level * LEVEL_BITS)) as usize % LEVEL_SIZE;
         let middle = child(&self.root[index(2)], new_branch::<Leaf>);
         let leaf = child(&middle[index(1)], new_leaf);

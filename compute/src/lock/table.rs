@@ -198,7 +198,6 @@ impl Lock {
     }
 }
 
-/// What became of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Acquired {
     /// The owner did not hold this lock in any mode before: it must release it once.
@@ -443,7 +442,7 @@ impl LockTable {
             lock.holders.retain(|(holder, _)| *holder != owner);
             lock.grant_waiters(name, &self.waits);
             if lock.holders.is_empty() {
-                debug_assert!(lock.queue.is_none(), "{name:?} is free and yet awaited");
+                debug_assert!(lock.queue.is_none(), "lock {name:?} has waiters but no holder");
                 shard.remove(&name);
             }
         }

@@ -1,4 +1,4 @@
-//! Batches that the engine makes for itself: trees created, loaded pages written, pages given back.
+//! Internal batches: creating trees, writing bulk-loaded pages, freeing pages.
 //!
 //! Pages that no tree leads to are named in the tree of pending frees by the very batch that takes their numbers. So a
 //! crash, like an abort, leaves rows that say what to free, and never a lost page.
@@ -120,11 +120,10 @@ impl Sequencer {
 
     /// Writes pages of a load: encoded records, each of which initializes its page.
     pub(crate) fn write_loaded(&self, records: &[Vec<u8>]) -> Result<Lsn> {
-        let decoded: Vec<Record<'_>> = records
-            .iter()
-            .map(|record| Record::decode_exact(record))
-            .collect::<Result<_, _>>()
-            .map_err(|error| base::error::SqlError::internal(format!("a loaded page does not decode: {error}")))?;
+        let decoded: Vec<Record<'_>> =
+            records.iter().map(|record| Record::decode_exact(record)).collect::<Result<_, _>>().map_err(|error| {
+                base::error::SqlError::internal(format!("cannot decode a bulk-loaded page: {error}"))
+            })?;
         let (_, lsn) = self.upkeep_batch(|writer| {
             for record in &decoded {
                 writer.apply(record.page, &record.op)?;

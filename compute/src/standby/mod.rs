@@ -1,4 +1,4 @@
-//! The log follower: what drives a read replica in place of the sequencer's commits.
+//! The log follower: replays the log on a read replica.
 //!
 //! ```text
 //!   log ──chunks──► batches ──► pages in memory: redone · others: noted as changed ──► new snapshot
@@ -27,7 +27,7 @@ use crate::engine::Engine;
 pub(crate) use gate::{CatalogGate, GatePass};
 pub(crate) use lag::{Lag, REPORT_EVERY, Reporting};
 
-/// What a read replica has besides the parts of a primary.
+/// State that only a read replica has.
 #[derive(Default)]
 pub(crate) struct Standby {
     pub(crate) gate: CatalogGate,
@@ -135,7 +135,7 @@ fn apply_ready(engine: &Engine, decoder: &mut BatchDecoder) -> Result<(), SqlErr
 fn ended(error: &LogError) -> Option<SqlError> {
     match error {
         LogError::Unavailable { .. } | LogError::NotLeader { .. } | LogError::NoSpace { .. } => {
-            tracing::warn!(%error, "this replica waits for the log service");
+            tracing::warn!(%error, "this replica is waiting for the log service");
             None
         }
         LogError::Trimmed { .. } => {
@@ -147,5 +147,5 @@ fn ended(error: &LogError) -> Option<SqlError> {
 }
 
 fn damaged(error: &dyn std::fmt::Display) -> SqlError {
-    SqlError::new(SqlState::DATA_CORRUPTED, format!("this replica cannot go on: {error}"))
+    SqlError::new(SqlState::DATA_CORRUPTED, format!("this replica cannot continue replay: {error}"))
 }

@@ -9,7 +9,6 @@ use bytes::Bytes;
 use storage::TreeId;
 use storage::spill::{Merge, Run, SpillError};
 
-/// What was written to a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Write {
     /// The new value.
@@ -39,7 +38,6 @@ impl Write {
 /// A tree's writes by key, in memory.
 pub(crate) type TreeWrites = BTreeMap<Box<[u8]>, Write>;
 
-/// What a transaction whose writes cannot be set aside ends with.
 #[cold]
 pub(super) fn spill_failed(error: SpillError) -> SqlError {
     match &error {
@@ -52,11 +50,13 @@ pub(super) fn spill_failed(error: SpillError) -> SqlError {
             let (used, free) = (used_bytes / 1024, free_bytes / 1024);
             SqlError::new(SqlState::DISK_FULL, "uncommitted writes exceed this transaction's share of the disk")
                 .with_detail(format!("They would take {used}kB and leave {free}kB to other sessions."))
-                .with_hint("A transaction may take as much as it leaves free. Split it, or add disk space.")
+                .with_hint(
+                    "A transaction may use at most half of the available disk space. Split it, or add disk space.",
+                )
         }
         SpillError::Io(_) if error.is_disk_full() => SqlError::new(
             SqlState::DISK_FULL,
-            format!("could not set aside the writes of a large transaction: {error}"),
+            format!("could not spill the writes of a large transaction to disk: {error}"),
         ),
         _ => SqlError::of_spill(error),
     }
@@ -259,7 +259,7 @@ impl MemoryCursor {
 /// A position in one map.
 struct MapCursor {
     writes: Arc<TreeWrites>,
-    /// What is left beyond `taken`.
+    /// The lower bound of the range that remains after `taken`.
     lower: Bound<Box<[u8]>>,
     upper: Bound<Box<[u8]>>,
     forward: bool,

@@ -1,4 +1,4 @@
-//! Relieving a leader that alone cannot reach the object store.
+//! Leadership transfer away from a leader that alone cannot reach the object store.
 //!
 //! A leader whose archive is late tries the store, and says in its [`super::LateNote`] if that fails. A follower that sees this note,
 //! and reaches the store itself, asks for the leadership. While no node reaches the store, the leader stays.
@@ -47,7 +47,7 @@ pub(super) async fn relieve_leader(log: LocalClient, config: ArchiveConfig) {
         // A store that is back for all gives the leader time to notice. Followers ask one after another.
         sleep(REACHED_WITHIN * (2 + 2 * rank)).await;
         if reaches_store(&config).await && leader_in_need(&log).await == Some((term, rank)) {
-            tracing::warn!("the leader cannot reach the object store, and this node can: it asks for the leadership");
+            tracing::warn!("requesting leadership: this node can reach the object store, and the leader cannot");
             log.inbox.push(Request::TakeOver);
         }
     }

@@ -1,4 +1,4 @@
-//! What raft-rs sees as its storage: terms of the whole log, and the entries of its recent tail, in memory.
+//! The storage for raft-rs, in memory: the terms of the whole log, and its recent entries.
 //!
 //! The tail always holds every entry that has not been applied, so that the core never waits for the disk on its own
 //! behalf. A follower that has fallen behind the tail needs older entries: they are asked for with a
@@ -61,8 +61,8 @@ impl LogIndex {
     ) -> Self {
         let tail: VecDeque<Entry> = tail.into();
         let next = tail.back().map_or(applied_index, |entry| entry.index);
-        assert_eq!(terms.last_index(), next, "the terms end where the entries do");
-        assert_eq!(terms.first_index(), snapshot.get_metadata().index, "the terms begin with the snapshot");
+        assert_eq!(terms.last_index(), next, "the term index must end at the last entry");
+        assert_eq!(terms.first_index(), snapshot.get_metadata().index, "the term index must begin at the snapshot");
         let tail_bytes = tail.iter().map(cost_bytes).sum();
         let (fetches, fetched) = (RefCell::default(), Vec::new());
         LogIndex {

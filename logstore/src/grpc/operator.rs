@@ -1,4 +1,4 @@
-//! What operators ask of a log cluster: how it is, and that nodes be added or removed.
+//! Administrative requests to a log cluster: status, adding and removing nodes.
 
 use std::time::Duration;
 
@@ -114,7 +114,7 @@ impl Operator {
             }
             tokio::time::sleep(HAND_OVER_PAUSE).await;
         }
-        Err(LogError::Unavailable { reason: format!("node {node_id} does not hand its leadership over") })
+        Err(LogError::Unavailable { reason: format!("node {node_id} did not transfer its leadership") })
     }
 
     async fn remove_at_leader(&self, node_id: u64) -> Result<(), LogError> {

@@ -1,4 +1,4 @@
-//! The calling side: a log service elsewhere, as a [`LogClient`] and [`MetadataClient`]. Appends go by [`crate::stream`].
+//! The gRPC client: a remote log service as a [`LogClient`] and [`MetadataClient`]. Appends go by [`crate::stream`].
 //!
 //! A client knows some nodes' addresses and finds the leader by asking: a follower names the leader. Calls that may
 //! be repeated are repeated within a deadline; an append is one of them, because its epoch and start make a second
@@ -160,7 +160,7 @@ impl RemoteLog {
                 Ok(Ok((_, Some(failure), _))) => match from_failure(failure) {
                     LogError::NotLeader { leader } => {
                         endpoints.move_on(&address, leader.as_deref());
-                        LogError::Unavailable { reason: format!("{address} does not lead") }
+                        LogError::Unavailable { reason: format!("{address} is not the leader") }
                     }
                     error @ LogError::Unavailable { .. } => {
                         endpoints.move_on(&address, None);
@@ -229,7 +229,7 @@ impl Shared {
                 }
                 Ok(Err(LogError::NotLeader { leader })) => {
                     self.endpoints.move_on(&address, leader.as_deref());
-                    LogError::Unavailable { reason: format!("{address} does not lead") }
+                    LogError::Unavailable { reason: format!("{address} is not the leader") }
                 }
                 Ok(Err(error @ LogError::Unavailable { .. })) => {
                     may_be_in = true;
@@ -297,7 +297,7 @@ impl LogClient for RemoteLog {
         let whole = |piece| match piece {
             StreamPiece::Whole(chunk) => Ok(chunk),
             StreamPiece::Filtered(_) => {
-                Err(LogError::Invalid { reason: "a log node left out what was asked for".to_owned() })
+                Err(LogError::Invalid { reason: "incomplete response from a log node".to_owned() })
             }
         };
         Ok(pieces.map(move |piece| piece.and_then(whole)).boxed())

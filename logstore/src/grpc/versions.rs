@@ -1,4 +1,4 @@
-//! Versions in calls: each says which ones its client speaks, as the hello of a stream does ([`crate::stream`]).
+//! Version negotiation in gRPC calls, as in the handshake of a stream ([`crate::stream`]).
 
 use std::sync::LazyLock;
 
@@ -15,7 +15,6 @@ pub(crate) const HEADER: &str = "log-versions";
 static TOLD: LazyLock<MetadataValue<Ascii>> =
     LazyLock::new(|| CLIENT_VERSIONS.to_string().parse().expect("digits and a hyphen make a header's value"));
 
-/// What looks at a call before it goes or is served.
 type Interceptor = fn(Request<()>) -> Result<Request<()>, Status>;
 
 /// A client or a service whose calls pass [`tell`] or [`check`].
@@ -43,7 +42,7 @@ fn check(request: Request<()>) -> Result<Request<()>, Status> {
             .to_str()
             .ok()
             .and_then(Versions::parse)
-            .ok_or_else(|| Status::invalid_argument(format!("the header {HEADER} is no range of versions")))?,
+            .ok_or_else(|| Status::invalid_argument(format!("header {HEADER} is not a valid version range")))?,
     };
     CLIENT_VERSIONS.check(told, NODE_AND_CLIENT).map_err(Status::failed_precondition)?;
     Ok(request)

@@ -1,5 +1,4 @@
-//! The node's part in changing the cluster: how a cluster is begun, and how the leader brings Raft's membership into
-//! line with the replicated [`Members`], one step at a time.
+//! Cluster bootstrap, and the stepwise reconciliation of Raft's configuration with [`Members`].
 
 use std::collections::BTreeSet;
 
@@ -64,7 +63,6 @@ pub struct ClusterView {
 }
 
 impl Node {
-    /// What this node sees now.
     pub fn view(&self) -> ClusterView {
         let conf_state = self.core.index().conf_state();
         ClusterView {
@@ -111,7 +109,7 @@ impl Node {
         if members.nodes().is_empty() {
             conf_state.set_voters(vec![self.raft_id()]);
         }
-        assert!(conf_state.get_voters().contains(&self.raft_id()), "a cluster is begun by one of its members");
+        assert!(conf_state.get_voters().contains(&self.raft_id()), "only a member can bootstrap a cluster");
         let machine = match restored {
             Some(state) => state.into_machine(members),
             None => StateMachine::begin(FIRST, members),
@@ -145,7 +143,7 @@ impl Node {
         Ok(true)
     }
 
-    /// What is on disk says that the last change of the membership is committed.
+    /// Whether the state on disk shows the last membership change as committed.
     pub fn knows_membership(&self) -> bool {
         self.log.hard_state().commit >= self.membership_index
     }
@@ -207,7 +205,7 @@ impl Node {
                 _ => {}
             }
             if self.core.propose_step(step) {
-                tracing::info!(?step, "membership of the log cluster changes");
+                tracing::info!(?step, "changing the membership of the log cluster");
             }
             return;
         }
@@ -228,7 +226,7 @@ impl Node {
         }
         self.slow_writes = 0;
         if let Some(successor) = self.hand_over(|_| true) {
-            tracing::warn!(ms, to = node_id(successor), "this node's disk is slow: it hands leadership over");
+            tracing::warn!(ms, to = node_id(successor), "this node's disk is slow; transferring leadership");
         }
     }
 
@@ -244,14 +242,14 @@ impl Node {
             return;
         };
         if let Some(successor) = self.hand_over(|peer| peer == near) {
-            tracing::info!(to = node_id(successor), "leadership goes to the node beside which most is written");
+            tracing::info!(to = node_id(successor), "transferring leadership to the node nearest the busiest writer");
         }
     }
 
     /// Begins to hand leadership over because this node is about to stop. False if it does not lead, or has no successor.
     pub(crate) fn resign(&mut self) -> bool {
         let successor = self.core.is_leader().then(|| self.hand_over(|_| true)).flatten();
-        successor.inspect(|to| tracing::info!(to = node_id(*to), "leadership is handed over before the stop")).is_some()
+        successor.inspect(|to| tracing::info!(to = node_id(*to), "transferring leadership before shutdown")).is_some()
     }
 
     /// Asks the leader to hand over to this follower, which then keeps the leadership for a while.
@@ -289,8 +287,9 @@ impl Node {
         let is_active = |id: u64| id == self.raft_id() || peers.iter().any(|peer| peer.raft_id == id && peer.is_active);
         let staying = members.values().map(|member| member.raft_id).filter(|id| *id != removed && voters.contains(id));
         let (live, all) = (staying.filter(|id| is_active(*id)).count(), voters.len());
-        let reason =
-            format!("without log node {going}, only {live} of {all} voters would answer, which is no majority");
+        let reason = format!(
+            "without log node {going}, only {live} of {all} voters would be reachable, which is not a majority"
+        );
         (voters.contains(&removed) && live * 2 <= all).then_some(LogError::Invalid { reason })
     }
 

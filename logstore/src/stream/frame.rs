@@ -15,7 +15,6 @@ const READ_BYTES: usize = 64 << 10;
 /// hold the whole buffer that it came in.
 const COPIED_BYTES: usize = 8 << 10;
 
-/// What a payload is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(super) enum Kind {
@@ -72,7 +71,7 @@ pub(super) fn put_message(buffer: &mut Vec<u8>, kind: Kind, message: &impl Messa
 
 /// A message in a frame's payload.
 pub(super) fn decode<M: Message + Default>(payload: Bytes) -> std::io::Result<M> {
-    M::decode(payload).map_err(|error| invalid(format!("a frame's message does not decode: {error}")))
+    M::decode(payload).map_err(|error| invalid(format!("cannot decode a frame: {error}")))
 }
 
 /// Cuts what comes into frames.
@@ -100,7 +99,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         let number = |at: usize| u32::from_le_bytes(self.buffer[at..at + 4].try_into().expect("four bytes"));
         let (length, crc) = (number(0) as usize, number(4));
         if length == 0 || length > self.limit_bytes + 1 {
-            return Err(invalid(format!("a frame of {length} bytes")));
+            return Err(invalid(format!("invalid frame length: {length} bytes")));
         }
         if self.buffer.len() < HEADER_BYTES + length {
             // Room grows with what comes, not with what is announced.
@@ -116,7 +115,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         if crc32fast::hash(&body) != crc {
             return Err(invalid("a frame's checksum does not match"));
         }
-        let kind = Kind::of(body.get_u8()).ok_or_else(|| invalid("a frame of unknown kind"))?;
+        let kind = Kind::of(body.get_u8()).ok_or_else(|| invalid("unknown frame kind"))?;
         Ok(Some((kind, body)))
     }
 
@@ -157,7 +156,7 @@ mod tests {
         buffer.split_off(6)
     }
 
-    /// What a reader makes of bytes that come in pieces of `piece` bytes: frames, and how it ends.
+    /// Reads bytes in chunks of `piece` bytes, and returns the frames and the final result.
     async fn read(bytes: &[u8], piece: usize, limit_bytes: usize) -> (Vec<(Kind, Bytes)>, Result<(), String>) {
         let (mut sender, receiver) = tokio::io::duplex(piece);
         let bytes = bytes.to_vec();

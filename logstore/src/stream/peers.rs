@@ -39,7 +39,7 @@ const LAST_PAUSE: Duration = Duration::from_secs(1);
 /// Told which of Raft's ids cannot be reached.
 pub type Unreachable = Arc<dyn Fn(u64) + Send + Sync>;
 
-/// Who we are, to be shown to peers.
+/// This node's identity, as presented to peers.
 #[derive(Clone, Debug)]
 pub struct Credentials {
     /// Name of the cluster.
@@ -61,7 +61,7 @@ impl Credentials {
         }
     }
 
-    /// Whoever shows this belongs to our cluster; else, why not.
+    /// Checks that a peer belongs to this cluster.
     pub(crate) fn check(&self, shown: &wire::Introduction) -> Result<(), String> {
         if shown.cluster != self.cluster {
             return Err(format!("this node belongs to log cluster {:?}", self.cluster));
@@ -70,7 +70,7 @@ impl Credentials {
             return Err(MISMATCH.to_owned());
         }
         let other = match shown.node_id {
-            0 => "the operator's program".to_owned(),
+            0 => "the admin client".to_owned(),
             node => format!("log node {node}"),
         };
         let own = format!("log node {}", self.node_id);
@@ -154,7 +154,7 @@ impl PeerTransport {
 impl Transport for PeerTransport {
     fn send(&mut self, message: Message) {
         let Some(peer) = self.peers.get(&node_id(message.to)) else {
-            tracing::debug!(to = node_id(message.to), "no address of this log node: message dropped");
+            tracing::debug!(to = node_id(message.to), "unknown log node address: message dropped");
             return;
         };
         let mut queue = peer.outgoing.queue.lock();
@@ -234,7 +234,7 @@ impl Sender {
             () = end(read) => return true,
             Err(error) = self.write(&write) => error,
         };
-        tracing::debug!(node = self.node, %error, "the connection to a log node has ended");
+        tracing::debug!(node = self.node, %error, "the connection to a log node was closed");
         true
     }
 
@@ -270,7 +270,7 @@ pub(super) async fn greet(
     stream.flush().await?;
     let welcome = match FrameReader::new(stream, MAX_HELLO_BYTES).next().await? {
         Some((Kind::Welcome, payload)) => decode::<wire::StreamWelcome>(payload)?,
-        _ => return Err(std::io::Error::other("no welcome")),
+        _ => return Err(std::io::Error::other("no handshake response")),
     };
     if !welcome.refusal.is_empty() {
         return Err(std::io::Error::new(std::io::ErrorKind::PermissionDenied, welcome.refusal));

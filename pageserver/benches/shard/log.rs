@@ -1,4 +1,4 @@
-//! A log in a file, given out as far as it is told to go.
+//! A file-backed log with an adjustable end.
 
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
@@ -69,11 +69,11 @@ impl FileLog {
 #[async_trait]
 impl LogClient for FileLog {
     async fn acquire_epoch(&self, _: BranchId) -> Result<EpochGrant, LogError> {
-        Err(LogError::Unavailable { reason: "this log is only read".to_owned() })
+        Err(LogError::Unavailable { reason: "this log is read-only".to_owned() })
     }
 
     async fn append(&self, _: BranchId, _: Epoch, _: Lsn, _: Bytes) -> Result<Lsn, LogError> {
-        Err(LogError::Unavailable { reason: "this log is only read".to_owned() })
+        Err(LogError::Unavailable { reason: "this log is read-only".to_owned() })
     }
 
     async fn subscribe(

@@ -1,4 +1,4 @@
-//! Reading pages over gRPC: latency of one client, and as many as the server can give.
+//! Page reads over gRPC: single-client latency and maximum throughput.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -71,7 +71,7 @@ async fn many(name: &str, clients: Vec<Arc<dyn PageClient>>, batch: usize, at: L
     );
 }
 
-/// What the clients' threads are called.
+/// The name of client threads.
 const CLIENT: &str = "client";
 
 /// After the log has been taken in.
@@ -82,7 +82,7 @@ pub async fn run(server: &PageServer, at: Lsn, workload: &Workload) {
     let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
     let serving = tokio::spawn(service.serve_with_incoming(incoming));
     let local = server.client();
-    cold("made from layers, one client in process", local.as_ref(), workload.account_pages(), at).await;
+    cold("reconstructed from layers, one client in process", local.as_ref(), workload.account_pages(), at).await;
     for page in 0..WARM_PAGES {
         ask(local.as_ref(), &[request(page, at)]).await;
     }

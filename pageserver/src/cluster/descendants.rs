@@ -1,4 +1,4 @@
-//! What must be kept of a branch: layers that other branches still need, and history that its retention or a lease asks for.
+//! Limits on garbage collection: layers that other branches need, and history kept by retention or a lease.
 
 use std::collections::{BTreeMap, HashSet};
 use std::fmt;
@@ -21,7 +21,7 @@ pub trait Descendants: fmt::Debug + Send + Sync {
     /// Layers of a shard that are named by manifests of branches that come from it. `None` as long as that is not known:
     /// nothing may be deleted then, and no history dropped.
     async fn named(&self, branch: BranchId, shard: ShardId) -> Option<HashSet<LayerName>>;
-    /// What is to be kept of a branch for other reasons than branches. `None` as long as that is not known.
+    /// The history to keep for reasons other than child branches. `None` as long as that is not known.
     async fn kept(&self, branch: BranchId) -> Option<Kept>;
     /// The last result of [`Descendants::named`], if the heirs have not changed of late. Makes no request, and may be out of date.
     fn named_of_late(&self, _branch: BranchId, _shard: ShardId) -> Option<HashSet<LayerName>> {
@@ -58,14 +58,17 @@ impl Kept {
         let now_us = self.log_time_us.map_or(own_us, |log_us| log_us.min(own_us));
         if own_us - now_us > CLOCK_TOLERANCE_US {
             let seconds = (own_us - now_us) / 1_000_000;
-            tracing::warn!(seconds, "this server's clock is ahead of a log node's; history expires by the earlier one");
+            tracing::warn!(
+                seconds,
+                "this server's clock is ahead of a log node's; using the earlier time for history retention"
+            );
             metrics::counter!(crate::metrics::BACKGROUND_FAILURES, "work" => "clock").increment(1);
         }
         now_us
     }
 }
 
-/// What the directory says.
+/// Descendants according to the directory.
 pub struct RegisteredDescendants {
     directory: Directory,
     store: ObjectStore,
@@ -100,7 +103,7 @@ impl RegisteredDescendants {
 
     async fn load(&self) -> Option<Snapshot> {
         let loaded = self.directory.load().await;
-        loaded.inspect_err(|error| tracing::warn!(%error, "branches not known; nothing is deleted")).ok()
+        loaded.inspect_err(|error| tracing::warn!(%error, "cannot list branches; skipping garbage collection")).ok()
     }
 }
 
@@ -151,12 +154,17 @@ impl Descendants for RegisteredDescendants {
         let tell = |found: Option<HorizonRecord>| match found {
             Some(found) if found.generation > generation => {
                 let later = found.generation;
-                Err(DirectoryError::Refused(format!("generation {later} of shard {shard} of branch {branch} has told")))
+                Err(DirectoryError::Refused(format!(
+                    "newer generation {later} of shard {shard} of branch {branch} has published its horizon"
+                )))
             }
             _ => Ok(Some(ours)),
         };
         let told = self.directory.change_horizon(branch, shard, &tell).await;
-        told.inspect_err(|error| tracing::warn!(%error, "the horizon is not told; no history is dropped")).is_ok()
+        told.inspect_err(
+            |error| tracing::warn!(%error, "cannot publish the garbage collection horizon; keeping all history"),
+        )
+        .is_ok()
     }
 
     async fn tell_inherited(&self, branch: BranchId, shard: ShardId, layers: u64) -> bool {

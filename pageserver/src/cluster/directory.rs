@@ -49,7 +49,7 @@ pub enum DirectoryError {
     #[error("{0}")]
     Mismatch(String),
     /// Retry: others keep changing it.
-    #[error("the record of {0} keeps changing")]
+    #[error("too many concurrent updates of the record of {0}")]
     Busy(String),
 }
 
@@ -153,7 +153,6 @@ fn parse_shard(name: &str) -> Option<(BranchId, ShardId)> {
     Some((BranchId(branch.parse().ok()?), ShardId(shard.parse().ok()?)))
 }
 
-/// The directory.
 #[derive(Clone)]
 pub struct Directory {
     pub(super) metadata: Arc<dyn MetadataClient>,

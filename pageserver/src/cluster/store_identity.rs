@@ -179,7 +179,9 @@ impl Directory {
         match (stored.as_ref().map(text), &snapshot.store) {
             (_, Some(recorded)) if is_paired(store, stored.as_deref(), recorded).await? => {}
             (Some(current), Some(recorded)) => {
-                return Err(other_log(&format!("the store holds database {current}, the log database {recorded}")));
+                return Err(other_log(&format!(
+                    "the store holds database {current}, but the log belongs to database {recorded}"
+                )));
             }
             (Some(current), None) => {
                 return Err(other_log(&format!("the store holds database {current}, of which the log has no record")));
@@ -220,7 +222,7 @@ impl Directory {
                 Ok(_) if found.is_none() && snapshot.branches.is_empty() => {}
                 Ok(_) => {
                     let fault = if found.is_some() { ALTERED } else { MISSING };
-                    findings.push(Finding::repaired(key, fault, "it was written again from the log's record"));
+                    findings.push(Finding::repaired(key, fault, "it was rewritten from the log's metadata"));
                 }
                 Err(SwapError::Object(error)) => return Err(error.into()),
                 Err(error) => {

@@ -1,5 +1,5 @@
-//! Comparing a few pages of a rewrite with what it was made of: what an owner can afford before it names layers that somebody
-//! else has made. It costs a block or two of each run for each page.
+//! Spot check of a compactor's output: the owner compares a few pages with the input before it accepts the layers. It
+//! costs a block or two of each run for each page.
 
 #[cfg(test)]
 mod tests;
@@ -38,7 +38,7 @@ pub async fn compare_samples(
             }
         };
         if !same {
-            return Err(format!("page {page} is not what the job's layers make of it"));
+            return Err(format!("page {page} differs between the compaction's input and output"));
         }
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! Which page servers there are to ask: those of the directory in the log's metadata map.
+//! Discovery of page servers from the directory in the log's metadata map.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -57,7 +57,7 @@ impl Discovery {
                     let known = Server { client, not_before: Mutex::new(None) };
                     servers.insert(server.address.clone(), Arc::new(known));
                 }
-                Err(reason) => tracing::warn!(reason, "a page server cannot be asked for jobs"),
+                Err(reason) => tracing::warn!(reason, "cannot poll a page server for compaction jobs"),
             }
         }
         Ok(())

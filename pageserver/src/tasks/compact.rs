@@ -78,7 +78,7 @@ pub(crate) async fn compact(shard: Arc<Shard>, compactor: Compactor) {
     }
 }
 
-/// What is worth to be done, with its layers marked as in use.
+/// The next worthwhile job, with its layers marked as in use.
 async fn plan(shard: &Shard, compactor: Compactor) -> Result<Option<(Job, LayersInUse)>, JobError> {
     let settings = &shard.config.compaction;
     if compactor == Compactor::Images {
@@ -153,7 +153,7 @@ fn ended(by: &'static str, outcome: &'static str) {
 /// A job whose worker is gone is offered once more.
 const OFFERED_TIMES: usize = 2;
 
-/// What compactors make of a job; `None`: the server has to do it itself.
+/// Runs a job on a compactor; `None` if the server must run it itself.
 async fn hand_over(shard: &Arc<Shard>, job: &Job) -> Result<Option<Vec<LayerDescriptor>>, JobError> {
     let Some(offers) = &shard.config.offers else { return Ok(None) };
     for _ in 0..OFFERED_TIMES {
@@ -164,7 +164,7 @@ async fn hand_over(shard: &Arc<Shard>, job: &Job) -> Result<Option<Vec<LayerDesc
         };
         let (reason, outcome) = match handed {
             Handed::Nobody => return Ok(None),
-            Handed::Lost => ("it was not heard of any more".to_owned(), "lost"),
+            Handed::Lost => ("its lease expired".to_owned(), "lost"),
             Handed::Failed(reason) => (reason, "failed"),
             Handed::Done(layers) => match checked(shard, &assignment, &layers).await {
                 Ok(()) => {
@@ -175,7 +175,7 @@ async fn hand_over(shard: &Arc<Shard>, job: &Job) -> Result<Option<Vec<LayerDesc
             },
         };
         ended("compactor", outcome);
-        tracing::warn!(lease = %assignment.lease, %reason, outcome, "a compactor did not do its job");
+        tracing::warn!(lease = %assignment.lease, %reason, outcome, "a compactor did not complete its job");
         // What it has written, and may go on to write, is never named in a manifest.
         shard.note_stray_names(&assignment);
         if outcome != "lost" {

@@ -1,4 +1,4 @@
-//! Writing what is in memory, or was set aside on local disk, as layers.
+//! Flushing in-memory and spilled buffers to layers.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -21,7 +21,7 @@ use crate::spill::{SpilledBuffer, is_gone};
 /// Buffers set aside that become one run: one after another, they would wait for as many merges.
 const SPILLED_TOGETHER: usize = 8;
 
-/// What is to become a run next.
+/// The next buffer to flush.
 enum Oldest {
     Spilled(Vec<Arc<SpilledBuffer>>),
     Frozen(Arc<RecordBuffer>),
@@ -167,7 +167,7 @@ pub(crate) async fn flush(shard: Arc<Shard>, log: Arc<dyn LogClient>) {
 pub(crate) async fn report(shard: &Shard, log: &dyn LogClient, durable_lsn: Lsn) {
     // Repeated with the next flush anyway: until then the log keeps more than it has to.
     if let Err(error) = try_report(shard, log, durable_lsn).await {
-        tracing::warn!(branch = %shard.config.branch, %error, "progress not reported to the log");
+        tracing::warn!(branch = %shard.config.branch, %error, "cannot report flush progress to the log service");
     }
 }
 

@@ -39,7 +39,6 @@ async fn needed_elsewhere(shard: &Shard) -> Option<HashSet<LayerName>> {
     }
 }
 
-/// What can be dropped now.
 fn due_garbage(shard: &Shard, manifest: &Manifest, keep_from: Lsn) -> Option<Garbage> {
     let mut garbage = plan_garbage(manifest, keep_from, shard.cutoff())?;
     // A merge whose layers have gone is for nothing. It leaves out itself what is not needed any more.
@@ -146,7 +145,7 @@ pub(crate) async fn delete_garbage(shard: Arc<Shard>, log: Arc<dyn LogClient>) {
             swept = Some(Instant::now());
             if let Err(error) = delete_strays(&shard, log.as_ref()).await {
                 // Costs space until the next trial.
-                tracing::warn!(branch = %shard.config.branch, %error, "leftovers not deleted");
+                tracing::warn!(branch = %shard.config.branch, %error, "cannot delete orphaned objects");
                 shard.sweep_again();
             }
         }

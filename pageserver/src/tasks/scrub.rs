@@ -1,4 +1,4 @@
-//! Checking the whole shard every now and then. The position is in the shard's record, so restarts and moves do not begin anew.
+//! Periodic scrubbing of the shard. The position is in the shard's record, so restarts and moves do not begin anew.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,7 +30,7 @@ pub(crate) async fn scrub_again_and_again(shard: Arc<Shard>) {
         }
         let (branch, id, mut report) = (config.branch, config.shard, ScrubReport::default());
         if let Err(error) = shard.verify_manifest().await {
-            tracing::warn!(%branch, shard = %id, %error, "the manifest is not checked");
+            tracing::warn!(%branch, shard = %id, %error, "cannot verify the manifest");
         }
         let reached = |position| shard.findings.set_scrub_position(position);
         match check_shard(&shard, config.scrub_bytes_per_second, (position, &reached), &mut report).await {

@@ -1,4 +1,4 @@
-//! A listener's connections, sorted: those with frames go to the log's thread, all others to gRPC.
+//! Dispatch of incoming connections: framed ones to the log's thread, all others to gRPC.
 
 use std::io::{Error, ErrorKind, Result};
 use std::sync::Arc;
@@ -27,9 +27,11 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Connections for [`serve_calls`].
 pub type Incoming = ReceiverStream<Result<TierStream>>;
 
-/// What comes to a process that speaks only gRPC. To be called within a tokio runtime.
+/// Incoming connections of a process that speaks only gRPC. To be called within a tokio runtime.
 pub fn incoming_calls(listener: TcpListener, secret: &Secret) -> Incoming {
-    sorted(listener, secret.tls().cloned(), |_| tracing::debug!("a writer took this process for a log node"))
+    sorted(listener, secret.tls().cloned(), |_| {
+        tracing::debug!("received a log connection, but this process is not a log node")
+    })
 }
 
 /// Serves gRPC calls on the connections. Not generic, so that the HTTP/2 server is compiled once, in this crate.
@@ -72,7 +74,7 @@ pub fn sorted(
                     Ok(Ok((stream, Protocol::Frames))) => framed(stream),
                     Ok(Ok((stream, Protocol::Grpc))) => drop(others.send(Ok(stream)).await),
                     Ok(Err(error)) if error.kind() == ErrorKind::UnexpectedEof => {}
-                    Ok(Err(error)) => tracing::warn!(%from, %error, "a connection is refused"),
+                    Ok(Err(error)) => tracing::warn!(%from, %error, "rejected a connection"),
                     Err(_) => {}
                 }
             });
@@ -96,8 +98,8 @@ async fn look_at(stream: TcpStream, tls: Option<&Tls>) -> Result<(TierStream, Pr
         None if first[0] == FRAMES_MARKER => Ok((TierStream::Plain(stream), Protocol::Frames)),
         None => Ok((TierStream::Plain(stream), Protocol::Grpc)),
         Some(tls) if is_encrypted => tls.accept(stream).await,
-        Some(_) => {
-            Err(Error::other("the caller does not use TLS: it needs --cluster-tls-certificate, as this process has"))
-        }
+        Some(_) => Err(Error::other(
+            "the caller does not use TLS, which this process requires: it needs --cluster-tls-certificate",
+        )),
     }
 }

@@ -199,9 +199,9 @@ pub struct ErrorFields {
     pub state: SqlState,
     /// Primary message: lower case, no full stop, as Postgres writes them.
     pub message: String,
-    /// What exactly was wrong; a full sentence.
+    /// Details of the error, as a full sentence.
     pub detail: Option<String>,
-    /// What to do about it; a full sentence.
+    /// Advice, as a full sentence.
     pub hint: Option<String>,
     /// 1-based character position in the statement's text.
     pub position: Option<u32>,
@@ -235,7 +235,7 @@ impl SqlError {
     /// A statement has read more rows than it may where it runs. It is repeated elsewhere, and no client hears of it.
     #[cold]
     pub fn beyond_allowance() -> Self {
-        Self::new(BEYOND_ALLOWANCE, "this statement reads more rows than was thought")
+        Self::new(BEYOND_ALLOWANCE, "the statement read more rows than estimated")
     }
 
     /// Whether this is [`SqlError::beyond_allowance`].
@@ -301,8 +301,13 @@ impl SqlError {
             SpillError::Share { used_bytes, free_bytes } => {
                 let (used, free) = (used_bytes / 1024, free_bytes / 1024);
                 return Self::new(SqlState::DISK_FULL, "temporary file size exceeds this session's share of the disk")
-                    .with_detail(format!("Its temporary files would take {used}kB and leave {free}kB to other sessions."))
-                    .with_hint("A session may take as much as it leaves free. Add disk space, or set temp_file_limit to replace this bound.");
+                    .with_detail(format!(
+                        "Its temporary files would take {used}kB and leave {free}kB to other sessions."
+                    ))
+                    .with_hint(
+                        "A session may use at most half of the available disk space. Add disk space, or set \
+                        temp_file_limit to replace this limit.",
+                    );
             }
             SpillError::TooLong => SqlState::PROGRAM_LIMIT_EXCEEDED,
             SpillError::Damaged => SqlState::DATA_CORRUPTED,

@@ -278,7 +278,6 @@ fn comment_class(name: &str) -> Option<Oid> {
     }
 }
 
-/// What such a function is answered from.
 pub(super) struct Call<'a> {
     pub catalog: &'a Catalog,
     search_path: &'a [String],
@@ -330,7 +329,7 @@ impl Call<'_> {
                 .role_by_name(name)
                 .map(|role| role.oid)
                 .ok_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, format!("role \"{name}\" does not exist"))),
-            other => Err(SqlError::internal(format!("{other:?} is no role"))),
+            other => Err(SqlError::internal(format!("{other:?} is not a role"))),
         }
     }
 }

@@ -8,7 +8,6 @@ use crate::catalog::{Catalog, Oid, Privilege, Relation, Table, TriggerEvent, Vie
 use crate::error::{Result, SqlError, SqlState};
 use crate::functions::FunctionKind;
 
-/// What is done with the target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Write {
     Insert,
@@ -21,7 +20,7 @@ pub enum Write {
 pub struct Layer {
     pub view: Arc<View>,
     pub select: Box<ast::Select>,
-    /// What it reads.
+    /// The underlying relation.
     pub below: Oid,
     /// By column of the view: which column of the table it is.
     pub columns: Vec<Option<usize>>,
@@ -84,7 +83,7 @@ fn updatable(query: ast::Query) -> std::result::Result<Box<ast::Select>, &'stati
 pub fn source(select: &ast::Select) -> Result<(&QualifiedName, Option<&ast::Alias>)> {
     match select.from.as_slice() {
         [FromItem::Relation { relation, alias, .. }] => Ok((&relation.name, alias.as_ref())),
-        _ => Err(SqlError::internal("a view that is written through has one source")),
+        _ => Err(SqlError::internal("an updatable view must have exactly one base relation")),
     }
 }
 

@@ -57,7 +57,6 @@ impl<'a> Attributes<'a> {
         }
     }
 
-    /// The name of a type.
     pub fn type_name(&self, name: &str) -> Result<Option<TypeName>> {
         match self.value(name)? {
             Some(DefinitionValue::Name(found)) => Ok(Some(found.clone())),
@@ -153,8 +152,9 @@ impl DdlTransaction<'_> {
         self.catalog.require_execute(self.context.role, &function)?;
         self.lock(oid, TableLockMode::AccessShare)?;
         self.refresh()?;
-        let dropped =
-            || SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("function {} was dropped meanwhile", function.name));
+        let dropped = || {
+            SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("function {} was concurrently dropped", function.name))
+        };
         self.catalog.function(oid).map(drop).ok_or_else(dropped)
     }
 }

@@ -22,7 +22,6 @@ use crate::types::{Datum, Row};
 pub type EachRow<'a> = &'a mut dyn FnMut(&[u8], &Row, Option<&[u8]>) -> Result<()>;
 
 impl DdlTransaction<'_> {
-    /// What writing to tables needs.
     pub fn write_context<'a>(&'a self, statement: &'a Statement) -> WriteContext<'a> {
         WriteContext {
             statement,
@@ -275,7 +274,7 @@ impl IndexBuilder {
             let mut row = Row::new();
             match work.statement().get(table.tree, row_key)? {
                 Some(value) => codec.decode_all(&value, &work.statement(), &mut row)?,
-                None => return Err(SqlError::internal("an indexed row is gone")),
+                None => return Err(SqlError::internal("an indexed row no longer exists")),
             }
             let values = access.values(work.context.eval, &row)?.unwrap_or_default();
             Ok(work.not_unique(access.violation(table, &values, work.context.eval), &access.index().name))

@@ -250,7 +250,7 @@ impl DdlTransaction<'_> {
             part.map_or(Ok(()), |part| self.validate_foreign_key(partition, part))?;
         }
         let parent = if constraint.parent == table.oid { Some(table) } else { self.catalog.table(constraint.parent) };
-        let parent = parent.ok_or_else(|| SqlError::internal("a locked table is gone"))?;
+        let parent = parent.ok_or_else(|| SqlError::internal("a locked table no longer exists"))?;
         let access = ForeignKeyAccess::new(constraint, table, parent, self.context.eval)?;
         // Both tables are read at one snapshot, which shows the keys that this statement has built.
         self.next_step_at_newest()?;
@@ -295,7 +295,7 @@ impl DdlTransaction<'_> {
         check(&mut references)
     }
 
-    /// What refers to an index, and the shown names of constraint and table.
+    /// The foreign keys that depend on an index.
     fn references_by_index(&self, index: Oid) -> Vec<(Oid, Oid)> {
         let tables = self.catalog.tables();
         let keys = tables.flat_map(|table| table.foreign_keys.iter().map(move |key| (table.oid, key)));

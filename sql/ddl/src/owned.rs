@@ -181,7 +181,7 @@ impl DdlTransaction<'_> {
             Relation::Sequence(sequence) => {
                 Relation::Sequence(Arc::new(Sequence { owner, ..Sequence::clone(&sequence) }))
             }
-            Relation::Index(_) | Relation::System(_) => return Err(SqlError::internal("no relation of its own")),
+            Relation::Index(_) | Relation::System(_) => return Err(SqlError::internal("not a standalone relation")),
         };
         self.put_with_privileges(given, privileges)
     }
@@ -206,11 +206,11 @@ impl DdlTransaction<'_> {
             Relation::Sequence(sequence) => {
                 self.put(Object::Sequence(Sequence { privileges, ..Sequence::clone(&sequence) }))
             }
-            Relation::Index(_) | Relation::System(_) => Err(SqlError::internal("no privileges of its own")),
+            Relation::Index(_) | Relation::System(_) => Err(SqlError::internal("this relation has no ACL")),
         }
     }
 
-    /// What a role owns or has been granted, in any database.
+    /// The objects that a role owns or has privileges on, in any database.
     pub fn dependents_of_role(&self, role: Oid) -> Result<Vec<String>> {
         let granted = |grants: &[Grant], column: bool| {
             grants.iter().any(|grant| grant.grantee == role && grant.column.is_some() == column && !is_nothing(grant))

@@ -21,7 +21,7 @@ pub(super) type Leaves = u64;
 
 /// Joins that are ordered together. Those below them in a longer list are a leaf, ordered on their own.
 const MAX_JOINS: usize = 60;
-const _: () = assert!(MAX_JOINS < Leaves::BITS as usize, "a bit for each leaf");
+const _: () = assert!(MAX_JOINS < Leaves::BITS as usize, "too many relations for the join bitmap");
 
 /// A join's input that is planned on its own.
 #[derive(Clone, Debug)]
@@ -80,7 +80,6 @@ pub(super) struct Condition {
     pub sides: Option<(Leaves, Leaves)>,
 }
 
-/// The graph.
 #[derive(Clone, Debug, Default)]
 pub(super) struct JoinGraph<'r> {
     pub leaves: Vec<Leaf<'r>>,
@@ -264,8 +263,8 @@ fn flatten<'r>(rel: &'r Rel, graph: &mut JoinGraph<'r>, conditions: &mut Vec<Sca
 }
 
 impl<'r> JoinGraph<'r> {
-    /// What a lateral leaf is planned as: computed columns are not there yet when it is joined, so that it computes those
-    /// that it reads itself.
+    /// A lateral leaf as it is planned. Computed columns do not exist yet at the join, so it computes those that it
+    /// reads.
     pub fn lateral(&self, rel: &'r Rel) -> Cow<'r, Rel> {
         let free = ColumnSet::free(rel);
         if !self.maps.iter().any(|(id, _)| free.contains(*id)) {

@@ -8,7 +8,7 @@ use super::accepted::ACCEPTED;
 use super::limited::LIMITED;
 use super::server::SERVER;
 
-/// What values a setting takes.
+/// The value type of a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub enum Kind {
@@ -58,7 +58,7 @@ impl Unit {
     }
 }
 
-/// Who may change a setting.
+/// The context required to change a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Context {
     /// Not by SET: it describes the server.
@@ -103,9 +103,7 @@ pub struct Definition {
     pub kind: Kind,
     /// Value at connection.
     pub default: &'static str,
-    /// Who may change it.
     pub context: Context,
-    /// Its effect.
     pub effect: Effect,
     /// Told to the client by ParameterStatus.
     pub report: bool,
@@ -224,17 +222,19 @@ const OWN: &[Definition] = &[
         "alluvium.columnar",
         Kind::Enum(&["off", "on", "force"]),
         "on",
-        "Whether queries that read much may run on columns in memory: never, once they are there, or always, also if they have to be read first.",
+        "Whether large queries use the columnar engine: never, when a columnar copy is ready, or always, building \
+         the copy first if needed.",
     ),
     user(
         "alluvium.distributed",
         Kind::Enum(&["off", "on", "force"]),
         "off",
-        "Whether read replicas of the branch run a fragment of queries that run on columns in memory: never, of those that read millions of rows, or of all that can be divided.",
+        "Whether columnar queries are distributed over the branch's read replicas: never, when they read millions of \
+         rows, or whenever possible.",
     ),
     timeout(
         "alluvium.max_lag",
-        "On a read replica: transactions fail if the state that they would read may be older than this. 0: never.",
+        "Maximum replication lag on a read replica; transactions fail beyond it. 0 disables the limit.",
     ),
     user(
         "alluvium.read_after",
@@ -251,7 +251,7 @@ const OWN: &[Definition] = &[
         "client_min_messages",
         Kind::Enum(&["debug5", "debug4", "debug3", "debug2", "debug1", "log", "notice", "warning", "error"]),
         "notice",
-        "Least severe messages sent to the client.",
+        "Minimum severity of messages sent to the client.",
     ),
     reported(user("DateStyle", Kind::DateStyle, "ISO, MDY", "Output format and field order of dates.")),
     superuser(user(
@@ -260,12 +260,7 @@ const OWN: &[Definition] = &[
         "20",
         "Time to wait for a lock before checking for a deadlock.",
     )),
-    user(
-        "default_text_search_config",
-        Kind::Text,
-        "pg_catalog.english",
-        "Text search configuration of calls that name none.",
-    ),
+    user("default_text_search_config", Kind::Text, "pg_catalog.english", "Default text search configuration."),
     user("default_transaction_deferrable", Kind::Bool, "off", "Whether new transactions are deferrable."),
     user("default_transaction_isolation", ISOLATION, "read committed", "Isolation level of new transactions."),
     reported(user("default_transaction_read_only", Kind::Bool, "off", "Whether new transactions are read-only.")),
@@ -297,22 +292,25 @@ const OWN: &[Definition] = &[
     ),
     timeout(
         "idle_in_transaction_session_timeout",
-        "Ends a session that idles in a transaction for so long. 0 is never.",
+        "Maximum idle time within a transaction before the session is terminated. 0 disables the timeout.",
     ),
-    timeout("idle_session_timeout", "Ends a session that idles outside a transaction for so long. 0 is never."),
+    timeout(
+        "idle_session_timeout",
+        "Maximum idle time outside a transaction before the session is terminated. 0 disables the timeout.",
+    ),
     reported(internal("in_hot_standby", "off", "Whether this compute is a read-only replica.")),
     reported(internal("integer_datetimes", "on", "Whether datetimes are 64-bit integers.")),
     reported(user("IntervalStyle", INTERVAL_STYLES, "postgres", "Output format of intervals.")),
     reported(internal("is_superuser", "off", "Whether the session's role is a superuser.")),
     internal("lc_collate", "C", "Locale by which the database orders text."),
     internal("lc_ctype", "C.UTF-8", "Character classes of text."),
-    timeout("lock_timeout", "Longest wait for one lock (55P03). 0 is without end."),
+    timeout("lock_timeout", "Maximum time to wait for a lock (55P03). 0 disables the timeout."),
     superuser(user("log_duration", Kind::Bool, "off", "Logs the duration of every statement, without its text.")),
     superuser(user(
         "log_min_duration_statement",
         integer(-1, MAX_MILLISECONDS, Unit::Milliseconds),
         "-1",
-        "Logs statements that run at least so long. -1 is never.",
+        "Minimum duration of statements that are logged. -1 disables this logging.",
     )),
     superuser(user("log_min_error_statement", LOG_LEVELS, "panic", "At `error` or below, logs statements that fail.")),
     superuser(user(
@@ -321,17 +319,22 @@ const OWN: &[Definition] = &[
         "none",
         "Kinds of statements that are logged when they start.",
     )),
-    internal("max_identifier_length", "63", "Longest identifier, bytes."),
-    internal("max_index_keys", "32", "Most columns of an index."),
+    internal("max_identifier_length", "63", "Maximum identifier length in bytes."),
+    internal("max_index_keys", "32", "Maximum number of columns in an index."),
     internal("max_prepared_transactions", "0", "There is no PREPARE TRANSACTION."),
-    user("pg_trgm.similarity_threshold", Kind::Real, "0.3", "Least similarity at which the operator % is true."),
-    user("pg_trgm.strict_word_similarity_threshold", Kind::Real, "0.5", "The same for <<% and %>>."),
-    user("pg_trgm.word_similarity_threshold", Kind::Real, "0.6", "The same for <% and %>."),
+    user("pg_trgm.similarity_threshold", Kind::Real, "0.3", "Similarity threshold of the operator %."),
+    user(
+        "pg_trgm.strict_word_similarity_threshold",
+        Kind::Real,
+        "0.5",
+        "Similarity threshold of the operators <<% and %>>.",
+    ),
+    user("pg_trgm.word_similarity_threshold", Kind::Real, "0.6", "Similarity threshold of the operators <% and %>."),
     user(
         "plan_cache_mode",
         Kind::Enum(&["auto", "force_generic_plan", "force_custom_plan"]),
         "auto",
-        "Whether statements with parameters are planned for their values: while that pays, never, or always.",
+        "Whether statements with parameters use custom plans: when they are cheaper, never, or always.",
     ),
     user("plpgsql.check_asserts", Kind::Bool, "on", "Whether ASSERT tests its condition."),
     user("plpgsql.extra_errors", Kind::Text, "none", "The extra checks of PL/pgSQL that raise an error."),
@@ -353,10 +356,10 @@ const OWN: &[Definition] = &[
     )),
     user("search_path", Kind::SearchPath, "\"$user\", public", "Schemas searched for unqualified names."),
     reported(internal("server_encoding", "UTF8", "Encoding of stored text.")),
-    reported(internal("server_version", SERVER_VERSION, "The Postgres version whose behaviour is followed.")),
-    internal("server_version_num", "150008", "The same as a number."),
-    reported(user("session_authorization", Kind::Text, "", "The role that the session belongs to.")),
-    timeout("statement_timeout", "Cancels a statement that runs for so long (57014). 0 is never."),
+    reported(internal("server_version", SERVER_VERSION, "The PostgreSQL version that the server is compatible with.")),
+    internal("server_version_num", "150008", "The server version as an integer."),
+    reported(user("session_authorization", Kind::Text, "", "The session user.")),
+    timeout("statement_timeout", "Maximum duration of a statement (57014). 0 disables the timeout."),
     user(
         "tcp_keepalives_count",
         integer(0, 127, Unit::None),
@@ -383,7 +386,8 @@ const OWN: &[Definition] = &[
         "temp_file_limit",
         integer(-1, 2_147_483_647, Unit::Kilobytes),
         "-1",
-        "Limit on the temporary files of a session (53400). With -1 they may take as much of their disk as stays free (53100).",
+        "Limit on the temporary files of a session (53400). With -1 they may use half of the available disk space \
+         (53100).",
     )),
     reported(user("TimeZone", Kind::TimeZone, "UTC", "Time zone of timestamptz input and output.")),
     user(
@@ -394,7 +398,10 @@ const OWN: &[Definition] = &[
     ),
     user("transaction_isolation", ISOLATION, "read committed", "Isolation level of the current transaction."),
     user("transaction_read_only", Kind::Bool, "off", "Whether the current transaction is read-only."),
-    timeout("transaction_timeout", "Ends a session whose transaction lasts so long (25P04). 0 is never."),
+    timeout(
+        "transaction_timeout",
+        "Maximum duration of a transaction before the session is terminated (25P04). 0 disables the timeout.",
+    ),
     user(
         "work_mem",
         Kind::Integer { min: 64, max: 16 * 1024 * 1024, unit: Unit::Kilobytes },

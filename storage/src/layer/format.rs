@@ -34,7 +34,6 @@ pub const VERSION: u8 = 4;
 const COPIES: usize = 2;
 /// Bytes before the first block.
 pub const HEAD_BYTES: usize = 8;
-/// Bytes of the footer.
 pub const FOOTER_BYTES: usize = 76;
 /// Bytes of one index entry.
 pub const INDEX_ENTRY_BYTES: usize = 20;
@@ -57,7 +56,7 @@ pub const MAX_BLOCKS: usize = 1 << 20;
 
 const MAGIC: [u8; 4] = *b"ALLY";
 
-/// What the blocks of a layer are bound to.
+/// The identity that a layer's blocks are bound to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LayerIdentity {
     /// The branch whose pages these are.
@@ -90,7 +89,7 @@ impl BlockHandle {
     }
 }
 
-/// What leads into a layer.
+/// The block index of a layer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LayerIndex {
     /// In the order of the file, which is that of the pages.
@@ -194,7 +193,7 @@ impl BlockBuilder {
         BlockBuilder { start_lsn, raw, entries: 0, first_page: PageNo(0), last: (PageNo(0), start_lsn) }
     }
 
-    /// What has been appended.
+    /// The bytes appended so far.
     pub fn raw(&self) -> &[u8] {
         &self.raw
     }
@@ -291,7 +290,7 @@ pub fn decode_block(
     // Filled here, and not by the allocator: jemalloc gives pages of such a length back to the kernel to have them zeroed.
     memory.resize(raw_bytes + xor::SPARE_BYTES, 0);
     if form & SHORT_ENTRIES > 0 {
-        xor::decode(stored, &mut memory).ok_or_else(|| format!("block {number}: its entries do not decode"))?;
+        xor::decode(stored, &mut memory).ok_or_else(|| format!("block {number}: cannot decode its entries"))?;
         memory.truncate(raw_bytes);
         return Ok(memory.freeze());
     }
@@ -385,7 +384,7 @@ impl Entries {
             }
             None => {
                 self.at = self.raw.len();
-                Some(Err(format!("an entry after page {} at {} is cut off", self.page, self.lsn)))
+                Some(Err(format!("an entry after page {} at {} is truncated", self.page, self.lsn)))
             }
         }
     }
@@ -505,7 +504,7 @@ fn encode_footer(footer: &Footer) -> Vec<u8> {
     bytes.extend_from_slice(&footer.blocks.to_le_bytes());
     bytes.extend_from_slice(&footer.index_crc.to_le_bytes());
     bytes.extend_from_slice(&crc32fast::hash(&bytes).to_le_bytes());
-    assert_eq!(bytes.len(), FOOTER_BYTES, "a footer has a fixed length");
+    assert_eq!(bytes.len(), FOOTER_BYTES, "invalid footer length");
     bytes
 }
 
@@ -514,7 +513,7 @@ fn decode_footer(layer: &LayerDescriptor, branch: BranchId, bytes: &[u8]) -> Res
     let name: LayerName = layer.name;
     let damaged = |reason: String| LayerError::Damaged { name, reason };
     if bytes.len() != FOOTER_BYTES || bytes[..4] != MAGIC {
-        return Err(damaged("this is not a layer's footer".to_owned()));
+        return Err(damaged("invalid layer footer".to_owned()));
     }
     // The same in all versions: a flipped bit must not pass for a newer program's file.
     let (content, mut crc) = bytes.split_at(FOOTER_BYTES - 4);
@@ -540,7 +539,7 @@ fn decode_footer(layer: &LayerDescriptor, branch: BranchId, bytes: &[u8]) -> Res
     let footer = Footer { identity, first_page, last_page, entries, index_offset, blocks, index_crc };
     let expected = LayerIdentity { branch, kind: layer.kind, start_lsn: layer.start_lsn, end_lsn: layer.end_lsn };
     if identity != expected || (first_page, last_page, entries) != (layer.first_page, layer.last_page, layer.entries) {
-        return Err(damaged(format!("the footer says {footer:?}, the manifest {layer:?} of branch {branch}")));
+        return Err(damaged(format!("footer {footer:?} does not match manifest entry {layer:?} of branch {branch}")));
     }
     let without_holes = COPIES as u64 * (u64::from(blocks) * INDEX_ENTRY_BYTES as u64 + FOOTER_BYTES as u64);
     let rest = layer.size_bytes.checked_sub(index_offset).and_then(|tail| tail.checked_sub(without_holes));

@@ -10,7 +10,7 @@ use super::{Hole, LayerDescriptor, LayerError, LayerKind, LayerName, PageEntries
 use crate::object::{ObjectStore, Upload};
 use crate::{Lsn, PageNo, ShardId};
 
-/// What all layers of a run have in common.
+/// Settings common to all layers of a run.
 #[derive(Clone, Debug)]
 pub struct RunSettings {
     /// The shard that writes.
@@ -85,7 +85,7 @@ impl<N: FnMut() -> LayerName> RunWriter<N> {
     }
 
     fn check_order(&self, page: PageNo, lsn: Lsn) {
-        assert!(self.settings.pages.contains(&page), "page {page} is not of {:?}", self.settings.pages);
+        assert!(self.settings.pages.contains(&page), "page {page} is outside {:?}", self.settings.pages);
         if let Some((last_page, last_lsn)) = self.last {
             assert!((last_page, last_lsn) <= (page, lsn), "{page}@{lsn} after {last_page}@{last_lsn}");
             let image = self.settings.identity.kind == LayerKind::Image;

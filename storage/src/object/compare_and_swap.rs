@@ -1,4 +1,4 @@
-//! Compare-and-swap of one object, safe against answers that lie or get lost.
+//! Compare-and-swap of one object, safe against misleading and lost responses.
 //!
 //! Servers report a conflict for a write that took effect (a retried request collides with itself), or nothing at all.
 //! So every conflict and every doubtful answer is settled by reading the object back: its bytes are unique to one
@@ -84,7 +84,7 @@ impl ObjectStore {
                 Ok(_) => None,
                 Err(error) => Some(error),
             };
-            reason = error.as_ref().map_or_else(|| "no ETag in the answer".to_owned(), ToString::to_string);
+            reason = error.as_ref().map_or_else(|| "no ETag in the response".to_owned(), ToString::to_string);
             match self.read_versioned(key).await {
                 Ok(Some(current)) if current.bytes == bytes => return Ok(current),
                 // Not made, or not yet. A conflict although nothing changed is what some servers answer to a request that

@@ -81,7 +81,7 @@ impl Syncs {
         match self.failed.get() {
             None => Ok(()),
             Some(reason) => {
-                let source = format!("{reason}; the store takes and gives nothing more until it is opened anew").into();
+                let source = format!("{reason}; the store rejects all reads and writes until it is reopened").into();
                 Err(Error::NotSupported { source })
             }
         }
@@ -230,7 +230,7 @@ impl DurableLocal {
         }
     }
 
-    /// What is not found in a store that went away meanwhile may well be there.
+    /// Rechecks the directory: "not found" means nothing if the store has disappeared.
     async fn settled<T>(&self, outcome: Result<T>) -> Result<T> {
         if let Err(Error::NotFound { .. }) = &outcome {
             self.check().await?;
@@ -390,7 +390,7 @@ impl ObjectStore for DurableLocal {
     }
 
     async fn copy_opts(&self, _from: &Path, _to: &Path, _options: CopyOptions) -> Result<()> {
-        let operation = "copy, which would not be synced".to_owned();
+        let operation = "copy (it would not be durable)".to_owned();
         Err(Error::NotImplemented { operation, implementer: self.to_string() })
     }
 }

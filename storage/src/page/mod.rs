@@ -83,7 +83,6 @@ const PREFIX: usize = 30;
 const _: () = assert!(3 * (MAX_INLINE_ENTRY_BYTES + 10) < PAGE_SIZE_BYTES - HEADER_BYTES);
 const _: () = assert!(3 * (MAX_KEY_BYTES + 18) + 18 < PAGE_SIZE_BYTES - HEADER_BYTES);
 
-/// What a page holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum PageKind {
@@ -123,16 +122,16 @@ impl PageKind {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PageDamage {
     /// Not [`PAGE_SIZE_BYTES`] long.
-    #[error("{bytes} bytes are not a page of {PAGE_SIZE_BYTES}")]
+    #[error("page has {bytes} bytes, expected {PAGE_SIZE_BYTES}")]
     Size { bytes: usize },
     /// The checksum belongs to other bytes, or to another page.
-    #[error("page {page} of branch {branch} has checksum {stored:08x}, its bytes give {computed:08x}")]
+    #[error("page {page} of branch {branch} has checksum {stored:08x}, but the computed checksum is {computed:08x}")]
     Checksum { branch: BranchId, page: PageNo, stored: u32, computed: u32 },
     /// Written by a newer program.
-    #[error("page format version {version} is not known to this program")]
+    #[error("unsupported page format version {version}")]
     Version { version: u8 },
     /// The checksum is right and the structure is not: written by a faulty program.
-    #[error("page structure is broken: {reason}")]
+    #[error("invalid page structure: {reason}")]
     Structure { reason: &'static str },
 }
 
@@ -226,7 +225,6 @@ impl Page {
         out[start + CRC..start + CRC + 4].copy_from_slice(&crc.to_le_bytes());
     }
 
-    /// What the page holds.
     pub fn kind(&self) -> PageKind {
         PageKind::from_byte(self.bytes[KIND]).unwrap_or(PageKind::Unused)
     }

@@ -19,13 +19,11 @@ use crate::varint::{DecodeError, Input, put_bytes, put_varint};
 /// One operation on one page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Record<'a> {
-    /// The page.
     pub page: PageNo,
-    /// What is done to it.
     pub op: RedoOp<'a>,
 }
 
-/// What can be done to a page.
+/// An operation on a page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RedoOp<'a> {
     /// Makes an empty leaf (level 0) or internal page. The page's earlier content does not matter.
@@ -297,7 +295,7 @@ impl<'a> Record<'a> {
     pub fn decode_exact(bytes: &'a [u8]) -> Result<Self, DecodeError> {
         let mut input = Input::new(bytes);
         let record = Self::decode(&mut input)?;
-        if input.is_empty() { Ok(record) } else { Err(DecodeError("bytes after the record")) }
+        if input.is_empty() { Ok(record) } else { Err(DecodeError("trailing bytes after the record")) }
     }
 }
 
@@ -322,7 +320,7 @@ impl<'a> EntryRun<'a> {
             if left == 0 {
                 let surplus = !input.is_empty();
                 input = Input::new(&[]);
-                return surplus.then_some(Err(DecodeError("bytes after the last entry")));
+                return surplus.then_some(Err(DecodeError("trailing bytes after the last entry")));
             }
             let entry = take_entry(&mut input);
             left = if entry.is_ok() { left - 1 } else { 0 };

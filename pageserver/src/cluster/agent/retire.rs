@@ -1,4 +1,4 @@
-//! Deleted branches that others come from.
+//! Deleted branches that still have descendants.
 //!
 //! ```text
 //! hidden     has no name for users; served like any branch, because descendants may still need its log and its manifests
@@ -72,7 +72,7 @@ impl Agent {
             let collected = match self.retire_one(snapshot, record, &heirs).await {
                 Ok(is_collected) => is_collected.then_some(heirs),
                 Err(error) => {
-                    tracing::warn!(%branch, %error, "a deleted ancestor is not reduced yet");
+                    tracing::warn!(%branch, %error, "cannot garbage-collect a deleted ancestor branch yet");
                     None
                 }
             };

@@ -22,7 +22,6 @@ use crate::types::codec::{decode_key, encode_key, skip_key};
 use crate::types::collation::{Collator, VERSION, key_type};
 use crate::types::{DataType, Datum, Row};
 
-/// A column of a key.
 #[derive(Clone, Debug)]
 pub struct KeyColumn {
     /// Position in the table.
@@ -227,7 +226,7 @@ impl IndexAccess {
 
     /// The entries of a hash index for the values of all its columns.
     pub(crate) fn hash_range(&self, values: &[Datum]) -> Result<KeyRange> {
-        assert_eq!(values.len(), self.columns.len(), "hash index {} is searched by equality", self.index.name);
+        assert_eq!(values.len(), self.columns.len(), "hash index {} supports only equality searches", self.index.name);
         let mut key = Vec::new();
         for (column, value) in self.columns.iter().zip(values) {
             column.encode(value, &mut key)?;
@@ -410,7 +409,7 @@ pub(crate) fn key_range(columns: &[KeyColumn], range: &ValueRange<'_>) -> Result
     Ok(KeyRange { lower, upper })
 }
 
-/// What begins a column that is not NULL, see [`storage::key`].
+/// The marker of a non-NULL column, see [`storage::key`].
 const PRESENT: u8 = 1;
 
 /// Behind every key that begins with `prefix`.

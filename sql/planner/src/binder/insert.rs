@@ -135,7 +135,7 @@ impl Binder<'_> {
             if let Some((_, column)) = rows.into_iter().find(|(value, _)| is_default(value)) {
                 return Err(match &column.part {
                     Some(part) => super::part::default_for_part(part),
-                    None => SqlError::unsupported("DEFAULT beside a part of a column"),
+                    None => SqlError::unsupported("DEFAULT together with an assignment to a subfield or array element"),
                 });
             }
         }
@@ -310,7 +310,6 @@ impl Binder<'_> {
         })
     }
 
-    /// What a column gets when no value is given.
     pub(super) fn default_value(&mut self, table: &Table, position: usize) -> Result<Scalar> {
         let column = &table.columns[position];
         // A generated column is computed from the whole row before it is written.

@@ -304,7 +304,9 @@ impl Binder<'_> {
             let (lower, upper) = match access {
                 Step::Slice(lower, upper) => (lower.as_ref(), upper.as_ref()),
                 Step::Index(index) => (None, Some(index)),
-                Step::Field(_) | Step::Star => return Err(SqlError::internal("a field stands among subscripts")),
+                Step::Field(_) | Step::Star => {
+                    return Err(SqlError::internal("unexpected field selection among subscripts"));
+                }
             };
             let from_one = matches!(access, Step::Index(_));
             for bound in [lower, upper] {
@@ -394,7 +396,7 @@ pub(super) fn is_constructor(scalar: &Scalar) -> bool {
     matches!(scalar, Scalar::Record { names: None, .. })
 }
 
-/// What a common type of a comparison leaves open is settled before a function gets a row.
+/// Resolves the types that a comparison leaves unknown, before a row is passed to a function.
 pub(super) fn settled_row(binder: &mut Binder<'_>, scalar: Scalar) -> Result<Scalar> {
     if is_constructor(&scalar) { binder.settle(scalar) } else { Ok(scalar) }
 }

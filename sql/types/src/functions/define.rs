@@ -5,7 +5,7 @@ use super::{Body, EvalContext, ScalarFunction, SessionFunction, Volatility};
 use crate::error::{Result, SqlError};
 use crate::types::{Array, BaseType, DataType, Datum, Interval, Numeric};
 
-/// What a scalar function does.
+/// The implementation of a scalar function.
 pub(crate) type Eval = fn(&EvalContext, &[Datum]) -> Result<Datum>;
 
 /// An immutable, strict function.
@@ -93,7 +93,7 @@ macro_rules! accessors {
 /// An argument is not of the signature's type: the binder has left out a conversion.
 #[cold]
 pub(crate) fn unexpected(value: &Datum) -> SqlError {
-    SqlError::internal(format!("a function was called with {value:?}"))
+    SqlError::internal(format!("unexpected function argument {value:?}"))
 }
 
 accessors! {
