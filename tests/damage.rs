@@ -189,7 +189,7 @@ async fn stored_columns(program: &Program, objects: &Path) -> Vec<String> {
 }
 
 /// Parts of manifests and chunks of descriptors need a larger database: `pageserver/src/tests/manifests.rs` and
-/// `backup/src/scrub_tests.rs` have them.
+/// `control/backup/src/scrub_tests.rs` have them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_flipped_bit_in_each_kind_of_object_is_an_event_and_is_repaired_under_load() {
     let directory = tempfile::tempdir().expect("a temporary directory");

@@ -13,9 +13,9 @@ const CRATES: &[&str] = &[
     "storage",
     "logstore",
     "pageserver",
-    "cluster",
-    "pagecache",
-    "backup",
+    "control/cluster",
+    "compute/pagecache",
+    "control/backup",
     "sql/base",
     "sql/syntax",
     "sql/types",
@@ -27,12 +27,12 @@ const CRATES: &[&str] = &[
     "sql/plpgsql",
     "sql/session",
     "sql",
-    "columnar",
-    "compute",
-    "failover",
-    "wire",
-    "control",
-    "workload",
+    "compute/columnar",
+    "compute/engine",
+    "compute/failover",
+    "compute/wire",
+    "control/api",
+    "benches/workload",
     "alluvium",
     "tests/features",
     "tests/history",
@@ -51,8 +51,8 @@ const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("proto", &["storage", "serde", "datafusion", "arrow"]),
     ("storage", &["tonic", "axum", "hyper", "raft", "proto", "transport", "rand", "datafusion", "arrow"]),
     ("logstore", &["axum", "object_store", "rand", "datafusion", "arrow"]),
-    ("pagecache", &["logstore", "axum", "object_store", "raft", "rand", "datafusion", "arrow"]),
-    ("backup", &["axum", "raft", "rand", "tonic"]),
+    ("compute/pagecache", &["logstore", "axum", "object_store", "raft", "rand", "datafusion", "arrow"]),
+    ("control/backup", &["axum", "raft", "rand", "tonic"]),
     ("pageserver", &["axum", "raft", "rand", "datafusion", "arrow"]),
     (
         "sql",
@@ -71,16 +71,16 @@ const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str])] = &[
         ],
     ),
     ("sql/settings", &["planner", "executor"]),
-    ("compute", &["sql", "object_store", "raft", "axum", "datafusion", "arrow"]),
+    ("compute/engine", &["sql", "object_store", "raft", "axum", "datafusion", "arrow"]),
     (
-        "failover",
+        "compute/failover",
         &[
             "base", "syntax", "types", "catalog", "planner", "executor", "settings", "ddl", "plpgsql", "session",
             "sql", "rand",
         ],
     ),
-    ("wire", &["compute", "storage", "logstore", "pageserver", "datafusion", "arrow"]),
-    ("control", &["storage", "logstore", "pageserver", "sql", "compute", "raft", "datafusion", "arrow"]),
+    ("compute/wire", &["compute", "storage", "logstore", "pageserver", "datafusion", "arrow"]),
+    ("control/api", &["storage", "logstore", "pageserver", "sql", "compute", "raft", "datafusion", "arrow"]),
     ("alluvium", &["raft", "datafusion", "arrow"]),
 ];
 
@@ -110,14 +110,14 @@ const FORBIDDEN_TEXT: &[(&str, &[&str], &str)] = &[
         &["std::fs", "std::thread", "tokio::", "Instant::now"],
         "the state machine does no I/O",
     ),
-    ("compute/src", &["std::fs::", "tokio::fs"], "compute keeps no durable local state"),
+    ("compute/engine/src", &["std::fs::", "tokio::fs"], "compute keeps no durable local state"),
     (
-        "failover/src",
+        "compute/failover/src",
         &["tokio::net", "std::net", "SystemTime", "WallClock::default"],
         "the host has the sockets and the clock",
     ),
     ("pageserver/src", &["std::fs::", "tokio::fs"], "a page server's disk is a cache, which storage::layer keeps"),
-    ("pagecache/src", &["std::fs::", "tokio::fs"], "the host has the disk cache's file"),
+    ("compute/pagecache/src", &["std::fs::", "tokio::fs"], "the host has the disk cache's file"),
     ("proto/src", &["fn ", "impl "], "proto holds no logic"),
 ];
 
@@ -335,8 +335,8 @@ fn one_version_number_everywhere() {
         offenders.push(format!("deploy/kubernetes/kustomization.yaml: images are tagged {tags:?}"));
     }
     // The OpenAPI document has its crate's version unless it names one.
-    if read("control/src/admin/openapi.rs").contains("version =") {
-        offenders.push("control/src/admin/openapi.rs: names a version".to_owned());
+    if read("control/api/src/admin/openapi.rs").contains("version =") {
+        offenders.push("control/api/src/admin/openapi.rs: names a version".to_owned());
     }
     report(&format!("the version is {version} everywhere"), &offenders);
 }

@@ -37,9 +37,9 @@ jobs:
           - name: libFuzzer
             command: |
               cargo install --locked cargo-fuzz
-              cp Cargo.lock fuzz/
-              ALLUVIUM_FUZZ_EXPORT=fuzz/corpus cargo test --locked --test program fuzz::
-              for target in $(cargo fuzz list); do cargo fuzz run --dev -s none "$target" -- -max_total_time=600; done
+              cp Cargo.lock tests/fuzz/libfuzzer/
+              ALLUVIUM_FUZZ_EXPORT=tests/fuzz/libfuzzer/corpus cargo test --locked --test program fuzz::
+              for target in $(cargo fuzz list --fuzz-dir tests/fuzz/libfuzzer); do cargo fuzz run --fuzz-dir tests/fuzz/libfuzzer --dev -s none "$target" -- -max_total_time=600; done
           - name: simulator
             command: cargo run --locked --profile sim -p alluvium-sim -- --seeds 20000 --from "$SEED" --jobs 4
     env:
@@ -57,7 +57,7 @@ jobs:
         uses: actions/upload-artifact@v4
         with:
           name: inputs of ${{ matrix.name }}
-          path: fuzz/artifacts
+          path: tests/fuzz/libfuzzer/artifacts
           if-no-files-found: ignore
 
   advisories:

@@ -2,11 +2,11 @@
 
 use super::schema::Database;
 
-const SCHEMA: &str = include_str!("../../../workload/src/tpch/schema.sql");
+const SCHEMA: &str = include_str!("../../../benches/workload/src/tpch/schema.sql");
 
 macro_rules! queries {
     ($($number:literal),*) => {
-        [$(($number, include_str!(concat!("../../../workload/src/tpch/queries/q", $number, ".sql")))),*]
+        [$(($number, include_str!(concat!("../../../benches/workload/src/tpch/queries/q", $number, ".sql")))),*]
     };
 }
 

@@ -11,13 +11,13 @@
 //! - Any frame decodes to a message or an error, never to a panic. Every limit is checked before memory is allocated.
 //! - A commit is durable before the message that reports it enters the output buffer.
 //! - A finished answer of a pipeline is held back only while later statements neither wait nor may run long
-//!   (`wire/src/held_answers.rs`).
+//!   (`compute/wire/src/held_answers.rs`).
 //! - Point work runs on the connection's task, and other work in a blocking section (`SchedulingClass`). Point work
-//!   that runs long hands its worker to another thread (`wire/src/watchdog.rs`).
-//! - A large read-only query continues on a thread of low priority (`wire/src/hooks.rs`). A transaction that has locked
+//!   that runs long hands its worker to another thread (`compute/wire/src/watchdog.rs`).
+//! - A large read-only query continues on a thread of low priority (`compute/wire/src/hooks.rs`). A transaction that has locked
 //!   or written rows keeps its priority, because others may wait for it.
 //! - The start-up option `alluvium.branch` chooses the server. A client of a branch without an instance authenticates
-//!   against `main` before any compute starts (`wire/src/branches.rs`).
+//!   against `main` before any compute starts (`compute/wire/src/branches.rs`).
 
 // Tests may read clocks, sleep and draw at random.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]

@@ -19,16 +19,16 @@
 //!   retries.
 //! - A page version newer than the durable LSN is never evicted, because no page server has it.
 //! - A large transaction spills its writes to sorted runs. Its commit rebuilds the leaves on new pages outside the
-//!   sequencer, and only attaches them inside (`compute/src/transaction/large.rs`). Bulk loads and index builds are
+//!   sequencer, and only attaches them inside (`compute/engine/src/transaction/large.rs`). Bulk loads and index builds are
 //!   attached in the same way.
 //! - Rows have no version, so write conflicts are detected by key and value. Changes of primary keys, and updates that
-//!   change nothing, are tracked in bounded memory (`compute/src/transaction/moved_rows.rs`); beyond the bound, writers
+//!   change nothing, are tracked in bounded memory (`compute/engine/src/transaction/moved_rows.rs`); beyond the bound, writers
 //!   get 40001.
-//! - SERIALIZABLE is REPEATABLE READ with backward validation in the sequencer (`compute/src/serializable/`). The log's
+//! - SERIALIZABLE is REPEATABLE READ with backward validation in the sequencer (`compute/engine/src/serializable/`). The log's
 //!   order is then a serial order, so readers need no validation. Code that reads a copy of rows must call
 //!   `Statement::note_read_of_copy`.
 //! - A row lock is identified by its tree and a 64-bit hash of the key. A collision causes an unnecessary wait, never a
-//!   wrong result. Beyond 65,536 row locks, a transaction locks the whole tree (`compute/src/lock/escalation.rs`).
+//!   wrong result. Beyond 65,536 row locks, a transaction locks the whole tree (`compute/engine/src/lock/escalation.rs`).
 //! - Only a cycle of waits for holders is a deadlock. A cycle through a queue is resolved by granting a request out of
 //!   turn.
 //! - A replica notes a page's last change before the page can be read, so an older fetched version never counts as
