@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant};
 
+use alluvium_workload::tpcc::{self, Size};
+use alluvium_workload::{ch, tpch};
 use tokio::task::JoinHandle;
 use tokio_postgres::{Client, SimpleQueryMessage};
-use workload::tpcc::{self, Size};
-use workload::{ch, tpch};
 
 use crate::harness::Program;
 

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use transport::tls::Tls;
+use alluvium_transport::tls::Tls;
 
 use crate::harness::binary;
 use crate::harness::cluster::Cluster;

@@ -6,12 +6,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use alluvium_logstore::client::LogClient;
+use alluvium_storage::BranchId;
+
 use crate::harness::cluster::{Cluster, admin_get, query, signal};
 use crate::harness::log_nodes::LogNodes;
 use crate::harness::tools::setting;
 use crate::harness::writers::{self, Writers};
-use logstore::client::LogClient;
-use storage::BranchId;
 
 /// From a partition until the majority acknowledges. The target is 10 s.
 const MAJORITY_WITHIN: Duration = Duration::from_secs(if cfg!(debug_assertions) { 25 } else { 10 });

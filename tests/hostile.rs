@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use statements::Generator;
 use tokio::task::JoinHandle;
 use tokio_postgres::{Client, NoTls};
 
@@ -17,7 +18,6 @@ use crate::harness::random::Random;
 use crate::harness::seeds::Seeds;
 use crate::harness::tools::setting;
 use crate::harness::{Program, connect};
-use statements::Generator;
 
 const GATE_SEEDS: u64 = 25;
 /// How often the server's memory and processor time are read.
@@ -111,7 +111,7 @@ impl Server {
         });
         let hostile = connect(program.config().user("hostile")).await;
         // Unoptimised code takes more stack than is counted.
-        let stack_bytes = if is_unoptimised() { sql::stack::DEPTH_BYTES as u64 } else { 0 };
+        let stack_bytes = if is_unoptimised() { alluvium_base::stack::DEPTH_BYTES as u64 } else { 0 };
         let allowed_bytes = (memory_mib << 20) / 4 * 5 + stack_bytes;
         let (peak_bytes, most_late) = (0, Duration::ZERO);
         Server {

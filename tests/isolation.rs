@@ -5,12 +5,13 @@
 
 use std::time::{Duration, Instant};
 
+use alluvium_history::{Anomaly, Isolation};
+
 use crate::harness::cluster::{Cluster, signal};
 use crate::harness::lists::{self, Appenders};
 use crate::harness::random::Random;
 use crate::harness::tools::setting;
 use crate::harness::{Program, tools};
-use history::{Anomaly, Isolation};
 
 /// Until appends go on after a fault, on a busy machine and unoptimised.
 const GOES_ON_WITHIN: Duration = Duration::from_secs(60);

@@ -7,14 +7,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::harness::log_nodes::{CLUSTER, LogNodes};
-use crate::harness::s3::{Fault, Honesty, S3Server};
+use alluvium_logstore::archive::{ArchivedRange, RANGE_PREFIX, archived_ranges};
+use alluvium_logstore::client::{LogClient, MetadataClient};
+use alluvium_logstore::grpc::RemoteLog;
+use alluvium_storage::{BranchId, Epoch, Lsn};
 use bytes::Bytes;
 use futures::StreamExt;
-use logstore::archive::{ArchivedRange, RANGE_PREFIX, archived_ranges};
-use logstore::client::{LogClient, MetadataClient};
-use logstore::grpc::RemoteLog;
-use storage::{BranchId, Epoch, Lsn};
+
+use crate::harness::log_nodes::{CLUSTER, LogNodes};
+use crate::harness::s3::{Fault, Honesty, S3Server};
 
 const BRANCH: BranchId = BranchId(1);
 const GROUP_BYTES: usize = 1 << 20;

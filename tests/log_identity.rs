@@ -4,8 +4,8 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use logstore::client::LogClient;
-use storage::BranchId;
+use alluvium_logstore::client::LogClient;
+use alluvium_storage::BranchId;
 
 use crate::harness::cluster::{Cluster, admin_get, query, signal, wait_for_answer};
 use crate::harness::log_nodes::LogNodes;

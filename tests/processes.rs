@@ -3,12 +3,13 @@
 use std::path::Path;
 use std::time::Duration;
 
+use alluvium_logstore::client::LogClient;
+use alluvium_storage::BranchId;
+
 use crate::harness::cluster::Cluster;
 use crate::harness::pgbench;
 use crate::harness::s3::{Fault, Honesty, S3Server};
 use crate::harness::tier::{TestLog, Tier};
-use logstore::client::LogClient;
-use storage::BranchId;
 
 struct Places<'a> {
     directory: &'a Path,

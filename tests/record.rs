@@ -8,28 +8,29 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError};
+use alluvium_base::store::Store;
+use alluvium_compute::testing::{MemoryLog, ReplayPages};
+use alluvium_compute::{Compute, ComputeConfig};
+use alluvium_logstore::client::LogClient;
+use alluvium_logstore::{LogStore, LogStoreConfig};
+use alluvium_pageserver::client::{GetPage, PageClient, Priority};
+use alluvium_pageserver::{PageServer, PageServerConfig};
+use alluvium_planner::plan::OutputColumn;
+use alluvium_session::{ConnectionRequest, Fetched, Format, RowSink, Server, Session};
+use alluvium_storage::object::{ObjectStore, RetryPolicy};
+use alluvium_storage::page::Page;
+use alluvium_storage::redo::redo;
+use alluvium_storage::testing::decode_log;
+use alluvium_storage::{BranchId, Lsn, PageNo};
+use alluvium_types::Datum;
+use alluvium_types::functions::EvalContext;
+use bytes::Bytes;
+use futures::StreamExt;
+use tokio::runtime::Runtime;
+
 use crate::harness::random::Random;
 use crate::harness::tools::setting;
-use bytes::Bytes;
-use compute::testing::{MemoryLog, ReplayPages};
-use compute::{Compute, ComputeConfig};
-use futures::StreamExt;
-use logstore::client::LogClient;
-use logstore::{LogStore, LogStoreConfig};
-use pageserver::client::{GetPage, PageClient, Priority};
-use pageserver::{PageServer, PageServerConfig};
-use sql::error::{Result, SqlError};
-use sql::functions::EvalContext;
-use sql::plan::OutputColumn;
-use sql::session::{ConnectionRequest, Fetched, Format, RowSink, Server, Session};
-use sql::store::Store;
-use sql::types::Datum;
-use storage::object::{ObjectStore, RetryPolicy};
-use storage::page::Page;
-use storage::redo::redo;
-use storage::testing::decode_log;
-use storage::{BranchId, Lsn, PageNo};
-use tokio::runtime::Runtime;
 
 const BRANCH: BranchId = BranchId(1);
 
@@ -41,7 +42,7 @@ impl RowSink for Lines {
     fn row(&mut self, row: &[Datum], columns: &[OutputColumn], _: &[Format], eval: &EvalContext) -> Result<bool> {
         let values = row.iter().zip(columns).map(|(value, column)| match value {
             Datum::Null => "NULL".to_owned(),
-            value => sql::types::text::to_string(value, column.data_type, eval).expect("text"),
+            value => alluvium_types::text::to_string(value, column.data_type, eval).expect("text"),
         });
         self.0.push(values.collect::<Vec<_>>().join("|"));
         Ok(true)

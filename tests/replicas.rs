@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use alluvium_logstore::LogStoreConfig;
+use alluvium_storage::BranchId;
+use tokio_postgres::{Client, SimpleQueryMessage};
+
 use crate::harness::Program;
 use crate::harness::cluster::signal;
 use crate::harness::tier::{TestLog, Tier};
-use logstore::LogStoreConfig;
-use storage::BranchId;
-use tokio_postgres::{Client, SimpleQueryMessage};
 
 async fn reader(address: std::net::SocketAddr) -> Client {
     crate::harness::connect(&crate::harness::config(address)).await

@@ -2,15 +2,17 @@
 //! stores that do not honour conditions. Against our own server, and against any other that `ALLUVIUM_S3_ENDPOINT` (with a
 //! bucket `alluvium`, and credentials in `AWS_*`) names.
 
-use crate::harness::s3;
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use alluvium_storage::object::{
+    ObjectError, ObjectStore, ProbeError, RetryPolicy, S3Credentials, S3Options, SwapError,
+};
 use bytes::Bytes;
 use s3::{Fault, Honesty, S3Server};
-use storage::object::{ObjectError, ObjectStore, ProbeError, RetryPolicy, S3Credentials, S3Options, SwapError};
+
+use crate::harness::s3;
 
 /// Far above what a sound request takes here.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);

@@ -7,13 +7,13 @@ use std::net::SocketAddr;
 use std::os::unix::fs::FileExt;
 use std::time::{Duration, Instant};
 
-use pagecache::Keyspace;
-use pagecache::client::CacheClient;
-use pagecache::grpc::GrpcCacheClient;
-use pageserver::client::{GetPage, Priority};
+use alluvium_pagecache::Keyspace;
+use alluvium_pagecache::client::CacheClient;
+use alluvium_pagecache::grpc::GrpcCacheClient;
+use alluvium_pageserver::client::{GetPage, Priority};
+use alluvium_storage::{Lsn, PageNo};
+use alluvium_transport::secret::Secret;
 use sha2::{Digest, Sha256};
-use storage::{Lsn, PageNo};
-use transport::secret::Secret;
 
 use crate::harness::api::Api;
 use crate::harness::ballast::Ballast;

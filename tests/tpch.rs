@@ -10,13 +10,14 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Instant;
 
-use crate::harness::Program;
-use crate::harness::postgres::Postgres;
-use crate::harness::tools::{psql, psql_text, repository, setting};
 use tpchgen::generators::{
     CustomerGenerator, LineItemGenerator, NationGenerator, OrderGenerator, PartGenerator, PartSuppGenerator,
     RegionGenerator, SupplierGenerator,
 };
+
+use crate::harness::Program;
+use crate::harness::postgres::Postgres;
+use crate::harness::tools::{psql, psql_text, repository, setting};
 
 /// The scale whose answers are stored.
 const STORED_SCALE: f64 = 0.01;
@@ -54,7 +55,7 @@ fn generate(directory: &Path, scale: f64) {
 
 /// Loads the files as a user would, and gathers statistics.
 fn load(address: SocketAddr, directory: &Path) {
-    let mut script = workload::tpch::SCHEMA.to_owned();
+    let mut script = alluvium_workload::tpch::SCHEMA.to_owned();
     for table in TABLES {
         let file = directory.join(table);
         writeln!(script, "\\copy {table} from '{}' with (delimiter '|')", file.display()).expect("a String takes all");
@@ -120,7 +121,7 @@ fn all_queries_answer_as_postgresql() {
 
     let store = std::env::var_os("ALLUVIUM_TPCH_STORE").is_some();
     let mut failures = String::new();
-    for (number, (_, query)) in (1..).zip(workload::tpch::QUERIES) {
+    for (number, (_, query)) in (1..).zip(alluvium_workload::tpch::QUERIES) {
         let folder = repository().join("tests/tpch");
         let query = query.trim().trim_end_matches(';');
         let stored = folder.join(format!("expected/q{number:02}.txt"));

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::path::Path;
 
+use alluvium_settings::{DEFINITIONS, Definition, Effect, Kind};
 use clap::{Arg, Command};
-use sql::session::{DEFINITIONS, Definition, Effect, Kind};
 
 const INTRODUCTION: &str = "\
 # Settings

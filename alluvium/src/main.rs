@@ -12,8 +12,8 @@ mod roles;
 use std::io::Write;
 use std::process::ExitCode;
 
+use alluvium_base::memory::Metered;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
-use sql::memory::Metered;
 
 use crate::process::server_log;
 

@@ -13,17 +13,17 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use alluvium_logstore::client::{LogClient, LogError};
+use alluvium_logstore::cluster::{LogMember, MemberConfig};
+use alluvium_logstore::grpc::RemoteLog;
+use alluvium_logstore::stream::Credentials;
+use alluvium_logstore::{LogStore, LogStoreConfig};
+use alluvium_storage::{BranchId, Lsn};
+use alluvium_transport::secret::Secret;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesOrdered, StreamExt};
-use logstore::client::{LogClient, LogError};
-use logstore::cluster::{LogMember, MemberConfig};
-use logstore::grpc::RemoteLog;
-use logstore::stream::Credentials;
-use logstore::{LogStore, LogStoreConfig};
-use storage::{BranchId, Lsn};
 use tokio::net::TcpListener;
-use transport::secret::Secret;
 
 const BRANCH: BranchId = BranchId(1);
 const GROUP_BYTES: usize = 600;

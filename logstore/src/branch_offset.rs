@@ -6,15 +6,14 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use alluvium_storage::{BranchId, Epoch, LogPosition, Lsn};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, StreamExt};
-use storage::{BranchId, Epoch, Lsn};
 
 use crate::client::{Asker, BranchStatus, EpochGrant, LogChunk, LogClient, LogError, StreamLengths};
 use crate::filter::{Pieces, StreamFilter, StreamPiece};
-use crate::history::LogPosition;
 
 /// A log seen in the LSNs of branches.
 pub struct ShiftedLog {

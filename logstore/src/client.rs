@@ -3,13 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use alluvium_storage::{BranchId, Epoch, LogPosition, Lsn};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::BoxStream;
-use storage::{BranchId, Epoch, Lsn};
 
 use crate::filter::{Pieces, StreamFilter, unfiltered};
-use crate::history::LogPosition;
 
 /// The right to write, and where to begin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

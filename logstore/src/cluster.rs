@@ -15,15 +15,15 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use proto::logstore as wire;
-use proto::logstore::raft_service_client::RaftServiceClient;
-use storage::object::ObjectStore;
+use alluvium_proto::logstore as wire;
+use alluvium_proto::logstore::raft_service_client::RaftServiceClient;
+use alluvium_storage::object::ObjectStore;
+use alluvium_transport::listener::Incoming;
+use alluvium_transport::secret::Secret;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tonic::transport::{Channel, Endpoint};
-use transport::listener::Incoming;
-use transport::secret::Secret;
 
 use crate::archive::starting_state;
 use crate::client::LogError;

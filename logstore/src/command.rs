@@ -1,8 +1,8 @@
 //! Commands of the Raft log, one per entry. The fields travel in the entry's context and the payload in its data, so
 //! that an append's bytes are never copied to be framed.
 
+use alluvium_storage::{BranchId, Epoch, Lsn};
 use bytes::Bytes;
-use storage::{BranchId, Epoch, Lsn};
 
 use crate::members::{MAX_ADDRESS_BYTES, Member};
 use crate::wire::{Malformed, get_bytes, get_string, get_u8, get_u64, put_bytes, put_u64};

@@ -6,8 +6,8 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use alluvium_storage::{BranchId, Lsn};
 use parking_lot::{Mutex, MutexGuard, RwLock};
-use storage::{BranchId, Lsn};
 use tokio::sync::watch;
 
 use crate::client::{LogChunk, LogError};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use alluvium_storage::BranchId;
 use bytes::Bytes;
-use storage::BranchId;
 
 use crate::state_machine::MAX_BRANCHES;
 use crate::wire::{Malformed, get_length, get_u64, put_u64};

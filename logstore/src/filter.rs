@@ -6,10 +6,10 @@
 
 use std::sync::Arc;
 
+use alluvium_storage::blocking::blocking;
+use alluvium_storage::{BranchId, Epoch, Lsn};
 use bytes::Bytes;
 use futures::stream::{BoxStream, StreamExt, unfold};
-use storage::blocking::blocking;
-use storage::{BranchId, Epoch, Lsn};
 
 use crate::client::{LogChunk, LogError};
 

@@ -9,8 +9,8 @@
 
 use std::time::Duration;
 
-use storage::object::Finding;
-use storage::object::finding::Outcome;
+use alluvium_storage::object::Finding;
+use alluvium_storage::object::finding::Outcome;
 
 use crate::client::{LogError, MetadataClient, SwapOutcome};
 

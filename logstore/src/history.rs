@@ -17,8 +17,8 @@
 
 use std::collections::VecDeque;
 
+use alluvium_storage::LogPosition;
 use bytes::Bytes;
-pub use storage::LogPosition;
 
 use crate::wire::{Malformed, get_length, get_u64, put_u64};
 

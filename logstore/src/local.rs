@@ -3,13 +3,13 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
+use alluvium_storage::object::ObjectStore;
+use alluvium_storage::{BranchId, Epoch, LogPosition, Lsn};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, StreamExt, unfold};
 use metrics::Histogram;
-use storage::object::ObjectStore;
-use storage::{BranchId, Epoch, Lsn};
 use tokio::sync::{oneshot, watch};
 
 use crate::archive::{ArchiveReader, ArchivedRange, archived_range, range_key};
@@ -19,7 +19,7 @@ use crate::client::{
 };
 use crate::command::Command;
 use crate::committed_tail::CommittedTail;
-use crate::history::{LogPosition, MAX_RUNS};
+use crate::history::MAX_RUNS;
 use crate::node::Read;
 use crate::participants::Participants;
 use crate::segment::SegmentSet;

@@ -11,17 +11,19 @@ mod reads;
 mod space;
 mod sync;
 
-pub use membership::ClusterView;
-pub use reads::Read;
-pub use sync::SyncRequest;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
 
+use alluvium_storage::{BranchId, Lsn};
 use futures::stream::BoxStream;
+pub use membership::ClusterView;
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
-use storage::{BranchId, Lsn};
+pub use reads::Read;
+use reads::Reads;
+use space::Space;
+pub use sync::SyncRequest;
+use sync::Syncs;
 use tokio::sync::oneshot;
 
 use crate::client::{LogChunk, LogError};
@@ -37,9 +39,6 @@ use crate::segment::{Checkpoint, SegmentConfig, SegmentLog, SegmentSet, Spare, S
 use crate::state_machine::{Outcome, StateMachine};
 use crate::subscription::subscribe;
 use crate::transport::Transport;
-use reads::Reads;
-use space::Space;
-use sync::Syncs;
 
 /// Everything a node needs to know.
 #[derive(Clone, Debug)]

@@ -2,8 +2,8 @@
 
 use std::time::Instant;
 
+use alluvium_storage::{BranchId, Lsn};
 use metrics::{Gauge, Histogram, gauge, histogram};
-use storage::{BranchId, Lsn};
 
 /// Handles, made once.
 pub(crate) struct NodeMetrics {

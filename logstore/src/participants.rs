@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
+use alluvium_storage::{BranchId, Epoch};
 use parking_lot::Mutex;
-use storage::{BranchId, Epoch};
 use tokio::time::Instant;
 
 use crate::client::{Asker, BranchStatus, ReplicaReport, ReplicaStatus};
@@ -78,7 +78,7 @@ impl Participants {
 
 #[cfg(test)]
 mod tests {
-    use storage::Lsn;
+    use alluvium_storage::Lsn;
 
     use super::*;
 

@@ -5,14 +5,14 @@
 
 use std::collections::BTreeMap;
 
+use alluvium_storage::{BranchId, Epoch, LogPosition, Lsn};
 use bytes::Bytes;
-use storage::{BranchId, Epoch, Lsn};
 
 use crate::archive::{ARCHIVE_CONSUMER, ARCHIVE_KEY};
 use crate::client::{EpochGrant, LogError, MetadataValue};
 use crate::command::{Command, MAX_CONSUMER_BYTES, MAX_KEY_BYTES, MAX_VALUE_BYTES};
 use crate::dropped::DroppedBranches;
-use crate::history::{History, LogPosition};
+use crate::history::History;
 use crate::members::Members;
 use crate::wire::{Malformed, get_bytes, get_length, get_string, get_u8, get_u64, put_bytes, put_u64};
 

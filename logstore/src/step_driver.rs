@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
+use alluvium_storage::{BranchId, Lsn};
 use metrics::Histogram;
-use storage::{BranchId, Lsn};
 
 use crate::archive::{ArchiveConfig, Archiver};
 use crate::client::{LogClient, LogError, MetadataClient};

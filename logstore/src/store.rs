@@ -12,11 +12,11 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use alluvium_storage::object::ObjectStore;
 use futures::FutureExt;
 use metrics::histogram;
 use parking_lot::Mutex;
 use raft::eraftpb::{Entry, Message};
-use storage::object::ObjectStore;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 
 use crate::archive::LogState;

@@ -5,9 +5,9 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use alluvium_storage::blocking::blocking;
+use alluvium_storage::{BranchId, Lsn};
 use futures::stream::{BoxStream, StreamExt, unfold};
-use storage::blocking::blocking;
-use storage::{BranchId, Lsn};
 use tokio::sync::watch;
 
 use crate::archive::ArchiveReader;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use storage::{BranchId, Lsn};
+use alluvium_storage::{BranchId, Lsn};
 
 use crate::archive::LogState;
 use crate::client::LogChunk;

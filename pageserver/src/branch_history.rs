@@ -3,10 +3,10 @@
 //! A branch leaves its parent at an LSN and counts on from there. Its history up to that LSN is its parent's: in the parent's
 //! layers and, as far as these did not reach when the branch was made, in the parent's log.
 
-use storage::layout::ShardLayout;
-use storage::manifest::{Manifest, StoredManifest};
-use storage::object::ObjectStore;
-use storage::{BranchId, Generation, Lsn, ShardId};
+use alluvium_storage::layout::ShardLayout;
+use alluvium_storage::manifest::{Manifest, StoredManifest};
+use alluvium_storage::object::ObjectStore;
+use alluvium_storage::{BranchId, Generation, Lsn, ShardId};
 
 use crate::owner::{OwnerError, of_timeline};
 

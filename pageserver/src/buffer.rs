@@ -8,17 +8,16 @@ mod tests;
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
 
+use alluvium_storage::commit::{Commit, Moment};
+use alluvium_storage::record::Record;
+use alluvium_storage::{Lsn, PageNo};
 use bytes::{Bytes, BytesMut};
 use parking_lot::RwLock;
-use storage::commit::{Commit, Moment};
-use storage::record::Record;
-use storage::{Lsn, PageNo};
 
 use self::group::{GROUP_PAGES, PageGroup, Position};
+pub use self::scan::BufferScan;
 use crate::commit_times::{Probe, probe_commits};
 use crate::decode::PageBatch;
-
-pub use self::scan::BufferScan;
 
 /// A buffer is frozen before it holds more, whatever it is allowed: a batch of the greatest length fits then, too.
 pub const MOST_BUFFER_BYTES: usize = 1 << 30;

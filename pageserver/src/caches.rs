@@ -1,6 +1,6 @@
 //! Resources that the shards of one process share: caches of pages and layers, admission control, and time for compaction.
 
-use storage::layer::{DiskCache, LayerCache};
+use alluvium_storage::layer::{DiskCache, LayerCache};
 
 use crate::admission::Admission;
 use crate::compaction::ThrottleBudget;

@@ -2,10 +2,10 @@
 
 use std::ops::Range;
 
+use alluvium_storage::commit::{Commit, Moment};
+use alluvium_storage::{BranchId, Lsn, PageNo, ShardId};
 use async_trait::async_trait;
 use bytes::Bytes;
-use storage::commit::{Commit, Moment};
-use storage::{BranchId, Lsn, PageNo, ShardId};
 
 use crate::damage::Damage;
 use crate::scrub::ScrubReport;

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use storage::layout::ShardLayout;
-use storage::{BranchId, Generation, ShardId};
+use alluvium_storage::layout::ShardLayout;
+use alluvium_storage::{BranchId, Generation, ShardId};
 
 use crate::admission::AdmissionSettings;
 use crate::branch_history::BranchHistory;

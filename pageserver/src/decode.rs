@@ -1,9 +1,9 @@
 //! Decodes log chunks into batches of records by page. Pure.
 
-use logstore::filter::{FilteredChunk, StreamPiece};
+use alluvium_logstore::filter::{FilteredChunk, StreamPiece};
+use alluvium_storage::batch::{Batch, BatchDecoder, BatchError, FilteredLog};
+use alluvium_storage::{Lsn, PageNo};
 use smallvec::SmallVec;
-use storage::batch::{Batch, BatchDecoder, BatchError, FilteredLog};
-use storage::{Lsn, PageNo};
 
 /// Batches taken together: no more than this many, and none after so much log.
 const MOST_BATCHES: usize = 64;

@@ -4,17 +4,17 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
+use alluvium_logstore::branch_offset::ShiftedLog;
+use alluvium_logstore::client::{LogClient, LogError};
+use alluvium_storage::commit::Moment;
+use alluvium_storage::layout::ShardLayout;
+use alluvium_storage::manifest::{Manifest, StoredManifest};
+use alluvium_storage::object::{ObjectError, ObjectStore};
+use alluvium_storage::{BranchId, Generation, Lsn, ShardId};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::join_all;
-use logstore::branch_offset::ShiftedLog;
-use logstore::client::{LogClient, LogError};
 use parking_lot::RwLock;
-use storage::commit::Moment;
-use storage::layout::ShardLayout;
-use storage::manifest::{Manifest, StoredManifest};
-use storage::object::{ObjectError, ObjectStore};
-use storage::{BranchId, Generation, Lsn, ShardId};
 
 use crate::branch_history::BranchHistory;
 use crate::caches::Caches;

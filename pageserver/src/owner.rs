@@ -2,14 +2,14 @@
 
 use std::future::Future;
 
+use alluvium_logstore::client::{LogClient, LogError};
+use alluvium_storage::layer::{LayerName, shard_prefix};
+use alluvium_storage::layout::ShardLayout;
+use alluvium_storage::manifest::{Found, Head, Manifest, ManifestError, ReadError, StoredManifest};
+use alluvium_storage::object::finding::{ALTERED, MISSING};
+use alluvium_storage::object::{Finding, ObjectError, ObjectStore, SwapError, Versioned};
+use alluvium_storage::{BranchId, Generation, Lsn, ShardId};
 use bytes::Bytes;
-use logstore::client::{LogClient, LogError};
-use storage::layer::{LayerName, shard_prefix};
-use storage::layout::ShardLayout;
-use storage::manifest::{Found, Head, Manifest, ManifestError, ReadError, StoredManifest};
-use storage::object::finding::{ALTERED, MISSING};
-use storage::object::{Finding, ObjectError, ObjectStore, SwapError, Versioned};
-use storage::{BranchId, Generation, Lsn, ShardId};
 use tokio::sync::Mutex;
 use uuid::Uuid;
 

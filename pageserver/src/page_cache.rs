@@ -1,8 +1,8 @@
 //! The cache of reconstructed pages.
 
+use alluvium_storage::{BranchId, Lsn, PageNo};
 use bytes::Bytes;
 use moka::sync::Cache;
-use storage::{BranchId, Lsn, PageNo};
 
 /// A page's state: right for every LSN in `[page_lsn, known_until]`, and a base for later ones.
 #[derive(Clone, Debug)]

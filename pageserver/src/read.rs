@@ -7,17 +7,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
+use alluvium_storage::layer::{Hole, LayerDescriptor, LayerEntry, LayerError, LayerId, LayerKind, Wanted};
+use alluvium_storage::object::ObjectError;
+use alluvium_storage::{BranchId, Lsn, PageNo};
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::try_join_all;
 use metrics::{Counter, Histogram};
-use storage::layer::{Hole, LayerDescriptor, LayerEntry, LayerError, LayerKind, Wanted};
-use storage::object::ObjectError;
-use storage::{BranchId, Lsn, PageNo};
 
 use crate::buffer::RecordBuffer;
 use crate::client::{GetPage, PageError, PageImage, Priority};
-use crate::compaction::LayerId;
 use crate::metrics as names;
 use crate::page_cache::CachedPage;
 use crate::replay::{initializes_page, replay};

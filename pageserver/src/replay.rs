@@ -1,10 +1,10 @@
 //! Page reconstruction: applies redo records to an earlier version. Pure.
 
+use alluvium_storage::page::Page;
+use alluvium_storage::record::{Record, RedoOp};
+use alluvium_storage::redo::redo;
+use alluvium_storage::{BranchId, Lsn, PageNo};
 use bytes::Bytes;
-use storage::page::Page;
-use storage::record::{Record, RedoOp};
-use storage::redo::redo;
-use storage::{BranchId, Lsn, PageNo};
 
 /// Why a page cannot be made.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

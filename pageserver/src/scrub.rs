@@ -9,11 +9,11 @@
 
 use std::time::Duration;
 
-use storage::layer::{LayerDescriptor, LayerError, LayerKind};
-use storage::object::ObjectError;
-use storage::page::Page;
-use storage::record::Record;
-use storage::{Lsn, PageNo, ShardId, stored_columns};
+use alluvium_storage::layer::{LayerDescriptor, LayerError, LayerKind};
+use alluvium_storage::object::ObjectError;
+use alluvium_storage::page::Page;
+use alluvium_storage::record::Record;
+use alluvium_storage::{Lsn, PageNo, ShardId, stored_columns};
 
 use crate::client::{GetPage, PageError, Priority};
 use crate::compaction::{ALL_PAGES, JobError, MadePages, Tiling, image_job};

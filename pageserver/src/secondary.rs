@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use logstore::client::LogClient;
+use alluvium_logstore::client::LogClient;
+use alluvium_storage::layout::ShardLayout;
+use alluvium_storage::manifest::{Manifest, StoredManifest};
+use alluvium_storage::object::ObjectStore;
+use alluvium_storage::{BranchId, Lsn, ShardId};
 use parking_lot::RwLock;
-use storage::layout::ShardLayout;
-use storage::manifest::{Manifest, StoredManifest};
-use storage::object::ObjectStore;
-use storage::{BranchId, Lsn, ShardId};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 

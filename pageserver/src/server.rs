@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use alluvium_logstore::client::LogClient;
+use alluvium_storage::commit::Moment;
+use alluvium_storage::layer::DiskCache;
+use alluvium_storage::manifest::Manifest;
+use alluvium_storage::object::ObjectStore;
+use alluvium_storage::{BranchId, Lsn, PageNo};
 use async_trait::async_trait;
 use futures::future::BoxFuture;
-use logstore::client::LogClient;
 use parking_lot::Mutex;
-use storage::commit::Moment;
-use storage::layer::DiskCache;
-use storage::manifest::Manifest;
-use storage::object::ObjectStore;
-use storage::{BranchId, Lsn, PageNo};
 use tokio::task::JoinHandle;
 use uuid::Uuid;
 

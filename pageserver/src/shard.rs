@@ -6,19 +6,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use logstore::client::LogClient;
+use alluvium_logstore::client::LogClient;
+use alluvium_storage::batch::BatchError;
+use alluvium_storage::layer::{DiskCache, LayerDescriptor, LayerId, LayerName, LayerReader, shard_prefix};
+use alluvium_storage::manifest::{KEPT_VERSIONS, Manifest};
+use alluvium_storage::object::ObjectStore;
+use alluvium_storage::{Generation, Lsn, PageNo};
 use parking_lot::{Mutex, RwLock};
-use storage::batch::BatchError;
-use storage::layer::{DiskCache, LayerDescriptor, LayerName, LayerReader, shard_prefix};
-use storage::manifest::{KEPT_VERSIONS, Manifest};
-use storage::object::ObjectStore;
-use storage::{Generation, Lsn, PageNo};
 use tokio::sync::{Notify, watch};
 use uuid::Uuid;
 
 use crate::admission::Admission;
 use crate::caches::Caches;
-use crate::compaction::{Demand, Job, JobContext, LayerId, Throttle, ThrottleBudget};
+use crate::compaction::{Demand, Job, JobContext, Throttle, ThrottleBudget};
 use crate::compactors::{Assignment, LeaseId, NAMES_OF_LEASE};
 use crate::config::PageServerConfig;
 use crate::damage::Findings;
@@ -514,7 +514,8 @@ impl Shard {
     /// Whether a running job reads a layer, or a repair may still need it.
     pub fn is_in_use(&self, layer: LayerId) -> bool {
         let is_read = self.in_use.lock().readers.contains_key(&layer);
-        is_read || self.findings.is_source(&storage::layer::layer_key(&shard_prefix(layer.0, layer.1), layer.2))
+        is_read
+            || self.findings.is_source(&alluvium_storage::layer::layer_key(&shard_prefix(layer.0, layer.1), layer.2))
     }
 
     /// Whether a running merge will replace a layer.
@@ -662,7 +663,7 @@ impl Shard {
 
     /// Object key of a layer.
     pub fn layer_key(&self, name: LayerName) -> String {
-        storage::layer::layer_key(&self.prefix, name)
+        alluvium_storage::layer::layer_key(&self.prefix, name)
     }
 
     /// Prefix of all layers' keys.

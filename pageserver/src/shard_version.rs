@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use storage::commit::Moment;
-use storage::manifest::Manifest;
-use storage::{Lsn, PageNo};
+use alluvium_storage::commit::Moment;
+use alluvium_storage::manifest::Manifest;
+use alluvium_storage::{Lsn, PageNo};
 
 use crate::buffer::{BufferedRecord, RecordBuffer};
 use crate::commit_times::{Probe, StoredTimes};

@@ -9,9 +9,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use storage::Lsn;
-use storage::layer::{LayerCache, LayerDescriptor, LayerError, LayerReader};
-use storage::object::{ObjectError, ObjectStore, Scratch};
+use alluvium_storage::Lsn;
+use alluvium_storage::layer::{LayerCache, LayerDescriptor, LayerError, LayerReader};
+use alluvium_storage::object::{ObjectError, ObjectStore, Scratch};
 
 use crate::buffer::RecordBuffer;
 use crate::commit_times::StoredTimes;

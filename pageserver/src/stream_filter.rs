@@ -1,14 +1,14 @@
 //! A shard's log filter: [`filter_of`] builds it, and log nodes apply it through [`PageFiltering`] without knowing the
 //! page format.
 
-use logstore::client::LogChunk;
-use logstore::filter::{ChunkFilter, FilteredChunk, Filtering, StreamFilter, StreamPiece};
-use storage::batch::{BatchFilter, FilterError, FilteredLog, PageFilter};
-use storage::layout::ShardLayout;
-use storage::{Lsn, ShardId};
+use alluvium_logstore::client::LogChunk;
+use alluvium_logstore::filter::{ChunkFilter, FilteredChunk, Filtering, StreamFilter, StreamPiece};
+use alluvium_storage::batch::{BatchFilter, FilterError, FilteredLog, PageFilter};
+use alluvium_storage::layout::ShardLayout;
+use alluvium_storage::{Lsn, ShardId};
 
 /// Every layout's filter fits.
-const _: () = assert!(storage::batch::MAX_FILTER_BYTES <= logstore::filter::MAX_FILTER_BYTES);
+const _: () = assert!(alluvium_storage::batch::MAX_FILTER_BYTES <= alluvium_logstore::filter::MAX_FILTER_BYTES);
 
 /// The records of a shard's pages; `None` where these are all.
 pub fn filter_of(layout: ShardLayout, shard: ShardId) -> Option<StreamFilter> {

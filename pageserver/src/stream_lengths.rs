@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use logstore::client::{LogClient, LogError, StreamLengths};
-use storage::BranchId;
+use alluvium_logstore::client::{LogClient, LogError, StreamLengths};
+use alluvium_storage::BranchId;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 

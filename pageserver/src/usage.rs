@@ -2,10 +2,10 @@
 
 use std::collections::HashSet;
 
-use storage::Lsn;
-use storage::layer::{LayerDescriptor, UNSPLIT_LEVEL};
-use storage::manifest::Manifest;
-use storage::page::PAGE_SIZE_BYTES;
+use alluvium_storage::Lsn;
+use alluvium_storage::layer::{LayerDescriptor, UNSPLIT_LEVEL};
+use alluvium_storage::manifest::Manifest;
+use alluvium_storage::page::PAGE_SIZE_BYTES;
 
 use crate::layer_map::LayerMap;
 

@@ -8,16 +8,16 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_base::store::{Interrupt, Store, TransactionOptions};
+use alluvium_base::testing::MemoryStore;
+use alluvium_catalog::{Catalog, CatalogManager, POSTGRES_DATABASE_OID};
+use alluvium_planner::plan::OutputColumn;
+use alluvium_session::{ConnectionRequest, Fetched, Format, RowSink, Server, Session};
+use alluvium_storage::{PageNo, TreeId};
+use alluvium_types::Datum;
+use alluvium_types::functions::EvalContext;
 use bytes::Bytes;
-use sql::catalog::{Catalog, CatalogManager, POSTGRES_DATABASE_OID};
-use sql::error::Result;
-use sql::functions::EvalContext;
-use sql::plan::OutputColumn;
-use sql::session::{ConnectionRequest, Fetched, Format, RowSink, Server, Session};
-use sql::store::{Interrupt, Store, TransactionOptions};
-use sql::testing::MemoryStore;
-use sql::types::Datum;
-use storage::{PageNo, TreeId};
 
 /// Of the password `pencil` with the salt of RFC 7677's example; an independent implementation gave it.
 const VERIFIER: &str = "SCRAM-SHA-256$4096:W22ZaJ0SNY7soEsUEjb6gQ==$WG5d8oPm3OtcPnkdi4Uo7BkeZkBFzpcXkuLmtbsT4qY=:\
@@ -77,7 +77,7 @@ impl RowSink for Lines {
     fn row(&mut self, row: &[Datum], columns: &[OutputColumn], _: &[Format], eval: &EvalContext) -> Result<bool> {
         let values = row.iter().zip(columns).map(|(value, column)| match value {
             Datum::Null => "NULL".to_owned(),
-            value => sql::types::text::to_string(value, column.data_type, eval).expect("text"),
+            value => alluvium_types::text::to_string(value, column.data_type, eval).expect("text"),
         });
         self.0.push(values.collect::<Vec<_>>().join("|"));
         Ok(true)

@@ -8,21 +8,22 @@ use std::fmt::Write as _;
 use std::path::Path;
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::plan_options::EngineUse;
+use alluvium_base::store::{Interrupt, Store, Transaction, TransactionOptions};
+use alluvium_base::testing::MemoryStore;
+use alluvium_catalog::{CatalogChanges, CatalogManager, POSTGRES_DATABASE_OID, TemporaryObjects};
+use alluvium_ddl::DdlContext;
+use alluvium_executor::table::RowIds;
+use alluvium_executor::{ExecContext, Execution, Prepared};
+use alluvium_planner::{PlanContext, StatementKind};
+use alluvium_storage::spill::SpillSpace;
+use alluvium_syntax::ast::{ParsedStatement, Statement, TransactionControl};
+use alluvium_syntax::parse;
+use alluvium_types::functions::EvalContext;
+use alluvium_types::functions::information::BOOTSTRAP_ROLE_OID;
+use alluvium_types::{Row, text};
 use parking_lot::Mutex;
-use sql::catalog::{BOOTSTRAP_ROLE_OID, CatalogChanges, CatalogManager, POSTGRES_DATABASE_OID, TemporaryObjects};
-use sql::ddl::{self, DdlContext};
-use sql::error::{Result, SqlError, SqlState};
-use sql::executor::{ExecContext, Execution, Prepared};
-use sql::functions::EvalContext;
-use sql::plan_options::EngineUse;
-use sql::planner::{PlanContext, StatementKind, plan};
-use sql::store::{Interrupt, Store, Transaction, TransactionOptions};
-use sql::table::RowIds;
-use sql::testing::MemoryStore;
-use sql::types::{Row, text};
-use storage::spill::SpillSpace;
-use syntax::ast::{ParsedStatement, Statement, TransactionControl};
-use syntax::parse;
 
 /// A connection, as far as scripts need one.
 struct Client {
@@ -115,7 +116,7 @@ impl Client {
                 row_ids: &self.row_ids,
                 random: &|bytes| bytes.fill(7),
             };
-            return ddl::execute(definition, &context).map(|tag| tag.0);
+            return alluvium_ddl::execute(definition, &context).map(|tag| tag.0);
         }
         let Statement::Dml(dml) = &statement.ast else { return Err(SqlError::unsupported("a utility statement")) };
         let planned = plan(

@@ -6,13 +6,12 @@ mod generator;
 
 use std::sync::Arc;
 
-use sql::error::Result;
-use sql::functions::EvalContext;
-use sql::plan::OutputColumn;
-use sql::session::{ConnectionRequest, Fetched, Format, RowSink, Server, Session};
-use sql::testing::MemoryStore;
-use sql::types::{Datum, text};
-
+use alluvium_base::error::Result;
+use alluvium_base::testing::MemoryStore;
+use alluvium_planner::plan::OutputColumn;
+use alluvium_session::{ConnectionRequest, Fetched, Format, RowSink, Server, Session};
+use alluvium_types::functions::EvalContext;
+use alluvium_types::{Datum, text};
 use generator::{Random, SETUP, change, query};
 
 /// Rows as text.

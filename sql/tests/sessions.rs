@@ -17,12 +17,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use sql::error::{ErrorFields, Result};
-use sql::functions::EvalContext;
-use sql::plan::OutputColumn;
-use sql::session::{ConnectionRequest, Fetched, Format, RowSink, Server, Session};
-use sql::testing::MemoryStore;
-use sql::types::{Datum, text};
+use alluvium_base::error::{ErrorFields, Result};
+use alluvium_base::testing::MemoryStore;
+use alluvium_planner::plan::OutputColumn;
+use alluvium_session::{ConnectionRequest, Fetched, Format, RowSink, Server, Session};
+use alluvium_types::functions::EvalContext;
+use alluvium_types::{Datum, text};
 
 /// Takes rows as text.
 #[derive(Default)]

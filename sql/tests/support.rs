@@ -6,12 +6,12 @@ use std::fmt::Write as _;
 use std::path::Path;
 use std::sync::Arc;
 
-use sql::error::{Result, SqlError};
-use sql::functions::{EvalContext, registry};
-use sql::plan::OutputColumn;
-use sql::session::{ConnectionRequest, Fetched, Format, RowSink, Server, Session, Severity, TransactionStatus};
-use sql::testing::MemoryStore;
-use sql::types::{Category, Datum, TYPES};
+use alluvium_base::error::{Result, SqlError};
+use alluvium_base::testing::MemoryStore;
+use alluvium_planner::plan::OutputColumn;
+use alluvium_session::{ConnectionRequest, Fetched, Format, RowSink, Server, Session, Severity, TransactionStatus};
+use alluvium_types::functions::{EvalContext, registry};
+use alluvium_types::{Category, Datum, TYPES};
 
 const STATEMENTS: &str = include_str!("support/statements.sql");
 

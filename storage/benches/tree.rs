@@ -8,16 +8,16 @@
 use std::hint::black_box;
 use std::time::Instant;
 
-use bytes::Bytes;
-use storage::batch::{BatchDecoder, BatchEncoder, DEFAULT_PART_BYTES};
-use storage::btree::{
+use alluvium_storage::batch::{BatchDecoder, BatchEncoder, DEFAULT_PART_BYTES};
+use alluvium_storage::btree::{
     Cursor, PageReader, PageWriter, TreeError, apply_sorted, check_tree, get, get_many, prepare, write_sorted,
 };
-use storage::bulk::{BulkBuilder, BulkSink};
-use storage::page::Page;
-use storage::record::RedoOp;
-use storage::redo::redo;
-use storage::{Epoch, Lsn, PageNo, TreeId, meta};
+use alluvium_storage::bulk::{BulkBuilder, BulkSink};
+use alluvium_storage::page::Page;
+use alluvium_storage::record::RedoOp;
+use alluvium_storage::redo::redo;
+use alluvium_storage::{Epoch, Lsn, PageNo, TreeId, meta};
+use bytes::Bytes;
 
 /// An array of pages at their latest version, and the batch being written.
 struct Pages {

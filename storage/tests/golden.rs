@@ -5,22 +5,22 @@
 //! read any more. A new version gets a new file *beside* the old one, which stays readable. `BLESS=1` writes files that
 //! are missing; it never replaces one.
 
-use bytes::Bytes;
-use storage::batch::{BatchDecoder, BatchEncoder, BatchError, MIN_PART_BYTES};
-use storage::commit::Commit;
-use storage::layer::format::LayerIdentity;
-use storage::layer::{
+use alluvium_storage::batch::{BatchDecoder, BatchEncoder, BatchError, MIN_PART_BYTES};
+use alluvium_storage::commit::Commit;
+use alluvium_storage::layer::format::LayerIdentity;
+use alluvium_storage::layer::{
     DiskCache, LayerCache, LayerDescriptor, LayerEntry, LayerError, LayerKind, LayerName, LayerReader, RunSettings,
     RunWriter, layer_key, shard_prefix,
 };
-use storage::layout::ShardLayout;
-use storage::manifest::{Manifest, ManifestError};
-use storage::object::{ObjectStore, RetryPolicy};
-use storage::page::{EntryBytes, OverflowRef, Page, PageDamage};
-use storage::pending_frees::PendingFree;
-use storage::record::{EntryRun, PageRun, Record, RedoOp, put_entry};
-use storage::redo::redo;
-use storage::{BranchId, Epoch, Generation, Lsn, PageNo, ShardId, TreeId};
+use alluvium_storage::layout::ShardLayout;
+use alluvium_storage::manifest::{Manifest, ManifestError};
+use alluvium_storage::object::{ObjectStore, RetryPolicy};
+use alluvium_storage::page::{EntryBytes, OverflowRef, Page, PageDamage};
+use alluvium_storage::pending_frees::PendingFree;
+use alluvium_storage::record::{EntryRun, PageRun, Record, RedoOp, put_entry};
+use alluvium_storage::redo::redo;
+use alluvium_storage::{BranchId, Epoch, Generation, Lsn, PageNo, ShardId, TreeId};
+use bytes::Bytes;
 
 const BRANCH: BranchId = BranchId(7);
 const PAGES: std::ops::RangeInclusive<PageNo> = PageNo(0)..=PageNo(u64::MAX);
@@ -340,14 +340,14 @@ fn manifests_of_all_versions() {
     manifest.garbage = vec![LayerName { generation: Generation(2), sequence: 5 }];
     manifest.recent_commits = vec![Commit { lsn: Lsn(300), time_us: 1_700_000_000_000_000 }];
     manifest.dropped_time_us = 1_600_000_000_000_000;
-    manifest.log_position = Some(storage::LogPosition { term_id: 11, index: 12 });
+    manifest.log_position = Some(alluvium_storage::LogPosition { term_id: 11, index: 12 });
     let bytes = golden("manifest_5", &manifest.encode());
     assert_eq!(Manifest::decode(&bytes), Ok(manifest));
     refuses_damage("manifest_5", &bytes, |bytes| Manifest::decode(bytes).is_ok());
     // The previous version, alone and as the head of a manifest with one part.
     let rest = [&[1, 0, 0, 0][..], &[0; 18], &stored("manifest_4")].concat();
     for bytes in [stored("manifest_4"), [&b"ALMH"[..], &crc32fast::hash(&rest).to_le_bytes(), &rest].concat()] {
-        let refused = storage::manifest::Head::decode(&bytes).expect_err("it is outdated");
+        let refused = alluvium_storage::manifest::Head::decode(&bytes).expect_err("it is outdated");
         assert_eq!(refused, ManifestError::Outdated { version: 4 });
         assert!(refused.to_string().contains("dump the database"), "{refused}");
     }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use history::{History, Isolation, Operation, Outcome, Transaction};
+use alluvium_history::{History, Isolation, Operation, Outcome, Transaction};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio_postgres::{Client, Error, Row};

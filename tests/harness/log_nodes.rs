@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use logstore::grpc::{ClusterStatus, NodeStatus, Operator, RemoteConfig, RemoteLog};
-use transport::secret::Secret;
-use transport::tls::Tls;
+use alluvium_logstore::grpc::{ClusterStatus, NodeStatus, Operator, RemoteConfig, RemoteLog};
+use alluvium_transport::secret::Secret;
+use alluvium_transport::tls::Tls;
 
 use super::ports::{free_port, listen};
 use super::proxy::Wires;

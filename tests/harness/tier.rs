@@ -8,10 +8,10 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use logstore::filter::Filtering;
-use logstore::grpc::LogServer;
-use logstore::{LogStore, LogStoreConfig};
-use pageserver::stream_filter::PageFiltering;
+use alluvium_logstore::filter::Filtering;
+use alluvium_logstore::grpc::LogServer;
+use alluvium_logstore::{LogStore, LogStoreConfig};
+use alluvium_pageserver::stream_filter::PageFiltering;
 
 /// How long a start may take before the test gives up.
 const START_LIMIT: Duration = Duration::from_secs(60);
@@ -161,7 +161,7 @@ impl TestLog {
         let filtering: Arc<dyn Filtering> = Arc::new(PageFiltering);
         let service = LogServer::service(&store, Some(filtering), None);
         let serving = tonic::transport::Server::builder().add_service(service);
-        let incoming = logstore::stream::incoming(listener, &store, None);
+        let incoming = alluvium_logstore::stream::incoming(listener, &store, None);
         tokio::spawn(async move { serving.serve_with_incoming(incoming).await });
         TestLog { store, address }
     }

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use cluster::{Computes, NodeState};
-use control::status::{ActivityStatus, ColumnarStatus, StatementStatus};
-use pageserver::cluster::agent::MAIN_NAME;
-use sql::session::Server;
-use transport::secret::Secret;
+use alluvium_cluster::{Computes, NodeState};
+use alluvium_control::status::{ActivityStatus, ColumnarStatus, StatementStatus};
+use alluvium_pageserver::cluster::agent::MAIN_NAME;
+use alluvium_session::Server;
+use alluvium_transport::secret::Secret;
 
 use crate::admin::status_token;
 use crate::process::http;

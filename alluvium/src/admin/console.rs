@@ -3,19 +3,19 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use alluvium_cluster::events::Severity;
+use alluvium_cluster::health::{Health, Problem};
+use alluvium_cluster::monitor::Monitor;
+use alluvium_cluster::{Refusal, RefusalKind, TierClient};
+use alluvium_control::admin::{Admin, ErrorBody};
+use alluvium_control::console::{Backend, Console, Question, SqlAnswer, SqlRequest, SqlTarget};
+use alluvium_control::status::{Assignment, ClusterStatus, Role, StatusSource};
+use alluvium_logstore::LogStore;
+use alluvium_logstore::client::{LogError, MetadataClient};
+use alluvium_logstore::grpc::{ClusterStatus as LogClusterStatus, NodeStatus};
+use alluvium_pageserver::compactors::{OfferSeen, WorkerSeen};
+use alluvium_pageserver::config::WallClock;
 use async_trait::async_trait;
-use cluster::events::Severity;
-use cluster::health::{Health, Problem};
-use cluster::monitor::Monitor;
-use cluster::{Refusal, RefusalKind, TierClient};
-use control::admin::{Admin, ErrorBody};
-use control::console::{Backend, Console, Question, SqlAnswer, SqlRequest, SqlTarget};
-use control::status::{Assignment, ClusterStatus, Role, StatusSource};
-use logstore::LogStore;
-use logstore::client::{LogError, MetadataClient};
-use logstore::grpc::{ClusterStatus as LogClusterStatus, NodeStatus};
-use pageserver::compactors::{OfferSeen, WorkerSeen};
-use pageserver::config::WallClock;
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -84,7 +84,7 @@ impl TierClient for ClusterTiers {
             Reach::Local(log) => log.upgrade().ok_or_else(|| Refusal::new(RefusalKind::Unavailable, "stopping"))?,
         };
         let view = log.view().await.map_err(refusal)?;
-        let node_id = logstore::identity::node_id(view.raft_id);
+        let node_id = alluvium_logstore::identity::node_id(view.raft_id);
         let (address, incarnation) = ("local".to_owned(), view.raft_id >> 16);
         Ok(LogClusterStatus {
             term: view.term,
@@ -125,7 +125,7 @@ impl TierClient for ClusterTiers {
 impl Backend for ClusterTiers {
     async fn inspect(&self) -> Health {
         let others = async { timeout(ANSWER_WITHIN, self.log_members()).await.ok()?.ok().filter(|_| !self.is_local()) };
-        let late = timeout(ANSWER_WITHIN, logstore::archive::LateNote::read(&*self.metadata));
+        let late = timeout(ANSWER_WITHIN, alluvium_logstore::archive::LateNote::read(&*self.metadata));
         let (mut status, log, late) = tokio::join!(self.tiers.status(), others, late);
         if let Ok(Ok(Some(_))) = late {
             status

@@ -15,18 +15,18 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_cluster::{Computes, Storage};
+use alluvium_control::admin::{Access, Admin, CurrentAccess, Scope};
+use alluvium_control::metrics::Metrics;
+use alluvium_control::status::StatusSource;
+use alluvium_logstore::client::{LogClient, MetadataClient};
+use alluvium_pageserver::client::PageClient;
+use alluvium_pageserver::config::WallClock;
+use alluvium_transport::secret::Secret;
 use axum::Router;
 use axum::serve::{Listener, ListenerExt};
-use cluster::{Computes, Storage};
-use control::admin::{Access, Admin, CurrentAccess, Scope};
-use control::metrics::Metrics;
-use control::status::StatusSource;
-use logstore::client::{LogClient, MetadataClient};
-use pageserver::client::PageClient;
-use pageserver::config::WallClock;
 use sha2::{Digest, Sha256};
 use tokio::sync::watch;
-use transport::secret::Secret;
 
 use crate::options::tokens;
 use crate::process::shell;
@@ -100,10 +100,10 @@ pub fn serve(
     access: Access,
     routes: Router,
 ) {
-    tokio::spawn(control::metrics::keep_up(metrics.clone()));
+    tokio::spawn(alluvium_control::metrics::keep_up(metrics.clone()));
     let tiers: Arc<dyn StatusSource> = Arc::new(tiers);
     tokio::spawn(crate::admin::process_metrics::publish(tiers.clone()));
-    let router = control::router(tiers, metrics, access).merge(routes);
+    let router = alluvium_control::router(tiers, metrics, access).merge(routes);
     // Axum gives handlers the peer's address only for a plain or a tapped listener.
     let (listener, router) = (listener.tap_io(|_| ()), router.into_make_service_with_connect_info::<SocketAddr>());
     tokio::spawn(async move {

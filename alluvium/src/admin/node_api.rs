@@ -3,16 +3,16 @@
 //! Admin ports are not encrypted. A request therefore carries no token, but an HMAC of its body under the cluster token: an
 //! eavesdropper cannot make up another question, and a repeated order to interrupt names a session that is gone or the same.
 
+use alluvium_control::admin::{Access, ErrorBody, Scope};
+use alluvium_control::console::Question;
+use alluvium_transport::secret::Secret;
 use axum::Router;
 use axum::body::Bytes;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
-use control::admin::{Access, ErrorBody, Scope};
-use control::console::Question;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
-use transport::secret::Secret;
 
 use crate::admin::observed;
 use crate::process::http;
@@ -21,7 +21,7 @@ const PATH: &str = "/node";
 const MAX_ANSWER_BYTES: usize = 16 << 20;
 
 fn signature(token: &str, body: &[u8]) -> String {
-    sql::scram::base64(&sql::scram::hmac(token.as_bytes(), &[b"node:", body]))
+    alluvium_base::scram::base64(&alluvium_base::scram::hmac(token.as_bytes(), &[b"node:", body]))
 }
 
 /// The route. In a cluster without a token, `access` (that of the port) decides.

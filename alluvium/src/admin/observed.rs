@@ -5,19 +5,21 @@
 use std::sync::{Arc, LazyLock, Once};
 use std::time::Duration;
 
+use alluvium_base::error::{SqlError, SqlState};
+use alluvium_base::interrupt::{InterruptReason, Wait};
+use alluvium_base::store::Store;
+use alluvium_cluster::damage::Affected;
+use alluvium_compute::{Compute, Ownership};
+use alluvium_control::admin::ErrorBody;
+use alluvium_control::console::{
+    History, Interval, Lock, Question, Session, Sessions, Signal, Table, Tables, time_text,
+};
+use alluvium_session::{ActivityState, Server, SessionActivity};
+use alluvium_storage::{PageNo, TreeId};
+use alluvium_wire::{Hosted, OtherBranches};
 use axum::http::StatusCode;
-use cluster::damage::Affected;
-use compute::{Compute, Ownership};
-use control::admin::ErrorBody;
-use control::console::{History, Interval, Lock, Question, Session, Sessions, Signal, Table, Tables, time_text};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use sql::error::{SqlError, SqlState};
-use sql::interrupt::{InterruptReason, Wait};
-use sql::session::{ActivityState, Server, SessionActivity};
-use sql::store::Store;
-use storage::{PageNo, TreeId};
-use wire::{Hosted, OtherBranches};
 
 use crate::admin::sampler;
 use crate::process::shell;
@@ -158,7 +160,7 @@ impl Observed {
             state: now.state.as_str().to_owned(),
             wait: (now.state == ActivityState::Active).then(|| wait_name(session.interrupt.wait())),
             blocked_by: Vec::new(),
-            statement: sql::syntax::without_literals(&now.query),
+            statement: alluvium_syntax::without_literals(&now.query),
             start_time: time_text((session.started_us + shell::POSTGRES_EPOCH_US).unsigned_abs()),
             statement_seconds: seconds_since(now.query_started_us),
             transaction_seconds: now.transaction_started_us.map(seconds_since),
@@ -209,7 +211,7 @@ impl Observed {
         let interrupted = || if is_late() { Err(SqlError::internal("the search timed out")) } else { Ok(()) };
         let mut trees = vec![
             (self.compute.catalog_tree(), "the catalog".to_owned()),
-            (TreeId(storage::meta::META_PAGE), "the list of free pages".to_owned()),
+            (TreeId(alluvium_storage::meta::META_PAGE), "the list of free pages".to_owned()),
         ];
         let is_complete = self.server.relation_trees().map(|relations| trees.extend(relations)).is_ok();
         let mut affected = Affected { is_complete, ..Affected::default() };

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use control::status::{Role, StatusSource};
+use alluvium_control::status::{Role, StatusSource};
 
 const PUBLISH_EVERY: Duration = Duration::from_secs(1);
 
@@ -42,9 +42,9 @@ pub async fn publish(source: Arc<dyn StatusSource>) {
             }
             shown = labels;
         }
-        metrics::gauge!("alluvium_session_memory_bytes").set(sql::memory::session_bytes() as f64);
-        metrics::gauge!("alluvium_catalog_memory_bytes").set(sql::catalog::catalog_bytes() as f64);
-        metrics::counter!("alluvium_memory_refusals_total").absolute(sql::memory::refusals());
+        metrics::gauge!("alluvium_session_memory_bytes").set(alluvium_base::memory::session_bytes() as f64);
+        metrics::gauge!("alluvium_catalog_memory_bytes").set(alluvium_catalog::catalog_bytes() as f64);
+        metrics::counter!("alluvium_memory_refusals_total").absolute(alluvium_base::memory::refusals());
         // A disk that hangs must not hold a worker of the runtime.
         let _ = tokio::task::spawn_blocking(publish_disk).await;
         tokio::time::sleep(PUBLISH_EVERY).await;

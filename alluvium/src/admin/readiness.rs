@@ -5,13 +5,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_cluster::{Computes, Node};
+use alluvium_logstore::LogStore;
+use alluvium_logstore::grpc::Operator;
+use alluvium_logstore::stream::Credentials;
 use axum::Router;
 use axum::http::StatusCode;
 use axum::routing::get;
-use cluster::{Computes, Node};
-use logstore::LogStore;
-use logstore::grpc::Operator;
-use logstore::stream::Credentials;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -25,7 +25,7 @@ pub fn of_compute(node: watch::Receiver<Node>, served: watch::Receiver<Served>, 
     let check = move || {
         let state = node.borrow().state;
         let lag_bytes = served.borrow().compute.as_ref().map_or(0, |compute| compute.lag_bytes());
-        answer(async move { failover::health::check_ready(state, lag_bytes, &computes).await })
+        answer(async move { alluvium_failover::health::check_ready(state, lag_bytes, &computes).await })
     };
     Router::new().route("/readyz", get(check))
 }
@@ -34,8 +34,10 @@ pub fn of_compute(node: watch::Receiver<Node>, served: watch::Receiver<Served>, 
 pub fn of_log_node(store: Arc<LogStore>, credentials: Credentials) -> Router {
     let ask =
         move |leader| async move { Operator::new(credentials.cluster, credentials.token, vec![leader]).status().await };
-    Router::new()
-        .route("/readyz", get(move || answer(async move { cluster::log_service::check_ready(&store, ask).await })))
+    Router::new().route(
+        "/readyz",
+        get(move || answer(async move { alluvium_cluster::log_service::check_ready(&store, ask).await })),
+    )
 }
 
 async fn answer(check: impl Future<Output = Result<(), &'static str>>) -> (StatusCode, String) {

@@ -7,9 +7,9 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use control::console::{INTERVAL_SECONDS, Interval, Load, StatementCost, statement_text};
-use sql::session::{ActivityState, TransactionCounts};
-use sql::store::Store;
+use alluvium_base::store::Store;
+use alluvium_control::console::{INTERVAL_SECONDS, Interval, Load, StatementCost, statement_text};
+use alluvium_session::{ActivityState, TransactionCounts};
 
 use crate::admin::observed::{self, HISTORY, Observed, wait_name};
 use crate::process::shell;
@@ -136,7 +136,7 @@ impl Sampled {
             lag_seconds: compute.is_replica().then(|| compute.lag().as_secs_f64()),
             page_reads: std::array::from_fn(|tier| reads[tier].saturating_sub(reads_before[tier])),
             working_set_bytes: compute.working_set_bytes(Duration::from_secs(300)),
-            cache_bytes: compute.cache_pages().unwrap_or(0) as u64 * storage::page::PAGE_SIZE_BYTES as u64,
+            cache_bytes: compute.cache_pages().unwrap_or(0) as u64 * alluvium_storage::page::PAGE_SIZE_BYTES as u64,
             load: self.take_load(),
             ..Interval::default()
         };

@@ -3,24 +3,24 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
-use cluster::Computes;
-use compute::Compute;
-use control::status::{
+use alluvium_base::store::LogLimit;
+use alluvium_cluster::Computes;
+use alluvium_compute::Compute;
+use alluvium_control::status::{
     Assignment, ClusterStatus, ComputeStatus, LimitStatus, LogStatus, PageReadsStatus, PageServerStatus, Role,
     StatusSource,
 };
-use failover::health::Assessment;
-use failover::{Branch, Clients};
-use logstore::client::LogClient;
-use pageserver::client::PageClient;
-use pageserver::cluster::agent::MAIN_NAME;
-use sql::session::Server;
-use sql::store::LogLimit;
-use storage::BranchId;
+use alluvium_failover::health::Assessment;
+use alluvium_failover::{Branch, Clients};
+use alluvium_logstore::client::LogClient;
+use alluvium_pageserver::client::PageClient;
+use alluvium_pageserver::cluster::agent::MAIN_NAME;
+use alluvium_session::Server;
+use alluvium_storage::BranchId;
+use alluvium_transport::secret::Secret;
+use async_trait::async_trait;
 use tokio::sync::watch;
 use tokio::time::timeout;
-use transport::secret::Secret;
 
 use crate::admin::activity;
 use crate::process::shell::MAIN_BRANCH;
@@ -32,7 +32,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 const WORKING_SET_WINDOW: Duration = Duration::from_secs(300);
 
 /// The branch that a process tells about.
-pub type Served = failover::Served<Arc<Server>>;
+pub type Served = alluvium_failover::Served<Arc<Server>>;
 
 /// The tiers that a process runs or connects to.
 pub struct Tiers {

@@ -4,17 +4,17 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_cluster::check_address;
+use alluvium_control::admin::{Access, Admin};
+use alluvium_failover::Clients;
+use alluvium_transport::secret::Secret;
 use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::http::{Method, Request, StatusCode};
 use clap::{ArgMatches, Args, FromArgMatches};
-use cluster::check_address;
-use control::admin::{Access, Admin};
-use failover::Clients;
 use reqwest::{Client, Url};
 use serde_json::Value;
 use tower::ServiceExt;
-use transport::secret::Secret;
 
 use super::output::Output;
 use crate::admin;
@@ -170,7 +170,7 @@ impl ApiArguments {
             let console = ClusterTiers { tiers, metadata: log, reach, checked_address: None }
                 .console(&api, self.read_address.clone())
                 .router();
-            let router = control::admin::router(Admin { write_address: self.write_address.clone(), ..api });
+            let router = alluvium_control::admin::router(Admin { write_address: self.write_address.clone(), ..api });
             let transport = Transport::InProcess(router.merge(console), secret);
             return Ok(Api { transport, cluster: format!("/v1/clusters/{}", shell::CLUSTER), output });
         }

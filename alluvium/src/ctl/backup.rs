@@ -3,11 +3,13 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use alluvium_backup::{
+    BackupKind, BackupRecord, BackupStore, BackupWriter, Progress, verify_objects, wait_until_archived,
+};
+use alluvium_control::admin::BackupResource;
 use axum::http::Method;
-use backup::{BackupKind, BackupRecord, BackupStore, BackupWriter, Progress, verify_objects, wait_until_archived};
 use bytesize::ByteSize;
 use clap::{Args, Subcommand};
-use control::admin::BackupResource;
 use serde_json::{Value, json};
 
 use super::api::{Api, ApiArguments, count, list, short_time, text};

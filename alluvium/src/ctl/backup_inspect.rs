@@ -6,19 +6,19 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use backup::{BackupStore, Progress, Restore, Source, Stores};
-use compute::{Compute, ComputeConfig};
-use failover::{Branch, Clients};
-use logstore::{LogStore, LogStoreConfig};
-use pageserver::PageServerConfig;
-use pageserver::client::PageError;
-use pageserver::cluster::directory::Directory;
-use sql::error::SqlError;
-use sql::functions::EvalContext;
-use sql::plan::OutputColumn;
-use sql::session::{ConnectionRequest, Format, RowSink, Server};
-use sql::types::Datum;
-use storage::object::ObjectStore;
+use alluvium_backup::{BackupStore, Progress, Restore, Source, Stores};
+use alluvium_base::error::SqlError;
+use alluvium_compute::{Compute, ComputeConfig};
+use alluvium_failover::{Branch, Clients};
+use alluvium_logstore::{LogStore, LogStoreConfig};
+use alluvium_pageserver::PageServerConfig;
+use alluvium_pageserver::client::PageError;
+use alluvium_pageserver::cluster::directory::Directory;
+use alluvium_planner::plan::OutputColumn;
+use alluvium_session::{ConnectionRequest, Format, RowSink, Server};
+use alluvium_storage::object::ObjectStore;
+use alluvium_types::Datum;
+use alluvium_types::functions::EvalContext;
 use tokio::task::block_in_place;
 use tokio::time::{Instant, sleep};
 
@@ -93,7 +93,7 @@ pub async fn inspect(backups: &BackupStore, id: u64, temporary: &Path) -> Result
     checked.map_err(|reason| format!("backup {id} failed verification: {reason}"))
 }
 
-async fn first_problem(pages: &pageserver::PageHost) -> String {
+async fn first_problem(pages: &alluvium_pageserver::PageHost) -> String {
     loop {
         sleep(Duration::from_secs(1)).await;
         if let Some(problem) = pages.problems().into_iter().next() {

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use alluvium_control::admin::percent_encoded;
+use alluvium_storage::Lsn;
 use axum::http::Method;
 use clap::{Args, Subcommand};
-use control::admin::percent_encoded;
 use jiff::Timestamp;
 use serde_json::{Value, json};
-use storage::Lsn;
 
 use super::api::{Api, list, short_name, short_time, text};
 use super::output::{Consent, cell, table};

@@ -3,14 +3,16 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use backup::{BackupError, BackupStore, Progress, Restore, Source, Summary, repair_archive, verify_for_restore};
+use alluvium_backup::{
+    BackupError, BackupStore, Progress, Restore, Source, Summary, repair_archive, verify_for_restore,
+};
+use alluvium_control::admin::DisasterRecovery;
+use alluvium_logstore::survivor::Survivor;
+use alluvium_storage::object::ObjectStore;
 use bytesize::ByteSize;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args};
-use control::admin::DisasterRecovery;
-use logstore::survivor::Survivor;
 use serde_json::json;
-use storage::object::ObjectStore;
 
 use super::api::{self, Api, HttpArguments, list};
 use super::output::{Consent, Output, with_progress};

@@ -17,7 +17,7 @@ pub enum LogCommand {
         /// ID of the new node.
         node_id: u64,
         /// Its address, host:port.
-        #[arg(value_parser = cluster::check_address)]
+        #[arg(value_parser = alluvium_cluster::check_address)]
         address: String,
     },
     /// Removes a log node. Stop its process afterwards.

@@ -1,9 +1,9 @@
 //! `alluvium ctl cache` and `alluvium ctl node`: cache nodes, and the memory of computes.
 
+use alluvium_control::admin::percent_encoded;
 use axum::http::Method;
 use bytesize::ByteSize;
 use clap::Subcommand;
-use control::admin::percent_encoded;
 use serde_json::{Value, json};
 
 use super::api::{Api, count, list, short_name, text, zone_suffix};

@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::io::IsTerminal;
 use std::time::Duration;
 
-use backup::{BackupError, Progress};
+use alluvium_backup::{BackupError, Progress};
 use bytesize::ByteSize;
 use clap::Args;
 use serde_json::Value;

@@ -1,10 +1,10 @@
 //! `alluvium ctl repair`: has page servers repair damaged objects, and says what is lost.
 
+use alluvium_control::admin::percent_encoded;
+use alluvium_pageserver::damage::STAGED_PREFIX;
+use alluvium_storage::object::{ObjectError, ObjectStore};
 use clap::Args;
-use control::admin::percent_encoded;
-use pageserver::damage::STAGED_PREFIX;
 use serde_json::{Value, json};
-use storage::object::{ObjectError, ObjectStore};
 
 use crate::ctl::api::{Api, list, short_name, text};
 use crate::ctl::output::printable;

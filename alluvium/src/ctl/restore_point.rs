@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use alluvium_control::admin::percent_encoded;
 use axum::http::Method;
 use clap::Subcommand;
-use control::admin::percent_encoded;
 use serde_json::Value;
 
 use super::api::{Api, list, short_name, short_time, text};

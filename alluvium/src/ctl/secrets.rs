@@ -9,9 +9,9 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use alluvium_cluster::processes::REPORT_EVERY;
 use axum::http::Method;
 use clap::{Args, ValueEnum};
-use cluster::processes::REPORT_EVERY;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 

@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use alluvium_transport::tls::trial;
 use clap::Args;
 use serde_json::json;
-use transport::tls::trial;
 
 use super::output::Output;
 use super::secrets::create;

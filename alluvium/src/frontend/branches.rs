@@ -1,21 +1,21 @@
-//! The SQL front ends of [`failover::BranchComputes`]. Connections to a branch with a primary instance are relayed to that.
+//! The SQL front ends of [`alluvium_failover::BranchComputes`]. Connections to a branch with a primary instance are relayed to that.
 
 use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use cluster::Computes;
-use compute::{Compute, ComputeConfig};
-use failover::{Branch, BranchComputes, BranchHost, BranchLimits, Clients, OpenError};
+use alluvium_base::error::{SqlError, SqlState};
+use alluvium_cluster::Computes;
+use alluvium_compute::{Compute, ComputeConfig};
+use alluvium_failover::{Branch, BranchComputes, BranchHost, BranchLimits, Clients, OpenError};
+use alluvium_pageserver::config::WallClock;
+use alluvium_storage::BranchId;
+use alluvium_storage::object::ObjectStore;
+use alluvium_transport::secret::Secret;
+use alluvium_wire::{Destination, Hosted, OtherBranches};
 use futures::future::BoxFuture;
-use pageserver::config::WallClock;
 use parking_lot::Mutex;
-use sql::error::{SqlError, SqlState};
-use storage::BranchId;
-use storage::object::ObjectStore;
-use transport::secret::Secret;
-use wire::{Destination, Hosted, OtherBranches};
 
 use crate::admin::observed::{self, Registration};
 use crate::frontend::history::BranchHistory;

@@ -3,23 +3,23 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
+use alluvium_base::error::SqlError;
+use alluvium_base::priority::lower_priority;
+use alluvium_base::stack::STACK_BYTES;
+use alluvium_base::store::{Interrupt, InterruptReason};
+use alluvium_proto::analytics::analytics_service_server::{AnalyticsService, AnalyticsServiceServer};
+use alluvium_proto::analytics::{TakeShareRequest, TakeShareResponse};
+use alluvium_transport::listener::{incoming_calls, serve_calls};
+use alluvium_transport::secret::Secret;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use metrics::counter;
-use proto::analytics::analytics_service_server::{AnalyticsService, AnalyticsServiceServer};
-use proto::analytics::{TakeShareRequest, TakeShareResponse};
-use sql::error::SqlError;
-use sql::priority::lower_priority;
-use sql::stack::STACK_BYTES;
-use sql::store::{Interrupt, InterruptReason};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch};
 use tonic::service::Routes;
 use tonic::transport::Server;
 use tonic::{Request, Response, Status};
-use transport::listener::{incoming_calls, serve_calls};
-use transport::secret::Secret;
 
 use crate::admin::status::Served;
 use crate::process::shell;

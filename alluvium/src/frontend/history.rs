@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use cluster::{BranchPoint, Refusal, RefusalKind, Storage};
-use compute::blocking::block_on;
-use failover::Clients;
-use sql::error::{Result, SqlError, SqlState};
-use sql::session::History;
-use storage::{BranchId, Lsn};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_cluster::{Refusal, RefusalKind, Storage};
+use alluvium_compute::blocking::block_on;
+use alluvium_failover::Clients;
+use alluvium_pageserver::cluster::branches::BranchPoint;
+use alluvium_session::History;
+use alluvium_storage::{BranchId, Lsn};
 use tokio::runtime::Handle;
 
 use crate::process::shell;

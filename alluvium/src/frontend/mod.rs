@@ -13,20 +13,20 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_base::store::Store;
+use alluvium_cluster::Computes;
+use alluvium_compute::{Compute, SpillBound};
+use alluvium_failover::{FrontEnd, Sessions};
+use alluvium_session::{History, Server};
+use alluvium_storage::BranchId;
+use alluvium_storage::object::ObjectStore;
+use alluvium_transport::secret::Secret;
+use alluvium_wire::{Authentication, OtherBranches, TrustedProxy, WireConfig};
 use async_trait::async_trait;
 use clap::Args;
-use cluster::Computes;
-use compute::{Compute, SpillBound};
-use failover::{FrontEnd, Sessions};
-use sql::session::{History, Server};
-use sql::store::Store;
-use storage::BranchId;
-use storage::object::ObjectStore;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use transport::secret::Secret;
-use wire::{Authentication, OtherBranches, TrustedProxy, WireConfig};
 
 use crate::admin::observed;
 use crate::frontend::branches::Branches;
@@ -155,12 +155,12 @@ pub struct Columns {
 
 #[cfg(feature = "columnar")]
 impl Columns {
-    fn engine(self, limits: columnar::Limits) -> std::io::Result<columnar::Columnar> {
+    fn engine(self, limits: alluvium_columnar::Limits) -> std::io::Result<alluvium_columnar::Columnar> {
         let Columns { branch, objects, computes, secret, own_address, .. } = self;
         let objects = objects.map(|objects| objects.with_sink(computes.finding_sink()));
         let peers = crate::frontend::peers::Peers { computes, branch, own_address, secret, known: Default::default() };
-        let prefix = storage::stored_columns::prefix(branch, timeline::joined().timeline);
-        columnar::Columnar::new(limits, objects.map(|objects| (objects, prefix)), Some(Arc::new(peers)))
+        let prefix = alluvium_storage::stored_columns::prefix(branch, timeline::joined().timeline);
+        alluvium_columnar::Columnar::new(limits, objects.map(|objects| (objects, prefix)), Some(Arc::new(peers)))
     }
 }
 
@@ -197,7 +197,7 @@ impl Front {
                 0 => server,
                 bytes => {
                     let disk_bytes = arguments.columnar_disk.filter(|_| is_own).unwrap_or(bytes.saturating_mul(32));
-                    let engine = columns.engine(columnar::Limits {
+                    let engine = columns.engine(alluvium_columnar::Limits {
                         memory_bytes: usize::try_from(bytes).unwrap_or(usize::MAX),
                         disk_bytes: usize::try_from(disk_bytes).unwrap_or(usize::MAX),
                         directory: server.temporary_directory.to_path_buf(),
@@ -249,7 +249,7 @@ impl Front {
             ..wire
         };
         let _observed = observed::register(&wire.branch, &compute, &server, wire.other_branches.clone());
-        let serving = tokio::spawn(wire::serve(listener, server.clone(), wire, stopped));
+        let serving = tokio::spawn(alluvium_wire::serve(listener, server.clone(), wire, stopped));
         Ok(Front { server, stop, serving, _observed, branches: None })
     }
 }

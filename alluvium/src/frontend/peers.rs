@@ -4,19 +4,19 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_cluster::{Computes, InstanceType, NodeState};
+use alluvium_columnar::{Fragment, Peer};
+use alluvium_proto::analytics::analytics_service_client::AnalyticsServiceClient;
+use alluvium_proto::analytics::{TakeShareRequest, TakeShareResponse};
+use alluvium_storage::BranchId;
+use alluvium_transport::secret::{Secret, ShowSecret};
 use bytes::Bytes;
-use cluster::{Computes, InstanceType, NodeState};
-use columnar::{Fragment, Peer};
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use proto::analytics::analytics_service_client::AnalyticsServiceClient;
-use proto::analytics::{TakeShareRequest, TakeShareResponse};
-use storage::BranchId;
 use tokio::time::Instant;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
-use transport::secret::{Secret, ShowSecret};
 
 use crate::process::shell;
 
@@ -70,7 +70,7 @@ impl Peers {
     }
 }
 
-impl columnar::Peers for Peers {
+impl alluvium_columnar::Peers for Peers {
     fn list(&self) -> BoxFuture<'_, Vec<Arc<dyn Peer>>> {
         Box::pin(async {
             if self.known.lock().asked.is_none_or(|asked| asked.elapsed() > ASK_EVERY) {

@@ -2,14 +2,14 @@
 
 use std::sync::OnceLock;
 
-use logstore::archive::Lineage;
-use logstore::client::MetadataClient;
+use alluvium_logstore::archive::Lineage;
+use alluvium_logstore::client::MetadataClient;
 
 static JOINED: OnceLock<Lineage> = OnceLock::new();
 
 /// Binds the process to the log's timeline, for good. Waits until the log answers.
 pub async fn join(metadata: &dyn MetadataClient) {
-    let lineage = failover::timeline::current(metadata).await;
+    let lineage = alluvium_failover::timeline::current(metadata).await;
     JOINED.get_or_init(|| lineage);
 }
 

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use backup::{Stores, VOLATILE_PREFIXES};
+use alluvium_backup::{Stores, VOLATILE_PREFIXES};
+use alluvium_logstore::LogStore;
+use alluvium_logstore::archive::{ARCHIVE_KEY, ArchiveConfig, Archiver, starting_state};
+use alluvium_logstore::members::Members;
+use alluvium_storage::object::ObjectStore;
 use clap::Args;
 use futures::future::BoxFuture;
-use logstore::LogStore;
-use logstore::archive::{ARCHIVE_KEY, ArchiveConfig, Archiver, starting_state};
-use logstore::members::Members;
-use storage::object::ObjectStore;
 
 use crate::options::size;
 use crate::options::store::{S3Arguments, probe_key};

@@ -1,7 +1,7 @@
 //! Backpressure options: the lag limits of the tiers behind a compute.
 
+use alluvium_compute::BackpressureConfig;
 use clap::Args;
-use compute::BackpressureConfig;
 
 use crate::options::size;
 

@@ -5,10 +5,10 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_backup::{BackupError, BackupStore, Backups, Inspector, Renewal, Service, Stores};
+use alluvium_logstore::client::{LogClient, MetadataClient};
 use async_trait::async_trait;
-use backup::{BackupError, BackupStore, Backups, Inspector, Renewal, Service, Stores};
 use clap::Args;
-use logstore::client::{LogClient, MetadataClient};
 use uuid::Uuid;
 
 use crate::options::remote::Cluster;

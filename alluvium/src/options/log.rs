@@ -5,10 +5,10 @@ use std::net::IpAddr;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
+use alluvium_cluster::check_address;
+use alluvium_transport::secret::Secret;
+use alluvium_transport::tls::Tls;
 use clap::Args;
-use cluster::check_address;
-use transport::secret::Secret;
-use transport::tls::Tls;
 
 use crate::options::certificates::{at_hangups, read};
 use crate::options::tokens;

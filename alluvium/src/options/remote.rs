@@ -4,17 +4,17 @@ use std::net::{ToSocketAddrs, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_logstore::client::{LogError, MetadataClient};
+use alluvium_logstore::grpc::{Operator, RemoteConfig, RemoteLog};
+use alluvium_pageserver::client::{GetPage, PageClient, PageError, PageImage, PageServerStatus};
+use alluvium_pageserver::cluster::directory::{Directory, SERVERS};
+use alluvium_pageserver::cluster::routes::RoutedPages;
+use alluvium_pageserver::compactors::JobSource;
+use alluvium_pageserver::grpc::{GrpcJobs, GrpcPageClient};
+use alluvium_storage::BranchId;
+use alluvium_transport::secret::Secret;
 use async_trait::async_trait;
 use clap::Args;
-use logstore::client::{LogError, MetadataClient};
-use logstore::grpc::{Operator, RemoteConfig, RemoteLog};
-use pageserver::client::{GetPage, PageClient, PageError, PageImage, PageServerStatus};
-use pageserver::cluster::directory::{Directory, SERVERS};
-use pageserver::cluster::routes::RoutedPages;
-use pageserver::compactors::JobSource;
-use pageserver::grpc::{GrpcJobs, GrpcPageClient};
-use storage::BranchId;
-use transport::secret::Secret;
 
 use crate::options::log::SecretOptions;
 use crate::process::shell;
@@ -87,7 +87,7 @@ impl Cluster {
     /// Fails unless a log node says that it knows no leader, and none says otherwise. Silence proves nothing: the route, the
     /// addresses or the certificates may be wrong. `is_known`: the caller holds a stopped node of this log, so none has to answer.
     pub async fn confirm_no_leader(&self, mut is_known: bool) -> Result<(), String> {
-        backup::refuse_running_log(&*self.log()?).await.map_err(|error| error.to_string())?;
+        alluvium_backup::refuse_running_log(&*self.log()?).await.map_err(|error| error.to_string())?;
         let observer = self.log_operator("");
         for address in &self.log {
             let listens = tokio::time::timeout(CONNECT_WITHIN, tokio::net::TcpStream::connect(address)).await;

@@ -4,8 +4,8 @@ use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use alluvium_storage::object::{ObjectStore, S3Credentials, S3Options, create_bucket};
 use clap::Args;
-use storage::object::{ObjectStore, S3Credentials, S3Options, create_bucket};
 
 use crate::process::shell;
 

@@ -4,14 +4,14 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_cluster::Node;
+use alluvium_cluster::memory::MemoryDirectory;
+use alluvium_compute::{MemoryScale, TierConfig};
+use alluvium_pagecache::client::CacheClient;
+use alluvium_pagecache::disk::DiskCacheConfig;
+use alluvium_pagecache::grpc::GrpcCacheClient;
+use alluvium_pagecache::pool::CachePool;
 use clap::Args;
-use cluster::Node;
-use cluster::memory::MemoryDirectory;
-use compute::{MemoryScale, TierConfig};
-use pagecache::client::CacheClient;
-use pagecache::disk::DiskCacheConfig;
-use pagecache::grpc::GrpcCacheClient;
-use pagecache::pool::CachePool;
 use tokio::sync::watch;
 
 use crate::admin::status::Served;

@@ -4,12 +4,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::processes::{self, Process};
-use logstore::client::LogClient;
+use alluvium_cluster::processes::{self, Process};
+use alluvium_logstore::client::LogClient;
+use alluvium_transport::secret::Secret;
+use alluvium_transport::versions::SERVICE_VERSIONS;
 use metrics::gauge;
 use sha2::{Digest, Sha256};
-use transport::secret::Secret;
-use transport::versions::SERVICE_VERSIONS;
 
 /// Interval at which a file of tokens is read. Mounted secrets change without a signal.
 const READ_EVERY: Duration = Duration::from_millis(500);

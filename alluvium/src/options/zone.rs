@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_logstore::LogStore;
+use alluvium_logstore::grpc::RemoteLog;
 use clap::Args;
-use logstore::LogStore;
-use logstore::grpc::RemoteLog;
 
 const MAX_NAME_BYTES: usize = 63;
 /// Interval at which a log node publishes its zone, and the same until it has succeeded.
@@ -43,7 +43,7 @@ pub async fn publish_of_log_node(node: u64, zone: ZoneArguments, store: Arc<LogS
         // A node that has not joined yet knows no members.
         let is_done = view.leader.is_some()
             && view.members.nodes().contains_key(&node)
-            && cluster::log_zones::publish(&log, node, zone.name(), &members).await.is_ok();
+            && alluvium_cluster::log_zones::publish(&log, node, zone.name(), &members).await.is_ok();
         pause = if is_done { PUBLISH_EVERY } else { RETRY_AFTER };
     }
 }

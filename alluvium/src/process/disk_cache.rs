@@ -7,8 +7,8 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use pagecache::disk::CacheDisk;
-use storage::local_cache::{Disk, LocalFile};
+use alluvium_pagecache::disk::CacheDisk;
+use alluvium_storage::local_cache::{Disk, LocalFile};
 
 /// The path of the file.
 #[derive(Debug)]
@@ -29,7 +29,7 @@ impl CacheDisk for LocalDisk {
         // The previous compute of this process may still have the old file open.
         let _ = std::fs::remove_file(&self.0);
         let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(&self.0)?;
-        Ok(Box::new(LocalFile::new(file, |read| compute::blocking::blocking(read))))
+        Ok(Box::new(LocalFile::new(file, |read| alluvium_compute::blocking::blocking(read))))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cluster::Node;
+use alluvium_cluster::Node;
 use tokio::sync::watch;
 use tokio::time::Instant;
 

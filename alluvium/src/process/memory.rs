@@ -42,7 +42,7 @@ fn container_limit(groups: &str, root: &Path) -> Option<u64> {
 
 /// Makes statements fail that would take the process beyond so many bytes.
 pub fn limit_statements(memory_bytes: u64) {
-    sql::memory::set_limit(memory_bytes, resident_bytes);
+    alluvium_base::memory::set_limit(memory_bytes, resident_bytes);
 }
 
 /// The resident memory without pages of files, which the system can take back.

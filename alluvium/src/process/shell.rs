@@ -4,8 +4,8 @@ use std::future::Future;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use storage::BranchId;
-use storage::object::RetryPolicy;
+use alluvium_storage::BranchId;
+use alluvium_storage::object::RetryPolicy;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
@@ -49,7 +49,7 @@ pub fn run_with<F: Future<Output = Result<(), String>>>(
         .worker_threads(workers)
         .enable_all()
         .max_blocking_threads(blocking_threads)
-        .thread_stack_size(sql::stack::STACK_BYTES)
+        .thread_stack_size(alluvium_base::stack::STACK_BYTES)
         .build()
         .map_err(|error| format!("cannot start the runtime: {error}"))?;
     let result = runtime.block_on(work);

@@ -4,15 +4,15 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_workload::ch::{self, Mixed};
+use alluvium_workload::driver::{self, Outcome, Workload, connect};
+use alluvium_workload::queries::{ask, mean_ms};
+use alluvium_workload::report::Report;
+use alluvium_workload::tpcb::{self, TpcB};
+use alluvium_workload::tpcc::{self, Size, TpcC};
+use alluvium_workload::tpch;
 use clap::{Args, Subcommand};
 use tokio_postgres::Client;
-use workload::ch::{self, Mixed};
-use workload::driver::{self, Outcome, Workload, connect};
-use workload::queries::{ask, mean_ms};
-use workload::report::Report;
-use workload::tpcb::{self, TpcB};
-use workload::tpcc::{self, Size, TpcC};
-use workload::tpch;
 
 use crate::options::size;
 use crate::process::shell;

@@ -4,14 +4,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_cluster::check_address;
+use alluvium_cluster::memory::{CacheRecord, MemoryDirectory};
+use alluvium_pagecache::agent::CacheAgent;
+use alluvium_pagecache::node::CacheNode;
+use alluvium_transport::listener::{incoming_calls, serve_calls};
 use clap::Args;
-use cluster::check_address;
-use cluster::memory::{CacheRecord, MemoryDirectory};
-use pagecache::agent::CacheAgent;
-use pagecache::node::CacheNode;
 use tokio::time::timeout;
 use tonic::transport::Server;
-use transport::listener::{incoming_calls, serve_calls};
 
 use crate::admin;
 use crate::admin::status::Tiers;
@@ -68,7 +68,7 @@ async fn serve(arguments: CacheArguments) -> Result<(), String> {
     if max_memory_bytes < memory_bytes {
         return Err("--max-memory must not be less than --memory".to_owned());
     }
-    let metrics = control::metrics::install()?;
+    let metrics = alluvium_control::metrics::install()?;
     let listener = shell::bind(arguments.listen, "--listen").await?;
     let admin_listener = shell::bind(arguments.admin_listen, "--admin-listen").await?;
     let (address, admin_address) = (shell::local_address(&listener)?, shell::local_address(&admin_listener)?);
@@ -78,7 +78,7 @@ async fn serve(arguments: CacheArguments) -> Result<(), String> {
     let log = cluster.log()?;
 
     let node = Arc::new(CacheNode::new(memory_bytes));
-    let routes = pagecache::grpc::routes(node.clone(), &cluster.secret);
+    let routes = alluvium_pagecache::grpc::routes(node.clone(), &cluster.secret);
     let serving = serve_calls(Server::builder(), routes, incoming_calls(listener, &cluster.secret));
     let mut serving = tokio::spawn(serving);
     let name = arguments.id.unwrap_or_else(|| address.clone());

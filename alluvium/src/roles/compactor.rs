@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use pageserver::cluster::directory::{Directory, DirectoryError};
-use pageserver::cluster::record::MAX_TEXT_BYTES;
-use pageserver::compactors::{Discovery, Worker};
-use storage::object::ObjectStore;
+use alluvium_pageserver::cluster::directory::{Directory, DirectoryError};
+use alluvium_pageserver::cluster::record::MAX_TEXT_BYTES;
+use alluvium_pageserver::compactors::{Discovery, Worker};
+use alluvium_storage::object::ObjectStore;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -23,7 +23,7 @@ const END_WITHIN: Duration = Duration::from_secs(10);
 
 /// Runs until Ctrl-C or SIGTERM.
 pub async fn serve(arguments: PageServerArguments) -> Result<(), String> {
-    let metrics = control::metrics::install()?;
+    let metrics = alluvium_control::metrics::install()?;
     let admin_listener = shell::bind(arguments.admin_listen, "--admin-listen").await?;
     let admin_address = shell::local_address(&admin_listener)?;
     let cluster = arguments.cluster.cluster()?;

@@ -5,26 +5,25 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_cluster::memory::{MIN_COMPUTE_BYTES, MemoryDirectory};
+use alluvium_cluster::{InstanceType, Node, NodeState, Role, RoleKind};
+use alluvium_compute::ComputeConfig;
+use alluvium_failover::{Clients, ComputeNode, NodeConfig, RoleSource};
+use alluvium_pageserver::client::PageClient;
+use alluvium_pageserver::cluster::directory::{Directory, DirectoryError};
+use alluvium_storage::object::ObjectStore;
+use alluvium_wire::Authentication;
 use clap::Args;
-use cluster::memory::{MIN_COMPUTE_BYTES, MemoryDirectory};
-use cluster::{InstanceType, Node, NodeState, Role, RoleKind};
-use compute::ComputeConfig;
-use failover::{Clients, ComputeNode, NodeConfig, RoleSource};
-use pageserver::client::PageClient;
-use pageserver::cluster::directory::{Directory, DirectoryError};
 use parking_lot::Mutex;
-use storage::object::ObjectStore;
 use tokio::sync::watch;
 use tokio::time::timeout;
-use wire::Authentication;
 
 use crate::admin;
 use crate::admin::readiness;
 use crate::admin::status::{Served, Tiers};
-use crate::frontend::FrontArguments;
 use crate::frontend::branches::BranchSettings;
-use crate::frontend::fragments;
 use crate::frontend::host::{Port, PostgresHost};
+use crate::frontend::{FrontArguments, fragments};
 use crate::options::backpressure::BackpressureArguments;
 use crate::options::remote::ClusterArguments;
 use crate::options::size;
@@ -158,7 +157,7 @@ pub fn run(arguments: ComputeArguments) -> Result<(), String> {
 }
 
 async fn serve(arguments: ComputeArguments) -> Result<(), String> {
-    let metrics = control::metrics::install()?;
+    let metrics = alluvium_control::metrics::install()?;
     let listener = shell::bind(arguments.front.listen, "--listen").await?;
     let admin_listener = shell::bind(arguments.admin_listen, "--admin-listen").await?;
     let (address, admin_address) = (shell::local_address(&listener)?, shell::local_address(&admin_listener)?);
@@ -176,7 +175,12 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
     let memory = usize::try_from(arguments.memory / 4 * 3).map_err(|_| "--memory is too large".to_owned())?;
     let temporary = directory.sub("spilled")?;
     let name = arguments.node_name.clone().unwrap_or_else(|| shell::own_name(address));
-    crate::options::tokens::report(log.clone(), cluster::processes::COMPUTE, name.clone(), remote.secret.clone());
+    crate::options::tokens::report(
+        log.clone(),
+        alluvium_cluster::processes::COMPUTE,
+        name.clone(),
+        remote.secret.clone(),
+    );
     let sizes = MemoryDirectory::new(log.clone(), log.clone());
     let compute = ComputeConfig {
         name,
@@ -242,7 +246,7 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
     let routes = readiness::of_compute(node.record.subscribe(), node.served.subscribe(), api.computes.clone());
     let routes = routes.merge(crate::admin::node_api::router(remote.secret.clone(), access.clone()));
     let (name, computes) = (node.config.compute.name.clone(), api.computes.clone());
-    tokio::spawn(failover::takeovers::record(
+    tokio::spawn(alluvium_failover::takeovers::record(
         name,
         node.record.subscribe(),
         node.served.subscribe(),
@@ -251,7 +255,7 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
         node.config.compute.clock.clone(),
     ));
     // Before the wait for the log service: a liveness probe must not kill a compute for another tier's outage.
-    admin::serve(admin_listener, metrics, tiers, access, routes.merge(control::admin::router(api)));
+    admin::serve(admin_listener, metrics, tiers, access, routes.merge(alluvium_control::admin::router(api)));
     tokio::select! {
         () = async {
             remote.wait_for_log(&log).await;
@@ -281,7 +285,7 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
     let stopped = async move { drop(stop.wait_for(Option::is_some).await) };
     tokio::select! {
         outcome = node.run(stopped) => outcome.map_err(|error| error.to_string())?,
-        reason = failover::timeline::left(&*log, crate::frontend::timeline::joined()) => return Err(reason),
+        reason = alluvium_failover::timeline::left(&*log, crate::frontend::timeline::joined()) => return Err(reason),
     }
     tracing::info!("stopped");
     Ok(())

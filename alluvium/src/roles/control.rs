@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_cluster::check_address;
+use alluvium_cluster::scaling::Scaler;
+use alluvium_control::admin::Admin;
+use alluvium_failover::Clients;
 use clap::Args;
-use cluster::check_address;
-use cluster::scaling::Scaler;
-use control::admin::Admin;
-use failover::Clients;
 
 use crate::admin;
 use crate::admin::console::{ClusterTiers, Reach};
@@ -80,7 +80,7 @@ pub fn run(arguments: ControlArguments) -> Result<(), String> {
 }
 
 async fn serve(arguments: ControlArguments) -> Result<(), String> {
-    let metrics = control::metrics::install()?;
+    let metrics = alluvium_control::metrics::install()?;
     let access = admin::read_tokens(&arguments.tokens)?;
     let listener = shell::bind(arguments.listen, "--listen").await?;
     let address = shell::local_address(&listener)?;
@@ -112,12 +112,24 @@ async fn serve(arguments: ControlArguments) -> Result<(), String> {
     let (tiers, console) = tiers.start(&api, arguments.read_address);
     let scheme = match arguments.tls.load()? {
         None => {
-            admin::serve(listener, metrics, tiers, api.access.clone(), console.merge(control::admin::router(api)));
+            admin::serve(
+                listener,
+                metrics,
+                tiers,
+                api.access.clone(),
+                console.merge(alluvium_control::admin::router(api)),
+            );
             "http"
         }
         Some(certificate) => {
             let listener = TlsListener::new(listener, certificate).map_err(|error| error.to_string())?;
-            admin::serve(listener, metrics, tiers, api.access.clone(), console.merge(control::admin::router(api)));
+            admin::serve(
+                listener,
+                metrics,
+                tiers,
+                api.access.clone(),
+                console.merge(alluvium_control::admin::router(api)),
+            );
             "https"
         }
     };

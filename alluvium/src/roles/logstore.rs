@@ -6,16 +6,16 @@ use std::path::PathBuf;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
+use alluvium_control::status::{ClusterStatus, StatusSource};
+use alluvium_logstore::cluster::{LogMember, MemberConfig};
+use alluvium_logstore::grpc::{RemoteConfig, RemoteLog};
+use alluvium_logstore::stream::Credentials;
+use alluvium_logstore::{LogStore, LogStoreConfig};
+use alluvium_pageserver::config::WallClock;
+use alluvium_pageserver::stream_filter::PageFiltering;
+use alluvium_transport::listener::{Incoming, serve_calls};
 use async_trait::async_trait;
 use clap::Args;
-use control::status::{ClusterStatus, StatusSource};
-use logstore::cluster::{LogMember, MemberConfig};
-use logstore::grpc::{RemoteConfig, RemoteLog};
-use logstore::stream::Credentials;
-use logstore::{LogStore, LogStoreConfig};
-use pageserver::config::WallClock;
-use pageserver::stream_filter::PageFiltering;
-use transport::listener::{Incoming, serve_calls};
 
 use crate::admin;
 use crate::admin::readiness;
@@ -111,7 +111,7 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
             "without --store the log is not archived: the database does not survive the loss of the log's disks"
         );
     }
-    let metrics = control::metrics::install()?;
+    let metrics = alluvium_control::metrics::install()?;
     let listen = match listen {
         Some(listen) => listen,
         None => resolve(&own)?,

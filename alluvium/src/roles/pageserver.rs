@@ -5,22 +5,22 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_cluster::check_address;
+use alluvium_pageserver::cluster::agent::{Agent, Identity};
+use alluvium_pageserver::cluster::descendants::RegisteredDescendants;
+use alluvium_pageserver::cluster::directory::Directory;
+use alluvium_pageserver::cluster::record::MAX_TEXT_BYTES;
+use alluvium_pageserver::compaction::{CompactionSettings, Retention};
+use alluvium_pageserver::compactors::JobQueue;
+use alluvium_pageserver::damage::LayerCopies;
+use alluvium_pageserver::grpc::{JobService, PageService};
+use alluvium_pageserver::{PageHost, PageServerConfig};
+use alluvium_storage::layout::{MAX_SHARDS, STRIPE_PAGES, ShardLayout};
+use alluvium_transport::listener::{incoming_calls, serve_calls};
 use clap::{Args, ValueEnum};
-use cluster::check_address;
-use pageserver::cluster::agent::{Agent, Identity};
-use pageserver::cluster::descendants::RegisteredDescendants;
-use pageserver::cluster::directory::Directory;
-use pageserver::cluster::record::MAX_TEXT_BYTES;
-use pageserver::compaction::{CompactionSettings, Retention};
-use pageserver::compactors::JobQueue;
-use pageserver::damage::LayerCopies;
-use pageserver::grpc::{JobService, PageService};
-use pageserver::{PageHost, PageServerConfig};
-use storage::layout::{MAX_SHARDS, STRIPE_PAGES, ShardLayout};
 use tokio::sync::watch;
 use tonic::service::Routes;
 use tonic::transport::Server;
-use transport::listener::{incoming_calls, serve_calls};
 use uuid::Uuid;
 
 use crate::admin;
@@ -140,7 +140,7 @@ async fn serve(arguments: PageServerArguments) -> Result<(), String> {
             arguments.listen
         ));
     }
-    let metrics = control::metrics::install()?;
+    let metrics = alluvium_control::metrics::install()?;
     let listener = shell::bind(arguments.listen, "--listen").await?;
     let admin_listener = shell::bind(arguments.admin_listen, "--admin-listen").await?;
     let (address, admin_address) = (shell::local_address(&listener)?, shell::local_address(&admin_listener)?);
@@ -206,7 +206,7 @@ async fn serve(arguments: PageServerArguments) -> Result<(), String> {
     };
     let access = admin::tier_access(&cluster.secret, admin_address);
     let api = admin::api(shell::CLUSTER, (log.clone(), log.clone()), Arc::new(cluster.pages(log)), access);
-    admin::serve(admin_listener, metrics, tiers, api.access.clone(), control::admin::router(api));
+    admin::serve(admin_listener, metrics, tiers, api.access.clone(), alluvium_control::admin::router(api));
     let mut signals = shell::Signals::listen()?;
     say!("");
     say!("  Alluvium page server {} is ready.", env!("CARGO_PKG_VERSION"));

@@ -13,12 +13,12 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::supervision::unsupervised;
+use alluvium_storage::local_cache::{LocalCache, LocalFile, Location};
 use arrow::datatypes::DataType;
 use metrics::{counter, gauge};
 use parking_lot::Mutex;
-use sql::error::{Result, SqlError, SqlState};
-use sql::supervision::unsupervised;
-use storage::local_cache::{LocalCache, LocalFile, Location};
 
 use crate::packed::Column;
 use crate::stored::{decode_column, encode_column};

@@ -6,11 +6,11 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_base::store::{Leaf, Statement, Store, changed_ranges, snapshot_reader};
+use alluvium_catalog::Table;
+use alluvium_storage::Lsn;
 use bytes::Bytes;
-use sql::catalog::Table;
-use sql::error::Result;
-use sql::store::{Leaf, Statement, Store, changed_ranges, snapshot_reader};
-use storage::Lsn;
 
 use crate::copy::TableCopy;
 use crate::segment::Range;

@@ -1,10 +1,10 @@
 //! Columns of a copy: those of its table, and the paths into its `jsonb` columns that queries ask for.
 
+use alluvium_catalog::Table;
+use alluvium_types::DataType;
+use alluvium_types::codec::Shape;
+use alluvium_types::functions::DocumentPath;
 use serde::{Deserialize, Serialize};
-use sql::catalog::Table;
-use sql::functions::DocumentPath;
-use sql::types::DataType;
-use sql::types::codec::Shape;
 
 use crate::values::arrow_type;
 

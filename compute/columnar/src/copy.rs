@@ -14,10 +14,10 @@ mod tests;
 use std::ops::Bound;
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::Statement;
+use alluvium_catalog::Table;
 use bytes::Bytes;
-use sql::catalog::Table;
-use sql::error::{Result, SqlError, SqlState};
-use sql::store::Statement;
 
 use crate::cache::ColumnCache;
 use crate::column_id::{ColumnId, ColumnType};

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use sql::engine::ExportFile;
-use sql::error::{Result, SqlError, SqlState};
-use sql::store::Interrupt;
-use storage::object::{ObjectError, ObjectStore, Upload};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::Interrupt;
+use alluvium_executor::engine::ExportFile;
+use alluvium_storage::object::{ObjectError, ObjectStore, Upload};
 use tokio::runtime::Handle;
 
 use crate::part::wait;

@@ -7,10 +7,10 @@
 #[cfg(test)]
 mod tests;
 
+use alluvium_base::error::{Result, SqlError};
+use alluvium_types::{BaseType, Datum, Numeric};
 use arrow::array::{Array, ArrayRef, AsArray, BinaryViewArray, Decimal128Array};
 use arrow::datatypes::DataType;
-use sql::error::{Result, SqlError};
-use sql::types::{BaseType, Datum, Numeric};
 
 use crate::bounds::are_of_nulls;
 use crate::numeric_bytes::{number_at, short_number};
@@ -20,7 +20,7 @@ use crate::values::{BYTES, Builder, MAX_PRECISION, Unfit, arrow_type, convert};
 const USUAL_SCALE: i32 = 2;
 
 /// The form that holds the values of a type unless they are odd.
-fn declared_form(of: sql::types::DataType) -> DataType {
+fn declared_form(of: alluvium_types::DataType) -> DataType {
     match arrow_type(of) {
         // Without a length, the trailing blanks of each value count in its output.
         Some(DataType::Utf8View) if of.base == BaseType::Bpchar && of.modifier <= 4 => BYTES,
@@ -29,12 +29,12 @@ fn declared_form(of: sql::types::DataType) -> DataType {
 }
 
 /// Whether a type is `numeric`.
-pub(crate) fn is_number(of: sql::types::DataType) -> bool {
+pub(crate) fn is_number(of: alluvium_types::DataType) -> bool {
     of.base == BaseType::Numeric && !of.array
 }
 
 /// The form of a column whose values are not known, or are all NULL.
-pub(crate) fn usual_form(of: sql::types::DataType) -> DataType {
+pub(crate) fn usual_form(of: alluvium_types::DataType) -> DataType {
     match declared_form(of) {
         BYTES if is_number(of) => {
             let scale = Numeric::precision_and_scale(of.modifier).map_or(USUAL_SCALE, |(_, scale)| scale);
@@ -45,7 +45,7 @@ pub(crate) fn usual_form(of: sql::types::DataType) -> DataType {
 }
 
 /// The form that holds the values of all segments with these bounds.
-pub(crate) fn common_form<'b>(of: sql::types::DataType, bounds: impl Iterator<Item = &'b ArrayRef>) -> DataType {
+pub(crate) fn common_form<'b>(of: alluvium_types::DataType, bounds: impl Iterator<Item = &'b ArrayRef>) -> DataType {
     let mut forms = bounds.filter(|bounds| !are_of_nulls(bounds)).map(|bounds| bounds.data_type());
     match forms.next() {
         None => usual_form(of),
@@ -55,7 +55,7 @@ pub(crate) fn common_form<'b>(of: sql::types::DataType, bounds: impl Iterator<It
 }
 
 /// The decimal type that holds at least seven in eight of these numbers.
-pub(crate) fn form_of_most(numbers: &BinaryViewArray, of: sql::types::DataType) -> Option<DataType> {
+pub(crate) fn form_of_most(numbers: &BinaryViewArray, of: alluvium_types::DataType) -> Option<DataType> {
     let mut counts = [0; MAX_PRECISION as usize + 1];
     let valid = (0..numbers.len()).filter(|row| numbers.is_valid(*row));
     for (mantissa, scale) in valid.filter_map(|row| short_number(numbers.views()[row])) {
@@ -72,12 +72,12 @@ pub(crate) fn form_of_most(numbers: &BinaryViewArray, of: sql::types::DataType) 
 }
 
 /// The values of a segment in the [`common_form`] of it and others.
-pub(crate) fn converted(array: &ArrayRef, of: sql::types::DataType, form: &DataType) -> Result<ArrayRef> {
+pub(crate) fn converted(array: &ArrayRef, of: alluvium_types::DataType, form: &DataType) -> Result<ArrayRef> {
     convert(array, of, form).map_err(|Unfit| SqlError::internal(format!("cannot convert a column to {form}")))
 }
 
 /// The same values in the narrowest form.
-pub(crate) fn narrowed(array: ArrayRef, of: sql::types::DataType) -> ArrayRef {
+pub(crate) fn narrowed(array: ArrayRef, of: alluvium_types::DataType) -> ArrayRef {
     match declared_form(of) {
         _ if *array.data_type() != BYTES => array,
         BYTES if is_number(of) => decimals(&array).unwrap_or(array),
@@ -102,12 +102,12 @@ fn decimals(array: &ArrayRef) -> Option<ArrayRef> {
 
 /// Builder of a segment's column in its narrowest form.
 pub(crate) struct ColumnBuilder {
-    of: sql::types::DataType,
+    of: alluvium_types::DataType,
     values: Builder,
 }
 
 impl ColumnBuilder {
-    pub(crate) fn new(of: sql::types::DataType) -> ColumnBuilder {
+    pub(crate) fn new(of: alluvium_types::DataType) -> ColumnBuilder {
         ColumnBuilder { of, values: Builder::new(&declared_form(of)) }
     }
 

@@ -19,21 +19,21 @@ mod tests;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::priority::lower_priority;
+use alluvium_base::store::Interrupt;
+use alluvium_executor::copy::{BadRow, CopyFormat, CopyIn, LineBlock, LineParser};
+use alluvium_storage::object::{ForeignObject, ObjectError, ObjectStore};
 use bytes::Bytes;
+use download::{Download, Object, failed};
 use glob::{MatchOptions, Pattern};
-use sql::copy::{BadRow, CopyFormat, CopyIn, LineBlock, LineParser};
-use sql::error::{Result, SqlError, SqlState};
-use sql::priority::lower_priority;
-use sql::store::Interrupt;
-use storage::object::{ForeignObject, ObjectError, ObjectStore};
+use parquet_file::DecodedRows;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinHandle;
 
 use crate::export::DIRECTORY;
 use crate::part::{Workers, wait};
-use download::{Download, Object, failed};
-use parquet_file::DecodedRows;
 
 /// Most files of one statement.
 const MOST_FILES: usize = 100_000;
@@ -162,7 +162,7 @@ fn start_reader(object: Arc<Object>, copy: &CopyIn, queue: Queue) -> Result<()> 
         // This fails only after the statement has ended.
         let _ = queue.push(0, || outcome.map_or_else(Piece::Failed, |()| Piece::End));
     };
-    let thread = std::thread::Builder::new().name("import".to_owned()).stack_size(sql::stack::STACK_BYTES);
+    let thread = std::thread::Builder::new().name("import".to_owned()).stack_size(alluvium_base::stack::STACK_BYTES);
     let started = thread.spawn(read).map(drop);
     started.map_err(|error| SqlError::new(SqlState::OUT_OF_MEMORY, format!("could not start a thread: {error}")))
 }

@@ -9,20 +9,20 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
+use alluvium_storage::key::KeyOrder;
+use alluvium_types::codec::encode_key;
+use alluvium_types::{BaseType, Datum, Interval};
 use arrow::array::{Array, ArrayRef, AsArray, BinaryViewBuilder, Decimal128Array, RecordBatch};
 use arrow::datatypes::{DataType, Float32Type, Float64Type, Schema};
 use datafusion_common::{Result, exec_datafusion_err};
 use datafusion_expr::ColumnarValue;
 use datafusion_physical_expr_common::physical_expr::PhysicalExpr;
-use sql::types::codec::encode_key;
-use sql::types::{BaseType, Datum, Interval};
-use storage::key::KeyOrder;
+pub(crate) use number::number_keys;
 
 use crate::copy::refused;
 use crate::forms::is_number;
 use crate::function::arrays_of;
 use crate::values::{BYTES, datum};
-pub(crate) use number::number_keys;
 
 type Physical = Arc<dyn PhysicalExpr>;
 
@@ -34,12 +34,16 @@ pub(crate) fn is_own_key(form: &DataType) -> bool {
     !form.is_floating() && !form.is_nested() && *form != BYTES
 }
 
-fn form_of(value: &Physical, schema: &Schema) -> sql::error::Result<DataType> {
+fn form_of(value: &Physical, schema: &Schema) -> alluvium_base::error::Result<DataType> {
     value.data_type(schema).map_err(|error| refused(format!("the columnar engine: {error}")))
 }
 
 /// The key of values of a type: the same expression if it [is its own key](is_own_key).
-pub(crate) fn key(value: Physical, of: sql::types::DataType, schema: &Schema) -> sql::error::Result<Physical> {
+pub(crate) fn key(
+    value: Physical,
+    of: alluvium_types::DataType,
+    schema: &Schema,
+) -> alluvium_base::error::Result<Physical> {
     let form = match form_of(&value, schema)? {
         form if is_own_key(&form) => return Ok(value),
         form if form.is_floating() => form,
@@ -59,7 +63,7 @@ fn interval(bytes: &[u8]) -> Interval {
 #[derive(Debug, Eq)]
 struct Key {
     value: Physical,
-    of: sql::types::DataType,
+    of: alluvium_types::DataType,
     form: DataType,
 }
 

@@ -105,15 +105,15 @@ mod yielding;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use sql::copy::CopyIn;
-use sql::engine::{Engine, EngineTable, ExportFile, FragmentBatches, ParquetFile, PartPlanner, PlannedPart};
-use sql::error::SqlError;
-use sql::executor::{ExecContext, HashMemory};
-use sql::plan::{OutputColumn, Plan};
-use sql::store::Interrupt;
-use storage::Lsn;
-use storage::object::ObjectStore;
-
+use alluvium_base::error::SqlError;
+use alluvium_base::store::Interrupt;
+use alluvium_executor::copy::CopyIn;
+use alluvium_executor::engine::{Engine, ExportFile, FragmentBatches, ParquetFile};
+use alluvium_executor::{ExecContext, HashMemory};
+use alluvium_planner::plan::{OutputColumn, PartPlanner, Plan, PlannedPart};
+use alluvium_storage::Lsn;
+use alluvium_storage::object::ObjectStore;
+use alluvium_types::functions::information::EngineTable;
 pub use fragments::{Fragment, Peer, Peers};
 use part::ColumnarPart;
 use tables::{Storing, Tables};
@@ -142,7 +142,7 @@ pub struct Columnar {
 }
 
 impl Columnar {
-    /// Starts the engine's threads. With `objects`, copies are kept there, too, below [`storage::stored_columns::prefix`], for the next
+    /// Starts the engine's threads. With `objects`, copies are kept there, too, below [`alluvium_storage::stored_columns::prefix`], for the next
     /// start and for other computes of the branch. `peers` may run a fragment of queries that ask for it.
     pub fn new(
         limits: Limits,
@@ -161,7 +161,7 @@ impl Columnar {
     }
 
     /// The object store; without one, 0A000 for `command`.
-    fn objects_for(&self, command: &str) -> sql::error::Result<&ObjectStore> {
+    fn objects_for(&self, command: &str) -> alluvium_base::error::Result<&ObjectStore> {
         self.objects.as_ref().ok_or_else(|| {
             SqlError::unsupported(format!("{command} the object store on a compute without one"))
                 .with_hint("Start it with --store.")
@@ -171,7 +171,7 @@ impl Columnar {
 
 impl PartPlanner for Columnar {
     fn accept(&self, plan: &Arc<Plan>) -> Result<Arc<dyn PlannedPart>, String> {
-        ColumnarPart::new(plan.clone(), self.clone()).map(sql::engine::planned)
+        ColumnarPart::new(plan.clone(), self.clone()).map(alluvium_executor::engine::planned)
     }
 }
 
@@ -183,21 +183,21 @@ impl Engine for Columnar {
     fn run_fragment(
         &self,
         request: &[u8],
-        open: &dyn Fn(u32, Lsn) -> sql::error::Result<ExecContext>,
-    ) -> sql::error::Result<FragmentBatches> {
+        open: &dyn Fn(u32, Lsn) -> alluvium_base::error::Result<ExecContext>,
+    ) -> alluvium_base::error::Result<FragmentBatches> {
         fragments::serve(self, request, open)
     }
 
-    fn export(&self, name: &str, interrupt: &Arc<Interrupt>) -> sql::error::Result<Box<dyn ExportFile>> {
+    fn export(&self, name: &str, interrupt: &Arc<Interrupt>) -> alluvium_base::error::Result<Box<dyn ExportFile>> {
         let objects = self.objects_for("COPY to")?;
         Ok(Box::new(export::ExportedObject::begin(objects, name, self.workers.handle(), interrupt.clone())?))
     }
 
-    fn import(&self, pattern: &str, copy: &mut CopyIn, interrupt: &Arc<Interrupt>) -> sql::error::Result<()> {
+    fn import(&self, pattern: &str, copy: &mut CopyIn, interrupt: &Arc<Interrupt>) -> alluvium_base::error::Result<()> {
         import::run((self.objects_for("COPY from")?, &self.workers), pattern, copy, interrupt)
     }
 
-    fn parquet(&self, columns: &[OutputColumn], lsn: Lsn) -> sql::error::Result<Box<dyn ParquetFile>> {
+    fn parquet(&self, columns: &[OutputColumn], lsn: Lsn) -> alluvium_base::error::Result<Box<dyn ParquetFile>> {
         Ok(Box::new(parquet::File::new(columns, lsn)?))
     }
 }

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError};
 use arrow::array::{Array, BinaryArray, BooleanBufferBuilder};
 use arrow::buffer::BooleanBuffer;
 use arrow::compute::interleave;
-use sql::error::{Result, SqlError};
 
 use crate::copy::Layout;
 use crate::forms::{common_form, converted, narrowed};

@@ -5,11 +5,11 @@
 
 use std::sync::Arc;
 
+use alluvium_types::codec::{decode_value, encode_value};
+use alluvium_types::{DataType, Datum, Numeric};
 use arrow::array::{Array, ArrayRef, BinaryViewArray, Decimal128Array, NullBufferBuilder, make_view};
 use arrow::buffer::{BooleanBuffer, Buffer};
 use arrow::datatypes::DataType as Form;
-use sql::types::codec::{decode_value, encode_value};
-use sql::types::{DataType, Datum, Numeric};
 
 /// Bytes that lie within a view.
 const INLINE_BYTES: u32 = 12;

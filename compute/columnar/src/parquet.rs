@@ -11,6 +11,12 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_executor::engine::ParquetFile;
+use alluvium_planner::plan::OutputColumn;
+use alluvium_storage::Lsn;
+use alluvium_types::functions::EvalContext;
+use alluvium_types::{BaseType, Datum, Numeric, text};
 use arrow::array::{Array, ArrayRef, AsArray, BinaryViewBuilder, ListArray, RecordBatch, StringViewBuilder};
 use arrow::buffer::{NullBuffer, OffsetBuffer};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimeUnit, TimestampMicrosecondType};
@@ -19,12 +25,6 @@ use parquet::basic::Compression;
 use parquet::errors::ParquetError;
 use parquet::file::metadata::KeyValue;
 use parquet::file::properties::WriterProperties;
-use sql::engine::ParquetFile;
-use sql::error::{Result, SqlError, SqlState};
-use sql::functions::EvalContext;
-use sql::plan::OutputColumn;
-use sql::types::{BaseType, Datum, Numeric, text};
-use storage::Lsn;
 
 use crate::values::{Builder, Unfit, arrow_type, is_odd_time};
 
@@ -41,7 +41,7 @@ const LSN_KEY: &str = "alluvium.lsn";
 /// See the module.
 pub(crate) struct File {
     names: Vec<String>,
-    types: Vec<sql::types::DataType>,
+    types: Vec<alluvium_types::DataType>,
     schema: SchemaRef,
     writer: ArrowWriter<Vec<u8>>,
     columns: Vec<Column>,
@@ -125,7 +125,7 @@ fn unfit(column: &str) -> SqlError {
         .with_hint("Cast the column to text.")
 }
 
-fn type_in_file(of: sql::types::DataType) -> DataType {
+fn type_in_file(of: alluvium_types::DataType) -> DataType {
     if of.array {
         let item = of.element().expect("an array has elements");
         return DataType::List(Arc::new(Field::new_list_field(type_in_file(item), true)));
@@ -138,7 +138,7 @@ fn type_in_file(of: sql::types::DataType) -> DataType {
 }
 
 /// The type of arrays that [`Builder`] makes and that hold what COPY would write.
-fn plain_type(of: sql::types::DataType) -> Option<DataType> {
+fn plain_type(of: alluvium_types::DataType) -> Option<DataType> {
     match of.base {
         BaseType::Numeric => {
             let (precision, scale) = Numeric::precision_and_scale(of.modifier)?;
@@ -162,11 +162,11 @@ enum Column {
     Utc(Builder),
     Bytes(BinaryViewBuilder),
     Text(StringViewBuilder),
-    List { items: Box<Column>, item_type: sql::types::DataType, ends: Vec<i32>, known: Vec<bool> },
+    List { items: Box<Column>, item_type: alluvium_types::DataType, ends: Vec<i32>, known: Vec<bool> },
 }
 
 impl Column {
-    fn new(of: sql::types::DataType) -> Column {
+    fn new(of: alluvium_types::DataType) -> Column {
         if of.array {
             let item_type = of.element().expect("an array has elements");
             let items = Box::new(Column::new(item_type));
@@ -184,7 +184,7 @@ impl Column {
     fn push(
         &mut self,
         value: &Datum,
-        of: sql::types::DataType,
+        of: alluvium_types::DataType,
         eval: &EvalContext,
     ) -> std::result::Result<(), Option<SqlError>> {
         match (self, value) {

@@ -8,6 +8,15 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::thread::Thread;
 use std::time::Duration;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::interrupt::InterruptReason;
+use alluvium_base::priority::lower_priority;
+use alluvium_base::store::Interrupt;
+use alluvium_catalog::Table;
+use alluvium_executor::engine::{Part, Rows};
+use alluvium_executor::{ExecContext, HashMemory};
+use alluvium_planner::plan::{PartOptions, Plan, PlannedPart};
+use alluvium_storage::spill::SpillSpace;
 use arrow::array::RecordBatch;
 use datafusion_common::DataFusionError;
 use datafusion_execution::TaskContext;
@@ -17,15 +26,6 @@ use datafusion_physical_plan::{ExecutionPlan, execute_stream};
 use futures::{FutureExt, StreamExt};
 use metrics::counter;
 use parking_lot::Mutex;
-use sql::catalog::Table;
-use sql::engine::{Part, PartOptions, PlannedPart, Rows};
-use sql::error::{Result, SqlError, SqlState};
-use sql::executor::{ExecContext, HashMemory};
-use sql::interrupt::InterruptReason;
-use sql::plan::Plan;
-use sql::priority::lower_priority;
-use sql::store::Interrupt;
-use storage::spill::SpillSpace;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::mpsc;
 use tokio::task::coop::unconstrained;
@@ -73,7 +73,7 @@ impl Workers {
         let runtime = Builder::new_multi_thread()
             .worker_threads(partitions)
             .thread_name("columnar")
-            .thread_stack_size(sql::stack::STACK_BYTES)
+            .thread_stack_size(alluvium_base::stack::STACK_BYTES)
             .enable_all()
             .on_thread_start(lower_priority)
             .build()?;

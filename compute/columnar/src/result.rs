@@ -8,14 +8,14 @@ use std::collections::VecDeque;
 use std::io::Write;
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_executor::engine::Rows;
+use alluvium_storage::spill::SpillSpace;
+use alluvium_types::{BaseType, DataType, Datum, Row};
 use arrow::array::RecordBatch;
 use arrow::datatypes::DataType as ArrowType;
 use arrow::ipc::reader::StreamReader;
 use arrow::ipc::writer::StreamWriter;
-use sql::engine::Rows;
-use sql::error::{Result, SqlError, SqlState};
-use sql::types::{BaseType, DataType, Datum, Row};
-use storage::spill::SpillSpace;
 
 use crate::copy::refused;
 use crate::spill::{Reader, SpillStream, Writer};
@@ -33,7 +33,7 @@ pub(crate) struct ResultLimits<'d> {
 }
 
 impl<'d> ResultLimits<'d> {
-    /// `is_limited`: see [`sql::engine::PartOptions`].
+    /// `is_limited`: see [`alluvium_planner::plan::PartOptions`].
     pub(crate) fn new(space: &'d Arc<SpillSpace>, disk_bytes: usize, is_limited: bool) -> Self {
         match is_limited {
             true => ResultLimits { space, memory_bytes: MEMORY_BYTES / 32, disk_bytes: 0 },

@@ -6,14 +6,14 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use alluvium_base::error::SqlState;
+use alluvium_executor::RowExpr;
+use alluvium_types::Row;
 use arrow::array::{ArrayRef, RecordBatch};
 use arrow::datatypes::{DataType, Schema};
 use datafusion_common::{DataFusionError, Result};
 use datafusion_expr::ColumnarValue;
 use datafusion_physical_expr_common::physical_expr::PhysicalExpr;
-use sql::error::SqlState;
-use sql::executor::RowExpr;
-use sql::types::Row;
 
 use crate::function::{Physical, arrays_of};
 use crate::memo::Memo;
@@ -29,7 +29,7 @@ pub(crate) struct RowFunction {
     program: Arc<RowExpr>,
     /// The program's row, and the type of each of its values.
     arguments: Vec<Physical>,
-    types: Arc<[sql::types::DataType]>,
+    types: Arc<[alluvium_types::DataType]>,
     result: DataType,
     memo: Arc<Memo>,
     /// Counts the runs of the program.
@@ -39,7 +39,7 @@ pub(crate) struct RowFunction {
 impl RowFunction {
     pub(crate) fn new(
         program: RowExpr,
-        arguments: Vec<(Physical, sql::types::DataType)>,
+        arguments: Vec<(Physical, alluvium_types::DataType)>,
         result: DataType,
         computed: Arc<AtomicUsize>,
     ) -> RowFunction {

@@ -24,6 +24,7 @@ use datafusion_physical_plan::execution_plan::{Boundedness, EmissionType, Schedu
 use datafusion_physical_plan::filter_pushdown::{ChildPushdownResult, FilterPushdownPhase, FilterPushdownPropagation};
 use datafusion_physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion_physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, apply_expression_roots};
+use odd::Share;
 
 use crate::bounds;
 use crate::cache::CachedColumn;
@@ -38,7 +39,6 @@ use crate::row_function::RowFunction;
 use crate::segment::Range;
 use crate::values::BYTES;
 use crate::yielding::TimeSlice;
-use odd::Share;
 
 /// Rows that operators are given at a time.
 const BATCH_ROWS: usize = 8192;
@@ -53,7 +53,7 @@ struct Piece {
     columns: Vec<(Arc<CachedColumn>, OnceLock<Arc<Column>>)>,
     bounds: Vec<ArrayRef>,
     /// For the columns that the segment holds in another form than the scan gives: their type, and that form.
-    conversions: Vec<Option<(sql::types::DataType, DataType)>>,
+    conversions: Vec<Option<(alluvium_types::DataType, DataType)>>,
     rows: usize,
     /// The rows that count; none: all.
     live: Option<BooleanBuffer>,
@@ -63,7 +63,7 @@ struct Piece {
     widened: Arc<AtomicUsize>,
 }
 
-fn external(error: sql::error::SqlError) -> DataFusionError {
+fn external(error: alluvium_base::error::SqlError) -> DataFusionError {
     DataFusionError::External(Box::new(error))
 }
 
@@ -125,7 +125,7 @@ pub(crate) struct Input {
     schema: SchemaRef,
     columns: Vec<usize>,
     /// Of all columns that are read.
-    types: Vec<sql::types::DataType>,
+    types: Vec<alluvium_types::DataType>,
     pieces: Vec<Piece>,
     filters: Vec<Filter>,
     /// So many of them run before the filters of joins.
@@ -254,7 +254,7 @@ impl Input {
     }
 
     /// The narrowest form of one of its columns that holds the values of the segments which are not skipped.
-    pub(crate) fn narrowest_form(&self, column: usize, of: sql::types::DataType) -> DataType {
+    pub(crate) fn narrowest_form(&self, column: usize, of: alluvium_types::DataType) -> DataType {
         common_form(of, self.pieces.iter().map(|piece| &piece.bounds[column]))
     }
 

@@ -3,15 +3,15 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError};
+use alluvium_base::store::{Direction, KeyRange, Statement};
+use alluvium_base::supervision::supervise;
+use alluvium_catalog::Table;
+use alluvium_executor::table::RowCodec;
+use alluvium_types::Row;
 use arrow::array::{Array, ArrayBuilder, ArrayRef, AsArray, BinaryArray, BinaryBuilder};
 use arrow::datatypes::DataType;
 use bytes::Bytes;
-use sql::catalog::Table;
-use sql::error::{Result, SqlError};
-use sql::store::{Direction, KeyRange, Statement};
-use sql::supervision::supervise;
-use sql::table::RowCodec;
-use sql::types::Row;
 
 use crate::bounds::bounds;
 use crate::cache::{CachedColumn, ColumnCache};

@@ -7,16 +7,16 @@
 use std::any::Any;
 use std::sync::Arc;
 
+use alluvium_base::error::SqlError;
+use alluvium_base::memory::{self, Reserved};
+use alluvium_base::store::Interrupt;
+use alluvium_base::supervision;
 use arrow::array::{Array, ArrayRef, AsArray, GenericListArray, OffsetSizeTrait};
 use arrow::datatypes::DataType;
 use datafusion_common::{DataFusionError, Result};
 use datafusion_common_runtime::{JoinSetTracer, set_join_set_tracer};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use sql::error::SqlError;
-use sql::memory::{self, Reserved};
-use sql::store::Interrupt;
-use sql::supervision;
 
 use crate::function::{Function, Physical};
 use crate::segment::SEGMENT_BYTES;

@@ -7,17 +7,21 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::priority::lower_priority;
+use alluvium_base::store::{
+    Interrupt, IsolationLevel, Statement, Store, TableLockMode, TransactionOptions, WaitPolicy,
+};
+use alluvium_catalog::Table;
+use alluvium_executor::ExecContext;
+use alluvium_storage::{Lsn, TreeId};
+use alluvium_types::BaseType;
+use alluvium_types::functions::information::EngineTable;
 use bytes::Bytes;
 use parking_lot::Mutex;
-use sql::catalog::Table;
-use sql::engine::EngineTable;
-use sql::error::{Result, SqlError, SqlState};
-use sql::executor::ExecContext;
-use sql::priority::lower_priority;
-use sql::store::{Interrupt, IsolationLevel, Statement, Store, TableLockMode, TransactionOptions, WaitPolicy};
-use sql::types::BaseType;
-use storage::{Lsn, TreeId};
+pub(crate) use storing::Storing;
 use tokio::time::Instant;
+pub(crate) use upkeep::Schedule;
 
 use crate::cache::ColumnCache;
 use crate::changed::{Version, ranges_of};
@@ -25,8 +29,6 @@ use crate::column_id::ColumnId;
 use crate::copy::{Layout, TableCopy, refused};
 use crate::stored::StoredAs;
 use crate::values::{BYTES, arrow_type};
-pub(crate) use storing::Storing;
-pub(crate) use upkeep::Schedule;
 
 /// Columns that could not be read are tried again after this time: the rows or the room may have changed.
 const RETRY_AFTER: Duration = Duration::from_secs(300);
@@ -489,7 +491,7 @@ impl Known {
 }
 
 /// Whether a column takes some bytes a row at most.
-fn is_small(column: &sql::catalog::Column) -> bool {
+fn is_small(column: &alluvium_catalog::Column) -> bool {
     let is_short = match column.data_type.base {
         BaseType::Text | BaseType::Name | BaseType::Uuid => false,
         BaseType::Numeric => !column.data_type.array,

@@ -5,11 +5,11 @@ mod types;
 
 use std::path::Path;
 
-use sql::error::Result;
-use sql::functions::EvalContext;
-use sql::session::{ConnectionRequest, Fetched, Format, RowSink, Server, Session};
-use sql::testing::MemoryStore;
-use sql::types::{Datum, text};
+use alluvium_base::error::Result;
+use alluvium_base::testing::MemoryStore;
+use alluvium_session::{ConnectionRequest, Fetched, Format, RowSink, Server, Session};
+use alluvium_types::functions::EvalContext;
+use alluvium_types::{Datum, text};
 
 use super::*;
 

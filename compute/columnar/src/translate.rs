@@ -23,19 +23,21 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
+use aggregate::Grouping;
+use alluvium_base::error::{Result, SqlError};
+use alluvium_catalog::Table;
+use alluvium_executor::ExecContext;
+use alluvium_planner::plan::{Expr, JoinKind, Node, Plan, SubqueryKind};
+use alluvium_types::functions::{EvalContext, Volatility};
+use alluvium_types::{BaseType, DataType, Datum};
 use arrow::datatypes::SchemaRef;
+use branches::Branches;
 use datafusion_common::DataFusionError;
 use datafusion_physical_expr::expressions::Column;
 use datafusion_physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion_physical_plan::filter::FilterExec;
 use datafusion_physical_plan::projection::{ProjectionExec, ProjectionExpr};
 use datafusion_physical_plan::{ExecutionPlan, ExecutionPlanProperties};
-use sql::catalog::Table;
-use sql::error::{Result, SqlError};
-use sql::executor::ExecContext;
-use sql::functions::{EvalContext, Volatility};
-use sql::plan::{Expr, JoinKind, Node, Plan, SubqueryKind};
-use sql::types::{BaseType, DataType, Datum};
 
 use crate::column_id::ColumnId;
 use crate::copy::refused;
@@ -46,8 +48,6 @@ use crate::segment::Range;
 use crate::tables::Tables;
 use crate::values::{BYTES, comes_back};
 use crate::window::ranks::Rank;
-use aggregate::Grouping;
-use branches::Branches;
 
 /// Deeper plans are refused: DataFusion recurses without checking the stack, and derives types anew at each level.
 const MOST_DEPTH: usize = 128;
@@ -78,7 +78,7 @@ pub(crate) struct Translator<'s> {
     pub(crate) seen: Vec<String>,
     /// The tables that the plan reads, with the columns.
     pub(crate) reads: Vec<(Arc<Table>, Vec<ColumnId>)>,
-    /// See [`sql::engine::Part::cost_by_rows`].
+    /// See [`alluvium_executor::engine::Part::cost_by_rows`].
     pub(crate) cost_by_rows: f64,
     /// The aggregate whose rows are not all read here.
     pub(crate) divided: Option<Divided>,
@@ -288,7 +288,7 @@ impl<'s> Translator<'s> {
 
     /// The rows of an operator, with the odd ones apart where that saves work.
     fn branches(&mut self, plan: &Plan, wanted: &BTreeSet<usize>) -> Result<Branches> {
-        sql::supervision::descend()?;
+        alluvium_base::supervision::descend()?;
         (self.operators, self.depth) = (self.operators + 1, self.depth + 1);
         let branches = match self.operators > MOST_OPERATORS || self.depth > MOST_DEPTH {
             true => Err(refused("the plan has too many operators")),
@@ -394,11 +394,12 @@ impl<'s> Translator<'s> {
             (Source::Nothing, _) => Ok(None),
             (Source::Tables { context, .. }, Expr::Subquery(subquery)) => {
                 let mut answers = self.answers.borrow_mut();
-                let run = || sql::executor::scalar(&subquery.plan, context).map_err(|error| withheld(error.state()));
+                let run =
+                    || alluvium_executor::scalar(&subquery.plan, context).map_err(|error| withheld(error.state()));
                 answers.entry(Arc::as_ptr(&subquery.plan)).or_insert_with(run).clone().map(Some)
             }
             (Source::Tables { context, .. }, expr) => {
-                sql::executor::evaluate(expr, context).map(Some).map_err(|error| withheld(error.state()))
+                alluvium_executor::evaluate(expr, context).map(Some).map_err(|error| withheld(error.state()))
             }
         }
     }

@@ -13,6 +13,10 @@
 
 use std::sync::Arc;
 
+use alluvium_executor::{read_tagged, write_tagged};
+use alluvium_types::codec::{decode_value, encode_value};
+use alluvium_types::collation::Rule;
+use alluvium_types::{BaseType, Category, Datum, Numeric};
 use arrow::array::{
     Array, ArrayRef, AsArray, BinaryViewBuilder, BooleanBuilder, Date32Builder, Decimal128Builder, Float32Builder,
     Float64Builder, Int16Builder, Int32Builder, Int64Builder, StringViewBuilder, TimestampMicrosecondBuilder,
@@ -26,10 +30,6 @@ use arrow::datatypes::{
 };
 use arrow::error::ArrowError;
 use datafusion_common::ScalarValue;
-use sql::executor::{read_tagged, write_tagged};
-use sql::types::codec::{decode_value, encode_value};
-use sql::types::collation::Rule;
-use sql::types::{BaseType, Category, Datum, Numeric};
 
 use crate::numeric_bytes::{ViewBuilder, number_at};
 
@@ -47,7 +47,7 @@ const MOST_US: u64 = MOST_DAYS as u64 * 86_400_000_000;
 pub(crate) const MAX_PRECISION: u8 = 18;
 
 /// The type of an array that usually holds values of a type; none for pseudo-types. [`BYTES`] holds them in any case.
-pub(crate) fn arrow_type(of: sql::types::DataType) -> Option<DataType> {
+pub(crate) fn arrow_type(of: alluvium_types::DataType) -> Option<DataType> {
     Some(match of.base {
         BaseType::Unknown | BaseType::Void | BaseType::Any => return None,
         base if base.is_signature_only() => return None,
@@ -222,7 +222,7 @@ fn uuid(bytes: &[u8; 16]) -> i128 {
 }
 
 /// Whether values of a type carry their type in [`BYTES`]. `bytea` is also the declared type of sort keys.
-fn is_tagged_type(of: sql::types::DataType) -> bool {
+fn is_tagged_type(of: alluvium_types::DataType) -> bool {
     use BaseType::{Bytea, Multirange, Range, Record, Tid};
     matches!(of.base, Bytea | Tid | Record | Range | Multirange) || of.base.info().category == Category::Range
 }
@@ -239,7 +239,7 @@ fn encode(value: &Datum, out: &mut Vec<u8>) {
     if is_tagged(value) { write_tagged(value, out) } else { encode_value(value, out) }
 }
 
-fn decode(mut bytes: &[u8], to: sql::types::DataType) -> Option<Datum> {
+fn decode(mut bytes: &[u8], to: alluvium_types::DataType) -> Option<Datum> {
     match is_tagged_type(to) {
         true => read_tagged(&mut bytes).ok().filter(|_| bytes.is_empty()),
         false => decode_value(to, bytes).ok(),
@@ -247,7 +247,7 @@ fn decode(mut bytes: &[u8], to: sql::types::DataType) -> Option<Datum> {
 }
 
 /// The same values of a type in an array of another type.
-pub(crate) fn convert(array: &ArrayRef, of: sql::types::DataType, to: &DataType) -> Result<ArrayRef, Unfit> {
+pub(crate) fn convert(array: &ArrayRef, of: alluvium_types::DataType, to: &DataType) -> Result<ArrayRef, Unfit> {
     if array.data_type() == to {
         return Ok(array.clone());
     }
@@ -320,7 +320,7 @@ fn narrow_scalar(value: &Datum) -> Option<ScalarValue> {
 }
 
 /// NULL of a type, for plans that are not run.
-pub(crate) fn null(of: sql::types::DataType) -> Option<ScalarValue> {
+pub(crate) fn null(of: alluvium_types::DataType) -> Option<ScalarValue> {
     let of = match of.base {
         BaseType::Numeric if !of.array => DataType::Decimal128(18, 2),
         _ => arrow_type(of)?,
@@ -329,7 +329,7 @@ pub(crate) fn null(of: sql::types::DataType) -> Option<ScalarValue> {
 }
 
 /// The value in a row of an array, as one of Postgres' type.
-pub(crate) fn datum(array: &dyn Array, row: usize, to: sql::types::DataType) -> Option<Datum> {
+pub(crate) fn datum(array: &dyn Array, row: usize, to: alluvium_types::DataType) -> Option<Datum> {
     if array.is_null(row) {
         return Some(Datum::Null);
     }
@@ -392,7 +392,7 @@ pub(crate) fn datum(array: &dyn Array, row: usize, to: sql::types::DataType) -> 
 }
 
 /// Whether [`datum`] can make values of the type.
-pub(crate) fn comes_back(to: sql::types::DataType) -> bool {
+pub(crate) fn comes_back(to: alluvium_types::DataType) -> bool {
     // The length tells how many blanks were trimmed.
     arrow_type(to).is_some() && (to.base != BaseType::Bpchar || to.array || to.modifier > 4)
 }

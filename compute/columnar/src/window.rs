@@ -9,6 +9,7 @@ pub(crate) mod ranks;
 use std::ops::Range;
 use std::sync::Arc;
 
+use alluvium_base::error::{SqlError, SqlState};
 use arrow::array::{Array, ArrayRef, AsArray, Float64Array, Int32Array, RecordBatch, UInt64Array};
 use arrow::buffer::BooleanBuffer;
 use arrow::compute::kernels::cmp::distinct;
@@ -18,14 +19,13 @@ use arrow::datatypes::{DataType, SchemaRef};
 use datafusion_common::{DataFusionError, Result};
 use datafusion_execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion_physical_plan::ExecutionPlan;
+use frame::Frame;
 use futures::{StreamExt, TryStreamExt, stream};
-use sql::error::{SqlError, SqlState};
+use ranks::{Counters, Rank};
 
 use crate::aggregates::Fold;
 use crate::function::{Physical, arrays_of};
 use crate::streaming::{BatchStream, StreamingExec, pieces};
-use frame::Frame;
-use ranks::{Counters, Rank};
 
 /// The message of the error for a partition that is too large. No other choice of operators would help.
 pub(crate) const TOO_LARGE: &str = "a window partition needs more memory";

@@ -7,11 +7,13 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use base::store::{Interrupt, IsolationLevel, RowLockMode, Store, Transaction, TransactionOptions, WaitPolicy};
+use alluvium_base::store::{
+    Interrupt, IsolationLevel, RowLockMode, Store, Transaction, TransactionOptions, WaitPolicy,
+};
+use alluvium_compute::testing::{MemoryLog, ReplayPages};
+use alluvium_compute::{BackpressureConfig, Compute, ComputeConfig};
+use alluvium_storage::{BranchId, TreeId};
 use bytes::Bytes;
-use compute::testing::{MemoryLog, ReplayPages};
-use compute::{BackpressureConfig, Compute, ComputeConfig};
-use storage::{BranchId, TreeId};
 
 const ROWS: u64 = 1_000_000;
 const LOOKUPS: u64 = 3_000_000;

@@ -12,11 +12,11 @@
 use std::sync::{Arc, Barrier};
 use std::time::{Duration, Instant};
 
-use base::store::{Interrupt, Store, TransactionOptions};
+use alluvium_base::store::{Interrupt, Store, TransactionOptions};
+use alluvium_compute::testing::{BareCommit, MemoryLog, ReplayPages};
+use alluvium_compute::{BackpressureConfig, Compute, ComputeConfig};
+use alluvium_storage::{BranchId, TreeId};
 use bytes::Bytes;
-use compute::testing::{BareCommit, MemoryLog, ReplayPages};
-use compute::{BackpressureConfig, Compute, ComputeConfig};
-use storage::{BranchId, TreeId};
 
 const ACCOUNTS: u64 = 1_000_000;
 const TELLERS: u64 = 100;

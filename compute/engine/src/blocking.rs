@@ -2,16 +2,16 @@
 //!
 //! **Interrupts.** A cancel, a timeout, the end of the session or of its client must also end waits deep in the engine:
 //! for a page, for memory, for the log. A session names its statement's [`Interrupt`] with `interruptible` for as
-//! long as it runs on this thread; waits ask [`base::supervision`] for it instead of handing it through every call. Work that must not
+//! long as it runs on this thread; waits ask [`alluvium_base::supervision`] for it instead of handing it through every call. Work that must not
 //! be given up half way is done under `shielded`; threads of the engine's own have none.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::error::Result;
-use base::interrupt::Wait;
-use base::store::Interrupt;
-use base::supervision::wait_interrupt;
+use alluvium_base::error::Result;
+use alluvium_base::interrupt::Wait;
+use alluvium_base::store::Interrupt;
+use alluvium_base::supervision::wait_interrupt;
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 use crate::threads;
@@ -69,7 +69,7 @@ pub fn block_on<F: Future>(runtime: &Handle, future: F) -> Result<F::Output> {
 }
 
 /// Resolves when the interrupt has been raised.
-async fn interrupted(interrupt: &Interrupt, raised: &tokio::sync::Notify) -> base::error::SqlError {
+async fn interrupted(interrupt: &Interrupt, raised: &tokio::sync::Notify) -> alluvium_base::error::SqlError {
     loop {
         raised.notified().await;
         if let Err(error) = interrupt.check() {

@@ -7,9 +7,9 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use alluvium_storage::{Lsn, TreeId};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
-use storage::{Lsn, TreeId};
 
 use crate::sequencer::Commit;
 use crate::transaction::TreeWrites;
@@ -131,7 +131,7 @@ mod tests {
     use crate::sequencer::CommitTree;
     use crate::transaction::{Write, Writes};
 
-    const TREE: TreeId = TreeId(storage::PageNo(7));
+    const TREE: TreeId = TreeId(alluvium_storage::PageNo(7));
 
     fn commit(keys: &[&[u8]], value_bytes: usize) -> Commit {
         let write = |key: &&[u8]| (Box::from(*key), Write::Put(vec![0; value_bytes].into()));

@@ -5,19 +5,19 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use base::catalog_history::CatalogDelta;
-use base::error::{Result, SqlError, SqlState};
-use base::page_reads::PageReads;
-use base::store::{
+use alluvium_base::catalog_history::CatalogDelta;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::page_reads::PageReads;
+use alluvium_base::store::{
     AdvisoryKey, ChangedKeys, Interrupt, LockStatus, LogLimit, ReplayStatus, ReplicaStatus, Store, Transaction,
     TransactionOptions, WaitPolicy,
 };
+use alluvium_logstore::client::{Asker, EpochGrant, LogClient, LogError};
+use alluvium_pageserver::client::PageClient;
+use alluvium_storage::page::Page;
+use alluvium_storage::{Epoch, Lsn, PageNo, TreeId};
 use bytes::Bytes;
-use logstore::client::{Asker, EpochGrant, LogClient, LogError};
-use pageserver::client::PageClient;
 use parking_lot::Mutex;
-use storage::page::Page;
-use storage::{Epoch, Lsn, PageNo, TreeId};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -473,7 +473,7 @@ impl Store for Compute {
         if self.is_replica() {
             return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, "cannot write during recovery"));
         }
-        storage::btree::check_limits(key, Some(&value)).map_err(crate::cache::tree_error)?;
+        alluvium_storage::btree::check_limits(key, Some(&value)).map_err(crate::cache::tree_error)?;
         let writes = TreeWrites::from([(Box::from(key), Write::Put(value))]);
         let trees = vec![CommitTree::new(Writes::of_memory(tree, writes))];
         let commit = Commit { trees, ..Commit::default() };
@@ -493,7 +493,7 @@ impl Store for Compute {
         let mut attempts = 0;
         self.engine.sequencer.read_newest(|reader| {
             attempts += 1;
-            Ok(attempts <= 2 && storage::btree::PageReader::page(reader, tree.0)?.tree() != tree)
+            Ok(attempts <= 2 && alluvium_storage::btree::PageReader::page(reader, tree.0)?.tree() != tree)
         })
     }
 

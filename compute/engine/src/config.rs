@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use pageserver::config::WallClock;
-use storage::BranchId;
-use storage::spill::FreeBytes;
+use alluvium_pageserver::config::WallClock;
+use alluvium_storage::BranchId;
+use alluvium_storage::spill::FreeBytes;
 
 use crate::backpressure::BackpressureConfig;
 use crate::tiers::TierConfig;

@@ -10,12 +10,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use base::error::{Result, SqlError, SqlState};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_logstore::client::{Asker, BranchStatus, LogClient, LogError};
+use alluvium_storage::{BranchId, Epoch, Lsn};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use logstore::client::{Asker, BranchStatus, LogClient, LogError};
 use metrics::{counter, gauge, histogram};
-use storage::{BranchId, Epoch, Lsn};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, MissedTickBehavior, timeout};
@@ -94,7 +94,7 @@ impl Contact {
     pub(crate) fn check(&self, shipper: &Shipper, runtime: &tokio::runtime::Handle) -> Result<()> {
         match self.limit {
             Some(limit) if self.silence() > limit => {
-                let _wait = crate::blocking::waiting(base::interrupt::Wait::Log);
+                let _wait = crate::blocking::waiting(alluvium_base::interrupt::Wait::Log);
                 block_on(runtime, self.hear(limit, shipper))?
             }
             _ => Ok(()),

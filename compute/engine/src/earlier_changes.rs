@@ -6,13 +6,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::error::{Result, SqlError, SqlState};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_logstore::client::{LogClient, LogError};
+use alluvium_storage::batch::BatchDecoder;
+use alluvium_storage::{BranchId, Lsn, PageNo};
 use futures::StreamExt;
 use hashbrown::HashMap;
-use logstore::client::{LogClient, LogError};
 use parking_lot::RwLock;
-use storage::batch::BatchDecoder;
-use storage::{BranchId, Lsn, PageNo};
 use tokio::time::timeout;
 
 /// More log than this is not read for it.

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use base::error::Result;
-use base::store::Interrupt;
-use storage::Lsn;
-use storage::pending_frees::PendingFree;
+use alluvium_base::error::Result;
+use alluvium_base::store::Interrupt;
+use alluvium_storage::Lsn;
+use alluvium_storage::pending_frees::PendingFree;
 use tokio::runtime::Handle;
 
 use crate::backpressure::Backpressure;
@@ -65,7 +65,7 @@ impl Engine {
         if lsn > self.positions.sealed() {
             self.sequencer.seal_more();
         }
-        let _wait = crate::blocking::waiting(base::interrupt::Wait::Log);
+        let _wait = crate::blocking::waiting(alluvium_base::interrupt::Wait::Log);
         block_on(&self.runtime, self.shipper.wait_durable(lsn))?
     }
 

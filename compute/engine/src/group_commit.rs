@@ -12,7 +12,7 @@
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
-use storage::Lsn;
+use alluvium_storage::Lsn;
 
 /// After an answer. Timers are no finer.
 pub(crate) const LONGEST: Duration = Duration::from_millis(1);

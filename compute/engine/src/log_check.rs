@@ -5,9 +5,9 @@
 
 use std::time::Duration;
 
-use logstore::client::LogClient;
-use pageserver::client::PageClient;
-use storage::BranchId;
+use alluvium_logstore::client::LogClient;
+use alluvium_pageserver::client::PageClient;
+use alluvium_storage::BranchId;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::compute::StartError;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use base::page_reads::Tier;
+use alluvium_base::page_reads::Tier;
 use metrics::{counter, gauge};
 use tokio::task::JoinHandle;
 
@@ -85,7 +85,7 @@ fn publish(engine: &Engine) {
         counter!("alluvium_disk_cache_drops_total").absolute(disk.drops);
         counter!("alluvium_disk_cache_errors_total").absolute(disk.errors);
     }
-    let spilled = storage::spill::totals();
+    let spilled = alluvium_storage::spill::totals();
     counter!("alluvium_spill_written_bytes_total").absolute(spilled.written_bytes);
     counter!("alluvium_spill_files_total").absolute(spilled.files);
     counter!("alluvium_spill_refusals_total").absolute(spilled.refusals);

@@ -8,10 +8,10 @@ use std::ops::ControlFlow;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use base::error::{Result, SqlError, SqlState};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_storage::btree;
+use alluvium_storage::pending_frees::PendingFree;
 use parking_lot::{Condvar, Mutex};
-use storage::btree;
-use storage::pending_frees::PendingFree;
 
 use crate::cache::SnapshotReader;
 use crate::engine::Engine;
@@ -149,7 +149,7 @@ fn until_done<T>(
 }
 
 /// Rows of the tree of pending frees as the log was found at start.
-fn left_over(engine: &Arc<Engine>, at: storage::Lsn) -> Result<Vec<PendingFree>> {
+fn left_over(engine: &Arc<Engine>, at: alluvium_storage::Lsn) -> Result<Vec<PendingFree>> {
     let reader = SnapshotReader::new(engine.cache.clone(), at);
     let mut cursor = btree::Cursor::new(reader, engine.sequencer.pending_frees_tree);
     let mut rows = Vec::new();

@@ -2,11 +2,11 @@
 
 use std::ops::RangeInclusive;
 
-use base::error::Result;
-use pageserver::client::PageError;
-use storage::btree::PageReader;
-use storage::page::{EntryValue, FLAG_OVERFLOW, Page};
-use storage::{Lsn, PageNo, TreeId};
+use alluvium_base::error::Result;
+use alluvium_pageserver::client::PageError;
+use alluvium_storage::btree::PageReader;
+use alluvium_storage::page::{EntryValue, FLAG_OVERFLOW, Page};
+use alluvium_storage::{Lsn, PageNo, TreeId};
 
 use crate::Compute;
 use crate::cache::{CacheError, SnapshotReader};

@@ -2,8 +2,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use alluvium_storage::Lsn;
 use crossbeam_utils::CachePadded;
-use storage::Lsn;
 
 /// Invariant: durable ≤ sealed ≤ applied; none ever falls. Durable and sealed are group boundaries, applied
 /// is a batch boundary.

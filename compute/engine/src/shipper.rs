@@ -26,14 +26,14 @@ use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use base::error::{Result, SqlError, SqlState};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_logstore::client::{LogClient, LogError};
+use alluvium_storage::{BranchId, Epoch, Lsn};
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use logstore::client::{LogClient, LogError};
 use metrics::{Histogram, histogram};
 use parking_lot::Mutex;
-use storage::{BranchId, Epoch, Lsn};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior};
 

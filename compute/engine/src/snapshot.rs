@@ -6,9 +6,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use alluvium_storage::Lsn;
 use crossbeam_utils::CachePadded;
 use parking_lot::Mutex;
-use storage::Lsn;
 
 const CHUNK: usize = 64;
 const UNUSED: u64 = u64::MAX;

@@ -5,19 +5,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use alluvium_base::error::SqlError;
+use alluvium_logstore::client::{BranchStatus, EpochGrant, LogChunk, LogClient, LogError};
+use alluvium_pageserver::client::{GetPage, PageClient, PageError, PageImage, PageServerStatus};
+use alluvium_storage::batch::BatchDecoder;
+use alluvium_storage::page::Page;
+use alluvium_storage::record::Record;
+use alluvium_storage::redo::redo;
+use alluvium_storage::{BranchId, Epoch, Lsn, PageNo, TreeId};
 use async_trait::async_trait;
-use base::error::SqlError;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::BoxStream;
-use logstore::client::{BranchStatus, EpochGrant, LogChunk, LogClient, LogError};
-use pageserver::client::{GetPage, PageClient, PageError, PageImage, PageServerStatus};
 use parking_lot::Mutex;
-use storage::batch::BatchDecoder;
-use storage::page::Page;
-use storage::record::Record;
-use storage::redo::redo;
-use storage::{BranchId, Epoch, Lsn, PageNo, TreeId};
 use tokio::sync::watch;
 
 use crate::compute::Compute;
@@ -177,7 +177,7 @@ impl LogClient for MemoryLog {
         Ok(())
     }
 
-    async fn stream_lengths(&self) -> Result<logstore::client::StreamLengths, LogError> {
+    async fn stream_lengths(&self) -> Result<alluvium_logstore::client::StreamLengths, LogError> {
         Err(LogError::Invalid { reason: "this log has one stream, whose branch it does not know".to_owned() })
     }
 

@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use logstore::client::LogClient;
-use pagecache::Keyspace;
-use pagecache::disk::DiskCacheConfig;
-use pagecache::page_list::PageList;
-use pagecache::pool::CachePool;
-use pagecache::shared::SharedCache;
-use storage::Lsn;
-use storage::blocking::blocking;
+use alluvium_logstore::client::LogClient;
+use alluvium_pagecache::Keyspace;
+use alluvium_pagecache::disk::DiskCacheConfig;
+use alluvium_pagecache::page_list::PageList;
+use alluvium_pagecache::pool::CachePool;
+use alluvium_pagecache::shared::SharedCache;
+use alluvium_storage::Lsn;
+use alluvium_storage::blocking::blocking;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::compute::Compute;
@@ -121,7 +121,7 @@ impl Compute {
     }
 }
 
-/// Renewals of the cache nodes' entries: see [`pagecache::client::Renewal`].
+/// Renewals of the cache nodes' entries: see [`alluvium_pagecache::client::Renewal`].
 struct Renewals {
     /// The durable LSNs of the last two rounds, the older first. A round begins at the older one, because a page that was offered
     /// just before a round may arrive after it.

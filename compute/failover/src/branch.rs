@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use logstore::client::LogClient;
-use pageserver::cluster::agent::{MAIN_BRANCH, MAIN_NAME};
-use pageserver::cluster::branches::log_of;
-use pageserver::cluster::directory::{Directory, DirectoryError};
-use storage::BranchId;
+use alluvium_logstore::client::LogClient;
+use alluvium_pageserver::cluster::agent::{MAIN_BRANCH, MAIN_NAME};
+use alluvium_pageserver::cluster::branches::log_of;
+use alluvium_pageserver::cluster::directory::{Directory, DirectoryError};
+use alluvium_storage::BranchId;
 
 use crate::{Clients, NodeError};
 

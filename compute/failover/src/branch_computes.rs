@@ -7,14 +7,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::{Computes, InstanceStatus, InstanceType, NodeState};
-use compute::{Compute, ComputeConfig};
+use alluvium_cluster::{Computes, InstanceStatus, InstanceType, NodeState};
+use alluvium_compute::{Compute, ComputeConfig};
+use alluvium_pageserver::cluster::directory::{Directory, Snapshot};
+use alluvium_pageserver::config::WallClock;
+use alluvium_storage::{BranchId, Epoch};
 use futures::future::join_all;
 use metrics::{counter, gauge};
-use pageserver::cluster::directory::{Directory, Snapshot};
-use pageserver::config::WallClock;
 use parking_lot::Mutex;
-use storage::{BranchId, Epoch};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -238,7 +238,7 @@ impl<H: BranchHost> Shared<H> {
 
     async fn start(&self, branch: &Branch) -> Result<Running<H::Server>, OpenError> {
         let pages = &self.clients.pages;
-        let checked = timeout(START_TIMEOUT, compute::check_log(&*branch.log, &**pages, branch.id)).await;
+        let checked = timeout(START_TIMEOUT, alluvium_compute::check_log(&*branch.log, &**pages, branch.id)).await;
         checked.map_err(|_| unavailable("no page server serves it"))?.map_err(unavailable)?;
         let config = self.host.configure(branch.id).map_err(unavailable)?;
         // Without a silence limit the log is in this process, and there is no other writer.
@@ -303,7 +303,7 @@ impl<H: BranchHost> Shared<H> {
         let _ = timeout(STOP_TIMEOUT, compute.shutdown()).await;
         tracing::info!(branch = name, "the compute for the branch has stopped");
         // Dropping either may join threads.
-        compute::blocking::blocking(|| {
+        alluvium_compute::blocking::blocking(|| {
             drop(compute);
             self.host.release(branch, server);
         });

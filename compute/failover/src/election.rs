@@ -6,9 +6,9 @@
 
 use std::time::Duration;
 
+use alluvium_logstore::client::{LogClient, LogError, MetadataClient, SwapOutcome};
+use alluvium_storage::{BranchId, Epoch, Lsn};
 use bytes::Bytes;
-use logstore::client::{LogClient, LogError, MetadataClient, SwapOutcome};
-use storage::{BranchId, Epoch, Lsn};
 use tokio::time::{Instant, sleep};
 
 /// Pause between two requests to the log.

@@ -1,7 +1,7 @@
 //! Errors that end a node's role.
 
-use cluster::Refusal;
-use compute::StartError;
+use alluvium_cluster::Refusal;
+use alluvium_compute::StartError;
 
 /// The reason why a node cannot go on in its role. A node of a pool starts its role again; any other node ends.
 #[derive(Debug, thiserror::Error)]

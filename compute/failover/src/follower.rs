@@ -4,8 +4,8 @@
 //! kept for a whole period. A primary with more data in use than fits its caches replaces pages all the time, and a standby that
 //! copied this would double the load on the page servers without getting any warmer.
 
-use pagecache::page_list::PageList;
-use storage::PageNo;
+use alluvium_pagecache::page_list::PageList;
+use alluvium_storage::PageNo;
 
 /// Polls of one period.
 pub(crate) const PERIOD_POLLS: u32 = 10;

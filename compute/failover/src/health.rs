@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use cluster::health::subject_of;
-use cluster::log_service::log_status;
-use cluster::{Computes, InstanceType, NodeState};
-use compute::Compute;
-use logstore::client::BranchStatus;
-use pageserver::client::{PageClient, PageServerStatus};
-use pageserver::cluster::agent::MAIN_NAME;
+use alluvium_cluster::health::subject_of;
+use alluvium_cluster::log_service::log_status;
+use alluvium_cluster::{Computes, InstanceType, NodeState};
+use alluvium_compute::Compute;
+use alluvium_logstore::client::BranchStatus;
+use alluvium_pageserver::client::{PageClient, PageServerStatus};
+use alluvium_pageserver::cluster::agent::MAIN_NAME;
 use tokio::time::timeout;
 
 use crate::Served;

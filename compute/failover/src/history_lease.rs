@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use compute::{Compute, ComputeConfig};
-use pageserver::cluster::branches::Branches;
-use pageserver::cluster::directory::Directory;
-use storage::Lsn;
+use alluvium_compute::{Compute, ComputeConfig};
+use alluvium_pageserver::cluster::branches::Branches;
+use alluvium_pageserver::cluster::directory::Directory;
+use alluvium_storage::Lsn;
 use tokio::time::{Instant, sleep};
 
 use crate::Clients;

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_compute::Compute;
+use alluvium_storage::BranchId;
 use async_trait::async_trait;
-use compute::Compute;
-use storage::BranchId;
 
 /// The process that a node runs in. Errors are messages for the operator.
 #[async_trait]

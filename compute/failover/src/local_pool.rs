@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::agent::Agent;
-use cluster::{Computes, Instance, InstanceType, Node, RefusalKind, Request, Verb};
-use compute::{Compute, ComputeConfig};
-use logstore::client::{LogClient, MetadataClient};
-use pageserver::cluster::agent::MAIN_NAME;
-use pageserver::config::WallClock;
+use alluvium_cluster::agent::Agent;
+use alluvium_cluster::{Computes, Instance, InstanceType, Node, RefusalKind, Request, Verb};
+use alluvium_compute::{Compute, ComputeConfig};
+use alluvium_logstore::client::{LogClient, MetadataClient};
+use alluvium_pageserver::cluster::agent::MAIN_NAME;
+use alluvium_pageserver::config::WallClock;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{sleep, timeout};

@@ -17,10 +17,11 @@ mod suspension;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use cluster::{NodeState, OrderKind, Role, RoleKind};
-use compute::{Compute, ComputeConfig};
+use alluvium_cluster::{NodeState, OrderKind, Role, RoleKind};
+use alluvium_compute::{Compute, ComputeConfig};
+use alluvium_pageserver::cluster::directory::Directory;
 use futures::future::{BoxFuture, Shared};
-use pageserver::cluster::directory::Directory;
+use suspension::wait_until_unused;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -28,7 +29,6 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use crate::branch::Branch;
 use crate::election::{Election, POLL_INTERVAL, wait_for_first_primary};
 use crate::{ComputeNode, FrontEnd, Host, NodeError, RoleSource, Served, history_lease, warm_up};
-use suspension::wait_until_unused;
 
 /// Pause before a failed role starts again, so that one that keeps failing costs little.
 const RESTART_DELAY: Duration = Duration::from_secs(1);
@@ -209,7 +209,7 @@ impl<'a, H: Host> RoleMachine<'a, H> {
     async fn start(&self, role: &Role, branch: &Branch) -> Result<Arc<Compute>, NodeError> {
         let (config, log, pages) =
             (self.compute_config(role, branch), branch.log.clone(), self.node.clients.pages.clone());
-        compute::check_log(&*log, &*pages, branch.id).await?;
+        alluvium_compute::check_log(&*log, &*pages, branch.id).await?;
         if config.tiers.cache_nodes.is_some() && self.database.get().is_none() {
             let directory = Directory::new(self.node.clients.metadata.clone()).load().await;
             let directory =

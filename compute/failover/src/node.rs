@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::agent::Agent;
-use cluster::{InstanceType, Node, Role};
-use compute::ComputeConfig;
+use alluvium_cluster::agent::Agent;
+use alluvium_cluster::{InstanceType, Node, Role};
+use alluvium_compute::ComputeConfig;
+use alluvium_logstore::client::{LogClient, MetadataClient};
+use alluvium_pageserver::client::PageClient;
 use futures::FutureExt;
-use logstore::client::{LogClient, MetadataClient};
-use pageserver::client::PageClient;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;

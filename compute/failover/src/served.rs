@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use compute::Compute;
-use logstore::client::LogClient;
-use storage::BranchId;
+use alluvium_compute::Compute;
+use alluvium_logstore::client::LogClient;
+use alluvium_storage::BranchId;
 
 /// The branch that a node serves, and the compute that serves it. `S` is [`crate::FrontEnd::Server`].
 #[derive(Clone)]

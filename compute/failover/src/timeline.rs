@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use logstore::archive::{Lineage, RecoveryObject};
-use logstore::client::{LogError, MetadataClient};
-use storage::object::ObjectStore;
+use alluvium_logstore::archive::{Lineage, RecoveryObject};
+use alluvium_logstore::client::{LogError, MetadataClient};
+use alluvium_storage::object::ObjectStore;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 

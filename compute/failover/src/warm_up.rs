@@ -7,13 +7,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_compute::{Compute, ComputeConfig};
+use alluvium_logstore::client::{LogError, MetadataClient};
+use alluvium_logstore::command::MAX_VALUE_BYTES;
+use alluvium_pagecache::page_list::PageList;
+use alluvium_pageserver::cluster::directory::Directory;
+use alluvium_storage::{BranchId, PageNo};
 use bytes::Bytes;
-use compute::{Compute, ComputeConfig};
-use logstore::client::{LogError, MetadataClient};
-use logstore::command::MAX_VALUE_BYTES;
-use pagecache::page_list::PageList;
-use pageserver::cluster::directory::Directory;
-use storage::{BranchId, PageNo};
 use tokio::time::{Instant, sleep};
 
 use crate::Clients;

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::Refusal;
-use cluster::memory::{CacheRecord, MemoryDirectory};
-use cluster::presence::SHOW_EVERY;
+use alluvium_cluster::Refusal;
+use alluvium_cluster::memory::{CacheRecord, MemoryDirectory};
+use alluvium_cluster::presence::SHOW_EVERY;
 use tokio::time::{Instant, sleep};
 
 use crate::node::CacheNode;
@@ -72,7 +72,7 @@ impl CacheAgent {
         if is_resized {
             tracing::info!(memory_bytes, "resized this cache node");
             let node = self.node.clone();
-            storage::blocking::blocking(move || node.resize(memory_bytes)).await;
+            alluvium_storage::blocking::blocking(move || node.resize(memory_bytes)).await;
             self.record.memory_bytes = memory_bytes;
         }
         let used_bytes = self.node.used_bytes();

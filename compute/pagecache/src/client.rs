@@ -2,9 +2,9 @@
 
 use std::ops::Range;
 
+use alluvium_pageserver::client::{GetPage, PageImage};
+use alluvium_storage::{Lsn, PageNo};
 use async_trait::async_trait;
-use pageserver::client::{GetPage, PageImage};
-use storage::{Lsn, PageNo};
 
 use crate::entry::{CachedPage, Keyspace};
 

@@ -6,13 +6,13 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_pageserver::client::GetPage;
+use alluvium_storage::local_cache::{Disk, LocalCache, Location};
+use alluvium_storage::page::PAGE_SIZE_BYTES;
+use alluvium_storage::{Lsn, PageNo};
 use bytes::Bytes;
 use hashbrown::HashMap;
-use pageserver::client::GetPage;
 use parking_lot::{Mutex, MutexGuard};
-use storage::local_cache::{Disk, LocalCache, Location};
-use storage::page::PAGE_SIZE_BYTES;
-use storage::{Lsn, PageNo};
 use tokio::time::Instant;
 
 use crate::entry::Validity;

@@ -1,8 +1,8 @@
 //! Cache entries, and the rule by which they answer requests.
 
+use alluvium_pageserver::client::GetPage;
+use alluvium_storage::{BranchId, Lsn, PageNo};
 use bytes::Bytes;
-use pageserver::client::GetPage;
-use storage::{BranchId, Lsn, PageNo};
 
 /// The interval of the log in which a page is known to have certain bytes.
 ///

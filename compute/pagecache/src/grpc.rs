@@ -3,21 +3,21 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
-use pageserver::client::{GetPage, PageClient, PageError, PageImage, PageServerStatus};
-use pageserver::grpc::{GrpcPageClient, PageService};
-use proto::pagecache::cache_service_client::CacheServiceClient;
-use proto::pagecache::cache_service_server::{CacheService, CacheServiceServer};
-use proto::pagecache::{
+use alluvium_pageserver::client::{GetPage, PageClient, PageError, PageImage, PageServerStatus};
+use alluvium_pageserver::grpc::{GrpcPageClient, PageService};
+use alluvium_proto::pagecache::cache_service_client::CacheServiceClient;
+use alluvium_proto::pagecache::cache_service_server::{CacheService, CacheServiceServer};
+use alluvium_proto::pagecache::{
     OfferedPage, PutRequest, PutResponse, RenewRequest, RenewResponse, RenewedThroughRequest, RenewedThroughResponse,
 };
-use storage::page::PAGE_SIZE_BYTES;
-use storage::{BranchId, Lsn, PageNo};
+use alluvium_storage::page::PAGE_SIZE_BYTES;
+use alluvium_storage::{BranchId, Lsn, PageNo};
+use alluvium_transport::secret::{Secret, ShowSecret};
+use async_trait::async_trait;
 use tonic::service::Routes;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
-use transport::secret::{Secret, ShowSecret};
 
 use crate::client::{CacheClient, CacheUnavailable, Renewal};
 use crate::entry::{CachedPage, Keyspace, Validity};
@@ -71,7 +71,7 @@ impl CacheService for Service {
         let changed = changed_pages.into_iter().map(PageNo).zip(changed_lsns.into_iter().map(Lsn)).collect();
         let renewal = Renewal { since: Lsn(since), through: Lsn(through), pages: first_page..end_page, changed };
         let node = self.0.clone();
-        let done = storage::blocking::blocking(move || node.extend(Keyspace(keyspace), &renewal)).await;
+        let done = alluvium_storage::blocking::blocking(move || node.extend(Keyspace(keyspace), &renewal)).await;
         done.map(|()| Response::new(RenewResponse {})).ok_or_else(|| Status::unavailable("the node is shutting down"))
     }
 

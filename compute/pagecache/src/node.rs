@@ -4,14 +4,14 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use alluvium_pageserver::client::{GetPage, PageImage};
+use alluvium_storage::local_cache::Replacement;
+use alluvium_storage::page::PAGE_SIZE_BYTES;
+use alluvium_storage::{Lsn, PageNo};
 use async_trait::async_trait;
 use bytes::Bytes;
 use hashbrown::HashMap;
-use pageserver::client::{GetPage, PageImage};
 use parking_lot::Mutex;
-use storage::local_cache::Replacement;
-use storage::page::PAGE_SIZE_BYTES;
-use storage::{Lsn, PageNo};
 
 use crate::client::{CacheClient, CacheUnavailable, Renewal};
 use crate::entry::{CachedPage, Keyspace, Validity};

@@ -6,9 +6,9 @@
 //! runs: (pages in the run, at least 1 · gap from the end of the run before)* · 0        all numbers are varints
 //! ```
 
+use alluvium_storage::PageNo;
+use alluvium_storage::varint::{Input, put_varint};
 use bytes::Bytes;
-use storage::PageNo;
-use storage::varint::{Input, put_varint};
 
 /// Version written.
 pub const VERSION: u8 = 1;

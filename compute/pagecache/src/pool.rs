@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::memory::{CacheNodeStatus, MemoryDirectory};
-use pageserver::breaker::CircuitBreaker;
+use alluvium_cluster::memory::{CacheNodeStatus, MemoryDirectory};
+use alluvium_pageserver::breaker::CircuitBreaker;
+use alluvium_storage::PageNo;
+use alluvium_storage::layout::STRIPE_PAGES;
 use parking_lot::RwLock;
-use storage::PageNo;
-use storage::layout::STRIPE_PAGES;
 use tokio::time::{Instant, sleep};
 
 use crate::client::{CacheClient, CacheUnavailable};

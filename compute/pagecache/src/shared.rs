@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use alluvium_pageserver::client::{GetPage, PageError, PageImage};
+use alluvium_storage::{Lsn, PageNo};
 use bytes::Bytes;
 use futures::future::join_all;
-use pageserver::client::{GetPage, PageError, PageImage};
 use parking_lot::Mutex;
-use storage::{Lsn, PageNo};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
@@ -118,7 +118,7 @@ impl SharedCache {
             };
             return found.into_iter().map(answer).collect();
         }
-        metrics::counter!(pageserver::metrics::HEDGED_READS, "tier" => "cache_node").increment(1);
+        metrics::counter!(alluvium_pageserver::metrics::HEDGED_READS, "tier" => "cache_node").increment(1);
         let mut hedge = pin!(page_servers(part.clone()));
         let found = tokio::select! {
             biased;

@@ -3,8 +3,8 @@
 use std::io;
 use std::sync::Arc;
 
+use alluvium_storage::local_cache::Disk;
 use parking_lot::Mutex;
-use storage::local_cache::Disk;
 
 use crate::disk::CacheDisk;
 

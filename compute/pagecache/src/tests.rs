@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use alluvium_cluster::memory::{CacheNodeStatus, CacheRecord};
+use alluvium_pageserver::client::{GetPage, PageImage, Priority};
+use alluvium_storage::page::PAGE_SIZE_BYTES;
+use alluvium_storage::{BranchId, Lsn, PageNo};
 use async_trait::async_trait;
 use bytes::Bytes;
-use cluster::memory::{CacheNodeStatus, CacheRecord};
-use pageserver::client::{GetPage, PageImage, Priority};
-use storage::page::PAGE_SIZE_BYTES;
-use storage::{BranchId, Lsn, PageNo};
 use tokio::time::Instant;
 
 use crate::client::{CacheClient, CacheUnavailable, MAX_CHANGES_PER_RENEWAL, Renewal};

@@ -1,11 +1,11 @@
 //! Backend messages of protocol 3.0, appended to an output buffer.
 
+use alluvium_base::error::{ErrorFields, SqlError};
+use alluvium_planner::plan::OutputColumn;
+use alluvium_session::{Format, Notification, Severity, TransactionStatus};
+use alluvium_types::DataType;
+use alluvium_types::encoding::Encoding;
 use bytes::BufMut;
-use sql::error::{ErrorFields, SqlError};
-use sql::plan::OutputColumn;
-use sql::session::{Format, Notification, Severity, TransactionStatus};
-use sql::types::DataType;
-use sql::types::encoding::Encoding;
 
 /// Appends a message: type byte, length, and whatever `body` appends.
 pub fn message(out: &mut Vec<u8>, message_type: u8, body: impl FnOnce(&mut Vec<u8>)) {

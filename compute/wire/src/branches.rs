@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use alluvium_base::error::{SqlError, SqlState};
+use alluvium_session::Server;
 use futures::future::BoxFuture;
-use sql::error::{SqlError, SqlState};
-use sql::session::Server;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;

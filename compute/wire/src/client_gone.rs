@@ -16,9 +16,9 @@ use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use alluvium_base::store::{Interrupt, InterruptReason};
 use futures::FutureExt;
 use parking_lot::Mutex;
-use sql::store::{Interrupt, InterruptReason};
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};

@@ -17,14 +17,14 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::interrupt::Wait;
+use alluvium_base::store::{Interrupt, InterruptReason};
+use alluvium_session::{ActivityState, Fetched, Request, SchedulingClass, Session, Severity, TransactionStatus};
+use alluvium_syntax::ast::ParsedStatement;
+use alluvium_types::MAX_ROW_BYTES;
+use alluvium_types::encoding::Encoding;
 use bytes::{Buf, BytesMut};
-use sql::error::{Result, SqlError, SqlState};
-use sql::interrupt::Wait;
-use sql::session::{ActivityState, Fetched, Request, SchedulingClass, Session, Severity, TransactionStatus};
-use sql::store::{Interrupt, InterruptReason};
-use sql::syntax::ast::ParsedStatement;
-use sql::table::MAX_ROW_BYTES;
-use sql::types::encoding::Encoding;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::sync::Notify;
 
@@ -200,7 +200,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
                         Mode::Ready | Mode::SkipToSync => limits::IDLE_BUFFER_BYTES / 4,
                     };
                     let more_bytes = missing_bytes.clamp(least, 1024 * 1024);
-                    if self.input.len() < sql::memory::LARGE_BYTES {
+                    if self.input.len() < alluvium_base::memory::LARGE_BYTES {
                         self.input.reserve(more_bytes);
                     } else {
                         self.hooks.grow(|| self.input.reserve(more_bytes)).map_err(End::Fatal)?;

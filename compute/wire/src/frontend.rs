@@ -4,8 +4,8 @@
 //! and never an allocation larger than the frame. (The codec of the pgwire crate reads past a frame's
 //! end, panics on short ones and replaces invalid UTF-8; hence this one.)
 
-use sql::error::SqlError;
-use sql::types::encoding::Encoding;
+use alluvium_base::error::SqlError;
+use alluvium_types::encoding::Encoding;
 
 use crate::limits;
 
@@ -87,8 +87,8 @@ pub enum Target {
     Portal,
 }
 
-pub use sql::session::Format;
-use sql::table::MAX_ROW_BYTES;
+use alluvium_session::Format;
+use alluvium_types::MAX_ROW_BYTES;
 
 /// Longest body that a message of this type may have, bytes; checked before its frame is buffered.
 pub fn longest_body_bytes(message_type: u8, authenticated: bool) -> usize {

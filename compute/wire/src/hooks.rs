@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use sql::error::{Result, SqlError, SqlState};
-use sql::priority::lower_priority;
-use sql::session::SchedulingClass;
-use sql::stack::STACK_BYTES;
-use sql::store::Interrupt;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::priority::lower_priority;
+use alluvium_base::stack::STACK_BYTES;
+use alluvium_base::store::Interrupt;
+use alluvium_session::SchedulingClass;
 
 use super::client_gone::{self, Watched};
 
@@ -30,7 +30,7 @@ impl Hooks {
 
     /// Lets a buffer of the connection grow, and counts its memory for the session. 53200 beyond the memory limit.
     pub fn grow(&self, grow: impl FnOnce()) -> Result<()> {
-        sql::supervision::supervise(&self.interrupt, grow);
+        alluvium_base::supervision::supervise(&self.interrupt, grow);
         self.interrupt
             .check()
             .or_else(|error| if error.state() == SqlState::OUT_OF_MEMORY { Err(error) } else { Ok(()) })
@@ -41,8 +41,8 @@ impl Hooks {
     pub fn run<T: Send>(&self, class: SchedulingClass, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
         let _running = client_gone::running(self.watched.as_ref(), class == SchedulingClass::Point);
         let work = || {
-            let _scope = sql::supervision::interruptible(&self.interrupt);
-            sql::supervision::supervise(&self.interrupt, || guarded(&self.has_panicked, work))
+            let _scope = alluvium_base::supervision::interruptible(&self.interrupt);
+            alluvium_base::supervision::supervise(&self.interrupt, || guarded(&self.has_panicked, work))
         };
         if class != SchedulingClass::Point {
             self.interrupt.announce_wait();

@@ -5,8 +5,8 @@ use std::io;
 use std::os::fd::AsFd;
 use std::time::Duration;
 
+use alluvium_settings::TcpSettings;
 use socket2::{SockRef, TcpKeepalive};
-use sql::session::TcpSettings;
 
 /// The options in force on one socket.
 #[derive(Default)]

@@ -49,26 +49,25 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use alluvium_base::error::{SqlError, SqlState};
+use alluvium_session::{ConnectionRequest, Server, Severity};
+use alluvium_types::encoding::Encoding;
+use branches::{BRANCH_SETTING, Relay};
+pub use branches::{Destination, Hosted, OtherBranches};
 use bytes::BytesMut;
+use client_gone::{ClientStream, Watchers};
+use connection::{Connection, End};
+use logins::Attempt;
 use parking_lot::Mutex;
+pub use proxy::proxy_header;
 use rand::Rng;
-use sql::error::{SqlError, SqlState};
-use sql::session::{ConnectionRequest, Server, Severity};
-use sql::types::encoding::Encoding;
+use startup::{Opening, OpeningError, Startup};
+use tls::Stream;
+pub use tls::Tls;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
-
-use branches::{BRANCH_SETTING, Relay};
-pub use branches::{Destination, Hosted, OtherBranches};
-use client_gone::{ClientStream, Watchers};
-use connection::{Connection, End};
-use logins::Attempt;
-pub use proxy::proxy_header;
-use startup::{Opening, OpeningError, Startup};
-use tls::Stream;
-pub use tls::Tls;
 use trusted_proxies::TrustedProxies;
 pub use trusted_proxies::TrustedProxy;
 
@@ -142,7 +141,7 @@ struct Front {
 #[expect(clippy::large_enum_variant, reason = "it is returned once and taken apart")]
 enum Admitted<'a> {
     /// An authenticated session, with the messages that the client gets first.
-    Session(Vec<u8>, sql::session::Session, (Slot<'a>, Option<Arc<Hosted>>)),
+    Session(Vec<u8>, alluvium_session::Session, (Slot<'a>, Option<Arc<Hosted>>)),
     /// A connection for another compute.
     Relay(Relay, Slot<'a>),
 }

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use sql::error::SqlError;
+use alluvium_base::error::SqlError;
 
 /// Names come from a client that has not authenticated. Real ones are not longer.
 const MAX_NAME_BYTES: usize = 63;

@@ -6,9 +6,9 @@
 
 use std::net::SocketAddr;
 
+use alluvium_base::error::{SqlError, SqlState};
 use bytes::{Buf, BytesMut};
 use ppp::v2::{Addresses, Builder, Command, Header, ParseError, Protocol, TypeLengthValues, Version};
-use sql::error::{SqlError, SqlState};
 use tokio::io::AsyncRead;
 
 use super::startup::{OpeningError, fill};

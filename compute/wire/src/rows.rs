@@ -3,13 +3,13 @@
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 
+use alluvium_base::error::Result;
+use alluvium_planner::plan::OutputColumn;
+use alluvium_session::{Format, RowSink, SessionContext};
+use alluvium_types::Datum;
+use alluvium_types::encoding::Encoding;
+use alluvium_types::functions::EvalContext;
 use bytes::BufMut;
-use sql::error::Result;
-use sql::functions::EvalContext;
-use sql::plan::OutputColumn;
-use sql::session::{Format, RowSink, SessionContext};
-use sql::types::Datum;
-use sql::types::encoding::Encoding;
 use tokio::io::AsyncWrite;
 
 use super::{backend, limits};
@@ -73,9 +73,9 @@ impl RowSink for Rows<'_> {
             let written = match Format::of_column(formats, position) {
                 Format::Text => put_text(value, column, eval, &mut self.text, out),
                 Format::Binary => (eval.encoding.require(value))
-                    .and_then(|()| sql::types::binary::encode(value, column.data_type, eval, out)),
+                    .and_then(|()| alluvium_types::binary::encode(value, column.data_type, eval, out)),
             };
-            if let Err(error) = written.and_then(|()| sql::memory::check_output_row(out.len() - start)) {
+            if let Err(error) = written.and_then(|()| alluvium_base::memory::check_output_row(out.len() - start)) {
                 out.truncate(start - 1);
                 return Err(error);
             }
@@ -97,14 +97,14 @@ fn put_text(
     out: &mut Vec<u8>,
 ) -> Result<()> {
     scratch.clear();
-    let text = match sql::types::text::long_text(value) {
+    let text = match alluvium_types::text::long_text(value) {
         Some(text) => text,
-        None => sql::types::text::format(value, column.data_type, eval, scratch).map(|()| &**scratch)?,
+        None => alluvium_types::text::format(value, column.data_type, eval, scratch).map(|()| &**scratch)?,
     };
     let text = eval.encoding.encode(text)?;
-    let _reserved = sql::memory::grow(out, text.len())?;
+    let _reserved = alluvium_base::memory::grow(out, text.len())?;
     out.put_slice(&text);
-    if scratch.len() >= sql::memory::LARGE_BYTES {
+    if scratch.len() >= alluvium_base::memory::LARGE_BYTES {
         *scratch = String::new();
     }
     Ok(())

@@ -1,10 +1,10 @@
 //! The server's side of SCRAM-SHA-256 (RFC 5802 and RFC 7677). Over TLS the client may bind its proof to the server's
 //! certificate (`SCRAM-SHA-256-PLUS`), which defeats a man in the middle.
 
+use alluvium_base::scram::hmac;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use sha2::{Digest, Sha256};
-use sql::scram::hmac;
 
 /// The stored form of a password.
 pub struct Verifier {
@@ -118,9 +118,10 @@ fn same(one: &[u8], other: &[u8]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::{Exchange, Malformed, Verifier};
     use base64::Engine;
     use base64::engine::general_purpose::STANDARD;
+
+    use super::{Exchange, Malformed, Verifier};
 
     /// The exchange of RFC 7677, section 3.
     const SERVER_NONCE: &str = "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0";
@@ -130,7 +131,7 @@ mod tests {
 
     fn verifier(password: &str) -> Verifier {
         let salt = STANDARD.decode("W22ZaJ0SNY7soEsUEjb6gQ==").expect("base64");
-        Verifier::parse(&sql::scram::verifier(password, &salt)).expect("well formed")
+        Verifier::parse(&alluvium_base::scram::verifier(password, &salt)).expect("well formed")
     }
 
     fn exchange(password: &str) -> Exchange {

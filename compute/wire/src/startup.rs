@@ -2,11 +2,11 @@
 
 use std::sync::OnceLock;
 
+use alluvium_base::error::{SqlError, SqlState};
 use base64::Engine;
 use bytes::{Buf, BytesMut};
 use rand::Rng;
 use sha2::{Digest, Sha256};
-use sql::error::{SqlError, SqlState};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::frontend::{Fields, Malformed};

@@ -9,7 +9,7 @@ use std::cmp::Reverse;
 use std::sync::Weak;
 use std::time::Duration;
 
-use sql::store::{Interrupt, InterruptReason};
+use alluvium_base::store::{Interrupt, InterruptReason};
 
 use super::client_gone::{Watchers, pause};
 
@@ -28,7 +28,7 @@ pub(super) fn start(watchers: Weak<Watchers>) -> std::io::Result<()> {
     let watch = move || {
         for (number, watchers) in (0_u64..).map_while(|number| Some((number, watchers.upgrade()?))) {
             if number % SHORTAGE_ROUNDS == 0 {
-                sql::memory::note_shortage();
+                alluvium_base::memory::note_shortage();
             }
             let sessions = round(&watchers);
             drop(watchers);
@@ -44,7 +44,7 @@ fn round(watchers: &Watchers) -> usize {
     for session in sessions.iter().filter(|session| session.stays_on_worker()) {
         session.interrupt.note_overdue(hand_over_worker);
     }
-    if sql::memory::hoarded_bytes(sql::memory::session_bytes()) > 0 {
+    if alluvium_base::memory::hoarded_bytes(alluvium_base::memory::session_bytes()) > 0 {
         let retained = sessions
             .iter()
             .map(|session| (session.interrupt.retained_bytes(session.is_running()), &*session.interrupt));
@@ -56,7 +56,7 @@ fn round(watchers: &Watchers) -> usize {
 /// Terminates as many sessions as it takes to get within the memory limit, given the bytes that each keeps. Those that are ending
 /// already count towards that.
 fn terminate_largest(mut sessions: Vec<(usize, &Interrupt)>) {
-    let mut excess_bytes = sql::memory::hoarded_bytes(sessions.iter().map(|(bytes, _)| bytes).sum());
+    let mut excess_bytes = alluvium_base::memory::hoarded_bytes(sessions.iter().map(|(bytes, _)| bytes).sum());
     sessions.sort_unstable_by_key(|(bytes, interrupt)| Reverse((interrupt.ends_session(), *bytes)));
     for (bytes, interrupt) in sessions {
         if excess_bytes == 0 {

@@ -5,7 +5,7 @@
 //!
 //! # Invariants
 //!
-//! - The cluster is changed only through `cluster::Computes`. This crate has no durable state of its own.
+//! - The cluster is changed only through `alluvium_cluster::Computes`. This crate has no durable state of its own.
 //! - An address belongs to one instance of one branch: the role routes answer 200 only for the one that is asked for.
 //! - An API token cannot read rows. Statements are shown without literals, and the SQL editor logs in with a role's
 //!   password.

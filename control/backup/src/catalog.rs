@@ -12,13 +12,13 @@
 use std::collections::{BTreeSet, HashSet};
 use std::time::Duration;
 
+use alluvium_logstore::archive::{Lineage, RECOVERY_OBJECT, RecoveryObject, RecoveryPoint, Stage};
+use alluvium_pageserver::cluster::restored::IDENTITY_OBJECT;
+use alluvium_storage::object::duplicated::has_both_copies;
+use alluvium_storage::object::finding::{ALTERED, MISSING};
+use alluvium_storage::object::{Finding, ObjectStore, SwapError, Versioned};
 use bytes::Bytes;
-use logstore::archive::{Lineage, RECOVERY_OBJECT, RecoveryObject, RecoveryPoint, Stage};
-use pageserver::cluster::restored::IDENTITY_OBJECT;
 use serde::{Deserialize, Serialize};
-use storage::object::duplicated::has_both_copies;
-use storage::object::finding::{ALTERED, MISSING};
-use storage::object::{Finding, ObjectStore, SwapError, Versioned};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::chunks;

@@ -6,10 +6,10 @@
 
 use std::collections::HashSet;
 
+use alluvium_storage::object::{ObjectStore, duplicated};
 use bytes::Bytes;
 use fastcdc::v2020::FastCDC;
 use sha2::{Digest, Sha256};
-use storage::object::{ObjectStore, duplicated};
 
 use crate::copy::{SMALL_REQUESTS, concurrently};
 use crate::descriptor::{frame, sound_copy, unframe};

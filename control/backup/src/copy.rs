@@ -2,8 +2,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use alluvium_storage::object::{ObjectError, ObjectStore};
 use futures::{StreamExt, TryStreamExt, stream};
-use storage::object::{ObjectError, ObjectStore};
 
 use crate::error::BackupError;
 

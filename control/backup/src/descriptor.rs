@@ -8,11 +8,11 @@
 //! Little-endian. A descriptor's parts are its entry in the catalog and the list of objects as JSON, the recovery object, and the
 //! manifests. The catalog has the same frame, with one part.
 
+use alluvium_logstore::archive::{RecoveryObject, Stage};
+use alluvium_storage::manifest::Manifest;
+use alluvium_storage::object::duplicated;
 use bytes::{Buf, Bytes};
-use logstore::archive::{RecoveryObject, Stage};
 use serde::{Deserialize, Serialize};
-use storage::manifest::Manifest;
-use storage::object::duplicated;
 
 use crate::catalog::BackupRecord;
 use crate::copy::Expected;

@@ -1,10 +1,10 @@
 //! Failures of restores and backups, named by what the caller must do.
 
-use logstore::archive::{RECOVERY_OBJECT, ReadError, RecoveryError};
-use logstore::client::LogError;
-use logstore::segment::StoreError;
-use pageserver::cluster::directory::DirectoryError;
-use storage::object::{ObjectError, SwapError};
+use alluvium_logstore::archive::{RECOVERY_OBJECT, ReadError, RecoveryError};
+use alluvium_logstore::client::LogError;
+use alluvium_logstore::segment::StoreError;
+use alluvium_pageserver::cluster::directory::DirectoryError;
+use alluvium_storage::object::{ObjectError, SwapError};
 
 /// Why a restore or a backup did not complete.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

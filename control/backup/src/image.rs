@@ -5,18 +5,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use logstore::archive::RecoveryPoint;
-use pageserver::branch_history::BranchHistory;
-use pageserver::cluster::agent::{MAIN_BRANCH, MAIN_NAME};
-use pageserver::cluster::directory::Snapshot;
-use pageserver::cluster::record::BranchRecord;
-use pageserver::cluster::restored::consumer_name;
-use pageserver::owner::ManifestOwner;
-use storage::layer::{LayerId, shard_prefix};
-use storage::layout::ShardLayout;
-use storage::manifest::{Found, Head, Manifest, ReadError, StoredManifest, manifest_key};
-use storage::object::{ObjectStore, RetryPolicy, SwapError};
-use storage::{BranchId, Generation, Lsn, ShardId};
+use alluvium_logstore::archive::RecoveryPoint;
+use alluvium_pageserver::branch_history::BranchHistory;
+use alluvium_pageserver::cluster::agent::{MAIN_BRANCH, MAIN_NAME};
+use alluvium_pageserver::cluster::directory::Snapshot;
+use alluvium_pageserver::cluster::record::BranchRecord;
+use alluvium_pageserver::cluster::restored::consumer_name;
+use alluvium_pageserver::owner::ManifestOwner;
+use alluvium_storage::layer::{LayerId, shard_prefix};
+use alluvium_storage::layout::ShardLayout;
+use alluvium_storage::manifest::{Found, Head, Manifest, ReadError, StoredManifest, manifest_key};
+use alluvium_storage::object::{ObjectStore, RetryPolicy, SwapError};
+use alluvium_storage::{BranchId, Generation, Lsn, ShardId};
 use uuid::Uuid;
 
 use crate::copy::{SMALL_REQUESTS, concurrently};
@@ -147,7 +147,7 @@ impl Image {
     }
 
     /// Keys and sizes of all layers. Those that compaction will replace soonest come last.
-    pub(crate) fn layers(&self) -> Vec<&storage::layer::LayerDescriptor> {
+    pub(crate) fn layers(&self) -> Vec<&alluvium_storage::layer::LayerDescriptor> {
         let layers = self.manifests.iter().flat_map(|manifest| &manifest.layers);
         let sorted: BTreeMap<_, _> = layers.map(|layer| ((layer.end_lsn, layer.id()), layer)).collect();
         sorted.into_values().collect()

@@ -3,17 +3,17 @@
 //! Processes of the old cluster may still run. Every name that they could hand out again is left behind: the new timeline has its
 //! own archive, identity, generations, epochs, metadata versions and branch numbers.
 
-use bytes::Bytes;
-use cluster::events::{self, Event};
-use logstore::archive::{
+use alluvium_cluster::events::{self, Event};
+use alluvium_logstore::archive::{
     ARCHIVE_CONSUMER, ARCHIVE_KEY, ArchiveId, ArchivedRange, LINEAGE_KEY, Lineage, LogState, PIECE_BYTES, Piece,
     RECOVERY_OBJECT, RecoveryObject, RecoveryPoint, Stage, piece_key, range_key,
 };
-use logstore::state_machine::BranchState;
-use pageserver::cluster::record::HorizonRecord;
-use pageserver::cluster::restored::{IDENTITY_OBJECT, SUPERSEDED, first_unused_number, identity_key};
-use storage::object::{ObjectStore, SwapError, Versioned};
-use storage::{BranchId, Epoch, Lsn};
+use alluvium_logstore::state_machine::BranchState;
+use alluvium_pageserver::cluster::record::HorizonRecord;
+use alluvium_pageserver::cluster::restored::{IDENTITY_OBJECT, SUPERSEDED, first_unused_number, identity_key};
+use alluvium_storage::object::{ObjectStore, SwapError, Versioned};
+use alluvium_storage::{BranchId, Epoch, Lsn};
+use bytes::Bytes;
 use uuid::Uuid;
 
 use crate::Stores;
@@ -63,7 +63,7 @@ pub(crate) async fn install(
     held: &Versioned,
 ) -> Result<(), BackupError> {
     let archive = ArchiveId(renewal.archive);
-    target.archive.put(&logstore::archive::identity_key(archive), archive.encode()).await?;
+    target.archive.put(&alluvium_logstore::archive::identity_key(archive), archive.encode()).await?;
     let mut point = RecoveryPoint { lineage, time_us: image.point.time_us, ..RecoveryPoint::default() };
     for (stream, from, end) in image.tails().await? {
         point.ranges.insert(stream, copy_tail(log, (stream, from, end), &target.archive, archive).await?);
@@ -133,7 +133,8 @@ async fn renewed_state(image: &Image, point: &RecoveryPoint, renewal: Renewal) -
         directory.change_horizon(manifest.branch, manifest.shard, &|_| Ok(Some(horizon))).await?;
     }
     let cancelled =
-        cluster::cancel_expiries(&*metadata, &directory, renewal.now_us.saturating_add(EXPIRY_MARGIN_US)).await;
+        alluvium_cluster::cancel_expiries(&*metadata, &directory, renewal.now_us.saturating_add(EXPIRY_MARGIN_US))
+            .await;
     cancelled.map_err(|error| BackupError::Damaged(format!("cannot cancel scheduled expiries: {error}")))?;
     let message = format!("the database was restored from its object store as timeline {}", point.lineage.timeline);
     events::record(&*metadata, renewal.now_us, Event::warning("cluster.restored", "cluster", message)).await;

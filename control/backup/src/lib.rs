@@ -23,7 +23,7 @@
 //! - Metadata that changes in an idle cluster must be under one of `VOLATILE_PREFIXES`, or it is archived repeatedly.
 //! - A backup exists once the catalog lists it. It pins nothing in the source: after losing a race with compaction, it
 //!   continues with a newer image.
-//! - Damage outside a shard is a `storage::object::Finding`. Any process, such as the scrubber (`scrub`), reports it in
+//! - Damage outside a shard is a `alluvium_storage::object::Finding`. Any process, such as the scrubber (`scrub`), reports it in
 //!   the metadata map, and the cluster's monitor turns reports into events and problems.
 
 mod catalog;
@@ -49,8 +49,7 @@ mod scrub_tests;
 #[cfg(test)]
 mod tests;
 
-use storage::object::ObjectStore;
-
+use alluvium_storage::object::ObjectStore;
 pub use catalog::{BackupKind, BackupRecord, BackupStore};
 pub use copy::Progress;
 pub use error::BackupError;
@@ -58,7 +57,6 @@ pub use install::{Renewal, is_first_epoch};
 pub use restore::{BranchSummary, Restore, Source, Summary};
 pub use service::{Backups, Inspector, Job, JobKind, Service};
 pub use status::{ArchiveStatus, archive_status, refuse_running_log, wait_until_archived};
-pub use storage::object::finding::{Finding, Outcome};
 pub use verify::{repair_archive, verify_for_restore, verify_objects};
 pub use writer::BackupWriter;
 

@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use logstore::archive::{ArchivedRange, LINEAGE_KEY, Lineage, PIECE_BYTES, RecoveryPoint, archived_ranges, find_piece};
-use logstore::client::LogChunk;
-use logstore::survivor::Survivor;
-use pageserver::cluster::directory::Snapshot;
-use storage::batch::BatchDecoder;
-use storage::object::ObjectStore;
-use storage::{BranchId, Lsn};
+use alluvium_logstore::archive::{
+    ArchivedRange, LINEAGE_KEY, Lineage, PIECE_BYTES, RecoveryPoint, archived_ranges, find_piece,
+};
+use alluvium_logstore::client::LogChunk;
+use alluvium_logstore::survivor::Survivor;
+use alluvium_pageserver::cluster::directory::Snapshot;
+use alluvium_storage::batch::BatchDecoder;
+use alluvium_storage::object::ObjectStore;
+use alluvium_storage::{BranchId, Lsn};
 
 use crate::VOLATILE_PREFIXES;
 use crate::error::BackupError;

@@ -3,23 +3,23 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_logstore::archive::{Lineage, LogState, RECOVERY_OBJECT, RecoveryObject, RecoveryPoint, Stage};
+use alluvium_logstore::client::MetadataClient;
+use alluvium_logstore::survivor::Survivor;
+use alluvium_logstore::{LogStore, LogStoreConfig};
+use alluvium_pageserver::cluster::agent::{MAIN_BRANCH, MAIN_NAME};
+use alluvium_pageserver::cluster::record::{BranchRecord, LeaseRecord};
+use alluvium_pageserver::cluster::restored::{IDENTITY_OBJECT, is_paired};
+use alluvium_storage::layer::format::LayerIdentity;
+use alluvium_storage::layer::{LayerKind, LayerName, RunSettings, RunWriter};
+use alluvium_storage::layout::ShardLayout;
+use alluvium_storage::manifest::Manifest;
+use alluvium_storage::object::{ObjectStore, RetryPolicy};
+use alluvium_storage::{BranchId, Generation, Lsn, PageNo, ShardId};
 use bytes::Bytes;
-use logstore::archive::{Lineage, LogState, RECOVERY_OBJECT, RecoveryObject, RecoveryPoint, Stage};
-use logstore::client::MetadataClient;
-use logstore::survivor::Survivor;
-use logstore::{LogStore, LogStoreConfig};
 use object_store::memory::InMemory;
 use object_store::throttle::{ThrottleConfig, ThrottledStore};
-use pageserver::cluster::agent::{MAIN_BRANCH, MAIN_NAME};
-use pageserver::cluster::record::{BranchRecord, LeaseRecord};
-use pageserver::cluster::restored::{IDENTITY_OBJECT, is_paired};
 use serde_json::{Value, json};
-use storage::layer::format::LayerIdentity;
-use storage::layer::{LayerKind, LayerName, RunSettings, RunWriter};
-use storage::layout::ShardLayout;
-use storage::manifest::Manifest;
-use storage::object::{ObjectStore, RetryPolicy};
-use storage::{BranchId, Generation, Lsn, PageNo, ShardId};
 use uuid::Uuid;
 
 use crate::image::key_of;
@@ -92,7 +92,7 @@ async fn the_loser_of_two_restores_does_not_fence_the_winner() {
     let target = database(&[]).await;
     let loser = Restore::plan(target.clone(), Source::Own).await.unwrap();
     restore(&target, Source::Own).await.unwrap();
-    assert!(logstore::archive::starting_state(&target.archive, 1).await.unwrap().is_some());
+    assert!(alluvium_logstore::archive::starting_state(&target.archive, 1).await.unwrap().is_some());
     let won = RecoveryObject::read(&target.archive).await.unwrap().unwrap().0;
     let renewal = Renewal { identity: Uuid::nil(), archive: 8, now_us: RENEWAL.now_us + 1 };
     let outcome = loser.run(renewal, &Progress::default()).await;
@@ -292,7 +292,7 @@ async fn a_clock_that_is_ahead_expires_no_backup() {
 #[tokio::test]
 async fn a_restore_gets_past_a_damaged_identity_and_a_missing_manifest() {
     let store = database(&[]).await;
-    let mut stored = storage::manifest::StoredManifest::new(&store.objects, MAIN_BRANCH, ShardId(0));
+    let mut stored = alluvium_storage::manifest::StoredManifest::new(&store.objects, MAIN_BRANCH, ShardId(0));
     let found = stored.read(None).await.unwrap().unwrap();
     stored.keep_version(&found.manifest, &found.object.unwrap().bytes).await.unwrap();
     store.objects.delete(stored.key()).await.unwrap();
@@ -343,7 +343,7 @@ async fn a_lost_catalog_is_rebuilt_from_the_descriptors() {
         assert!(begun.elapsed() >= Duration::from_secs(120), "a garbage collection may have been deleting objects");
         assert_eq!(backups.list().await.unwrap(), [listed, vec![third]].concat());
         verify_objects(&backups, Some(first), &Progress::default()).await.unwrap();
-        let events = cluster::events::list(&*log).await.unwrap();
+        let events = alluvium_cluster::events::list(&*log).await.unwrap();
         assert!(matches!(&events[..], [event] if event.message.contains("rebuilt from 2 of 2")), "{events:?}");
     }
 }
@@ -376,7 +376,7 @@ async fn a_truncated_layer_that_fails_backups_is_one_event() {
     for now_us in 0..2 {
         assert!(writer.run(BackupKind::Continuous, now_us, &Progress::default()).await.is_err());
     }
-    let events = cluster::events::list(&*log).await.unwrap();
+    let events = alluvium_cluster::events::list(&*log).await.unwrap();
     let is_helpful = |message: &str| message.contains(&key) && message.contains("ctl repair --scrub");
     assert!(matches!(&events[..], [event] if is_helpful(&event.message)), "{events:?}");
 }

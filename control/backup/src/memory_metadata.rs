@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use alluvium_logstore::archive::LogState;
+use alluvium_logstore::client::{LogError, MetadataClient, MetadataSnapshot, MetadataValue, SwapOutcome};
+use alluvium_pageserver::cluster::directory::Directory;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::BoxStream;
-use logstore::archive::LogState;
-use logstore::client::{LogError, MetadataClient, MetadataSnapshot, MetadataValue, SwapOutcome};
-use pageserver::cluster::directory::Directory;
 use parking_lot::Mutex;
 
 /// A state in memory. Values that are changed get the state's index as their version.

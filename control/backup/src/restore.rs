@@ -3,14 +3,16 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
-use logstore::archive::{LINEAGE_KEY, Lineage, RECOVERY_OBJECT, RecoveryObject, RecoveryPoint, Stage, mark_fence};
-use logstore::survivor::Survivor;
-use pageserver::cluster::agent::MAIN_BRANCH;
-use pageserver::cluster::restored::{IDENTITY_OBJECT, first_unused_number, is_paired};
-use pageserver::damage::branch_objects;
-use storage::batch::BatchDecoder;
-use storage::object::{ObjectStore, SwapError, Versioned};
-use storage::{BranchId, Lsn, ShardId, stored_columns};
+use alluvium_logstore::archive::{
+    LINEAGE_KEY, Lineage, RECOVERY_OBJECT, RecoveryObject, RecoveryPoint, Stage, mark_fence,
+};
+use alluvium_logstore::survivor::Survivor;
+use alluvium_pageserver::cluster::agent::MAIN_BRANCH;
+use alluvium_pageserver::cluster::restored::{IDENTITY_OBJECT, first_unused_number, is_paired};
+use alluvium_pageserver::damage::branch_objects;
+use alluvium_storage::batch::BatchDecoder;
+use alluvium_storage::object::{ObjectStore, SwapError, Versioned};
+use alluvium_storage::{BranchId, Lsn, ShardId, stored_columns};
 
 use crate::Stores;
 use crate::catalog::BackupStore;
@@ -370,7 +372,7 @@ async fn own_log(
     if matches!(stage, Some(Stage::Restoring(_))) {
         // An interrupted restore may have replaced the current identity already.
         let identity = identity_of(&log.point).await?.unwrap_or_default();
-        target.objects.get(&pageserver::cluster::restored::identity_key(&identity)).await?;
+        target.objects.get(&alluvium_pageserver::cluster::restored::identity_key(&identity)).await?;
     } else {
         check_pairing(&target.objects, &log.point).await?;
     }
@@ -459,7 +461,7 @@ async fn summarize(image: &Image, log: &LogSource, ahead: &BTreeMap<BranchId, Ls
 }
 
 /// The time of a manifest's last commit; `None` also if the recovery point lies within a time layer.
-fn last_commit_us(manifest: &storage::manifest::Manifest) -> Option<u64> {
+fn last_commit_us(manifest: &alluvium_storage::manifest::Manifest) -> Option<u64> {
     let stored = || manifest.time_layers().last()?.last_commit();
     manifest.recent_commits.last().copied().or_else(stored).map(|commit| commit.time_us)
 }

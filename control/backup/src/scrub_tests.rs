@@ -4,20 +4,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
-use cluster::damage::record_reports;
-use logstore::archive::{
+use alluvium_cluster::damage::record_reports;
+use alluvium_logstore::archive::{
     ArchiveConfig, Archiver, LogState, RECOVERY_OBJECT, RecoveryObject, Stage, mark_fence, request_check,
 };
-use logstore::client::MetadataClient;
-use logstore::{LogStore, LogStoreConfig, findings};
-use pageserver::cluster::agent::{MAIN_BRANCH, MAIN_NAME};
-use pageserver::cluster::directory::Directory;
-use pageserver::cluster::record::BranchRecord;
-use storage::layout::ShardLayout;
-use storage::manifest::Manifest;
-use storage::object::{ObjectStore, RetryPolicy};
-use storage::{Lsn, ShardId};
+use alluvium_logstore::client::MetadataClient;
+use alluvium_logstore::{LogStore, LogStoreConfig, findings};
+use alluvium_pageserver::cluster::agent::{MAIN_BRANCH, MAIN_NAME};
+use alluvium_pageserver::cluster::directory::Directory;
+use alluvium_pageserver::cluster::record::BranchRecord;
+use alluvium_storage::layout::ShardLayout;
+use alluvium_storage::manifest::Manifest;
+use alluvium_storage::object::{ObjectStore, RetryPolicy};
+use alluvium_storage::{Lsn, ShardId};
+use bytes::Bytes;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
@@ -134,7 +134,7 @@ impl Database {
     /// The messages of the events about an object, newest first.
     async fn events(&self, object: &str) -> Vec<String> {
         record_reports(&*self.scrubber.metadata, (self.scrubber.clock)()).await.unwrap();
-        let events = cluster::events::list(&*self.scrubber.metadata).await.unwrap();
+        let events = alluvium_cluster::events::list(&*self.scrubber.metadata).await.unwrap();
         events.into_iter().filter(|event| event.subject == object).map(|event| event.message).collect()
     }
 
@@ -271,7 +271,7 @@ async fn a_pass_comes_every_day_whatever_the_restarts() {
         LogStoreConfig { segment_bytes: 1 << 20, max_append_bytes: 1 << 10, ..LogStoreConfig::new(directory.path()) };
     let (log, store, begun) = (LogStore::open(config).unwrap(), memory(), Instant::now());
     let (metadata, branches) = MemoryMetadata::of(LogState::default());
-    branches.renew("database", storage::BranchId(2)).await.unwrap();
+    branches.renew("database", alluvium_storage::BranchId(2)).await.unwrap();
     store.put("identity/database", Bytes::from_static(b"database")).await.unwrap();
     for hours in (5..=60).step_by(5) {
         store.put("identity/current", Bytes::new()).await.unwrap();

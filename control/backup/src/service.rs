@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_cluster::damage::SCRUB_BYTES_PER_SECOND;
+use alluvium_cluster::events::{self, Event};
+use alluvium_logstore::archive::{PointNote, RecoveryObject};
+use alluvium_logstore::client::{LogClient, MetadataClient};
+use alluvium_logstore::findings;
+use alluvium_storage::object::Finding;
 use async_trait::async_trait;
-use cluster::damage::SCRUB_BYTES_PER_SECOND;
-use cluster::events::{self, Event};
-use logstore::archive::{PointNote, RecoveryObject};
-use logstore::client::{LogClient, MetadataClient};
-use logstore::findings;
 use metrics::{counter, gauge};
 use parking_lot::Mutex;
-use storage::object::Finding;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::Stores;

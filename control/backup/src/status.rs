@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use logstore::archive::{LateNote, Lineage, PointNote, recoverable_end};
-use logstore::client::{LogClient, LogError, MetadataClient};
-use storage::{BranchId, Lsn};
+use alluvium_logstore::archive::{LateNote, Lineage, PointNote, recoverable_end};
+use alluvium_logstore::client::{LogClient, LogError, MetadataClient};
+use alluvium_storage::{BranchId, Lsn};
 use tokio::time::Instant;
 
 use crate::VOLATILE_PREFIXES;

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use alluvium_logstore::archive::{ArchiveId, ArchivedRange, Lineage, LogState, RecoveryObject, RecoveryPoint, Stage};
+use alluvium_logstore::client::MetadataValue;
+use alluvium_logstore::state_machine::BranchState;
+use alluvium_storage::layout::ShardLayout;
+use alluvium_storage::manifest::Manifest;
+use alluvium_storage::{BranchId, Epoch, Lsn, ShardId};
 use bytes::Bytes;
-use logstore::archive::{ArchiveId, ArchivedRange, Lineage, LogState, RecoveryObject, RecoveryPoint, Stage};
-use logstore::client::MetadataValue;
-use logstore::state_machine::BranchState;
-use storage::layout::ShardLayout;
-use storage::manifest::Manifest;
-use storage::{BranchId, Epoch, Lsn, ShardId};
 
 use crate::catalog::{BackupKind, BackupRecord, Catalog};
 use crate::chunks;
@@ -100,7 +100,7 @@ fn retention_keeps_on_demand_backups_one_continuous_an_hour_and_the_newest() {
 
 #[tokio::test]
 async fn the_next_descriptor_of_a_large_database_writes_few_chunks() {
-    let store = storage::object::ObjectStore::memory(storage::object::RetryPolicy::none());
+    let store = alluvium_storage::object::ObjectStore::memory(alluvium_storage::object::RetryPolicy::none());
     let descriptor = |numbers: std::ops::Range<u64>| {
         let object = |number: u64| {
             let key = format!("branches/1/shards/0/layers/{number:016x}");

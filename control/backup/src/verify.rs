@@ -1,6 +1,6 @@
 //! The first half of verifying a backup: every object is read and compared with its descriptor.
 
-use storage::object::{ObjectError, ObjectStore};
+use alluvium_storage::object::{ObjectError, ObjectStore};
 
 use crate::catalog::{BackupRecord, BackupStore, MORE_SUSPECTS};
 use crate::copy::{COPIES, Progress, concurrently};
@@ -38,13 +38,21 @@ pub async fn verify_for_restore(backups: &BackupStore, id: u64, progress: &Progr
 /// Replaces the pieces of a log's archive that differ from their sound copies in the newest backup, or are missing. A piece never
 /// changes, and its key names its archive. Returns their keys.
 pub async fn repair_archive(archive: &ObjectStore, backups: &BackupStore) -> Result<Vec<String>, BackupError> {
-    let Some((found, _)) = logstore::archive::RecoveryObject::read(archive).await? else { return Ok(Vec::new()) };
+    let Some((found, _)) = alluvium_logstore::archive::RecoveryObject::read(archive).await? else {
+        return Ok(Vec::new());
+    };
     let (_, descriptor) = backups.open(None, false).await?;
     let mut repaired = Vec::new();
     for object in descriptor.objects {
         let Some((stream, start, end)) = object.piece else { continue };
-        let range = found.point.ranges.get(&storage::BranchId(stream));
-        let key = |archive| logstore::archive::piece_key(archive, storage::BranchId(stream), storage::Lsn(start));
+        let range = found.point.ranges.get(&alluvium_storage::BranchId(stream));
+        let key = |archive| {
+            alluvium_logstore::archive::piece_key(
+                archive,
+                alluvium_storage::BranchId(stream),
+                alluvium_storage::Lsn(start),
+            )
+        };
         if !range.is_some_and(|range| range.begin.0 < end && key(range.archive) == object.key) {
             continue;
         }

@@ -7,29 +7,28 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::damage::DAMAGED;
-use cluster::events::{self, Event};
-use logstore::archive::{
+use alluvium_cluster::damage::DAMAGED;
+use alluvium_cluster::events::{self, Event};
+use alluvium_logstore::archive::{
     ArchivedRange, Piece, RECOVERY_OBJECT, ReadError, RecoveryObject, RecoveryPoint, Stage, find_piece, piece_key,
     request_repair,
 };
-use logstore::client::MetadataClient;
+use alluvium_logstore::client::MetadataClient;
+use alluvium_storage::layer::{LayerCache, LayerDescriptor, LayerError, LayerReader};
+use alluvium_storage::object::finding::{ALTERED, MISSING};
+use alluvium_storage::object::{Finding, ObjectStore};
+use alluvium_storage::{BranchId, Lsn};
 use metrics::counter;
-use storage::layer::{LayerCache, LayerDescriptor, LayerError, LayerReader};
-use storage::object::finding::{ALTERED, MISSING};
-use storage::object::{Finding, ObjectStore};
-use storage::{BranchId, Lsn};
 use tokio::time::Instant;
 
-use crate::Stores;
 use crate::catalog::{BackupKind, BackupRecord, BackupStore, Catalog, MORE_SUSPECTS};
-use crate::chunks;
 use crate::copy::{COPIES, Expected, Progress, concurrently};
 use crate::descriptor::{Descriptor, StoredObject, descriptor_key};
 use crate::error::BackupError;
 use crate::image::{Image, KnownManifests, Reading};
 use crate::log_source::range_with;
 use crate::scrub::publish;
+use crate::{Stores, chunks};
 
 /// Images that one backup tries.
 const MAX_ROUNDS: usize = 64;

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_logstore::client::{Asker, LogClient, LogError, MetadataClient, MetadataSnapshot};
+use alluvium_pageserver::config::WallClock;
 use futures::StreamExt;
 use futures::stream::BoxStream;
-use logstore::client::{Asker, LogClient, LogError, MetadataClient, MetadataSnapshot};
-use pageserver::config::WallClock;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use logstore::client::{Asker, LogClient, MetadataClient, SwapOutcome};
-use pageserver::cluster::agent::{MAIN_BRANCH, MAIN_NAME};
-use pageserver::cluster::directory::{Directory, Snapshot as BranchDirectory};
-use pageserver::config::WallClock;
-use storage::BranchId;
-use storage::object::FindingSink;
+use alluvium_logstore::client::{Asker, LogClient, MetadataClient, SwapOutcome};
+use alluvium_pageserver::cluster::agent::{MAIN_BRANCH, MAIN_NAME};
+use alluvium_pageserver::cluster::directory::{Directory, Snapshot as BranchDirectory};
+use alluvium_pageserver::config::WallClock;
+use alluvium_storage::BranchId;
+use alluvium_storage::object::FindingSink;
 use tokio::time::Instant;
 
 use crate::memory::MemoryDirectory;
@@ -61,7 +61,7 @@ impl Computes {
         let (metadata, runtime) = (self.metadata.clone(), tokio::runtime::Handle::current());
         FindingSink(Arc::new(move |finding| {
             let metadata = metadata.clone();
-            runtime.spawn(async move { logstore::findings::report(&*metadata, &finding).await });
+            runtime.spawn(async move { alluvium_logstore::findings::report(&*metadata, &finding).await });
         }))
     }
 

@@ -3,13 +3,13 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use logstore::client::{LogError, MetadataClient};
-use logstore::findings;
-use pageserver::client::PageError;
-use pageserver::damage::{Damage, ShardCheck};
+use alluvium_logstore::client::{LogError, MetadataClient};
+use alluvium_logstore::findings;
+use alluvium_pageserver::client::PageError;
+use alluvium_pageserver::damage::{Damage, ShardCheck};
+use alluvium_storage::object::finding::Outcome;
+use alluvium_storage::{BranchId, PageNo, ShardId};
 use serde::{Deserialize, Serialize};
-use storage::object::finding::Outcome;
-use storage::{BranchId, PageNo, ShardId};
 use tokio::time::{Instant, sleep};
 
 use crate::events::{self, Event, Severity};

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use logstore::client::{LogError, MetadataClient};
+use alluvium_logstore::client::{LogError, MetadataClient};
 use serde::{Deserialize, Serialize};
 
 use crate::metadata::{decode, encode};

@@ -6,10 +6,10 @@
 
 use std::collections::BTreeMap;
 
-use logstore::client::{MetadataClient, SwapOutcome};
-use pageserver::cluster::agent::MAIN_NAME;
-use pageserver::cluster::directory::Directory;
-use storage::BranchId;
+use alluvium_logstore::client::{MetadataClient, SwapOutcome};
+use alluvium_pageserver::cluster::agent::MAIN_NAME;
+use alluvium_pageserver::cluster::directory::Directory;
+use alluvium_storage::BranchId;
 
 use crate::events::Event;
 use crate::metadata::{change, decode, encode};

@@ -60,10 +60,10 @@ pub use expiry::cancel_expiries;
 pub use operation::{Operation, Progress, Refusal, RefusalKind, Request, Verb};
 pub use record::{AutoScaling, Instance, InstanceType, Node, NodeState, Order, OrderKind};
 pub use restore_points::RestorePoint;
-pub use retention::{Lease, Retention};
+pub use retention::Lease;
 pub use role::{Role, RoleKind};
 pub use shards::ShardPlacement;
-pub use storage::{BranchPoint, BranchStatus, PageServerStatus, Source, Storage};
+pub use storage::{BranchStatus, PageServerStatus, Source, Storage};
 pub use tier_client::{TierClient, check_address};
 pub use view::{InstanceStatus, NodeStatus};
 

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use logstore::LogStore;
-use logstore::archive::{ARCHIVE_KEY, ArchiveId, RANGE_PREFIX, archived_ranges, give_up};
-use logstore::client::{BranchStatus, LogClient, LogError};
-use logstore::grpc::ClusterStatus;
-use pageserver::cluster::branches::log_of;
-use storage::{BranchId, Lsn};
+use alluvium_logstore::LogStore;
+use alluvium_logstore::archive::{ARCHIVE_KEY, ArchiveId, RANGE_PREFIX, archived_ranges, give_up};
+use alluvium_logstore::client::{BranchStatus, LogClient, LogError};
+use alluvium_logstore::grpc::ClusterStatus;
+use alluvium_pageserver::cluster::branches::log_of;
+use alluvium_storage::{BranchId, Lsn};
 use tokio::time::sleep;
 
 use crate::events::{Event, Severity};
@@ -129,7 +129,7 @@ impl Health {
 
 #[cfg(test)]
 mod tests {
-    use logstore::grpc::NodeStatus;
+    use alluvium_logstore::grpc::NodeStatus;
 
     use super::*;
 

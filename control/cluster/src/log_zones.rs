@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use logstore::client::MetadataClient;
+use alluvium_logstore::client::MetadataClient;
 use serde::{Deserialize, Serialize};
 
 use crate::metadata::{change, decode};

@@ -12,9 +12,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use logstore::client::{Asker, LogClient, MetadataClient, ReplicaReport};
+use alluvium_logstore::client::{Asker, LogClient, MetadataClient, ReplicaReport};
+use alluvium_storage::Lsn;
 use serde::{Deserialize, Serialize};
-use storage::Lsn;
 use tokio::time::{Instant, sleep};
 
 use crate::metadata::{NODES, change, decode};

@@ -1,7 +1,7 @@
 //! Values of the metadata map as JSON.
 
+use alluvium_logstore::client::{LogError, MetadataClient, MetadataValue, SwapOutcome};
 use bytes::Bytes;
-use logstore::client::{LogError, MetadataClient, MetadataValue, SwapOutcome};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

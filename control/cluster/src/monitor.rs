@@ -6,9 +6,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use logstore::client::{MetadataClient, SwapOutcome};
-use pageserver::cluster::agent::MAIN_NAME;
-use pageserver::config::WallClock;
+use alluvium_logstore::client::{MetadataClient, SwapOutcome};
+use alluvium_pageserver::cluster::agent::MAIN_NAME;
+use alluvium_pageserver::config::WallClock;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout};

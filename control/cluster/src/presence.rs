@@ -4,8 +4,8 @@
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
-use logstore::client::{Asker, LogClient, LogError, ReplicaReport};
-use storage::{BranchId, Lsn};
+use alluvium_logstore::client::{Asker, LogClient, LogError, ReplicaReport};
+use alluvium_storage::{BranchId, Lsn};
 use tokio::time::Instant;
 
 /// How often a node shows itself.

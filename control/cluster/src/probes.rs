@@ -5,13 +5,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use alluvium_logstore::branch_offset::ShiftedLog;
+use alluvium_logstore::client::LogClient;
+use alluvium_pageserver::cluster::directory::Snapshot;
+use alluvium_pageserver::cluster::record::BranchRecord;
+use alluvium_storage::{BranchId, Lsn, ShardId};
 use futures::future::join_all;
-use logstore::branch_offset::ShiftedLog;
-use logstore::client::LogClient;
-use pageserver::cluster::directory::Snapshot;
-use pageserver::cluster::record::BranchRecord;
 use parking_lot::Mutex;
-use storage::{BranchId, Lsn, ShardId};
 use tokio::time::{Instant, timeout};
 
 use crate::events::Severity;
@@ -126,7 +126,7 @@ async fn probe_branch(
 
 #[cfg(test)]
 mod tests {
-    use storage::layout::ShardLayout;
+    use alluvium_storage::layout::ShardLayout;
 
     use super::*;
 

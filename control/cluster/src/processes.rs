@@ -7,9 +7,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use logstore::client::{Asker, LogClient, ReplicaReport};
+use alluvium_logstore::client::{Asker, LogClient, ReplicaReport};
+use alluvium_storage::{BranchId, Lsn};
 use serde::{Deserialize, Serialize};
-use storage::{BranchId, Lsn};
 use tokio::time::sleep;
 
 use crate::memory::CACHE_HEARTBEAT;

@@ -7,9 +7,9 @@
 //! Only the swap has an effect on clients. A restore that ends before it leaves an ordinary branch, which can be deleted,
 //! and may have cleared the expiry of the branch that was to be restored.
 
-use pageserver::cluster::directory::DirectoryError;
-use pageserver::cluster::record::BranchRecord;
-use storage::Epoch;
+use alluvium_pageserver::cluster::directory::DirectoryError;
+use alluvium_pageserver::cluster::record::BranchRecord;
+use alluvium_storage::Epoch;
 use tokio::time::{sleep, timeout};
 
 use crate::events::Event;

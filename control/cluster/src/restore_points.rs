@@ -2,12 +2,12 @@
 //!
 //! The record is written before the lease and removed after it, so no lease exists that operators cannot see.
 
-use logstore::client::{MetadataClient, SwapOutcome};
-use pageserver::cluster::branches::BranchPoint;
-use pageserver::cluster::directory::Directory;
-use pageserver::cluster::record::LeaseRecord;
+use alluvium_logstore::client::{MetadataClient, SwapOutcome};
+use alluvium_pageserver::cluster::branches::BranchPoint;
+use alluvium_pageserver::cluster::directory::Directory;
+use alluvium_pageserver::cluster::record::LeaseRecord;
+use alluvium_storage::{BranchId, Lsn};
 use serde::{Deserialize, Serialize};
-use storage::{BranchId, Lsn};
 
 use crate::events::Event;
 use crate::metadata::{change, decode, encode};

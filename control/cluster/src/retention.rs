@@ -1,8 +1,7 @@
 //! Retention and leases: the settings that decide how much of a branch's history is kept.
 
-use storage::Lsn;
-
-pub use pageserver::compaction::Retention;
+use alluvium_pageserver::compaction::Retention;
+use alluvium_storage::Lsn;
 
 use crate::events::Event;
 use crate::operation::{Refusal, RefusalKind};

@@ -1,9 +1,9 @@
 //! Operations on shards: their placement, splits, moves and checks.
 
-use pageserver::cluster::directory::DirectoryError;
-use pageserver::cluster::record::BranchRecord;
-use pageserver::scrub::ScrubReport;
-use storage::ShardId;
+use alluvium_pageserver::cluster::directory::DirectoryError;
+use alluvium_pageserver::cluster::record::BranchRecord;
+use alluvium_pageserver::scrub::ScrubReport;
+use alluvium_storage::ShardId;
 
 use crate::storage::live;
 use crate::{Refusal, RefusalKind, Storage};

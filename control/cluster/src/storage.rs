@@ -4,26 +4,24 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use logstore::client::{LogClient, MetadataClient};
-use pageserver::client::PageClient;
-use pageserver::cluster::agent::{DEAD_AFTER, MAIN_NAME};
-use pageserver::cluster::branches::{Branches, NewBranch};
-use pageserver::cluster::directory::{Directory, DirectoryError, Snapshot};
-use pageserver::cluster::record::BranchRecord;
-use pageserver::cluster::times::{CLOCKS_DIFFER_US, Located};
+use alluvium_logstore::client::{LogClient, MetadataClient};
+use alluvium_pageserver::client::PageClient;
+use alluvium_pageserver::cluster::agent::{DEAD_AFTER, MAIN_NAME};
+use alluvium_pageserver::cluster::branches::{BranchPoint, Branches, NewBranch};
+use alluvium_pageserver::cluster::directory::{Directory, DirectoryError, Snapshot};
+use alluvium_pageserver::cluster::record::BranchRecord;
+use alluvium_pageserver::cluster::times::{CLOCKS_DIFFER_US, Located};
+use alluvium_pageserver::compaction::Retention;
+use alluvium_storage::commit::Moment;
+use alluvium_storage::{BranchId, Lsn};
 use parking_lot::Mutex;
-use storage::commit::Moment;
-use storage::{BranchId, Lsn};
 use tokio::time::{Instant, sleep, timeout};
-
-pub use pageserver::cluster::branches::BranchPoint;
 
 use crate::events::{self, Event, Severity};
 use crate::health::Problem;
 use crate::metadata::{INSTANCES, decode};
 use crate::operation::{Refusal, RefusalKind};
 use crate::record::Instance;
-use crate::retention::Retention;
 
 /// How long a change waits until page servers or computes have followed it.
 pub(crate) const FOLLOWED_WITHIN: Duration = Duration::from_secs(10);

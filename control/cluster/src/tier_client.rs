@@ -1,8 +1,8 @@
 //! [`TierClient`]: the requests of an operator that go to particular processes, and not to the metadata map.
 
+use alluvium_logstore::grpc::ClusterStatus;
+use alluvium_pageserver::compactors::{OfferSeen, WorkerSeen};
 use async_trait::async_trait;
-use logstore::grpc::ClusterStatus;
-use pageserver::compactors::{OfferSeen, WorkerSeen};
 
 use crate::Refusal;
 

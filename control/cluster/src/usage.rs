@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use alluvium_pageserver::cluster::record::{BranchRecord, Placement};
+use alluvium_pageserver::usage::ShardUsage;
+use alluvium_storage::ShardId;
 use futures::{StreamExt, stream};
-use pageserver::cluster::record::{BranchRecord, Placement};
-pub use pageserver::usage::ShardUsage;
-use storage::ShardId;
 use tokio::time::timeout;
 
 use crate::operation::Refusal;

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use logstore::client::ReplicaStatus;
-use storage::BranchId;
+use alluvium_logstore::client::ReplicaStatus;
+use alluvium_storage::BranchId;
 
 use crate::operation::{Operation, Progress};
 use crate::plan::Snapshot;

@@ -8,14 +8,14 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
+use alluvium_storage::object::finding::{ALTERED, MISSING};
+use alluvium_storage::object::{Finding, ObjectError, ProbeError, SwapError};
+use alluvium_storage::{BranchId, Lsn};
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::{BoxStream, FuturesUnordered};
 use metrics::{Counter, Gauge, counter, gauge};
 use parking_lot::Mutex;
-use storage::object::finding::{ALTERED, MISSING};
-use storage::object::{Finding, ObjectError, ProbeError, SwapError};
-use storage::{BranchId, Lsn};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 

@@ -2,8 +2,8 @@
 //!
 //! No restore needs it: page servers drop a stream only once the newest recovery point has the branch as deleted.
 
+use alluvium_storage::BranchId;
 use futures::future::try_join_all;
-use storage::BranchId;
 
 use super::archiver::Trouble;
 use super::{ArchiveConfig, ArchiveId, branch_folder, range_key};

@@ -36,11 +36,8 @@ mod scrub;
 
 use std::time::Duration;
 
-use storage::object::ObjectStore;
-use storage::{BranchId, Lsn};
-
-use crate::client::{LogClient, LogError, MetadataClient};
-
+use alluvium_storage::object::ObjectStore;
+use alluvium_storage::{BranchId, Lsn};
 pub use archiver::Archiver;
 pub use notes::{LINEAGE_KEY, LateNote, Lineage, PointNote, recoverable_end};
 pub use piece::{MAX_PIECE_BYTES, Piece, PieceError};
@@ -53,6 +50,8 @@ pub use recovery_point::{
 };
 pub use repair::{request_check, request_repair};
 pub use scrub::{PieceCheck, check_piece};
+
+use crate::client::{LogClient, LogError, MetadataClient};
 
 /// The archive's name among the consumers of a branch.
 pub const ARCHIVE_CONSUMER: &str = "archive";

@@ -10,8 +10,8 @@
 //! Little-endian; times in microseconds, since 1970 UTC. The notes of a point are written after its object, so they never
 //! promise more than a restore finds.
 
+use alluvium_storage::{BranchId, Generation, Lsn};
 use bytes::Bytes;
-use storage::{BranchId, Generation, Lsn};
 
 use super::ARCHIVE_KEY;
 use crate::client::{LogError, MetadataClient};

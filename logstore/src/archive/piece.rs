@@ -11,8 +11,8 @@
 //! Little-endian. The checksum covers which archive, branch and position the bytes belong to, so that an object in
 //! another's place is noticed.
 
+use alluvium_storage::{BranchId, Epoch, Lsn};
 use bytes::{Buf, Bytes};
-use storage::{BranchId, Epoch, Lsn};
 
 use super::range::ArchiveId;
 use crate::client::LogChunk;

@@ -10,8 +10,8 @@
 
 use std::fmt;
 
+use alluvium_storage::{BranchId, Lsn};
 use bytes::Bytes;
-use storage::{BranchId, Lsn};
 
 use super::RANGE_PREFIX;
 use crate::client::{LogError, MetadataValue};

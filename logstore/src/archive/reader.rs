@@ -1,7 +1,7 @@
 //! Reading a branch's stream back from the archive, piece by piece.
 
-use storage::object::{ObjectError, ObjectStore};
-use storage::{BranchId, Lsn};
+use alluvium_storage::object::{ObjectError, ObjectStore};
+use alluvium_storage::{BranchId, Lsn};
 
 use super::{
     ArchiveId, ArchivedRange, Piece, STRETCH_BITS, archived_range, parse_piece_key, piece_key, range_key,

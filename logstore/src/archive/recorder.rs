@@ -6,12 +6,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use alluvium_storage::object::finding::{ALTERED, MISSING};
+use alluvium_storage::object::{Finding, SwapError, Versioned};
+use alluvium_storage::{BranchId, Lsn};
 use bytes::Bytes;
 use metrics::gauge;
 use parking_lot::Mutex;
-use storage::object::finding::{ALTERED, MISSING};
-use storage::object::{Finding, SwapError, Versioned};
-use storage::{BranchId, Lsn};
 use tokio::time::Instant;
 
 use super::archiver::Trouble;

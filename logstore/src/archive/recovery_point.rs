@@ -14,10 +14,10 @@
 
 use std::collections::BTreeMap;
 
+use alluvium_storage::object::duplicated::{has_both_copies, sound_copy};
+use alluvium_storage::object::{ObjectError, ObjectStore, SwapError, Versioned};
+use alluvium_storage::{BranchId, Lsn};
 use bytes::{Buf, Bytes};
-use storage::object::duplicated::{has_both_copies, sound_copy};
-use storage::object::{ObjectError, ObjectStore, SwapError, Versioned};
-use storage::{BranchId, Lsn};
 
 use super::notes::Lineage;
 use super::{ArchiveId, ArchivedRange};

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use storage::object::ObjectError;
+use alluvium_storage::object::ObjectError;
 use tokio::time::{sleep, timeout};
 
 use super::notes::LATE_KEY;

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use storage::{BranchId, Lsn};
+use alluvium_storage::{BranchId, Lsn};
 
 use super::archiver::{Trouble, next_piece};
 use super::reader::{ReadError, listed_after, walk_to};

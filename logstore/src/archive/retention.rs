@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use alluvium_storage::{BranchId, Lsn};
 use metrics::Counter;
-use storage::{BranchId, Lsn};
 use tokio::time::Instant;
 
 use super::archiver::Trouble;

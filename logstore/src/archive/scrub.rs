@@ -1,8 +1,8 @@
 //! The check of one piece of the archive, with its repair from the log or from a copy.
 
-use storage::object::finding::{ALTERED, MISSING, Outcome};
-use storage::object::{Finding, ObjectError, ObjectStore};
-use storage::{BranchId, Lsn};
+use alluvium_storage::object::finding::{ALTERED, MISSING, Outcome};
+use alluvium_storage::object::{Finding, ObjectError, ObjectStore};
+use alluvium_storage::{BranchId, Lsn};
 
 use super::reader::{ReadError, listed_after, read_piece};
 use super::{ARCHIVE_CONSUMER, ArchivedRange, Piece, archived_range, piece_key, range_key, request_repair};

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use proto::logstore::{Failure, Position, Replica, StatusRequest, failure::Kind};
-use storage::{BranchId, Epoch, Lsn};
+use alluvium_proto::logstore::failure::Kind;
+use alluvium_proto::logstore::{Failure, Position, Replica, StatusRequest};
+use alluvium_storage::{BranchId, Epoch, LogPosition, Lsn};
 
 use crate::client::{Asker, LogError, MetadataValue, ReplicaReport, ReplicaStatus};
-use crate::history::LogPosition;
 
 impl From<LogPosition> for Position {
     fn from(LogPosition { term_id, index }: LogPosition) -> Position {
@@ -133,11 +133,11 @@ pub(crate) fn from_failure(failure: Failure) -> LogError {
 }
 
 /// A metadata value with its key.
-pub(super) fn to_value(key: String, value: MetadataValue) -> proto::logstore::MetadataValue {
-    proto::logstore::MetadataValue { key, version: value.version, bytes: value.bytes }
+pub(super) fn to_value(key: String, value: MetadataValue) -> alluvium_proto::logstore::MetadataValue {
+    alluvium_proto::logstore::MetadataValue { key, version: value.version, bytes: value.bytes }
 }
 
 /// The same back.
-pub(super) fn from_value(value: proto::logstore::MetadataValue) -> (String, MetadataValue) {
+pub(super) fn from_value(value: alluvium_proto::logstore::MetadataValue) -> (String, MetadataValue) {
     (value.key, MetadataValue { version: value.version, bytes: value.bytes })
 }

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use alluvium_proto::logstore::log_service_client::LogServiceClient;
+use alluvium_transport::secret::{Secret, ShowSecret};
 use parking_lot::Mutex;
-use proto::logstore::log_service_client::LogServiceClient;
 use tokio::time::Instant;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
-use transport::secret::{Secret, ShowSecret};
 
 use super::MAX_MESSAGE_BYTES;
 use super::seen::Seen;

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_proto::logstore as wire;
+use alluvium_storage::{BranchId, Epoch, LogPosition, Lsn};
 use futures::stream::{StreamExt, unfold};
-use proto::logstore as wire;
-use storage::{BranchId, Epoch, Lsn};
 use tokio::time::Instant;
 use tonic::Streaming;
 
@@ -14,7 +14,6 @@ use super::convert::{from_failure, unavailable};
 use super::endpoints::Endpoints;
 use crate::client::{LogChunk, LogError};
 use crate::filter::{FilteredChunk, Pieces, StreamFilter, StreamPiece};
-use crate::history::LogPosition;
 
 pub(super) const FIRST_PAUSE: Duration = Duration::from_millis(20);
 pub(super) const LAST_PAUSE: Duration = Duration::from_millis(500);

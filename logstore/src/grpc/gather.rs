@@ -60,8 +60,8 @@ fn joined(first: LogChunk, chunks: &mut Peekable<Chunks>) -> LogChunk {
 
 #[cfg(test)]
 mod tests {
+    use alluvium_storage::{Epoch, Lsn};
     use bytes::Bytes;
-    use storage::{Epoch, Lsn};
     use tokio::sync::mpsc;
     use tokio_stream::wrappers::ReceiverStream;
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use proto::logstore as wire;
-use transport::secret::Secret;
+use alluvium_proto::logstore as wire;
+use alluvium_transport::secret::Secret;
 
 use super::from_failure;
 use crate::client::LogError;

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use proto::logstore as wire;
-use proto::logstore::raft_service_server::{RaftService, RaftServiceServer};
-use storage::BranchId;
+use alluvium_proto::logstore as wire;
+use alluvium_proto::logstore::raft_service_server::{RaftService, RaftServiceServer};
+use alluvium_storage::BranchId;
 use tonic::{Request, Response, Status};
 
 use super::MAX_MESSAGE_BYTES;
@@ -42,7 +42,7 @@ fn answer(outcome: Result<(), LogError>) -> Response<wire::MembershipResponse> {
 }
 
 fn to_member(view: &ClusterView, node: u64, member: &Member) -> wire::Member {
-    use wire::member::Role;
+    use alluvium_proto::logstore::member::Role;
     let raft_id = member.raft_id;
     let role = if view.voters.contains(&raft_id) {
         Role::Voter

@@ -9,16 +9,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use alluvium_proto::logstore as wire;
+use alluvium_storage::{BranchId, Epoch, LogPosition, Lsn};
+use alluvium_transport::secret::Secret;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, StreamExt};
 use parking_lot::Mutex;
-use proto::logstore as wire;
-use storage::{BranchId, Epoch, Lsn};
 use tokio::runtime::Handle;
 use tonic::{Code, Status};
-use transport::secret::Secret;
 
 use super::attempts::Attempts;
 use super::convert::{from_failure, from_replica, from_value, status_request};
@@ -31,7 +31,6 @@ use crate::client::{
     StreamLengths, SwapOutcome,
 };
 use crate::filter::{Pieces, StreamFilter, StreamPiece};
-use crate::history::LogPosition;
 use crate::stream::{Append, AppendStream, Queued, Writer};
 
 /// See [`RemoteConfig::patience`].

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use alluvium_storage::LogPosition;
 use parking_lot::Mutex;
 
 use crate::client::LogError;
-use crate::history::{LogPosition, run_id};
+use crate::history::run_id;
 
 /// Shared by all calls and streams of one client. All answers that it has accepted belong to one history, which ends at this position.
 /// The default tracks nothing and accepts every answer.

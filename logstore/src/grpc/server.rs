@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use alluvium_proto::logstore as wire;
+use alluvium_proto::logstore::log_service_server::{LogService, LogServiceServer};
+use alluvium_storage::{BranchId, Lsn};
 use futures::stream::{BoxStream, Stream, StreamExt};
-use proto::logstore as wire;
-use proto::logstore::log_service_server::{LogService, LogServiceServer};
-use storage::{BranchId, Lsn};
 use tonic::{Request, Response, Status};
 
 use super::MAX_MESSAGE_BYTES;

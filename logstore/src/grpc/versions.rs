@@ -2,10 +2,10 @@
 
 use std::sync::LazyLock;
 
+use alluvium_transport::versions::Versions;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Status};
-use transport::versions::Versions;
 
 use crate::stream::{CLIENT_VERSIONS, NODE_AND_CLIENT};
 

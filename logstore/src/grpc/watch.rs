@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_proto::logstore as wire;
+use alluvium_storage::LogPosition;
 use futures::stream::{BoxStream, StreamExt, unfold};
-use proto::logstore as wire;
 use tonic::Streaming;
 
 use super::attempts::Attempts;
@@ -12,7 +13,6 @@ use super::convert::{from_failure, from_value, unavailable};
 use super::endpoints::Endpoints;
 use super::follow::{FIRST_PAUSE, LAST_PAUSE};
 use crate::client::{LogError, MetadataSnapshot};
-use crate::history::LogPosition;
 
 struct Watcher {
     endpoints: Arc<Endpoints>,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use storage::{BranchId, Lsn};
+use alluvium_storage::{BranchId, Lsn};
 use tokio::sync::oneshot;
 
 use super::{ClusterView, Node};

@@ -7,9 +7,9 @@
 
 use std::collections::BTreeMap;
 
+use alluvium_storage::{BranchId, Epoch, Lsn};
 use bytes::Bytes;
 use raft::eraftpb::ConfState;
-use storage::{BranchId, Epoch, Lsn};
 
 use super::format::{Damage, RECORD_HEADER_BYTES, RecordKind, decode_header, put_record, record_bytes};
 use crate::archive::{ArchiveId, ArchivedRange, Piece, PieceError};

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use alluvium_storage::{BranchId, Epoch, Lsn};
 use bytes::{Bytes, BytesMut};
 use raft::eraftpb::{Entry, EntryType};
-use storage::{BranchId, Epoch, Lsn};
 
 use super::format::{self, Damage, RECORD_HEADER_BYTES, RecordKind, decode_header, record_bytes, split_entry};
 use super::{ReadStop, Record, Segment, SegmentSet, StoreError};

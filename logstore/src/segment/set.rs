@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use alluvium_storage::{BranchId, Epoch, Lsn};
 use parking_lot::{Mutex, RwLock};
-use storage::{BranchId, Epoch, Lsn};
 
 use super::checkpoint::Checkpoint;
 use super::format::RecordKind;

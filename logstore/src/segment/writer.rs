@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::sync::Arc;
 
+use alluvium_storage::{BranchId, Epoch, Lsn};
 use raft::eraftpb::{Entry, EntryType, HardState};
-use storage::{BranchId, Epoch, Lsn};
 
 use super::checkpoint::Checkpoint;
 use super::format::{RECORD_HEADER_BYTES, RecordKind, put_record, record_bytes};

@@ -7,16 +7,16 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_proto::logstore as wire;
+use alluvium_storage::{BranchId, Epoch, LogPosition, Lsn};
+use alluvium_transport::secret::Secret;
+use alluvium_transport::tls::{ReadHalf, TierStream, WriteHalf};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use proto::logstore as wire;
-use storage::{BranchId, Epoch, Lsn};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
-use transport::secret::Secret;
-use transport::tls::{ReadHalf, TierStream, WriteHalf};
 
 use super::frame::{FrameReader, Kind, MAX_PAYLOAD_BYTES, decode, put_frame, put_message};
 use super::peers::greet;
@@ -24,7 +24,6 @@ use super::send_buffer::SendBuffer;
 use super::{CLIENT_VERSIONS, CONNECT_TIMEOUT, HELLO_TIMEOUT, open};
 use crate::client::LogError;
 use crate::grpc::{Seen, from_failure};
-use crate::history::LogPosition;
 
 /// Appends that are not answered yet hold this much together; more wait for their turn.
 const IN_FLIGHT_BYTES: usize = 64 << 20;

@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
+use alluvium_proto::logstore as wire;
+use alluvium_storage::{BranchId, Epoch, Lsn};
+use alluvium_transport::secret::MISMATCH;
+use alluvium_transport::tls::{Detached, ReadHalf, WriteHalf};
+use alluvium_transport::versions::Versions;
 use futures::FutureExt;
 use futures::stream::{FuturesUnordered, StreamExt};
-use proto::logstore as wire;
 use protobuf::Message as _;
 use raft::eraftpb::Message;
-use storage::{BranchId, Epoch, Lsn};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use transport::secret::MISMATCH;
-use transport::tls::{Detached, ReadHalf, WriteHalf};
-use transport::versions::Versions;
 
 use super::frame::{FrameReader, Kind, MAX_HELLO_BYTES, MAX_PAYLOAD_BYTES, decode, put_frame, put_message};
 use super::versions::NODE_AND_CLIENT;

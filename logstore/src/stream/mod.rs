@@ -25,20 +25,19 @@ mod send_buffer;
 mod tests;
 mod versions;
 
-pub(crate) use append::{Append, AppendStream, Queued, Writer};
-pub(crate) use connection::Connection;
-pub use peers::{Credentials, PeerTransport};
-pub(crate) use versions::NODE_AND_CLIENT;
-pub use versions::{CLIENT_VERSIONS, PEER_VERSIONS};
-
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_transport::listener::{FRAMES_MARKER, Incoming, sorted};
+use alluvium_transport::secret::Secret;
+use alluvium_transport::tls::{Protocol, TierStream};
+pub(crate) use append::{Append, AppendStream, Queued, Writer};
+pub(crate) use connection::Connection;
+pub use peers::{Credentials, PeerTransport};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream};
-use transport::listener::{FRAMES_MARKER, Incoming, sorted};
-use transport::secret::Secret;
-use transport::tls::{Protocol, TierStream};
+pub(crate) use versions::NODE_AND_CLIENT;
+pub use versions::{CLIENT_VERSIONS, PEER_VERSIONS};
 
 use crate::LogStore;
 

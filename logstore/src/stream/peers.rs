@@ -8,18 +8,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_proto::logstore as wire;
+use alluvium_transport::secret::{MISMATCH, Secret};
+use alluvium_transport::tls::{ReadHalf, TierStream, WriteHalf};
+use alluvium_transport::versions::{Parties, Versions};
 use metrics::{Counter, counter};
 use parking_lot::Mutex;
-use proto::logstore as wire;
 use protobuf::Message as _;
 use raft::eraftpb::Message;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
-use transport::secret::{MISMATCH, Secret};
-use transport::tls::{ReadHalf, TierStream, WriteHalf};
-use transport::versions::{Parties, Versions};
 
 use super::frame::{FrameReader, Kind, MAX_HELLO_BYTES, decode, put_frame, put_message};
 use super::send_buffer::SendBuffer;

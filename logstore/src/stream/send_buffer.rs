@@ -3,8 +3,8 @@
 use std::io::{Error, ErrorKind, Result};
 use std::sync::Arc;
 
+use alluvium_transport::tls::WriteHalf;
 use tokio::sync::Notify;
-use transport::tls::WriteHalf;
 
 /// Room that an empty buffer keeps.
 const KEPT_BYTES: usize = 1 << 20;

@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_proto::logstore as wire;
+use alluvium_storage::{BranchId, Epoch, Lsn};
+use alluvium_transport::secret::Secret;
+use alluvium_transport::versions::Versions;
 use bytes::Bytes;
 use futures::future::join_all;
-use proto::logstore as wire;
 use raft::eraftpb::{Entry, Message, MessageType};
-use storage::{BranchId, Epoch, Lsn};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use transport::secret::Secret;
-use transport::versions::Versions;
 
 use super::frame::{FrameReader, Kind, MAX_HELLO_BYTES, MAX_PAYLOAD_BYTES, decode, put_frame, put_message};
 use super::peers::greet;

@@ -1,6 +1,6 @@
 //! The versions of the log's two protocols.
 
-use transport::versions::{Parties, Versions};
+use alluvium_transport::versions::{Parties, Versions};
 
 /// Between log nodes, and between them and operators. To be raised with every change of the commands or the state machine.
 pub const PEER_VERSIONS: Versions = Versions { newest: 2, lowest: 2 };

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use alluvium_storage::object::faults::{Fate, FaultyStore};
+use alluvium_storage::object::{ObjectStore, RetryPolicy};
+use alluvium_storage::{BranchId, Lsn};
 use object_store::memory::InMemory;
 use object_store::path::Path;
 use object_store::throttle::{ThrottleConfig, ThrottledStore};
-use storage::object::faults::{Fate, FaultyStore};
-use storage::object::{ObjectStore, RetryPolicy};
-use storage::{BranchId, Lsn};
 
 use super::archive_tests::{config, range, wait_for};
 use super::store_tests::{BRANCH, fill, pattern, small};

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use alluvium_storage::Lsn;
+use alluvium_storage::object::faults::{Fate, FaultyStore};
+use alluvium_storage::object::{ObjectStore, RetryPolicy};
 use object_store::memory::InMemory;
 use object_store::path::Path;
-use storage::Lsn;
-use storage::object::faults::{Fate, FaultyStore};
-use storage::object::{ObjectStore, RetryPolicy};
 
 use super::node_tests::Cluster;
 use super::store_tests::{BRANCH, check_read, fill, pattern, small};

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use alluvium_storage::{BranchId, Epoch, Lsn};
 use bytes::Bytes;
 use futures::StreamExt;
-use storage::{BranchId, Epoch, Lsn};
 
 use crate::branch_offset::ShiftedLog;
 use crate::client::{LogClient, LogError};

@@ -1,7 +1,7 @@
 //! Streams of deleted branches leave nothing behind.
 
-use storage::object::{ObjectStore, RetryPolicy};
-use storage::{BranchId, Epoch, Lsn};
+use alluvium_storage::object::{ObjectStore, RetryPolicy};
+use alluvium_storage::{BranchId, Epoch, Lsn};
 
 use super::archive_tests::{config, range, wait_for};
 use super::store_tests::{BRANCH, small};

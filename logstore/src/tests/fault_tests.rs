@@ -4,10 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_storage::Lsn;
+use alluvium_storage::object::{ObjectStore, RetryPolicy};
 use bytes::Bytes;
 use futures::StreamExt;
-use storage::Lsn;
-use storage::object::{ObjectStore, RetryPolicy};
 
 use super::node_tests::{
     BRANCH, Client, Cluster, begun_segments, closed_log, content, open, propose, read_all, written_bytes,

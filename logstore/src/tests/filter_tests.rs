@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use alluvium_storage::object::{ObjectStore, RetryPolicy};
+use alluvium_storage::{BranchId, Epoch, Lsn};
 use bytes::Bytes;
 use futures::StreamExt;
-use storage::object::{ObjectStore, RetryPolicy};
-use storage::{BranchId, Epoch, Lsn};
 
 use super::serve;
 use crate::archive::{ArchiveConfig, Archiver};

@@ -1,13 +1,13 @@
 //! The gRPC client and server, over a loopback socket.
 
+use alluvium_proto::logstore as wire;
+use alluvium_proto::logstore::log_service_client::LogServiceClient;
+use alluvium_storage::{BranchId, Epoch, Lsn};
+use alluvium_transport::secret::Secret;
 use bytes::Bytes;
 use futures::StreamExt;
-use proto::logstore as wire;
-use proto::logstore::log_service_client::LogServiceClient;
-use storage::{BranchId, Epoch, Lsn};
 use tokio::net::TcpListener;
 use tokio_stream::wrappers::TcpListenerStream;
-use transport::secret::Secret;
 
 use super::serve;
 use crate::client::{LogClient, LogError, MetadataClient, SwapOutcome};

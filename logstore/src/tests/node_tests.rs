@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use alluvium_storage::{BranchId, Epoch, Lsn};
 use bytes::Bytes;
 use raft::eraftpb::{Entry, Message, MessageType};
-use storage::{BranchId, Epoch, Lsn};
 use tokio::sync::oneshot;
 
 use crate::client::{LogChunk, LogError};

@@ -1,6 +1,6 @@
 //! Which followers are sent appends at once, and what happens when those stall.
 
-use storage::{Epoch, Lsn};
+use alluvium_storage::{Epoch, Lsn};
 
 use super::node_tests::{Answer, BRANCH, Cluster, content};
 use crate::command::Command;

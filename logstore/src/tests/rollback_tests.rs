@@ -3,15 +3,15 @@
 use std::path::Path;
 use std::time::Duration;
 
+use alluvium_storage::{BranchId, Epoch, LogPosition, Lsn};
 use bytes::Bytes;
 use futures::StreamExt;
-use storage::{BranchId, Epoch, Lsn};
 
 use super::node_tests::Cluster;
 use super::serve;
 use crate::client::{LogClient, LogError, MetadataClient};
 use crate::grpc::{RemoteConfig, RemoteLog, Seen};
-use crate::history::{History, LogPosition, MAX_RUNS, MAX_TERMS, run_id, term_id};
+use crate::history::{History, MAX_RUNS, MAX_TERMS, run_id, term_id};
 use crate::segment::parse_file_name;
 use crate::{LogStore, LogStoreConfig};
 

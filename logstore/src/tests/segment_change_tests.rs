@@ -6,7 +6,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, sync_channel};
 
-use storage::{Epoch, Lsn};
+use alluvium_storage::{Epoch, Lsn};
 
 use super::node_tests::{Answer, BRANCH, SEGMENT_BYTES, begun_segments, config, content, open, propose, read_all};
 use crate::client::LogError;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use storage::Lsn;
+use alluvium_storage::Lsn;
 
 use super::node_tests::{BRANCH, Cluster, content, propose, read_all, sized_config};
 use crate::client::LogError;

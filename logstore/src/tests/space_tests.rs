@@ -1,6 +1,6 @@
 //! Full disks in a cluster of three.
 
-use storage::{Epoch, Lsn};
+use alluvium_storage::{Epoch, Lsn};
 
 use super::node_tests::{BRANCH, Cluster, content};
 use crate::client::LogError;

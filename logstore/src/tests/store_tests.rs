@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_storage::{BranchId, Epoch, Lsn};
 use bytes::Bytes;
 use futures::StreamExt;
-use storage::{BranchId, Epoch, Lsn};
 
 use crate::client::{LogChunk, LogClient, LogError, SwapOutcome};
 use crate::{LogStore, LogStoreConfig, OpenError};

@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::sync::mpsc::{Receiver, sync_channel};
 
+use alluvium_storage::{Epoch, Lsn};
 use raft::eraftpb::{Message, MessageType};
-use storage::{Epoch, Lsn};
 
 use super::node_tests::{Answer, BRANCH, Cluster, content};
 use crate::command::Command;

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use alluvium_storage::{Epoch, Lsn};
 use raft::eraftpb::{Message, MessageType};
-use storage::{Epoch, Lsn};
 
 use super::node_tests::{BRANCH, Client, Cluster, SEGMENT_BYTES, begun_segments, config, open, written_bytes};
 use crate::command::Command;

@@ -1,11 +1,11 @@
 //! Nodes and callers with certificates, without, and with those of another authority.
 
+use alluvium_storage::BranchId;
+use alluvium_transport::secret::Secret;
+use alluvium_transport::tls::Tls;
+use alluvium_transport::tls::trial::{TrialCertificates, make};
 use bytes::Bytes;
-use storage::BranchId;
 use tokio::net::TcpListener;
-use transport::secret::Secret;
-use transport::tls::Tls;
-use transport::tls::trial::{TrialCertificates, make};
 
 use crate::client::LogClient;
 use crate::grpc::{RemoteConfig, RemoteLog};

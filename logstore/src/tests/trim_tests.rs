@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use storage::{BranchId, Epoch, Lsn};
+use alluvium_storage::{BranchId, Epoch, Lsn};
 
 use super::node_tests::{BRANCH, Cluster};
 use crate::archive::{ARCHIVE_CONSUMER, ARCHIVE_KEY, ArchiveId};

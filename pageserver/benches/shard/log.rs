@@ -6,12 +6,12 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
+use alluvium_logstore::client::{BranchStatus, EpochGrant, LogChunk, LogClient, LogError};
+use alluvium_storage::{BranchId, Epoch, Lsn};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::BoxStream;
-use logstore::client::{BranchStatus, EpochGrant, LogChunk, LogClient, LogError};
-use storage::{BranchId, Epoch, Lsn};
 use tokio::sync::watch;
 
 /// Written once, read by any number of subscribers.
@@ -106,7 +106,7 @@ impl LogClient for FileLog {
         Ok(())
     }
 
-    async fn stream_lengths(&self) -> Result<logstore::client::StreamLengths, LogError> {
+    async fn stream_lengths(&self) -> Result<alluvium_logstore::client::StreamLengths, LogError> {
         Err(LogError::Invalid { reason: "this log has one stream, whose branch it does not know".to_owned() })
     }
 

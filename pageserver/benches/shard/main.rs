@@ -23,11 +23,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use pageserver::client::{GetPage, Priority};
-use pageserver::{PageServer, PageServerConfig};
-use storage::layout::{STRIPE_PAGES, ShardLayout};
-use storage::object::{ObjectStore, RetryPolicy};
-use storage::{BranchId, Lsn};
+use alluvium_pageserver::client::{GetPage, Priority};
+use alluvium_pageserver::{PageServer, PageServerConfig};
+use alluvium_storage::layout::{STRIPE_PAGES, ShardLayout};
+use alluvium_storage::object::{ObjectStore, RetryPolicy};
+use alluvium_storage::{BranchId, Lsn};
 
 use self::log::FileLog;
 use self::meters::{Meters, cpu_seconds, percentile};
@@ -183,7 +183,7 @@ async fn ingest(
                 })
                 .collect();
             server.client().get_pages(BRANCH, &requests).await;
-            deepest = deepest.max(pageserver::compaction::depth(&server.manifest().await));
+            deepest = deepest.max(alluvium_pageserver::compaction::depth(&server.manifest().await));
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         let mut layers = meters.take_layers_per_read();

@@ -28,7 +28,7 @@ impl Recorder for Meters {
     fn describe_histogram(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
 
     fn register_counter(&self, key: &Key, _: &Metadata<'_>) -> Counter {
-        if key.name() != pageserver::metrics::WRITTEN_BYTES {
+        if key.name() != alluvium_pageserver::metrics::WRITTEN_BYTES {
             return Counter::noop();
         }
         let work = key.labels().map(|label| label.value().to_owned()).collect();
@@ -40,7 +40,7 @@ impl Recorder for Meters {
     }
 
     fn register_histogram(&self, key: &Key, _: &Metadata<'_>) -> Histogram {
-        if key.name() == pageserver::metrics::LAYERS_PER_READ {
+        if key.name() == alluvium_pageserver::metrics::LAYERS_PER_READ {
             return Histogram::from_arc(self.layers.clone());
         }
         Histogram::noop()

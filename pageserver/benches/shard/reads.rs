@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use pageserver::PageServer;
-use pageserver::client::{GetPage, PageClient, Priority};
-use pageserver::grpc::{GrpcPageClient, PageService};
-use storage::{Lsn, PageNo};
+use alluvium_pageserver::PageServer;
+use alluvium_pageserver::client::{GetPage, PageClient, Priority};
+use alluvium_pageserver::grpc::{GrpcPageClient, PageService};
+use alluvium_storage::{Lsn, PageNo};
+use alluvium_transport::secret::Secret;
 use tokio::net::TcpListener;
 use tonic::transport::server::TcpIncoming;
 use tonic::transport::{Endpoint, Server};
-use transport::secret::Secret;
 
 use super::BRANCH;
 use super::meters::{cpu_seconds, cpu_seconds_of, percentile};

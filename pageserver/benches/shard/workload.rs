@@ -1,10 +1,10 @@
 //! A log like that of pgbench: a load, then transactions.
 
-use storage::batch::{BatchEncoder, DEFAULT_PART_BYTES};
-use storage::page::{EntryBytes, Page};
-use storage::record::RedoOp;
-use storage::redo::redo;
-use storage::{Lsn, PageNo, TreeId};
+use alluvium_storage::batch::{BatchEncoder, DEFAULT_PART_BYTES};
+use alluvium_storage::page::{EntryBytes, Page};
+use alluvium_storage::record::RedoOp;
+use alluvium_storage::redo::redo;
+use alluvium_storage::{Lsn, PageNo, TreeId};
 
 use super::log::FileLog;
 

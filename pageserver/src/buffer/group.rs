@@ -11,7 +11,7 @@
 //!
 //! An LSN is told by its distance from that of the first record of the piece of memory.
 
-use storage::prefetch::prefetch;
+use alluvium_storage::prefetch::prefetch;
 
 /// Neighbours, as a shard has them.
 pub(super) const GROUP_PAGES: usize = 64;

@@ -1,7 +1,7 @@
 //! A frozen buffer's records, page by page, as layers take them.
 
-use storage::layer::{PageEntries, PageEntriesBuffer};
-use storage::{Lsn, PageNo};
+use alluvium_storage::layer::{PageEntries, PageEntriesBuffer};
+use alluvium_storage::{Lsn, PageNo};
 
 use super::RecordBuffer;
 use super::group::{GROUP_PAGES, Position};

@@ -2,12 +2,12 @@
 
 use std::collections::HashMap;
 
-use logstore::client::LogChunk;
-use logstore::filter::StreamPiece;
-use storage::batch::{BatchEncoder, MIN_PART_BYTES};
-use storage::layer::PIECE_BYTES;
-use storage::record::{PageRun, Record, RedoOp};
-use storage::{Epoch, Lsn, PageNo, TreeId};
+use alluvium_logstore::client::LogChunk;
+use alluvium_logstore::filter::StreamPiece;
+use alluvium_storage::batch::{BatchEncoder, MIN_PART_BYTES};
+use alluvium_storage::layer::PIECE_BYTES;
+use alluvium_storage::record::{PageRun, Record, RedoOp};
+use alluvium_storage::{Epoch, Lsn, PageNo, TreeId};
 
 use super::*;
 use crate::decode::LogDecoder;

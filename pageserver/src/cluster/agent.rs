@@ -7,12 +7,11 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_logstore::client::LogError;
+use alluvium_storage::layout::ShardLayout;
+use alluvium_storage::{BranchId, Lsn};
 use futures::StreamExt;
-use futures::future::BoxFuture;
-use futures::future::join_all;
-use logstore::client::LogError;
-use storage::layout::ShardLayout;
-use storage::{BranchId, Lsn};
+use futures::future::{BoxFuture, join_all};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use uuid::Uuid;

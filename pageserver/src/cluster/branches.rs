@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use logstore::branch_offset::ShiftedLog;
-use logstore::client::LogClient;
-use logstore::state_machine::MAX_METADATA_BYTES;
-use storage::commit::Moment;
-use storage::layout::MAX_SHARDS;
-use storage::{BranchId, Lsn};
+use alluvium_logstore::branch_offset::ShiftedLog;
+use alluvium_logstore::client::LogClient;
+use alluvium_logstore::state_machine::MAX_METADATA_BYTES;
+use alluvium_storage::commit::Moment;
+use alluvium_storage::layout::MAX_SHARDS;
+use alluvium_storage::{BranchId, Lsn};
 use tokio::time::timeout;
 
 use super::agent::MAIN_NAME;

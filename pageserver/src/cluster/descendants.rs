@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, HashSet};
 use std::fmt;
 
+use alluvium_storage::layer::LayerName;
+use alluvium_storage::manifest::{Manifest, StoredManifest};
+use alluvium_storage::object::ObjectStore;
+use alluvium_storage::{BranchId, Generation, Lsn, ShardId};
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use storage::layer::LayerName;
-use storage::manifest::{Manifest, StoredManifest};
-use storage::object::ObjectStore;
-use storage::{BranchId, Generation, Lsn, ShardId};
 
 use super::directory::{Directory, DirectoryError, Snapshot};
 use super::plan::ShardKey;

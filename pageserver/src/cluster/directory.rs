@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use alluvium_logstore::client::{LogError, MetadataClient, SwapOutcome};
+use alluvium_storage::layout::ShardLayout;
+use alluvium_storage::object::ObjectError;
+use alluvium_storage::{BranchId, Lsn, ShardId};
 use bytes::Bytes;
-use logstore::client::{LogError, MetadataClient, SwapOutcome};
-use storage::layout::ShardLayout;
-use storage::object::ObjectError;
-use storage::{BranchId, Lsn, ShardId};
 
 use super::names::NAMES;
 use super::record::{

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use storage::BranchId;
+use alluvium_storage::BranchId;
 use tokio::time::{Instant, timeout};
 
 use crate::breaker::CircuitBreaker;

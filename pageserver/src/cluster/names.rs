@@ -9,8 +9,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use alluvium_storage::BranchId;
 use futures::StreamExt;
-use storage::BranchId;
 
 use super::agent::{MAIN_BRANCH, MAIN_NAME};
 use super::directory::{Directory, DirectoryError, Snapshot};

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use storage::{BranchId, ShardId};
+use alluvium_storage::{BranchId, ShardId};
 
 use super::record::{BranchRecord, Placement};
 

@@ -20,9 +20,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use alluvium_storage::layout::ShardLayout;
+use alluvium_storage::{BranchId, Generation, Lsn, ShardId};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use storage::layout::ShardLayout;
-use storage::{BranchId, Generation, Lsn, ShardId};
 use uuid::Uuid;
 
 use crate::compaction::Retention;

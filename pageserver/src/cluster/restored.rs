@@ -3,9 +3,9 @@
 //! A restore takes the database back to the log's newest recovery point. Layers beyond that point can be hidden again, but history
 //! that was dropped and branches that were swept cannot be brought back. So both wait for the point.
 
+use alluvium_logstore::archive::{Lineage, PointNote, recoverable_end};
+use alluvium_storage::{BranchId, Lsn, ShardId};
 use bytes::Bytes;
-use logstore::archive::{Lineage, PointNote, recoverable_end};
-use storage::{BranchId, Lsn, ShardId};
 
 use super::directory::{BRANCHES, Directory, DirectoryError, NEXT_BRANCH, Snapshot};
 use super::record::encode_number;

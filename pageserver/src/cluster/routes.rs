@@ -5,14 +5,14 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_storage::commit::Moment;
+use alluvium_storage::layer::LayerDescriptor;
+use alluvium_storage::layout::ShardLayout;
+use alluvium_storage::{BranchId, Lsn, ShardId};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::join_all;
 use parking_lot::RwLock;
-use storage::commit::Moment;
-use storage::layer::LayerDescriptor;
-use storage::layout::ShardLayout;
-use storage::{BranchId, Lsn, ShardId};
 use tokio::time::Instant;
 
 use super::directory::Directory;

@@ -15,17 +15,17 @@
 
 use std::sync::Arc;
 
+use alluvium_logstore::branch_offset::ShiftedLog;
+use alluvium_logstore::client::{LogClient, SwapOutcome};
+use alluvium_logstore::findings::report;
+use alluvium_storage::layer::shard_prefix;
+use alluvium_storage::layout::ShardLayout;
+use alluvium_storage::manifest::{Head, Manifest, ManifestError, manifest_key};
+use alluvium_storage::object::finding::{ALTERED, MISSING};
+use alluvium_storage::object::{Finding, ObjectError, ObjectStore, SwapError};
+use alluvium_storage::{BranchId, Lsn, ShardId, stored_columns};
 use bytes::Bytes;
 use futures::future::try_join_all;
-use logstore::branch_offset::ShiftedLog;
-use logstore::client::{LogClient, SwapOutcome};
-use logstore::findings::report;
-use storage::layer::shard_prefix;
-use storage::layout::ShardLayout;
-use storage::manifest::{Head, Manifest, ManifestError, manifest_key};
-use storage::object::finding::{ALTERED, MISSING};
-use storage::object::{Finding, ObjectError, ObjectStore, SwapError};
-use storage::{BranchId, Lsn, ShardId, stored_columns};
 use uuid::Uuid;
 
 use super::agent::MAIN_BRANCH;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use storage::commit::{Commit, Moment};
-use storage::{BranchId, Lsn};
+use alluvium_storage::commit::{Commit, Moment};
+use alluvium_storage::{BranchId, Lsn};
 use tokio::time::{Instant, sleep};
 
 use super::directory::DirectoryError;

@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use alluvium_storage::Lsn;
+use alluvium_storage::layout::ShardLayout;
 use futures::future::join_all;
-use storage::Lsn;
-use storage::layout::ShardLayout;
 use tokio::time::timeout;
 
 use super::agent::Identity;

@@ -19,9 +19,9 @@ mod search;
 mod tests;
 mod write;
 
-use storage::Lsn;
-use storage::commit::{Commit, Moment, Neighbours};
-use storage::layer::{LayerDescriptor, LayerError, LayerReader};
+use alluvium_storage::Lsn;
+use alluvium_storage::commit::{Commit, Moment, Neighbours};
+use alluvium_storage::layer::{LayerDescriptor, LayerError, LayerReader};
 
 pub(crate) use self::plan::{expire, plan_merge};
 pub(crate) use self::search::{Probe, probe_commits};

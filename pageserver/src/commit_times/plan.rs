@@ -2,9 +2,9 @@
 
 use std::collections::HashSet;
 
-use storage::Lsn;
-use storage::layer::{LayerDescriptor, LayerId};
-use storage::manifest::Manifest;
+use alluvium_storage::Lsn;
+use alluvium_storage::layer::{LayerDescriptor, LayerId};
+use alluvium_storage::manifest::Manifest;
 
 /// Time layers of one level that become one of the next.
 const MERGED_TOGETHER: usize = 8;

@@ -1,7 +1,7 @@
 //! Combines the search results of single LSN ranges into one for the whole history. Pure.
 
-use storage::Lsn;
-use storage::commit::{Commit, Moment, Neighbours};
+use alluvium_storage::Lsn;
+use alluvium_storage::commit::{Commit, Moment, Neighbours};
 
 use super::CLOCKS_DIFFER_US;
 use crate::client::CommitAt;

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use storage::manifest::Manifest;
 
+use alluvium_storage::layer::{LayerCache, LayerName};
+use alluvium_storage::layout::ShardLayout;
+use alluvium_storage::manifest::Manifest;
+use alluvium_storage::object::faults::{Fate, FaultyStore};
+use alluvium_storage::object::{ObjectStore, RetryPolicy};
+use alluvium_storage::{BranchId, Generation, ShardId};
 use object_store::path::Path;
-use storage::layer::{LayerCache, LayerName};
-use storage::layout::ShardLayout;
-use storage::object::faults::{Fate, FaultyStore};
-use storage::object::{ObjectStore, RetryPolicy};
-use storage::{BranchId, Generation, ShardId};
 
 use super::search::{resolve, retained_from};
 use super::*;

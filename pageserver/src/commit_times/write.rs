@@ -1,8 +1,8 @@
 //! Writing and merging time layers.
 
-use storage::commit::Commit;
-use storage::layer::{LayerDescriptor, LayerError, LayerKind, LayerReader};
-use storage::{Lsn, PageNo};
+use alluvium_storage::commit::Commit;
+use alluvium_storage::layer::{LayerDescriptor, LayerError, LayerKind, LayerReader};
+use alluvium_storage::{Lsn, PageNo};
 
 use super::StoredTimes;
 use super::search::stretches;

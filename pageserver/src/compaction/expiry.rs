@@ -13,9 +13,9 @@
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
-use storage::layer::{LayerDescriptor, LayerError, LayerKind, LayerReader, UNSPLIT_LEVEL};
-use storage::manifest::Manifest;
-use storage::{Lsn, PageNo};
+use alluvium_storage::layer::{LayerDescriptor, LayerError, LayerKind, LayerReader, UNSPLIT_LEVEL};
+use alluvium_storage::manifest::Manifest;
+use alluvium_storage::{Lsn, PageNo};
 
 use super::plan::{ALL_PAGES, Job, JobKind, floors, image_job_at, runs_of};
 use super::tiling::{Tile, Tiling};

@@ -1,7 +1,7 @@
 //! Carrying holes through a rewrite. Pure.
 
-use storage::layer::Hole;
-use storage::{Lsn, PageNo};
+use alluvium_storage::layer::Hole;
+use alluvium_storage::{Lsn, PageNo};
 
 use super::Job;
 

@@ -2,16 +2,16 @@
 
 use std::ops::RangeInclusive;
 
-use bytes::Bytes;
-use storage::blocking::runs_alone;
-use storage::layer::format::LayerIdentity;
-use storage::layer::{
+use alluvium_storage::blocking::runs_alone;
+use alluvium_storage::layer::format::LayerIdentity;
+use alluvium_storage::layer::{
     Hole, LayerDescriptor, LayerError, LayerKind, LayerName, LayerReader, LayerScan, PageEntries, RunSettings,
     RunWriter,
 };
-use storage::object::ObjectStore;
-use storage::page::{PAGE_SIZE_BYTES, image_entry};
-use storage::{BranchId, Lsn, PageNo, ShardId};
+use alluvium_storage::object::ObjectStore;
+use alluvium_storage::page::{PAGE_SIZE_BYTES, image_entry};
+use alluvium_storage::{BranchId, Lsn, PageNo, ShardId};
+use bytes::Bytes;
 
 use super::holes::{ImageHoles, needed};
 use super::{Job, JobKind, Throttle};
@@ -21,7 +21,7 @@ pub struct JobContext<'a> {
     /// Where layers go.
     pub store: &'a ObjectStore,
     /// The local disk cache that new layers are written through to.
-    pub disk: Option<&'a storage::layer::DiskCache>,
+    pub disk: Option<&'a alluvium_storage::layer::DiskCache>,
     /// Where layers come from.
     pub reader: &'a LayerReader,
     pub branch: BranchId,

@@ -1,6 +1,6 @@
 //! How many bytes of records lie above the image of each part of the page space.
 
-use storage::layer::{LayerError, LayerReader};
+use alluvium_storage::layer::{LayerError, LayerReader};
 
 use super::plan::TileLoad;
 use super::tiling::Tile;

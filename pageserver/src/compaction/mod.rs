@@ -45,7 +45,6 @@ pub use plan::{
 };
 pub use remake::{fill_holes, remake_image};
 pub use sample::compare_samples;
-pub use storage::layer::LayerId;
 pub use throttle::Throttle;
 pub(crate) use throttle::{Demand, ThrottleBudget};
 pub use tiling::{Tile, Tiling};

@@ -3,10 +3,10 @@
 use std::collections::HashSet;
 use std::ops::RangeInclusive;
 
-use storage::layer::{APPENDED_LEVEL, LayerDescriptor, LayerId, LayerKind};
-use storage::layout::ShardLayout;
-use storage::manifest::Manifest;
-use storage::{Lsn, PageNo, ShardId};
+use alluvium_storage::layer::{APPENDED_LEVEL, LayerDescriptor, LayerId, LayerKind};
+use alluvium_storage::layout::ShardLayout;
+use alluvium_storage::manifest::Manifest;
+use alluvium_storage::{Lsn, PageNo, ShardId};
 
 use super::CompactionSettings;
 use super::tiling::{Tile, Tiling};

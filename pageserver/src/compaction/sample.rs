@@ -6,9 +6,9 @@ mod tests;
 
 use std::collections::BTreeSet;
 
-use storage::layer::{LayerDescriptor, LayerError, LayerReader};
-use storage::page::image_entry;
-use storage::{BranchId, PageNo};
+use alluvium_storage::layer::{LayerDescriptor, LayerError, LayerReader};
+use alluvium_storage::page::image_entry;
+use alluvium_storage::{BranchId, PageNo};
 
 use super::job::{MadePages, MergedScan, RunScan};
 use super::{Job, JobError, JobKind, Tile};

@@ -2,10 +2,10 @@
 
 use std::collections::HashSet;
 
-use storage::layer::{LayerDescriptor, LayerKind, LayerName};
-use storage::layout::ShardLayout;
-use storage::manifest::Manifest;
-use storage::{BranchId, Generation, Lsn, PageNo, ShardId};
+use alluvium_storage::layer::{LayerDescriptor, LayerKind, LayerName};
+use alluvium_storage::layout::ShardLayout;
+use alluvium_storage::manifest::Manifest;
+use alluvium_storage::{BranchId, Generation, Lsn, PageNo, ShardId};
 
 use super::*;
 use crate::layer_map::LayerMap;
@@ -125,7 +125,7 @@ fn merges() {
     let covered = [('d', 0, (5, 9), 0, 1, 9), flush(2), ('i', 1, (0, 99), 2, 2, 9), flush(3), flush(4)];
     check(&covered, &[], "nothing");
     // Appended pages are not merged, and take no place.
-    let appended = ('d', storage::layer::APPENDED_LEVEL, (900, 999), 2, 3, 9);
+    let appended = ('d', alluvium_storage::layer::APPENDED_LEVEL, (900, 999), 2, 3, 9);
     check(&[flush(1), flush(2), flush(3), appended], &[], "nothing");
     check(&[flush(1), flush(2), flush(3), appended, flush(4)], &[], "Merge of 0.. up to 4 from 0 1 2 4 at 1");
     // A branch point hides an image, so a run from within a merged one counts again. The result ends with the longer one.

@@ -7,8 +7,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_storage::Lsn;
 use parking_lot::Mutex;
-use storage::Lsn;
 use tokio::time::{Instant, sleep_until};
 
 use crate::metrics as names;

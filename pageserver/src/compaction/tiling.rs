@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use storage::layer::{LayerDescriptor, LayerKind};
-use storage::manifest::LayerSet;
-use storage::{Lsn, PageNo};
+use alluvium_storage::layer::{LayerDescriptor, LayerKind};
+use alluvium_storage::manifest::LayerSet;
+use alluvium_storage::{Lsn, PageNo};
 
 /// Neighbouring pages with the same newest image.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -10,7 +10,7 @@
 //! shard, a merge leaves out. A worker runs this program; one that means to deceive, page by page, is not kept from it. The
 //! scrubber later replays every page and finds records that do not fit each other.
 
-use storage::layer::{LayerDescriptor, LayerKind};
+use alluvium_storage::layer::{LayerDescriptor, LayerKind};
 
 use super::Assignment;
 use crate::compaction::{Floor, JobKind};
@@ -42,7 +42,7 @@ pub fn check(assignment: &Assignment, layers: &[LayerDescriptor]) -> Result<(), 
         if kind == LayerKind::Image && next != Some(layer.first_page) {
             return Err(format!("there is a gap before image {name}: {layer:?}"));
         }
-        next = layer.last_page.0.checked_add(1).map(storage::PageNo);
+        next = layer.last_page.0.checked_add(1).map(alluvium_storage::PageNo);
     }
     let last = layers.last().map(|layer| layer.last_page);
     if last.is_some_and(|last| last > *job.pages.end()) {

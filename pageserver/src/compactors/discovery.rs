@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_storage::layer::LayerDescriptor;
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use storage::layer::LayerDescriptor;
 use tokio::time::Instant;
 
 use super::{Assignment, JobSource, JobSources, LeaseId, OfferSeen, SourceError, WorkerSeen};

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_storage::layer::LayerDescriptor;
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use storage::layer::LayerDescriptor;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 

@@ -28,16 +28,15 @@ mod tests;
 
 use std::fmt;
 
+use alluvium_storage::layer::{LayerDescriptor, LayerName};
+use alluvium_storage::{BranchId, ShardId};
 use async_trait::async_trait;
-use storage::layer::{LayerDescriptor, LayerName};
-use storage::{BranchId, ShardId};
-
-use crate::compaction::Job;
-
 pub(crate) use check::check;
 pub use discovery::Discovery;
 pub use job_queue::{Handed, JobQueue};
 pub use worker::{JobSources, Worker};
+
+use crate::compaction::Job;
 
 /// The job format version. A worker gets no jobs from a server with another version.
 pub const VERSION: u32 = 1;

@@ -4,18 +4,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use alluvium_storage::layer::{LayerDescriptor, LayerKind, LayerName, layer_key, shard_prefix};
+use alluvium_storage::layout::ShardLayout;
+use alluvium_storage::object::ObjectStore;
+use alluvium_storage::{BranchId, Generation, Lsn, PageNo, ShardId};
+use alluvium_transport::secret::Secret;
 use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::Mutex;
-use storage::layer::{LayerDescriptor, LayerKind, LayerName, layer_key, shard_prefix};
-use storage::layout::ShardLayout;
-use storage::object::ObjectStore;
-use storage::{BranchId, Generation, Lsn, PageNo, ShardId};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::transport::{Endpoint, Server};
-use transport::secret::Secret;
 
 use super::*;
 use crate::compaction::{ALL_PAGES, Floor, JobKind, Tile};
@@ -429,14 +429,15 @@ async fn jobs_travel_over_a_socket() {
             assert_eq!(handed.await.expect("ended"), expected);
         }
     }
-    let mut raw =
-        proto::compaction::compaction_service_client::CompactionServiceClient::connect(format!("http://{address}"))
-            .await
-            .expect("connects");
-    let other = proto::compaction::TakeJobRequest { worker: "one".to_owned(), version: VERSION + 1 };
+    let mut raw = alluvium_proto::compaction::compaction_service_client::CompactionServiceClient::connect(format!(
+        "http://{address}"
+    ))
+    .await
+    .expect("connects");
+    let other = alluvium_proto::compaction::TakeJobRequest { worker: "one".to_owned(), version: VERSION + 1 };
     assert_eq!(raw.take_job(other).await.expect_err("refused").code(), tonic::Code::FailedPrecondition);
-    let nameless = proto::compaction::TakeJobRequest { worker: String::new(), version: VERSION };
+    let nameless = alluvium_proto::compaction::TakeJobRequest { worker: String::new(), version: VERSION };
     assert_eq!(raw.take_job(nameless).await.expect_err("refused").code(), tonic::Code::InvalidArgument);
-    let nothing = proto::compaction::RenewLeaseRequest { lease: None };
+    let nothing = alluvium_proto::compaction::RenewLeaseRequest { lease: None };
     assert_eq!(raw.renew_lease(nothing).await.expect_err("refused").code(), tonic::Code::InvalidArgument);
 }

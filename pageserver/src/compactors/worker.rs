@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use alluvium_storage::layer::{LayerCache, LayerDescriptor, LayerName, LayerReader};
+use alluvium_storage::object::ObjectStore;
 use futures::future::BoxFuture;
-use storage::layer::{LayerCache, LayerDescriptor, LayerName, LayerReader};
-use storage::object::ObjectStore;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -164,9 +164,9 @@ impl Worker {
     }
 
     async fn discard(&self, lease: LeaseId, written: impl Iterator<Item = LayerName>) {
-        let prefix = storage::layer::shard_prefix(lease.branch, lease.shard);
+        let prefix = alluvium_storage::layer::shard_prefix(lease.branch, lease.shard);
         for name in written {
-            if let Err(error) = self.store.delete(&storage::layer::layer_key(&prefix, name)).await {
+            if let Err(error) = self.store.delete(&alluvium_storage::layer::layer_key(&prefix, name)).await {
                 tracing::warn!(%lease, %error, "cannot delete an unused layer");
                 return;
             }

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use alluvium_storage::layer::{LayerDescriptor, Recovery};
+use alluvium_storage::object::{Finding, ObjectStore};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::join_all;
 use parking_lot::Mutex;
-use storage::layer::{LayerDescriptor, Recovery};
-use storage::object::{Finding, ObjectStore};
 use tokio::sync::Notify;
 use tokio::time::timeout;
 

@@ -7,19 +7,18 @@
 //! ```
 //!
 //! The other copies are the local disk, [`LayerCopies`], and objects that an operator has put below [`STAGED_PREFIX`].
-//! A hole ([`storage::layer::Hole`]) fails the reads of its pages and nothing else.
+//! A hole ([`alluvium_storage::layer::Hole`]) fails the reads of its pages and nothing else.
 
 mod findings;
 mod record;
 
 use std::ops::Range;
 
+use alluvium_storage::BranchId;
+use alluvium_storage::layer::LayerDescriptor;
+use alluvium_storage::object::{ObjectError, ObjectStore};
 use async_trait::async_trait;
 use bytes::Bytes;
-use storage::BranchId;
-use storage::layer::LayerDescriptor;
-use storage::object::{ObjectError, ObjectStore};
-
 pub(crate) use findings::Findings;
 pub use record::{Damage, ScrubPosition, ShardCheck};
 

@@ -10,8 +10,8 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use storage::PageNo;
-use storage::layer::{Inspection, LayerDescriptor, LayerKind};
+use alluvium_storage::PageNo;
+use alluvium_storage::layer::{Inspection, LayerDescriptor, LayerKind};
 
 /// Ranges of pages in a finding. More are joined with the last.
 const MAX_RANGES: usize = 8;

@@ -6,23 +6,23 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use async_trait::async_trait;
-use bytes::Bytes;
-use parking_lot::Mutex;
-use proto::pageserver::page_service_client::PageServiceClient;
-use proto::pageserver::{
+use alluvium_proto::pageserver::page_service_client::PageServiceClient;
+use alluvium_proto::pageserver::{
     CommitAtRequest, CommitAtResponse, CommitTime, GetPagesRequest, GetPagesResponse, PageAnswer, ProbeRequest,
     ReadLocalCopyRequest, RepairRequest, ScrubRequest, ScrubResponse, StatusRequest, UsageRequest, UsageResponse,
     commit_at_request,
 };
-use storage::commit::{Commit, Moment};
-use storage::{BranchId, Lsn, ShardId};
+use alluvium_storage::commit::{Commit, Moment};
+use alluvium_storage::{BranchId, Lsn, ShardId};
+use alluvium_transport::secret::{Secret, ShowSecret};
+use async_trait::async_trait;
+use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
-use transport::secret::{Secret, ShowSecret};
 
 use super::MAX_PAGES_PER_REQUEST;
 use crate::client::{CommitAt, GetPage, PageClient, PageError, PageImage, PageServerStatus};

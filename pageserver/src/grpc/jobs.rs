@@ -3,19 +3,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_proto::compaction as wire;
+use alluvium_proto::compaction::compaction_service_client::CompactionServiceClient;
+use alluvium_proto::compaction::compaction_service_server::{self, CompactionServiceServer};
+use alluvium_storage::layer::{LayerDescriptor, LayerName};
+use alluvium_storage::layout::ShardLayout;
+use alluvium_storage::manifest::{decode_layers, encode_layers};
+use alluvium_storage::{BranchId, Generation, Lsn, PageNo, ShardId};
+use alluvium_transport::secret::{Secret, ShowSecret};
 use async_trait::async_trait;
 use bytes::Bytes;
-use proto::compaction as wire;
-use proto::compaction::compaction_service_client::CompactionServiceClient;
-use proto::compaction::compaction_service_server::{self, CompactionServiceServer};
-use storage::layer::{LayerDescriptor, LayerName};
-use storage::layout::ShardLayout;
-use storage::manifest::{decode_layers, encode_layers};
-use storage::{BranchId, Generation, Lsn, PageNo, ShardId};
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
-use transport::secret::{Secret, ShowSecret};
 
 use crate::compaction::{Floor, Job, JobKind, Tile};
 use crate::compactors::{Assignment, JobSource, LeaseId, OfferSeen, SourceError, VERSION, WorkerSeen};

@@ -10,15 +10,16 @@ mod server;
 #[cfg(test)]
 mod tests;
 
-use proto::pageserver::page_answer::Outcome;
-use proto::pageserver::{PageAnswer, PageAsked, PageFailure, PageFound, Priority as WirePriority, page_failure};
-use storage::{BranchId, Lsn, PageNo, ShardId};
-
-use crate::client::{GetPage, PageError, PageImage, Priority};
-
+use alluvium_proto::pageserver::page_answer::Outcome;
+use alluvium_proto::pageserver::{
+    PageAnswer, PageAsked, PageFailure, PageFound, Priority as WirePriority, page_failure,
+};
+use alluvium_storage::{BranchId, Lsn, PageNo, ShardId};
 pub use client::GrpcPageClient;
 pub use jobs::{GrpcJobs, JobService};
 pub use server::PageService;
+
+use crate::client::{GetPage, PageError, PageImage, Priority};
 
 /// Most pages in one request, so that its answer stays well below gRPC's limit of 4 MiB for a message.
 pub const MAX_PAGES_PER_REQUEST: usize = 256;

@@ -3,16 +3,16 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use futures::StreamExt;
-use futures::stream::BoxStream;
-use proto::pageserver::page_service_server::{self, PageServiceServer};
-use proto::pageserver::{
+use alluvium_proto::pageserver::page_service_server::{self, PageServiceServer};
+use alluvium_proto::pageserver::{
     CommitAtRequest, CommitAtResponse, CommitTime, GetPagesRequest, GetPagesResponse, ProbeRequest, ProbeResponse,
     ReadLocalCopyRequest, ReadLocalCopyResponse, RepairRequest, RepairResponse, ScrubRequest, ScrubResponse,
     StatusRequest, StatusResponse, UsageRequest, UsageResponse, commit_at_request,
 };
-use storage::commit::{Commit, Moment};
-use storage::{BranchId, ShardId};
+use alluvium_storage::commit::{Commit, Moment};
+use alluvium_storage::{BranchId, ShardId};
+use futures::StreamExt;
+use futures::stream::BoxStream;
 use tokio::task::JoinSet;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -197,7 +197,7 @@ impl page_service_server::PageService for PageService {
         let CommitAtRequest { branch, moment } = request.into_inner();
         let moment = match moment.ok_or_else(|| Status::invalid_argument("a time or an LSN is needed"))? {
             commit_at_request::Moment::TimeUs(time_us) => Moment::Time(time_us),
-            commit_at_request::Moment::Lsn(lsn) => Moment::Lsn(storage::Lsn(lsn)),
+            commit_at_request::Moment::Lsn(lsn) => Moment::Lsn(alluvium_storage::Lsn(lsn)),
         };
         let found = self.pages.commit_at(BranchId(branch), moment).await;
         let found = found.map_err(|error| Status::unavailable(error.to_string()))?;

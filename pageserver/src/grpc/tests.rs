@@ -4,13 +4,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_transport::secret::Secret;
 use async_trait::async_trait;
 use bytes::Bytes;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::transport::{Endpoint, Server};
-use transport::secret::Secret;
 
 use super::*;
 use crate::client::{PageClient, PageServerStatus};
@@ -134,9 +134,9 @@ async fn broken_connections_are_replaced() {
 async fn oversize_requests_are_refused() {
     let (address, _) = serve(([127, 0, 0, 1], 0).into()).await;
     let endpoint = Endpoint::from_shared(format!("http://{address}")).expect("an address");
-    let mut raw = proto::pageserver::page_service_client::PageServiceClient::new(endpoint.connect_lazy());
+    let mut raw = alluvium_proto::pageserver::page_service_client::PageServiceClient::new(endpoint.connect_lazy());
     let pages = requests(0, MAX_PAGES_PER_REQUEST as u64 + 1).iter().map(asked).collect();
-    let request = proto::pageserver::GetPagesRequest { request_id: 1, branch: 1, pages };
+    let request = alluvium_proto::pageserver::GetPagesRequest { request_id: 1, branch: 1, pages };
     let mut answers = raw.get_pages(futures::stream::iter([request])).await.expect("a stream").into_inner();
     assert_eq!(answers.message().await.expect_err("refused").code(), tonic::Code::InvalidArgument);
 }

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use storage::layer::LayerDescriptor;
-use storage::{Lsn, PageNo};
+use alluvium_storage::layer::LayerDescriptor;
+use alluvium_storage::{Lsn, PageNo};
 
 /// Immutable. Each layer is listed in O(log n) nodes, and a lookup visits as many.
 #[derive(Debug)]

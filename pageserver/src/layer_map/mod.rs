@@ -11,10 +11,10 @@ mod tests;
 use std::collections::HashSet;
 use std::sync::{Arc, OnceLock};
 
-use storage::layer::{APPENDED_LEVEL, LayerDescriptor, LayerKind};
-use storage::layout::ShardLayout;
-use storage::manifest::{LayerSet, Manifest};
-use storage::{Lsn, PageNo, ShardId};
+use alluvium_storage::layer::{APPENDED_LEVEL, LayerDescriptor, LayerKind};
+use alluvium_storage::layout::ShardLayout;
+use alluvium_storage::manifest::{LayerSet, Manifest};
+use alluvium_storage::{Lsn, PageNo, ShardId};
 
 use self::interval_index::IntervalIndex;
 use crate::compaction::{Tiling, runs_of};

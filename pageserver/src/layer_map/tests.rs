@@ -1,7 +1,7 @@
 //! The layer map against a search of all layers.
 
-use storage::layer::LayerName;
-use storage::{BranchId, Generation};
+use alluvium_storage::layer::LayerName;
+use alluvium_storage::{BranchId, Generation};
 
 use super::*;
 use crate::tests::workload::Random;

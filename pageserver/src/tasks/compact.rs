@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use storage::layer::{Hole, LayerDescriptor, LayerError, LayerId};
-use storage::manifest::Manifest;
+use alluvium_storage::layer::{Hole, LayerDescriptor, LayerError, LayerId};
+use alluvium_storage::manifest::Manifest;
 
 use super::garbage::{discard, drop_due_history};
 use super::local_copies::copy_new;

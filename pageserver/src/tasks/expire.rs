@@ -4,10 +4,10 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use storage::commit::Moment;
-use storage::layer::{LayerDescriptor, LayerError};
-use storage::manifest::Manifest;
-use storage::{Lsn, stored_columns};
+use alluvium_storage::commit::Moment;
+use alluvium_storage::layer::{LayerDescriptor, LayerError};
+use alluvium_storage::manifest::Manifest;
+use alluvium_storage::{Lsn, stored_columns};
 use tokio::time::Instant;
 
 use super::compact::compact_once;

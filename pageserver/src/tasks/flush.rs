@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use logstore::client::{LogClient, LogError};
-use storage::layer::LayerDescriptor;
-use storage::manifest::Manifest;
-use storage::{BranchId, Lsn, ShardId};
+use alluvium_logstore::client::{LogClient, LogError};
+use alluvium_storage::layer::LayerDescriptor;
+use alluvium_storage::manifest::Manifest;
+use alluvium_storage::{BranchId, Lsn, ShardId};
 
 use super::after_failure;
 use super::local_copies::copy_new;

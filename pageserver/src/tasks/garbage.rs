@@ -4,16 +4,16 @@ use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use logstore::client::LogClient;
-use storage::Lsn;
-use storage::layer::{LayerDescriptor, LayerName};
-use storage::manifest::Manifest;
+use alluvium_logstore::client::LogClient;
+use alluvium_storage::Lsn;
+use alluvium_storage::layer::{LayerDescriptor, LayerId, LayerName};
+use alluvium_storage::manifest::Manifest;
 use tokio::time::Instant;
 
 use super::{after_failure, consumer_name};
 use crate::cluster::descendants::Kept;
 use crate::commit_times::expire;
-use crate::compaction::{Garbage, LayerId, keep_from, plan_garbage};
+use crate::compaction::{Garbage, keep_from, plan_garbage};
 use crate::damage::STAGED_PREFIX;
 use crate::owner::OwnerError;
 use crate::shard::Shard;

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use alluvium_logstore::client::{LogClient, LogError};
+use alluvium_logstore::filter::unfiltered;
+use alluvium_storage::Lsn;
+use alluvium_storage::layer::DiskCache;
+use alluvium_storage::page::PAGE_SIZE_BYTES;
 use futures::StreamExt;
-use logstore::client::{LogClient, LogError};
-use logstore::filter::unfiltered;
-use storage::Lsn;
-use storage::layer::DiskCache;
-use storage::page::PAGE_SIZE_BYTES;
 use tokio::time::Instant;
 
 use super::bursts::Bursts;

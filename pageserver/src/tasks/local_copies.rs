@@ -9,8 +9,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_storage::layer::{APPENDED_LEVEL, LayerDescriptor, LayerError, LayerId, LayerKind, Recovery};
 use futures::StreamExt;
-use storage::layer::{APPENDED_LEVEL, LayerDescriptor, LayerError, LayerId, LayerKind, Recovery};
 use tokio::time::Instant;
 
 use super::{after_failure, next_review};

@@ -3,8 +3,8 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use storage::layer::{LayerDescriptor, LayerError};
-use storage::manifest::Manifest;
+use alluvium_storage::layer::{LayerDescriptor, LayerError};
+use alluvium_storage::manifest::Manifest;
 
 use super::after_failure;
 use super::garbage::discard;

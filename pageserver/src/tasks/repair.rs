@@ -8,9 +8,9 @@ use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use storage::layer::{Hole, Inspection, LayerDescriptor, LayerError, LayerId, LayerKind};
-use storage::manifest::Manifest;
-use storage::object::ObjectError;
+use alluvium_storage::layer::{Hole, Inspection, LayerDescriptor, LayerError, LayerId, LayerKind};
+use alluvium_storage::manifest::Manifest;
+use alluvium_storage::object::ObjectError;
 use tokio::time::{Instant, sleep_until};
 
 use super::after_failure;

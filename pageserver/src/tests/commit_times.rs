@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use logstore::branch_offset::ShiftedLog;
-use storage::commit::{Commit, Moment};
-use storage::{BranchId, Lsn};
+use alluvium_logstore::branch_offset::ShiftedLog;
+use alluvium_storage::commit::{Commit, Moment};
+use alluvium_storage::{BranchId, Lsn};
 
 use super::workload::BRANCH;
 use super::{Fixture, config, eventually};

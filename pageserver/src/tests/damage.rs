@@ -1,7 +1,7 @@
 //! Bit flips cause a refetch in the disk cache and an error in the object store, but never a wrong page.
 
+use alluvium_storage::{Lsn, PageNo};
 use bytes::Bytes;
-use storage::{Lsn, PageNo};
 
 use super::workload::{BRANCH, Random};
 use super::{Fixture, config, eventually};
@@ -57,10 +57,10 @@ async fn damaged_objects_are_named_and_never_shown() {
         let layers: Vec<_> = server.manifest().await.layers.into_iter().collect();
         server.shutdown().await;
         let layer = &layers[random.below(layers.len() as u64) as usize];
-        let prefix = storage::layer::shard_prefix(BRANCH, storage::ShardId(0));
-        let key = storage::layer::layer_key(&prefix, layer.name);
+        let prefix = alluvium_storage::layer::shard_prefix(BRANCH, alluvium_storage::ShardId(0));
+        let key = alluvium_storage::layer::layer_key(&prefix, layer.name);
         let mut bytes = fixture.store.get(&key).await.expect("it was written").to_vec();
-        let at = storage::layer::format::HEAD_BYTES as u64;
+        let at = alluvium_storage::layer::format::HEAD_BYTES as u64;
         let byte = (at + random.below(bytes.len() as u64 - at)) as usize;
         bytes[byte] ^= 1 << random.below(8);
         fixture.store.delete(&key).await.expect("deleted");

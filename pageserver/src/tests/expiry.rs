@@ -1,7 +1,7 @@
 //! History leaves the object store once the window has passed, also while nothing is written.
 
-use storage::layer::{APPENDED_LEVEL, LayerKind};
-use storage::record::RedoOp;
+use alluvium_storage::layer::{APPENDED_LEVEL, LayerKind};
+use alluvium_storage::record::RedoOp;
 
 use super::*;
 use crate::client::{GetPage, PageError, Priority};

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use alluvium_logstore::client::{BranchStatus, EpochGrant, LogChunk, LogClient, LogError};
+use alluvium_logstore::filter::{Filtering, Pieces, StreamFilter, StreamPiece, filtered};
+use alluvium_storage::{BranchId, Epoch, LogPosition, Lsn};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::BoxStream;
-use logstore::client::{BranchStatus, EpochGrant, LogChunk, LogClient, LogError};
-use logstore::filter::{Filtering, Pieces, StreamFilter, StreamPiece, filtered};
 use parking_lot::Mutex;
-use storage::{BranchId, Epoch, LogPosition, Lsn};
 use tokio::sync::watch;
 
 use crate::stream_filter::PageFiltering;
@@ -171,7 +171,7 @@ impl LogClient for FakeLog {
         Ok(())
     }
 
-    async fn stream_lengths(&self) -> Result<logstore::client::StreamLengths, LogError> {
+    async fn stream_lengths(&self) -> Result<alluvium_logstore::client::StreamLengths, LogError> {
         self.requests.fetch_add(1, Ordering::SeqCst);
         Ok(self.streams.lock().iter().map(|(branch, stream)| (*branch, stream.end.borrow().0)).collect())
     }

@@ -2,9 +2,9 @@
 
 use std::sync::atomic::Ordering;
 
-use storage::ShardId;
-use storage::commit::Moment;
-use storage::layout::ShardLayout;
+use alluvium_storage::ShardId;
+use alluvium_storage::commit::Moment;
+use alluvium_storage::layout::ShardLayout;
 
 use super::*;
 

@@ -1,8 +1,8 @@
 //! A damaged or missing manifest, with and without an owner.
 
-use logstore::branch_offset::ShiftedLog;
-use storage::BranchId;
-use storage::manifest::Head;
+use alluvium_logstore::branch_offset::ShiftedLog;
+use alluvium_storage::BranchId;
+use alluvium_storage::manifest::Head;
 
 use super::*;
 
@@ -162,7 +162,7 @@ async fn an_overtaken_owner_does_not_take_damage_for_its_own() {
         None,
         &history,
         (config().shard, config().layout),
-        (uuid::Uuid::from_u128(1), storage::Generation(0)),
+        (uuid::Uuid::from_u128(1), alluvium_storage::Generation(0)),
     );
     let old = old.await.unwrap();
     let new = fixture.start(config()).await;
@@ -197,7 +197,7 @@ async fn the_scrubber_replaces_every_damaged_kept_version() {
         let mut fixture = Fixture::new(7, 30);
         let server = fixture.start(config()).await;
         flushed(&mut fixture, &server).await;
-        for slot in 0..storage::manifest::KEPT_VERSIONS {
+        for slot in 0..alluvium_storage::manifest::KEPT_VERSIONS {
             let key = format!("{KEY}-versions/{slot}");
             damage(&fixture.store, &key, deletes).await;
             server.scrub(u64::MAX).await.unwrap();
@@ -241,11 +241,12 @@ async fn either_object_of_a_part_is_enough_and_the_other_is_written_again() {
 async fn unreported_repairs_are_bounded() {
     use crate::owner::{MAX_UNREPORTED, ManifestOwner};
 
-    let (fixture, config, writer) = (Fixture::new(3, 30), config(), (uuid::Uuid::nil(), storage::Generation(0)));
+    let (fixture, config, writer) =
+        (Fixture::new(3, 30), config(), (uuid::Uuid::nil(), alluvium_storage::Generation(0)));
     let owner =
         ManifestOwner::attach(&fixture.store, None, &config.branch_history, (config.shard, config.layout), writer);
     let owner = owner.await.unwrap();
-    owner.note_repaired(vec![storage::object::Finding::repaired(KEY, "fault", "remedy"); 10 * MAX_UNREPORTED]);
+    owner.note_repaired(vec![alluvium_storage::object::Finding::repaired(KEY, "fault", "remedy"); 10 * MAX_UNREPORTED]);
     assert_eq!([owner.take_repaired().len(), owner.take_repaired().len()], [MAX_UNREPORTED, 0]);
 }
 

@@ -16,10 +16,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use alluvium_storage::object::faults::{Fate, FaultyStore};
+use alluvium_storage::object::{ObjectStore, RetryPolicy};
+use alluvium_storage::{Lsn, PageNo};
 use object_store::path::Path;
-use storage::object::faults::{Fate, FaultyStore};
-use storage::object::{ObjectStore, RetryPolicy};
-use storage::{Lsn, PageNo};
 
 use self::fake_log::FakeLog;
 use self::workload::{BRANCH, Workload};
@@ -398,7 +398,7 @@ async fn requests_that_cannot_be_answered() {
     let answers = client.get_pages(BRANCH, &[ahead, never]).await;
     assert!(matches!(answers[0], Err(PageError::Behind { .. })), "{:?}", answers[0]);
     assert!(matches!(answers[1], Err(PageError::NotFound { .. })), "{:?}", answers[1]);
-    let elsewhere = client.get_pages(storage::BranchId(99), &[never]).await;
+    let elsewhere = client.get_pages(alluvium_storage::BranchId(99), &[never]).await;
     assert!(matches!(elsewhere[0], Err(PageError::Unavailable { .. })), "{:?}", elsewhere[0]);
     assert_eq!(client.get_pages(BRANCH, &[]).await, vec![]);
 }
@@ -465,9 +465,9 @@ async fn leftovers_of_earlier_owners_are_deleted() {
     fixture.check(server.client().as_ref(), 20).await;
     server.shutdown().await;
     // As if a rewrite had been cut off before its manifest.
-    let prefix = storage::layer::shard_prefix(BRANCH, storage::ShardId(0));
-    let stray = storage::layer::LayerName { generation: storage::Generation(1), sequence: 1 << 20 };
-    let key = storage::layer::layer_key(&prefix, stray);
+    let prefix = alluvium_storage::layer::shard_prefix(BRANCH, alluvium_storage::ShardId(0));
+    let stray = alluvium_storage::layer::LayerName { generation: alluvium_storage::Generation(1), sequence: 1 << 20 };
+    let key = alluvium_storage::layer::layer_key(&prefix, stray);
     fixture.store.put(&key, bytes::Bytes::from_static(b"half a layer")).await.expect("put");
     let server = fixture.start(config()).await;
     eventually("the stray is deleted", async || fixture.store.get(&key).await.is_err()).await;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use storage::object::{ObjectStore, RetryPolicy, S3Credentials, S3Options};
+use alluvium_storage::object::{ObjectStore, RetryPolicy, S3Credentials, S3Options};
 
 use self::s3::{Fault, Honesty, S3Server};
 use super::workload::{BRANCH, Random};

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_storage::layer::{LayerDescriptor, LayerKind};
+use alluvium_storage::object::{ObjectStore, RetryPolicy};
+use alluvium_storage::{Lsn, PageNo};
 use bytes::Bytes;
-use storage::layer::{LayerDescriptor, LayerKind};
-use storage::object::{ObjectStore, RetryPolicy};
-use storage::{Lsn, PageNo};
 
 use super::workload::BRANCH;
 use super::{Fixture, config, eventually};
@@ -198,7 +198,7 @@ async fn the_scrubber_repairs_a_header_from_the_footer() {
     let (fixture, layer) = written(522, LayerKind::Delta).await;
     let (server, sound) =
         (fixture.start(without_rewrites()).await, fixture.store.get(&layer.key()).await.expect("written"));
-    for byte in 0..storage::layer::format::HEAD_BYTES {
+    for byte in 0..alluvium_storage::layer::format::HEAD_BYTES {
         let mut flipped = sound.to_vec();
         flipped[byte] ^= 1;
         fixture.store.put(&layer.key(), flipped.into()).await.expect("memory");
@@ -218,7 +218,7 @@ async fn a_damaged_time_layer_gives_no_other_commit() {
     server.shutdown().await;
     let of_times = server.manifest().await.layers.into_iter().filter(|layer| layer.kind == LayerKind::Times);
     let layer = of_times.max_by_key(|layer| layer.entries).expect("commits were stored");
-    let moment = storage::commit::Moment::Time(layer.first_commit().time_us + 1);
+    let moment = alluvium_storage::commit::Moment::Time(layer.first_commit().time_us + 1);
     let expected = fixture.start(config.clone()).await.client().commit_at(BRANCH, moment).await.expect("it is sound");
     for fault in [Fault::Block, Fault::Missing] {
         let sound = damage(&fixture.store, &layer, fault).await;

@@ -4,7 +4,7 @@
 use std::path::Path as FsPath;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use storage::commit::Moment;
+use alluvium_storage::commit::Moment;
 
 use super::workload::Random;
 use super::*;

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use alluvium_storage::batch::BatchEncoder;
+use alluvium_storage::page::{EntryBytes, Page};
+use alluvium_storage::record::RedoOp;
+use alluvium_storage::redo::redo;
+use alluvium_storage::{BranchId, Epoch, Lsn, PageNo, TreeId};
 use bytes::Bytes;
-use storage::batch::BatchEncoder;
-use storage::page::{EntryBytes, Page};
-use storage::record::RedoOp;
-use storage::redo::redo;
-use storage::{BranchId, Epoch, Lsn, PageNo, TreeId};
 
 use super::fake_log::FakeLog;
 
@@ -49,7 +49,7 @@ impl Workload {
             begin: Lsn::ZERO,
             commit_time_us: 1,
             random: Random(seed),
-            encoder: BatchEncoder::new(Lsn::ZERO, storage::batch::MIN_PART_BYTES),
+            encoder: BatchEncoder::new(Lsn::ZERO, alluvium_storage::batch::MIN_PART_BYTES),
             pages: BTreeMap::new(),
             versions: BTreeMap::new(),
             page_space,
@@ -156,7 +156,7 @@ impl Workload {
     pub fn branched(&self, branch: BranchId, at: Lsn, seed: u64) -> Workload {
         let mut child = Workload::new(seed, self.page_space);
         (child.branch, child.begin, child.end, child.commit_time_us) = (branch, at, at, self.commit_time_us);
-        child.encoder = BatchEncoder::new(at, storage::batch::MIN_PART_BYTES);
+        child.encoder = BatchEncoder::new(at, alluvium_storage::batch::MIN_PART_BYTES);
         for (page_no, versions) in &self.versions {
             let open = |bytes: &Bytes| Page::open(bytes, self.branch, *page_no).expect("sealed by this workload");
             let seen = versions.iter().filter(|(lsn, _)| *lsn <= at);

@@ -3,8 +3,8 @@
 
 use std::collections::VecDeque;
 
+use alluvium_storage::Lsn;
 use bytes::Bytes;
-use storage::Lsn;
 
 /// How many keys are kept. A catalog that is more changes behind is read whole.
 const KEYS_LIMIT: usize = 16_384;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use storage::spill::SpillError;
+use alluvium_storage::spill::SpillError;
 
 /// A five-character SQLSTATE of PostgreSQL's Appendix A.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]

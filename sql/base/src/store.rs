@@ -17,16 +17,15 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_storage::{Lsn, PageNo, TreeId};
 use bytes::Bytes;
-use storage::{Lsn, PageNo, TreeId};
-
-use crate::catalog_history::CatalogDelta;
-use crate::error::{Result, SqlError};
-use crate::page_reads::PageReads;
 
 pub use self::differences::{changed_ranges, snapshot_reader};
 pub use self::key_batch::KeyBatch;
 pub use self::statement::{OpenStatement, Statement, StatementId, StatementMode, StatementOutcome, Statements};
+use crate::catalog_history::CatalogDelta;
+use crate::error::{Result, SqlError};
+use crate::page_reads::PageReads;
 
 /// SQL isolation levels.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -7,10 +7,10 @@
 //! - The owner has every grant option, whatever the list says. Its other rights can be revoked.
 //! - When a role loses a grant option, what it has passed on goes too (CASCADE), or the REVOKE fails (RESTRICT).
 
+use alluvium_base::error::{Result, SqlError, SqlState};
 use serde::{Deserialize, Serialize};
 
 use super::{Grant, Oid, Privilege};
-use crate::error::{Result, SqlError, SqlState};
 
 /// PUBLIC as a grantee.
 pub const PUBLIC_ROLE: Oid = 0;

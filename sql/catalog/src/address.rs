@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError};
+use alluvium_types::functions::EvalContext;
+use alluvium_types::text::{quote_identifier, type_of_oid};
+use alluvium_types::text_search::dictionary::Template;
+use alluvium_types::{Array, DataType, Datum};
+
 use super::system::{defined_relations, derived_oid};
 use super::{Catalog, Oid, OperatorClass, Relation, class};
-use crate::error::{Result, SqlError};
-use crate::functions::EvalContext;
-use crate::types::text::{quote_identifier, type_of_oid};
-use crate::types::text_search::dictionary::Template;
-use crate::types::{Array, DataType, Datum};
 
 /// The catalog table, OID and column number of an object.
 pub(super) struct Address<'a> {
@@ -160,7 +161,7 @@ impl Address<'_> {
                     .map(|schema| Found { shown, ..Found::named(kind, Some(schema), &found.name) })
             }
             class::OPERATOR => catalog.operator_name(oid, true, path).map(|shown| {
-                let builtin = super::system::builtin_operator(oid).map(crate::functions::FunctionRef::builtin);
+                let builtin = super::system::builtin_operator(oid).map(alluvium_types::functions::FunctionRef::builtin);
                 let own = catalog.operator(oid).map(|operator| operator.schema);
                 let schema = own.or_else(|| catalog.schema_of_builtin(builtin?.extension()));
                 Found { kind: "operator", schema, name: None, shown, within: None }

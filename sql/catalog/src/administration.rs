@@ -1,12 +1,14 @@
 //! Catalog functions for pg_dump and administration tools: default access control lists, sizes of relations.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_types::functions::information::SystemInformation;
+use alluvium_types::functions::{EvalContext, SessionFunction as F};
+use alluvium_types::text::quote_identifier;
+use alluvium_types::{Array, DataType, Datum};
+
 use super::privilege_functions::{listed_oid, named_database};
 use super::system::{DEFAULT_TABLESPACE, TABLESPACES};
-use super::{Catalog, Oid, Privilege, READ_ALL_STATS_OID, Relation, SystemInformation, Table, denied};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::{EvalContext, SessionFunction as F};
-use crate::types::text::quote_identifier;
-use crate::types::{Array, DataType, Datum};
+use super::{Catalog, Oid, Privilege, READ_ALL_STATS_OID, Relation, Table, denied};
 
 const PAGE_BYTES: f64 = 8192.0;
 
@@ -73,7 +75,7 @@ fn database_bytes(database: Oid, own: &Catalog, information: &dyn SystemInformat
     Ok(tables.map(|table| table_bytes(table, information) + index_bytes(table, information)).sum())
 }
 
-fn tree_bytes(information: &dyn SystemInformation, tree: storage::TreeId) -> Option<f64> {
+fn tree_bytes(information: &dyn SystemInformation, tree: alluvium_storage::TreeId) -> Option<f64> {
     information.tree_pages(tree).map(|pages| pages * PAGE_BYTES)
 }
 

@@ -1,12 +1,12 @@
 //! Allocation of OIDs. They come from blocks that are reserved in the counters tree before use.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::Store;
+use alluvium_storage::TreeId;
 use bytes::Bytes;
 use parking_lot::Mutex;
-use storage::TreeId;
 
 use super::{FIRST_USER_OID, Oid};
-use crate::error::{Result, SqlError, SqlState};
-use crate::store::Store;
 
 /// Key of the next OID not yet reserved, in the counters tree.
 const OID_KEY: &[u8] = b"oid";

@@ -2,18 +2,14 @@
 
 use std::sync::Arc;
 
+use alluvium_syntax::ast::TypeName;
+use alluvium_types::text::{quote_identifier, split_qualified_name};
+use alluvium_types::{BaseType, DataType, EnumLabel, RangeTypes, custom, relation_of_type};
 use serde::{Deserialize, Serialize};
-use syntax::ast::TypeName;
 
 use super::object::ObjectKind;
 use super::stored::{Definition, Dependency};
-use super::{
-    Catalog, Check, Composite, Grant, Oid, PG_CATALOG_OID, Relation, TEMPORARY_SCHEMA_PREFIX, split_qualified_name,
-};
-pub use crate::types::EnumLabel;
-
-use crate::types::text::quote_identifier;
-use crate::types::{BaseType, DataType, RangeTypes, custom, relation_of_type};
+use super::{Catalog, Check, Composite, Grant, Oid, PG_CATALOG_OID, Relation, TEMPORARY_SCHEMA_PREFIX};
 
 /// A type that users have made.
 #[derive(Clone, Debug, Serialize, Deserialize)]

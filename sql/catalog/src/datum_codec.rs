@@ -1,9 +1,9 @@
 //! Values inside catalog rows (missing values of added columns, statistics): the row codec's bytes, in
 //! hexadecimal.
 
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::codec::{Shape, decode_shaped, encode_shaped};
-use crate::types::{DataType, Datum};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_types::codec::{Shape, decode_shaped, encode_shaped};
+use alluvium_types::{DataType, Datum};
 
 /// The value as text for a catalog row; `None` is NULL.
 pub(super) fn encode_datum(datum: &Datum, shape: Option<&Shape>) -> Option<String> {

@@ -2,15 +2,15 @@
 
 use std::fmt::Write;
 
+use alluvium_base::error::Result;
+use alluvium_types::text::quote_identifier;
+
 use super::acl::{Acl, AclEntry, Privileges, Securable};
 use super::stored::Deparser;
 use super::{
     Catalog, Column, Deferral, ForeignKey, ForeignKeyAction, Grant, IndexMethod, Oid, Privilege, Relation, Table,
     TableIndex,
 };
-use crate::error::Result;
-
-use crate::types::text::quote_identifier;
 
 /// The constraint that an OID identifies.
 #[derive(Clone, Debug)]
@@ -185,7 +185,7 @@ impl Deparser<'_> {
 
     /// `EXCLUDE USING gist (a WITH =, b WITH &&)`.
     fn exclusion_definition(&self, definition: &super::Index, pretty: bool) -> Result<String> {
-        let missing = || crate::error::SqlError::internal("the index of a constraint is not in the catalog");
+        let missing = || alluvium_base::error::SqlError::internal("the index of a constraint is not in the catalog");
         let index = self.catalog.index_by_oid(definition.oid).ok_or_else(missing)?;
         let element = |(at, symbol): (usize, &String)| {
             let class = index.class(at).map(|class| self.operator_class_name(class));

@@ -3,12 +3,12 @@
 
 use std::sync::Arc;
 
-use super::collation;
+use alluvium_types::DataType;
+
 use super::stored::{Definition, Dependency};
-use super::{Catalog, CustomType, CustomTypeKind, Oid, Relation, Sequence, Table, View};
+use super::{Catalog, CustomType, CustomTypeKind, Oid, Relation, Sequence, Table, View, collation};
 use crate::OperatorClass;
 use crate::shared_map::SharedMap;
-use crate::types::DataType;
 
 /// An object, or a part of one, that depends on another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

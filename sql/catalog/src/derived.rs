@@ -4,10 +4,9 @@ use std::any::Any;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
-use base::memory::shortages;
+use alluvium_base::error::{Result, SqlError};
+use alluvium_base::memory::shortages;
 use parking_lot::Mutex;
-
-use crate::error::{Result, SqlError};
 
 type Slot = Mutex<Option<Arc<dyn Any + Send + Sync>>>;
 

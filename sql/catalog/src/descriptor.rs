@@ -2,16 +2,15 @@
 
 use std::sync::Arc;
 
+use alluvium_storage::TreeId;
+use alluvium_types::codec::Shape;
+use alluvium_types::functions::information::BOOTSTRAP_ROLE_OID;
+use alluvium_types::{DataType, Datum};
 use serde::{Deserialize, Serialize};
-use storage::TreeId;
 
 use super::extended_statistics::{ExtendedStatistics, StatisticsObject};
 use super::stored::{Definition, Deparser};
 use super::tuning::{ColumnTuning, Locale, TableMarks};
-
-pub use crate::functions::information::BOOTSTRAP_ROLE_OID;
-use crate::types::codec::Shape;
-use crate::types::{DataType, Datum};
 
 /// Object identifier, as in Postgres. User objects begin at [`FIRST_USER_OID`].
 pub type Oid = u32;
@@ -311,7 +310,7 @@ pub struct Index {
     pub collations: Vec<(usize, Oid)>,
     /// The columns that are stored as sort keys, by position in [`Index::columns`]. All others are in byte order.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub collators: Vec<(usize, crate::types::collation::Collator)>,
+    pub collators: Vec<(usize, alluvium_types::collation::Collator)>,
     /// The version of the collators that made the keys.
     #[serde(default, skip_serializing_if = "is_default")]
     pub collator_version: String,
@@ -407,9 +406,14 @@ impl Index {
     }
 
     /// One of its columns or expressions as messages show it: an expression that is no call stands in parentheses.
-    pub fn column_name(&self, table: &Table, column: &IndexColumn, eval: &crate::functions::EvalContext) -> String {
+    pub fn column_name(
+        &self,
+        table: &Table,
+        column: &IndexColumn,
+        eval: &alluvium_types::functions::EvalContext,
+    ) -> String {
         let Some(number) = column.expression() else {
-            return crate::types::text::quote_identifier(&table.columns[column.column].name);
+            return alluvium_types::text::quote_identifier(&table.columns[column.column].name);
         };
         let empty = super::Catalog::default();
         let (catalog, search_path) =
@@ -435,7 +439,7 @@ impl Index {
 
     /// The tree of the entries.
     pub fn tree(&self) -> TreeId {
-        TreeId(storage::PageNo(self.tree))
+        TreeId(alluvium_storage::PageNo(self.tree))
     }
 }
 
@@ -665,7 +669,7 @@ impl View {
     /// Whether an option is set that is true or false.
     pub fn has_option(&self, name: &str) -> bool {
         let value = self.options.iter().find_map(|option| option.strip_prefix(name)?.strip_prefix('='));
-        value.is_some_and(|value| matches!(crate::types::text::parse_bool(value), Ok(true)))
+        value.is_some_and(|value| matches!(alluvium_types::text::parse_bool(value), Ok(true)))
     }
 
     /// WITH CHECK OPTION: whether the conditions of the views below count too (CASCADED).

@@ -5,15 +5,15 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_types::text::quote_identifier;
+use alluvium_types::{DataType, Datum};
 use serde::{Deserialize, Serialize};
 
 use super::datum_codec::{decode_datum, encode_datum};
 use super::object::StoredColumnStatistics;
 use super::stored::{Definition, Deparser};
 use super::{Catalog, ColumnStatistics, Derived, Oid, Table};
-use crate::error::Result;
-use crate::types::text::quote_identifier;
-use crate::types::{DataType, Datum};
 
 /// A set of the keys of an object, with one bit for each.
 pub type KeySet = u8;

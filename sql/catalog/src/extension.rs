@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use alluvium_types::DataType;
+use alluvium_types::functions::extensions::extension_of_function;
+
 use super::{Catalog, Extension, Oid, PG_CATALOG_OID};
-use crate::functions::extensions::extension_of_function;
-use crate::types::DataType;
 
 impl Catalog {
     /// The extension of a name, if it has been created.

@@ -7,12 +7,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use base::memory::limit_bytes;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::memory::limit_bytes;
 use parking_lot::Mutex;
 
 use super::object::{Object, ObjectKey};
 use super::{Catalog, Oid, TableStatistics};
-use crate::error::{Result, SqlError, SqlState};
 
 /// The memory of an object's entries in the maps of a catalog.
 const ENTRY_BYTES: usize = 512;

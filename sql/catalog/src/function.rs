@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use alluvium_types::functions::{Routine, RoutineBody, Volatility};
+use alluvium_types::{DataType, RowType};
 use serde::{Deserialize, Serialize};
 
 use super::dependents::{add, of_type};
 use super::stored::{Definition, Dependency};
 use super::{Dependent, Derived, Edge, FIRST_USER_OID, Grant, Oid};
-use crate::functions::{Routine, RoutineBody, Volatility};
-use crate::types::{DataType, RowType};
 
 /// A row of `pg_proc` that a user has created.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -1,9 +1,9 @@
 //! Session functions that are answered from the catalog: `pg_get_indexdef`, `pg_table_is_visible`,
 //! `has_table_privilege` and others.
 
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::{EvalContext, SessionFunction as F};
-use crate::types::{Datum, encoding};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_types::functions::{EvalContext, SessionFunction as F};
+use alluvium_types::{Datum, encoding};
 
 use super::stored::Deparser;
 use super::{Catalog, Oid, Privilege, TEMPORARY_SCHEMA_PREFIX, TriggerEvent, class};
@@ -207,7 +207,7 @@ pub fn call(
             Ok(catalog.relation_by_text(name, search_path).map_or(Datum::Null, |relation| Datum::Oid(relation.oid())))
         }
         (F::ToRegtype, [Datum::Text(name)]) => {
-            let found = crate::types::text::type_by_name(name, context);
+            let found = alluvium_types::text::type_by_name(name, context);
             Ok(found.map_or(Datum::Null, |data_type| Datum::Oid(data_type.declared_oid())))
         }
         (F::ToRegnamespace, [Datum::Text(name)]) => {
@@ -243,9 +243,12 @@ pub fn call(
 
 /// The pretty form of what a column of type `pg_node_tree` holds: a list of deparsed expressions.
 fn without_parentheses(expressions: &str) -> String {
-    match syntax::parse_expression(&format!("ARRAY[{expressions}]")).map(|list| list.kind) {
-        Ok(syntax::ast::ExprKind::Array(list)) => {
-            let mut out = syntax::Printer::new(syntax::Style { indents: true, ..syntax::Style::default() });
+    match alluvium_syntax::parse_expression(&format!("ARRAY[{expressions}]")).map(|list| list.kind) {
+        Ok(alluvium_syntax::ast::ExprKind::Array(list)) => {
+            let mut out = alluvium_syntax::Printer::new(alluvium_syntax::Style {
+                indents: true,
+                ..alluvium_syntax::Style::default()
+            });
             out.list(&list);
             out.finish()
         }
@@ -301,7 +304,7 @@ impl Call<'_> {
 
     fn updatable_columns(&self, relation: Oid) -> Option<Vec<bool>> {
         let relation = self.catalog.relation_by_oid(relation)?;
-        crate::catalog::updatable::updatable_columns(self.catalog, self.search_path, &relation)
+        crate::updatable::updatable_columns(self.catalog, self.search_path, &relation)
     }
 
     fn serial_sequence(&self, table: &str, column: &str) -> Result<Option<String>> {

@@ -10,6 +10,7 @@ mod partition_set;
 use std::hash::BuildHasher;
 use std::sync::{Arc, OnceLock};
 
+use alluvium_types::{DataType, PartitionEntry};
 pub use bound::{BoundValue, PartitionBound, RangeValue};
 use foldhash::quality::FixedState;
 use hashbrown::HashSet;
@@ -21,7 +22,6 @@ use super::object::ObjectKind;
 use super::stored::Definition;
 use super::{Catalog, ForeignKey, Oid, Table, TableIndex};
 use crate::shared_map::SharedMap;
-use crate::types::{DataType, PartitionEntry};
 
 /// Most levels of a hierarchy. It bounds the recursion over parents and children.
 pub const MAX_HIERARCHY_DEPTH: usize = 64;
@@ -84,7 +84,7 @@ pub struct KeyPart {
     pub collation: Option<Oid>,
     /// The collator by which bounds are compared; `None`: by bytes.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub collator: Option<crate::types::collation::Collator>,
+    pub collator: Option<alluvium_types::collation::Collator>,
     /// The operator class, where it is not the default one.
     #[serde(default, skip_serializing_if = "is_default")]
     pub class: Option<String>,

@@ -38,13 +38,6 @@
 // Tests may read clocks, sleep and draw at random.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
-// Modules of this crate reach these as `crate::…`.
-extern crate self as catalog;
-extern crate types;
-
-use base::{error, store};
-use types::functions;
-
 pub mod acl;
 mod address;
 mod administration;
@@ -98,15 +91,14 @@ mod tuning;
 pub mod updatable;
 mod version;
 
-pub use crate::types::{relation_of_type, row_array_oid, row_type_oid};
-pub use custom_type::{CustomType, CustomTypeKind, Domain, EnumLabel, RangeType};
+pub use custom_type::{CustomType, CustomTypeKind, Domain, RangeType};
 pub use definition::Constraint;
 pub use dependents::{Dependent, Edge};
 pub use derived::Derived;
 pub use descriptor::{
-    BOOTSTRAP_ROLE_OID, Check, Column, ColumnStatistics, Database, Deferral, Extension, FIRST_USER_OID, ForeignKey,
-    ForeignKeyAction, Grant, Identity, Index, IndexColumn, IndexExpression, IndexMethod, Materialized, Oid, PrimaryKey,
-    Privilege, Schema, Sequence, Table, TableStatistics, View,
+    Check, Column, ColumnStatistics, Database, Deferral, Extension, FIRST_USER_OID, ForeignKey, ForeignKeyAction,
+    Grant, Identity, Index, IndexColumn, IndexExpression, IndexMethod, Materialized, Oid, PrimaryKey, Privilege,
+    Schema, Sequence, Table, TableStatistics, View,
 };
 pub use footprint::{Charge, catalog_bytes};
 pub use function::{Aggregate, AggregateMode, Function, Language, Parameter, ParameterMode, RoutineKind, SqlBody};
@@ -129,12 +121,9 @@ pub use rights::{Access, denied};
 pub use role::{DefaultPrivileges, Membership, Role};
 pub use routine::VisibleFunctions;
 pub use row_type::{Attribute, Composite};
-pub use sequence::{SequencePosition, SequenceSession, Sequences};
-pub use snapshot::{Catalog, INFORMATION_SCHEMA_OID, PG_CATALOG_OID, PUBLIC_SCHEMA_OID, split_qualified_name};
-pub use system::{
-    Activity, CursorEntry, LockEntry, NoSystemInformation, PREPARED_STATEMENTS_VIEW, PreparedStatementEntry,
-    SESSION_VIEWS, Setting, StatementTotals, SystemContext, SystemInformation, SystemView,
-};
+pub use sequence::{SequenceSession, Sequences};
+pub use snapshot::{Catalog, INFORMATION_SCHEMA_OID, PG_CATALOG_OID, PUBLIC_SCHEMA_OID};
+pub use system::{PREPARED_STATEMENTS_VIEW, SESSION_VIEWS, SystemContext, SystemView};
 pub use temporary::{OnCommit, TEMPORARY_SCHEMA_PREFIX, TemporaryObjects};
 pub use text_search::text_search_class;
 pub use trigger::{BuiltinTrigger, Firing, Trigger, TriggerConstraint, TriggerEvent, TriggerTiming};

@@ -1,6 +1,6 @@
 //! The size threshold for out-of-line storage of values, and the types that can reach it.
 
-use crate::types::{BaseType, DataType};
+use alluvium_types::{BaseType, DataType};
 
 /// A value of more bytes is *long*: it is compressed, or stored apart from its row.
 pub const LONG_BYTES: usize = 2000;

@@ -3,11 +3,12 @@
 use std::any::Any;
 use std::sync::Arc;
 
-use super::{Catalog, EnumLabel, Oid, system};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::EvalContext;
-use crate::types::text_search::objects::{TextSearchKind, TextSearchObject};
-use crate::types::{DataType, PartitionEntry, RangeTypes, RowType, TypeLookup};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_types::functions::EvalContext;
+use alluvium_types::text_search::objects::{TextSearchKind, TextSearchObject};
+use alluvium_types::{DataType, EnumLabel, PartitionEntry, RangeTypes, RowType, TypeLookup};
+
+use super::{Catalog, Oid, system};
 
 impl Catalog {
     /// The catalog behind a lookup.
@@ -106,7 +107,7 @@ impl TypeLookup for Catalog {
 
     fn operator_by_name(&self, text: &str, operands: Option<&[DataType]>, search_path: &[String]) -> Result<Oid> {
         let (schema, symbol) = match text.trim().rsplit_once('.') {
-            Some((schema, symbol)) => (super::split_qualified_name(schema)?.pop(), symbol),
+            Some((schema, symbol)) => (alluvium_types::text::split_qualified_name(schema)?.pop(), symbol),
             None => (None, text.trim()),
         };
         let is_visible = |found: &super::Operator| match &schema {
@@ -117,11 +118,11 @@ impl TypeLookup for Catalog {
             operands.is_none_or(|given| given.iter().map(|of| of.oid()).eq(declared.iter().map(|of| of.oid())))
         };
         let own = self.operators().filter(|found| found.name == symbol && is_visible(found) && fits(&found.operands()));
-        let built_in = crate::functions::registry::operators(symbol).iter();
+        let built_in = alluvium_types::functions::registry::operators(symbol).iter();
         let built_in = built_in
             .filter(|found| schema.as_deref().is_none_or(|schema| schema == "pg_catalog") && fits(found.args()));
-        let built_in =
-            built_in.filter_map(|found| Some(crate::functions::oids::operator_oids(symbol, found.args())?.oid));
+        let built_in = built_in
+            .filter_map(|found| Some(alluvium_types::functions::oids::operator_oids(symbol, found.args())?.oid));
         let mut found = own.map(|found| found.oid).chain(built_in);
         match (found.next(), found.next()) {
             (None, _) => Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("operator does not exist: {text}"))),

@@ -9,14 +9,17 @@
 //! **Order for a statement:** take the catalog, plan, lock the tables, take the catalog again (same `Arc`:
 //! go on; else plan anew), and only then begin the statement: its snapshot then holds every object planned with.
 
-use hashbrown::HashMap;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use base::supervision::unsupervised;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{Direction, Interrupt, KeyRange, Statement, Store, TransactionOptions};
+use alluvium_base::supervision::unsupervised;
+use alluvium_storage::Lsn;
+use alluvium_types::functions::information::BOOTSTRAP_ROLE_OID;
 use bytes::Bytes;
+use hashbrown::HashMap;
 use parking_lot::Mutex;
-use storage::Lsn;
 
 use super::counter::OidAllocator;
 use super::footprint::Charge;
@@ -27,9 +30,7 @@ use super::pinned::PinnedCatalog;
 use super::progress::IndexBuilds;
 use super::sequence::Sequences;
 use super::transaction_number::TransactionNumbers;
-use super::{BOOTSTRAP_ROLE_OID, Catalog, Database, Oid, Role, Schema, TEMPORARY_SCHEMA_PREFIX};
-use crate::error::{Result, SqlError, SqlState};
-use crate::store::{Direction, Interrupt, KeyRange, Statement, Store, TransactionOptions};
+use super::{Catalog, Database, Oid, Role, Schema, TEMPORARY_SCHEMA_PREFIX};
 
 /// `pg_database.oid` of the database `postgres`, as in Postgres 15.
 pub const POSTGRES_DATABASE_OID: Oid = 5;
@@ -207,7 +208,7 @@ impl CatalogManager {
     pub fn take_over(&self, database: Oid, mut changes: CatalogChanges) {
         let charges = std::mem::take(&mut changes.charges);
         drop(changes);
-        if charges.values().map(|(_, charge)| charge.bytes).sum::<usize>() >= base::memory::LARGE_BYTES {
+        if charges.values().map(|(_, charge)| charge.bytes).sum::<usize>() >= alluvium_base::memory::LARGE_BYTES {
             // The commit stands. The next statement meets the same error.
             let _ = self.committed(database);
         }

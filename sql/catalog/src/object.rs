@@ -4,9 +4,13 @@
 //! comments, the object's OID (4) and sub-object number (4). Value: a format version byte, the length of the
 //! body (4, big-endian), the body as JSON. Pages carry the checksum.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_storage::{PageNo, TreeId};
+use alluvium_types::DataType;
+use alluvium_types::codec::Shape;
+use alluvium_types::text_search::objects::TextSearchObject;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use storage::{PageNo, TreeId};
 
 use super::datum_codec::{decode_datum, encode_datum};
 use super::extended_statistics::{StatisticsObject, StoredExtendedStatistics};
@@ -15,10 +19,6 @@ use super::{
     Check, Column, ColumnStatistics, CustomType, Database, Extension, ForeignKey, Grant, Identity, Index, Materialized,
     Oid, PrimaryKey, Role, Schema, Sequence, Table, TableStatistics, View,
 };
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::DataType;
-use crate::types::codec::Shape;
-use crate::types::text_search::objects::TextSearchObject;
 
 /// Version of the rows' format.
 const FORMAT_VERSION: u8 = 2;

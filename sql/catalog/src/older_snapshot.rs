@@ -18,14 +18,14 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{self, Direction, KeyRange, Store, Transaction, snapshot_reader};
+use alluvium_storage::Lsn;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
-use storage::Lsn;
 
 use super::object::{Object, ObjectKey, ObjectKind, decode_row};
 use super::{Catalog, CatalogChanges, CatalogManager, Index, Oid, Table};
-use crate::error::{Result, SqlError, SqlState};
-use crate::store::{self, Direction, KeyRange, Store, Transaction, snapshot_reader};
 
 /// The descriptors that a transaction has compared with its snapshot, with the results.
 pub(super) type SnapshotTables = HashMap<Oid, (Arc<Table>, Visibility)>;

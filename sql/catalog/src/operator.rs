@@ -1,12 +1,12 @@
 //! The descriptors of user-defined operators and casts.
 
+use alluvium_types::DataType;
+use alluvium_types::cast::CastContext;
 use serde::{Deserialize, Serialize};
 
 use super::dependents::of_type;
 use super::stored::Dependency;
 use super::{Dependent, Edge, FIRST_USER_OID, Oid};
-use crate::types::DataType;
-use crate::types::cast::CastContext;
 
 /// A row of `pg_operator` that a user has created.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -2,9 +2,10 @@
 
 use std::sync::LazyLock;
 
+use alluvium_types::{BaseType, Category, DataType};
+
 use super::terms::TermClass;
 use super::{Index, IndexMethod, Oid, Table};
-use crate::types::{BaseType, Category, DataType};
 
 /// The types that a class accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,7 +71,10 @@ const SCALARS: &[BaseType] = {
 const FIRST_EXTENSION_OID: Oid = 10_700;
 
 static CLASSES: LazyLock<Vec<OperatorClass>> = LazyLock::new(|| {
-    use {BaseType as B, IndexMethod::Gin, IndexMethod::Gist, Input::*, TermClass as T};
+    use BaseType as B;
+    use IndexMethod::{Gin, Gist};
+    use Input::*;
+    use TermClass as T;
     let built_in = [
         (10_064, 2745, Gin, "array_ops", AnyArray, true, T::Array),
         (10_090, 4036, Gin, "jsonb_ops", Base(B::Jsonb), true, T::Jsonb),

@@ -1,12 +1,12 @@
 //! Row-level security: the policies of a table, and the roles that are subject to them.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_types::functions::information::SystemInformation;
 use serde::{Deserialize, Serialize};
 
 use super::acl::PUBLIC_ROLE;
 use super::stored::Definition;
 use super::{Catalog, Oid, Table};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::information::SystemInformation;
 
 /// The row-level security of a table.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

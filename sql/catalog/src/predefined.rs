@@ -1,6 +1,8 @@
 //! The roles and the extension that every database has, with PostgreSQL's names and OIDs. They are not stored; only memberships in them are.
 
-use super::{BOOTSTRAP_ROLE_OID, Extension, Membership, Oid, PG_CATALOG_OID, Role};
+use alluvium_types::functions::information::BOOTSTRAP_ROLE_OID;
+
+use super::{Extension, Membership, Oid, PG_CATALOG_OID, Role};
 
 /// `pg_database_owner`: its one member is the owner of the database, without a grant.
 pub const DATABASE_OWNER_OID: Oid = 6171;

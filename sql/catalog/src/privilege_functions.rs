@@ -2,13 +2,15 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_types::functions::information::BOOTSTRAP_ROLE_OID;
+use alluvium_types::functions::{EvalContext, SessionFunction as F};
+use alluvium_types::{DataType, Datum, text};
+
 use super::acl::{Acl, Privileges, Securable};
 use super::information_functions::Call;
 use super::system::{LANGUAGES, PSEUDO_TYPES, SEQUENCE_COLUMNS, TABLESPACES, function_name};
-use super::{BOOTSTRAP_ROLE_OID, Catalog, Database, Grant, Oid, Privilege, Relation};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::{EvalContext, SessionFunction as F};
-use crate::types::{DataType, Datum, text};
+use super::{Catalog, Database, Grant, Oid, Privilege, Relation};
 
 /// Built-in functions that PUBLIC may not execute.
 const RESTRICTED_FUNCTIONS: &[&str] = &["pg_reload_conf", "pg_stat_statements_reset"];

@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use alluvium_types::functions::information::IndexBuildEntry;
 use parking_lot::Mutex;
-
-pub use crate::functions::information::IndexBuildEntry;
 
 /// The phases of a build.
 #[derive(Clone, Copy, Debug)]

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use alluvium_types::DataType;
+
 use super::stored::Definition;
 use super::{Deferral, Index, IndexColumn, Oid, Sequence, SystemView, Table, View};
-use crate::types::DataType;
 
 /// A relation, as found by name or OID.
 #[derive(Clone, Debug)]
@@ -156,7 +157,7 @@ impl Relation {
             Relation::Index(index) => index.table.owner,
             Relation::View(view) => view.owner,
             Relation::Sequence(sequence) => sequence.owner,
-            Relation::System(_) => super::BOOTSTRAP_ROLE_OID,
+            Relation::System(_) => alluvium_types::functions::information::BOOTSTRAP_ROLE_OID,
         }
     }
 

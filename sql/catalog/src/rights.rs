@@ -1,13 +1,12 @@
 //! Privilege checks: role membership, the privileges of a role on an object, and those that a statement requires
 //! ([`Access`]).
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_types::functions::information::BOOTSTRAP_ROLE_OID;
+
 use super::acl::{Acl, PUBLIC_ROLE, Privileges, Securable};
 use super::predefined::{DATABASE_OWNER_OID, READ_ALL_DATA_OID, WRITE_ALL_DATA_OID};
-use super::{
-    BOOTSTRAP_ROLE_OID, Catalog, Database, Grant, INFORMATION_SCHEMA_OID, Oid, PG_CATALOG_OID, Privilege, Relation,
-    Role, Schema,
-};
-use crate::error::{Result, SqlError, SqlState};
+use super::{Catalog, Database, Grant, INFORMATION_SCHEMA_OID, Oid, PG_CATALOG_OID, Privilege, Relation, Role, Schema};
 
 /// A statement's access to one relation or schema, and the role whose privileges apply. The binder collects them while
 /// it resolves names.
@@ -230,7 +229,7 @@ impl Catalog {
 
     /// The schema that qualifies a name given as text, if it exists.
     pub fn schema_of_name(&self, name: &str) -> Option<Oid> {
-        match super::split_qualified_name(name).ok()?.as_slice() {
+        match alluvium_types::text::split_qualified_name(name).ok()?.as_slice() {
             [.., schema, _] => self.schema_oid(schema),
             _ => None,
         }

@@ -3,14 +3,15 @@
 use std::hash::{BuildHasher, Hash, Hasher};
 use std::sync::Arc;
 
+use alluvium_types::DataType;
+use alluvium_types::functions::extensions::extension_of_function;
+use alluvium_types::functions::{FunctionKind, FunctionRef, Overloads, Routine, RoutineBody, registry};
+
 use super::dependents::referenced;
 use super::object::ObjectKind;
 use super::shared_map::SharedMap;
 use super::stored::identity;
 use super::{Cast, Catalog, Edge, Function, Oid, Operator, TEMPORARY_SCHEMA_PREFIX};
-use crate::functions::extensions::extension_of_function;
-use crate::functions::{FunctionKind, FunctionRef, Overloads, Routine, RoutineBody, registry};
-use crate::types::DataType;
 
 /// The functions, operators and casts of a database.
 #[derive(Clone, Debug, Default)]
@@ -206,7 +207,7 @@ impl Catalog {
         let visible = self.visible_functions(schema, name, search_path);
         let at = visible.functions.iter().position(|function| function.takes(types))?;
         let is_hidden = visible.builtins_at.is_some_and(|builtins| builtins <= at)
-            && crate::functions::oids::function_oid(name, types).is_some();
+            && alluvium_types::functions::oids::function_oid(name, types).is_some();
         (!is_hidden).then(|| visible.functions[at])
     }
 

@@ -2,11 +2,12 @@
 
 use std::fmt::Write;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_types::functions::{SessionFunction as F, Volatility};
+use alluvium_types::text::quote_identifier;
+
 use super::stored::Deparser;
 use super::{Function, Parameter, ParameterMode, RoutineKind, SqlBody};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::{SessionFunction as F, Volatility};
-use crate::types::text::quote_identifier;
 
 /// The settings whose values are lists of names. Each name is shown as a literal of its own.
 const LISTS_OF_NAMES: &[&str] = &["search_path", "temp_tablespaces", "local_preload_libraries"];

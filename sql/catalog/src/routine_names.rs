@@ -1,10 +1,11 @@
 //! The names of functions and operators as text: in messages, and as values of `regproc` and its kin.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_types::text::{quote_identifier, split_qualified_name};
+use alluvium_types::{DataType, TypeLookup};
+
 use super::stored::Dependency;
-use super::{Catalog, Function, Oid, Operator, split_qualified_name, system};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::text::quote_identifier;
-use crate::types::{DataType, TypeLookup};
+use super::{Catalog, Function, Oid, Operator, system};
 
 impl Catalog {
     /// A type of a signature as `format_type` shows it.
@@ -33,7 +34,8 @@ impl Catalog {
     pub(crate) fn hides_builtin(&self, name: &str, search_path: &[String]) -> bool {
         let visible = self.visible_functions(None, name, search_path);
         let mut earlier = visible.functions.iter().take(visible.builtins_at.unwrap_or(0));
-        earlier.any(|function| crate::functions::oids::function_oid(name, &function.argument_types()).is_some())
+        earlier
+            .any(|function| alluvium_types::functions::oids::function_oid(name, &function.argument_types()).is_some())
     }
 
     /// Whether its unqualified symbol and its operands find an operator along the path.
@@ -41,7 +43,7 @@ impl Catalog {
         let operands = operator.operands();
         let found = self.operator_with_operands(None, &operator.name, &operands, search_path);
         found.is_some_and(|found| found.oid == operator.oid)
-            && crate::functions::oids::operator_oids(&operator.name, &operands).is_none()
+            && alluvium_types::functions::oids::operator_oids(&operator.name, &operands).is_none()
     }
 
     /// The name of a user-defined function, qualified if the path does not find it.
@@ -94,7 +96,8 @@ impl Catalog {
             }
             None => system::builtin_operator(oid).map(|found| (found.name, found.args.to_vec(), "pg_catalog", true))?,
         };
-        let has_namesake = crate::functions::registry::operators(symbol).len() > usize::from(schema == "pg_catalog")
+        let has_namesake = alluvium_types::functions::registry::operators(symbol).len()
+            > usize::from(schema == "pg_catalog")
             || self.operators().any(|other| other.name == symbol && other.oid != oid);
         let name = match is_visible && (with_operands || !has_namesake) {
             true => symbol.to_owned(),

@@ -5,12 +5,12 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_types::codec::{Shape, ShapedField};
+use alluvium_types::{BaseType, DataType, RowType};
 use serde::{Deserialize, Serialize};
 
 use super::{Catalog, CustomType, CustomTypeKind, Oid, Table, system};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::codec::{Shape, ShapedField};
-use crate::types::{BaseType, DataType, RowType};
 
 /// Deepest nesting of row types in a column. It keeps the column's catalog row within the JSON parser's depth limit.
 const MAX_NESTING: usize = 24;

@@ -4,18 +4,18 @@
 //! begin at `FIRST_BLOCK` values and double while the sequence stays busy, so that a bulk insert does not
 //! wait for the log every 32 rows; a crash loses what was left of the block, as in Postgres.
 
-use hashbrown::HashMap;
 use std::sync::Arc;
 
-use base::pruning::Pruning;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::pruning::Pruning;
+use alluvium_base::store::{Statement, Store};
+use alluvium_storage::TreeId;
+use alluvium_types::functions::information::SequencePosition;
 use bytes::Bytes;
+use hashbrown::HashMap;
 use parking_lot::Mutex;
-use storage::TreeId;
 
 use super::{Oid, Sequence};
-use crate::error::{Result, SqlError, SqlState};
-pub use crate::functions::information::SequencePosition;
-use crate::store::{Statement, Store};
 
 /// Values reserved at first, as Postgres' `SEQ_LOG_VALS`.
 const FIRST_BLOCK: u64 = 32;

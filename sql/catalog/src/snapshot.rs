@@ -6,23 +6,21 @@
 
 use std::sync::Arc;
 
-use storage::TreeId;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{Direction, KeyRange, Statement, Store};
+use alluvium_storage::TreeId;
+use alluvium_types::text::{quote_identifier, split_qualified_name};
+use alluvium_types::text_search::objects::TextSearchObject;
 
 use super::collation::Collation;
 use super::dependents::{Dependents, referenced};
 use super::object::{Object, ObjectKey, ObjectKind, decode_row};
-use super::system;
 use super::version::{self, RowVersion};
 use super::{
     CustomType, Database, Extension, ForeignKey, Oid, Relation, Role, Schema, Sequence, TEMPORARY_SCHEMA_PREFIX, Table,
-    TableIndex, TableStatistics, View,
+    TableIndex, TableStatistics, View, system,
 };
-use crate::error::{Result, SqlError, SqlState};
 use crate::shared_map::SharedMap;
-use crate::store::{Direction, KeyRange, Statement, Store};
-use crate::types::text::quote_identifier;
-pub use crate::types::text::split_qualified_name;
-use crate::types::text_search::objects::TextSearchObject;
 
 /// `pg_namespace.oid` of `pg_catalog`.
 pub const PG_CATALOG_OID: Oid = 11;

@@ -1,12 +1,12 @@
 //! Lookup of text search configurations, dictionaries and templates, built in or made by users.
 
-use types::text_search::dictionary::Template;
-use types::text_search::objects::{self, TextSearchKind, TextSearchObject};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_types::functions::SessionFunction as F;
+use alluvium_types::text::quote_identifier;
+use alluvium_types::text_search::dictionary::Template;
+use alluvium_types::text_search::objects::{self, TextSearchKind, TextSearchObject};
 
 use super::{Catalog, Oid, PG_CATALOG_OID, TEMPORARY_SCHEMA_PREFIX, class};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::SessionFunction as F;
-use crate::types::text::quote_identifier;
 
 /// The system catalog of a kind.
 pub fn text_search_class(kind: TextSearchKind) -> Oid {
@@ -94,7 +94,7 @@ impl Catalog {
 
     /// The value to store for `default_text_search_config`: the qualified name. 22023 if there is no such configuration.
     pub fn configuration_setting(&self, value: &str, search_path: &[String]) -> Result<String> {
-        let mut parts = super::split_qualified_name(value).unwrap_or_default();
+        let mut parts = alluvium_types::text::split_qualified_name(value).unwrap_or_default();
         let (name, schema) = (parts.pop().filter(|_| parts.len() < 2), parts.pop());
         let kind = TextSearchKind::Configuration;
         let found = name.and_then(|name| self.text_search_object_named(kind, schema.as_deref(), &name, search_path));

@@ -6,12 +6,11 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, OnceLock};
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{Store, Transaction};
+use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use storage::{Lsn, TreeId};
-
-use crate::error::{Result, SqlError, SqlState};
-use crate::store::{Store, Transaction};
 
 /// Key of the next number not yet reserved.
 const KEY: &[u8] = b"transaction";
@@ -126,8 +125,8 @@ impl TransactionNumbers {
 
 #[cfg(test)]
 mod tests {
-    use base::store::{IsolationLevel, TransactionOptions};
-    use base::testing::MemoryStore;
+    use alluvium_base::store::{IsolationLevel, TransactionOptions};
+    use alluvium_base::testing::MemoryStore;
 
     use super::*;
 

@@ -2,14 +2,14 @@
 
 use std::fmt::Write;
 
+use alluvium_base::error::Result;
+use alluvium_storage::{PageNo, TreeId};
+use alluvium_types::text::quote_identifier;
 use serde::{Deserialize, Serialize};
-use storage::{PageNo, TreeId};
 
 use super::descriptor::is_default;
 use super::stored::{Definition, Deparser};
 use super::{Catalog, Column, Deferral, Oid, Relation, Table, View};
-use crate::error::Result;
-use crate::types::text::quote_identifier;
 
 /// A row of `pg_trigger`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

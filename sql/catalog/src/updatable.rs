@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{self, ColumnRef, ExprKind, FromItem, QualifiedName, QueryBody, Target};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_syntax::ast::{self, ColumnRef, ExprKind, FromItem, QualifiedName, QueryBody, Target};
+use alluvium_types::functions::FunctionKind;
 
-use crate::catalog::{Catalog, Oid, Privilege, Relation, Table, TriggerEvent, View};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::FunctionKind;
+use crate::{Catalog, Oid, Privilege, Relation, Table, TriggerEvent, View};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Write {

@@ -1,9 +1,9 @@
 //! DROP … IF EXISTS of kinds of objects that cannot be created yet.
 
-use syntax::ast::{DropObjects, ObjectAddress, ObjectKind};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_syntax::ast::{DropObjects, ObjectAddress, ObjectKind};
 
 use super::transaction::{DdlTransaction, qualified};
-use crate::error::{Result, SqlError, SqlState};
 
 /// DROP of any other kind, or without IF EXISTS, is 0A000.
 pub(super) fn drop(work: &mut DdlTransaction<'_>, statement: &DropObjects) -> Result<()> {

@@ -1,16 +1,16 @@
 //! CREATE AGGREGATE.
 
-use syntax::ast::CreateAggregate;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::{Aggregate, AggregateMode, Function, Oid, Parameter, ParameterMode, RoutineKind};
+use alluvium_syntax::ast::CreateAggregate;
+use alluvium_types::functions::Volatility;
+use alluvium_types::functions::oids::operator_oids;
+use alluvium_types::{BaseType, DataType, text};
 
 use super::attributes::Attributes;
 use super::function::parallel_mode;
 use super::signature::{add_parameter, invalid_definition, undecided_by};
 use super::transaction::DdlTransaction;
-use crate::catalog::{Aggregate, AggregateMode, Function, Oid, Parameter, ParameterMode, RoutineKind};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::Volatility;
-use crate::functions::oids::operator_oids;
-use crate::types::{BaseType, DataType, text};
 
 const ATTRIBUTES: &[&str] = &[
     "basetype",

@@ -2,23 +2,22 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{self, CollationName, ColumnAction, SequenceOption, TypeName};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::{Column, Identity, Index, Oid, Table};
+use alluvium_syntax::ast::{self, CollationName, ColumnAction, SequenceOption, TypeName};
+use alluvium_types::cast::{CastContext, can_cast};
+use alluvium_types::text::quote_identifier;
+use alluvium_types::{BaseType, DataType, Datum};
 
 use super::alter_table::{generated_from, reads_column, table_of};
 use super::create_table::column_type;
 use super::drop::Target;
-
 use super::options::{self, OptionTarget};
 use super::relabel::{same_instants, same_values};
 use super::sequence::{Clauses, SequenceSpec};
 use super::transaction::DdlTransaction;
 use super::tuning;
-use crate::catalog::{Column, Identity, Index, Oid, Table};
-use crate::error::{Result, SqlError, SqlState};
-use crate::store::TableLockMode;
-use crate::types::cast::{CastContext, can_cast};
-use crate::types::text::quote_identifier;
-use crate::types::{BaseType, DataType, Datum};
 
 impl DdlTransaction<'_> {
     /// Changes a column of a locked table. Statistics targets, storage modes and compression are recorded and have no effect:
@@ -103,7 +102,7 @@ impl DdlTransaction<'_> {
             return Err(SqlError::unsupported("SET EXPRESSION for a column of a foreign key"));
         }
         let mut table = Table::clone(old);
-        table.columns[at].generated = Some(crate::catalog::stored::Definition::pending(expr));
+        table.columns[at].generated = Some(alluvium_catalog::stored::Definition::pending(expr));
         let computed = self.define_generated(&mut table, at)?.expect("it is generated");
         self.rewrite_computed(old, table, vec![(at, computed)])?;
         let new = super::alter_table::table_of(self, old.oid)?;

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use syntax::ast::Definition;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::object::Object;
+use alluvium_catalog::{Index, Oid, Privilege, Relation, Sequence, Table, View};
+use alluvium_syntax::ast::Definition;
 
 use super::options::{self, OptionTarget};
 use super::transaction::{DdlTransaction, QualifiedName, duplicate_relation, system_relation, undefined_relation};
-use crate::catalog::object::Object;
-use crate::catalog::{Index, Oid, Privilege, Relation, Sequence, Table, View};
-use crate::error::{Result, SqlError, SqlState};
-use crate::store::TableLockMode;
 
 fn locked(work: &mut DdlTransaction<'_>, name: &QualifiedName) -> Result<Relation> {
     locked_in(work, name, TableLockMode::AccessExclusive)

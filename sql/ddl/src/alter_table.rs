@@ -3,25 +3,24 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::stored::{Definition, Dependency};
+use alluvium_catalog::{Check, Dependent, Index, Oid, PrimaryKey, Relation, ReplicaIdentity, Table, class};
+use alluvium_planner::plan::Expr;
+use alluvium_syntax::ast::{
     self, AlterTable, ColumnAction, ColumnDefinition, ConstraintAttributes, ObjectKind, TableAction, TableSwitch,
 };
+use alluvium_types::{DataType, Datum};
 
 use super::alter_relation::{self, rename_index};
 use super::constraint::{FoundConstraint, NewConstraint, deferral, find_constraint, refuse_unsupported_attributes};
 use super::create_table::{NewColumn, add_column, refuse_system_column};
 use super::drop::{Target, missing};
 use super::evaluate::is_volatile;
-
 use super::lock_level;
 use super::options::require_heap;
 use super::transaction::{DdlTransaction, QualifiedName, duplicate_relation, qualified};
-use crate::catalog::stored::{Definition, Dependency};
-use crate::catalog::{Check, Dependent, Index, Oid, PrimaryKey, Relation, ReplicaIdentity, Table, class};
-use crate::error::{Result, SqlError, SqlState};
-use crate::plan::Expr;
-use crate::store::TableLockMode;
-use crate::types::{DataType, Datum};
 
 /// ALTER TABLE, which takes any relation, and ALTER of the other kinds of relations, which take their own kind only.
 pub(super) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterTable) -> Result<()> {
@@ -546,7 +545,7 @@ impl DdlTransaction<'_> {
         let over: Vec<Oid> =
             table.indexes.iter().filter(|index| reads_column(index, at)).map(|index| index.oid).collect();
         over.into_iter().try_for_each(|index| self.remove_index(&mut table, index))?;
-        self.delete_key(crate::catalog::object::comment_key(
+        self.delete_key(alluvium_catalog::object::comment_key(
             self.context.database,
             class::RELATION,
             old.oid,

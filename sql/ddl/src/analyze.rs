@@ -3,16 +3,16 @@
 use std::hash::{BuildHasher, Hash};
 use std::ops::Bound;
 
+use alluvium_base::error::{Result, SqlState};
+use alluvium_base::store::{Direction, KeyBatch, KeyRange, TableLockMode, WaitPolicy};
+use alluvium_catalog::object::Object;
+use alluvium_catalog::{Column, ColumnStatistics, Oid, Table, TableStatistics};
+use alluvium_executor::table::{RowCodec, decode_columns};
+use alluvium_types::{Datum, Row};
 use foldhash::quality::FixedState;
 use hashbrown::HashMap;
 
 use super::transaction::DdlTransaction;
-use crate::catalog::object::Object;
-use crate::catalog::{Column, ColumnStatistics, Oid, Table, TableStatistics};
-use crate::error::{Result, SqlState};
-use crate::store::{Direction, KeyBatch, KeyRange, TableLockMode, WaitPolicy};
-use crate::table::{RowCodec, decode_columns};
-use crate::types::{Datum, Row};
 
 /// Rows sampled: Postgres' 300 for each of 100 buckets.
 const SAMPLE_ROWS: usize = 30_000;

@@ -3,19 +3,19 @@
 use std::hash::{BuildHasher, Hash, Hasher};
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError};
+use alluvium_catalog::extended_statistics::{
+    Combination, ExtendedStatistics, FunctionalDependency, KeySet, StatisticsKind, StatisticsObject, keys_in,
+};
+use alluvium_catalog::{Column, Table};
+use alluvium_executor::{Evaluator, SimpleExpr};
+use alluvium_planner::stored::statistics_expressions;
+use alluvium_types::{BaseType, DataType, Datum};
 use foldhash::quality::FixedState;
 use hashbrown::HashMap;
 
 use super::analyze::{MAX_KEPT_BYTES, Sample, TARGET, column_statistics, distinct, is_unread};
 use super::transaction::DdlTransaction;
-use crate::catalog::extended_statistics::{
-    Combination, ExtendedStatistics, FunctionalDependency, KeySet, StatisticsKind, StatisticsObject, keys_in,
-};
-use crate::catalog::{Column, Table};
-use crate::error::{Result, SqlError};
-use crate::executor::{Evaluator, SimpleExpr};
-use crate::planner::stored::statistics_expressions;
-use crate::types::{BaseType, DataType, Datum};
 
 /// The statistics of an object from the sample of a table with so many rows. `None` if it is turned off or nothing was sampled.
 pub(super) fn gather(

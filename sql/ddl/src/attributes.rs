@@ -1,15 +1,15 @@
 //! The attribute lists of CREATE AGGREGATE and CREATE OPERATOR, and the functions that they name.
 
-use syntax::Print;
-use syntax::ast::{self, Definition, DefinitionValue, Literal, TypeName};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::{Oid, RoutineKind};
+use alluvium_syntax::Print;
+use alluvium_syntax::ast::{self, Definition, DefinitionValue, Literal, TypeName};
+use alluvium_types::DataType;
+use alluvium_types::functions::oids::operator_oids;
+use alluvium_types::functions::{FunctionRef, Polymorphic, registry};
 
 use super::transaction::{DdlTransaction, qualified};
-use crate::catalog::{Oid, RoutineKind};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::oids::operator_oids;
-use crate::functions::{FunctionRef, Polymorphic, registry};
-use crate::store::TableLockMode;
-use crate::types::DataType;
 
 /// A list of attributes. Of several with one name, the last counts.
 pub(super) struct Attributes<'a>(pub &'a [Definition]);
@@ -87,7 +87,7 @@ pub(super) struct SupportFunction {
 }
 
 /// The type of a function's result if it takes these types, which may themselves be polymorphic.
-fn result_for(function: &FunctionRef, given: &[DataType], catalog: &crate::catalog::Catalog) -> Option<DataType> {
+fn result_for(function: &FunctionRef, given: &[DataType], catalog: &alluvium_catalog::Catalog) -> Option<DataType> {
     let (declared, result) = (function.args(), function.signature().result);
     if declared.len() != given.len() {
         return None;

@@ -2,21 +2,21 @@
 
 use std::sync::Arc;
 
-use storage::TreeId;
-use storage::row::RowEncoder;
-
-use super::transaction::DdlTransaction;
-use crate::catalog::progress::Phase;
-use crate::catalog::{Index, Table};
-use crate::entry_sorter::EntrySorter;
-use crate::error::{Result, SqlError, SqlState};
-use crate::planner::stored::index_reads;
-use crate::store::{BulkPush, Direction, KeyRange, Statement};
-use crate::table::{
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{BulkPush, Direction, KeyRange, Statement};
+use alluvium_catalog::progress::Phase;
+use alluvium_catalog::{Index, Table};
+use alluvium_executor::entry_sorter::EntrySorter;
+use alluvium_executor::table::{
     ColumnDecoder, IndexAccess, LoadingLongValues, LongValueLoader, LongValues, RowCodec, RunContext, TableAccess,
     UniqueKey, WriteContext,
 };
-use crate::types::{Datum, Row};
+use alluvium_planner::stored::index_reads;
+use alluvium_storage::TreeId;
+use alluvium_storage::row::RowEncoder;
+use alluvium_types::{Datum, Row};
+
+use super::transaction::DdlTransaction;
 
 /// Takes a row's key, its columns and, where it is to stay so, how it is stored.
 pub type EachRow<'a> = &'a mut dyn FnMut(&[u8], &Row, Option<&[u8]>) -> Result<()>;
@@ -145,7 +145,7 @@ impl DdlTransaction<'_> {
         let (statement, eval) = (self.statement(), self.context.eval);
         let context = self.run_context(&statement, table);
         if index.is_exclusion() {
-            return crate::table::Exclusion::new(table, index, eval)?.first_violation(&context, eval);
+            return alluvium_executor::table::Exclusion::new(table, index, eval)?.first_violation(&context, eval);
         }
         let access = IndexAccess::new(table, index, eval);
         let values = access.find_duplicate(&context, KeyRange::ALL)?;
@@ -167,7 +167,7 @@ impl DdlTransaction<'_> {
         let mut last_id = 0u64;
         let mut long_values = LongValueLoader::default();
         source(&mut |old_key, row, stored| {
-            crate::table::check_not_null(new, row, self.context.eval)?;
+            alluvium_executor::table::check_not_null(new, row, self.context.eval)?;
             key.clear();
             value.clear();
             if !access.primary_key(row, &mut key)? {
@@ -248,7 +248,7 @@ impl DdlTransaction<'_> {
 
 /// Entries of an index being built.
 struct IndexBuilder {
-    eval: Arc<crate::functions::EvalContext>,
+    eval: Arc<alluvium_types::functions::EvalContext>,
     access: IndexAccess,
     sorter: EntrySorter,
     entry: Vec<u8>,

@@ -1,16 +1,17 @@
 //! CREATE and DROP of casts.
 
-use syntax::ast::{self, CreateCast, ObjectAddress, ObjectKind, RoutineSignature, TypeName};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::object::Object;
+use alluvium_catalog::{Cast, CastMethod, Oid, RoutineKind};
+use alluvium_syntax::ast::{self, CreateCast, ObjectAddress, ObjectKind, RoutineSignature, TypeName};
+use alluvium_types::cast::{CastContext, cast_context};
+use alluvium_types::functions::information::BOOTSTRAP_ROLE_OID;
+use alluvium_types::{Category, DataType};
 
 use super::drop::Target;
 use super::routine::Found;
 use super::transaction::DdlTransaction;
-use crate::catalog::object::Object;
-use crate::catalog::{BOOTSTRAP_ROLE_OID, Cast, CastMethod, Oid, RoutineKind};
-use crate::error::{Result, SqlError, SqlState};
-use crate::store::TableLockMode;
-use crate::types::cast::{CastContext, cast_context};
-use crate::types::{Category, DataType};
 
 fn invalid(message: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message)
@@ -60,7 +61,7 @@ pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateCast) -> R
     if source == target {
         return Err(invalid("source data type and target data type are the same"));
     }
-    work.lock_name(crate::catalog::PG_CATALOG_OID, &format!("{}::{}", source.declared_oid(), target.declared_oid()))?;
+    work.lock_name(alluvium_catalog::PG_CATALOG_OID, &format!("{}::{}", source.declared_oid(), target.declared_oid()))?;
     // Conversions through text are implied, and have no entry.
     let is_string = |of: DataType| of.category() == Category::String;
     let is_builtin = source.custom == 0

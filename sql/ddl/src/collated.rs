@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{CollationName, Dml, Query};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::collation::Rules;
+use alluvium_catalog::stored::Definition;
+use alluvium_catalog::{Column, FIRST_USER_OID, Index, IndexColumn, IndexMethod, Oid, Table};
+use alluvium_planner::binder::{OutputCollation, collation_over_row};
+use alluvium_syntax::ast::{CollationName, Dml, Query};
+use alluvium_types::collation::VERSION;
+use alluvium_types::functions::collation::{indeterminate, not_collatable};
+use alluvium_types::{BaseType, DataType};
 
 use super::transaction::DdlTransaction;
-use crate::binder::{OutputCollation, collation_over_row};
-use crate::catalog::collation::{self, Rules};
-use crate::catalog::stored::Definition;
-use crate::catalog::{Column, FIRST_USER_OID, Index, IndexColumn, IndexMethod, Oid, Table};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::collation::{indeterminate, not_collatable};
-use crate::store::TableLockMode;
-use crate::types::collation::VERSION;
-use crate::types::{BaseType, DataType};
 
 impl DdlTransaction<'_> {
     /// The collation that COLLATE names for a value of a type, locked.
@@ -21,7 +21,7 @@ impl DdlTransaction<'_> {
         self.require_usable_schema(name)?;
         let found = self.catalog.require_collation(name, self.context.search_path);
         let oid = found.map_err(|error| self.place(error, name.pos))?.oid;
-        if !collation::is_collatable(data_type) {
+        if !alluvium_types::functions::collation::is_collatable(data_type) {
             return Err(self.place(not_collatable(data_type, self.context.eval), name.pos));
         }
         self.lock_collation(oid)
@@ -48,7 +48,8 @@ impl DdlTransaction<'_> {
         columns: &[(String, DataType)],
         view: bool,
     ) -> Result<Vec<(usize, Oid)>> {
-        let bound = crate::planner::bind_without_policies(&Dml::Query(Box::new(query.clone())), &self.plan_context())?;
+        let bound =
+            alluvium_planner::bind_without_policies(&Dml::Query(Box::new(query.clone())), &self.plan_context())?;
         let mut found = Vec::new();
         for (at, ((name, data_type), derived)) in columns.iter().zip(bound.collations).enumerate() {
             match derived {

@@ -1,16 +1,18 @@
 //! CREATE, ALTER and DROP COLLATION.
 
-use syntax::ast::{self, CollationName, CollationSource, CreateCollation, Definition, DefinitionValue, ObjectAction};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::collation::{self, Collation, Provider};
+use alluvium_catalog::object::{Object, ObjectKind};
+use alluvium_catalog::{FIRST_USER_OID, Oid, class};
+use alluvium_syntax::ast::{
+    self, CollationName, CollationSource, CreateCollation, Definition, DefinitionValue, ObjectAction,
+};
+use alluvium_types::collation::locale;
 
 use super::drop::{Target, missing};
 use super::text_search::text_value;
 use super::transaction::{DdlTransaction, QualifiedName, qualified};
-use crate::catalog::collation::{self, Collation, Provider};
-use crate::catalog::object::{Object, ObjectKind};
-use crate::catalog::{FIRST_USER_OID, Oid, class};
-use crate::error::{Result, SqlError, SqlState};
-use crate::store::TableLockMode;
-use crate::types::collation::locale;
 
 const OPTIONS: [&str; 8] =
     ["from", "locale", "lc_collate", "lc_ctype", "provider", "deterministic", "version", "rules"];
@@ -89,7 +91,7 @@ fn from_options(work: &DdlTransaction<'_>, options: &[Definition]) -> Result<Col
     };
     let deterministic = match deterministic.filter(|option| option.value.is_some()) {
         None => true,
-        Some(option) => crate::types::text::parse_bool(&text_value(option)?)
+        Some(option) => alluvium_types::text::parse_bool(&text_value(option)?)
             .map_err(|_| SqlError::new(SqlState::SYNTAX_ERROR, "deterministic requires a Boolean value"))?,
     };
     if provider == Provider::Libc {

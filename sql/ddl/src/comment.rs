@@ -1,14 +1,14 @@
 //! COMMENT ON.
 
-use syntax::ast::{Comment, ObjectAddress, ObjectKind};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::object::{Object, comment_key};
+use alluvium_catalog::{Column, Domain, Oid, Relation, class};
+use alluvium_syntax::ast::{Comment, ObjectAddress, ObjectKind};
 
 use super::constraint::{FoundConstraint, find_constraint};
 use super::name_of;
 use super::transaction::{DdlTransaction, QualifiedName, qualified, relation_of_column, undefined_relation};
-use crate::catalog::object::{Object, comment_key};
-use crate::catalog::{Column, Domain, Oid, Relation, class};
-use crate::error::{Result, SqlError, SqlState};
-use crate::store::TableLockMode;
 
 /// COMMENT ON.
 pub(super) fn comment(work: &mut DdlTransaction<'_>, Comment { kind, object, text }: &Comment) -> Result<()> {
@@ -64,7 +64,7 @@ pub(super) fn comment(work: &mut DdlTransaction<'_>, Comment { kind, object, tex
         }
         ObjectKind::TextSearchConfiguration | ObjectKind::TextSearchDictionary => {
             let found = work.lock_own_text_search(*kind, name_of(object)?)?;
-            (crate::catalog::text_search_class(found.kind()), found.oid, 0)
+            (alluvium_catalog::text_search_class(found.kind()), found.oid, 0)
         }
         ObjectKind::Operator => {
             (class::OPERATOR, super::operator::lock(work, object, super::operator::require_owner)?.oid, 0)
@@ -124,7 +124,10 @@ pub(super) fn comment(work: &mut DdlTransaction<'_>, Comment { kind, object, tex
 }
 
 /// The address of `type.attribute`, with the type locked; `None` if the name is not that of a composite type.
-fn attribute(work: &mut DdlTransaction<'_>, name: &syntax::ast::QualifiedName) -> Result<Option<(Oid, Oid, i32)>> {
+fn attribute(
+    work: &mut DdlTransaction<'_>,
+    name: &alluvium_syntax::ast::QualifiedName,
+) -> Result<Option<(Oid, Oid, i32)>> {
     let is_composite = |of: &QualifiedName| work.find_type(of).is_some_and(|found| found.composite().is_some());
     let Some(of) = relation_of_column(name, work)?.filter(is_composite) else { return Ok(None) };
     let found = work.lock_own_composite(&of)?;

@@ -2,7 +2,12 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::object::{Object, comment_key};
+use alluvium_catalog::stored::Dependency;
+use alluvium_catalog::{Attribute, Composite, CustomType, CustomTypeKind, Oid, class};
+use alluvium_syntax::ast::{
     AttributeAction, CollationName, ColumnAction, Ident, Qualifiers, TableAction, TypeName, TypedColumn,
 };
 
@@ -10,11 +15,6 @@ use super::create_table::column_type;
 use super::drop::Target;
 use super::transaction::{DdlTransaction, QualifiedName, duplicate_relation, undefined_relation};
 use super::typed_table::column_definition;
-use crate::catalog::object::{Object, comment_key};
-use crate::catalog::stored::Dependency;
-use crate::catalog::{Attribute, Composite, CustomType, CustomTypeKind, Oid, class};
-use crate::error::{Result, SqlError, SqlState};
-use crate::store::TableLockMode;
 
 /// As many as a table has columns.
 const MAX_ATTRIBUTES: usize = 1600;

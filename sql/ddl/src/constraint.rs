@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{self, ConstraintAttributes, Expr, Ident};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::{Check, Deferral, Index, IndexColumn, Oid, PrimaryKey, Table};
+use alluvium_syntax::ast::{self, ConstraintAttributes, Expr, Ident};
+use alluvium_types::functions::EvalContext;
 
 use super::foreign_key::NewForeignKey;
 use super::options::require_default_tablespace;
 use super::transaction::DdlTransaction;
-use crate::catalog::{Check, Deferral, Index, IndexColumn, Oid, PrimaryKey, Table};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::EvalContext;
 
 /// Most columns of a key, as Postgres' `INDEX_MAX_KEYS`.
 pub(super) const MAX_KEY_COLUMNS: usize = 32;

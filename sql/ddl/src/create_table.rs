@@ -1,19 +1,18 @@
 //! CREATE TABLE.
 
-use syntax::ast::{self, ColumnDefinition, CreateTable, Persistence, TableElement, TableOrigin, TypeName};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::stored::Definition;
+use alluvium_catalog::{Column, Identity, Oid, Table};
+use alluvium_executor::table::require_immutable;
+use alluvium_planner::plan::Expr as BoundExpr;
+use alluvium_syntax::ast::{self, ColumnDefinition, CreateTable, Persistence, TableElement, TableOrigin, TypeName};
+use alluvium_types::{BaseType, DataType};
 
 use super::constraint::{ConstraintKind, NewConstraint, refuse_unsupported_attributes};
-
 use super::like::Likenesses;
 use super::options::table_options;
 use super::sequence::{SequenceSpec, define};
 use super::transaction::{DdlTransaction, duplicate_relation, qualified};
-use crate::catalog::stored::Definition;
-use crate::catalog::{Column, Identity, Oid, Table};
-use crate::error::{Result, SqlError, SqlState};
-use crate::plan::Expr as BoundExpr;
-use crate::table::require_immutable;
-use crate::types::{BaseType, DataType};
 
 /// Most columns of a table, as in Postgres.
 pub(super) const MAX_COLUMNS: usize = 1600;

@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{CreateTableAs, Dml, Query, RowSource};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{StatementMode, TableLockMode};
+use alluvium_catalog::{Column, Oid, Table};
+use alluvium_planner::plan::Plan;
+use alluvium_planner::{PlanContext, PlannedStatement};
+use alluvium_syntax::ast::{CreateTableAs, Dml, Query, RowSource};
+use alluvium_types::{DataType, Row};
 
 use super::create_table::add_column;
 use super::options::table_options;
 use super::transaction::DdlTransaction;
-use crate::catalog::{Column, Oid, Table};
-use crate::error::{Result, SqlError, SqlState};
-use crate::plan::Plan;
-use crate::planner::{PlanContext, PlannedStatement};
-use crate::store::{StatementMode, TableLockMode};
-use crate::types::{DataType, Row};
 
 /// The query of CREATE TABLE AS or CREATE MATERIALIZED VIEW.
 pub(super) fn source_query(statement: &CreateTableAs) -> Result<&Query> {
@@ -70,7 +70,7 @@ impl DdlTransaction<'_> {
         }
         self.refresh()?;
         self.next_step_at_newest()?;
-        self.plan_to_run(|context| crate::planner::plan(&statement, &context))
+        self.plan_to_run(|context| alluvium_planner::plan(&statement, &context))
     }
 
     /// Like `locked_plan`, but under REPEATABLE READ the step is at the transaction's snapshot.
@@ -86,7 +86,7 @@ impl DdlTransaction<'_> {
         let adapted =
             planned.adapt_to_snapshot(self.context.manager, &self.catalog, transaction, self.context.changes)?;
         let Some(adapted) = adapted else { return Ok(plan) };
-        self.plan_to_run(|context| crate::planner::plan_adapted(&statement, adapted, context))
+        self.plan_to_run(|context| alluvium_planner::plan_adapted(&statement, adapted, context))
     }
 
     /// Plans a query as the session would plan it on its own, for either engine.

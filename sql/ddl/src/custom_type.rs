@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{self, AlterType, CreateType, ObjectAction, ObjectKind, TypeAction, TypeDefinition};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::acl::{Securable, grants_of_new_owner};
+use alluvium_catalog::object::Object;
+use alluvium_catalog::{CustomType, CustomTypeKind, Oid, Relation};
+use alluvium_syntax::ast::{self, AlterType, CreateType, ObjectAction, ObjectKind, TypeAction, TypeDefinition};
+use alluvium_types::DataType;
 
 use super::drop::{Target, missing};
 use super::transaction::{DdlTransaction, QualifiedName, duplicate_type, qualified};
 use super::{composite_type, enum_type};
-use crate::catalog::acl::{Securable, grants_of_new_owner};
-use crate::catalog::object::Object;
-use crate::catalog::{CustomType, CustomTypeKind, Oid, Relation};
-use crate::error::{Result, SqlError, SqlState};
-use crate::store::TableLockMode;
-use crate::types::DataType;
 
 /// 42704.
 pub(super) fn undefined_type(name: &QualifiedName) -> SqlError {

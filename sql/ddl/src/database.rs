@@ -1,15 +1,17 @@
 //! Databases: CREATE, ALTER and DROP DATABASE.
 
-use syntax::ast::{AlterDatabase, CreateDatabase, DatabaseAction, DatabaseOption, DropDatabase, Literal, ObjectAction};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::object::{Object, ObjectKind};
+use alluvium_catalog::{Database, Locale, Schema, class};
+use alluvium_syntax::ast::{
+    AlterDatabase, CreateDatabase, DatabaseAction, DatabaseOption, DropDatabase, Literal, ObjectAction,
+};
+use alluvium_types::collation::locale;
 
 use super::drop::missing;
 use super::role::{connection_limit, note_option};
 use super::transaction::DdlTransaction;
-use crate::catalog::object::{Object, ObjectKind};
-use crate::catalog::{Database, Locale, Schema, class};
-use crate::error::{Result, SqlError, SqlState};
-use crate::store::TableLockMode;
-use crate::types::collation::locale;
 
 /// Applies the options of CREATE or ALTER DATABASE. TEMPLATE is left to the caller.
 fn options(work: &DdlTransaction<'_>, options: &[DatabaseOption], database: &mut Database) -> Result<()> {
@@ -299,7 +301,7 @@ pub(super) fn drop(work: &mut DdlTransaction<'_>, statement: &DropDatabase) -> R
         table.trees().try_for_each(|tree| transaction.drop_tree(tree))?;
     }
     for sequence in inside.sequences() {
-        work.statement().delete(inside.counters(), &crate::catalog::sequence::key(sequence))?;
+        work.statement().delete(inside.counters(), &alluvium_catalog::sequence::key(sequence))?;
     }
     work.forget_defaults_where(|defaults| defaults.database == database.oid)?;
     work.next_step_at_newest()?;

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use syntax::ast::AlterDefaultPrivileges;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::acl::{Acl, AclChange, Securable};
+use alluvium_catalog::object::Object;
+use alluvium_catalog::{DefaultPrivileges, Grant, Oid, Role};
+use alluvium_syntax::ast::AlterDefaultPrivileges;
 
 use super::privilege::Change;
 use super::transaction::DdlTransaction;
-use crate::catalog::acl::{Acl, AclChange, Securable};
-use crate::catalog::object::Object;
-use crate::catalog::{DefaultPrivileges, Grant, Oid, Role};
-use crate::error::{Result, SqlError, SqlState};
-use crate::store::TableLockMode;
 
 /// `ALTER DEFAULT PRIVILEGES [FOR ROLE …] [IN SCHEMA …] GRANT … | REVOKE …`.
 pub(super) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterDefaultPrivileges) -> Result<()> {

@@ -2,20 +2,20 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{AlterDomain, Constraint, ConstraintKind, CreateDomain, DomainAction, Ident};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::object::Object;
+use alluvium_catalog::stored::{Definition, Dependency};
+use alluvium_catalog::{Check, Column, CustomType, CustomTypeKind, Domain, Table, class};
+use alluvium_planner::binder::{ScalarColumns, bind_scalar};
+use alluvium_planner::plan::Expr;
+use alluvium_syntax::ast::{AlterDomain, Constraint, ConstraintKind, CreateDomain, DomainAction, Ident};
+use alluvium_types::{DataType, DomainScope};
 
 use super::constraint::refuse_unsupported_attributes;
 use super::create_table::column_type;
 use super::expression::domain_scope;
 use super::transaction::{DdlTransaction, qualified};
-use crate::binder::{ScalarColumns, bind_scalar};
-use crate::catalog::object::Object;
-use crate::catalog::stored::{Definition, Dependency};
-use crate::catalog::{Check, Column, CustomType, CustomTypeKind, Domain, Table, class};
-use crate::error::{Result, SqlError, SqlState};
-use crate::plan::Expr;
-use crate::store::TableLockMode;
-use crate::types::{DataType, DomainScope};
 
 /// `CREATE DOMAIN name [ AS ] type [ DEFAULT … ] [ NOT NULL ] [ CHECK (…) ] …`
 pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateDomain) -> Result<()> {

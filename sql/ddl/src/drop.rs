@@ -3,17 +3,17 @@
 //! Indexes, constraints and owned sequences go with their table silently. Views over a relation and defaults
 //! that draw from a sequence, and foreign keys that refer to a table, stop the DROP (2BP01) or, with CASCADE, go too.
 
-use syntax::ast::{DropObjects, ObjectKind as Kind};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::object::{Object, ObjectKind, comment_key};
+use alluvium_catalog::stored::Dependency;
+use alluvium_catalog::{Column, CustomType, CustomTypeKind, Dependent, Oid, Relation, Table, class};
+use alluvium_syntax::ast::{DropObjects, ObjectKind as Kind};
+use alluvium_types::DataType;
+use alluvium_types::text_search::dictionary::Template;
 
 use super::alter_table::reads_column;
 use super::transaction::{DdlTransaction, QualifiedName, qualified, system_relation};
-use crate::catalog::object::{Object, ObjectKind, comment_key};
-use crate::catalog::stored::Dependency;
-use crate::catalog::{Column, CustomType, CustomTypeKind, Dependent, Oid, Relation, Table, class};
-use crate::error::{Result, SqlError, SqlState};
-use crate::store::TableLockMode;
-use crate::types::DataType;
-use crate::types::text_search::dictionary::Template;
 
 /// Something that a DROP takes away.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -707,7 +707,7 @@ impl DdlTransaction<'_> {
             }
             Target::Sequence(oid) => {
                 let Some(sequence) = self.catalog.sequence(oid).cloned() else { return Ok(()) };
-                self.statement().delete(self.catalog.counters(), &crate::catalog::sequence::key(&sequence))?;
+                self.statement().delete(self.catalog.counters(), &alluvium_catalog::sequence::key(&sequence))?;
                 self.delete_comments(class::RELATION, oid)?;
                 self.delete(ObjectKind::Sequence, oid)
             }

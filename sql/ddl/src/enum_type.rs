@@ -1,19 +1,21 @@
 //! CREATE TYPE … AS ENUM, and ALTER TYPE of its labels.
 
-use syntax::ast::{AlterType, Side, TypeAction};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::object::Object;
+use alluvium_catalog::stored::Dependency;
+use alluvium_catalog::{CustomType, CustomTypeKind};
+use alluvium_syntax::ast::{AlterType, Side, TypeAction};
+use alluvium_types::EnumLabel;
+use alluvium_types::text::MAX_NAME_BYTES;
 
-use super::transaction::{DdlTransaction, MAX_NAME_BYTES, QualifiedName, qualified};
-use crate::catalog::object::Object;
-use crate::catalog::stored::Dependency;
-use crate::catalog::{CustomType, CustomTypeKind, EnumLabel};
-use crate::error::{Result, SqlError, SqlState};
-use crate::store::TableLockMode;
+use super::transaction::{DdlTransaction, QualifiedName, qualified};
 
 /// `CREATE TYPE name AS ENUM ('label', …)`
 pub(super) fn create(work: &mut DdlTransaction<'_>, name: QualifiedName, written: &[String]) -> Result<()> {
     let (mut labels, mut seen) = (Vec::new(), std::collections::BTreeSet::new());
     for (number, written) in written.iter().enumerate() {
-        base::supervision::poll()?;
+        alluvium_base::supervision::poll()?;
         let name = checked_label(written)?;
         if !seen.insert(written) {
             return Err(repeated_label(&name));

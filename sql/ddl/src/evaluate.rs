@@ -2,26 +2,25 @@
 
 use std::sync::Arc;
 
-use base::plan_options::EngineUse;
-use syntax::ast::{self, Dml};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::plan_options::EngineUse;
+use alluvium_catalog::Table;
+use alluvium_catalog::stored::Definition;
+use alluvium_executor::table::{TableAccess, check_violation};
+use alluvium_executor::{ExecContext, Execution, Prepared};
+use alluvium_planner::binder::{ScalarColumns, VariableScope, bind_scalar};
+use alluvium_planner::plan::{Expr, Node, OutputColumn, Plan, ScanOutput};
+use alluvium_planner::{PlanContext, PlannedStatement};
+use alluvium_syntax::ast::{self, Dml};
+use alluvium_types::functions::Volatility;
+use alluvium_types::{DataType, Datum, Row};
 
 use super::build::EachRow;
 use super::transaction::DdlTransaction;
-use crate::binder::VariableScope;
-use crate::binder::{ScalarColumns, bind_scalar};
-use crate::catalog::Table;
-use crate::catalog::stored::Definition;
-use crate::error::{Result, SqlError, SqlState};
-use crate::executor::{ExecContext, Execution, Prepared};
-use crate::functions::Volatility;
-use crate::plan::{Expr, Node, OutputColumn, Plan, ScanOutput};
-use crate::planner::{PlanContext, PlannedStatement};
-use crate::table::{TableAccess, check_violation};
-use crate::types::{DataType, Datum, Row};
 
 /// Columns of a table as an expression over its rows may name them; dropped ones have no name.
 pub(super) fn scope(table: &Table) -> Vec<(String, DataType)> {
-    let name = |column: &crate::catalog::Column| if column.dropped { String::new() } else { column.name.clone() };
+    let name = |column: &alluvium_catalog::Column| if column.dropped { String::new() } else { column.name.clone() };
     table.columns.iter().map(|column| (name(column), column.data_type)).collect()
 }
 
@@ -98,7 +97,7 @@ impl DdlTransaction<'_> {
 
     /// Plans a query on the catalog as changed so far.
     pub fn plan_query(&self, statement: &Dml) -> Result<PlannedStatement> {
-        let planned = crate::planner::plan(statement, &self.plan_context())?;
+        let planned = alluvium_planner::plan(statement, &self.plan_context())?;
         if !planned.parameters.is_empty() {
             return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, "there is no parameter $1"));
         }
@@ -108,11 +107,11 @@ impl DdlTransaction<'_> {
     /// Plans a statement only to learn whether it is valid, and its columns. No policy applies.
     pub fn describe_query(&self, statement: &Dml) -> Result<PlannedStatement> {
         let context = self.plan_context();
-        let bound = crate::planner::bind_without_policies(statement, &context)?;
+        let bound = alluvium_planner::bind_without_policies(statement, &context)?;
         if !bound.parameters.is_empty() {
             return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, "there is no parameter $1"));
         }
-        crate::planner::plan_bound(bound, &context)
+        alluvium_planner::plan_bound(bound, &context)
     }
 
     pub fn plan_context(&self) -> PlanContext<'_> {

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{Exclusion, OperatorName};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::{Deferral, Index, IndexMethod, OperatorClass, Table};
+use alluvium_syntax::ast::{Exclusion, OperatorName};
+use alluvium_types::functions::Overloads;
 
 use super::index::index_method;
 use super::options::{self, OptionTarget};
 use super::transaction::DdlTransaction;
-use crate::catalog::{Deferral, Index, IndexMethod, OperatorClass, Table};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::Overloads;
 
 impl DdlTransaction<'_> {
     /// Adds the constraint's index, with a new tree, to the descriptor of a table.

@@ -1,16 +1,16 @@
 //! Binding of the definitions that a statement stores: defaults, checks, generated columns, index expressions and queries.
 
-use syntax::ast::{Expr, ExprKind, Literal, Query};
+use alluvium_base::error::Result;
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::stored::{Definition, Dependency, identity};
+use alluvium_catalog::{Oid, Table};
+use alluvium_planner::PlanContext;
+use alluvium_planner::binder::{Definer, ScalarColumns};
+use alluvium_syntax::ast::{Expr, ExprKind, Literal, Query};
+use alluvium_types::{BaseType, DataType};
 
 use super::evaluate::scope;
 use super::transaction::DdlTransaction;
-use crate::binder::{Definer, ScalarColumns};
-use crate::catalog::stored::{Definition, Dependency, identity};
-use crate::catalog::{Oid, Table};
-use crate::error::Result;
-use crate::planner::PlanContext;
-use crate::store::TableLockMode;
-use crate::types::{BaseType, DataType};
 
 /// The row over which the checks of a domain are bound.
 pub(super) fn domain_scope(data_type: DataType) -> [(String, DataType); 1] {

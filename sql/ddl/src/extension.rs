@@ -2,16 +2,15 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{AlterExtension, CreateExtension, ExtensionAction};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::object::Object;
+use alluvium_catalog::{Extension, Oid, PG_CATALOG_OID, Privilege, class};
+use alluvium_syntax::ast::{AlterExtension, CreateExtension, ExtensionAction};
+use alluvium_types::functions::extensions::EXTENSIONS;
+use alluvium_types::text_search::objects::TextSearchObject;
 
 use super::drop::Target;
 use super::transaction::{DdlTransaction, QualifiedName};
-
-use crate::catalog::object::Object;
-use crate::catalog::{Extension, Oid, PG_CATALOG_OID, Privilege, class};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::extensions::EXTENSIONS;
-use crate::types::text_search::objects::TextSearchObject;
 
 /// Name space of extensions for name locks: no schema has this OID.
 const EXTENSION_SPACE: Oid = 2;

@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{self, ReferentialAction};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{KeyBatch, TableLockMode};
+use alluvium_catalog::{Deferral, ForeignKey, ForeignKeyAction, Index, Oid, Privilege, Relation, Table, class, denied};
+use alluvium_executor::Window;
+use alluvium_executor::table::{ForeignKeyAccess, Wanted};
+use alluvium_syntax::ast::{self, ReferentialAction};
+use alluvium_types::cast::{CastContext, can_cast};
+use alluvium_types::functions::EvalContext;
+use alluvium_types::{BaseType, DataType, Row};
 
 use super::constraint::{MAX_KEY_COLUMNS, names};
 use super::transaction::{DdlTransaction, qualified, system_relation, undefined_relation};
-use crate::catalog::{Deferral, ForeignKey, ForeignKeyAction, Index, Oid, Privilege, Relation, Table, class, denied};
-use crate::error::{Result, SqlError, SqlState};
-use crate::executor::Window;
-use crate::functions::EvalContext;
-use crate::store::{KeyBatch, TableLockMode};
-use crate::table::{ForeignKeyAccess, Wanted};
-use crate::types::cast::{CastContext, can_cast};
-use crate::types::{BaseType, DataType, Row};
 
 /// A FOREIGN KEY as written.
 #[derive(Clone, Debug)]

@@ -1,20 +1,20 @@
 //! CREATE and ALTER of functions and procedures.
 
-use syntax::ast::{
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::object::Object;
+use alluvium_catalog::stored::Definition;
+use alluvium_catalog::{Function, Language, RoutineKind, SqlBody};
+use alluvium_planner::PlanContext;
+use alluvium_syntax::ast::{
     self, AlterRoutine, BodyStatement, CreateRoutine, Dml, Expr, Literal, ObjectKind, Pos, Query, QueryBody,
     RoutineBody, RoutineOption, RoutineVolatility, Select, Statement, Target,
 };
+use alluvium_types::DataType;
+use alluvium_types::functions::Volatility;
 
 use super::signature::{check_replacement, invalid_definition};
 use super::transaction::{DdlTransaction, qualified};
-use crate::catalog::object::Object;
-use crate::catalog::stored::Definition;
-use crate::catalog::{Function, Language, RoutineKind, SqlBody};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::Volatility;
-use crate::planner::PlanContext;
-use crate::store::TableLockMode;
-use crate::types::DataType;
 
 /// CREATE FUNCTION and CREATE PROCEDURE.
 pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateRoutine) -> Result<()> {
@@ -149,7 +149,7 @@ fn volatility(declared: RoutineVolatility) -> Volatility {
 
 /// Refuses the pseudo-types that the routine's language cannot take or return.
 fn check_pseudo_types(function: &Function) -> Result<()> {
-    use crate::types::BaseType::{Any, EventTrigger, Record, Trigger, Unknown, Void};
+    use alluvium_types::BaseType::{Any, EventTrigger, Record, Trigger, Unknown, Void};
     let is_sql = function.language == Language::Sql;
     let refuse = |problem: &str, data_type: DataType| {
         let (language, state) = match is_sql {
@@ -199,7 +199,7 @@ fn define_body(work: &mut DdlTransaction<'_>, function: &Function, body: &Routin
         BodyStatement::Sql(other) => {
             let command = match other {
                 Statement::Ddl(ddl) => ddl.tag(),
-                other => syntax::Print::to_sql(other).split(' ').next().unwrap_or_default().to_owned(),
+                other => alluvium_syntax::Print::to_sql(other).split(' ').next().unwrap_or_default().to_owned(),
             };
             let message = format!("{command} is not yet supported in unquoted SQL function body");
             Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
@@ -245,7 +245,7 @@ impl DdlTransaction<'_> {
     }
 
     /// Writes a new routine, or replaces the one of its signature. Returns its OID.
-    pub fn put_function(&mut self, mut function: Function, or_replace: bool) -> Result<crate::catalog::Oid> {
+    pub fn put_function(&mut self, mut function: Function, or_replace: bool) -> Result<alluvium_catalog::Oid> {
         let types = function.argument_types();
         self.lock_name(function.schema, &format!("{}()", function.name))?;
         let existing = |work: &Self| {

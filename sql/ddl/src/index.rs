@@ -1,17 +1,17 @@
 //! CREATE INDEX and ALTER INDEX.
 
-use syntax::ast::{CreateIndex, ExprKind, Ident, IndexElement};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::stored::Definition;
+use alluvium_catalog::{Index, IndexColumn, IndexExpression, IndexMethod, OperatorClass, Privilege, Table};
+use alluvium_executor::table::require_immutable;
+use alluvium_syntax::ast::{CreateIndex, ExprKind, Ident, IndexElement};
+use alluvium_types::functions::EvalContext;
+use alluvium_types::{BaseType, DataType};
 
 use super::constraint::MAX_KEY_COLUMNS;
 use super::options::{self, OptionTarget};
 use super::transaction::{DdlTransaction, duplicate_relation, qualified};
-use crate::catalog::stored::Definition;
-use crate::catalog::{Index, IndexColumn, IndexExpression, IndexMethod, OperatorClass, Privilege, Table};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::EvalContext;
-use crate::store::TableLockMode;
-use crate::table::require_immutable;
-use crate::types::{BaseType, DataType};
 
 /// 42704 for types without an order.
 pub(super) fn require_indexable(data_type: DataType, eval: &EvalContext) -> Result<()> {
@@ -142,7 +142,7 @@ pub(super) fn position(table: &Table, column: &Ident) -> Result<usize> {
 }
 
 /// The only option of an operator class is `siglen`, the size of a GiST signature. It means nothing for an inverted index.
-fn check_class_options(method: IndexMethod, given: &[syntax::ast::Definition]) -> Result<()> {
+fn check_class_options(method: IndexMethod, given: &[alluvium_syntax::ast::Definition]) -> Result<()> {
     for (at, option) in options::written(given).iter().enumerate() {
         let message = match option.split_once('=').unwrap_or((option, "")) {
             _ if method != IndexMethod::Gist => return Err(SqlError::unsupported("an option of an operator class")),
@@ -166,7 +166,7 @@ pub(super) fn operator_class(class: &str, data_type: DataType, eval: &EvalContex
         "text_pattern_ops" | "varchar_pattern_ops" if text => Ok(Some(class.to_owned())),
         "bpchar_pattern_ops" if data_type.base == BaseType::Bpchar => Ok(Some(class.to_owned())),
         "citext_pattern_ops" if data_type.base == BaseType::Citext => Ok(Some(class.to_owned())),
-        "range_ops" if data_type.category() == crate::types::Category::Range => Ok(None),
+        "range_ops" if data_type.category() == alluvium_types::Category::Range => Ok(None),
         "array_ops" if data_type.array => Ok(None),
         "enum_ops" if data_type.is_enum() => Ok(None),
         _ => {
@@ -199,7 +199,7 @@ impl DdlTransaction<'_> {
         }
         self.check_exclusion_operators(table, &index)?;
         let types: Vec<DataType> = index.columns.iter().map(|column| index.data_type(table, column)).collect();
-        index.collations.retain(|(at, _)| crate::catalog::collation::is_collatable(types[*at]));
+        index.collations.retain(|(at, _)| alluvium_types::functions::collation::is_collatable(types[*at]));
         self.collate_index(table, &mut index)?;
         Ok(index)
     }
@@ -208,7 +208,7 @@ impl DdlTransaction<'_> {
     pub fn finish_index(
         &mut self,
         table: &Table,
-        predicate: Option<&syntax::ast::Expr>,
+        predicate: Option<&alluvium_syntax::ast::Expr>,
         index: &mut Index,
     ) -> Result<()> {
         if index.columns.len() + index.include.len() > MAX_KEY_COLUMNS {

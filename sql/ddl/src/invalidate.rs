@@ -1,9 +1,10 @@
 //! Marking of constraints as NOT VALID, for `UPDATE pg_constraint SET convalidated = false`.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::{Oid, Table};
+
 use super::DdlContext;
-use crate::catalog::{Oid, Table};
-use crate::error::{Result, SqlError, SqlState};
-use crate::store::TableLockMode;
 
 /// Marks foreign keys and checks, each given by its table and its OID. 42501 unless the role is a superuser.
 pub fn invalidate_constraints(constraints: &[(Oid, Oid)], context: &DdlContext<'_>) -> Result<()> {

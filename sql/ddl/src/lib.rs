@@ -21,20 +21,7 @@
 // Tests may read clocks, sleep and draw at random.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
-// Modules of this crate reach these as `crate::…`.
-extern crate catalog;
-extern crate executor;
-extern crate planner;
-#[cfg(test)]
-extern crate self as ddl;
-extern crate types;
-
-#[cfg(test)]
-use base::testing;
-use base::{error, scram, store};
-use executor::{engine, entry_sorter, table};
-use planner::{binder, plan};
-use types::functions;
+use alluvium_planner::{binder, plan};
 
 mod absent;
 mod aggregate;
@@ -109,23 +96,21 @@ mod transaction;
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::Transaction;
+use alluvium_catalog::{CatalogChanges, CatalogManager, Oid, TemporaryObjects};
+use alluvium_executor::table::RowIds;
+use alluvium_executor::{HashMemory, StatementRunner};
+use alluvium_storage::spill::SpillSpace;
+use alluvium_syntax::ast::{self, AlterObject, Ddl, ObjectAddress, ObjectKind};
+use alluvium_types::functions::EvalContext;
 use parking_lot::Mutex;
-use storage::spill::SpillSpace;
 
 pub use self::invalidate::invalidate_constraints;
 pub use self::maintenance::forbidden_in_block;
 pub use self::temporary::{drop_temporary_schema, run_on_commit};
-pub use self::truncate::refill;
-
-use syntax::ast::{self, AlterObject, Ddl, ObjectAddress, ObjectKind};
-
 use self::transaction::DdlTransaction;
-use crate::catalog::{CatalogChanges, CatalogManager, Oid, TemporaryObjects};
-use crate::error::{Result, SqlError, SqlState};
-use crate::executor::{HashMemory, StatementRunner};
-use crate::functions::EvalContext;
-use crate::store::Transaction;
-use crate::table::RowIds;
+pub use self::truncate::refill;
 
 /// A command tag, such as `CREATE TABLE` or `SELECT 3`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -204,7 +189,11 @@ pub fn execute_with(
 }
 
 /// The WHERE clause of COPY FROM, over a row of the table. Generated columns have no value yet.
-pub fn bind_copy_filter(filter: &ast::Expr, table: &catalog::Table, context: &DdlContext<'_>) -> Result<plan::Expr> {
+pub fn bind_copy_filter(
+    filter: &ast::Expr,
+    table: &alluvium_catalog::Table,
+    context: &DdlContext<'_>,
+) -> Result<plan::Expr> {
     in_statement(context, |work| {
         let definition = work.define_over(filter, table, None)?;
         if definition.columns().any(|at| table.columns[at].generated.is_some()) {

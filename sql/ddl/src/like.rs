@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{LikeOption, TableLike};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::object::Object;
+use alluvium_catalog::stored::Definition;
+use alluvium_catalog::{Column, Index, IndexColumn, Oid, Privilege, Relation, Table, class};
+use alluvium_syntax::ast::{LikeOption, TableLike};
 
 use super::constraint::{ConstraintKind, NewConstraint, NewKey};
 use super::sequence::SequenceSpec;
 use super::transaction::{DdlTransaction, qualified, undefined_relation};
-use crate::catalog::object::Object;
-use crate::catalog::stored::Definition;
-use crate::catalog::{Column, Index, IndexColumn, Oid, Privilege, Relation, Table, class};
-use crate::error::{Result, SqlError, SqlState};
 
 /// LIKE clauses to apply once the new table has all its columns.
 #[derive(Default)]
@@ -48,7 +48,7 @@ impl Likenesses {
                 default: column.default.clone().filter(|_| like.includes(LikeOption::Defaults)),
                 generated: generated.as_ref().map(Definition::pending),
                 collation: column.collation,
-                tuning: crate::catalog::ColumnTuning {
+                tuning: alluvium_catalog::ColumnTuning {
                     storage: column.tuning.storage.filter(|_| like.includes(LikeOption::Storage)),
                     compression: column.tuning.compression.filter(|_| like.includes(LikeOption::Compression)),
                     ..Default::default()

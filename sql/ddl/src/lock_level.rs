@@ -1,9 +1,8 @@
 //! Lock levels of the forms of ALTER TABLE, as PostgreSQL's manual lists them.
 
-use syntax::ast::{ColumnAction, ConstraintKind, TableAction, TableSwitch};
-
-use crate::catalog::Relation;
-use crate::store::TableLockMode;
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::Relation;
+use alluvium_syntax::ast::{ColumnAction, ConstraintKind, TableAction, TableSwitch};
 
 /// The lock that an action takes on a relation. A statement takes the strongest of its actions first, so that it never upgrades.
 pub(super) fn of_action(relation: &Relation, action: &TableAction) -> TableLockMode {

@@ -2,13 +2,15 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{Ddl, DetachMode, Ident, Reindex, ReindexScope, RelationRef, TableAction, UtilityOption, Vacuum};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{TableLockMode, WaitPolicy};
+use alluvium_catalog::{Index, Oid, Relation, Table};
+use alluvium_syntax::ast::{
+    Ddl, DetachMode, Ident, Reindex, ReindexScope, RelationRef, TableAction, UtilityOption, Vacuum,
+};
 
 use super::Notice;
 use super::transaction::{DdlTransaction, QualifiedName, qualified, undefined_relation};
-use crate::catalog::{Index, Oid, Relation, Table};
-use crate::error::{Result, SqlError, SqlState};
-use crate::store::{TableLockMode, WaitPolicy};
 
 const ANALYZE_OPTIONS: &[&str] = &["verbose", "skip_locked", "buffer_usage_limit"];
 const VACUUM_OPTIONS: &[&str] = &[

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{CreateTableAs, Persistence, Refresh};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::{Column, Materialized, Relation, Table};
+use alluvium_syntax::ast::{CreateTableAs, Persistence, Refresh};
 
 use super::create_table::add_column;
 use super::create_table_as::{check_column_count, source_query};
 use super::transaction::{DdlTransaction, qualified, undefined_relation};
 use super::view::{define, name_columns};
-use crate::catalog::{Column, Materialized, Relation, Table};
-use crate::error::{Result, SqlError, SqlState};
-use crate::store::TableLockMode;
 
 fn unsupported(message: &str) -> SqlError {
     SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)

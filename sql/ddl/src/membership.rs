@@ -1,12 +1,12 @@
 //! GRANT and REVOKE of membership in roles.
 
-use syntax::ast::GrantRole;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::object::Object;
+use alluvium_catalog::{DATABASE_OWNER_OID, Membership, Oid, Role};
+use alluvium_syntax::ast::GrantRole;
 
 use super::transaction::DdlTransaction;
-use crate::catalog::object::Object;
-use crate::catalog::{DATABASE_OWNER_OID, Membership, Oid, Role};
-use crate::error::{Result, SqlError, SqlState};
-use crate::store::TableLockMode;
 
 /// `GRANT role TO role` and `REVOKE role FROM role`. As in PostgreSQL 15, no membership depends on another, so CASCADE and
 /// RESTRICT mean the same.

@@ -14,22 +14,22 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-use storage::{Lsn, TreeId};
-
-use super::DdlContext;
-use super::transaction::DdlTransaction;
-use crate::catalog::progress::Phase;
-use crate::catalog::{CatalogChanges, Index, Oid, Table};
-use crate::entry_sorter::EntrySorter;
-use crate::error::{Result, SqlError};
-use crate::planner::stored::index_reads;
-use crate::store::{
+use alluvium_base::error::{Result, SqlError};
+use alluvium_base::store::{
     ChangedKeys, Cursor, Direction, KeyRange, Leaf, OpenStatement, Statement, TableLockMode, TransactionOptions,
     changed_ranges, snapshot_reader,
 };
-use crate::table::{ColumnDecoder, IndexAccess, RowCodec};
-use crate::types::{Datum, Row};
+use alluvium_catalog::progress::Phase;
+use alluvium_catalog::{CatalogChanges, Index, Oid, Table};
+use alluvium_executor::entry_sorter::EntrySorter;
+use alluvium_executor::table::{ColumnDecoder, IndexAccess, RowCodec};
+use alluvium_planner::stored::index_reads;
+use alluvium_storage::{Lsn, TreeId};
+use alluvium_types::{Datum, Row};
+use parking_lot::Mutex;
+
+use super::DdlContext;
+use super::transaction::DdlTransaction;
 
 /// Changed rows in a round of catching up below which the next round is short enough to run under the lock.
 const FEW_ROWS: u64 = 200;
@@ -44,7 +44,7 @@ const MAX_ATTEMPTS: u32 = 20;
 
 /// A provisional index, with the snapshot that it is exact for.
 struct Build {
-    eval: Arc<crate::functions::EvalContext>,
+    eval: Arc<alluvium_types::functions::EvalContext>,
     index: Arc<Index>,
     access: IndexAccess,
     codec: RowCodec,

@@ -2,19 +2,19 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{self, AlterOperator, CreateOperator, ObjectAction, ObjectAddress};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::object::Object;
+use alluvium_catalog::system::{JOIN_ESTIMATORS, RESTRICTION_ESTIMATORS};
+use alluvium_catalog::{Oid, Operator, OperatorHints, PG_CATALOG_OID};
+use alluvium_syntax::ast::{self, AlterOperator, CreateOperator, ObjectAction, ObjectAddress};
+use alluvium_types::DataType;
+use alluvium_types::functions::oids::operator_oids;
 
 use super::attributes::Attributes;
 use super::drop::Target;
 use super::signature::invalid_definition;
 use super::transaction::{DdlTransaction, QualifiedName, qualified};
-use crate::catalog::object::Object;
-use crate::catalog::system::{JOIN_ESTIMATORS, RESTRICTION_ESTIMATORS};
-use crate::catalog::{Oid, Operator, OperatorHints, PG_CATALOG_OID};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::oids::operator_oids;
-use crate::store::TableLockMode;
-use crate::types::DataType;
 
 const ATTRIBUTES: &[&str] =
     &["leftarg", "rightarg", "function", "procedure", "commutator", "negator", "restrict", "join", "hashes", "merges"];

@@ -3,11 +3,10 @@
 //! All are checked as PostgreSQL checks them, so that a dump restores there. Those of views have their effect. The others are
 //! tuning hints without meaning here: pages have no fill factor, and there is no vacuum to tune.
 
-use syntax::ast::{Definition, DefinitionValue, Ident, Literal, TableStorage};
-
-use crate::catalog::IndexMethod;
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::text::parse_bool;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::IndexMethod;
+use alluvium_syntax::ast::{Definition, DefinitionValue, Ident, Literal, TableStorage};
+use alluvium_types::text::parse_bool;
 
 /// The kind of object that options are given for.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -2,20 +2,20 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{DropOwned, ReassignOwned, RoleSpec};
-
-use super::drop::Target;
-use super::transaction::DdlTransaction;
-use crate::catalog::acl::{Privileges, Securable, grants_of_new_owner};
-use crate::catalog::collation::Collation;
-use crate::catalog::object::Object;
-use crate::catalog::{
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::acl::{Privileges, Securable, grants_of_new_owner};
+use alluvium_catalog::collation::Collation;
+use alluvium_catalog::object::Object;
+use alluvium_catalog::{
     Catalog, CustomType, DATABASE_OWNER_OID, Database, Extension, Function, Grant, Oid, Operator, Privilege, Relation,
     Role, Schema, Sequence, Table, View, is_predefined,
 };
-use crate::error::{Result, SqlError, SqlState};
-use crate::store::TableLockMode;
-use crate::types::text_search::objects::TextSearchObject;
+use alluvium_syntax::ast::{DropOwned, ReassignOwned, RoleSpec};
+use alluvium_types::text_search::objects::TextSearchObject;
+
+use super::drop::Target;
+use super::transaction::DdlTransaction;
 
 /// `REASSIGN OWNED BY role, … TO role`: everything of theirs in this database, and their databases.
 pub(super) fn reassign(work: &mut DdlTransaction<'_>, statement: &ReassignOwned) -> Result<()> {
@@ -25,7 +25,7 @@ pub(super) fn reassign(work: &mut DdlTransaction<'_>, statement: &ReassignOwned)
         return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, "permission denied to reassign objects"));
     }
     for role in from {
-        if role == crate::catalog::BOOTSTRAP_ROLE_OID || is_predefined(role) {
+        if role == alluvium_types::functions::information::BOOTSTRAP_ROLE_OID || is_predefined(role) {
             let name = work.catalog.role(role).map_or(String::new(), |role| role.name.clone());
             let message = format!(
                 "cannot reassign ownership of objects owned by role {name} because they are required by the database \

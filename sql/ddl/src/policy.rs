@@ -2,14 +2,16 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{self, AlterObject, AlterPolicy, CreatePolicy, ObjectAction, PolicyClauses, RoleSpec, TableSwitch};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::acl::PUBLIC_ROLE;
+use alluvium_catalog::{Oid, Policy, PolicyCommand, Table, class};
+use alluvium_syntax::ast::{
+    self, AlterObject, AlterPolicy, CreatePolicy, ObjectAction, PolicyClauses, RoleSpec, TableSwitch,
+};
 
 use super::drop::Target;
 use super::transaction::{DdlTransaction, QualifiedName, qualified};
-use crate::catalog::acl::PUBLIC_ROLE;
-use crate::catalog::{Oid, Policy, PolicyCommand, Table, class};
-use crate::error::{Result, SqlError, SqlState};
-use crate::store::TableLockMode;
 
 /// CREATE POLICY.
 pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreatePolicy) -> Result<()> {

@@ -1,19 +1,19 @@
 //! GRANT and REVOKE of privileges. Membership in roles is in `membership`, ALTER DEFAULT PRIVILEGES in
 //! `default_privileges`.
 
-use syntax::ast::{self, GrantTarget, Ident, ObjectAddress, ObjectClass, ObjectKind, RoleSpec};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::acl::{Acl, AclChange, PUBLIC_ROLE, Privileges, Securable};
+use alluvium_catalog::object::Object;
+use alluvium_catalog::{
+    Catalog, CustomType, Database, Function, Grant, Oid, Privilege, Relation, RoutineKind, Schema, denied,
+};
+use alluvium_syntax::ast::{self, GrantTarget, Ident, ObjectAddress, ObjectClass, ObjectKind, RoleSpec};
 
 use super::constraint::names;
 use super::name_of;
 use super::routine::{Found, signature_of};
 use super::transaction::{DdlTransaction, QualifiedName, qualified, undefined_relation};
-use crate::catalog::acl::{Acl, AclChange, PUBLIC_ROLE, Privileges, Securable};
-use crate::catalog::object::Object;
-use crate::catalog::{
-    Catalog, CustomType, Database, Function, Grant, Oid, Privilege, Relation, RoutineKind, Schema, denied,
-};
-use crate::error::{Result, SqlError, SqlState};
-use crate::store::TableLockMode;
 
 /// GRANT and REVOKE.
 pub(super) fn execute(work: &mut DdlTransaction<'_>, statement: &ast::Grant) -> Result<()> {
@@ -54,7 +54,7 @@ fn target(work: &mut DdlTransaction<'_>, kind: ObjectKind, object: &ObjectAddres
                 Some(_) => {
                     return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{name}\" is not a domain")));
                 }
-                None if found.is_some() || crate::types::DataType::from_name(&name.name).is_ok() => {
+                None if found.is_some() || alluvium_types::DataType::from_name(&name.name).is_ok() => {
                     return Err(SqlError::unsupported(
                         "a privilege on a built-in type, an array type or a table's row type",
                     ));

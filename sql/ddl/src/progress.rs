@@ -1,9 +1,11 @@
 //! Progress reports of index builds.
 
+use alluvium_base::error::Result;
+use alluvium_catalog::progress::{Phase, Registration};
+use alluvium_catalog::{Oid, Table};
+use alluvium_types::functions::information::IndexBuildEntry;
+
 use super::transaction::DdlTransaction;
-use crate::catalog::progress::{IndexBuildEntry, Phase, Registration};
-use crate::catalog::{Oid, Table};
-use crate::error::Result;
 
 /// Rows or entries between two reports.
 const REPORT_EVERY: u64 = 4096;

@@ -1,17 +1,17 @@
 //! CREATE TYPE … AS RANGE, which makes a range type, its multirange type and their constructors.
 
-use syntax::ast::{self, CollationName, Definition, DefinitionValue, Literal, TypeName};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::object::Object;
+use alluvium_catalog::{
+    CustomType, CustomTypeKind, Function, Oid, Parameter, ParameterMode, RangeType, RoutineKind, system,
+};
+use alluvium_syntax::ast::{self, CollationName, Definition, DefinitionValue, Literal, TypeName};
+use alluvium_types::functions::Volatility;
+use alluvium_types::functions::information::BOOTSTRAP_ROLE_OID;
+use alluvium_types::text::truncate_name;
+use alluvium_types::{BaseType, DataType};
 
 use super::transaction::{DdlTransaction, QualifiedName, qualified};
-use crate::catalog::object::Object;
-use crate::catalog::{
-    BOOTSTRAP_ROLE_OID, CustomType, CustomTypeKind, Function, Oid, Parameter, ParameterMode, RangeType, RoutineKind,
-    collation, system,
-};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::Volatility;
-use crate::types::text::truncate_name;
-use crate::types::{BaseType, DataType};
 
 const ATTRIBUTES: [&str; 6] =
     ["subtype", "collation", "subtype_diff", "multirange_type_name", "subtype_opclass", "canonical"];
@@ -101,7 +101,7 @@ fn checked_subtype(work: &mut DdlTransaction<'_>, name: &TypeName) -> Result<Dat
 }
 
 fn checked_collation(work: &mut DdlTransaction<'_>, name: TypeName, subtype: DataType) -> Result<Option<Oid>> {
-    if !collation::is_collatable(subtype) {
+    if !alluvium_types::functions::collation::is_collatable(subtype) {
         let message = "range collation specified but subtype does not support collation";
         return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
     }

@@ -5,13 +5,14 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError};
+use alluvium_base::store::{BulkPush, Direction, KeyRange};
+use alluvium_catalog::Table;
+use alluvium_executor::table::TableAccess;
+use alluvium_planner::stored::needed_for_changes;
+use alluvium_types::{Datum, Row};
+
 use super::transaction::DdlTransaction;
-use crate::catalog::Table;
-use crate::error::{Result, SqlError};
-use crate::planner::stored::needed_for_changes;
-use crate::store::{BulkPush, Direction, KeyRange};
-use crate::table::TableAccess;
-use crate::types::{Datum, Row};
 
 impl DdlTransaction<'_> {
     /// Writes the rows of `old` into the trees of `new`, which this transaction has made and which are empty. The

@@ -3,18 +3,18 @@
 use std::hash::BuildHasher;
 use std::sync::Arc;
 
-use base::interrupt::Interrupt;
+use alluvium_base::error::Result;
+use alluvium_base::interrupt::Interrupt;
+use alluvium_catalog::Table;
+use alluvium_executor::entry_sorter::{EntrySorter, SortedEntries};
+use alluvium_executor::table::{RowCodec, TableAccess};
+use alluvium_executor::{Reservation, Spool};
+use alluvium_planner::plan::Plan;
+use alluvium_types::codec::encode_value;
+use alluvium_types::{Datum, Row};
 use foldhash::quality::FixedState;
 
 use super::transaction::DdlTransaction;
-use crate::catalog::Table;
-use crate::error::Result;
-use crate::executor::entry_sorter::{EntrySorter, SortedEntries};
-use crate::executor::{Reservation, Spool};
-use crate::plan::Plan;
-use crate::table::{RowCodec, TableAccess};
-use crate::types::codec::encode_value;
-use crate::types::{Datum, Row};
 
 /// A hash of a row's stored form.
 fn digest(row: &[Datum]) -> [u8; 16] {

@@ -1,8 +1,8 @@
 //! Changes of a column's type that leave its stored values as they are.
 
-use crate::functions::EvalContext;
-use crate::types::datetime::is_always_utc;
-use crate::types::{BaseType, DataType};
+use alluvium_types::datetime::is_always_utc;
+use alluvium_types::functions::EvalContext;
+use alluvium_types::{BaseType, DataType};
 
 /// Whether every value of one type is the same value, stored the same way, of the other.
 pub(super) fn same_values(from: DataType, to: DataType) -> bool {

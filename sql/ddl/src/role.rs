@@ -1,16 +1,17 @@
 //! Roles: CREATE, ALTER and DROP ROLE (USER, GROUP), and membership.
 
-use syntax::ast::{
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::scram;
+use alluvium_catalog::object::{Object, ObjectKind};
+use alluvium_catalog::{Oid, Role, class, is_predefined};
+use alluvium_syntax::ast::{
     AlterRole, CreateRole, DropRole, Ident, RoleAction, RoleAttribute, RoleOption, RoleOptionKind, RoleSpec,
 };
+use alluvium_types::functions::information::BOOTSTRAP_ROLE_OID;
+use alluvium_types::{DataType, Datum};
 
 use super::drop::missing;
 use super::transaction::DdlTransaction;
-use crate::catalog::object::{Object, ObjectKind};
-use crate::catalog::{BOOTSTRAP_ROLE_OID, Oid, Role, class, is_predefined};
-use crate::error::{Result, SqlError, SqlState};
-use crate::scram;
-use crate::types::{DataType, Datum};
 
 /// CREATE ROLE, USER or GROUP.
 pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateRole) -> Result<()> {
@@ -97,7 +98,8 @@ fn options(work: &DdlTransaction<'_>, options: &[RoleOption], mut role: Role) ->
             }
             RoleOptionKind::ValidUntil(text) => {
                 note_option(&mut given, "VALID UNTIL")?;
-                role.valid_until_us = match crate::types::text::parse(text, DataType::TIMESTAMPTZ, work.context.eval)? {
+                role.valid_until_us = match alluvium_types::text::parse(text, DataType::TIMESTAMPTZ, work.context.eval)?
+                {
                     Datum::Timestamptz(microseconds) => Some(microseconds),
                     other => return Err(SqlError::internal(format!("{other:?} is not a timestamptz"))),
                 };
@@ -244,7 +246,7 @@ fn refuse_predefined(role: &Role, what: &str) -> Result<()> {
 
 fn lock(work: &mut DdlTransaction<'_>, role: &RoleSpec) -> Result<Role> {
     let oid = work.role(role)?.oid;
-    work.lock(oid, crate::store::TableLockMode::AccessExclusive)?;
+    work.lock(oid, alluvium_base::store::TableLockMode::AccessExclusive)?;
     work.refresh()?;
     Ok(Role::clone(&*work.role(role)?))
 }

@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{ObjectAction, ObjectAddress, ObjectKind, RoutineSignature};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::acl::{Securable, grants_of_new_owner};
+use alluvium_catalog::object::Object;
+use alluvium_catalog::{Function, Oid, RoutineKind, system};
+use alluvium_syntax::ast::{ObjectAction, ObjectAddress, ObjectKind, RoutineSignature};
+use alluvium_types::DataType;
 
 use super::drop::Target;
 use super::signature::{as_written, mode_of};
 use super::transaction::{DdlTransaction, QualifiedName, qualified};
-use crate::catalog::acl::{Securable, grants_of_new_owner};
-use crate::catalog::object::Object;
-use crate::catalog::{Function, Oid, RoutineKind, system};
-use crate::error::{Result, SqlError, SqlState};
-use crate::store::TableLockMode;
-use crate::types::DataType;
 
 /// The routine that a signature names.
 pub(super) enum Found {
@@ -222,7 +222,11 @@ pub(super) fn alter(
     let mut new = Function::clone(&old);
     match action {
         ObjectAction::Rename(to) => {
-            work.catalog.require_schema_privilege(work.context.role, old.schema, crate::catalog::Privilege::Create)?;
+            work.catalog.require_schema_privilege(
+                work.context.role,
+                old.schema,
+                alluvium_catalog::Privilege::Create,
+            )?;
             new.name.clone_from(&to.name);
         }
         ObjectAction::SetSchema(schema) if work.catalog.schema_oid(&schema.name) == Some(old.schema) => return Ok(()),

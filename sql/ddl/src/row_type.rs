@@ -5,14 +5,15 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::object::Object;
+use alluvium_catalog::stored::Dependency;
+use alluvium_catalog::{Catalog, Column, CustomType, Oid, Table};
+use alluvium_types::codec::{Shape, decode_shaped, encode_shaped};
+use alluvium_types::{BaseType, DataType};
+
 use super::transaction::DdlTransaction;
-use crate::catalog::object::Object;
-use crate::catalog::stored::Dependency;
-use crate::catalog::{Catalog, Column, CustomType, Oid, Table};
-use crate::error::{Result, SqlError, SqlState};
-use crate::store::TableLockMode;
-use crate::types::codec::{Shape, decode_shaped, encode_shaped};
-use crate::types::{BaseType, DataType};
 
 /// The attributes of a composite type or a relation: position, name and type.
 #[derive(PartialEq, Eq)]
@@ -141,7 +142,7 @@ impl DdlTransaction<'_> {
         // The conditions of a domain are compiled with the positions of fields.
         let mut domains = Vec::new();
         for found in self.catalog.custom_types().filter(|found| found.domain().is_some()) {
-            base::supervision::poll()?;
+            alluvium_base::supervision::poll()?;
             domains.extend(self.catalog.objects_in([found.data_type()]).contains(&object).then(|| found.clone()));
         }
         domains.iter().try_for_each(|domain| self.put(Object::Type(CustomType::clone(domain))))

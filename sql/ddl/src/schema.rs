@@ -1,13 +1,13 @@
 //! CREATE SCHEMA and ALTER SCHEMA.
 
-use syntax::ast::{CreateSchema, Ddl, ObjectAction};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::object::Object;
+use alluvium_catalog::{Oid, Privilege, Schema, denied};
+use alluvium_syntax::ast::{CreateSchema, Ddl, ObjectAction};
 
 use super::DdlContext;
 use super::transaction::DdlTransaction;
-use crate::catalog::object::Object;
-use crate::catalog::{Oid, Privilege, Schema, denied};
-use crate::error::{Result, SqlError, SqlState};
-use crate::store::TableLockMode;
 
 /// CREATE SCHEMA.
 pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateSchema) -> Result<()> {
@@ -106,7 +106,11 @@ pub(super) fn alter(work: &mut DdlTransaction<'_>, name: &str, action: &ObjectAc
 
 impl DdlTransaction<'_> {
     /// 42501 unless the role is a superuser or has an attribute.
-    pub fn require_superuser_or(&self, attribute: impl Fn(&crate::catalog::Role) -> bool, message: &str) -> Result<()> {
+    pub fn require_superuser_or(
+        &self,
+        attribute: impl Fn(&alluvium_catalog::Role) -> bool,
+        message: &str,
+    ) -> Result<()> {
         let role = self.current_role()?;
         if role.superuser || attribute(role) {
             return Ok(());

@@ -1,14 +1,15 @@
 //! CREATE SEQUENCE, and the sequences behind serial and identity columns.
 
-use syntax::ast::{self, CreateSequence, Literal, Persistence, SequenceOption, SequenceOptionKind};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::object::Object;
+use alluvium_catalog::{Oid, Relation, Sequence};
+use alluvium_planner::binder::built_in_type;
+use alluvium_syntax::ast::{self, CreateSequence, Literal, Persistence, SequenceOption, SequenceOptionKind};
+use alluvium_types::functions::information::SequencePosition;
+use alluvium_types::{BaseType, DataType};
 
 use super::transaction::{DdlTransaction, QualifiedName, duplicate_relation, qualified, relation_of_column};
-use crate::binder::built_in_type;
-use crate::catalog::object::Object;
-use crate::catalog::{Oid, Relation, Sequence, SequencePosition};
-use crate::error::{Result, SqlError, SqlState};
-use crate::store::TableLockMode;
-use crate::types::{BaseType, DataType};
 
 /// Options of CREATE and ALTER SEQUENCE; what is `None` was not given.
 #[derive(Clone, Debug, Default)]

@@ -1,13 +1,13 @@
 //! The parameters and the result of a new routine, and the rules for replacing one.
 
-use syntax::ast::{self, CreateRoutine, Expr, ExprKind, Literal, RoutineResult, TypeName};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::stored::{Definition, identity};
+use alluvium_catalog::{Function, Parameter, ParameterMode, Relation, RoutineKind};
+use alluvium_planner::binder::ScalarColumns;
+use alluvium_syntax::ast::{self, CreateRoutine, Expr, ExprKind, Literal, RoutineResult, TypeName};
+use alluvium_types::{BaseType, DataType};
 
 use super::transaction::{DdlTransaction, relation_of_column, undefined_relation};
-use crate::binder::ScalarColumns;
-use crate::catalog::stored::{Definition, identity};
-use crate::catalog::{Function, Parameter, ParameterMode, Relation, RoutineKind};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::{BaseType, DataType};
 
 /// The most input parameters of a routine.
 const MAX_ARGUMENTS: usize = 100;

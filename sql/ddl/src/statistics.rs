@@ -1,17 +1,17 @@
 //! CREATE, ALTER and DROP STATISTICS. All of them lock the table in SHARE UPDATE EXCLUSIVE mode, as ANALYZE does.
 
-use syntax::ast::{self, AlterObject, CreateStatistics, ObjectAction};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::extended_statistics::{MAX_STATISTICS_KEYS, StatisticsKind, StatisticsObject};
+use alluvium_catalog::{Oid, Relation, Table, class};
+use alluvium_executor::table::require_immutable;
+use alluvium_syntax::ast::{self, AlterObject, CreateStatistics, ObjectAction};
+use alluvium_types::DataType;
 
 use super::create_table::refuse_system_column;
 use super::drop::{Target, missing};
 use super::index::require_indexable;
 use super::transaction::{DdlTransaction, QualifiedName, qualified, system_relation, undefined_relation};
-use crate::catalog::extended_statistics::{MAX_STATISTICS_KEYS, StatisticsKind, StatisticsObject};
-use crate::catalog::{Oid, Relation, Table, class};
-use crate::error::{Result, SqlError, SqlState};
-use crate::store::TableLockMode;
-use crate::table::require_immutable;
-use crate::types::DataType;
 
 const NOUN: &str = "statistics object";
 const MAX_TARGET: i32 = 10_000;

@@ -1,10 +1,10 @@
 //! The SET and RESET clauses of ALTER ROLE and ALTER DATABASE: defaults of new sessions.
 
-use settings::{AS_OF, Definition, Scope, Settings, assignment};
-use syntax::ast::{OptionValue, SettingClause, SettingValue};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_settings::{AS_OF, Definition, Scope, Settings, assignment};
+use alluvium_syntax::ast::{OptionValue, SettingClause, SettingValue};
 
 use super::transaction::DdlTransaction;
-use crate::error::{Result, SqlError, SqlState};
 
 /// Most bytes of the names and values of one list. Each new session copies those of its role and database.
 const MAX_BYTES: usize = 256 << 10;
@@ -17,7 +17,7 @@ pub(super) fn change(
     stored: &mut Vec<(String, String)>,
     clause: &SettingClause,
 ) -> Result<()> {
-    base::supervision::poll()?;
+    alluvium_base::supervision::poll()?;
     let is_superuser = work.current_role()?.superuser;
     let (name, value) = match clause.clone() {
         SettingClause::ResetAll => {

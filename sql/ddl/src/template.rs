@@ -4,13 +4,13 @@
 
 use std::sync::Arc;
 
-use storage::TreeId;
+use alluvium_base::error::{Result, SqlError};
+use alluvium_base::store::{BulkPush, Direction, KeyRange};
+use alluvium_catalog::object::{Object, ObjectKey, decode_row};
+use alluvium_catalog::{Database, DefaultPrivileges, FIRST_USER_OID, Oid, Role, Sequence, Table};
+use alluvium_storage::TreeId;
 
 use super::transaction::DdlTransaction;
-use crate::catalog::object::{Object, ObjectKey, decode_row};
-use crate::catalog::{Database, DefaultPrivileges, FIRST_USER_OID, Oid, Role, Sequence, Table};
-use crate::error::{Result, SqlError};
-use crate::store::{BulkPush, Direction, KeyRange};
 
 /// The catalog rows of a database at the current step.
 pub(super) fn catalog_rows(work: &DdlTransaction<'_>, database: Oid) -> Result<Vec<(ObjectKey, Vec<u8>)>> {
@@ -54,7 +54,7 @@ pub(super) fn copy(work: &mut DdlTransaction<'_>, template: &Database, database:
     let roles =
         work.catalog.roles().filter(|role| role.default_privileges.iter().any(|defaults| is_of_template(&defaults)));
     for oid in roles.map(|role| role.oid).collect::<Vec<_>>() {
-        work.lock(oid, crate::store::TableLockMode::AccessExclusive)?;
+        work.lock(oid, alluvium_base::store::TableLockMode::AccessExclusive)?;
         work.refresh()?;
         let Some(role) = work.catalog.role(oid).cloned() else { continue };
         let mut changed = Role::clone(&role);

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use syntax::ast::OnCommit as Written;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::object::Object;
+use alluvium_catalog::{Oid, OnCommit, Privilege, Schema, TEMPORARY_SCHEMA_PREFIX, Table};
+use alluvium_syntax::ast::OnCommit as Written;
 
 use super::drop::Target;
 use super::transaction::{DdlTransaction, QualifiedName};
 use super::{DdlContext, in_statement};
-use crate::catalog::object::Object;
-use crate::catalog::{Oid, OnCommit, Privilege, Schema, TEMPORARY_SCHEMA_PREFIX, Table};
-use crate::error::{Result, SqlError, SqlState};
 
 /// Before a commit: empties tables ON COMMIT DELETE ROWS and drops those ON COMMIT DROP.
 pub fn run_on_commit(context: &DdlContext<'_>) -> Result<()> {
@@ -62,7 +62,7 @@ impl DdlTransaction<'_> {
     }
 
     /// False for a temporary table of another session.
-    pub fn can_access(&self, table: &crate::catalog::Table) -> bool {
+    pub fn can_access(&self, table: &alluvium_catalog::Table) -> bool {
         !self.is_temporary(table.schema)
             || self.catalog.schema_oid(self.context.temporary.schema()) == Some(table.schema)
     }

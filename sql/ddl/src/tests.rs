@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_base::store::{Interrupt, SavepointId, Store, Transaction, TransactionOptions};
+use alluvium_base::testing::MemoryStore;
+use alluvium_catalog::*;
+use alluvium_executor::table::RowIds;
+use alluvium_syntax::ast::Statement;
+use alluvium_types::Datum;
+use alluvium_types::functions::EvalContext;
 use parking_lot::Mutex;
-use syntax::ast::Statement;
 
-use crate::catalog::*;
-use crate::error::Result;
-use crate::functions::EvalContext;
-use crate::store::{Interrupt, SavepointId, Store, Transaction, TransactionOptions};
-use crate::table::RowIds;
-use crate::testing::MemoryStore;
-use crate::types::Datum;
 use crate::{self as ddl, DdlContext, Notice};
 
 /// A running transaction, its catalog changes and its savepoints.
@@ -75,8 +75,8 @@ impl Session {
     }
 
     fn ddl(&mut self, text: &str) -> Result<String> {
-        self.within(|context| match &syntax::parse(text)?[0].ast {
-            Statement::Ddl(statement) => ddl::execute(statement, context).map(|tag| tag.0),
+        self.within(|context| match &alluvium_syntax::parse(text)?[0].ast {
+            Statement::Ddl(statement) => crate::execute(statement, context).map(|tag| tag.0),
             other => panic!("{other:?} is no DDL"),
         })
     }
@@ -103,7 +103,7 @@ impl Session {
             eval: &Arc::new(EvalContext::detached()),
             work_mem_bytes: 1 << 16,
             hash_memory: &Arc::default(),
-            spill_space: storage::spill::SpillSpace::unlimited(std::env::temp_dir()),
+            spill_space: alluvium_storage::spill::SpillSpace::unlimited(std::env::temp_dir()),
             row_ids: &self.row_ids,
             notices: &notices,
             random: &|bytes| bytes.fill(7),

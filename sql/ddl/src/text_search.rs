@@ -1,19 +1,21 @@
 //! CREATE, ALTER and DROP of text search configurations and dictionaries.
 
-use syntax::ast::{
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::object::{self, Object};
+use alluvium_catalog::{Extension, Oid, text_search_class};
+use alluvium_syntax::ast::{
     self, AlterTextSearch, CreateTextSearch, Definition, DefinitionValue, Ident, ObjectAction, ObjectKind,
     TextSearchAction,
 };
-use types::text_search::dictionary::{Dictionary, Template};
-use types::text_search::objects::{Mappings, TextSearchDefinition, TextSearchKind, TextSearchObject, built_in_by_oid};
-use types::text_search::parser::TOKEN_TYPES;
+use alluvium_types::text_search::dictionary::{Dictionary, Template};
+use alluvium_types::text_search::objects::{
+    Mappings, TextSearchDefinition, TextSearchKind, TextSearchObject, built_in_by_oid,
+};
+use alluvium_types::text_search::parser::TOKEN_TYPES;
 
 use super::drop::{Target, missing};
 use super::transaction::{DdlTransaction, QualifiedName, qualified};
-use crate::catalog::object::{self, Object};
-use crate::catalog::{Extension, Oid, text_search_class};
-use crate::error::{Result, SqlError, SqlState};
-use crate::store::TableLockMode;
 
 fn kind_of(kind: ObjectKind) -> TextSearchKind {
     if kind == ObjectKind::TextSearchDictionary { TextSearchKind::Dictionary } else { TextSearchKind::Configuration }

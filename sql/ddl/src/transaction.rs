@@ -3,19 +3,19 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
-use syntax::ast::{self, RoleSpec, TypeName};
-
-use super::{DdlContext, Notice};
-use crate::binder::existing_built_in_type;
-use crate::catalog::acl::Securable;
-use crate::catalog::object::{Object, ObjectKey, ObjectKind};
-use crate::catalog::{
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{OpenStatement, RowLockMode, Statement, StatementMode, TableLockMode, WaitPolicy};
+use alluvium_catalog::acl::Securable;
+use alluvium_catalog::object::{Object, ObjectKey, ObjectKind};
+use alluvium_catalog::{
     Catalog, INFORMATION_SCHEMA_OID, Oid, PG_CATALOG_OID, Privilege, Relation, Role, TEMPORARY_SCHEMA_PREFIX, Table,
 };
-use crate::error::{Result, SqlError, SqlState};
-use crate::store::{OpenStatement, RowLockMode, Statement, StatementMode, TableLockMode, WaitPolicy};
-use crate::types::DataType;
-pub(super) use crate::types::text::MAX_NAME_BYTES;
+use alluvium_planner::binder::existing_built_in_type;
+use alluvium_syntax::ast::{self, RoleSpec, TypeName};
+use alluvium_types::DataType;
+use alluvium_types::text::MAX_NAME_BYTES;
+
+use super::{DdlContext, Notice};
 
 /// A running DDL statement.
 pub(super) struct DdlTransaction<'a> {
@@ -24,7 +24,7 @@ pub(super) struct DdlTransaction<'a> {
     pub catalog: Arc<Catalog>,
     pub step: &'a Step,
     /// The variables that the query of CREATE TABLE AS can name.
-    pub variables: Option<crate::binder::VariableValues<'a>>,
+    pub variables: Option<alluvium_planner::binder::VariableValues<'a>>,
     /// The text that the positions in the statement refer to; empty without one.
     pub source: &'a str,
 }
@@ -416,7 +416,7 @@ impl<'a> DdlTransaction<'a> {
             if let Some(custom) = self.catalog.custom_type(found.custom)
                 && !self.catalog.may_use_type(self.context.role, custom)
             {
-                return Err(crate::catalog::denied("type", &self.shown_type(custom.oid)));
+                return Err(alluvium_catalog::denied("type", &self.shown_type(custom.oid)));
             }
             found.defining_object().map_or(Ok(()), |object| self.lock(object, TableLockMode::AccessShare))?;
             self.refresh()?;

@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{self, RelationRef, Truncate};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::object::Object;
+use alluvium_catalog::{Column, Index, Oid, Privilege, Relation, Sequence, Table, TriggerTiming};
+use alluvium_syntax::ast::{self, RelationRef, Truncate};
+use alluvium_types::functions::information::SequencePosition;
 
 use super::transaction::{DdlTransaction, qualified, system_relation, undefined_relation};
 use super::{DdlContext, in_statement};
-use crate::catalog::object::Object;
-use crate::catalog::{Column, Index, Oid, Privilege, Relation, Sequence, SequencePosition, Table, TriggerTiming};
-use crate::error::{Result, SqlError, SqlState};
-use crate::store::TableLockMode;
 
 /// TRUNCATE.
 pub(super) fn truncate(work: &mut DdlTransaction<'_>, statement: &Truncate) -> Result<()> {
@@ -153,7 +154,7 @@ impl DdlTransaction<'_> {
         let moved = Sequence { state, ..sequence.clone() };
         let store = self.context.manager.store();
         self.context.manager.sequences().prepare(&**store, self.catalog.counters(), &moved, position)?;
-        let key = crate::catalog::sequence::key(sequence);
+        let key = alluvium_catalog::sequence::key(sequence);
         self.statement().delete(self.catalog.counters(), &key)?;
         self.put(Object::Sequence(moved))
     }

@@ -1,12 +1,12 @@
 //! STORAGE and COMPRESSION of columns, REPLICA IDENTITY and CLUSTER. They are checked as in PostgreSQL and recorded for the catalogs.
 
-use syntax::ast::{Cluster, Ident};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::{Column, Relation, ReplicaIdentity, Table, TableIndex};
+use alluvium_syntax::ast::{Cluster, Ident};
+use alluvium_types::functions::EvalContext;
 
 use super::transaction::{DdlTransaction, qualified};
-use crate::catalog::{Column, Relation, ReplicaIdentity, Table, TableIndex};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::EvalContext;
-use crate::store::TableLockMode;
 
 /// Whether PostgreSQL could store a column's values out of line.
 fn is_toastable(column: &Column) -> bool {

@@ -1,14 +1,16 @@
 //! Typed tables: `CREATE TABLE … OF type`, `ALTER TABLE … [NOT] OF`, and the changes that they follow.
 
-use syntax::ast::{self, ColumnAction, ColumnDefinition, Ident, Qualifiers, TableAction, TableElement, TypeName};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::stored::identity;
+use alluvium_catalog::{Attribute, CustomType, Oid, Relation, Table};
+use alluvium_syntax::ast::{
+    self, ColumnAction, ColumnDefinition, Ident, Qualifiers, TableAction, TableElement, TypeName,
+};
 
 use super::constraint::NewConstraint;
 use super::create_table::add_column;
 use super::transaction::{DdlTransaction, QualifiedName};
-use crate::catalog::stored::identity;
-use crate::catalog::{Attribute, CustomType, Oid, Relation, Table};
-use crate::error::{Result, SqlError, SqlState};
-use crate::store::TableLockMode;
 
 /// The definition of a column of a type.
 pub(super) fn column_definition(name: Ident, data_type: TypeName, qualifiers: Qualifiers) -> ColumnDefinition {

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use syntax::ast::Constraint;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::{Index, Relation, Table, class};
+use alluvium_syntax::ast::Constraint;
 
 use super::constraint::{ConstraintKind, NewConstraint, NewKey, deferral};
 use super::transaction::{DdlTransaction, QualifiedName};
-use crate::catalog::{Index, Relation, Table, class};
-use crate::error::{Result, SqlError, SqlState};
 
 /// `ADD [ CONSTRAINT name ] { UNIQUE | PRIMARY KEY } USING INDEX index`, on a locked table.
 pub(super) fn add(

@@ -2,19 +2,19 @@
 
 use std::collections::HashSet;
 
-use syntax::ast::{self, CreateView, Delete, Dml, Ident, Persistence, Query, RelationRef, WriteTarget};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::object::Object;
+use alluvium_catalog::stored::{Definition, Dependency};
+use alluvium_catalog::{Oid, Relation, Table, View};
+use alluvium_planner::plan::OutputColumn;
+use alluvium_syntax::ast::{self, CreateView, Delete, Dml, Ident, Persistence, Query, RelationRef, WriteTarget};
+use alluvium_types::DataType;
+use alluvium_types::functions::EvalContext;
 
 use super::drop::Target;
 use super::options::{self, OptionTarget};
 use super::transaction::{DdlTransaction, QualifiedName, qualified};
-use crate::catalog::object::Object;
-use crate::catalog::stored::{Definition, Dependency};
-use crate::catalog::{Oid, Relation, Table, View};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::EvalContext;
-use crate::plan::OutputColumn;
-use crate::store::TableLockMode;
-use crate::types::DataType;
 
 /// CREATE VIEW.
 pub(super) fn create(work: &mut DdlTransaction<'_>, statement: &CreateView) -> Result<()> {

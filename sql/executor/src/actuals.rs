@@ -1,10 +1,11 @@
 //! Instrumentation of operators, for EXPLAIN ANALYZE.
 
+use alluvium_base::error::Result;
+use alluvium_planner::plan::identity;
+use alluvium_types::Row;
+
 use super::context::Context;
 use super::operators::Operator;
-use crate::error::Result;
-pub use crate::plan::{Actuals, NodeActuals, identity};
-use crate::types::Row;
 
 /// An operator with its counters.
 pub(super) struct Measured {

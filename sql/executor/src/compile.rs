@@ -10,19 +10,20 @@ mod write;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use storage::key::KeyOrder;
+use alluvium_base::error::{Result, SqlError};
+use alluvium_catalog::{Index, Table};
+use alluvium_planner::plan::{
+    self, AggregateCall, Expr, IndexRange, JoinKind, Plan, RangeEnd, ScanOutput, SortKey, identity,
+};
+use alluvium_storage::key::KeyOrder;
+use alluvium_types::DataType;
+use alluvium_types::functions::EvalContext;
 
 use super::RowWriter;
-use super::actuals::identity;
 use super::context::Shape;
 use super::expr::CompiledExpr;
 use super::operators::*;
-use crate::catalog::{Index, Table};
-use crate::error::{Result, SqlError};
-use crate::functions::EvalContext;
-use crate::plan::{self, AggregateCall, Expr, IndexRange, JoinKind, Plan, RangeEnd, ScanOutput, SortKey};
 use crate::table::{ForeignKeyAccess, IndexAccess, TableAccess};
-use crate::types::DataType;
 
 /// Compiles a statement's plan.
 pub(super) fn compile(plan: &Plan, eval: &Arc<EvalContext>) -> Result<(Node, Shape)> {
@@ -233,7 +234,7 @@ impl Compiler {
         let key = |(at, (expr, column)): (usize, (&Expr, &DataType))| {
             // A sort key is in the form that the index stores.
             let foreign =
-                !expr.data_type().same_type(*column) && expr.data_type().base != crate::types::BaseType::Bytea;
+                !expr.data_type().same_type(*column) && expr.data_type().base != alluvium_types::BaseType::Bytea;
             Ok(SearchKey { value: self.expr(expr)?, foreign, null: nulls.contains(&at) })
         };
         exprs.iter().zip(columns).enumerate().map(key).collect()
@@ -491,7 +492,7 @@ impl Compiler {
             columns,
             referenced: ForeignKeyAccess::of_links(&target.referenced, &self.eval)?,
             members: target.members.as_ref().map(|members| {
-                super::hierarchy::Members::new(&target.table, members, crate::store::TableLockMode::RowShare)
+                super::hierarchy::Members::new(&target.table, members, alluvium_base::store::TableLockMode::RowShare)
             }),
         })
     }
@@ -500,7 +501,9 @@ impl Compiler {
 /// The operand of a sort key.
 fn keyed(expr: &Expr) -> Option<&Expr> {
     match expr {
-        Expr::Call { function, args, .. } if function.is(&crate::functions::collation::SORT_KEY) => args.first(),
+        Expr::Call { function, args, .. } if function.is(&alluvium_types::functions::collation::SORT_KEY) => {
+            args.first()
+        }
         _ => None,
     }
 }

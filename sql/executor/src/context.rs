@@ -1,23 +1,23 @@
 //! [`Context`]: the state of one execution that its operators share.
 
-use bytes::Bytes;
-use hashbrown::HashMap;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::sync::Arc;
 
-use storage::spill::SpillSpace;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::Statement;
+use alluvium_planner::plan::{Actuals, NodeActuals};
+use alluvium_storage::spill::SpillSpace;
+use alluvium_types::functions::{EvalContext, Volatility};
+use alluvium_types::{Datum, Row};
+use bytes::Bytes;
+use hashbrown::HashMap;
 
 use super::ExecContext;
-use super::actuals::{Actuals, NodeActuals};
 use super::expr::{ConstantList, SubqueryState};
 use super::memory::Reservation;
 use super::operators::CteState;
 use super::references::References;
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::{EvalContext, Volatility};
-use crate::store::Statement;
 use crate::table::{TableAccess, WriteContext};
-use crate::types::{Datum, Row};
 
 /// How many places of each kind a compiled plan has.
 #[derive(Clone, Debug, Default)]

@@ -4,18 +4,17 @@
 use std::any::Any;
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError};
+use alluvium_base::interrupt::Interrupt;
+use alluvium_planner::plan::{OutputColumn, PartOptions, PartPlanner, Plan, PlannedPart};
+use alluvium_storage::Lsn;
+use alluvium_types::functions::EvalContext;
+use alluvium_types::functions::information::EngineTable;
+use alluvium_types::{Datum, Row};
 use bytes::Bytes;
-use storage::Lsn;
 
+use crate::ExecContext;
 use crate::copy::CopyIn;
-use crate::error::{Result, SqlError};
-use crate::executor::ExecContext;
-use crate::functions::EvalContext;
-pub use crate::functions::information::EngineTable;
-use crate::interrupt::Interrupt;
-use crate::plan::{OutputColumn, Plan};
-pub use crate::plan::{PartOptions, PartPlanner, PlannedPart};
-use crate::types::{Datum, Row};
 
 /// An engine that reads whole columns. Its answers are exact at the snapshot of the transaction that asks.
 pub trait Engine: PartPlanner {

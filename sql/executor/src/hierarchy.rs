@@ -7,6 +7,13 @@ mod locks;
 
 use std::sync::{Arc, Weak};
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{TableLockMode, WaitPolicy};
+use alluvium_catalog::stored::Deparser;
+use alluvium_catalog::{Catalog, Oid, PartitionSet, Table};
+use alluvium_planner::stored::detached_context;
+use alluvium_planner::{PlanContext, partition_key, plan, plan_member};
+use alluvium_types::{Datum, Row};
 use hashbrown::HashMap;
 pub use locks::PartitionLocks;
 use parking_lot::Mutex;
@@ -14,15 +21,7 @@ use parking_lot::Mutex;
 use super::compile::compile_member;
 use super::operators::eval_into;
 use super::{CompiledExpr, Context, RowWriter};
-use crate::catalog::stored::Deparser;
-use crate::catalog::{Catalog, Oid, PartitionSet, Table};
-use crate::error::{Result, SqlError, SqlState};
-use crate::plan;
-use crate::planner::stored::detached_context;
-use crate::planner::{PlanContext, partition_key, plan_member};
-use crate::store::{TableLockMode, WaitPolicy};
 use crate::table::{ColumnDecoder, UniqueKey, no_partition};
-use crate::types::{Datum, Row};
 
 /// The compiled [`plan::Members`] of a table. Executions share it.
 pub(crate) struct Members {
@@ -144,7 +143,8 @@ impl Members {
         let adapted =
             self.plan.adapted.iter().find(|table| table.oid == oid && table.newest().trees().eq(newest.trees()));
         let table = adapted.unwrap_or(newest);
-        let eval = Arc::new(crate::functions::EvalContext { known_catalog: Default::default(), ..cx.eval().clone() });
+        let eval =
+            Arc::new(alluvium_types::functions::EvalContext { known_catalog: Default::default(), ..cx.eval().clone() });
         let context = PlanContext { catalog: catalog.clone(), eval: eval.clone(), ..detached_context(cx.eval()) };
         let relation = plan_member(table, &self.root, &self.plan, &context)?;
         let (writer, key) = compile_member(&relation, &partition_key(table, &self.root, &context)?, &eval)?;

@@ -54,18 +54,8 @@
 // Tests may read clocks, sleep and draw at random.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
-// Modules of this crate reach these as `crate::…`.
-extern crate catalog;
-extern crate planner;
-extern crate self as executor;
-extern crate types;
-
 #[cfg(test)]
-use base::plan_options::EngineUse;
-use base::testing;
-use base::{error, interrupt, stack, store};
-use planner::{binder, plan};
-use types::functions;
+use alluvium_base::plan_options::EngineUse;
 
 mod actuals;
 mod compile;
@@ -93,16 +83,17 @@ pub(crate) mod tests;
 
 use std::sync::Arc;
 
-use storage::spill::SpillSpace;
-
-pub use crate::types::hash::row_bytes;
-pub(crate) use crate::types::hash::{self};
-pub use actuals::{Actuals, NodeActuals};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{OpenStatement, Statement, Store};
+use alluvium_catalog::Catalog;
+use alluvium_planner::plan::{Actuals, Plan};
+use alluvium_storage::spill::SpillSpace;
+use alluvium_types::functions::EvalContext;
+use alluvium_types::{Datum, Row};
 pub(crate) use context::Context;
 pub(crate) use expr::{CompiledExpr, compare};
 pub use hierarchy::PartitionLocks;
-pub use memory::HashMemory;
-pub use memory::Reservation;
+pub use memory::{HashMemory, Reservation};
 use operators::{Node, Operator};
 pub use read_ahead::Window;
 pub use references::{DeletedKeys, TakenKey};
@@ -116,13 +107,7 @@ use spill::{RowBuffer, RowPosition};
 pub use spill::{Spool, entry_sorter, read_tagged, write_tagged};
 pub use trigger::{AfterTriggers, DeferredEvent, EventLog, TransitionTables, TriggerCall};
 
-use crate::catalog::Catalog;
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::EvalContext;
-use crate::plan::Plan;
-use crate::store::{OpenStatement, Statement, Store};
 use crate::table::RowIds;
-use crate::types::{Datum, Row};
 
 #[derive(Clone)]
 pub struct ExecContext {
@@ -186,7 +171,7 @@ impl Prepared {
 /// Whether the statement itself is an INSERT, UPDATE or DELETE.
 fn modifies(plan: &Plan) -> bool {
     match &plan.node {
-        crate::plan::Node::With { input, .. } => modifies(input),
+        alluvium_planner::plan::Node::With { input, .. } => modifies(input),
         _ => plan.result_relation().is_some(),
     }
 }
@@ -334,15 +319,15 @@ pub fn scalar(plan: &Arc<Plan>, context: &ExecContext) -> Result<Datum> {
 }
 
 /// The value of an expression that reads no row.
-pub fn evaluate(expr: &crate::plan::Expr, context: &ExecContext) -> Result<Datum> {
+pub fn evaluate(expr: &alluvium_planner::plan::Expr, context: &ExecContext) -> Result<Datum> {
     let (codes, shape) = compile::compile_exprs(std::slice::from_ref(expr), &context.eval)?;
     codes[0].eval(&[], &Context::new(context.clone(), &shape, false))
 }
 
 /// Compiles the writer of COPY FROM and the expressions of its rows, with a context to run them in.
 pub(crate) fn compile_writer(
-    relation: &crate::plan::ResultRelation,
-    values: &[crate::plan::Expr],
+    relation: &alluvium_planner::plan::ResultRelation,
+    values: &[alluvium_planner::plan::Expr],
     context: ExecContext,
 ) -> Result<(RowWriter, Vec<CompiledExpr>, Context)> {
     let (writer, codes, shape) = compile::compile_writer(relation, values, &context.eval)?;

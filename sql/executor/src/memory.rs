@@ -10,8 +10,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use crate::hash::row_bytes;
-use crate::types::{Datum, Row};
+use alluvium_types::hash::row_bytes;
+use alluvium_types::{Datum, Row};
 
 /// The memory that a reservation gets whatever others have taken.
 const LEAST_BYTES: usize = 256 << 10;

@@ -5,11 +5,13 @@
 
 use std::collections::VecDeque;
 
-use crate::error::{Result, SqlError};
-use crate::executor::{Context, row_bytes};
-use crate::store::{Direction, KeyBatch, KeyRange, Statement, Store};
+use alluvium_base::error::{Result, SqlError};
+use alluvium_base::store::{Direction, KeyBatch, KeyRange, Statement, Store};
+use alluvium_types::Row;
+use alluvium_types::hash::row_bytes;
+
+use crate::Context;
 use crate::table::{IndexAccess, TableAccess};
-use crate::types::Row;
 
 /// The first window of an operator that is read to its end.
 const FIRST_ROWS: u32 = 128;

@@ -12,18 +12,18 @@ use std::cell::{RefCell, RefMut};
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError};
+use alluvium_base::store::{Direction, KeyBatch, RowLockMode, Store, TableLockMode, Transaction, WaitPolicy};
+use alluvium_catalog::{ForeignKeyAction, Oid};
+use alluvium_storage::spill::SpillSpace;
+use alluvium_types::functions::EvalContext;
+use alluvium_types::{Datum, Row};
 use bytes::Bytes;
-use storage::spill::SpillSpace;
 
 use super::read_ahead::{RowLoader, Window};
 use super::spill::{RowBuffer, RowPosition};
 use super::{AfterTriggers, Context, ExecContext};
-use crate::catalog::{ForeignKeyAction, Oid};
-use crate::error::{Result, SqlError};
-use crate::functions::EvalContext;
-use crate::store::{Direction, KeyBatch, RowLockMode, Store, TableLockMode, Transaction, WaitPolicy};
 use crate::table::{ForeignKeyAccess, KeyPlace, TableAccess, Wanted};
-use crate::types::{Datum, Row};
 
 /// Keys of one constraint that a statement remembers to have found, so that it does not look for them again.
 const MAX_REMEMBERED: usize = 10_000;

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use super::compile;
+use alluvium_base::error::{Result, SqlError};
+use alluvium_planner::plan::Expr;
+use alluvium_types::functions::{EvalContext, Volatility};
+use alluvium_types::{BaseType, DataType, Datum};
+
 use super::context::Shape;
-use super::{CompiledExpr, Context};
-use crate::error::{Result, SqlError};
-use crate::functions::{EvalContext, Volatility};
-use crate::plan::Expr;
-use crate::types::{BaseType, DataType, Datum};
+use super::{CompiledExpr, Context, compile};
 
 /// Immutable expressions over a row, as indexes and generated columns have them. They ask nothing of a transaction or a
 /// session, so that they give the same whoever evaluates them.

@@ -17,25 +17,24 @@ mod read_ahead;
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{LockedRow, RowLockMode, WaitPolicy};
+use alluvium_catalog::TriggerEvent;
+use alluvium_planner::plan::{PolicyCheck, ResultRelation, RowCheck};
+use alluvium_types::functions::EvalContext;
+use alluvium_types::{Datum, Row};
 use bytes::Bytes;
-
-use super::trigger::Triggers;
 pub(super) use members::MemberRow;
 use members::PartitionBuffers;
 pub(super) use read_ahead::{EarlyValues, WriteForecast};
 
 use super::hierarchy::{Members, PartitionLevel};
+use super::trigger::Triggers;
 use super::{CompiledExpr, Context};
-use crate::catalog::TriggerEvent;
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::EvalContext;
-use crate::plan::{PolicyCheck, ResultRelation, RowCheck};
-use crate::store::{LockedRow, RowLockMode, WaitPolicy};
 use crate::table::{
     ColumnDecoder, ForeignKeyAccess, LoadFailure, LongValues, RowBatch, TableAccess, TableLoader, check_not_null,
     decode_columns, row_check_violation,
 };
-use crate::types::{Datum, Row};
 
 /// A compiled [`ResultRelation`]. Executions share it.
 pub(crate) struct RowWriter {

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use planner::{PlanContext, PlannedStatement};
+use alluvium_base::error::{Result, SqlError};
+use alluvium_catalog::Oid;
+use alluvium_planner::{PlanContext, PlannedStatement};
+use alluvium_types::Row;
 
 use super::{Context, DeletedKeys, TriggerCall};
-use crate::catalog::Oid;
-use crate::error::{Result, SqlError};
-use crate::types::Row;
 
 /// Runs statements on behalf of an execution, in its transaction and on its thread. They share its interrupt and its memory limit.
 /// The execution's own statement may still be open; it does not see their writes.
@@ -23,7 +23,7 @@ pub trait StatementRunner: Send + Sync {
     fn has_pending_triggers(&self, table: Oid) -> Result<bool>;
 
     /// The catalog as the next statement of the transaction would see it.
-    fn newest_catalog(&self) -> Result<Arc<crate::catalog::Catalog>>;
+    fn newest_catalog(&self) -> Result<Arc<alluvium_catalog::Catalog>>;
 
     /// Calls `plan` with `context` completed as for the session's own queries: with the current sizes of tables, the planner's
     /// settings and the columnar engine.

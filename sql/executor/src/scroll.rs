@@ -1,12 +1,13 @@
 //! [`Scroll`]: the rows of a scrollable cursor.
 
-use super::hash::row_bytes;
+use alluvium_base::error::Result;
+use alluvium_base::store::Statement;
+use alluvium_types::Row;
+use alluvium_types::functions::EvalContext;
+use alluvium_types::hash::row_bytes;
+
 use super::spill::{RowBuffer, RowCursor};
 use super::{Execution, Finished};
-use crate::error::Result;
-use crate::functions::EvalContext;
-use crate::store::Statement;
-use crate::types::Row;
 
 /// Memory of a scrolling cursor's rows before they go to its file, bytes.
 const MEMORY_BYTES: usize = 1 << 20;

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_planner::plan::Expr;
+use alluvium_types::Datum;
+use alluvium_types::functions::{EvalContext, Intrinsic};
+
 use super::context::Shape;
 use super::{CompiledExpr, Context, compile};
-use crate::error::Result;
-use crate::functions::{EvalContext, Intrinsic};
-use crate::plan::Expr;
-use crate::types::Datum;
 
 /// A compiled expression whose columns are variables.
 pub struct SimpleExpr {

@@ -1,11 +1,12 @@
 //! Deferrable UNIQUE and PRIMARY KEY constraints, and EXCLUDE constraints. Their indexes accept any keys, which are checked when
 //! the statement or the transaction ends (`session::deferred`).
 
+use alluvium_base::error::Result;
+use alluvium_base::store::{RowLockMode, WaitPolicy};
+use alluvium_types::{Datum, Row};
+
 use super::Context;
-use crate::error::Result;
-use crate::store::{RowLockMode, WaitPolicy};
 use crate::table::{IndexAccess, TableAccess, stored_key};
-use crate::types::{Datum, Row};
 
 impl Context {
     /// A row has been written; `old` is what it was before, if it was. Its keys are locked, so that other writers of the

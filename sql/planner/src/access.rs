@@ -1,21 +1,21 @@
 //! Access paths of a table: scan of all, of its primary key or of an index by equality and range, in key order forward or
 //! backward, lists of keys looked up one by one, and several searches one after another for an OR.
 
-use super::Planner;
+use alluvium_base::error::Result;
+use alluvium_catalog::IndexColumn;
+use alluvium_types::collation::key_holds_value;
+
 use super::column_set::ColumnSet;
-use super::cost;
 use super::inverted::InvertedSearch;
 use super::key_list::ListSearch;
 use super::leakproof::is_leakproof;
 use super::physical::{Demand, Physical};
 use super::search::{IndexPath, PathEnd, Searching, is_search_value};
 use super::simplify::conjuncts;
+use super::{Planner, cost};
 use crate::binder::logical::Scan;
 use crate::binder::scalar::{ColumnId, Order, Scalar};
-use crate::catalog::IndexColumn;
-use crate::error::Result;
 use crate::plan::{IndexRange, Node, RangeEnd, ScanOutput};
-use crate::types::collation::key_holds_value;
 
 /// An OR of more branches than this is not answered by a search for each.
 const MOST_SEARCHES: usize = 16;
@@ -127,7 +127,7 @@ impl Planner<'_> {
         }
         for (at, predicate) in predicates.iter().enumerate() {
             let Scalar::Or(branches) = predicate else { continue };
-            base::supervision::poll()?;
+            alluvium_base::supervision::poll()?;
             if branches.len() > MOST_SEARCHES {
                 continue;
             }

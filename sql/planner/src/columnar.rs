@@ -9,17 +9,16 @@
 
 use std::sync::Arc;
 
-use base::plan_options::{EngineUse, ScanMethods};
+use alluvium_base::error::Result;
+use alluvium_base::plan_options::{EngineUse, ScanMethods};
+use alluvium_types::functions::Volatility;
 
 use super::column_set::ColumnSet;
 use super::physical::{Demand, Physical};
 use super::{Planner, cost};
 use crate::binder::logical::Rel;
 use crate::binder::scalar::ColumnId;
-use crate::error::Result;
-use crate::functions::Volatility;
-use crate::plan::{BULK_COST, Expr, Node, Plan, SortKey};
-use crate::plan::{PartOptions, PartPlanner};
+use crate::plan::{BULK_COST, Expr, Node, PartOptions, PartPlanner, Plan, SortKey};
 
 /// Deeper subtrees stay with the row engine, because each level plans everything below it twice more.
 const MOST_DEPTH: usize = 48;

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use base::plan_options::ScanMethods;
+use alluvium_base::plan_options::ScanMethods;
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::{Access, Catalog, Oid, Table};
+use alluvium_types::DataType;
+use alluvium_types::functions::EvalContext;
 
 use super::columnar::OtherEngine;
 use crate::binder::VariableScope;
-use crate::catalog::{Access, Catalog, Oid, Table};
-use crate::functions::EvalContext;
 use crate::plan::Plan;
-use crate::store::TableLockMode;
-use crate::types::DataType;
 
 /// Answers how many rows a table has; none: not known.
 pub type RowEstimate<'a> = dyn Fn(&Table) -> Option<f64> + 'a;

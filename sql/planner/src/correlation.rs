@@ -1,11 +1,14 @@
 //! Estimates from extended statistics: conjunctions of equalities, and groups, over correlated columns and expressions.
 
+use alluvium_catalog::extended_statistics::{
+    ExtendedStatistics, KeySet, MAX_STATISTICS_KEYS, StatisticsObject, keys_in,
+};
+use alluvium_catalog::{ColumnStatistics, Table};
+use alluvium_types::{Datum, Place, SearchEnd, place, search_fit};
+
 use super::Planner;
 use super::simplify::{column, equality};
 use crate::binder::scalar::{ColumnId, Scalar};
-use crate::catalog::extended_statistics::{ExtendedStatistics, KeySet, MAX_STATISTICS_KEYS, StatisticsObject, keys_in};
-use crate::catalog::{ColumnStatistics, Table};
-use crate::types::{Datum, Place, SearchEnd, place, search_fit};
 
 /// The least selectivity, which keeps quotients finite.
 const LEAST: f64 = 1e-9;

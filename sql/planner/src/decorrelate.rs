@@ -9,15 +9,16 @@
 //!
 //! Any other form stays a subquery and is run as one.
 
+use alluvium_types::functions::{FunctionRef, Intrinsic};
+use alluvium_types::{DataType, Datum};
+
 use super::Planner;
 use super::column_set::ColumnSet;
 use super::simplify::{conjuncts, equality, substitute};
 use crate::binder::constant;
 use crate::binder::logical::Rel;
 use crate::binder::scalar::{ColumnId, Scalar, Subquery, SubqueryKind};
-use crate::functions::{FunctionRef, Intrinsic};
 use crate::plan::JoinKind;
-use crate::types::{DataType, Datum};
 
 /// Kind, right side and condition.
 type SemiJoin = (JoinKind, Rel, Vec<Scalar>);
@@ -259,7 +260,7 @@ impl Planner<'_> {
             Scalar::Literal { value, .. } => value.is_null(),
             Scalar::Column { id, .. } => {
                 // A child may lack the constraint.
-                let is_parent = |table: &crate::catalog::Table| self.context.catalog.is_parent(table);
+                let is_parent = |table: &alluvium_catalog::Table| self.context.catalog.is_parent(table);
                 self.columns
                     .table_column(*id)
                     .is_none_or(|(table, position)| !table.columns[position].not_null || is_parent(table))

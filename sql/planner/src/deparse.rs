@@ -1,9 +1,10 @@
 //! [`Expr`] → SQL text, as EXPLAIN shows it.
 
-use crate::functions::EvalContext;
-use crate::functions::collation::{ASCII_PATTERN, KEY_VALUE, SORT_KEY, unmarked};
+use alluvium_types::functions::EvalContext;
+use alluvium_types::functions::collation::{ASCII_PATTERN, KEY_VALUE, SORT_KEY, unmarked};
+use alluvium_types::{DataType, Datum, text};
+
 use crate::plan::{AggregateCall, Expr, SortKey, SubqueryKind};
-use crate::types::{DataType, Datum, text};
 
 /// Names of the columns that expressions read.
 pub(super) struct Names<'a> {

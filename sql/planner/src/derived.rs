@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use alluvium_catalog::Table;
+
 use super::simplify::column;
 use super::{Planner, cost};
 use crate::binder::logical::Rel;
 use crate::binder::scalar::{ColumnId, Scalar};
-use crate::catalog::Table;
 use crate::plan::SetOperation;
 
 /// Derivations that are followed for one column. A column of a grouping set may be derived from itself.

@@ -1,8 +1,9 @@
 //! Predicates that tell equal values apart, as `scale(n) > 0` does with 1 and 1.0. They must not move below an operator that
 //! merges or matches equal values: it would then see only a part of each group.
 
+use alluvium_types::{BaseType, DataType};
+
 use crate::binder::scalar::{ColumnId, Scalar};
-use crate::types::{BaseType, DataType};
 
 /// Whether a predicate may give different results for rows that are equal in the columns which `is_compared` selects.
 pub(super) fn tells_equal_values_apart(predicate: &Scalar, is_compared: &dyn Fn(ColumnId) -> bool) -> bool {

@@ -1,14 +1,14 @@
 //! Row estimates: selectivities from statistics where there are any, else Postgres' defaults.
 
-use super::Planner;
-use super::cost;
+use alluvium_catalog::{ColumnStatistics, Table};
+use alluvium_types::collation::Collator;
+use alluvium_types::functions::{Comparison, Intrinsic, Volatility};
+use alluvium_types::{DataType, Datum, Place, SearchEnd, cast, place, search_fit};
+
 use super::histogram::part_of_bucket;
 use super::simplify::{column, comparisons, key_comparisons};
+use super::{Planner, cost};
 use crate::binder::scalar::{ColumnId, Scalar};
-use crate::catalog::{ColumnStatistics, Table};
-use crate::functions::{Comparison, Intrinsic, Volatility};
-use crate::types::collation::Collator;
-use crate::types::{DataType, Datum, Place, SearchEnd, cast, place, search_fit};
 
 /// Selectivity of an equality nothing is known about.
 const EQUAL: f64 = 0.005;

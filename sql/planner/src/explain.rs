@@ -5,18 +5,17 @@
 
 use std::cell::RefCell;
 
-use base::page_reads::PageReads;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::page_reads::PageReads;
+use alluvium_syntax::ast::UtilityOption;
+use alluvium_types::functions::EvalContext;
+use alluvium_types::text::quote_identifier;
 use serde_json::{Map, Value, json};
-use syntax::ast::UtilityOption;
-use types::text::quote_identifier;
 
 use super::deparse::{Names, aggregate, deparse, sort_key};
 use super::explain_buffers;
 use super::explain_format::ExplainFormat;
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::EvalContext;
-use crate::plan::Actuals;
-use crate::plan::{Expr, IndexRange, JoinKind, Node, Plan, ScanOutput, SetOperation};
+use crate::plan::{Actuals, Expr, IndexRange, JoinKind, Node, Plan, ScanOutput, SetOperation};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ExplainOptions {
@@ -260,7 +259,7 @@ impl Explainer<'_> {
         }
     }
 
-    fn scan_names(&self, table: &crate::catalog::Table, output: &ScanOutput) -> Vec<String> {
+    fn scan_names(&self, table: &alluvium_catalog::Table, output: &ScanOutput) -> Vec<String> {
         let qualified = |column: &str| match self.tables.len() {
             0 | 1 => column.to_owned(),
             _ => format!("{}.{column}", output.alias),
@@ -544,8 +543,8 @@ impl Explainer<'_> {
 
     fn index_condition(
         &self,
-        table: &crate::catalog::Table,
-        index: Option<&crate::catalog::Index>,
+        table: &alluvium_catalog::Table,
+        index: Option<&alluvium_catalog::Index>,
         range: &IndexRange,
         names: &Names<'_>,
     ) -> Option<(&'static str, String)> {
@@ -591,7 +590,7 @@ fn conjunction(mut terms: Vec<String>) -> String {
     if terms.len() == 1 { terms.remove(0) } else { format!("({})", terms.join(" AND ")) }
 }
 
-fn index_name<'t>(table: &'t crate::catalog::Table, index: Option<&'t crate::catalog::Index>) -> &'t str {
+fn index_name<'t>(table: &'t alluvium_catalog::Table, index: Option<&'t alluvium_catalog::Index>) -> &'t str {
     match (index, &table.primary_key) {
         (Some(index), _) => &index.name,
         (None, Some(key)) => &key.name,
@@ -610,7 +609,7 @@ fn join_suffix(kind: JoinKind) -> &'static str {
     }
 }
 
-fn width(data_type: crate::types::DataType) -> usize {
+fn width(data_type: alluvium_types::DataType) -> usize {
     match data_type.length() {
         length if length > 0 => length as usize,
         _ => 32,
@@ -634,7 +633,7 @@ fn single_input(plan: &Plan) -> Option<&Plan> {
 }
 
 /// A scanned table with its alias, where it has one.
-fn relation(table: &crate::catalog::Table, output: &ScanOutput) -> String {
+fn relation(table: &alluvium_catalog::Table, output: &ScanOutput) -> String {
     aliased(&table.name, &output.alias)
 }
 

@@ -1,6 +1,6 @@
 //! The BUFFERS option of EXPLAIN: PostgreSQL's counters of blocks, then the tiers that the misses were read from.
 
-use base::page_reads::{PageReads, Tier};
+use alluvium_base::page_reads::{PageReads, Tier};
 use serde_json::{Map, Value, json};
 
 /// The tiers below memory, with their names in text and in the other formats.

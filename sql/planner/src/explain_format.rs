@@ -2,9 +2,8 @@
 
 use std::fmt::Write;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
 use serde_json::{Map, Value};
-
-use crate::error::{Result, SqlError, SqlState};
 
 /// EXPLAIN (FORMAT …).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

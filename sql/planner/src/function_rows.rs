@@ -1,9 +1,10 @@
 //! The estimated rows of set-returning functions.
 
+use alluvium_types::Datum;
+use alluvium_types::functions::{Intrinsic, TableFunctionRef};
+
 use super::{Planner, cost};
 use crate::binder::scalar::Scalar;
-use crate::functions::{Intrinsic, TableFunctionRef};
-use crate::types::Datum;
 
 /// Larger estimates change no plan, and their products could overflow.
 const MOST_ROWS: f64 = 1e15;

@@ -10,21 +10,20 @@ mod proof;
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError};
+use alluvium_catalog::{KeySource, Oid, PartitionStrategy, Table};
+use alluvium_types::functions::{FunctionRef, MEMBER_LOCATOR};
+use alluvium_types::{DataType, Datum};
 use conditions::Operands;
 pub use members::{partition_key, partition_levels, plan_member};
 pub use proof::constraints_imply_bounds;
 
-use super::Planner;
-use super::cost;
 use super::physical::{Demand, Physical};
 use super::simplify::substitute;
+use super::{Planner, cost};
 use crate::binder::logical::Scan;
 use crate::binder::scalar::{ColumnId, Order, Scalar};
-use crate::catalog::{KeySource, Oid, PartitionStrategy, Table};
-use crate::error::{Result, SqlError};
-use crate::functions::{FunctionRef, MEMBER_LOCATOR};
 use crate::plan::{Branch, KeyCondition, Node, Operand, Plan, Pruning, PruningLevel};
-use crate::types::{DataType, Datum};
 
 /// Partitions whose sizes are asked for, to estimate that of their parent.
 const SAMPLED_PARTITIONS: usize = 8;

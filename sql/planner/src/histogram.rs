@@ -1,6 +1,6 @@
 //! Interpolation of a value within a histogram bucket.
 
-use crate::types::Datum;
+use alluvium_types::Datum;
 
 /// Bytes of a string that count behind what both bounds begin with.
 const BYTES: usize = 8;
@@ -41,8 +41,9 @@ fn of_bytes(low: &[u8], high: &[u8], value: &[u8]) -> [f64; 3] {
 
 #[cfg(test)]
 mod tests {
+    use alluvium_types::Datum;
+
     use super::part_of_bucket;
-    use crate::types::Datum;
 
     #[test]
     fn values_of_all_types_with_distances() {

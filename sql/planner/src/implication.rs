@@ -2,17 +2,18 @@
 //!
 //! The test is conservative: an unrecognised form counts as not implied.
 
+use alluvium_types::functions::Comparison;
+use alluvium_types::{DataType, Datum};
+
 use super::column_set::ColumnSet;
 use super::simplify::{rejects_null, searchable};
 use crate::binder::scalar::Scalar;
-use crate::functions::Comparison;
-use crate::types::{DataType, Datum};
 
 /// Whether every row that meets all of `known` meets `wanted`.
 pub(crate) fn implies(known: &[Scalar], wanted: &Scalar) -> bool {
     match wanted {
         // The next poll of the statement repeats the error.
-        _ if base::supervision::poll().is_err() => false,
+        _ if alluvium_base::supervision::poll().is_err() => false,
         Scalar::Literal { value: Datum::Bool(true), .. } => true,
         Scalar::And(terms) => terms.iter().all(|term| implies(known, term)),
         _ if known.iter().any(|predicate| one_implies(predicate, wanted)) => true,
@@ -46,7 +47,7 @@ fn as_list(predicate: &Scalar) -> Option<Scalar> {
 }
 
 fn one_implies(known: &Scalar, wanted: &Scalar) -> bool {
-    if base::supervision::poll().is_err() {
+    if alluvium_base::supervision::poll().is_err() {
         return false;
     }
     let (known_list, wanted_list) = (as_list(known), as_list(wanted));

@@ -2,20 +2,20 @@
 
 use std::sync::Arc;
 
-use super::Planner;
-use super::cost;
+use alluvium_base::error::Result;
+use alluvium_catalog::Index;
+use alluvium_catalog::terms::TermClass;
+use alluvium_types::functions::EvalContext;
+use alluvium_types::{BaseType, DataType};
+
 use super::implication::implies;
 use super::physical::{Demand, Physical};
 use super::search::Searching;
 use super::special_indexes::over;
+use super::{Planner, cost};
 use crate::binder::logical::Scan;
 use crate::binder::scalar::Scalar;
-use crate::catalog::Index;
-use crate::catalog::terms::TermClass;
-use crate::error::Result;
-use crate::functions::EvalContext;
 use crate::plan::{Node, TermCondition};
-use crate::types::{BaseType, DataType};
 
 /// The predicates that an index answers by terms.
 pub(super) struct InvertedSearch {
@@ -94,7 +94,7 @@ fn indexed_values(scan: &Scan, index: &Index, predicates: &[Scalar], eval: &Eval
     {
         return None;
     }
-    let value = |column: &crate::catalog::IndexColumn| match (column.expression(), &bound) {
+    let value = |column: &alluvium_catalog::IndexColumn| match (column.expression(), &bound) {
         (Some(number), Some(bound)) => over(scan, &bound.expressions[number]),
         _ => Scalar::Column { id: scan.first + column.column, data_type: index.data_type(&scan.table, column) },
     };

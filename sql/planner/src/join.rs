@@ -1,16 +1,15 @@
 //! Builds the plan of a join tree in the order that [`super::join_order`] has chosen.
 
+use alluvium_base::error::{Result, SqlError};
 use hashbrown::HashMap;
 
-use super::Planner;
 use super::column_set::ColumnSet;
-use super::cost;
 use super::join_graph::{JoinGraph, Leaves};
 use super::join_order::{Choice, LeafInfo, Lookup, Method, Orderer};
 use super::physical::{Demand, Physical, want};
+use super::{Planner, cost};
 use crate::binder::logical::Rel;
 use crate::binder::scalar::{ColumnId, Scalar};
-use crate::error::{Result, SqlError};
 use crate::plan::{JoinKind, Node, Plan};
 
 /// Keys of an equality: left side, right side, NULLs equal.

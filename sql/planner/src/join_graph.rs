@@ -182,7 +182,7 @@ impl Planner<'_> {
 /// Whether equal values of both have equal hashes: numbers compare across widths by value, so only one
 /// representation is safe.
 fn hash_compatible(left: &Scalar, right: &Scalar) -> bool {
-    use crate::types::BaseType as B;
+    use alluvium_types::BaseType as B;
     let (a, b) = (left.data_type(), right.data_type());
     let class = |base: B| match base {
         B::Text | B::Varchar | B::Name => 1,

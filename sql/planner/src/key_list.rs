@@ -2,18 +2,18 @@
 //!
 //! The distinct keys become a relation, and the table is joined to it by index.
 
-use super::Planner;
-use super::cost;
+use alluvium_base::error::Result;
+use alluvium_types::functions::Comparison;
+use alluvium_types::hash::RowSet;
+use alluvium_types::{BaseType, DataType, Datum, SearchFit, search_fit};
+
 use super::physical::{Demand, Physical};
 use super::search::{IndexPath, Searching};
 use super::simplify::{column, comparisons};
+use super::{Planner, cost};
 use crate::binder::logical::Scan;
 use crate::binder::scalar::{ColumnId, Scalar};
-use crate::error::Result;
-use crate::functions::Comparison;
 use crate::plan::{JoinKind, Node};
-use crate::types::hash::RowSet;
-use crate::types::{BaseType, DataType, Datum, SearchFit, search_fit};
 
 /// Keys for columns of a table, of which its rows must have one.
 struct KeyList {

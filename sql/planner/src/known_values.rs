@@ -1,11 +1,12 @@
 //! Custom plans: parameters become literals, and what follows from them is computed before the statement is planned.
 
+use alluvium_base::error::Result;
+use alluvium_types::Datum;
+use alluvium_types::functions::EvalContext;
+
 use crate::binder::logical::Rel;
 use crate::binder::scalar::Scalar;
 use crate::binder::{Bound, constant, fold_cast};
-use crate::error::Result;
-use crate::functions::EvalContext;
-use crate::types::Datum;
 
 /// Puts values in the places of the statement's parameters.
 pub(super) fn put(bound: &mut Bound, values: &[Datum], eval: &EvalContext) -> Result<()> {

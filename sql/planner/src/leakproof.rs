@@ -3,11 +3,12 @@
 //! Only these move below a [`Rel::Barrier`], where they may become index conditions. All others stay in an operator above the
 //! view's plan, so that neither engine evaluates them on a hidden row, whatever order it gives to the terms of a filter.
 
+use alluvium_types::functions::FunctionRef;
+use alluvium_types::{BaseType, keeps_order};
+
 use super::column_set::ColumnSet;
 use crate::binder::logical::Rel;
 use crate::binder::scalar::{Scalar, SubqueryKind};
-use crate::functions::FunctionRef;
-use crate::types::{BaseType, keeps_order};
 
 /// Whether a scalar is leakproof, given the [`leaky_columns`] of its input.
 pub(super) fn is_leakproof(scalar: &Scalar, leaky: &ColumnSet) -> bool {

@@ -47,14 +47,7 @@
 // Tests may read clocks, sleep and draw at random.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
-// Modules of this crate reach these as `crate::…`.
-extern crate catalog;
-extern crate self as planner;
-extern crate types;
-
-use base::plan_options::ScanMethods;
-use base::{error, stack, store};
-use types::functions;
+use alluvium_base::plan_options::ScanMethods;
 
 mod access;
 pub mod binder;
@@ -100,8 +93,11 @@ mod write;
 
 use std::sync::Arc;
 
-use syntax::ast::Dml;
-
+use alluvium_base::error::Result;
+use alluvium_base::store::TableLockMode;
+use alluvium_syntax::ast::Dml;
+use alluvium_types::{DataType, Datum};
+use column_set::ColumnSet;
 pub use columnar::OtherEngine;
 pub use context::{PlanContext, PlannedStatement, RowEstimate, StatementKind};
 pub use cost::UNKNOWN_ROWS;
@@ -115,11 +111,7 @@ pub use triggers::plan_triggers;
 use crate::binder::logical::Rel;
 use crate::binder::scalar::{ColumnId, Scalar};
 use crate::binder::{Binder, Bound, Columns};
-use crate::error::Result;
 use crate::plan::{Expr, JoinKind, Plan};
-use crate::store::TableLockMode;
-use crate::types::{DataType, Datum};
-use column_set::ColumnSet;
 
 /// Plans one statement.
 pub(crate) struct Planner<'c> {

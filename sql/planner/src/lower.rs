@@ -1,12 +1,13 @@
 //! [`Scalar`] → [`Expr`]: column ids become positions in the operator's input row, or in the row of a
 //! query around it.
 
+use alluvium_base::error::{Result, SqlError};
+use alluvium_types::DataType;
+
 use super::Planner;
 use super::column_set::ColumnSet;
 use crate::binder::scalar::{Aggregate, ColumnId, Order, Scalar};
-use crate::error::{Result, SqlError};
 use crate::plan::{AggregateCall, Expr, SortKey};
-use crate::types::DataType;
 
 impl Planner<'_> {
     /// A column as an operator over `layout` reads it.

@@ -1,16 +1,16 @@
-//! Planning for a snapshot that is older than a table's definition: see [`crate::catalog::older_snapshot`].
+//! Planning for a snapshot that is older than a table's definition: see [`alluvium_catalog::older_snapshot`].
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlState};
+use alluvium_base::store::Transaction;
+use alluvium_catalog::older_snapshot::{AdaptedCatalog, conflict};
+use alluvium_catalog::{Catalog, CatalogChanges, CatalogManager, Oid};
+use alluvium_syntax::ast::Dml;
 use parking_lot::Mutex;
-use syntax::ast::Dml;
 
 use super::{PlanContext, PlannedStatement};
-use crate::catalog::older_snapshot::{AdaptedCatalog, conflict};
-use crate::catalog::{Catalog, CatalogChanges, CatalogManager, Oid};
-use crate::error::{Result, SqlState};
 use crate::plan::{Node, Plan};
-use crate::store::Transaction;
 
 impl PlannedStatement {
     /// The catalog for [`plan_adapted`]; `None` if this plan is right for the transaction's snapshot. 40001 if no plan is.

@@ -1,16 +1,16 @@
 //! Physical planning, from [`Rel`] to [`Plan`]: chooses the operators and maps their columns.
 
-use super::Planner;
+use alluvium_base::error::{Result, SqlError};
+use alluvium_base::store::RowLockMode;
+use alluvium_types::Datum;
+use alluvium_types::functions::Intrinsic;
+
 use super::column_set::ColumnSet;
-use super::cost;
 use super::simplify::{may_substitute, substitute};
+use super::{Planner, cost};
 use crate::binder::logical::{Rel, SetCall, WindowFunction};
 use crate::binder::scalar::{Aggregate, ColumnId, Order, Scalar};
-use crate::error::{Result, SqlError};
-use crate::functions::Intrinsic;
 use crate::plan::{self, JoinKind, Node, OutputColumn, Plan, ProjectSetItem, SetOperation};
-use crate::store::RowLockMode;
-use crate::types::Datum;
 
 /// So many of `min` and `max` in one query are looked up one by one.
 const MOST_EXTREMA: usize = 4;
@@ -107,7 +107,7 @@ impl Planner<'_> {
 
     /// Plans the top operator of a subtree for the row engine. Inputs are planned by [`Planner::plan_rel`].
     pub(super) fn plan_operator(&mut self, rel: &Rel, demand: &Demand<'_>) -> Result<Physical> {
-        base::supervision::descend()?;
+        alluvium_base::supervision::descend()?;
         match rel {
             Rel::Values { rows, columns } => {
                 let mut lowered = Vec::with_capacity(rows.len());
@@ -514,7 +514,7 @@ impl Planner<'_> {
             rel = rel.filtered(vec![Scalar::IsNull { expr: Box::new(column.clone()), negated: true }]);
         }
         let keys = vec![Order { expr: key.clone(), descending, nulls_first: descending }];
-        let one = Scalar::Literal { value: Datum::Int8(1), data_type: crate::types::DataType::INT8 };
+        let one = Scalar::Literal { value: Datum::Int8(1), data_type: alluvium_types::DataType::INT8 };
         Some(Rel::Limit {
             input: Box::new(Rel::Sort { input: Box::new(rel), keys }),
             limit: Some(one),

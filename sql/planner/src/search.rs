@@ -1,21 +1,21 @@
 //! Index conditions: matches predicates to an index, by equality on its leading columns and a range on the next.
 //!
-//! The other side of a comparison may be of another type of the column's family ([`crate::types::search_fit`]), and any
+//! The other side of a comparison may be of another type of the column's family ([`alluvium_types::search_fit`]), and any
 //! value that stays the same during the search: a parameter, a stable function, a subquery that is run once.
 
 use std::sync::Arc;
 
-use super::Planner;
+use alluvium_catalog::{Index, IndexColumn, IndexMethod, Table};
+use alluvium_types::collation::Collator;
+use alluvium_types::functions::{Comparison, Intrinsic, Volatility};
+use alluvium_types::{BaseType, Datum, SearchFit, search_fit};
+
 use super::column_set::ColumnSet;
-use super::cost;
 use super::simplify::{column, comparisons, key_comparisons};
+use super::{Planner, cost};
 use crate::binder::is_key_of;
 use crate::binder::logical::Scan;
 use crate::binder::scalar::{ColumnId, Scalar};
-use crate::catalog::{Index, IndexColumn, IndexMethod, Table};
-use crate::functions::{Comparison, Intrinsic, Volatility};
-use crate::types::collation::Collator;
-use crate::types::{BaseType, Datum, SearchFit, search_fit};
 
 /// An index, the primary key included, with what it is searched by.
 #[derive(Clone, Debug)]

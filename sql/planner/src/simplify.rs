@@ -1,11 +1,12 @@
 //! Predicate simplification: substitution, OR factoring, and the test for NULL rejection.
 
+use alluvium_types::collation::Collator;
+use alluvium_types::functions::{Comparison, FunctionRef};
+use alluvium_types::{DataType, Datum, keeps_order};
+
 use super::column_set::ColumnSet;
 use crate::binder::constant;
 use crate::binder::scalar::{ColumnId, Scalar};
-use crate::functions::{Comparison, FunctionRef};
-use crate::types::collation::Collator;
-use crate::types::{DataType, Datum, keeps_order};
 
 /// Replaces columns by what defines them.
 pub(super) fn substitute(scalar: &mut Scalar, definitions: &[(ColumnId, Scalar)]) {

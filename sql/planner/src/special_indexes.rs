@@ -2,16 +2,17 @@
 
 use std::sync::Arc;
 
+use alluvium_catalog::Index;
+use alluvium_types::collation::Collator;
+use alluvium_types::functions::Comparison;
+use alluvium_types::{BaseType, DataType};
+
 use super::Planner;
 use super::implication::implies;
 use super::search::{IndexPath, PathEnd, Searching, is_searchable};
 use super::simplify::{key_comparisons, searchable};
 use crate::binder::logical::Scan;
 use crate::binder::scalar::Scalar;
-use crate::catalog::Index;
-use crate::functions::Comparison;
-use crate::types::collation::Collator;
-use crate::types::{BaseType, DataType};
 
 /// An expression over a table's row as one over a scan of it.
 pub(super) fn over(scan: &Scan, expression: &Scalar) -> Scalar {

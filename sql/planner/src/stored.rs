@@ -2,16 +2,17 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_catalog::extended_statistics::StatisticsObject;
+use alluvium_catalog::stored::Definition;
+use alluvium_catalog::{Catalog, Index, Table};
+use alluvium_types::DataType;
+use alluvium_types::functions::EvalContext;
+
 use super::{PlanContext, lower_over};
 use crate::binder::bind_over_row;
 use crate::binder::scalar::Scalar;
-use crate::catalog::extended_statistics::StatisticsObject;
-use crate::catalog::stored::Definition;
-use crate::catalog::{Catalog, Index, Table};
-use crate::error::Result;
-use crate::functions::EvalContext;
 use crate::plan::Expr;
-use crate::types::DataType;
 
 /// For binding what reads nothing but the row. `eval` supplies the user-defined types, and nothing else.
 pub fn detached_context(eval: &EvalContext) -> PlanContext<'static> {

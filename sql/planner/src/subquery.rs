@@ -6,15 +6,16 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_types::DataType;
+
 use super::Planner;
 use super::column_set::ColumnSet;
 use super::decorrelate::{pull_up, strip_for_exists};
 use crate::binder::logical::Rel;
 use crate::binder::same_type_operator;
 use crate::binder::scalar::{ColumnId, Scalar, Subquery, SubqueryKind};
-use crate::error::Result;
 use crate::plan::{self, Expr, HashedExists};
-use crate::types::DataType;
 
 /// The identity of a subquery and its copies: its lowest column ID (unique in a statement), its output and its kind.
 pub(super) type Identity = (ColumnId, Vec<ColumnId>, std::mem::Discriminant<SubqueryKind>);

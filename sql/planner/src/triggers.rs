@@ -3,10 +3,11 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_catalog::{Table, Trigger, TriggerEvent, TriggerTiming};
+
 use super::{PlanContext, lower_over};
 use crate::binder::bind_trigger_condition;
-use crate::catalog::{Table, Trigger, TriggerEvent, TriggerTiming};
-use crate::error::Result;
 use crate::plan::PlannedTrigger;
 
 /// The triggers of a table that fire for these events, in their order. `assigned` are the columns that an update assigns.

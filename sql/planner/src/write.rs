@@ -2,18 +2,17 @@
 
 use std::sync::Arc;
 
-use super::Planner;
+use alluvium_base::error::{Result, SqlError};
+use alluvium_catalog::{ForeignKey, Table, TriggerEvent};
+
 use super::column_set::ColumnSet;
-use super::cost;
 use super::physical::{Demand, Physical, want};
 use super::stored::needed_for_changes;
 use super::triggers::{changes_updated_rows, plan_triggers};
+use super::{Planner, cost};
 use crate::binder::logical::{Delete, Insert, Merge, MergeAction, Rel, Scan, Update};
 use crate::binder::scalar::{ColumnId, Scalar};
-use crate::catalog::{ForeignKey, Table, TriggerEvent};
-use crate::error::{Result, SqlError};
-use crate::plan::{self, Expr, Node, Plan};
-use crate::plan::{ForeignKeyLink, RowCheck};
+use crate::plan::{self, Expr, ForeignKeyLink, Node, Plan, RowCheck};
 
 /// Estimates of a plan that has moved into another.
 #[derive(Clone, Copy)]

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use base::error::{Result, SqlError, SqlState};
-use executor::table::check_domain;
-use planner::plan::OutputColumn;
-use syntax::ast::{PlQueryId, PlStep, PlTarget, PlVariableId};
-use types::functions::EvalContext;
-use types::functions::assign::{array_assignment, member_assignment};
-use types::{Array, BaseType, DataType, Datum, Record, Row, RowType};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_executor::table::check_domain;
+use alluvium_planner::plan::OutputColumn;
+use alluvium_syntax::ast::{PlQueryId, PlStep, PlTarget, PlVariableId};
+use alluvium_types::functions::EvalContext;
+use alluvium_types::functions::assign::{array_assignment, member_assignment};
+use alluvium_types::{Array, BaseType, DataType, Datum, Record, Row, RowType};
 
 use crate::convert::{NULL, convert, fields_of, fit_row};
 use crate::expression::in_query;
@@ -186,7 +186,7 @@ fn set_in_place(array: &mut Datum, index: &Datum, value: Datum) -> Option<Datum>
     let [(length, lower)] = array.dimensions[..] else { return Some(value) };
     match u32::try_from(i64::from(*index) - i64::from(lower)) {
         Ok(at) if at < length => Arc::make_mut(array).elements[at as usize] = value,
-        Ok(at) if at == length && i64::from(length) < types::functions::assign::MAX_ELEMENTS => {
+        Ok(at) if at == length && i64::from(length) < alluvium_types::functions::assign::MAX_ELEMENTS => {
             let array = Arc::make_mut(array);
             array.elements.push(value);
             array.dimensions[0].0 += 1;
@@ -214,7 +214,7 @@ fn with_part(
     value: Typed,
     eval: &EvalContext,
 ) -> Result<Datum> {
-    base::stack::check()?;
+    alluvium_base::stack::check()?;
     let subscripts = steps.iter().take_while(|step| !matches!(step, Step::Field(_))).count();
     let changed = match steps {
         [] => return convert(value.0, value.1, data_type, eval),

@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
-use base::error::{Result, SqlError, SqlState};
-use planner::plan::OutputColumn;
-use syntax::ast::{CASE_FIELD, PlBlock, PlHandler, PlLoop, PlPlace, PlQueryId, PlStatement, PlTarget, PlVariableId};
-use types::{Array, DataType, Datum, Record, Row};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_planner::plan::OutputColumn;
+use alluvium_syntax::ast::{
+    CASE_FIELD, PlBlock, PlHandler, PlLoop, PlPlace, PlQueryId, PlStatement, PlTarget, PlVariableId,
+};
+use alluvium_types::{Array, DataType, Datum, Record, Row};
 
 use crate::Rows;
 use crate::convert::NULL;

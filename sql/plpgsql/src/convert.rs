@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use base::error::{Result, SqlError, SqlState};
-use catalog::{CastMethod, Catalog};
-use executor::table::check_domain;
-use planner::binder::scalar_function;
-use types::cast::{CastContext, can_cast, cast};
-use types::functions::EvalContext;
-use types::{DataType, Datum, Record, RowType, text};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::{CastMethod, Catalog};
+use alluvium_executor::table::check_domain;
+use alluvium_planner::binder::scalar_function;
+use alluvium_types::cast::{CastContext, can_cast, cast};
+use alluvium_types::functions::EvalContext;
+use alluvium_types::{DataType, Datum, Record, RowType, text};
 
 use crate::interpreter::Typed;
 

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use base::error::{Result, SqlError, SqlState};
-use syntax::ast::{PlDirection, PlQueryId, PlRows, PlTarget, PlVariableId};
-use types::{DataType, Datum, Row};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_syntax::ast::{PlDirection, PlQueryId, PlRows, PlTarget, PlVariableId};
+use alluvium_types::{DataType, Datum, Row};
 
 use crate::interpreter::Interpreter;
 

@@ -4,15 +4,15 @@
 
 use std::sync::Arc;
 
-use base::error::{Result, SqlError, SqlState};
-use executor::SimpleExpr;
-use planner::PlannedStatement;
-use planner::binder::{Variable, Variables};
-use planner::plan::{Expr, Node};
-use syntax::ast::{PlQuery, PlQueryId, PlReference, PlVariableId};
-use types::functions::assign::MAX_ELEMENTS;
-use types::functions::{Volatility, field_function};
-use types::{DataType, Datum, Row, RowType};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_executor::SimpleExpr;
+use alluvium_planner::PlannedStatement;
+use alluvium_planner::binder::{Variable, Variables};
+use alluvium_planner::plan::{Expr, Node};
+use alluvium_syntax::ast::{PlQuery, PlQueryId, PlReference, PlVariableId};
+use alluvium_types::functions::assign::MAX_ELEMENTS;
+use alluvium_types::functions::{Volatility, field_function};
+use alluvium_types::{DataType, Datum, Row, RowType};
 
 use crate::Handle;
 use crate::convert::convert;
@@ -337,7 +337,7 @@ impl Interpreter<'_> {
     /// The value of an expression in its type's output format.
     pub(crate) fn text(&mut self, id: PlQueryId) -> Result<Option<String>> {
         let (value, data_type) = self.evaluate(id)?;
-        (!value.is_null()).then(|| types::text::to_string(&value, data_type, self.eval())).transpose()
+        (!value.is_null()).then(|| alluvium_types::text::to_string(&value, data_type, self.eval())).transpose()
     }
 }
 

@@ -3,15 +3,15 @@
 use std::any::Any;
 use std::sync::Arc;
 
-use base::error::{Result, SqlError};
-use base::interrupt::Interrupt;
-use catalog::Catalog;
-use planner::PlannedStatement;
-use planner::binder::Variables;
-use planner::plan::OutputColumn;
-use syntax::ast::{FetchDirection, ParsedStatement, RaiseLevel};
-use types::functions::EvalContext;
-use types::{DataType, Datum, Row};
+use alluvium_base::error::{Result, SqlError};
+use alluvium_base::interrupt::Interrupt;
+use alluvium_catalog::Catalog;
+use alluvium_planner::PlannedStatement;
+use alluvium_planner::binder::Variables;
+use alluvium_planner::plan::OutputColumn;
+use alluvium_syntax::ast::{FetchDirection, ParsedStatement, RaiseLevel};
+use alluvium_types::functions::EvalContext;
+use alluvium_types::{DataType, Datum, Row};
 
 use crate::CallStack;
 

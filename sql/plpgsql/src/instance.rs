@@ -2,14 +2,14 @@
 
 use std::sync::{Arc, Weak};
 
-use base::error::{Result, SqlError, SqlState};
-use catalog::{Catalog, Oid};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::{Catalog, Oid};
+use alluvium_planner::binder::{VariableConflict, data_type_of};
+use alluvium_planner::plan::OutputColumn;
+use alluvium_syntax::ast::{PlTarget, PlType, PlVariable, QualifiedName, RaiseLevel};
+use alluvium_types::functions::collation::{is_collatable, not_collatable};
+use alluvium_types::{BaseType, DataType, RowType};
 use parking_lot::Mutex;
-use planner::binder::{VariableConflict, data_type_of};
-use planner::plan::OutputColumn;
-use syntax::ast::{PlTarget, PlType, PlVariable, QualifiedName, RaiseLevel};
-use types::functions::collation::{is_collatable, not_collatable};
-use types::{BaseType, DataType, RowType};
 
 use crate::expression::Planned;
 use crate::interpreter::Options;
@@ -253,7 +253,8 @@ impl Resolver<'_> {
 
     /// The row type of a relation, or the composite type of that name.
     fn row_of(&self, name: &QualifiedName) -> Result<DataType> {
-        let named = data_type_of(&syntax::ast::TypeName::new(name.clone()), self.host.eval(), self.search_path);
+        let named =
+            data_type_of(&alluvium_syntax::ast::TypeName::new(name.clone()), self.host.eval(), self.search_path);
         match self.catalog.require_relation(name.schema(), &name.name, self.search_path) {
             Ok(relation) => Ok(DataType::row_of(relation.oid())),
             Err(error) => named.ok().filter(|data_type| data_type.is_composite()).ok_or(error),

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use base::error::{Result, SqlError};
-use base::interrupt::Interrupt;
-use executor::{Evaluator, TriggerCall};
-use syntax::ast::{PlKind, PlPlace, PlProgram, PlStatement, RaiseLevel};
-use types::functions::EvalContext;
-use types::{DataType, Datum, RowType};
+use alluvium_base::error::{Result, SqlError};
+use alluvium_base::interrupt::Interrupt;
+use alluvium_executor::{Evaluator, TriggerCall};
+use alluvium_syntax::ast::{PlKind, PlPlace, PlProgram, PlStatement, RaiseLevel};
+use alluvium_types::functions::EvalContext;
+use alluvium_types::{DataType, Datum, RowType};
 
 use crate::expression::Planned;
 use crate::frame::Frame;
@@ -173,7 +173,7 @@ impl Interpreter<'_> {
     }
 
     pub fn statements(&mut self, statements: &[PlStatement]) -> Result<Flow> {
-        base::stack::check()?;
+        alluvium_base::stack::check()?;
         self.interrupt.check()?;
         for statement in statements {
             match self.statement(statement)? {

@@ -1,8 +1,8 @@
 //! Messages and diagnostics: RAISE, ASSERT and GET DIAGNOSTICS.
 
-use base::error::{Result, SqlError, SqlState};
-use syntax::ast::{PlDiagnostic, PlQueryId, PlRaise, PlTarget, RaiseLevel};
-use types::{DataType, Datum};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_syntax::ast::{PlDiagnostic, PlQueryId, PlRaise, PlTarget, RaiseLevel};
+use alluvium_types::{DataType, Datum};
 
 use crate::interpreter::{Interpreter, Typed};
 

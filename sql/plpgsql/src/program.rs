@@ -2,9 +2,9 @@
 //!
 //! The slots begin with the parameters, in order. FOUND follows them, then `$0` or the variables of a trigger.
 
-use base::error::{Result, SqlError, SqlState};
-use syntax::ast::{PlProgram, PlResult, PlRoutine, PlVariableId};
-use types::DataType;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_syntax::ast::{PlProgram, PlResult, PlRoutine, PlVariableId};
+use alluvium_types::DataType;
 
 use crate::trigger::{TRIGGER_VARIABLES, resolve_table_oid};
 
@@ -88,7 +88,7 @@ impl Program {
         variables.extend(implicit.into_iter().map(|name| vec![name.to_owned()]));
         let routine =
             PlRoutine { name: declaration.name.clone(), variables, result, returns_set: declaration.returns_set };
-        let mut tree = syntax::parse_plpgsql(body, &routine).map_err(|error| in_body(error, body))?;
+        let mut tree = alluvium_syntax::parse_plpgsql(body, &routine).map_err(|error| in_body(error, body))?;
         if declaration.kind == RoutineKind::Trigger {
             resolve_table_oid(&mut tree, parameters.len() + 1);
         }

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use base::error::{Result, SqlError, SqlState};
-use executor::table::check_domain;
-use syntax::ast::{PlQueryId, PlResult, PlRows};
-use types::{DataType, Datum, Record, Row, RowType};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_executor::table::check_domain;
+use alluvium_syntax::ast::{PlQueryId, PlResult, PlRows};
+use alluvium_types::{DataType, Datum, Record, Row, RowType};
 
 use crate::RoutineKind;
 use crate::convert::{check_structure, convert, fields_of, fit_row};

@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
-use base::error::{Result, SqlError, SqlState};
-use planner::binder::{Variable, Variables};
-use syntax::ast::{Dml, ParsedStatement, PlDynamic, PlInto, PlQueryId, PlRows, PlTarget, RaiseLevel, Statement};
-use types::{Datum, Row};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_planner::binder::{Variable, Variables};
+use alluvium_syntax::ast::{
+    Dml, ParsedStatement, PlDynamic, PlInto, PlQueryId, PlRows, PlTarget, RaiseLevel, Statement,
+};
+use alluvium_types::{Datum, Row};
 
 use crate::expression::in_query;
 use crate::interpreter::{Interpreter, Typed};
@@ -79,7 +81,7 @@ impl Interpreter<'_> {
         let text: Arc<str> = self.text(written.text)?.ok_or_else(null)?.into();
         let using = written.using.iter().map(|value| self.evaluate(*value)).collect::<Result<_>>()?;
         let origin = Origin::Dynamic(text.clone());
-        Ok(Dynamic { statements: self.guard(&origin, |_| syntax::parse(&text))?, using, origin })
+        Ok(Dynamic { statements: self.guard(&origin, |_| alluvium_syntax::parse(&text))?, using, origin })
     }
 
     /// The one statement that gives the rows of a loop, a cursor or RETURN QUERY, with its parameters.
@@ -210,7 +212,7 @@ impl Interpreter<'_> {
         }
         let shown = |(name, (value, data_type)): &(String, Typed)| match value {
             Datum::Null => Ok(format!("{name} = NULL")),
-            value => types::text::to_string(value, *data_type, self.eval())
+            value => alluvium_types::text::to_string(value, *data_type, self.eval())
                 .map(|text| format!("{name} = '{}'", text.replace('\'', "''"))),
         };
         match named.iter().map(shown).collect::<Result<Vec<_>>>() {

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use base::error::{Result, SqlError};
-use executor::TriggerCall;
-use syntax::ast::{PlProgram, PlReference, PlTarget, PlVariableId};
-use types::{Array, BaseType, DataType, Datum, Record};
+use alluvium_base::error::{Result, SqlError};
+use alluvium_executor::TriggerCall;
+use alluvium_syntax::ast::{PlProgram, PlReference, PlTarget, PlVariableId};
+use alluvium_types::{Array, BaseType, DataType, Datum, Record};
 
 use crate::{Host, Instance};
 

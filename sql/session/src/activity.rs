@@ -1,14 +1,13 @@
 //! Session activity: the source of `pg_stat_activity`, and the target of cancel and terminate.
 
-use hashbrown::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::interrupt::{Interrupt, InterruptReason};
+use alluvium_catalog::{Database, Role};
+use hashbrown::HashMap;
 use parking_lot::Mutex;
-
-use crate::catalog::{Database, Role};
-use crate::error::{Result, SqlError, SqlState};
-use crate::interrupt::{Interrupt, InterruptReason};
 
 /// A session's `pg_stat_activity.state`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,14 +3,15 @@
 //! The engine knows in which modes a session holds a lock. How often it has been taken in each, and so must be given back,
 //! is counted here.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{AdvisoryKey, LockStatus, LockTarget, TableLockMode, WaitPolicy};
+use alluvium_catalog::{Catalog, Relation, class};
+use alluvium_types::Datum;
+use alluvium_types::functions::SessionFunction as F;
+use alluvium_types::functions::information::LockEntry;
 use hashbrown::HashMap;
 
 use super::SessionContext;
-use crate::catalog::{Catalog, LockEntry, Relation, class};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::SessionFunction as F;
-use crate::store::{AdvisoryKey, LockStatus, LockTarget, TableLockMode, WaitPolicy};
-use crate::types::Datum;
 
 /// How often each lock is held, by key and whether exclusively.
 pub(super) type AdvisoryLocks = HashMap<(AdvisoryKey, bool), u32>;
@@ -135,7 +136,7 @@ pub(super) fn lock_entry(lock: &LockStatus, catalogs: &[std::sync::Arc<Catalog>]
         },
         LockTarget::Row(tree) => {
             let table = catalogs.iter().find_map(|catalog| {
-                let has = |table: &&std::sync::Arc<crate::catalog::Table>| {
+                let has = |table: &&std::sync::Arc<alluvium_catalog::Table>| {
                     table.tree == tree || table.indexes.iter().any(|index| index.tree() == tree)
                 };
                 catalog.tables().find(has).map(|table| (catalog.database_oid(), table.oid))

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{ParsedStatement, TransactionModes};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{IsolationLevel, Transaction, TransactionOptions};
+use alluvium_syntax::ast::{ParsedStatement, TransactionModes};
 
 use super::portal::State;
 use super::runner::{Runner, Savepoint};
 use super::{Session, Severity, TransactionStatus};
-use crate::error::{Result, SqlError, SqlState};
-use crate::store::{IsolationLevel, Transaction, TransactionOptions};
 
 /// Where a session stands between transactions.
 #[derive(Default)]
@@ -339,7 +339,7 @@ impl Session {
 
     fn current_modes(&self) -> TransactionModes {
         let settings = self.context.settings.lock();
-        let isolation = Some(super::settings::isolation(settings.raw("transaction_isolation")));
+        let isolation = Some(alluvium_settings::isolation(settings.raw("transaction_isolation")));
         let read_only = Some(settings.raw("transaction_read_only") == "on");
         TransactionModes { isolation, read_only, deferrable: self.deferrable }
     }
@@ -364,7 +364,8 @@ impl Session {
             }
         };
         let committed = open.runner.transaction.commit();
-        let changes = self.context.end_transaction(committed.as_ref().ok().map(|lsn| lsn.unwrap_or(storage::Lsn(0))));
+        let changes =
+            self.context.end_transaction(committed.as_ref().ok().map(|lsn| lsn.unwrap_or(alluvium_storage::Lsn(0))));
         self.commit_lsn = committed?.or(self.commit_lsn);
         if let Some(announcing) = announcing {
             let lsn = self.commit_lsn.unwrap_or_else(|| self.context.server.store.durable_lsn());

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use storage::TreeId;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{PageProblem, Statement};
+use alluvium_catalog::stored::Definition;
+use alluvium_catalog::{Catalog, Index, Relation, Table};
+use alluvium_storage::TreeId;
+use alluvium_types::functions::EvalContext;
+use alluvium_types::{Datum, Row};
 
 use super::SessionContext;
-use crate::catalog::stored::Definition;
-use crate::catalog::{Catalog, Index, Relation, Table};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::EvalContext;
-use crate::store::{PageProblem, Statement};
-use crate::types::{Datum, Row};
 
 /// Problems told by one call; a database with more needs a restore, not a longer list.
 const MAX_PROBLEMS: usize = 1_000;
@@ -162,7 +162,7 @@ impl SessionContext {
         let eval = EvalContext::detached_with(Some(catalog.clone()));
         for table in tables {
             let mut check = |table: &Arc<Table>, eval: &EvalContext| {
-                crate::table::check_table(table, statement, eval, &mut |relation, problem| {
+                alluvium_executor::table::check_table(table, statement, eval, &mut |relation, problem| {
                     problems.add(database, Some(relation), None, problem)
                 })
             };

@@ -1,17 +1,17 @@
 //! Session start: role, database, settings.
 
-use hashbrown::HashMap;
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::interrupt::Interrupt;
+use alluvium_catalog::{POSTGRES_DATABASE_OID, Privilege, denied};
+use alluvium_settings::{Scope, SettingRole, Settings, assignment};
+use hashbrown::HashMap;
 use parking_lot::Mutex;
 
 use super::activity::TransactionCounts;
 use super::identity::set_role;
-use super::settings::{SettingRole, assignment};
-use super::{ActivityState, Now, Scope, Server, Session, SessionActivity, SessionContext, Settings, Severity};
-use crate::catalog::{POSTGRES_DATABASE_OID, Privilege, denied};
-use crate::error::{Result, SqlError, SqlState};
-use crate::interrupt::Interrupt;
+use super::{ActivityState, Now, Server, Session, SessionActivity, SessionContext, Severity};
 
 /// The startup parameters of an authenticated client.
 #[derive(Clone, Debug, Default)]
@@ -76,7 +76,7 @@ impl Server {
             settings.overwrite("in_hot_standby", "on");
             settings.overwrite("transaction_read_only", "on");
         }
-        if database.locale != crate::catalog::Locale::default() {
+        if database.locale != alluvium_catalog::Locale::default() {
             settings.overwrite("lc_collate", &database.locale.collate);
             settings.overwrite("lc_ctype", &database.locale.ctype);
         }
@@ -93,7 +93,7 @@ impl Server {
         // for comes last and wins.
         let kept = self.defaults.iter().chain(&database.settings).chain(&role.settings);
         let set_all = || kept.filter_map(|(name, value)| set(&mut settings, name, value).err()).collect();
-        let invalid: Vec<_> = base::supervision::supervise(&interrupt, set_all);
+        let invalid: Vec<_> = alluvium_base::supervision::supervise(&interrupt, set_all);
         for (name, value) in &request.settings {
             assignment::require_privilege(name, role.superuser)?;
             set(&mut settings, name, value)?;

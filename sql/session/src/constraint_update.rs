@@ -2,16 +2,16 @@
 //!
 //! No DDL marks a constraint NOT VALID. Rails sends this statement after it has loaded fixtures, and then validates each foreign key.
 
-use syntax::ast::{
+use alluvium_base::error::{Result, SqlError};
+use alluvium_catalog::Relation;
+use alluvium_syntax::ast::{
     Alias, Assignment, Dml, Expr, FromItem, Ident, Literal, ParsedStatement, Pos, Query, QueryBody, Select, Target,
     Update,
 };
+use alluvium_types::{Datum, Row};
 
 use super::nested::Parameters;
 use super::runner::Runner;
-use crate::catalog::Relation;
-use crate::error::{Result, SqlError};
-use crate::types::{Datum, Row};
 
 /// The statement, if it has that form.
 #[inline]
@@ -64,7 +64,7 @@ impl Runner {
             constraints.push((table, constraint));
         }
         drop(rows);
-        self.with_ddl(|context| ddl::invalidate_constraints(&constraints, context))?;
+        self.with_ddl(|context| alluvium_ddl::invalidate_constraints(&constraints, context))?;
         Ok(constraints.len() as u64)
     }
 }

@@ -3,23 +3,22 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::interrupt::Interrupt;
+use alluvium_base::store::Transaction;
+use alluvium_catalog::{Catalog, CatalogChanges, Oid, SequenceSession, TemporaryObjects};
+use alluvium_planner::StatementKind;
+use alluvium_settings::{SettingRole, Settings};
+use alluvium_storage::spill::SpillSpace;
+use alluvium_types::functions::EvalContext;
+use alluvium_types::functions::information::{CursorEntry, PreparedStatementEntry};
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
-use storage::spill::SpillSpace;
 
 use super::advisory::AdvisoryLocks;
 use super::deferred::Deferred;
 use super::notifications::{Announcements, Inbox};
 use super::plan_dependencies::{PlanEnvironment, PlanningReads};
-use super::settings::SettingRole;
-use super::{Notice, Server, SessionActivity, Settings, Severity};
-use crate::catalog::{
-    Catalog, CatalogChanges, CursorEntry, Oid, PreparedStatementEntry, SequenceSession, TemporaryObjects,
-};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::EvalContext;
-use crate::interrupt::Interrupt;
-use crate::planner::StatementKind;
-use crate::store::Transaction;
+use super::{Notice, Server, SessionActivity, Severity};
 
 /// Memory for the notices of a statement that have not been sent. More are dropped.
 const MAX_NOTICE_BYTES: usize = 32 << 20;
@@ -53,7 +52,7 @@ pub struct SessionContext {
     /// The rows of `pg_prepared_statements` and `pg_cursors`, captured when a statement that reads them starts.
     pub(super) listed: Mutex<(Vec<PreparedStatementEntry>, Vec<CursorEntry>)>,
     /// The running calls of PL/pgSQL.
-    pub(super) call_stack: plpgsql::CallStack,
+    pub(super) call_stack: alluvium_plpgsql::CallStack,
     pub(super) instances: super::nested::Instances,
     pub(super) cursors: super::open_cursors::Cursors,
     /// Rows that the session has inserted, updated and deleted. Only its own thread writes these.
@@ -81,11 +80,11 @@ pub struct SessionContext {
     pub(super) is_quick: AtomicBool,
     /// Whether it has written or locked something: others may wait for its end.
     pub(super) holds_locks: AtomicBool,
-    /// See [`crate::catalog::Database::lock_space`].
+    /// See [`alluvium_catalog::Database::lock_space`].
     pub(super) lock_space: u64,
     /// Made when the first one is needed.
-    pub(super) tid_aliases: OnceLock<crate::types::TidAliases>,
-    pub(super) generator: crate::functions::Generator,
+    pub(super) tid_aliases: OnceLock<alluvium_types::TidAliases>,
+    pub(super) generator: alluvium_types::functions::Generator,
     /// The tables of each query that stays open beside other statements.
     pub(super) tables_in_use: Mutex<Vec<Weak<[Oid]>>>,
 }
@@ -121,7 +120,7 @@ impl SessionContext {
         settings: Settings,
         activity: Arc<SessionActivity>,
         login_role: SettingRole,
-        database: &crate::catalog::Database,
+        database: &alluvium_catalog::Database,
         own: Weak<SessionContext>,
     ) -> Self {
         let (database, lock_space) = (database.oid, database.lock_space());
@@ -231,7 +230,7 @@ impl SessionContext {
     }
 
     /// `commit` is the LSN of the commit, which is 0 if it wrote nothing; `None` after a rollback. Returns its changes of the catalog.
-    pub(super) fn end_transaction(&self, commit: Option<storage::Lsn>) -> CatalogChanges {
+    pub(super) fn end_transaction(&self, commit: Option<alluvium_storage::Lsn>) -> CatalogChanges {
         let committed = commit.is_some();
         self.end_exports();
         let number = std::mem::take(&mut *self.state.lock()).transaction_number;
@@ -415,7 +414,7 @@ impl SessionContext {
 
     /// Whether the client has asked for notices of a severity.
     pub(super) fn is_sent(&self, severity: Severity) -> bool {
-        use super::settings::MessageLevel;
+        use alluvium_settings::MessageLevel;
         let level = match severity {
             Severity::Debug => MessageLevel::Debug,
             Severity::Log => MessageLevel::Log,
@@ -454,8 +453,8 @@ impl SessionContext {
 }
 
 /// The settings that the text of values depends on.
-pub(super) fn formats_of(typed: &crate::settings::Typed) -> crate::functions::Formats {
-    crate::functions::Formats {
+pub(super) fn formats_of(typed: &alluvium_settings::Typed) -> alluvium_types::functions::Formats {
+    alluvium_types::functions::Formats {
         time_zone: typed.time_zone.clone(),
         date_order: typed.date_order,
         date_format: typed.date_format,

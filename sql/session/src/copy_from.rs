@@ -2,20 +2,20 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{CopyEndpoint, CopyRelation, CopyStatement, Ident, ParsedStatement, QualifiedName};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{Direction, KeyRange, OpenStatement, TableLockMode, WaitPolicy};
+use alluvium_catalog::{Oid, Privilege, READ_SERVER_FILES_OID, Relation, Table, TriggerEvent};
+use alluvium_executor::copy::{CopyFormat, CopyIn, CopyOptions, CopyOut, CopyTarget};
+use alluvium_executor::engine::Engine;
+use alluvium_planner::plan::Node;
+use alluvium_syntax::ast::{CopyEndpoint, CopyRelation, CopyStatement, Ident, ParsedStatement, QualifiedName};
+use alluvium_types::functions::EvalContext;
 
 use super::copy_to::{CopyTo, Writer};
 use super::export::{Export, STORE_SCHEME};
 use super::portal::State;
 use super::utility::Utility;
 use super::{Fetched, Prepared, Session};
-use crate::catalog::{Oid, Privilege, READ_SERVER_FILES_OID, Relation, Table, TriggerEvent};
-use crate::copy::{CopyFormat, CopyIn, CopyOptions, CopyOut, CopyTarget};
-use crate::engine::Engine;
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::EvalContext;
-use crate::plan::Node;
-use crate::store::{Direction, KeyRange, OpenStatement, TableLockMode, WaitPolicy};
 
 /// A COPY that is going on.
 pub(super) enum CopyInProgress {
@@ -118,7 +118,7 @@ impl Session {
         target.has_column_list = !columns.is_empty();
         if let Some(filter) = &written.filter {
             target.filter =
-                Some(runner.with_ddl(|context| ddl::bind_copy_filter(filter, &insert.target.table, context))?);
+                Some(runner.with_ddl(|context| alluvium_ddl::bind_copy_filter(filter, &insert.target.table, context))?);
         }
         let statement = runner.transaction.begin_statement()?;
         let context = runner.exec_context(statement.handle(), Arc::from([]), eval)?;
@@ -130,7 +130,7 @@ impl Session {
     /// Returns the command tag.
     fn finish_copy_in(&mut self, Load { copy, statement, _tables }: Load) -> Result<String> {
         let rows = copy.finish(statement).map_err(|error| self.with_schema_name(error))?;
-        self.context.count_written(crate::planner::StatementKind::Insert, rows);
+        self.context.count_written(alluvium_planner::StatementKind::Insert, rows);
         Ok(format!("COPY {rows}"))
     }
 
@@ -162,7 +162,7 @@ impl Session {
         }
         let schema = catalog.schema_name(table.schema).unwrap_or("public");
         let name = QualifiedName::new(Some(schema), &table.name);
-        self.runner()?.with_ddl(|context| ddl::refill(&name, context))?;
+        self.runner()?.with_ddl(|context| alluvium_ddl::refill(&name, context))?;
         Ok(true)
     }
 

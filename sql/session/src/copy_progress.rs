@@ -2,13 +2,13 @@
 
 use std::sync::{Arc, Weak};
 
+use alluvium_catalog::Oid;
+use alluvium_executor::copy::CopyProgress;
+use alluvium_syntax::ast::{CopyEndpoint, CopyStatement};
+use alluvium_types::functions::information::CopyEntry;
 use parking_lot::Mutex;
-use syntax::ast::{CopyEndpoint, CopyStatement};
 
 use super::Session;
-use crate::catalog::Oid;
-use crate::copy::CopyProgress;
-use crate::functions::information::CopyEntry;
 
 /// A statement is listed for as long as its counters exist.
 #[derive(Default)]

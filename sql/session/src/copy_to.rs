@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_executor::copy::{CopyOut, CopyProgress};
+use alluvium_executor::engine::ParquetFile;
+use alluvium_types::Row;
+use alluvium_types::functions::EvalContext;
+
 use super::runner::Source;
-use crate::copy::{CopyOut, CopyProgress};
-use crate::engine::ParquetFile;
-use crate::error::Result;
-use crate::functions::EvalContext;
-use crate::types::Row;
 
 /// Longest message with a piece of a file.
 const PIECE_BYTES: usize = 64 << 10;
@@ -70,7 +71,7 @@ impl CopyTo {
                     writer.row(&row, eval, line)?;
                     writer.convert(line, eval)?;
                     // A long line is in memory twice at most, and only until it is sent.
-                    let is_long = line.len() >= base::memory::LARGE_BYTES;
+                    let is_long = line.len() >= alluvium_base::memory::LARGE_BYTES;
                     if is_long {
                         row.clear();
                     }

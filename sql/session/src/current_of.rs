@@ -4,20 +4,20 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{CursorMark, RowLockMode};
+use alluvium_catalog::{Oid, Privilege, Relation, Table};
+use alluvium_executor::table::TableAccess;
+use alluvium_planner::binder::CURSOR_LOCATOR;
+use alluvium_syntax::ast::{
     ColumnRef, Dml, Expr, ExprKind, FromItem, Ident, Literal, OperatorName, ParsedStatement, QualifiedName, Query,
     QueryBody, Target,
 };
+use alluvium_types::{DataType, Datum, Row};
 
 use super::Prepared;
 use super::nested::Parameters;
 use super::runner::Runner;
-use crate::binder::CURSOR_LOCATOR;
-use crate::catalog::{Oid, Privilege, Relation, Table};
-use crate::error::{Result, SqlError, SqlState};
-use crate::store::{CursorMark, RowLockMode};
-use crate::table::TableAccess;
-use crate::types::{DataType, Datum, Row};
 
 /// The table whose rows a cursor gives.
 #[derive(Clone)]
@@ -156,7 +156,7 @@ impl Runner {
         let eval = self.context.eval_context();
         let mut equalities = Vec::with_capacity(values.len());
         for ((name, data_type), value) in identifying_columns(table).into_iter().zip(values) {
-            let text = crate::types::text::to_string(value, data_type, &eval)?;
+            let text = alluvium_types::text::to_string(value, data_type, &eval)?;
             equalities.push(Expr::from(ExprKind::Binary {
                 left: Box::new(qualified(alias, name)),
                 op: OperatorName(QualifiedName::new(Some("pg_catalog"), "=")),

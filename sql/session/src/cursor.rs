@@ -9,8 +9,15 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::Oid;
+use alluvium_executor::{Execution, Keep, Scroll, Scrolled};
+use alluvium_planner::plan::OutputColumn;
+use alluvium_syntax::ast::{DeclareCursor, Dml, FetchDirection, Ident, ParsedStatement, Statement};
+use alluvium_types::functions::EvalContext;
+use alluvium_types::functions::information::{CursorEntry, PreparedStatementEntry};
+use alluvium_types::{Datum, Row};
 use parking_lot::Mutex;
-use syntax::ast::{DeclareCursor, Dml, FetchDirection, Ident, ParsedStatement, Statement};
 
 use super::current_of::CursorTable;
 use super::nested::Parameters;
@@ -19,12 +26,6 @@ use super::portal::{State, cannot_run, missing_portal};
 use super::runner::{Runner, Source};
 use super::utility::Utility;
 use super::{Prepared, Session};
-use crate::catalog::{CursorEntry, Oid, PreparedStatementEntry};
-use crate::error::{Result, SqlError, SqlState};
-use crate::executor::{Execution, Keep, Scroll, Scrolled};
-use crate::functions::EvalContext;
-use crate::plan::OutputColumn;
-use crate::types::{Datum, Row};
 
 /// The name and the options of a new cursor.
 #[derive(Default)]

@@ -6,17 +6,17 @@
 
 use std::collections::BTreeSet;
 
-use syntax::ast::QualifiedName;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{KeyBatch, KeyRange, OpenStatement, Statement};
+use alluvium_catalog::{Deferral, ForeignKeyAction, Oid};
+use alluvium_executor::table::{Exclusion, IndexAccess, RunContext};
+use alluvium_executor::{DeletedKeys, TakenKey, Window};
+use alluvium_syntax::ast::QualifiedName;
+use alluvium_types::DataType;
 
 use super::identity::restricted;
 use super::runner::Runner;
 use super::triggers::{DeferredTriggers, TriggerMark};
-use crate::catalog::{Deferral, ForeignKeyAction, Oid};
-use crate::error::{Result, SqlError, SqlState};
-use crate::executor::{DeletedKeys, TakenKey, Window};
-use crate::store::{KeyBatch, KeyRange, OpenStatement, Statement};
-use crate::table::{Exclusion, IndexAccess, RunContext};
-use crate::types::DataType;
 
 /// Deferred constraints of the running transaction.
 #[derive(Default)]
@@ -245,7 +245,8 @@ impl Runner {
         let Some(child) = catalog.table(key.constraint.child().oid) else { return Ok(None) };
         let Some(constraint) = child.foreign_keys.iter().find(|found| found.oid == known.oid) else { return Ok(None) };
         let Some(parent) = catalog.table(constraint.parent) else { return Ok(None) };
-        let constraint = crate::table::ForeignKeyAccess::new(constraint, child, parent, &self.context.eval_context())?;
+        let constraint =
+            alluvium_executor::table::ForeignKeyAccess::new(constraint, child, parent, &self.context.eval_context())?;
         // ALTER TYPE has validated the constraint if it has converted the referenced values, and the key has the old type.
         let is_text =
             |data_type: DataType| data_type.same_type(DataType::TEXT) || data_type.same_type(DataType::VARCHAR);

@@ -3,11 +3,12 @@
 use std::fs::File;
 use std::io::{ErrorKind, Write};
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::WRITE_SERVER_FILES_OID;
+use alluvium_executor::engine::ExportFile;
+
 use super::Session;
 use super::copy_to::CopyTo;
-use crate::catalog::WRITE_SERVER_FILES_OID;
-use crate::engine::ExportFile;
-use crate::error::{Result, SqlError, SqlState};
 
 /// The prefix of names in the server's object store.
 pub(super) const STORE_SCHEME: &str = "store://";

@@ -3,11 +3,12 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_planner::plan::OutputColumn;
+use alluvium_types::Datum;
+use alluvium_types::functions::EvalContext;
+
 use super::{ConnectionRequest, Format, RowSink, Server};
-use crate::error::Result;
-use crate::functions::EvalContext;
-use crate::plan::OutputColumn;
-use crate::types::Datum;
 
 /// The role that every cluster begins with.
 const SUPERUSER: &str = "postgres";
@@ -43,8 +44,9 @@ impl Server {
 
 #[cfg(test)]
 mod tests {
+    use alluvium_base::testing::MemoryStore;
+
     use super::*;
-    use crate::testing::MemoryStore;
 
     #[test]
     fn only_a_role_without_a_password_gets_one() {

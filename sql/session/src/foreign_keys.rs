@@ -9,16 +9,17 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_base::store::{StatementMode, TableLockMode, WaitPolicy};
+use alluvium_catalog::{Catalog, ForeignKeyAction, collation};
+use alluvium_executor::table::{ForeignKeyAccess, KeyPlace};
+use alluvium_executor::{AfterTriggers, DeletedKeys, Execution, TakenKey, Window};
+use alluvium_types::cast::cast;
+use alluvium_types::functions::EvalContext;
+use alluvium_types::text::quote_identifier;
+use alluvium_types::{BaseType, DataType, Datum, Row};
+
 use super::runner::{Frame, Runner};
-use crate::catalog::{Catalog, ForeignKeyAction, collation};
-use crate::error::Result;
-use crate::executor::{AfterTriggers, DeletedKeys, Execution, TakenKey, Window};
-use crate::functions::EvalContext;
-use crate::store::{StatementMode, TableLockMode, WaitPolicy};
-use crate::table::{ForeignKeyAccess, KeyPlace};
-use crate::types::cast::cast;
-use crate::types::text::quote_identifier;
-use crate::types::{BaseType, DataType, Datum, Row};
 
 impl Runner {
     /// Does what foreign keys ask for. The statement that took the keys has written all its rows. The actions add

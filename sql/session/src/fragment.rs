@@ -3,17 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::plan_options::EngineUse;
-use storage::Lsn;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::interrupt::Interrupt;
+use alluvium_base::plan_options::EngineUse;
+use alluvium_base::store::{IsolationLevel, TransactionOptions};
+use alluvium_catalog::Oid;
+use alluvium_executor::ExecContext;
+use alluvium_executor::engine::FragmentBatches;
+use alluvium_storage::Lsn;
+use alluvium_types::functions::EvalContext;
 
 use super::Server;
-use crate::catalog::Oid;
-use crate::engine::FragmentBatches;
-use crate::error::{Result, SqlError, SqlState};
-use crate::executor::ExecContext;
-use crate::functions::EvalContext;
-use crate::interrupt::Interrupt;
-use crate::store::{IsolationLevel, TransactionOptions};
 
 /// A replica that is further behind runs no fragment: the others would wait for it.
 const LONGEST_LAG: Duration = Duration::from_secs(1);

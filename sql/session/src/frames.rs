@@ -9,13 +9,13 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use alluvium_catalog::{Catalog, Oid};
+use alluvium_settings::{SavedSetting, SettingRole, Settings};
 use parking_lot::Mutex;
 
+use super::SessionContext;
 use super::open_cursors::HiddenCursors;
-use super::settings::{SavedSetting, SettingRole};
 use super::triggers::RunningTrigger;
-use super::{SessionContext, Settings};
-use crate::catalog::{Catalog, Oid};
 
 /// The role that a frame runs as.
 #[derive(Clone)]

@@ -6,16 +6,16 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use settings::AS_OF;
-use storage::Lsn;
-use syntax::ast::TransactionModes;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{IsolationLevel, Transaction, snapshot_reader};
+use alluvium_catalog::{Catalog, PastCatalog, READ_HISTORY_OID};
+use alluvium_settings::AS_OF;
+use alluvium_storage::Lsn;
+use alluvium_syntax::ast::TransactionModes;
+use alluvium_types::datetime::{DateStyle, format_timestamp};
+use alluvium_types::{DataType, Datum};
 
 use super::{Server, Session, SessionContext};
-use crate::catalog::{Catalog, PastCatalog, READ_HISTORY_OID};
-use crate::error::{Result, SqlError, SqlState};
-use crate::store::{IsolationLevel, Transaction, snapshot_reader};
-use crate::types::datetime::{DateStyle, format_timestamp};
-use crate::types::{DataType, Datum};
 
 /// The history of the branch that a server serves. Calls may block, and end when the thread's statement is interrupted.
 pub trait History: Send + Sync {
@@ -85,7 +85,7 @@ impl SessionContext {
     /// Microseconds since 2000-01-01 UTC. 22023 for a time in the future, whose state is not known yet.
     fn parse_as_of(&self, value: &str) -> Result<i64> {
         let context = self.own.upgrade().ok_or_else(|| SqlError::internal("the session has ended"))?.eval_context();
-        match crate::types::text::parse(value, DataType::TIMESTAMPTZ, &context)? {
+        match alluvium_types::text::parse(value, DataType::TIMESTAMPTZ, &context)? {
             Datum::Timestamptz(time_us) if time_us <= (self.server.clock)() => Ok(time_us),
             _ => {
                 Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("{AS_OF} is in the future: \"{value}\"")))

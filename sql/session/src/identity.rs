@@ -1,14 +1,14 @@
 //! Session identity: the login role, SET SESSION AUTHORIZATION, SET ROLE, and the schemas that the current role may
 //! search.
 
-use syntax::ast::{OptionValue, SettingValue};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::{Catalog, Oid, Privilege};
+use alluvium_settings::{AS_OF, Context as SettingContext, Definition, Scope, SettingRole, Settings, assignment};
+use alluvium_syntax::ast::{OptionValue, SettingValue};
+use alluvium_types::text_search::objects::DEFAULT_SETTING;
 
+use super::SessionContext;
 use super::frames::{FrameKind, FrameRole};
-use super::settings::{AS_OF, Definition, SettingRole, assignment};
-use super::{Scope, SessionContext, SettingContext, Settings};
-use crate::catalog::{Catalog, Oid, Privilege};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::text_search::objects::DEFAULT_SETTING;
 
 impl SessionContext {
     /// OID of the role whose rights count (`current_user`).

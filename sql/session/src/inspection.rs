@@ -4,14 +4,14 @@
 
 use std::sync::Arc;
 
-use storage::TreeId;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::interrupt::Wait;
+use alluvium_base::store::{Transaction, TransactionOptions};
+use alluvium_catalog::{Catalog, POSTGRES_DATABASE_OID, Table};
+use alluvium_storage::TreeId;
 
 use super::advisory::lock_entry;
 use super::{ActivityState, Server};
-use crate::catalog::{Catalog, POSTGRES_DATABASE_OID, Table};
-use crate::error::{Result, SqlError, SqlState};
-use crate::interrupt::Wait;
-use crate::store::{Transaction, TransactionOptions};
 
 /// A session that is running a statement.
 pub struct RunningStatement {
@@ -64,7 +64,8 @@ impl Server {
                 let now = session.now.lock();
                 (now.state == ActivityState::Active).then(|| (now.query.clone(), session.interrupt.wait()))?
             };
-            let text = redacted.entry(query).or_insert_with_key(|query| syntax::without_literals(query)).clone();
+            let text =
+                redacted.entry(query).or_insert_with_key(|query| alluvium_syntax::without_literals(query)).clone();
             Some(RunningStatement { database: session.database.clone(), text, wait })
         });
         running.collect()
@@ -135,7 +136,7 @@ impl Server {
 
 fn table_size(catalog: &Catalog, table: &Table, transaction: &dyn Transaction) -> Result<TableSize> {
     let bytes = |tree| -> Result<u64> {
-        Ok((transaction.estimated_pages(tree)?.unwrap_or(0.0) * storage::page::PAGE_SIZE_BYTES as f64) as u64)
+        Ok((transaction.estimated_pages(tree)?.unwrap_or(0.0) * alluvium_storage::page::PAGE_SIZE_BYTES as f64) as u64)
     };
     Ok(TableSize {
         schema: catalog.schema_name(table.schema).unwrap_or_default().to_owned(),

@@ -46,21 +46,6 @@
 // Tests may read clocks, sleep and draw at random.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
-// Modules of this crate reach these as `crate::…`.
-extern crate catalog;
-extern crate executor;
-extern crate planner;
-extern crate self as session;
-extern crate settings;
-extern crate types;
-
-#[cfg(test)]
-use base::testing;
-use base::{error, interrupt, stack, store};
-use executor::{copy, engine, table};
-use planner::{binder, plan};
-use types::functions;
-
 mod activity;
 mod advisory;
 mod auto_traits;
@@ -111,36 +96,31 @@ mod utility;
 #[cfg(test)]
 mod tests;
 
-use hashbrown::HashMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use storage::Lsn;
-use storage::spill::{FreeBytes, SpillSpace};
-
 pub use activity::{Activity, ActivityState, Now, SessionActivity, TransactionCounts};
+use alluvium_base::error::{ErrorFields, Result, SqlError, SqlState};
+use alluvium_base::store::Store;
+use alluvium_catalog::{CatalogManager, POSTGRES_DATABASE_OID};
+use alluvium_executor::HashMemory;
+use alluvium_executor::engine::Engine;
+use alluvium_executor::table::RowIds;
+use alluvium_storage::Lsn;
+use alluvium_storage::spill::{FreeBytes, SpillSpace};
+use alluvium_types::functions::information::{EngineTable, StatementTotals};
 pub use connect::ConnectionRequest;
 pub use context::SessionContext;
 pub use format::{Format, Severity, TransactionStatus};
+use hashbrown::HashMap;
 pub use history::History;
 pub use inspection::{NamedLock, RunningStatement, TableSize};
 pub use notifications::Notification;
 pub use portal::{Fetched, RowSink, SchedulingClass};
 pub use prepared::{Described, Prepared};
-pub use settings::{
-    Context as SettingContext, DEFINITIONS, Definition, Effect, Kind, Scope, Settings, TcpSettings, Unit,
-};
 pub use simple::Columns;
 pub use statement_log::Request;
-
 use statement_statistics::StatementStatistics;
-
-use crate::catalog::{CatalogManager, POSTGRES_DATABASE_OID, StatementTotals};
-use crate::engine::{Engine, EngineTable};
-use crate::error::{ErrorFields, Result, SqlError, SqlState};
-use crate::executor::HashMemory;
-use crate::store::Store;
-use crate::table::RowIds;
 
 /// State shared by all sessions of one compute.
 pub struct Server {

@@ -1,13 +1,14 @@
 //! CHECKPOINT.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::utility::{Utility, done};
 use super::{Session, Severity};
-use crate::error::{Result, SqlError, SqlState};
 
 impl Session {
     /// Checks the privilege, and tells the client that there is nothing to write.
     pub(super) fn checkpoint(&mut self) -> Result<Utility> {
-        if !self.context.catalog()?.acts_as(self.context.role(), crate::catalog::CHECKPOINT_OID) {
+        if !self.context.catalog()?.acts_as(self.context.role(), alluvium_catalog::CHECKPOINT_OID) {
             let message = "must be superuser or have privileges of pg_checkpoint to do CHECKPOINT";
             return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
         }

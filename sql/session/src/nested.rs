@@ -13,8 +13,17 @@ mod utility;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::Statement;
+use alluvium_catalog::{Catalog, Oid, PREPARED_STATEMENTS_VIEW};
+use alluvium_executor::Execution;
+use alluvium_planner::StatementKind;
+use alluvium_planner::binder::{Variables, procedure_query};
+use alluvium_planner::plan::OutputColumn;
+use alluvium_syntax::ast::ParsedStatement;
+use alluvium_types::functions::EvalContext;
+use alluvium_types::{DataType, Datum, Row};
 use parking_lot::Mutex;
-use syntax::ast::ParsedStatement;
 
 pub(crate) use self::call::procedure_columns;
 pub(crate) use self::procedural::{Instances, in_source};
@@ -23,15 +32,6 @@ use super::plan_dependencies::PlanEnvironment;
 use super::prepared::{CachedPlan, is_plannable};
 use super::runner::{Runner, Savepoint, Source};
 use super::{Prepared, RowSink, Session};
-use crate::binder::{Variables, procedure_query};
-use crate::catalog::{Catalog, Oid, PREPARED_STATEMENTS_VIEW};
-use crate::error::{Result, SqlError, SqlState};
-use crate::executor::Execution;
-use crate::functions::EvalContext;
-use crate::plan::OutputColumn;
-use crate::planner::StatementKind;
-use crate::store::Statement;
-use crate::types::{DataType, Datum, Row};
 
 /// The data that nested statements see.
 #[derive(Clone)]
@@ -58,7 +58,7 @@ impl NestedStatement {
     /// `types` are those of the parameters that `variables` name. It is planned when it is first used.
     pub fn new(parsed: ParsedStatement, types: Vec<DataType>, variables: Arc<Variables>) -> Self {
         let arguments = match &parsed.ast {
-            syntax::ast::Statement::Call(call) => {
+            alluvium_syntax::ast::Statement::Call(call) => {
                 Some(Box::new(Self::new(parsed.part(procedure_query(call)), types.clone(), Arc::clone(&variables))))
             }
             _ => None,
@@ -256,7 +256,7 @@ impl<'s> Nested<'s> {
 
     /// Starts any statement.
     pub fn run(&mut self, statement: &NestedStatement, values: Arc<[Datum]>) -> Result<NestedRows> {
-        crate::stack::check()?;
+        alluvium_base::stack::check()?;
         if !is_plannable(&statement.parsed.ast) {
             let rows = self.run_utility(statement, &values);
             self.refresh();

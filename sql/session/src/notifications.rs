@@ -21,15 +21,15 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::Oid;
+use alluvium_storage::Lsn;
 use hashbrown::{HashMap, HashSet};
+pub(super) use inbox::Inbox;
 use parking_lot::Mutex;
-use storage::Lsn;
+use spool::{CurrentFile, Entry, Spool};
 
 use super::{Server, Session, SessionContext};
-use crate::catalog::Oid;
-use crate::error::{Result, SqlError, SqlState};
-pub(super) use inbox::Inbox;
-use spool::{CurrentFile, Entry, Spool};
 
 /// The longest payload is a byte shorter, as in PostgreSQL.
 const PAYLOAD_LIMIT_BYTES: usize = 8000;

@@ -3,6 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_planner::plan::OutputColumn;
+use alluvium_types::functions::information::CursorEntry;
 use hashbrown::HashMap;
 use parking_lot::{Mutex, MutexGuard};
 
@@ -10,9 +13,6 @@ use super::Prepared;
 use super::current_of::CursorTable;
 use super::cursor::{CursorRows, missing_cursor};
 use super::portal::cannot_run;
-use crate::catalog::CursorEntry;
-use crate::error::{Result, SqlError, SqlState};
-use crate::plan::OutputColumn;
 
 /// A cursor that DECLARE or OPEN has made.
 pub(super) struct Cursor {

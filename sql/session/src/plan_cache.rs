@@ -5,7 +5,7 @@
 //!
 //! **Plain statements** (simple protocol) are looked up as they are written, literals included. Only where literals are
 //! mere values of point work (`… WHERE id = 5`, `INSERT … VALUES (1, 'a')`) may the next statement differ in them: they
-//! become parameters, with the types that the literals have (`syntax::shape`).
+//! become parameters, with the types that the literals have (`alluvium_syntax::shape`).
 //!
 //! **Invalidation:** an entry records every relation that it was planned with, by OID and version ([`PlanDependencies`]). It is
 //! used only if all of them are the same in the catalog of the session that asks; another table's DDL does not touch
@@ -149,7 +149,7 @@ impl PlanCache {
 
     /// Counts a new plan, which may enter the cache. The shards are trimmed to half of the budget whenever the other half has been made.
     pub fn note_plan(&self, bytes: usize) {
-        let half_bytes = (base::memory::limit_bytes() / 16).min(256 << 20);
+        let half_bytes = (alluvium_base::memory::limit_bytes() / 16).min(256 << 20);
         if bytes > 0 && self.made_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > half_bytes {
             self.made_bytes.store(0, Ordering::Relaxed);
             self.shards.iter().for_each(|shard| shard.lock().trim(half_bytes / SHARDS));

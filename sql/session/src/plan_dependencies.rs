@@ -3,11 +3,10 @@
 
 use std::sync::{Arc, Weak};
 
+use alluvium_catalog::{Catalog, Oid, RelationVersion, Table};
+use alluvium_planner::PlannedStatement;
+use alluvium_types::BaseType;
 use parking_lot::Mutex;
-
-use crate::catalog::{Catalog, Oid, RelationVersion, Table};
-use crate::planner::PlannedStatement;
-use crate::types::BaseType;
 
 /// The session state that planning reads, besides the catalog. Sessions with equal environments share plans.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -20,7 +19,7 @@ pub(super) struct PlanEnvironment {
     /// The settings that planning may read, where they differ from their defaults.
     pub settings: String,
     /// Those of the running trigger, by name.
-    pub transition_tables: Vec<(String, crate::functions::information::TransitionTable)>,
+    pub transition_tables: Vec<(String, alluvium_types::functions::information::TransitionTable)>,
 }
 
 /// The session state read while a statement was planned.

@@ -4,23 +4,23 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use base::page_reads::PageReads;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::page_reads::PageReads;
+use alluvium_base::store;
+use alluvium_catalog::Oid;
+use alluvium_executor::Keep;
+use alluvium_planner::PlannedStatement;
+use alluvium_planner::plan::OutputColumn;
+use alluvium_syntax::ast::{ParsedStatement, Statement, TransactionControl};
+use alluvium_types::functions::EvalContext;
+use alluvium_types::{Datum, Row};
 use parking_lot::Mutex;
-use syntax::ast::{ParsedStatement, Statement, TransactionControl};
 
 use super::cursor::{CursorRows, Fetching, Walk, Walked};
 use super::nested::Nested;
 use super::prepared::{CachedPlan, PlanRuns, is_plannable, tag_of};
 use super::runner::Source;
 use super::{Format, Prepared, Session, SessionContext};
-use crate::catalog::Oid;
-use crate::error::{Result, SqlError, SqlState};
-use crate::executor::Keep;
-use crate::functions::EvalContext;
-use crate::plan::OutputColumn;
-use crate::planner::PlannedStatement;
-use crate::store;
-use crate::types::{Datum, Row};
 
 /// A statement bound to its parameters.
 pub struct Portal {
@@ -222,12 +222,12 @@ impl Session {
                 let Some(bytes) = value else { return Ok(Datum::Null) };
                 let data_type = prepared.parameters[position];
                 match Format::of_column(parameter_formats, position) {
-                    Format::Binary => crate::types::binary::decode(bytes, data_type, &eval),
+                    Format::Binary => alluvium_types::binary::decode(bytes, data_type, &eval),
                     Format::Text => eval.encoding.decode(bytes).and_then(|foreign| match foreign {
-                        Some(text) => crate::types::text::parse(&text, data_type, &eval),
+                        Some(text) => alluvium_types::text::parse(&text, data_type, &eval),
                         None => std::str::from_utf8(bytes)
                             .map_err(|_| not_utf8())
-                            .and_then(|text| crate::types::text::parse(text, data_type, &eval)),
+                            .and_then(|text| alluvium_types::text::parse(text, data_type, &eval)),
                     }),
                 }
                 .map_err(|error| with_parameter_context(error, position))
@@ -684,7 +684,7 @@ fn complete_tag(tag: &str, rows: u64) -> String {
     // `format!` would take 2 % of the instructions of a point query.
     let mut text = String::with_capacity(32);
     text.extend([tag, separator]);
-    crate::types::text::put_integer(rows.cast_signed(), &mut text);
+    alluvium_types::text::put_integer(rows.cast_signed(), &mut text);
     text
 }
 

@@ -6,27 +6,25 @@ mod planning;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::Transaction;
+use alluvium_catalog::Catalog;
+use alluvium_planner::binder::{Bound, Variables};
+use alluvium_planner::plan::OutputColumn;
+use alluvium_planner::{PlannedStatement, StatementKind};
+use alluvium_settings::PlanCacheMode;
+use alluvium_storage::TreeId;
+use alluvium_syntax::ast::{Dml, ParsedStatement, Statement, TransactionControl};
+use alluvium_types::functions::EvalContext;
+use alluvium_types::{DataType, Datum};
 use parking_lot::Mutex;
-use storage::TreeId;
-use syntax::ast::{Dml, ParsedStatement, Statement, TransactionControl};
 
 use super::constraint_update::constraint_update;
 use super::current_of::{current_of, with_filter};
 use super::plan_cache::{KeyRef, MAX_TEXT_BYTES};
 use super::plan_dependencies::{PlanDependencies, PlanEnvironment};
-use super::settings::PlanCacheMode;
 use super::statement_statistics::Shaped;
-use super::table_sizes;
-use super::{Session, SessionContext};
-use crate::binder::{Bound, Variables};
-use crate::catalog::Catalog;
-use crate::error::{Result, SqlError, SqlState};
-use crate::executor;
-use crate::functions::EvalContext;
-use crate::plan::OutputColumn;
-use crate::planner::{PlannedStatement, StatementKind};
-use crate::store::Transaction;
-use crate::types::{DataType, Datum};
+use super::{Session, SessionContext, table_sizes};
 
 /// Executions that are planned for their values before the generic plan is weighed.
 const FIRST_CUSTOM_PLANS: u32 = 5;
@@ -72,9 +70,9 @@ struct Plans {
 /// A compiled plan and what it was made from.
 pub(super) struct CachedPlan {
     pub planned: Arc<PlannedStatement>,
-    pub compiled: Arc<executor::Prepared>,
+    pub compiled: Arc<alluvium_executor::Prepared>,
     /// The compiled [`PlannedStatement::partitions`].
-    partitions: Vec<executor::PartitionLocks>,
+    partitions: Vec<alluvium_executor::PartitionLocks>,
     /// Whether it may run on a thread that others wait for.
     pub point: bool,
     /// Whether it is point work itself. The statements of its triggers are judged as they run.
@@ -101,7 +99,7 @@ pub(super) struct CachedPlan {
 
 impl CachedPlan {
     fn new(planned: PlannedStatement, dependencies: Arc<PlanDependencies>, eval: &Arc<EvalContext>) -> Result<Self> {
-        let compiled = Arc::new(executor::Prepared::new(planned.plan.clone(), eval)?);
+        let compiled = Arc::new(alluvium_executor::Prepared::new(planned.plan.clone(), eval)?);
         let small = planned.plan.is_point() && !compiled.calls_routines();
         Ok(Self {
             point: small && !planned.plan.fires_triggers(),
@@ -111,11 +109,11 @@ impl CachedPlan {
             partitions: planned
                 .partitions
                 .iter()
-                .map(|(pruning, mode)| executor::PartitionLocks::new(pruning, *mode, eval))
+                .map(|(pruning, mode)| alluvium_executor::PartitionLocks::new(pruning, *mode, eval))
                 .collect::<Result<_>>()?,
             bulk: planned.plan.is_bulk(),
             locks_rows: planned.plan.locks_rows(),
-            lists_session: planned.relations.iter().any(|view| crate::catalog::SESSION_VIEWS.contains(view)),
+            lists_session: planned.relations.iter().any(|view| alluvium_catalog::SESSION_VIEWS.contains(view)),
             planned: Arc::new(planned),
             dependencies,
             custom: false,
@@ -204,7 +202,7 @@ pub(super) fn inner_query(parsed: &ParsedStatement) -> Option<ParsedStatement> {
     let dml = match &parsed.ast {
         Statement::Explain(explain) => plannable(&explain.statement)?.clone(),
         Statement::Declare(declare) => Dml::Query(declare.query.clone()),
-        Statement::Call(call) => crate::binder::procedure_query(call),
+        Statement::Call(call) => alluvium_planner::binder::procedure_query(call),
         Statement::Dml(dml) if current_of(dml).is_some() => with_filter(dml, None),
         _ => return None,
     };
@@ -231,7 +229,7 @@ fn dml_of(parsed: &ParsedStatement) -> Result<&Dml> {
 
 /// Whether the statement has a plan, and each of its `parameters`, or of as many literals, is a mere value.
 pub(super) fn takes_values(statement: &Statement, parameters: usize) -> bool {
-    plannable(statement).is_some_and(|dml| syntax::takes_values(dml, parameters))
+    plannable(statement).is_some_and(|dml| alluvium_syntax::takes_values(dml, parameters))
 }
 
 impl Prepared {
@@ -267,7 +265,10 @@ impl Prepared {
 
     /// Tests the values of parameters whose types are domains: the plan takes them as tested.
     pub(super) fn check_domains(&self, values: &[Datum], eval: &EvalContext) -> Result<()> {
-        values.iter().zip(&self.parameters).try_for_each(|(value, to)| crate::table::check_domain(value, *to, eval))
+        values
+            .iter()
+            .zip(&self.parameters)
+            .try_for_each(|(value, to)| alluvium_executor::table::check_domain(value, *to, eval))
     }
 
     pub(super) fn describe(&self) -> Described {
@@ -531,7 +532,9 @@ impl Session {
         use TransactionControl::{Commit, Rollback, RollbackTo};
         match statement {
             None | Some(Statement::Transaction(Commit { .. } | Rollback { .. } | RollbackTo(_))) => Ok(()),
-            Some(Statement::Unsupported(found)) if found.feature == syntax::ast::Unsupported::PREPARE_TRANSACTION => {
+            Some(Statement::Unsupported(found))
+                if found.feature == alluvium_syntax::ast::Unsupported::PREPARE_TRANSACTION =>
+            {
                 Ok(())
             }
             Some(_) => self.check_not_failed(),
@@ -540,7 +543,7 @@ impl Session {
 
     /// Parses a query string.
     pub fn parse_script(&self, text: &str) -> Result<Vec<ParsedStatement>> {
-        syntax::parse(text)
+        alluvium_syntax::parse(text)
     }
 }
 

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::interrupt::InterruptReason;
+use alluvium_base::store::Transaction;
+use alluvium_catalog::Catalog;
+use alluvium_types::Datum;
+use alluvium_types::functions::SessionFunction as F;
+
 use super::SessionContext;
-use crate::catalog::Catalog;
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::SessionFunction as F;
-use crate::interrupt::InterruptReason;
-use crate::store::Transaction;
-use crate::types::Datum;
 
 impl SessionContext {
     /// 25006 on a replica.

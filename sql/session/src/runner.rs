@@ -12,16 +12,18 @@ mod commands;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use alluvium_base::error::{Result, SqlError};
+use alluvium_base::store::{SavepointId, Statement, StatementMode, Transaction};
+use alluvium_catalog::Oid;
+use alluvium_executor::{DeletedKeys, ExecContext, Execution, Finished, StatementRunner, TriggerCall};
+use alluvium_planner::{PlanContext, PlannedStatement};
+use alluvium_settings::Settings;
+use alluvium_types::functions::EvalContext;
+use alluvium_types::{Datum, Row};
+
+use super::SessionContext;
 use super::deferred::DeferredMark;
 use super::prepared::CachedPlan;
-use super::{SessionContext, Settings};
-use crate::catalog::Oid;
-use crate::error::{Result, SqlError};
-use crate::executor::{DeletedKeys, ExecContext, Execution, Finished, StatementRunner, TriggerCall};
-use crate::functions::EvalContext;
-use crate::planner::{PlanContext, PlannedStatement};
-use crate::store::{SavepointId, Statement, StatementMode, Transaction};
-use crate::types::{Datum, Row};
 
 /// See the module. All state is in the session's context.
 #[derive(Clone)]
@@ -75,7 +77,7 @@ impl Source {
 }
 
 impl StatementRunner for SessionContext {
-    fn newest_catalog(&self) -> Result<Arc<crate::catalog::Catalog>> {
+    fn newest_catalog(&self) -> Result<Arc<alluvium_catalog::Catalog>> {
         self.catalog()
     }
 
@@ -169,7 +171,7 @@ impl Runner {
 
     /// Runs nested statements. 54001 when they nest too deeply.
     pub fn in_frame<T>(&self, frame: Frame<'_>, run: impl FnOnce() -> Result<T>) -> Result<T> {
-        crate::stack::check()?;
+        alluvium_base::stack::check()?;
         self.context.interrupt.check()?;
         let result = match frame.role.filter(|role| *role != self.context.role()) {
             Some(role) => self.context.with_restriction(role, false, run),

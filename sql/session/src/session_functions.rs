@@ -2,25 +2,25 @@
 
 use std::sync::Arc;
 
-use storage::TreeId;
-use storage::spill::SpillSpace;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::interrupt::InterruptReason;
+use alluvium_catalog::{Catalog, Privilege, Relation, Sequence, TEMPORARY_SCHEMA_PREFIX};
+use alluvium_settings::{DEFINITIONS, Kind, Scope, Settings};
+use alluvium_storage::TreeId;
+use alluvium_storage::spill::SpillSpace;
+use alluvium_types::functions::define::string;
+use alluvium_types::functions::information::{
+    Activity, CursorEntry, EngineTable, LockEntry, PreparedStatementEntry, SequencePosition, Setting, StatementTotals,
+    SystemInformation,
+};
+use alluvium_types::functions::{EvalContext, FunctionRows, Routine, SessionFunction as F, SessionFunctions};
+use alluvium_types::{Array, BaseType, DataType, Datum, Inet, TypeLookup};
 
 use super::advisory::wait_event;
-use super::{ActivityState, SessionActivity, SessionContext, Settings};
-use crate::catalog::{
-    Activity, Catalog, CursorEntry, LockEntry, PreparedStatementEntry, Privilege, Relation, Sequence, SequencePosition,
-    Setting, StatementTotals, SystemInformation, TEMPORARY_SCHEMA_PREFIX,
-};
-use crate::engine::EngineTable;
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::define::string;
-use crate::functions::{EvalContext, FunctionRows, Routine, SessionFunction as F, SessionFunctions};
-use crate::interrupt::InterruptReason;
-use crate::session::{DEFINITIONS, Kind, Scope};
-use crate::types::{Array, BaseType, DataType, Datum, Inet, TypeLookup};
+use super::{ActivityState, SessionActivity, SessionContext};
 
 impl SessionFunctions for SessionContext {
-    fn interrupt(&self) -> Option<&crate::interrupt::Interrupt> {
+    fn interrupt(&self) -> Option<&alluvium_base::interrupt::Interrupt> {
         Some(&self.interrupt)
     }
 
@@ -97,7 +97,7 @@ impl SessionFunctions for SessionContext {
             }
             (F::Version, []) => Ok(Datum::text(format!(
                 "PostgreSQL {} (Alluvium {})",
-                super::settings::definitions::SERVER_VERSION,
+                alluvium_settings::definitions::SERVER_VERSION,
                 env!("CARGO_PKG_VERSION")
             ))),
             (F::CurrentQuery, []) => Ok(Datum::Text(self.activity.now.lock().query.clone())),
@@ -177,7 +177,7 @@ impl SessionFunctions for SessionContext {
                 Some(answer) => Ok(answer),
                 None => {
                     let (catalog, path) = (self.catalog()?, self.search_path());
-                    crate::catalog::information_functions::call(function, args, &catalog, &path, context)
+                    alluvium_catalog::information_functions::call(function, args, &catalog, &path, context)
                 }
             },
         }
@@ -198,20 +198,22 @@ impl SessionFunctions for SessionContext {
     }
 
     fn check_domain(&self, value: &Datum, domain: u32, context: &EvalContext) -> Result<()> {
-        crate::table::check_domain_by_oid(value, domain, context)
+        alluvium_executor::table::check_domain_by_oid(value, domain, context)
     }
 
     fn notice(&self, notice: SqlError) {
         self.notify(super::Severity::Notice, notice);
     }
 
-    fn generator(&self) -> Option<&crate::functions::Generator> {
+    fn generator(&self) -> Option<&alluvium_types::functions::Generator> {
         Some(&self.generator)
     }
 
     #[expect(clippy::disallowed_methods, reason = "the aliases of two sessions must differ, also in tests")]
-    fn tid_aliases(&self) -> Option<&crate::types::TidAliases> {
-        Some(self.tid_aliases.get_or_init(|| crate::types::TidAliases::new(rand::RngCore::next_u64(&mut rand::rng()))))
+    fn tid_aliases(&self) -> Option<&alluvium_types::TidAliases> {
+        Some(
+            self.tid_aliases.get_or_init(|| alluvium_types::TidAliases::new(rand::RngCore::next_u64(&mut rand::rng()))),
+        )
     }
 
     fn clock_was_read(&self) {
@@ -222,11 +224,11 @@ impl SessionFunctions for SessionContext {
         let catalog = self.catalog().ok()?;
         let relation = catalog.relation_by_oid(oid)?;
         if catalog.is_visible(oid, &self.search_path()) {
-            return Some(crate::types::text::quote_identifier(relation.name()));
+            return Some(alluvium_types::text::quote_identifier(relation.name()));
         }
         let schema = catalog.schema_name(relation.schema())?;
         let (schema, name) =
-            (crate::types::text::quote_identifier(schema), crate::types::text::quote_identifier(relation.name()));
+            (alluvium_types::text::quote_identifier(schema), alluvium_types::text::quote_identifier(relation.name()));
         Some(format!("{schema}.{name}"))
     }
 
@@ -235,7 +237,7 @@ impl SessionFunctions for SessionContext {
     }
 
     fn object_oid(&self, kind: BaseType, name: &str) -> Result<Option<u32>> {
-        let parts = crate::catalog::split_qualified_name(name)?;
+        let parts = alluvium_types::text::split_qualified_name(name)?;
         let [name] = parts.as_slice() else {
             return Err(SqlError::new(SqlState::INVALID_NAME, "invalid name syntax"));
         };
@@ -254,7 +256,7 @@ impl SessionFunctions for SessionContext {
             BaseType::Regrole => &catalog.role(oid)?.name,
             _ => return None,
         };
-        Some(crate::types::text::quote_identifier(name))
+        Some(alluvium_types::text::quote_identifier(name))
     }
 
     fn as_owner(&self, owner: u32, run: &mut dyn FnMut() -> Result<()>) -> Result<()> {
@@ -269,7 +271,7 @@ impl SessionFunctions for SessionContext {
         self.vacate(database, force)
     }
 
-    fn check(&self, relation: Option<u32>, context: &EvalContext) -> Result<Vec<crate::types::Row>> {
+    fn check(&self, relation: Option<u32>, context: &EvalContext) -> Result<Vec<alluvium_types::Row>> {
         SessionContext::check(self, relation, context)
     }
 
@@ -285,7 +287,7 @@ fn client_of(session: &SessionActivity) -> (Option<Arc<Inet>>, Option<i32>) {
 
 /// The relation that the text of a regclass literal means.
 pub(super) fn find_relation(catalog: &Catalog, text: &str, search_path: &[String]) -> Result<Option<u32>> {
-    let relation = match crate::catalog::split_qualified_name(text)?.as_slice() {
+    let relation = match alluvium_types::text::split_qualified_name(text)?.as_slice() {
         [name] => catalog.relation(None, name, search_path),
         [schema, name] => catalog.relation(Some(schema), name, search_path),
         // With the name of this database before it.
@@ -304,7 +306,7 @@ pub(super) fn find_relation(catalog: &Catalog, text: &str, search_path: &[String
 }
 
 impl SessionContext {
-    fn sequence(&self, oid: u32) -> Result<Arc<crate::catalog::Sequence>> {
+    fn sequence(&self, oid: u32) -> Result<Arc<alluvium_catalog::Sequence>> {
         let catalog = self.catalog()?;
         match catalog.relation_by_oid(oid) {
             Some(Relation::Sequence(sequence)) => Ok(sequence),
@@ -362,7 +364,7 @@ impl SessionContext {
         if seconds.is_nan() || seconds <= 0.0 {
             return Ok(Datum::text(""));
         }
-        let _wait = self.interrupt.waiting(crate::interrupt::Wait::Sleep);
+        let _wait = self.interrupt.waiting(alluvium_base::interrupt::Wait::Sleep);
         let thread = std::thread::current();
         self.interrupt.set_waker(Some(Box::new(move || thread.unpark())));
         let microseconds = |seconds: f64| (seconds * 1e6) as i64;
@@ -395,11 +397,11 @@ impl SystemInformation for SessionContext {
         self.frames.trigger_depth() as i32
     }
 
-    fn transition_table(&self, name: &str) -> Option<crate::functions::information::TransitionTable> {
+    fn transition_table(&self, name: &str) -> Option<alluvium_types::functions::information::TransitionTable> {
         self.transition_names().into_iter().find(|(known, _)| known == name).map(|(_, table)| table)
     }
 
-    fn transition_rows(&self, trigger: u32, new: bool) -> Result<crate::functions::FunctionRows> {
+    fn transition_rows(&self, trigger: u32, new: bool) -> Result<alluvium_types::functions::FunctionRows> {
         self.rows_of_transition(trigger, new)
     }
 
@@ -439,11 +441,11 @@ impl SystemInformation for SessionContext {
         self.listening()
     }
 
-    fn copies(&self) -> Vec<crate::functions::information::CopyEntry> {
+    fn copies(&self) -> Vec<alluvium_types::functions::information::CopyEntry> {
         self.server.copies.list()
     }
 
-    fn index_builds(&self) -> Vec<crate::catalog::progress::IndexBuildEntry> {
+    fn index_builds(&self) -> Vec<alluvium_types::functions::information::IndexBuildEntry> {
         self.server.catalogs.index_builds().list()
     }
 
@@ -471,12 +473,12 @@ impl SystemInformation for SessionContext {
                     wait_event: match locks.iter().find(|lock| !lock.granted && lock.process == session.process) {
                         Some(lock) => Some(wait_event(lock)),
                         None if now.state == ActivityState::Active => {
-                            let event = session.interrupt.wait().map(crate::interrupt::Wait::event);
+                            let event = session.interrupt.wait().map(alluvium_base::interrupt::Wait::event);
                             event.map(|(kind, name)| (kind.to_owned(), name.to_owned()))
                         }
                         None => Some(("Client".to_owned(), "ClientRead".to_owned())),
                     },
-                    query: syntax::without_passwords(&now.query).into_owned(),
+                    query: alluvium_syntax::without_passwords(&now.query).into_owned(),
                 }
             })
             .collect()

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::interrupt::InterruptReason;
+use alluvium_catalog::{Oid, SIGNAL_BACKEND_OID};
+use alluvium_types::Datum;
+
 use super::{SessionActivity, SessionContext, Severity};
-use crate::catalog::{Oid, SIGNAL_BACKEND_OID};
-use crate::error::{Result, SqlError, SqlState};
-use crate::interrupt::InterruptReason;
-use crate::types::Datum;
 
 /// Time between two checks for the end of a session.
 const POLL_MS: u64 = 10;

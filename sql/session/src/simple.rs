@@ -3,16 +3,16 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{ParsedStatement, Statement};
-use syntax::{Shape, ShapeValue};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_planner::plan::OutputColumn;
+use alluvium_syntax::ast::{ParsedStatement, Statement};
+use alluvium_syntax::{Shape, ShapeValue};
+use alluvium_types::{DataType, Datum};
 
 use super::plan_cache::{KeyRef, MAX_TEXT_BYTES};
 use super::portal::Portal;
 use super::prepared::takes_values;
 use super::{Fetched, Format, Prepared, RowSink, SchedulingClass, Session};
-use crate::error::{Result, SqlError, SqlState};
-use crate::plan::OutputColumn;
-use crate::types::{DataType, Datum};
 
 /// A simple query runs in the unnamed portal, and replaces the one that Bind has made.
 const SIMPLE: &str = "";
@@ -26,7 +26,7 @@ impl Session {
         self.log_statement(&parsed.ast, &parsed.text);
         self.check_acceptable(Some(&parsed.ast))?;
         // Part of a message, in a dump for example; a whole message has been looked up already.
-        if syntax::without_semicolon(&parsed.source).trim_start() != parsed.text
+        if alluvium_syntax::without_semicolon(&parsed.source).trim_start() != parsed.text
             && parsed.text.len() <= MAX_TEXT_BYTES
             && let Some((prepared, values)) = self.known_shape(&parsed.text)?
             && let Some(columns) = self.start_simple(&prepared, values)?
@@ -52,7 +52,7 @@ impl Session {
         if text.len() > MAX_TEXT_BYTES || self.context.catalog_at_hand().is_none() {
             return Ok(None);
         }
-        let text = syntax::without_semicolon(text);
+        let text = alluvium_syntax::without_semicolon(text);
         let (prepared, values) = match self.known(text, &[], false)? {
             Some(prepared) if prepared.parameters.is_empty() => (prepared, Arc::from([])),
             Some(_) => return Ok(None),
@@ -72,7 +72,7 @@ impl Session {
 
     /// A statement that differs from this one in its values only, and the values.
     fn known_shape(&mut self, text: &str) -> Result<Option<(Arc<Prepared>, Arc<[Datum]>)>> {
-        let Some(shape) = syntax::shape(text) else { return Ok(None) };
+        let Some(shape) = alluvium_syntax::shape(text) else { return Ok(None) };
         let Some(prepared) = self.known(&shape.text, &types(&shape), false)? else { return Ok(None) };
         if !prepared.takes_values() || !self.is_point(&prepared) {
             return Ok(None);
@@ -82,7 +82,7 @@ impl Session {
             ShapeValue::Int4(number) => (*data_type == DataType::INT4).then_some(Datum::Int4(*number)),
             ShapeValue::Int8(number) => (*data_type == DataType::INT8).then_some(Datum::Int8(*number)),
             // One that does not read is an error: the ordinary way tells where.
-            ShapeValue::Text(text) => crate::types::text::parse(text, *data_type, &eval).ok(),
+            ShapeValue::Text(text) => alluvium_types::text::parse(text, *data_type, &eval).ok(),
         };
         let values = shape.literals.iter().zip(&prepared.parameters).map(value).collect::<Option<Arc<[Datum]>>>();
         Ok(values.map(|values| (prepared, values)))
@@ -125,13 +125,13 @@ impl Session {
         }
         if prepared.has_plan()
             && self.is_point(prepared)
-            && let Some(shape) = syntax::shape(&parsed.text)
+            && let Some(shape) = alluvium_syntax::shape(&parsed.text)
             && takes_values(&parsed.ast, shape.literals.len())
         {
             return self.keep_shape(&shape);
         }
         // Positions in errors refer to the whole query string.
-        if syntax::without_semicolon(&parsed.source) == parsed.text {
+        if alluvium_syntax::without_semicolon(&parsed.source) == parsed.text {
             self.context.keep_known(&parsed.text, &[], false, prepared);
         }
         Ok(())

@@ -8,15 +8,15 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::Transaction;
+use alluvium_catalog::Oid;
+use alluvium_storage::Lsn;
+use alluvium_types::Datum;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
-use storage::Lsn;
 
 use super::SessionContext;
-use crate::catalog::Oid;
-use crate::error::{Result, SqlError, SqlState};
-use crate::store::Transaction;
-use crate::types::Datum;
 
 /// Different snapshots that one transaction may export.
 const MAX_EXPORTS: usize = 1024;

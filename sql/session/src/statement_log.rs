@@ -5,14 +5,14 @@
 
 use std::borrow::Cow;
 
-use syntax::ast::{Ddl, Dml, Statement};
-use syntax::without_passwords;
+use alluvium_base::error::SqlError;
+use alluvium_planner::ExplainOptions;
+use alluvium_settings::{LogSettings, StatementClass};
+use alluvium_syntax::ast::{Ddl, Dml, Statement};
+use alluvium_syntax::without_passwords;
 
 use super::Session;
 use super::portal::State;
-use super::settings::{LogSettings, StatementClass};
-use crate::error::SqlError;
-use crate::planner::ExplainOptions;
 
 /// Longest text that is logged of a statement or a message.
 const MAX_LOGGED_BYTES: usize = 16 << 10;

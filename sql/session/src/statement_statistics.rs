@@ -3,11 +3,10 @@
 use std::hash::BuildHasher;
 use std::sync::Arc;
 
-use base::page_reads::PageReads;
+use alluvium_base::page_reads::PageReads;
+use alluvium_types::functions::information::StatementTotals;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
-
-use crate::catalog::StatementTotals;
 
 /// Parts with locks of their own.
 const SHARDS: usize = 16;
@@ -23,7 +22,7 @@ pub(super) struct Shaped {
 
 impl Shaped {
     pub(super) fn new(text: &str) -> Shaped {
-        let text = syntax::without_literals(text);
+        let text = alluvium_syntax::without_literals(text);
         let id = foldhash::quality::FixedState::default().hash_one(text.as_str()) as i64;
         Shaped { text: text.into(), id }
     }

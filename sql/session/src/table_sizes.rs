@@ -3,12 +3,11 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
+use alluvium_base::store::Transaction;
+use alluvium_catalog::Table;
+use alluvium_planner::UNKNOWN_ROWS;
+use alluvium_storage::TreeId;
 use hashbrown::HashMap;
-use storage::TreeId;
-
-use crate::catalog::Table;
-use crate::planner::UNKNOWN_ROWS;
-use crate::store::Transaction;
 
 /// ANALYZE's row count is trusted while the size-based estimate stays within this factor of it.
 const CHANGED_BY: f64 = 4.0;

@@ -2,15 +2,16 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{Interrupt, TableLockMode, TransactionOptions};
+use alluvium_catalog::{Catalog, CatalogChanges, Oid, TemporaryObjects};
+use alluvium_ddl::DdlContext;
+use alluvium_planner::PlannedStatement;
+use alluvium_types::functions::EvalContext;
+use alluvium_types::functions::information::BOOTSTRAP_ROLE_OID;
 use parking_lot::Mutex;
 
 use super::{Server, Session};
-use crate::catalog::{BOOTSTRAP_ROLE_OID, Catalog, CatalogChanges, Oid, TemporaryObjects};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::EvalContext;
-use crate::planner::PlannedStatement;
-use crate::store::{Interrupt, TableLockMode, TransactionOptions};
-use ddl::{self, DdlContext};
 
 /// Memory for sorts while objects are dropped, which sorts nothing.
 const WORK_MEM_BYTES: usize = 1 << 16;
@@ -35,7 +36,11 @@ impl Session {
         runner.transaction.allow_temporary_writes();
         // Cursors end with the transaction, and can read the old rows until then.
         runner.with_ddl(|context| {
-            ddl::run_on_commit(&DdlContext { tables_in_use: &[], spill_space: context.spill_space.clone(), ..*context })
+            alluvium_ddl::run_on_commit(&DdlContext {
+                tables_in_use: &[],
+                spill_space: context.spill_space.clone(),
+                ..*context
+            })
         })
     }
 
@@ -50,7 +55,7 @@ impl Session {
         }
         let schema = self.context.temporary.schema().to_owned();
         self.transaction()?.allow_temporary_writes();
-        self.runner()?.with_ddl(|context| ddl::drop_temporary_schema(context, &schema))
+        self.runner()?.with_ddl(|context| alluvium_ddl::drop_temporary_schema(context, &schema))
     }
 
     /// At the end of the session. What cannot be dropped now is dropped when the server starts again.
@@ -90,7 +95,7 @@ impl Server {
             notices: &Mutex::default(),
             random: &|_| {},
         };
-        ddl::drop_temporary_schema(&context, schema)?;
+        alluvium_ddl::drop_temporary_schema(&context, schema)?;
         transaction.commit().map(drop)
     }
 }

@@ -4,14 +4,15 @@ mod notifications;
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlState};
+use alluvium_base::store::{Direction, KeyRange};
+use alluvium_base::testing::MemoryStore;
+use alluvium_executor::table::{LongValueSink, LongValues};
+use alluvium_planner::plan::OutputColumn;
+use alluvium_types::Datum;
+use alluvium_types::functions::EvalContext;
+
 use super::{ConnectionRequest, Fetched, Format, RowSink, SchedulingClass, Server, Session, TransactionStatus};
-use crate::error::{Result, SqlState};
-use crate::functions::EvalContext;
-use crate::plan::OutputColumn;
-use crate::store::{Direction, KeyRange};
-use crate::table::{LongValueSink, LongValues};
-use crate::testing::MemoryStore;
-use crate::types::Datum;
 
 /// Collects rows as text, columns joined by `|`.
 #[derive(Default)]
@@ -21,7 +22,7 @@ impl RowSink for Lines {
     fn row(&mut self, row: &[Datum], columns: &[OutputColumn], _: &[Format], eval: &EvalContext) -> Result<bool> {
         let values = row.iter().zip(columns).map(|(value, column)| match value {
             Datum::Null => "NULL".to_owned(),
-            value => crate::types::text::to_string(value, column.data_type, eval).expect("text"),
+            value => alluvium_types::text::to_string(value, column.data_type, eval).expect("text"),
         });
         self.0.push(values.collect::<Vec<_>>().join("|"));
         Ok(true)
@@ -409,7 +410,7 @@ fn the_check_names_rows_and_entries_that_do_not_fit() {
     assert_eq!(query(&mut session, "SELECT * FROM alluvium_check()"), "25001");
     assert_eq!(query(&mut session, "ROLLBACK"), "ROLLBACK");
 
-    let catalog = server.catalogs.committed(crate::catalog::POSTGRES_DATABASE_OID).expect("readable");
+    let catalog = server.catalogs.committed(alluvium_catalog::POSTGRES_DATABASE_OID).expect("readable");
     let table = catalog.tables().find(|table| table.name == "t").expect("it is there").clone();
     let tree = |name: &str| table.indexes.iter().find(|index| index.name == name).expect("it is there").tree();
     let problems = |session: &mut Session| query(session, "SELECT relation, problem FROM alluvium_check('t')");
@@ -423,9 +424,9 @@ fn the_check_names_rows_and_entries_that_do_not_fit() {
     assert_eq!(query(&mut session, "REINDEX INDEX t_c"), "REINDEX");
     assert_eq!(problems(&mut session), "SELECT 0", "REINDEX repairs an index");
     // A row that is there and has no entries, and stands under a foreign key.
-    let access = crate::table::TableAccess::new(&table, &EvalContext::detached());
+    let access = alluvium_executor::table::TableAccess::new(&table, &EvalContext::detached());
     let row = [Datum::Int4(1000), Datum::text("new"), Datum::Null];
-    let (mut bytes, mut encoder) = (Vec::new(), storage::row::RowEncoder::new());
+    let (mut bytes, mut encoder) = (Vec::new(), alluvium_storage::row::RowEncoder::new());
     access.codec().encode(&row, &LongValues::default(), &mut Short, &mut encoder, &mut bytes).expect("encodes");
     store.put_immediate(table.tree, b"\x01\x80\x00\x00\xff", bytes.into()).expect("put");
     let found = problems(&mut session);
@@ -486,7 +487,7 @@ fn long_values_go_with_their_rows() {
         assert!(answer.len() != 5, "{statement}: {answer}");
         assert_eq!(query(&mut session, "SELECT problem FROM alluvium_check('doc')"), "SELECT 0", "{statement}");
         let server = &session.context.server;
-        let catalog = server.catalogs.committed(crate::catalog::POSTGRES_DATABASE_OID).expect("readable");
+        let catalog = server.catalogs.committed(alluvium_catalog::POSTGRES_DATABASE_OID).expect("readable");
         let tree = catalog.tables().find_map(|table| table.long_values).expect("the table can have long values");
         let transaction = server.store.begin(Default::default(), Default::default()).expect("begins");
         let query = transaction.begin_query().expect("begins");
@@ -731,7 +732,7 @@ fn indexes_may_be_on_parts_of_dates_but_not_in_a_zone() {
 struct Short;
 
 impl LongValueSink for Short {
-    fn write(&mut self, _: storage::TreeId, _: Vec<u8>) -> Result<u64> {
-        Err(crate::error::SqlError::internal("a long value"))
+    fn write(&mut self, _: alluvium_storage::TreeId, _: Vec<u8>) -> Result<u64> {
+        Err(alluvium_base::error::SqlError::internal("a long value"))
     }
 }

@@ -1,10 +1,11 @@
 //! Functions of transaction numbers: `pg_current_xact_id`, `pg_current_snapshot`, `pg_xact_status` and their older forms.
 
+use alluvium_base::error::{Result, SqlError};
+use alluvium_types::Datum;
+use alluvium_types::extension::snapshot::{PG_SNAPSHOT, TXID_SNAPSHOT, number_of, stored, xid8};
+use alluvium_types::functions::{EvalContext, SessionFunction as F};
+
 use super::SessionContext;
-use crate::error::{Result, SqlError};
-use crate::functions::{EvalContext, SessionFunction as F};
-use crate::types::Datum;
-use crate::types::extension::snapshot::{PG_SNAPSHOT, TXID_SNAPSHOT, number_of, stored, xid8};
 
 impl SessionContext {
     pub(super) fn transaction_information(&self, function: F, args: &[Datum], context: &EvalContext) -> Result<Datum> {

@@ -2,24 +2,23 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_planner::binder::Variables;
+use alluvium_planner::plan::OutputColumn;
+use alluvium_planner::{ExplainFormat, ExplainOptions};
+use alluvium_settings::{Definition, Scope, assignment};
+use alluvium_syntax::ast::{
     Ddl, DiscardTarget, Dml, Execute, Explain, ParsedStatement, RowSource, Set, SetAction, Statement,
     TransactionControl, TransactionModes, Unsupported,
 };
+use alluvium_types::{DataType, Datum, Row};
 
 use super::constraint_update::constraint_update;
 use super::current_of::current_of;
 use super::nested::{Nested, NestedStatement, Parameters, in_source};
 use super::prepared::{duplicate_statement, is_plannable, text_column};
 use super::runner::Runner;
-use super::settings::assignment;
-use super::{Columns, Definition, Fetched, Prepared, Scope, Session, SessionContext, Severity};
-use crate::binder::Variables;
-use crate::error::{Result, SqlError, SqlState};
-use crate::executor;
-use crate::plan::OutputColumn;
-use crate::planner::{ExplainFormat, ExplainOptions};
-use crate::types::{DataType, Datum, Row};
+use super::{Columns, Fetched, Prepared, Session, SessionContext, Severity};
 
 /// The result of a utility statement.
 pub(super) enum Utility {
@@ -134,7 +133,7 @@ impl Session {
             }
             Statement::Ddl(statement) => {
                 if self.transaction_status() == super::TransactionStatus::InTransaction
-                    && let Some(command) = ddl::forbidden_in_block(statement)
+                    && let Some(command) = alluvium_ddl::forbidden_in_block(statement)
                 {
                     let message = format!("{command} cannot run inside a transaction block");
                     return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
@@ -250,9 +249,10 @@ impl Session {
         };
         let value = assignment::normalise(mode, value.unwrap_or(mode.default))?;
         self.set_transaction_modes(match mode.name {
-            "transaction_isolation" => {
-                TransactionModes { isolation: Some(super::settings::isolation(&value)), ..TransactionModes::default() }
-            }
+            "transaction_isolation" => TransactionModes {
+                isolation: Some(alluvium_settings::isolation(&value)),
+                ..TransactionModes::default()
+            },
             "transaction_read_only" => {
                 TransactionModes { read_only: Some(value == "on"), ..TransactionModes::default() }
             }
@@ -356,14 +356,14 @@ impl Runner {
             let _tables = self.use_tables_of(&plan);
             let statement = self.transaction.begin_statement()?;
             let context = self.exec_context(statement.handle(), parameters.clone(), eval)?;
-            Some(executor::run_instrumented(plan.compiled.clone(), context, statement)?)
+            Some(alluvium_executor::run_instrumented(plan.compiled.clone(), context, statement)?)
         } else {
             // On a replica, a planned statement holds up changes of the catalog until it has a snapshot.
             self.transaction.begin_query()?.finish();
             None
         };
         let execution_us = (self.context.server.clock)() - started_us;
-        let lines = crate::planner::explain(
+        let lines = alluvium_planner::explain(
             &plan.planned,
             &options,
             actuals.as_ref(),

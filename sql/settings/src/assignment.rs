@@ -1,8 +1,9 @@
 //! Rules that hold wherever a setting is assigned: SET, `set_config`, the start-up packet, ALTER ROLE and ALTER DATABASE.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_types::text::quote_identifier;
+
 use super::{Context, Definition, Kind, unrecognized, values};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::text::quote_identifier;
 
 /// The text of the arguments in `SET name TO a, b`. Each argument of `search_path` is one name, whatever it contains.
 pub fn join_arguments(name: &str, arguments: &[String]) -> Result<String> {

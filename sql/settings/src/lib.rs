@@ -10,13 +10,7 @@
 // Tests may read clocks, sleep and draw at random.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
-// Modules of this crate reach these as `crate::…`.
-extern crate catalog;
-extern crate types;
-
-use base::plan_options::{EngineUse, ScanMethods};
-use base::{error, store};
-use types::functions;
+use alluvium_base::plan_options::{EngineUse, ScanMethods};
 
 mod accepted;
 pub mod assignment;
@@ -30,21 +24,20 @@ mod values;
 #[cfg(test)]
 mod tests;
 
-use hashbrown::HashMap;
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::IsolationLevel;
+use alluvium_catalog::Oid;
+use alluvium_storage::Lsn;
+use alluvium_types::datetime::{DateFormat, IntervalStyle};
+use alluvium_types::encoding::Encoding;
+use alluvium_types::functions::DateOrder;
 pub use definitions::{AS_OF, Context, DEFINITIONS, Definition, Effect, Kind, Unit};
+use hashbrown::HashMap;
 pub use logging::{LogSettings, StatementClass};
 pub use saved::SavedSetting;
 pub use values::isolation;
-
-use crate::catalog::Oid;
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::DateOrder;
-use crate::store::IsolationLevel;
-use crate::types::datetime::{DateFormat, IntervalStyle};
-use crate::types::encoding::Encoding;
-use storage::Lsn;
 
 /// The settings of one session.
 #[derive(Clone, Debug)]

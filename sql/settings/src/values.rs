@@ -1,16 +1,17 @@
 //! Checks a setting's text, normalises it, and decodes it into [`Typed`].
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::plan_options::EngineUse;
+use alluvium_base::store::IsolationLevel;
+use alluvium_storage::Lsn;
+use alluvium_types::datetime::{DateFormat, IntervalStyle, setting_zone};
+use alluvium_types::encoding::Encoding;
+use alluvium_types::functions::DateOrder;
+
 use super::{
     Definition, Effect, Kind, LogSettings, MessageLevel, PlanCacheMode, SettingRole, StatementClass, TcpSettings,
     Typed, Unit,
 };
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::DateOrder;
-use crate::store::IsolationLevel;
-use crate::types::datetime::{DateFormat, IntervalStyle, setting_zone};
-use crate::types::encoding::Encoding;
-use base::plan_options::EngineUse;
-use storage::Lsn;
 
 /// `application_name` is cut at this length, as in PostgreSQL. `pg_stat_activity` copies that of every session.
 const MAX_APPLICATION_NAME_BYTES: usize = 63;
@@ -435,7 +436,7 @@ fn split_identifiers(value: &str) -> Option<Vec<String>> {
             }
             (name, rest) = (rest[..end].to_ascii_lowercase(), &rest[end..]);
         }
-        name.truncate(name.floor_char_boundary(crate::types::text::MAX_NAME_BYTES));
+        name.truncate(name.floor_char_boundary(alluvium_types::text::MAX_NAME_BYTES));
         names.push(name);
         rest = rest.trim_start();
         has_more = !rest.is_empty();

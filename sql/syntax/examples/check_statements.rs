@@ -6,8 +6,8 @@
 
 use std::io::{self, Write};
 
-use syntax::Print;
-use syntax::ast::Statement;
+use alluvium_syntax::Print;
+use alluvium_syntax::ast::Statement;
 
 fn main() -> io::Result<()> {
     let input = io::read_to_string(io::stdin())?;
@@ -29,6 +29,6 @@ fn verdict(text: &str) -> String {
     }
 }
 
-fn trees(text: &str) -> base::error::Result<Vec<Statement>> {
-    Ok(syntax::parse(text)?.into_iter().map(|parsed| parsed.ast).collect())
+fn trees(text: &str) -> alluvium_base::error::Result<Vec<Statement>> {
+    Ok(alluvium_syntax::parse(text)?.into_iter().map(|parsed| parsed.ast).collect())
 }

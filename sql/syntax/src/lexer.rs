@@ -2,7 +2,7 @@
 //!
 //! The lexer finds where each token ends and allocates nothing for it. [`crate::unquote`] computes values.
 
-use base::error::{SqlError, SqlState};
+use alluvium_base::error::{SqlError, SqlState};
 
 use crate::ast::Pos;
 use crate::keyword::Kw;
@@ -18,7 +18,7 @@ pub(crate) fn tokenize(source: &str) -> (Vec<Token>, Option<SqlError>) {
         match scanned {
             Ok(Tk::End) => return (tokens, None),
             Ok(_) => {
-                if let Err(error) = base::supervision::poll() {
+                if let Err(error) = alluvium_base::supervision::poll() {
                     return (vec![Token { kind: Tk::Error, start: 0, end: 0 }], Some(error));
                 }
             }

@@ -2,8 +2,8 @@
 
 use std::cell::OnceCell;
 
-use base::error::{Result, SqlError, SqlState};
-use base::stack;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::stack;
 
 use crate::ast::{Ident, Pos, Unsupported};
 use crate::keyword::{Category, Kw};
@@ -266,7 +266,7 @@ impl<'s> Parser<'s> {
 
     /// Reads a production that may contain itself; 54001 if the stack is nearly used up.
     pub fn nested<T>(&mut self, production: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
-        base::supervision::descend()?;
+        alluvium_base::supervision::descend()?;
         let siblings = std::mem::take(&mut self.height);
         let node = production(self);
         self.height = siblings.max(self.height + 1);

@@ -6,7 +6,7 @@
 
 use std::fmt::Write;
 
-use base::error::Result;
+use alluvium_base::error::Result;
 
 use crate::ast::{Assignment, Dml, Expr, ExprKind, Literal, OperatorName, QueryBody};
 use crate::lexer::tokenize;

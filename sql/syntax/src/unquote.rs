@@ -1,6 +1,6 @@
 //! The values of tokens: names, strings and numbers with their quotes, escapes and prefixes undone.
 
-use base::error::{Result, SqlError, SqlState};
+use alluvium_base::error::{Result, SqlError, SqlState};
 
 use crate::ast::{Literal, Pos};
 use crate::lexer::{Lexer, Quoting};

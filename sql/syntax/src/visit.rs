@@ -2,7 +2,7 @@
 //!
 //! A visitor is called through a trait object, so each walk is compiled once, however many visitors there are.
 
-use base::error::Result;
+use alluvium_base::error::Result;
 
 use crate::ast::*;
 
@@ -89,24 +89,24 @@ macro_rules! walk {
 
 impl<T: Walk> Walk for Box<T> {
     fn walk(&self, visitor: &mut dyn Visitor) -> Result<()> {
-        base::stack::check()?;
+        alluvium_base::stack::check()?;
         (**self).walk(visitor)
     }
 
     fn walk_mut(&mut self, visitor: &mut dyn VisitorMut) -> Result<()> {
-        base::stack::check()?;
+        alluvium_base::stack::check()?;
         (**self).walk_mut(visitor)
     }
 }
 
 impl<T: Walk> Walk for Vec<T> {
     fn walk(&self, visitor: &mut dyn Visitor) -> Result<()> {
-        base::stack::check()?;
+        alluvium_base::stack::check()?;
         self.iter().try_for_each(|node| node.walk(visitor))
     }
 
     fn walk_mut(&mut self, visitor: &mut dyn VisitorMut) -> Result<()> {
-        base::stack::check()?;
+        alluvium_base::stack::check()?;
         self.iter_mut().try_for_each(|node| node.walk_mut(visitor))
     }
 }

@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use syntax::ast::ParsedStatement;
-use syntax::{Print, parse};
+use alluvium_syntax::ast::ParsedStatement;
+use alluvium_syntax::{Print, parse};
 
 /// The statements that were checked, and what went wrong.
 #[derive(Default)]

@@ -2,23 +2,21 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError};
+use alluvium_base::plan_options::EngineUse;
+use alluvium_base::store::{Interrupt, Store, TransactionOptions};
+use alluvium_base::testing::MemoryStore;
+use alluvium_catalog::{Catalog, CatalogChanges, CatalogManager, POSTGRES_DATABASE_OID, TemporaryObjects};
+use alluvium_ddl::DdlContext;
+use alluvium_executor::table::RowIds;
+use alluvium_executor::{ExecContext, Execution, Prepared};
+use alluvium_planner::{PlanContext, PlannedStatement};
+use alluvium_syntax::ast::{ParsedStatement, Statement};
+use alluvium_syntax::parse;
+use alluvium_types::functions::EvalContext;
+use alluvium_types::functions::information::BOOTSTRAP_ROLE_OID;
+use alluvium_types::{Row, text};
 use parking_lot::Mutex;
-use sql::plan_options::EngineUse;
-
-use sql::catalog::{
-    BOOTSTRAP_ROLE_OID, Catalog, CatalogChanges, CatalogManager, POSTGRES_DATABASE_OID, TemporaryObjects,
-};
-use sql::ddl::{self, DdlContext};
-use sql::error::{Result, SqlError};
-use sql::executor::{ExecContext, Execution, Prepared};
-use sql::functions::EvalContext;
-use sql::planner::{PlanContext, PlannedStatement, plan};
-use sql::store::{Interrupt, Store, TransactionOptions};
-use sql::syntax::ast::{ParsedStatement, Statement};
-use sql::syntax::parse;
-use sql::table::RowIds;
-use sql::testing::MemoryStore;
-use sql::types::{Row, text};
 
 pub struct Engine {
     store: Arc<dyn Store>,
@@ -91,12 +89,12 @@ impl Engine {
                 eval: &self.eval,
                 work_mem_bytes: 1 << 20,
                 hash_memory: &Arc::default(),
-                spill_space: storage::spill::SpillSpace::unlimited(std::env::temp_dir()),
+                spill_space: alluvium_storage::spill::SpillSpace::unlimited(std::env::temp_dir()),
                 notices: &Mutex::default(),
                 random: &|bytes| bytes.fill(7),
                 row_ids: &self.row_ids,
             };
-            ddl::execute(definition, &context)?;
+            alluvium_ddl::execute(definition, &context)?;
             transaction.commit()?;
             return Ok(Vec::new());
         }
@@ -114,7 +112,7 @@ impl Engine {
             row_ids: self.row_ids.clone(),
             work_mem_bytes: 1 << 20,
             hash_memory: Arc::default(),
-            spill_space: storage::spill::SpillSpace::unlimited(std::env::temp_dir()),
+            spill_space: alluvium_storage::spill::SpillSpace::unlimited(std::env::temp_dir()),
             spread: EngineUse::Off,
         };
         let mut execution = Execution::open(prepared, context)?;

@@ -41,7 +41,9 @@ fn routines_are_quick_only_if_inlined_and_leakproof_only_if_declared_so() {
     let stays_above = |condition: &str| {
         let mut found = false;
         let planned = engine.plan(&format!("select * from hiding where {condition}")).unwrap();
-        planned.plan.for_each_node(&mut |plan| found |= matches!(plan.node, sql::plan::Node::Filter { .. }));
+        planned
+            .plan
+            .for_each_node(&mut |plan| found |= matches!(plan.node, alluvium_planner::plan::Node::Filter { .. }));
         found
     };
     for (condition, leaks) in [("n operator(pg_catalog.=) 1", false), ("odd(n)", false), ("n = 1", true)] {

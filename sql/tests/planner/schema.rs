@@ -3,20 +3,18 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_base::store::{Interrupt, Store, TransactionOptions};
+use alluvium_base::testing::MemoryStore;
+use alluvium_catalog::{Catalog, CatalogChanges, CatalogManager, POSTGRES_DATABASE_OID, Table, TemporaryObjects};
+use alluvium_ddl::DdlContext;
+use alluvium_planner::{ExplainFormat, ExplainOptions, PlanContext, PlannedStatement, explain};
+use alluvium_syntax::ast::Statement;
+use alluvium_syntax::parse;
+use alluvium_types::DataType;
+use alluvium_types::functions::EvalContext;
+use alluvium_types::functions::information::BOOTSTRAP_ROLE_OID;
 use parking_lot::Mutex;
-
-use sql::catalog::{
-    BOOTSTRAP_ROLE_OID, Catalog, CatalogChanges, CatalogManager, POSTGRES_DATABASE_OID, Table, TemporaryObjects,
-};
-use sql::ddl::{self, DdlContext};
-use sql::error::Result;
-use sql::functions::EvalContext;
-use sql::planner::{ExplainFormat, ExplainOptions, PlanContext, PlannedStatement, explain, plan};
-use sql::store::{Interrupt, Store, TransactionOptions};
-use sql::syntax::ast::Statement;
-use sql::syntax::parse;
-use sql::testing::MemoryStore;
-use sql::types::DataType;
 
 /// A database to plan against.
 pub struct Database {
@@ -45,13 +43,13 @@ impl Database {
                 eval: &Arc::new(EvalContext::detached()),
                 work_mem_bytes: 1 << 16,
                 hash_memory: &Arc::default(),
-                spill_space: storage::spill::SpillSpace::unlimited(std::env::temp_dir()),
+                spill_space: alluvium_storage::spill::SpillSpace::unlimited(std::env::temp_dir()),
                 row_ids: &std::sync::Arc::default(),
                 notices: &Mutex::default(),
                 random: &|bytes| bytes.fill(7),
             };
             let Statement::Ddl(definition) = &statement.ast else { panic!("{} is no DDL", statement.text) };
-            ddl::execute(definition, &context).unwrap_or_else(|error| panic!("{}: {error}", statement.text));
+            alluvium_ddl::execute(definition, &context).unwrap_or_else(|error| panic!("{}: {error}", statement.text));
             transaction.commit().unwrap();
         }
         let rows = rows.iter().map(|(name, rows)| ((*name).to_owned(), *rows)).collect();

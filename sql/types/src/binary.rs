@@ -8,11 +8,11 @@ mod tests;
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
 use bytes::Bytes;
 
 use super::datetime::{MAX_DATE_DAYS, MIN_DATE_DAYS};
 use super::{BaseType, BitString, DataType, Datum, Inet, Interval, json, text};
-use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
 
 /// 22P03, or 08P01 where PostgreSQL finds the message too short.
@@ -169,10 +169,10 @@ fn utf8(bytes: &[u8]) -> Result<&str> {
 }
 
 /// Appends a value as the type's send function writes it, without its length. NULL appends nothing. Errors: see
-/// [`crate::memory::grow`].
+/// [`alluvium_base::memory::grow`].
 pub fn encode(value: &Datum, data_type: DataType, context: &EvalContext, out: &mut Vec<u8>) -> Result<()> {
     let put = |bytes: &[u8], out: &mut Vec<u8>| {
-        crate::memory::grow(out, bytes.len()).map(|_reserved| out.extend_from_slice(bytes))
+        alluvium_base::memory::grow(out, bytes.len()).map(|_reserved| out.extend_from_slice(bytes))
     };
     match value {
         Datum::Null => {}

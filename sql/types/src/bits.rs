@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use crate::error::{Result, SqlError, SqlState};
+use alluvium_base::error::{Result, SqlError, SqlState};
 
 /// The longest string, as in PostgreSQL. Tests would need gigabytes to pass it.
 const MAX_BITS: u32 = if cfg!(test) { 1 << 17 } else { i32::MAX as u32 };
@@ -46,7 +46,7 @@ impl BitString {
         const PIECE_BITS: usize = 1 << 16;
         let mut all = Self { length: 0, bytes: Vec::new() };
         while let piece @ Self { length: 1.., .. } = Self::from_bits(bits.by_ref().take(PIECE_BITS)) {
-            crate::supervision::poll()?;
+            alluvium_base::supervision::poll()?;
             all.length = Self::checked_length(all.length as usize + piece.length as usize)?;
             all.bytes.extend(piece.bytes);
         }
@@ -100,17 +100,17 @@ impl BitString {
         let length = Self::checked_length(digits.len() * width)?;
         let mut bytes = vec![0; length.div_ceil(8) as usize];
         for (at, digit) in digits.char_indices() {
-            crate::supervision::poll()?;
+            alluvium_base::supervision::poll()?;
             let (value, bit) = (digit.to_digit(1 << width).ok_or_else(|| invalid(digit, what))?, at * width);
             bytes[bit / 8] |= (value as u8) << (8 - width - bit % 8);
         }
         Ok(Self { length, bytes })
     }
 
-    /// Appends `1010`. Errors: see [`crate::memory::grow`].
+    /// Appends `1010`. Errors: see [`alluvium_base::memory::grow`].
     pub fn format(&self, out: &mut String) -> Result<()> {
-        let (_reserved, mut bits) = (crate::memory::grow(out, self.length as usize)?, self.bits());
-        for piece in crate::memory::pieces(&self.bytes) {
+        let (_reserved, mut bits) = (alluvium_base::memory::grow(out, self.length as usize)?, self.bits());
+        for piece in alluvium_base::memory::pieces(&self.bytes) {
             out.extend(bits.by_ref().take(8 * piece?.len()).map(|bit| if bit { '1' } else { '0' }));
         }
         Ok(())

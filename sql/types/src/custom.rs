@@ -3,8 +3,9 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::{DataType, Datum, RangeTypes, RowType, TypeLookup};
-use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
 
 /// Arrays of such a type have an OID made from the type's own, above all that are handed out.

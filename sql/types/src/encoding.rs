@@ -4,10 +4,10 @@
 use std::borrow::Cow;
 use std::sync::LazyLock;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
 use hashbrown::HashMap;
 
 use super::Datum;
-use crate::error::{Result, SqlError, SqlState};
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Encoding(Option<&'static Table>);

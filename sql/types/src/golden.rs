@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+
 use super::datetime::{When, parse_zone};
-use crate::error::Result;
 use crate::functions::EvalContext;
 
 /// The settings under which the golden files were made.

@@ -5,7 +5,7 @@ use std::hash::{BuildHasher, Hash, Hasher};
 use foldhash::fast::FixedState;
 use hashbrown::HashTable;
 
-use crate::types::{Datum, Row, rows_identical};
+use crate::{Datum, Row, rows_identical};
 
 /// Seed of all hash tables here: executions are repeatable.
 const SEED: u64 = 0x616c_6c75_7669_756d;

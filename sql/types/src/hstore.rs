@@ -1,10 +1,10 @@
 //! hstore: keys with texts or NULL, as text (`"a"=>"1", "b"=>NULL`) and in the binary wire format. In memory and on disk it is a
 //! jsonb object of strings and nulls, whose keys have the same order.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
 use serde_json::{Map, Value};
 
 use super::json;
-use crate::error::{Result, SqlError, SqlState};
 
 struct Reader<'a> {
     text: &'a str,
@@ -16,7 +16,7 @@ pub fn parse(text: &str) -> Result<Value> {
     let mut reader = Reader { text, rest: text.trim_start() };
     let mut pairs = Vec::new();
     while !reader.rest.is_empty() {
-        crate::supervision::poll()?;
+        alluvium_base::supervision::poll()?;
         let (key, _) = reader.word()?;
         reader.take("=>")?;
         let value = match reader.word()? {
@@ -89,8 +89,9 @@ pub fn pairs(value: &Value) -> impl Iterator<Item = (&str, Option<&str>)> {
 /// Appends a value as text.
 pub fn format(value: &Value, out: &mut String) -> Result<()> {
     let put = |text: &str, out: &mut String| -> Result<()> {
-        let _reserved =
-            crate::memory::grow_escaped(out, text.as_bytes(), |byte| 1 + usize::from(matches!(byte, b'"' | b'\\')))?;
+        let _reserved = alluvium_base::memory::grow_escaped(out, text.as_bytes(), |byte| {
+            1 + usize::from(matches!(byte, b'"' | b'\\'))
+        })?;
         out.push('"');
         for character in text.chars() {
             if matches!(character, '"' | '\\') {

@@ -31,11 +31,6 @@
 // Tests may read clocks, sleep and draw at random.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
-// Modules of this crate reach these as `crate::…`.
-extern crate self as types;
-
-use base::{error, memory, stack, supervision};
-
 pub mod binary;
 mod bits;
 pub mod cast;

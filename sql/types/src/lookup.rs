@@ -3,8 +3,9 @@
 use std::any::Any;
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+
 use super::{DataType, EnumLabel, RowType};
-use crate::error::Result;
 use crate::text_search::objects::{TextSearchKind, TextSearchObject};
 
 /// A user-defined range type with its companions.

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use crate::error::{Result, SqlError, SqlState};
+use alluvium_base::error::{Result, SqlError, SqlState};
 
 /// Reads an amount in cents. A dollar sign, commas between digits, and a minus sign or parentheses may be there.
 pub fn parse(text: &str) -> Result<i64> {

@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use std::fmt::Write;
 use std::sync::Arc;
 
-use crate::error::{Result, SqlError, SqlState};
+use alluvium_base::error::{Result, SqlError, SqlState};
 
 /// A value of inet or cidr; the type says which.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -5,8 +5,9 @@ use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
 use std::ops::Bound;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::{BaseType, DataType, Datum};
-use crate::error::{Result, SqlError, SqlState};
 
 /// A range or multirange.
 #[derive(Clone, Debug)]

@@ -3,8 +3,9 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::{BaseType, DataType, Datum};
-use crate::error::{Result, SqlError, SqlState};
 
 /// Deepest nesting of rows: values are compared, encoded and dropped recursively.
 const MAX_DEPTH: u32 = 1000;
@@ -72,7 +73,7 @@ impl Record {
         if matches!(value, Datum::Record(_) | Datum::Array(_)) {
             let others = self.values.iter().enumerate().filter(|(other, _)| *other != at);
             let bytes: usize = others.map(|(_, field)| field.heap_bytes()).sum();
-            crate::memory::check_value_bytes(bytes + value.heap_bytes())?;
+            alluvium_base::memory::check_value_bytes(bytes + value.heap_bytes())?;
         }
         let old = std::mem::replace(&mut self.values[at], value);
         if depth >= self.depth {

@@ -1,9 +1,9 @@
 //! Tests of cross-type search keys: a search finds the same values as a comparison with each.
 
 use super::{Place, SearchEnd, SearchFit, place, search_fit};
+use crate::datetime::{When, parse_zone};
 use crate::functions::{EvalContext, Overloads};
-use crate::types::datetime::{When, parse_zone};
-use crate::types::{DataType, Datum, text};
+use crate::{DataType, Datum, text};
 
 /// Whether a search for `column operator value` finds a row with `stored`.
 fn finds(stored: &Datum, operator: &str, value: &Datum, column: DataType, eval: &EvalContext) -> bool {
@@ -70,9 +70,8 @@ fn a_search_by_another_type_finds_what_the_comparison_is_true_for() {
                 continue;
             }
             let resolved = Overloads::builtin(operator).operator(Some(column), other).unwrap();
-            let brought = |value: &Datum, from: DataType, to: DataType| {
-                crate::types::cast::cast(value, from, to, false, &eval).unwrap()
-            };
+            let brought =
+                |value: &Datum, from: DataType, to: DataType| crate::cast::cast(value, from, to, false, &eval).unwrap();
             for stored in read(column) {
                 for value in read(other) {
                     let args = [brought(&stored, column, resolved.args[0]), brought(&value, other, resolved.args[1])];

@@ -17,12 +17,12 @@ mod alias;
 use std::fmt::Write;
 use std::ops::Range;
 
+use alluvium_base::error::Result;
 use bytes::Bytes;
 use num_bigint::BigUint;
 
 pub use self::alias::TidAliases;
 use super::text::invalid_input;
-use crate::error::Result;
 use crate::functions::EvalContext;
 
 /// The stored form of `(4294967295,0)`, the `ctid` of a row that has not been written yet.
@@ -35,7 +35,7 @@ const KEYED_PREFIX: [u8; NARROW_BYTES] = [0, 0, 0, 0, 0x40, 0];
 const OFFSET_BITS: u32 = 13;
 
 /// The longest block number on input. A byte of a key takes fewer than three digits.
-const MAX_BLOCK_DIGITS: usize = 3 * storage::page::MAX_KEY_BYTES;
+const MAX_BLOCK_DIGITS: usize = 3 * alluvium_storage::page::MAX_KEY_BYTES;
 
 /// The tid of a row: from its row id, the unsigned value of a primary key of one integer, or else the key's bytes as a number.
 ///

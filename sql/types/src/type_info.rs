@@ -1,8 +1,9 @@
 //! Type metadata, as in `pg_type`, and the lookup of types by name.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::extension::{self, ExtensionType};
 use super::{BaseType, DataType, DomainScope, IntervalFields, custom};
-use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
 use crate::functions::extensions::extension_of_type;
 

@@ -6,10 +6,10 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::memory::{self, Reserved};
 use serde_json::Value;
 
-use crate::error::{Result, SqlError, SqlState};
-use crate::memory::{self, Reserved};
 use crate::{Array, Datum, json};
 
 impl Datum {

@@ -1,10 +1,10 @@
 //! Fuzz target for COPY FROM STDIN. The header of an input holds the options, and the rest is the data.
 
-use sql::error::Result;
-use sql::functions::EvalContext;
-use sql::plan::OutputColumn;
-use sql::session::{ConnectionRequest, Format, RowSink, Session};
-use sql::types::{Datum, text};
+use alluvium_base::error::Result;
+use alluvium_planner::plan::OutputColumn;
+use alluvium_session::{ConnectionRequest, Format, RowSink, Session};
+use alluvium_types::functions::EvalContext;
+use alluvium_types::{Datum, text};
 
 use super::{accepted, header_and_body, server};
 

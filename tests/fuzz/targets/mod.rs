@@ -10,10 +10,9 @@ mod wire;
 use std::path::Path;
 use std::sync::Arc;
 
-use sql::error::Result;
-use sql::session::Server;
-use sql::testing::MemoryStore;
-
+use alluvium_base::error::Result;
+use alluvium_base::testing::MemoryStore;
+use alluvium_session::Server;
 pub use copy::copy;
 pub use values::{binary_form, binary_input, text_input};
 pub use wire::wire;
@@ -24,15 +23,15 @@ pub const SEPARATOR: u8 = b'~';
 /// A query string: parsed, printed and parsed again to the same tree, and reduced to its key in the plan cache.
 pub fn parser(input: &[u8]) -> bool {
     let Some(text) = client_text(input) else { return false };
-    std::hint::black_box(sql::syntax::shape(text));
-    let Some(statements) = accepted(sql::syntax::parse(text)) else { return false };
+    std::hint::black_box(alluvium_syntax::shape(text));
+    let Some(statements) = accepted(alluvium_syntax::parse(text)) else { return false };
     for statement in statements {
         assert!(text.contains(&statement.text), "not a part of the query string: {}", statement.text);
         let printed = statement.ast.to_string();
-        let again = sql::syntax::parse(&printed).unwrap_or_else(|error| panic!("{printed}: {error}"));
+        let again = alluvium_syntax::parse(&printed).unwrap_or_else(|error| panic!("{printed}: {error}"));
         assert!(matches!(again.as_slice(), [again] if again.ast == statement.ast), "changed by printing: {printed}");
-        if let sql::syntax::ast::Statement::Do(code) = &statement.ast {
-            accepted(sql::syntax::parse_plpgsql(&code.body, &Default::default()));
+        if let alluvium_syntax::ast::Statement::Do(code) = &statement.ast {
+            accepted(alluvium_syntax::parse_plpgsql(&code.body, &Default::default()));
         }
     }
     true

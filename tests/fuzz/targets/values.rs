@@ -1,7 +1,7 @@
 //! Fuzz targets for the input functions of types. The header of an input names the type.
 
-use sql::functions::EvalContext;
-use sql::types::{DataType, Datum, binary, text};
+use alluvium_types::functions::EvalContext;
+use alluvium_types::{DataType, Datum, binary, text};
 
 use super::{SEPARATOR, accepted, client_text, header_and_body};
 

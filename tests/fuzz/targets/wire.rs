@@ -8,10 +8,10 @@ use std::sync::LazyLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use alluvium_wire::{Authentication, WireConfig, serve};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::{Builder, Runtime};
-use wire::{Authentication, WireConfig, serve};
 
 use super::{SEPARATOR, header_and_body, server};
 
@@ -29,7 +29,7 @@ static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
         earlier(panic);
     }));
     let mut builder = Builder::new_multi_thread();
-    builder.worker_threads(1).thread_name(THREAD_NAME).thread_stack_size(sql::stack::STACK_BYTES);
+    builder.worker_threads(1).thread_name(THREAD_NAME).thread_stack_size(alluvium_base::stack::STACK_BYTES);
     builder.enable_all().build().expect("a runtime")
 });
 

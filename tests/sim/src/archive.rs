@@ -4,12 +4,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_logstore::archive::{ARCHIVE_CONSUMER, ARCHIVE_KEY, ArchiveConfig, give_up};
+use alluvium_logstore::client::{LogClient, LogError};
+use alluvium_logstore::identity::node_id;
+use alluvium_logstore::step_driver::StepDriver;
+use alluvium_storage::{BranchId, Lsn};
 use futures::StreamExt;
-use logstore::archive::{ARCHIVE_CONSUMER, ARCHIVE_KEY, ArchiveConfig, give_up};
-use logstore::client::{LogClient, LogError};
-use logstore::identity::node_id;
-use logstore::step_driver::StepDriver;
-use storage::{BranchId, Lsn};
 
 use crate::machine::{Hosted, Machine};
 use crate::options::ArchiveOptions;

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use alluvium_storage::{BranchId, Epoch, Lsn};
 use bytes::Bytes;
-use storage::{BranchId, Epoch, Lsn};
 
 use crate::machine::Machine;
 

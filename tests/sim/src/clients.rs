@@ -3,11 +3,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use alluvium_logstore::client::{Asker, BranchStatus, LogError, MetadataValue};
+use alluvium_logstore::command::Command;
+use alluvium_logstore::state_machine::Outcome;
+use alluvium_storage::{BranchId, Epoch, Lsn};
 use bytes::Bytes;
-use logstore::client::{Asker, BranchStatus, LogError, MetadataValue};
-use logstore::command::Command;
-use logstore::state_machine::Outcome;
-use storage::{BranchId, Epoch, Lsn};
 
 use crate::checks::History;
 use crate::pages::tables::Tables;
@@ -39,7 +39,7 @@ pub enum Asked {
     Outcome(Outcome),
     Value(Option<MetadataValue>),
     Status(BranchStatus),
-    Lengths(logstore::client::StreamLengths),
+    Lengths(alluvium_logstore::client::StreamLengths),
     List(Vec<(String, MetadataValue)>),
 }
 

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use alluvium_logstore::client::LogError;
+use alluvium_logstore::command::Command;
+use alluvium_logstore::identity::node_id;
+use alluvium_logstore::members::{Member, Members};
+use alluvium_logstore::state_machine::Outcome;
+use alluvium_storage::{BranchId, Epoch, Lsn};
 use bytes::Bytes;
-use logstore::client::LogError;
-use logstore::command::Command;
-use logstore::identity::node_id;
-use logstore::members::{Member, Members};
-use logstore::state_machine::Outcome;
 use raft::eraftpb::Message;
-use storage::{BranchId, Epoch, Lsn};
 
 use crate::clients::{Ask, Asked, Reply, Request};
 use crate::machine::{Input, Machine, Round, Sizes};

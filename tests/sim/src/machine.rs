@@ -4,23 +4,23 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, sync_channel};
 
+use alluvium_logstore::client::{BranchStatus, LogError, MetadataValue};
+use alluvium_logstore::command::Command;
+use alluvium_logstore::core::CoreConfig;
+use alluvium_logstore::disk::Disk;
+use alluvium_logstore::disk::simulated::SimulatedDisk;
+use alluvium_logstore::identity::raft_id;
+use alluvium_logstore::members::Members;
+use alluvium_logstore::node::{Node, NodeConfig, Read, SyncRequest};
+use alluvium_logstore::segment::{Spare, StoreError};
+use alluvium_logstore::state_machine::Outcome;
+use alluvium_logstore::step_driver::StepDriver;
+use alluvium_logstore::transport::Transport;
+use alluvium_storage::{BranchId, Lsn};
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use logstore::client::{BranchStatus, LogError, MetadataValue};
-use logstore::command::Command;
-use logstore::core::CoreConfig;
-use logstore::disk::Disk;
-use logstore::disk::simulated::SimulatedDisk;
-use logstore::identity::raft_id;
-use logstore::members::Members;
-use logstore::node::{Node, NodeConfig, Read, SyncRequest};
-use logstore::segment::{Spare, StoreError};
-use logstore::state_machine::Outcome;
-use logstore::step_driver::StepDriver;
-use logstore::transport::Transport;
 use raft::eraftpb::Message;
-use storage::{BranchId, Lsn};
 use tokio::sync::oneshot;
 
 use crate::clients::{Ask, Asked, Reply, Request};
@@ -80,7 +80,7 @@ enum Waiting {
     Status(Pending<BranchStatus>),
     /// A call of the node's own client, polled after each round.
     Call(BoxFuture<'static, Result<BranchStatus, LogError>>),
-    Lengths(Pending<logstore::client::StreamLengths>),
+    Lengths(Pending<alluvium_logstore::client::StreamLengths>),
     List(Pending<Vec<(String, MetadataValue)>>),
 }
 
@@ -350,7 +350,7 @@ impl Machine {
         let end = node.machine().branch(branch).map_or(Lsn::ZERO, |state| state.end_lsn);
         let mut chunks = Vec::new();
         if from < end {
-            let cursor = logstore::segment::BranchCursor::new(node.segments(), branch, from);
+            let cursor = alluvium_logstore::segment::BranchCursor::new(node.segments(), branch, from);
             let mut cursor = cursor.unwrap_or_else(|error| panic!("node {}: {error}", self.id));
             while cursor.position() < end {
                 let chunk = cursor.next_chunk().unwrap_or_else(|error| panic!("node {}: {error}", self.id));

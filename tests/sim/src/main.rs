@@ -1,14 +1,14 @@
 //! Runs seeds of the simulator: `alluvium-sim --seeds 1000 --jobs 2`, or one with `--seed 17`.
 //!
-//! Each seed has a process of its own, so that nothing is left over from the one before (see `sim::entropy`), a panic in
+//! Each seed has a process of its own, so that nothing is left over from the one before (see `alluvium_sim::entropy`), a panic in
 //! any task ends it, and one that hangs is ended from outside.
 
 use std::io::Read;
 use std::process::{Child, Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 
+use alluvium_sim::Mixture;
 use clap::Parser;
-use sim::Mixture;
 
 /// Simulates whole clusters under faults, one run for each seed.
 #[derive(Parser)]
@@ -89,15 +89,15 @@ fn run_one(seed: u64, mixture: Mixture, arguments: &Arguments) -> ExitCode {
         // A task's panic would else be its caller's to notice.
         std::process::exit(101);
     }));
-    sim::entropy::begin(seed);
+    alluvium_sim::entropy::begin(seed);
     // A thread whose hash tables draw from the seed.
     let simulate = move || match outage {
-        true => format!("{:?}", sim::away_for_an_hour(seed)),
-        false if zones => format!("{:?}", sim::lose_a_zone(seed)),
-        false if branch_computes => format!("{:?}", sim::host_branches(seed)),
-        false if restore => format!("{:?}", sim::lose_and_restore(seed)),
-        false if let Some(days) = ageing => format!("{:?}", sim::age(seed, days)),
-        false => format!("{:?}", sim::run(seed, mixture)),
+        true => format!("{:?}", alluvium_sim::away_for_an_hour(seed)),
+        false if zones => format!("{:?}", alluvium_sim::lose_a_zone(seed)),
+        false if branch_computes => format!("{:?}", alluvium_sim::host_branches(seed)),
+        false if restore => format!("{:?}", alluvium_sim::lose_and_restore(seed)),
+        false if let Some(days) = ageing => format!("{:?}", alluvium_sim::age(seed, days)),
+        false => format!("{:?}", alluvium_sim::run(seed, mixture)),
     };
     let run = std::thread::Builder::new().name("simulation".into()).stack_size(16 << 20).spawn(simulate);
     match run.map(std::thread::JoinHandle::join) {

@@ -5,8 +5,8 @@
 //! catches up by itself. All checkers of a seed hold besides: nothing that was acknowledged is lost, nothing refused appears,
 //! pages are what replay gives.
 
-use logstore::identity::node_id;
-use storage::Lsn;
+use alluvium_logstore::identity::node_id;
+use alluvium_storage::Lsn;
 
 use crate::archive::Archive;
 use crate::options::{ArchiveOptions, Options, PageOptions, StoreOptions};

@@ -1,6 +1,6 @@
 //! Seeded random choices.
 
-use logstore::disk::simulated::SeededChoice;
+use alluvium_logstore::disk::simulated::SeededChoice;
 
 /// The one source of chance.
 pub struct Random(SeededChoice);

@@ -3,10 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use alluvium_logstore::client::LogError;
+use alluvium_logstore::command::Command;
+use alluvium_logstore::state_machine::Outcome;
 use bytes::Bytes;
-use logstore::client::LogError;
-use logstore::command::Command;
-use logstore::state_machine::Outcome;
 
 use crate::clients::{Ask, Asked, Reply, Request};
 use crate::random::Random;

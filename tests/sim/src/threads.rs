@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use compute::threads::Scheduler;
+use alluvium_compute::threads::Scheduler;
 use parking_lot::{Condvar, Mutex};
 use tokio::runtime::Handle;
 
@@ -142,7 +142,7 @@ impl Scheduler for Threads {
             let waker = of_thread.take();
             BATON.with(|current| *current.borrow_mut() = Some((of_thread.clone(), waker)));
             let _inside = runtime.enter();
-            compute::threads::run(scheduler, body);
+            alluvium_compute::threads::run(scheduler, body);
             BATON.with(|current| current.borrow_mut().take());
             of_thread.give_back(Turn::Ended);
         };

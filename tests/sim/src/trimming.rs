@@ -3,12 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bytes::Bytes;
-use logstore::archive::{
+use alluvium_logstore::archive::{
     ARCHIVE_CONSUMER, ARCHIVE_KEY, ArchiveId, ArchivedRange, Piece, RANGE_PREFIX, archived_ranges,
 };
-use logstore::state_machine::StateMachine;
-use storage::{BranchId, Lsn};
+use alluvium_logstore::state_machine::StateMachine;
+use alluvium_storage::{BranchId, Lsn};
+use bytes::Bytes;
 
 use crate::machine::Machine;
 

@@ -2,15 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use logstore::client::{LogChunk, LogError};
-use logstore::cluster_join::{Admission, Entrance, PeerAnswer, admit, enter};
-use logstore::command::Command;
-use logstore::identity::node_id;
-use logstore::members::Member;
-use logstore::node::ClusterView;
+use alluvium_logstore::client::{LogChunk, LogError};
+use alluvium_logstore::cluster_join::{Admission, Entrance, PeerAnswer, admit, enter};
+use alluvium_logstore::command::Command;
+use alluvium_logstore::identity::node_id;
+use alluvium_logstore::members::Member;
+use alluvium_logstore::node::ClusterView;
+use alluvium_storage::{BranchId, Lsn};
 use protobuf::Message as _;
 use raft::eraftpb::Message;
-use storage::{BranchId, Lsn};
 use tokio::sync::oneshot;
 
 use crate::archive::Hosting;

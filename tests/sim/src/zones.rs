@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use pageserver::client::{GetPage, PageClient, Priority};
-use storage::PageNo;
+use alluvium_pageserver::client::{GetPage, PageClient, Priority};
+use alluvium_storage::PageNo;
 
 use crate::options::{FailoverOptions, Options, PageOptions, StoreOptions, TierOptions};
 use crate::pages::Plane;

@@ -5,8 +5,8 @@ mod transport;
 use std::pin::pin;
 use std::time::Duration;
 
-use control::admin::branch_option;
-use control::console::{Explain, SqlAnswer, SqlFailure, SqlRequest, SqlResult, SqlTarget};
+use alluvium_control::admin::branch_option;
+use alluvium_control::console::{Explain, SqlAnswer, SqlFailure, SqlRequest, SqlResult, SqlTarget};
 use futures::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};

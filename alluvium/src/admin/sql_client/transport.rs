@@ -6,7 +6,7 @@
 use std::io;
 use std::sync::Arc;
 
-use control::console::SqlTarget;
+use alluvium_control::console::SqlTarget;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -28,7 +28,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 pub async fn connect(target: &SqlTarget) -> io::Result<Box<dyn Stream>> {
     let mut socket = TcpStream::connect(&target.address).await?;
     socket.set_nodelay(true)?;
-    let header = wire::proxy_header(target.client, &target.port_branch, target.is_local);
+    let header = alluvium_wire::proxy_header(target.client, &target.port_branch, target.is_local);
     socket.write_all(&[&header[..], &SSL_REQUEST].concat()).await?;
     let (answer, name) = (socket.read_u8().await?, ServerName::from(socket.peer_addr()?.ip()));
     let (reading, writing) = socket.into_split();

@@ -4,10 +4,10 @@ mod print;
 
 use std::path::PathBuf;
 
+use alluvium_control::admin::percent_encoded;
+use alluvium_pageserver::cluster::agent::DEAD_AFTER;
 use axum::http::Method;
 use clap::{Args, Subcommand};
-use control::admin::percent_encoded;
-use pageserver::cluster::agent::DEAD_AFTER;
 use serde_json::{Value, json};
 
 use super::api::{Api, text};

@@ -10,23 +10,23 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
 
-use backup::Stores;
+use alluvium_backup::Stores;
+use alluvium_cluster::events::{self, Event};
+use alluvium_cluster::{Computes, Node, NodeState, Storage};
+use alluvium_compute::ComputeConfig;
+use alluvium_control::admin::{Access, Admin};
+use alluvium_failover::{Clients, register_local_primary};
+use alluvium_logstore::archive::give_up;
+use alluvium_logstore::{LogStore, LogStoreConfig};
+use alluvium_pageserver::PageServerConfig;
+use alluvium_pageserver::cluster::directory::Directory;
+use alluvium_pageserver::config::WallClock;
+use alluvium_transport::secret::Secret;
+use alluvium_wire::Authentication;
 use clap::Args;
-use cluster::events::{self, Event};
-use cluster::{Computes, Node, NodeState, Storage};
-use compute::ComputeConfig;
-use control::admin::{Access, Admin};
-use failover::{Clients, register_local_primary};
-use logstore::archive::give_up;
-use logstore::{LogStore, LogStoreConfig};
-use pageserver::PageServerConfig;
-use pageserver::cluster::directory::Directory;
-use pageserver::config::WallClock;
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use transport::secret::Secret;
 use uuid::Uuid;
-use wire::Authentication;
 
 use crate::admin;
 use crate::admin::console::{ClusterTiers, Reach};
@@ -117,7 +117,7 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
     #[expect(clippy::disallowed_methods, reason = "how long the start took, for the log")]
     let started = Instant::now();
     let step = |what: &str| tracing::info!("{what} ({:.0} ms)", started.elapsed().as_secs_f64() * 1e3);
-    let metrics = control::metrics::install()?;
+    let metrics = alluvium_control::metrics::install()?;
     let listener = shell::bind(arguments.front.listen, "--listen").await?;
     let admin_listener = shell::bind(arguments.admin_listen, "--admin-listen").await?;
     let (address, admin_address) = (shell::local_address(&listener)?, shell::local_address(&admin_listener)?);
@@ -163,7 +163,7 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
     if let Err(error) = Directory::new(log.metadata()).join_store(&objects, &log.client(), identity).await {
         let (store, shown) = (stores.store.as_deref().unwrap_or("objects/"), arguments.data_dir.display());
         let recovery_store = archive.as_ref().map_or(&objects, Archive::store);
-        return Err(match failover::timeline::successor(&*log.metadata(), recovery_store).await {
+        return Err(match alluvium_failover::timeline::successor(&*log.metadata(), recovery_store).await {
             Some(timeline) => format!(
                 "{shown} is fenced: the database in {store} was restored elsewhere as timeline {timeline}, and this log cannot be \
                  used again; connect to the restored database, or if that has not been started yet, start it with an empty --data-dir"
@@ -282,7 +282,13 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
         checked_address: None,
     };
     let (tiers, console) = tiers.start(&api, replicas.reserved.map(shell::reachable));
-    admin::serve(admin_listener, metrics, tiers, api.access.clone(), console.merge(control::admin::router(api)));
+    admin::serve(
+        admin_listener,
+        metrics,
+        tiers,
+        api.access.clone(),
+        console.merge(alluvium_control::admin::router(api)),
+    );
     let started =
         Event::info("primary.started", "dev", format!("alluvium dev {} has started", env!("CARGO_PKG_VERSION")));
     events::record(&*log.metadata(), shell::clock_since_1970(), started).await;

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use logstore::LogStore;
-use pageserver::cluster::agent::{Agent, Identity};
-use pageserver::cluster::descendants::RegisteredDescendants;
-use pageserver::cluster::directory::{Directory, DirectoryError};
-use pageserver::{PageHost, PageServerConfig};
-use storage::layout::ShardLayout;
-use storage::object::ObjectStore;
+use alluvium_logstore::LogStore;
+use alluvium_pageserver::cluster::agent::{Agent, Identity};
+use alluvium_pageserver::cluster::descendants::RegisteredDescendants;
+use alluvium_pageserver::cluster::directory::{Directory, DirectoryError};
+use alluvium_pageserver::{PageHost, PageServerConfig};
+use alluvium_storage::layout::ShardLayout;
+use alluvium_storage::object::ObjectStore;
 use tokio::task::JoinHandle;
 use uuid::Uuid;
 

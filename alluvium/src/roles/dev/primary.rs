@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::agent::PRIMARY;
-use compute::{Compute, ComputeConfig};
-use failover::{Branch, FrontEnd, Host, start_local_primary};
-use pageserver::cluster::agent::MAIN_NAME;
+use alluvium_cluster::agent::PRIMARY;
+use alluvium_compute::{Compute, ComputeConfig};
+use alluvium_failover::{Branch, FrontEnd, Host, start_local_primary};
+use alluvium_pageserver::cluster::agent::MAIN_NAME;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 

@@ -4,20 +4,19 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::{Computes, InstanceType, Node, NodeState};
-use compute::ComputeConfig;
-use failover::{Clients, ComputeNode, LocalPool, NodeConfig, RoleSource};
+use alluvium_cluster::{Computes, InstanceType, Node, NodeState};
+use alluvium_compute::ComputeConfig;
+use alluvium_failover::{Clients, ComputeNode, LocalPool, NodeConfig, RoleSource};
+use alluvium_storage::object::ObjectStore;
+use alluvium_transport::secret::Secret;
+use alluvium_wire::Authentication;
 use parking_lot::Mutex;
-use storage::object::ObjectStore;
 use tokio::net::TcpSocket;
 use tokio::sync::watch;
-use transport::secret::Secret;
-use wire::Authentication;
 
 use crate::admin::status::Served;
-use crate::frontend::FrontArguments;
-use crate::frontend::fragments;
 use crate::frontend::host::{Port, PostgresHost};
+use crate::frontend::{FrontArguments, fragments};
 use crate::process::directory::DataDirectory;
 use crate::process::shell;
 

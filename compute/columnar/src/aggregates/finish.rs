@@ -3,13 +3,13 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
+use alluvium_types::functions::{AggregateRef, EvalContext, divide_interval};
+use alluvium_types::{Datum, compare_floats};
 use arrow::array::{Array, ArrayRef, AsArray, Float64Array, Int64Array, ListArray, UInt32Array, make_comparator};
 use arrow::buffer::OffsetBuffer;
 use arrow::compute::{SortOptions, take};
 use arrow::datatypes::{DataType, Float64Type, Int64Type};
 use datafusion_common::Result;
-use sql::functions::{AggregateRef, EvalContext, divide_interval};
-use sql::types::{Datum, compare_floats};
 
 use super::collect::{element, list_of};
 use super::semigroups::sums_at;
@@ -53,7 +53,7 @@ pub(crate) fn mean_interval(both: [Physical; 2]) -> Physical {
     Function::total("mean interval", both.into(), BYTES, |arrays| {
         let mut means = Builder::new(&BYTES);
         for (row, count) in arrays[1].as_primitive::<Int64Type>().values().iter().enumerate() {
-            let mean = match datum(&arrays[0], row, sql::types::DataType::INTERVAL).ok_or_else(no_result)? {
+            let mean = match datum(&arrays[0], row, alluvium_types::DataType::INTERVAL).ok_or_else(no_result)? {
                 Datum::Interval(sum) => {
                     Datum::Interval(divide_interval(&sum, *count as f64).map_err(|_| no_result())?.into())
                 }
@@ -111,7 +111,7 @@ pub(crate) fn discrete_percentile(both: [Physical; 2], of: DataType, fraction: f
 /// [`Sums`](super::semigroups::Sums).
 pub(crate) fn statistic(function: AggregateRef, sums: Vec<Physical>, result: DataType) -> Physical {
     Function::nullable(function.name().to_owned(), sums, result.clone(), move |arrays| {
-        use sql::types::DataType as Sql;
+        use alluvium_types::DataType as Sql;
         let (eval, mut results) = (EvalContext::detached(), Builder::new(&result));
         for row in 0..arrays[0].len() {
             poll()?;
@@ -136,7 +136,7 @@ pub(crate) fn statistic(function: AggregateRef, sums: Vec<Physical>, result: Dat
 pub(crate) struct Replay {
     pub(crate) function: AggregateRef,
     /// The type of each argument, and its value if that is constant.
-    pub(crate) arguments: Vec<(sql::types::DataType, Option<Datum>)>,
+    pub(crate) arguments: Vec<(alluvium_types::DataType, Option<Datum>)>,
     pub(crate) order: Vec<SortOptions>,
     /// Of rows with equal sort keys only one counts.
     pub(crate) is_distinct: bool,

@@ -22,9 +22,9 @@ pub(crate) enum Primitive {
     /// Of integers.
     CountDistinct,
     /// Of values of this type.
-    Sum(sql::types::DataType),
+    Sum(alluvium_types::DataType),
     /// The least (`Less`) or the greatest value of this type.
-    Extreme(Ordering, sql::types::DataType),
+    Extreme(Ordering, alluvium_types::DataType),
     First,
     /// Sums for a statistic of one float, or of two.
     Moments {

@@ -3,12 +3,12 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
+use alluvium_types::functions::add_intervals;
+use alluvium_types::{Datum, Numeric, compare_floats};
 use arrow::array::{Array, ArrayRef, AsArray, Decimal128Array, FixedSizeBinaryArray, Float64Array, Int64Array};
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Decimal128Type, Float64Type};
 use datafusion_common::Result;
-use sql::functions::add_intervals;
-use sql::types::{Datum, Numeric, compare_floats};
 
 use super::fold::Semigroup;
 use crate::function::no_result;
@@ -142,7 +142,7 @@ impl Semigroup for Floats {
 /// The least or the greatest value of any type, or else the sum of intervals, by the row engine's operations.
 pub(super) struct Datums {
     pub(super) extreme: Option<Ordering>,
-    pub(super) of: sql::types::DataType,
+    pub(super) of: alluvium_types::DataType,
     pub(super) form: DataType,
 }
 
@@ -181,7 +181,7 @@ impl Semigroup for Datums {
     }
 }
 
-/// The count and the sums of one or two `double precision` arguments, in the order of [`sql::functions::AggregateState::restore`].
+/// The count and the sums of one or two `double precision` arguments, in the order of [`alluvium_types::functions::AggregateState::restore`].
 pub(super) type Sums = [f64; 6];
 /// The Arrow type of [`Sums`].
 pub(super) const SUMS: DataType = DataType::FixedSizeBinary(size_of::<Sums>() as i32);

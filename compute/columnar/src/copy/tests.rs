@@ -42,7 +42,7 @@ fn contents(copy: &TableCopy) -> Model {
 fn patches_and_compactions_keep_every_row_once() {
     let cache = ColumnCache::new(100 << 10, std::env::temp_dir(), 16 << 20);
     let layout =
-        Layout { columns: vec![0.into()], types: vec![sql::types::DataType::TEXT.into()], cache: cache.clone() };
+        Layout { columns: vec![0.into()], types: vec![alluvium_types::DataType::TEXT.into()], cache: cache.clone() };
     let (mut copy, mut model, mut state) = (TableCopy::new(layout, Vec::new()), Model::new(), 7u64);
     let mut below = |bound: u32| {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);

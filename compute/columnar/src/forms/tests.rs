@@ -1,7 +1,7 @@
 //! Columns with and without odd values.
 
-use sql::functions::EvalContext;
-use sql::types::{DataType as Sql, text};
+use alluvium_types::functions::EvalContext;
+use alluvium_types::{DataType as Sql, text};
 
 use super::*;
 use crate::values::datum;

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_base::error::Result;
+use alluvium_base::plan_options::EngineUse;
+use alluvium_base::store::Statement;
+use alluvium_planner::plan::{Expr, Node, Plan};
 use bytes::Bytes;
 use futures::future::join_all;
-use sql::error::Result;
-use sql::plan::{Expr, Node, Plan};
-use sql::plan_options::EngineUse;
-use sql::store::Statement;
 use tokio::time::timeout;
 
 use super::{Divided, Peer, Request, Snapshot, divisible, ranges};

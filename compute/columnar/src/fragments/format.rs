@@ -13,6 +13,13 @@ use std::io::Cursor;
 use std::ops::Bound;
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::{Catalog, Relation, Table};
+use alluvium_executor::{read_tagged, write_tagged};
+use alluvium_planner::plan::{AggregateCall, Expr, JoinKind, Node, OutputColumn, Plan, ScanOutput, SortKey};
+use alluvium_storage::Lsn;
+use alluvium_types::functions::{Builtin, FunctionRef, Volatility, registry};
+use alluvium_types::{BaseType, DataType, Datum};
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
 use arrow::ipc::CompressionType;
@@ -20,13 +27,6 @@ use arrow::ipc::reader::StreamReader;
 use arrow::ipc::writer::{IpcWriteOptions, StreamWriter};
 use bytes::Bytes;
 use datafusion_common::{DataFusionError, exec_err};
-use sql::catalog::{Catalog, Relation, Table};
-use sql::error::{Result, SqlError, SqlState};
-use sql::executor::{read_tagged, write_tagged};
-use sql::functions::{Builtin, FunctionRef, Volatility, registry};
-use sql::plan::{AggregateCall, Expr, JoinKind, Node, OutputColumn, Plan, ScanOutput, SortKey};
-use sql::types::{BaseType, DataType, Datum};
-use storage::Lsn;
 
 use super::Snapshot;
 use crate::copy::refused;
@@ -203,7 +203,7 @@ impl Writer<'_> {
     }
 
     fn expr(&mut self, expr: &Expr) -> Result<()> {
-        sql::stack::check()?;
+        alluvium_base::stack::check()?;
         if let Some(value) = (self.constant)(expr)? {
             if matches!(value, Datum::Collated(_)) {
                 return Err(refused("a collation cannot be sent to other computes"));
@@ -307,7 +307,7 @@ impl Writer<'_> {
     }
 
     fn plan(&mut self, plan: &Plan) -> Result<()> {
-        sql::stack::check()?;
+        alluvium_base::stack::check()?;
         self.list(&plan.columns, |writer, column| writer.data_type(column.data_type))?;
         [plan.rows, plan.total_cost].into_iter().for_each(|estimate| self.number(estimate.to_bits()));
         match &plan.node {
@@ -452,7 +452,7 @@ impl<'r> Reader<'r> {
     }
 
     fn expr(&mut self) -> Result<Expr> {
-        sql::stack::check()?;
+        alluvium_base::stack::check()?;
         Ok(match self.byte()? {
             0 => {
                 let data_type = self.data_type()?;
@@ -512,7 +512,7 @@ impl<'r> Reader<'r> {
     }
 
     fn plan(&mut self) -> Result<Plan> {
-        sql::stack::check()?;
+        alluvium_base::stack::check()?;
         let column = |data_type| OutputColumn::new("", data_type);
         let columns = self.list(|reader| reader.data_type().map(column))?;
         let (rows, total_cost) = (f64::from_bits(self.number()?), f64::from_bits(self.number()?));

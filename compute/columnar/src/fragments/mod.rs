@@ -26,18 +26,17 @@ mod tests;
 use std::ops::Bound;
 use std::sync::Arc;
 
+use alluvium_catalog::Table;
+use alluvium_planner::plan::{JoinKind, Node, Plan};
+use alluvium_storage::Lsn;
 use bytes::Bytes;
+pub(crate) use format::{Request, decode_batch, encode_batch};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
-use sql::catalog::Table;
-use sql::plan::{JoinKind, Node, Plan};
-use storage::Lsn;
-
-use crate::segment::Range;
-
-pub(crate) use format::{Request, decode_batch, encode_batch};
 pub(crate) use gather::GatherExec;
 pub(crate) use serve::serve;
+
+use crate::segment::Range;
 
 /// The groups of a fragment, as they come; an error is for people.
 pub type Fragment = BoxStream<'static, Result<Bytes, String>>;

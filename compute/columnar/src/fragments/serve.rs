@@ -1,9 +1,9 @@
 //! Runs a fragment of a query that another compute runs.
 
-use sql::engine::FragmentBatches;
-use sql::error::{Result, SqlError};
-use sql::executor::ExecContext;
-use storage::Lsn;
+use alluvium_base::error::{Result, SqlError};
+use alluvium_executor::ExecContext;
+use alluvium_executor::engine::FragmentBatches;
+use alluvium_storage::Lsn;
 
 use super::{Request, encode_batch};
 use crate::Columnar;

@@ -1,10 +1,9 @@
 //! Queries over several computes, which are servers on one store in memory.
 
-use futures::StreamExt;
-use futures::stream;
-use sql::session::Server;
-use sql::store::Interrupt;
-use sql::testing::MemoryStore;
+use alluvium_base::store::Interrupt;
+use alluvium_base::testing::MemoryStore;
+use alluvium_session::Server;
+use futures::{StreamExt, stream};
 
 use super::*;
 use crate::tests::{EVENTS, MUCH, TABLES, connect, run, server_with};
@@ -147,9 +146,9 @@ fn damaged_requests_are_refused() {
 
 #[test]
 fn routines_with_built_in_names_are_neither_translated_nor_sent() {
-    use sql::catalog::POSTGRES_DATABASE_OID;
-    use sql::functions::EvalContext;
-    use sql::plan::{Expr, PartPlanner};
+    use alluvium_catalog::POSTGRES_DATABASE_OID;
+    use alluvium_planner::plan::{Expr, PartPlanner};
+    use alluvium_types::functions::EvalContext;
 
     let directory = tempfile::tempdir().unwrap();
     let server = server_with(&Arc::default(), directory.path(), (MUCH, MUCH), None);
@@ -170,7 +169,7 @@ fn routines_with_built_in_names_are_neither_translated_nor_sent() {
     let literal = |expr: &Expr| Ok(if let Expr::Literal { value, .. } = expr { Some(value.clone()) } else { None });
     for query in ["SELECT max(n) FROM t", "SELECT count(lower(kind)) FROM t", "SELECT count(*) FROM t WHERE n = 1"] {
         for (path, is_builtin) in [(["pg_catalog", "public"], true), (["public", "pg_catalog"], false)] {
-            let context = sql::planner::PlanContext {
+            let context = alluvium_planner::PlanContext {
                 catalog: catalog.clone(),
                 search_path: &path.map(str::to_owned),
                 eval: Arc::new(EvalContext::detached()),
@@ -182,9 +181,9 @@ fn routines_with_built_in_names_are_neither_translated_nor_sent() {
                 other_engine: None,
                 scans: Default::default(),
             };
-            let parsed = sql::syntax::parse(query).unwrap();
-            let sql::syntax::ast::Statement::Dml(dml) = &parsed[0].ast else { panic!("{query} is a query") };
-            let plan = sql::planner::plan(dml, &context).unwrap().plan;
+            let parsed = alluvium_syntax::parse(query).unwrap();
+            let alluvium_syntax::ast::Statement::Dml(dml) = &parsed[0].ast else { panic!("{query} is a query") };
+            let plan = alluvium_planner::plan(dml, &context).unwrap().plan;
             let snapshot = Snapshot { database: POSTGRES_DATABASE_OID, lsn: Lsn(0) };
             let is_sent = Request::new(snapshot, &plan, &[0].into(), &literal).is_ok();
             assert_eq!((engine.accept(&plan).is_ok(), is_sent), (is_builtin, is_builtin), "{query} in {path:?}");

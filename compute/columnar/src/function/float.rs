@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use alluvium_types::functions::Intrinsic;
 use arrow::array::{ArrayRef, AsArray};
 use arrow::compute::try_binary;
 use arrow::datatypes::{DataType, Float64Type, Int64Type};
 use datafusion_common::Result;
-use sql::functions::Intrinsic;
 
 use super::{Function, Physical, no_result};
 

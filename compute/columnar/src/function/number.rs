@@ -4,12 +4,12 @@
 
 use std::sync::Arc;
 
+use alluvium_types::Numeric;
+use alluvium_types::functions::{Comparison, Intrinsic};
 use arrow::array::{Array, ArrayRef, ArrowPrimitiveType, AsArray, BinaryViewArray, BooleanArray, PrimitiveArray};
 use arrow::buffer::{BooleanBuffer, NullBuffer};
 use arrow::datatypes::{DataType, Decimal128Type, Float64Type, Int16Type, Int32Type, Int64Type};
 use datafusion_common::{Result, internal_err};
-use sql::functions::{Comparison, Intrinsic};
-use sql::types::Numeric;
 
 use super::{Function, Physical, no_result};
 use crate::numeric_bytes::{ViewBuilder, number_at};

@@ -6,11 +6,11 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use alluvium_types::datetime::{DAY_US, MIN_TIMESTAMP_US, SECOND_US};
 use arrow::array::{ArrayRef, ArrowPrimitiveType, AsArray, BooleanArray};
 use arrow::compute::try_binary;
 use arrow::datatypes::{DataType, Date32Type, Decimal128Type, Int32Type, TimeUnit, TimestampMicrosecondType};
 use datafusion_common::Result;
-use sql::types::datetime::{DAY_US, MIN_TIMESTAMP_US, SECOND_US};
 
 use super::{Function, Physical, no_result};
 

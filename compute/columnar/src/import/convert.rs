@@ -13,6 +13,12 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_executor::copy::utf8;
+use alluvium_types::cast::{CastContext, can_cast, cast};
+use alluvium_types::datetime::{DAY_US, check_date, check_timestamp};
+use alluvium_types::functions::{EvalContext, to_jsonb};
+use alluvium_types::{BaseType, Category, DataType, Datum, Interval, Numeric, json, text};
 use arrow::array::{Array, AsArray};
 use arrow::datatypes::{
     DataType as Arrow, Date32Type, Decimal128Type, Decimal256Type, Float16Type, Float32Type, Float64Type, Int8Type,
@@ -21,12 +27,6 @@ use arrow::datatypes::{
     UInt64Type,
 };
 use serde_json::Value;
-use sql::copy::utf8;
-use sql::error::{Result, SqlError, SqlState};
-use sql::functions::{EvalContext, to_jsonb};
-use sql::types::cast::{CastContext, can_cast, cast};
-use sql::types::datetime::{DAY_US, check_date, check_timestamp};
-use sql::types::{BaseType, Category, DataType, Datum, Interval, Numeric, json, text};
 
 use super::shape::{Leaf, Shape};
 
@@ -65,7 +65,7 @@ fn elements_of(mut shape: &Shape, to: DataType) -> Option<(DataType, &Shape, usi
     {
         (shape, dimensions) = (item, dimensions + 1);
     }
-    (1..=sql::types::Array::MAX_DIMENSIONS).contains(&dimensions).then_some((element, shape, dimensions))
+    (1..=alluvium_types::Array::MAX_DIMENSIONS).contains(&dimensions).then_some((element, shape, dimensions))
 }
 
 /// Whether [`value`] converts a column of the file to a type.
@@ -113,7 +113,7 @@ pub(super) fn value(shape: &Shape, array: &dyn Array, row: usize, to: DataType, 
                 value(item, array, row, element, eval).map(|value| elements.push(value))
             })?;
             let dimensions = lengths.into_iter().filter(|_| !elements.is_empty()).map(|length| (length, 1)).collect();
-            Ok(Datum::Array(Arc::new(sql::types::Array { element, dimensions, elements })))
+            Ok(Datum::Array(Arc::new(alluvium_types::Array { element, dimensions, elements })))
         }
         _ if is(to, BaseType::Jsonb) => Ok(Datum::Jsonb(Arc::new(document(shape, array, row, eval)?))),
         _ => text::parse(&json_text(&document(shape, array, row, eval)?)?, to, eval),

@@ -3,9 +3,9 @@
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_storage::object::{ForeignObject, ObjectError, ObjectStore};
 use bytes::Bytes;
-use sql::error::{Result, SqlError, SqlState};
-use storage::object::{ForeignObject, ObjectError, ObjectStore};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;

@@ -6,6 +6,9 @@ use std::ops::Range;
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, OnceLock};
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_executor::copy::{BadRow, CopyIn, FieldColumn, LineParser};
+use alluvium_types::Datum;
 use arrow::array::ArrayRef;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -18,9 +21,6 @@ use parquet::errors::ParquetError;
 use parquet::file::metadata::{ColumnChunkMetaData, FileMetaData, ParquetMetaData, ParquetMetaDataReader};
 use parquet::file::reader::{ChunkReader, Length};
 use parquet::schema::types::SchemaDescriptor;
-use sql::copy::{BadRow, CopyIn, FieldColumn, LineParser};
-use sql::error::{Result, SqlError, SqlState};
-use sql::types::Datum;
 
 use super::convert::{is_convertible, type_name, value};
 use super::download::{Download, Object};

@@ -5,11 +5,11 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError};
 use arrow::datatypes::{DataType, TimeUnit};
 use parquet::basic::{ConvertedType, LogicalType, Type as Physical};
 use parquet::errors::ParquetError;
 use parquet::schema::types::{ColumnDescriptor, Type, TypePtr};
-use sql::error::{Result, SqlError};
 
 /// Deepest nesting of the groups of a schema. Values are converted recursively.
 const MOST_DEPTH: usize = 64;
@@ -38,7 +38,7 @@ pub(super) enum Leaf {
     /// An integer that Arrow's metadata declares a duration.
     Duration(TimeUnit),
     /// Arrow's type says all. This is its counterpart in SQL.
-    Plain(sql::types::DataType),
+    Plain(alluvium_types::DataType),
 }
 
 /// A schema in which strings, intervals and INT96 are plain bytes.
@@ -108,7 +108,7 @@ impl Shape {
 
 impl Leaf {
     fn of(read: &DataType, column: &ColumnDescriptor, declared: &DataType) -> Option<Leaf> {
-        use sql::types::DataType as Sql;
+        use alluvium_types::DataType as Sql;
         Some(match (read, column.converted_type()) {
             (DataType::Null, _) => Leaf::Null,
             _ if column.physical_type() == Physical::INT96 => Leaf::Int96,

@@ -1,12 +1,12 @@
 //! COPY FROM the object store, under sessions.
 
+use alluvium_base::testing::MemoryStore;
+use alluvium_session::{Server, Session};
+use alluvium_storage::object::RetryPolicy;
 use arrow::array::{ArrayRef, Int64Array, ListArray, RecordBatch, StringArray};
 use arrow::datatypes::Int32Type;
 use parquet::arrow::ArrowWriter;
 use parquet::file::properties::WriterProperties;
-use sql::session::{Server, Session};
-use sql::testing::MemoryStore;
-use storage::object::RetryPolicy;
 use tempfile::TempDir;
 
 use super::*;

@@ -3,9 +3,9 @@
 //! A key has three bytes for the class and the exponent, then the significant digits in groups of 19. Each group has eight bytes, and one
 //! more that tells whether another follows. All bytes are complemented for a negative number. A key with one group lies within its view.
 
+use alluvium_types::Numeric;
 use arrow::array::{Array, ArrayRef};
 use datafusion_common::Result;
-use sql::types::Numeric;
 
 use crate::function::number::Numbers;
 use crate::numeric_bytes::ViewBuilder;

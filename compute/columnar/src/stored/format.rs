@@ -8,6 +8,9 @@ use std::collections::HashMap;
 use std::io::Cursor;
 use std::sync::Arc;
 
+use alluvium_base::store::Leaf;
+use alluvium_storage::stored_columns::{VERSION, crc_of};
+use alluvium_storage::{Lsn, PageNo};
 use arrow::array::{Array, ArrayRef, AsArray, BinaryArray, RecordBatch, RecordBatchOptions, UInt64Array};
 use arrow::datatypes::{DataType, Field, Schema, UInt64Type};
 use arrow::error::ArrowError;
@@ -17,9 +20,6 @@ use arrow::ipc::writer::{IpcWriteOptions, StreamWriter};
 use bytes::{Buf, Bytes};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use sql::store::Leaf;
-use storage::stored_columns::{VERSION, crc_of};
-use storage::{Lsn, PageNo};
 
 use crate::copy::Layout;
 use crate::packed::Column;
@@ -44,7 +44,7 @@ pub(crate) enum FormatError {
     #[error(transparent)]
     Column(#[from] datafusion_common::DataFusionError),
     #[error(transparent)]
-    Cache(#[from] sql::error::SqlError),
+    Cache(#[from] alluvium_base::error::SqlError),
 }
 
 /// An object under construction.

@@ -19,22 +19,22 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use alluvium_base::error::SqlError;
+use alluvium_base::store::Leaf;
+use alluvium_storage::object::{ObjectError, ObjectStore, SwapError, Versioned};
+use alluvium_storage::stored_columns::{MANIFEST, discarded, is_damaged};
+use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;
+use format::{FormatError, Reader, Writer};
+pub(crate) use format::{decode_column, encode_column, unshared};
 use futures::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use sql::store::Leaf;
-use storage::object::{ObjectError, ObjectStore, SwapError, Versioned};
-use storage::stored_columns::{MANIFEST, discarded, is_damaged};
-use storage::{Lsn, TreeId};
 use tokio::time::timeout;
 
 use crate::column_id::{ColumnId, ColumnType};
 use crate::copy::{Layout, TableCopy};
 use crate::segment::Segment;
-use format::{FormatError, Reader, Writer};
-pub(crate) use format::{decode_column, encode_column, unshared};
-use sql::error::SqlError;
 
 /// A state that is so far behind the log is stored anew. The log keeps several times as much.
 pub(crate) const STORE_EVERY_BYTES: u64 = 64 << 20;
@@ -91,10 +91,10 @@ struct Manifest {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Entry {
     name: String,
-    /// As of which LSN. Page servers read it, too: [`storage::stored_columns::newest_lsn`].
+    /// As of which LSN. Page servers read it, too: [`alluvium_storage::stored_columns::newest_lsn`].
     at: u64,
     /// The LSN of the first state that it shares segments with. It holds no row that was gone by then. Page servers delete the
-    /// state when that LSN has left the history: [`storage::stored_columns::expire`].
+    /// state when that LSN has left the history: [`alluvium_storage::stored_columns::expire`].
     since: u64,
     /// Ascending.
     columns: Vec<ColumnId>,
@@ -358,7 +358,7 @@ impl StoredCopies {
     pub(crate) async fn load(
         &self,
         tree: TreeId,
-        layout: impl FnOnce(Vec<ColumnId>) -> sql::error::Result<Layout>,
+        layout: impl FnOnce(Vec<ColumnId>) -> alluvium_base::error::Result<Layout>,
     ) -> Result<Option<Loaded>> {
         let Some(entry) = self.known.lock().usable(tree).cloned() else { return Ok(None) };
         if entry.bytes > self.limit_bytes {

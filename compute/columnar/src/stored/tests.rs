@@ -1,9 +1,9 @@
 //! Copies that are stored, loaded, replaced and damaged, on an object store in memory.
 
+use alluvium_storage::PageNo;
+use alluvium_storage::object::RetryPolicy;
+use alluvium_types::DataType;
 use arrow::array::{ArrayRef, BinaryArray, Int64Array, StringViewArray};
-use sql::types::DataType;
-use storage::PageNo;
-use storage::object::RetryPolicy;
 
 use super::*;
 use crate::cache::ColumnCache;
@@ -36,12 +36,16 @@ fn ids(positions: &[usize]) -> Vec<ColumnId> {
     positions.iter().copied().map(ColumnId::from).collect()
 }
 
-fn layout(columns: Vec<ColumnId>) -> sql::error::Result<Layout> {
+fn layout(columns: Vec<ColumnId>) -> alluvium_base::error::Result<Layout> {
     Ok(Layout { columns, types: vec![DataType::INT8.into(), DataType::TEXT.into()], cache: cache() })
 }
 
 fn copies(objects: &ObjectStore, limit_bytes: usize) -> StoredCopies {
-    StoredCopies::new(objects.clone(), storage::stored_columns::prefix(storage::BranchId(7), 0), limit_bytes)
+    StoredCopies::new(
+        objects.clone(),
+        alluvium_storage::stored_columns::prefix(alluvium_storage::BranchId(7), 0),
+        limit_bytes,
+    )
 }
 
 fn store() -> ObjectStore {
@@ -129,7 +133,7 @@ async fn the_oldest_copies_make_room() {
 async fn copies_expire_with_the_history_that_they_may_show() {
     let objects = store();
     let copies = copies(&objects, 1 << 20);
-    let expire = |cutoff| storage::stored_columns::expire(&objects, "branches/7/columns", Lsn(cutoff));
+    let expire = |cutoff| alluvium_storage::stored_columns::expire(&objects, "branches/7/columns", Lsn(cutoff));
     let mut table = copy(vec![segment(0)]);
     let (first, _) = copies.save(tree(1), (&table, Lsn(100), &leaves()), None).await.expect("stored");
     let key = |number: i64| std::ops::Bound::Included(Bytes::copy_from_slice(&number.to_be_bytes()));
@@ -162,13 +166,13 @@ async fn a_flipped_bit_in_any_object_is_reported_by_the_scrubber_or_its_reader()
     for (name, scrubs) in ["manifest", "1-1", "1-2"].into_iter().flat_map(|name| [(name, false), (name, true)]) {
         let (found, key) = (Arc::new(Mutex::new(Vec::new())), format!("branches/7/columns/{name}"));
         let sink = found.clone();
-        let objects =
-            store().with_sink(storage::object::FindingSink(Arc::new(move |finding| sink.lock().push(finding))));
+        let objects = store()
+            .with_sink(alluvium_storage::object::FindingSink(Arc::new(move |finding| sink.lock().push(finding))));
         let (first, all) = (StoredCopies { base_number: 0, ..copies(&objects, 1 << 20) }, copy(vec![segment(0)]));
         for number in [1, 2] {
             first.save(tree(number), (&all, LSN, &leaves()), None).await.expect("stored");
         }
-        let scrub = || storage::stored_columns::scrub(&objects, "branches/7/columns", |_| async { true });
+        let scrub = || alluvium_storage::stored_columns::scrub(&objects, "branches/7/columns", |_| async { true });
         assert_eq!(scrub().await, Ok(Vec::new()));
         flip(&objects, &key).await;
         if scrubs {
@@ -194,7 +198,7 @@ async fn the_loss_of_the_manifest_gives_no_name_out_twice() {
         old.save(tree(1), (&copy(vec![segment(0)]), LSN, &leaves()), None).await.expect("stored");
         flip(&objects, "branches/7/columns/manifest").await;
         if expires {
-            storage::stored_columns::expire(&objects, "branches/7/columns", Lsn(0)).await.expect("expired");
+            alluvium_storage::stored_columns::expire(&objects, "branches/7/columns", Lsn(0)).await.expect("expired");
         }
         for key in objects.list("branches/7/columns").await.expect("a list").iter().filter(|_| loses_all) {
             objects.delete(key).await.expect("deleted");

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::Interrupt;
+use alluvium_storage::TreeId;
+use alluvium_storage::object::ObjectStore;
 use parking_lot::Mutex;
-use sql::error::{Result, SqlError, SqlState};
-use sql::store::Interrupt;
-use storage::TreeId;
-use storage::object::ObjectStore;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout};
 

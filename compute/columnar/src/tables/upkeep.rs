@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use sql::error::Result;
+use alluvium_base::error::Result;
 use tokio::time::Instant;
 
 use super::{Busy, TableSource, Tables};

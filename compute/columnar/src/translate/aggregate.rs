@@ -7,6 +7,8 @@ use std::collections::BTreeSet;
 use std::mem::take;
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_planner::plan::{AggregateCall, Expr, Plan};
 use arrow::array::{ArrayRef, Int32Array, RecordBatch, new_null_array};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion_physical_expr::Partitioning;
@@ -16,8 +18,6 @@ use datafusion_physical_plan::ExecutionPlan;
 use datafusion_physical_plan::aggregates::{AggregateExec, AggregateMode, PhysicalGroupBy};
 use datafusion_physical_plan::repartition::RepartitionExec;
 use futures::{StreamExt, TryStreamExt, stream};
-use sql::error::Result;
-use sql::plan::{AggregateCall, Expr, Plan};
 
 use super::branches::Branches;
 use super::calls::Calls;

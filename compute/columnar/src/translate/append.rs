@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use alluvium_base::error::Result;
+use alluvium_planner::plan::{Expr, JoinKind, Node, Plan, Pruning, SetOperation};
 use arrow::datatypes::DataType;
-use sql::error::Result;
-use sql::plan::{Expr, JoinKind, Node, Plan, Pruning, SetOperation};
 
 use super::branches::{Branches, common_forms};
 use super::{Piece, Source, Translator, has_one_value};

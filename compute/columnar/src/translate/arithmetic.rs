@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_planner::plan::Expr;
+use alluvium_types::functions::Intrinsic;
+use alluvium_types::{BaseType, Datum, Numeric};
 use arrow::datatypes::{DataType, SchemaRef};
 use datafusion_expr::Operator;
 use datafusion_physical_expr::expressions::BinaryExpr;
-use sql::error::Result;
-use sql::functions::Intrinsic;
-use sql::plan::Expr;
-use sql::types::{BaseType, Datum, Numeric};
 
 use super::expression::exprs_of;
 use super::forms::{Operand, cast_to, decimal, digits};
@@ -22,7 +22,7 @@ use crate::values::BYTES;
 const MOST_SCALE: i32 = 20;
 
 /// The Arrow type of an integer type.
-fn integer_form(of: sql::types::DataType) -> Option<DataType> {
+fn integer_form(of: alluvium_types::DataType) -> Option<DataType> {
     match of.base {
         _ if of.array => None,
         BaseType::Int2 => Some(DataType::Int16),
@@ -86,7 +86,7 @@ impl Translator<'_> {
         operator: Intrinsic,
         operands: &[Operand],
         args: &[Expr],
-        result: sql::types::DataType,
+        result: alluvium_types::DataType,
     ) -> Option<Physical> {
         let [left, right] = operands else { return None };
         match integer_form(result) {
@@ -154,14 +154,14 @@ impl Translator<'_> {
         )))
     }
 
-    pub(super) fn cast(&self, value: Operand, to: sql::types::DataType) -> Result<Physical> {
+    pub(super) fn cast(&self, value: Operand, to: alluvium_types::DataType) -> Result<Physical> {
         // Domains check the value, and lengths and precisions other than those of numerics are not applied here.
         let is_plain = to.custom == 0 && !to.array && (to.modifier == -1 || to.base == BaseType::Numeric);
         let found = is_plain.then(|| self.plain_cast(value, to)).flatten();
         found.ok_or_else(|| refused("a cast requires the row engine"))
     }
 
-    fn plain_cast(&self, value: Operand, to: sql::types::DataType) -> Option<Physical> {
+    fn plain_cast(&self, value: Operand, to: alluvium_types::DataType) -> Option<Physical> {
         let is_exact = value.is_integer() || value.is_numeric();
         if let Some(form) = integer_form(to) {
             return Some(match &value.form {

@@ -15,12 +15,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use alluvium_base::error::Result;
+use alluvium_planner::plan::Plan;
 use arrow::array::Array;
 use arrow::datatypes::{DataType, Field, Schema};
 use datafusion_physical_plan::ExecutionPlan;
 use datafusion_physical_plan::empty::EmptyExec;
-use sql::error::Result;
-use sql::plan::Plan;
 
 use super::by_rows::result_form;
 use super::forms::{Keep, Operand, alike};

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_executor::RowExpr;
+use alluvium_planner::plan::Expr;
+use alluvium_types::functions::Intrinsic;
+use alluvium_types::{BaseType, Datum};
 use arrow::datatypes::{DataType, SchemaRef};
-use sql::error::Result;
-use sql::executor::RowExpr;
-use sql::functions::Intrinsic;
-use sql::plan::Expr;
-use sql::types::{BaseType, Datum};
 
 use super::paths::path_column;
 use super::{Output, Physical, Translator, column, expr_depth, has_one_value};
@@ -20,10 +20,10 @@ use crate::values::{BYTES, arrow_type, comes_back};
 const DEEPEST_BUCKET: usize = 5;
 
 /// The values that it reads, with their types.
-type Arguments = Vec<(Physical, sql::types::DataType)>;
+type Arguments = Vec<(Physical, alluvium_types::DataType)>;
 
 /// The Arrow type for values that the row engine computes.
-pub(super) fn result_form(of: sql::types::DataType) -> Result<DataType> {
+pub(super) fn result_form(of: alluvium_types::DataType) -> Result<DataType> {
     match arrow_type(of) {
         // NaN has no decimal, and the blanks of a `char` without a length count in its output.
         Some(DataType::Decimal128(..)) if of.base == BaseType::Numeric => Ok(BYTES),

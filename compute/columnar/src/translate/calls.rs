@@ -3,14 +3,14 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_planner::plan::{AggregateCall, Expr};
+use alluvium_types::functions::Intrinsic;
+use alluvium_types::{BaseType, Datum};
 use arrow::compute::SortOptions;
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion_common::ScalarValue;
 use datafusion_expr::Operator;
-use sql::error::Result;
-use sql::functions::Intrinsic;
-use sql::plan::{AggregateCall, Expr};
-use sql::types::{BaseType, Datum};
 
 use super::by_rows::result_form;
 use super::expression::{is_not_null, joined, only_if};
@@ -196,7 +196,7 @@ impl Translator<'_> {
             (Intrinsic::BoolAnd | Intrinsic::BoolOr, ..) => {
                 let wanted = if function == Intrinsic::BoolAnd { Ordering::Less } else { Ordering::Greater };
                 let bits = cast_to(value.expr.clone(), &value.form, &DataType::Int16);
-                let found = calls.add(Primitive::Extreme(wanted, sql::types::DataType::INT2), &[&bits], filter)?;
+                let found = calls.add(Primitive::Extreme(wanted, alluvium_types::DataType::INT2), &[&bits], filter)?;
                 cast_to(found, &DataType::Int16, &DataType::Boolean)
             }
             (Intrinsic::Sum, ..) if is_exact && call.data_type.base == BaseType::Int8 => {
@@ -208,7 +208,7 @@ impl Translator<'_> {
                 return Ok(number::arithmetic(Intrinsic::Divide, both));
             }
             (Intrinsic::Average, Some(float), _) => {
-                let sum = calls.add(Primitive::Sum(sql::types::DataType::FLOAT8), &[&float], filter)?;
+                let sum = calls.add(Primitive::Sum(alluvium_types::DataType::FLOAT8), &[&float], filter)?;
                 let count = cast_to(calls.count(Some(&value.expr), filter)?, &DataType::Int64, &DataType::Float64);
                 // The average of negative zeros is positive.
                 let sum = float::arithmetic(Intrinsic::Add, vec![sum, literal(ScalarValue::Float64(Some(0.0)))]);
@@ -218,7 +218,7 @@ impl Translator<'_> {
                 finish::mean_interval([calls.sum(value, filter)?, calls.count(Some(&value.expr), filter)?])
             }
             (Intrinsic::Variance, ..) if is_exact => {
-                let number = Operand { of: sql::types::DataType::NUMERIC, ..value.clone() };
+                let number = Operand { of: alluvium_types::DataType::NUMERIC, ..value.clone() };
                 let both = [number.clone(), number];
                 let Some(square) = self.arithmetic(Intrinsic::Multiply, &both, &call.args, both[0].of) else {
                     return Ok(None);
@@ -316,7 +316,7 @@ impl Translator<'_> {
         let argument = |arg: &Expr| {
             let constant = has_one_value(arg).then(|| self.value_of(arg)).transpose()?;
             // It becomes a part of the function's name.
-            if constant.iter().flatten().any(|value| value.heap_bytes() > sql::memory::LARGE_BYTES) {
+            if constant.iter().flatten().any(|value| value.heap_bytes() > alluvium_base::memory::LARGE_BYTES) {
                 return Err(refused("an aggregate with a large constant"));
             }
             Ok((arg.data_type(), constant.map(|value| value.unwrap_or(Datum::Null))))

@@ -5,14 +5,15 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_executor::{ExecContext, Execution, Prepared};
+use alluvium_planner::plan::Plan;
+use alluvium_types::Row;
+use alluvium_types::hash::row_bytes;
 use arrow::array::{RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{Field, Schema};
 use datafusion_physical_plan::empty::EmptyExec;
 use futures::{StreamExt, stream};
-use sql::error::Result;
-use sql::executor::{ExecContext, Execution, Prepared, row_bytes};
-use sql::plan::Plan;
-use sql::types::Row;
 
 use super::by_rows::result_form;
 use super::{Output, Piece, Source, Translator, reads_outer_cte, untranslated};

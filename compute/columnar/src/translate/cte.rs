@@ -6,9 +6,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_planner::plan::{Cte, Node, Plan};
 use datafusion_physical_plan::materialized_cte::{MaterializedCteBuffer, MaterializedCteExec, MaterializedCteScanExec};
-use sql::error::Result;
-use sql::plan::{Cte, Node, Plan};
 
 use super::branches::Branches;
 use super::{Output, Piece, Source, Translator};

@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_planner::plan::Expr;
+use alluvium_types::datetime::DAY_US;
+use alluvium_types::functions::{Comparison, FunctionRef, Intrinsic};
+use alluvium_types::{BaseType, Datum};
 use arrow::datatypes::{DataType, SchemaRef};
 use datafusion_expr::Operator;
 use datafusion_physical_expr::expressions::{BinaryExpr, CaseExpr, IsNotNullExpr, IsNullExpr, NotExpr, in_list, like};
-use sql::error::Result;
-use sql::functions::{Comparison, FunctionRef, Intrinsic};
-use sql::plan::Expr;
-use sql::types::datetime::DAY_US;
-use sql::types::{BaseType, Datum};
 
 use super::forms::{Keep, Operand, alike, literal, literal_as};
 use super::paths::path_column;
@@ -90,7 +90,7 @@ impl Translator<'_> {
     }
 
     pub(super) fn over_arrays(&self, expr: &Expr, outputs: &[Output], schema: &SchemaRef) -> Result<Physical> {
-        sql::supervision::descend()?;
+        alluvium_base::supervision::descend()?;
         if let Some(path) = path_column(expr, outputs, schema)? {
             return Ok(path);
         }
@@ -178,7 +178,7 @@ impl Translator<'_> {
             _ => return Ok(None),
         };
         let day = i32::try_from(us / DAY_US).map_err(|_| refused("a timestamp is out of range"))?;
-        let day = Expr::Literal { value: Datum::Date(day), data_type: sql::types::DataType::DATE };
+        let day = Expr::Literal { value: Datum::Date(day), data_type: alluvium_types::DataType::DATE };
         self.operands([expr, &day], outputs, schema).map(Some)
     }
 
@@ -212,7 +212,7 @@ impl Translator<'_> {
         &self,
         function: &FunctionRef,
         args: &[Expr],
-        result: sql::types::DataType,
+        result: alluvium_types::DataType,
         outputs: &[Output],
         schema: &SchemaRef,
     ) -> Result<Physical> {

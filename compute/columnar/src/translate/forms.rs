@@ -4,11 +4,11 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
 use arrow::array::RecordBatch;
 use arrow::datatypes::{DataType, SchemaRef};
 use datafusion_common::ScalarValue;
 use datafusion_physical_expr::expressions::{CastExpr, Literal};
-use sql::error::Result;
 
 use super::untranslated;
 use crate::copy::refused;
@@ -20,7 +20,7 @@ use crate::values::{BYTES, comes_back, convert};
 pub(super) struct Operand {
     pub(super) expr: Physical,
     pub(super) form: DataType,
-    pub(super) of: sql::types::DataType,
+    pub(super) of: alluvium_types::DataType,
 }
 
 /// Properties of a number that a conversion must preserve.
@@ -113,7 +113,7 @@ pub(super) fn folded(expr: Physical) -> Physical {
 }
 
 impl Operand {
-    pub(super) fn new(expr: Physical, of: sql::types::DataType, schema: &SchemaRef) -> Result<Operand> {
+    pub(super) fn new(expr: Physical, of: alluvium_types::DataType, schema: &SchemaRef) -> Result<Operand> {
         Ok(Operand { form: type_of(&expr, schema)?, expr, of: of.beneath() })
     }
 

@@ -6,14 +6,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError};
+use alluvium_planner::plan::{Expr, JoinKind, Node, Plan};
 use arrow::compute::SortOptions;
 use arrow::datatypes::{Field, Schema};
 use datafusion_common::{JoinSide, JoinType, NullEquality};
 use datafusion_physical_expr::PhysicalSortExpr;
 use datafusion_physical_plan::joins::utils::{ColumnIndex, JoinFilter};
 use datafusion_physical_plan::joins::{HashJoinExec, NestedLoopJoinExec, PartitionMode, SortMergeJoinExec};
-use sql::error::{Result, SqlError};
-use sql::plan::{Expr, JoinKind, Node, Plan};
 
 use super::branches::Branches;
 use super::expression::comparable;

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError};
 use arrow::datatypes::{DataType, Schema};
 use datafusion_physical_plan::ExecutionPlan;
 use datafusion_physical_plan::projection::{ProjectionExec, ProjectionExpr};
-use sql::error::{Result, SqlError};
 
 use super::aggregate::Groups;
 use super::forms::Operand;
@@ -33,7 +33,7 @@ fn unlike() -> SqlError {
 fn partial_like(ordinary: &Groups, odd: &Groups) -> Result<Arc<dyn ExecutionPlan>> {
     let partial = ordinary.partial()?;
     let (schema, wanted, keys) = (partial.schema(), odd.partial()?.schema(), odd.values.len());
-    let as_bytes = |at: usize, of: Option<sql::types::DataType>, to: &DataType| match of {
+    let as_bytes = |at: usize, of: Option<alluvium_types::DataType>, to: &DataType| match of {
         Some(of) if *to == BYTES && comes_back(of) => Ok(Operand::new(column(&schema, at), of, &schema)?.converted(to)),
         _ => Err(unlike()),
     };
@@ -44,7 +44,7 @@ fn partial_like(ordinary: &Groups, odd: &Groups) -> Result<Arc<dyn ExecutionPlan
             false => as_bytes(at, own.is_own_key().then_some(own.of), &other.form)?.key(&schema)?,
         });
     }
-    let state = |call: usize, at: usize, of: Option<sql::types::DataType>| -> Result<_> {
+    let state = |call: usize, at: usize, of: Option<alluvium_types::DataType>| -> Result<_> {
         let to = wanted.field(keys + call).data_type();
         Ok(Some(match odd.calls.calls[call].primitive {
             _ if schema.field(at).data_type() == to => column(&schema, at),

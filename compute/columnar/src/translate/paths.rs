@@ -8,13 +8,13 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_planner::plan::{Expr, Node, Plan};
+use alluvium_types::functions::DocumentPath;
 use arrow::array::{AsArray, RecordBatch, StructArray};
 use arrow::datatypes::{DataType, Field, Fields, Schema, SchemaRef};
 use datafusion_expr::ColumnarValue;
 use datafusion_physical_expr_common::physical_expr::PhysicalExpr;
-use sql::error::Result;
-use sql::functions::DocumentPath;
-use sql::plan::{Expr, Node, Plan};
 
 use super::{Output, Physical, column};
 
@@ -22,7 +22,7 @@ use super::{Output, Physical, column};
 pub(super) fn path_of(expr: &Expr) -> Option<(usize, DocumentPath)> {
     let Expr::Call { function, args, .. } = expr else { return None };
     let [document, Expr::Literal { value, .. }] = &args[..] else { return None };
-    if !document.data_type().same_type(sql::types::DataType::JSONB) {
+    if !document.data_type().same_type(alluvium_types::DataType::JSONB) {
         return None;
     }
     let (index, path) = match document {
@@ -167,7 +167,7 @@ pub(super) fn path_column(expr: &Expr, outputs: &[Output], schema: &SchemaRef) -
     let DataType::Struct(fields) = schema.field(at).data_type() else { return Ok(None) };
     let found = fields.find(path_field(&path, DataType::Null).name());
     let (field, _) =
-        found.ok_or_else(|| sql::error::SqlError::internal("a JSON path was not extracted by the scan"))?;
+        found.ok_or_else(|| alluvium_base::error::SqlError::internal("a JSON path was not extracted by the scan"))?;
     Ok(Some(Arc::new(Paths { fields: fields.clone(), taken: Some(field), operands: vec![column(schema, at)] })))
 }
 

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError};
+use alluvium_catalog::Table;
+use alluvium_planner::plan::{Expr, Node, Plan, ScanOutput};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion_physical_plan::ExecutionPlan;
 use datafusion_physical_plan::empty::EmptyExec;
 use datafusion_physical_plan::projection::{ProjectionExec, ProjectionExpr};
-use sql::catalog::Table;
-use sql::error::{Result, SqlError};
-use sql::plan::{Expr, Node, Plan, ScanOutput};
 
 use super::branches::Branches;
 use super::paths::{document, path_field, path_of};
@@ -57,7 +57,7 @@ impl Columns<'_> {
     }
 
     /// `form` is given the place of a column in `ids`, and its type.
-    fn schema(&self, form: impl Fn(usize, sql::types::DataType) -> DataType) -> Result<SchemaRef> {
+    fn schema(&self, form: impl Fn(usize, alluvium_types::DataType) -> DataType) -> Result<SchemaRef> {
         let fields = self.ids.iter().enumerate().map(|(at, id)| {
             let read = &self.table.columns[id.position];
             let unknown = || refused(format!("the type of column {} requires the row engine", read.name));

@@ -3,6 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_planner::plan::{Expr, Node, Plan, SortKey};
+use alluvium_types::Datum;
 use arrow::compute::SortOptions;
 use arrow::datatypes::{DataType, Field, Schema};
 use datafusion_expr::Operator;
@@ -14,9 +17,6 @@ use datafusion_physical_plan::sorts::partitioned_topk::{PartitionedTopKExec, Win
 use datafusion_physical_plan::sorts::sort::SortExec;
 use datafusion_physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
 use datafusion_physical_plan::{ExecutionPlan, ExecutionPlanProperties};
-use sql::error::Result;
-use sql::plan::{Expr, Node, Plan, SortKey};
-use sql::types::Datum;
 
 use super::forms::literal;
 use super::{

@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_planner::plan::Expr;
+use alluvium_types::datetime::{
+    DAY_US, HOUR_US, MINUTE_US, SECOND_US, When, is_always_utc, local_from_utc, parse_zone, utc_from_local,
+};
+use alluvium_types::functions::{EvalContext, FunctionRef, Intrinsic, unit_name};
+use alluvium_types::{BaseType, Datum, Interval};
 use arrow::datatypes::{DataType, SchemaRef};
 use datafusion_expr::Operator;
 use datafusion_physical_expr::expressions::CaseExpr;
-use sql::error::Result;
-use sql::functions::{EvalContext, FunctionRef, Intrinsic, unit_name};
-use sql::plan::Expr;
-use sql::types::datetime::{
-    DAY_US, HOUR_US, MINUTE_US, SECOND_US, When, is_always_utc, local_from_utc, parse_zone, utc_from_local,
-};
-use sql::types::{BaseType, Datum, Interval};
 
 use super::expression::{exprs_of, joined};
 use super::forms::Operand;
@@ -159,8 +159,8 @@ impl Translator<'_> {
         };
         let Some(field) = field else { return Ok(None) };
         let (field, data_type) = match intrinsic {
-            Intrinsic::DatePart => (number::to_float(field), sql::types::DataType::FLOAT8),
-            _ if self.reads_odd_times => (number::to_bytes(field), sql::types::DataType::NUMERIC),
+            Intrinsic::DatePart => (number::to_float(field), alluvium_types::DataType::FLOAT8),
+            _ if self.reads_odd_times => (number::to_bytes(field), alluvium_types::DataType::NUMERIC),
             _ => return Ok(Some(field)),
         };
         if !self.reads_odd_times {

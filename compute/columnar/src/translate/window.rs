@@ -3,20 +3,23 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_planner::plan::{Expr, FrameBound, FrameUnits, Node, Plan, SortKey, WindowCall, WindowFunction};
+use alluvium_syntax::ast::FrameExclusion;
+use alluvium_types::functions::Comparison;
+use alluvium_types::{BaseType, Datum};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion_physical_expr::Partitioning;
 use datafusion_physical_plan::repartition::RepartitionExec;
-use sql::error::Result;
-use sql::functions::Comparison;
-use sql::plan::{Expr, FrameBound, FrameExclusion, FrameUnits, Node, Plan, SortKey, WindowCall, WindowFunction};
-use sql::types::{BaseType, Datum};
 
 use super::calls::Calls;
 use super::expression::{comparable, exprs_of, only_if};
 use super::forms::{Keep, alike};
 use super::sort::{each_sorted, options, sorted};
-use super::{FEW_ROWS, Output, Physical, Piece, Translator, column, columns_of, conjuncts, gathered, has_one_value};
-use super::{is_same, projected, untranslated};
+use super::{
+    FEW_ROWS, Output, Physical, Piece, Translator, column, columns_of, conjuncts, gathered, has_one_value, is_same,
+    projected, untranslated,
+};
 use crate::copy::refused;
 use crate::window::frame::{Bound, Frame};
 use crate::window::ranks::Rank;

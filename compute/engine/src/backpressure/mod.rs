@@ -27,15 +27,15 @@ use std::cell::Cell;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use base::error::Result;
-use base::store::LogLimit;
-use base::supervision::check_interrupt;
+use alluvium_base::error::Result;
+use alluvium_base::store::LogLimit;
+use alluvium_base::supervision::check_interrupt;
 use metrics::{counter, gauge};
 use parking_lot::Mutex;
+pub(crate) use watch::Watch;
 
 use crate::blocking::{INTERRUPT_POLL, blocking};
 use crate::threads;
-pub(crate) use watch::Watch;
 
 /// A commit waits no longer than this, whatever it owes: its session must not look dead.
 const LONGEST_COMMIT_DELAY: Duration = Duration::from_secs(1);
@@ -142,7 +142,7 @@ impl Backpressure {
                 false => owed.min(INTERRUPT_POLL).min(longest - waited),
             };
             check_interrupt()?;
-            let _wait = crate::blocking::waiting(base::interrupt::Wait::Backpressure);
+            let _wait = crate::blocking::waiting(alluvium_base::interrupt::Wait::Backpressure);
             blocking(|| threads::sleep(pause));
             waited += pause;
             self.delayed_us.fetch_add(pause.as_micros() as u64, Ordering::Relaxed);

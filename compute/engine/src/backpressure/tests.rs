@@ -3,9 +3,9 @@
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use base::error::SqlState;
-use base::store::{Interrupt, InterruptReason};
-use base::supervision::interruptible;
+use alluvium_base::error::SqlState;
+use alluvium_base::store::{Interrupt, InterruptReason};
+use alluvium_base::supervision::interruptible;
 
 use super::control::Component;
 use super::{Backpressure, LONGEST_COMMIT_DELAY, charge};

@@ -4,13 +4,13 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use base::store::LogLimit;
-use logstore::archive::ARCHIVE_CONSUMER;
-use logstore::client::LogClient;
+use alluvium_base::store::LogLimit;
+use alluvium_logstore::archive::ARCHIVE_CONSUMER;
+use alluvium_logstore::client::LogClient;
+use alluvium_pageserver::client::{PageClient, PageServerStatus};
+use alluvium_storage::page::PAGE_SIZE_BYTES;
+use alluvium_storage::{BranchId, Epoch, Lsn};
 use metrics::gauge;
-use pageserver::client::{PageClient, PageServerStatus};
-use storage::page::PAGE_SIZE_BYTES;
-use storage::{BranchId, Epoch, Lsn};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 

@@ -7,12 +7,12 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use base::page_reads::Tier;
+use alluvium_base::page_reads::Tier;
+use alluvium_pageserver::client::{PageError, PageImage, Priority};
+use alluvium_storage::btree::{self, Depth, MOST_LEAVES_AHEAD};
+use alluvium_storage::{Lsn, PageNo, TreeId};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use pageserver::client::{PageError, PageImage, Priority};
-use storage::btree::{self, Depth, MOST_LEAVES_AHEAD};
-use storage::{Lsn, PageNo, TreeId};
 use tokio::time::Instant;
 
 use super::fetch::Route;
@@ -182,7 +182,7 @@ impl PageCache {
         if entries.is_empty() {
             return;
         }
-        let _wait = crate::blocking::waiting(base::interrupt::Wait::PageRead);
+        let _wait = crate::blocking::waiting(alluvium_base::interrupt::Wait::PageRead);
         let (began, mut is_read_ahead) = (Instant::now(), false);
         for (number, found) in entries.iter().enumerate() {
             // Any read may be the first that waits for the device.

@@ -6,8 +6,8 @@
 use std::ptr;
 use std::sync::atomic::{AtomicPtr, AtomicU32, AtomicU64, Ordering};
 
+use alluvium_storage::PageNo;
 use parking_lot::Mutex;
-use storage::PageNo;
 
 const LEVEL_BITS: u32 = 12;
 const LEVEL_SIZE: usize = 1 << LEVEL_BITS;

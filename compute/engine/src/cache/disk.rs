@@ -3,11 +3,11 @@
 //! The disk cache holds pages as they are in memory, unsealed. Its reads are not single-flight: two threads that read the same page
 //! at once cost less than the bookkeeping would, and only one copy is installed.
 
-use base::interrupt::Wait;
-use base::page_reads::Tier;
-use pagecache::disk::Found;
-use pageserver::client::Priority;
-use storage::{Lsn, PageNo};
+use alluvium_base::interrupt::Wait;
+use alluvium_base::page_reads::Tier;
+use alluvium_pagecache::disk::Found;
+use alluvium_pageserver::client::Priority;
+use alluvium_storage::{Lsn, PageNo};
 use tokio::time::Instant;
 
 use super::{CacheError, Frame, PageCache, PinnedPage, statistics};

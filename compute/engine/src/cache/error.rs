@@ -1,9 +1,9 @@
 //! Page read errors and their SQLSTATEs.
 
-use base::error::{SqlError, SqlState};
-use pageserver::client::PageError;
-use storage::btree::TreeError;
-use storage::{Lsn, PageNo};
+use alluvium_base::error::{SqlError, SqlState};
+use alluvium_pageserver::client::PageError;
+use alluvium_storage::btree::TreeError;
+use alluvium_storage::{Lsn, PageNo};
 
 /// Why a page or what is in it could not be had.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

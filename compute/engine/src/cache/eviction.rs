@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use storage::Lsn;
+use alluvium_storage::Lsn;
 use tokio::time::Instant;
 
 use super::pool::{Frame, frames_of};

@@ -4,22 +4,21 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use base::page_reads::Tier;
-use base::supervision::check_interrupt;
+use alluvium_base::page_reads::Tier;
+use alluvium_base::supervision::check_interrupt;
+use alluvium_pageserver::client::{GetPage, PageError, PageImage, Priority};
+use alluvium_storage::page::{Page, PageDamage};
+use alluvium_storage::{Lsn, PageNo};
 use hashbrown::HashMap;
 use hashbrown::hash_map::Entry;
-use pageserver::client::{GetPage, PageError, PageImage, Priority};
 use parking_lot::{Condvar, Mutex};
 use smallvec::SmallVec;
-use storage::page::{Page, PageDamage};
-use storage::{Lsn, PageNo};
 use tokio::time::Instant;
 
 use super::pool::Frame;
 use super::{CacheError, PageCache, PinnedPage, statistics};
 use crate::blocking::{INTERRUPT_POLL, block_on, blocking};
-use crate::reclamation;
-use crate::threads;
+use crate::{reclamation, threads};
 
 /// How long a page server may be away, or make no progress through the log, before a statement fails.
 const FETCH_DEADLINE: Duration = Duration::from_secs(30);
@@ -135,7 +134,7 @@ impl PageCache {
     fn wait_for_fetch(&self, page: PageNo) -> Result<(), CacheError> {
         let Some(flight) = self.flights.pages.lock().get(&page).cloned() else { return Ok(()) };
         let began = Instant::now();
-        let _wait = crate::blocking::waiting(base::interrupt::Wait::PageRead);
+        let _wait = crate::blocking::waiting(alluvium_base::interrupt::Wait::PageRead);
         let outcome = blocking(|| {
             let mut landed = flight.landed.lock();
             while !*landed {
@@ -172,7 +171,7 @@ impl PageCache {
     /// Waits for requests over the network, and counts the wait.
     pub(super) fn round_trip<T>(&self, requests: impl Future<Output = T>) -> Result<T, CacheError> {
         let began = Instant::now();
-        let _wait = crate::blocking::waiting(base::interrupt::Wait::PageRead);
+        let _wait = crate::blocking::waiting(alluvium_base::interrupt::Wait::PageRead);
         let answer = block_on(&self.runtime, requests);
         let waited = began.elapsed();
         self.counters.reads.waited(1, waited);
@@ -234,7 +233,7 @@ impl PageCache {
         let priority = Priority::Background;
         let requests: Vec<GetPage> =
             pages.iter().map(|page| GetPage { page: *page, at, not_modified_since: at, priority }).collect();
-        let _wait = crate::blocking::waiting(base::interrupt::Wait::PageRead);
+        let _wait = crate::blocking::waiting(alluvium_base::interrupt::Wait::PageRead);
         let answers = match block_on(&self.runtime, self.client.get_pages(self.branch, &requests)) {
             Ok(answers) => answers,
             Err(error) => return pages.iter().map(|_| Err(CacheError::Interrupted(error.clone()))).collect(),

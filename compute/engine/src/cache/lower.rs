@@ -4,14 +4,14 @@
 
 use std::sync::{Arc, OnceLock};
 
-use base::page_reads::Tier;
+use alluvium_base::page_reads::Tier;
+use alluvium_pagecache::disk::DiskCache;
+use alluvium_pagecache::shared::{Answer, SharedCache};
+use alluvium_pagecache::{CachedPage, Validity};
+use alluvium_pageserver::client::{GetPage, PageClient, PageImage};
+use alluvium_storage::page::Page;
+use alluvium_storage::{BranchId, Lsn, PageNo};
 use bytes::Bytes;
-use pagecache::disk::DiskCache;
-use pagecache::shared::{Answer, SharedCache};
-use pagecache::{CachedPage, Validity};
-use pageserver::client::{GetPage, PageClient, PageImage};
-use storage::page::Page;
-use storage::{BranchId, Lsn, PageNo};
 
 use crate::positions::Positions;
 

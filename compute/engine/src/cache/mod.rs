@@ -35,31 +35,30 @@ mod working_set;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
-use logstore::client::EpochGrant;
-use pagecache::disk::DiskCache;
-use pageserver::client::PageClient;
-use parking_lot::{Mutex, MutexGuard};
-use storage::page::Page;
-use storage::{BranchId, Lsn, PageNo, TreeId};
-use tokio::runtime::Handle;
-
+use alluvium_logstore::client::EpochGrant;
+use alluvium_pagecache::disk::DiskCache;
+use alluvium_pageserver::client::PageClient;
+use alluvium_storage::page::Page;
+use alluvium_storage::{BranchId, Lsn, PageNo, TreeId};
+use directory::Directory;
 pub(crate) use directory::MAX_PAGES;
 pub(crate) use error::{CacheError, tree_error};
 pub(crate) use eviction::Eviction;
+use fetch::Flights;
+use lower::LowerTiers;
+use parking_lot::{Mutex, MutexGuard};
 pub(crate) use pool::Frame;
+use pool::{CURRENT, FramePool, PENDING};
 pub(crate) use reader::{GuardedReader, PinnedPage, SnapshotReader};
+use statistics::ReadTotals;
 pub(crate) use statistics::thread_reads;
+use tokio::runtime::Handle;
+use working_set::WorkingSet;
 
 use crate::positions::Positions;
 use crate::reclamation::{self, Guard};
 use crate::snapshot::{Snapshot, Snapshots};
 use crate::tiers::{MemoryScale, TierConfig};
-use directory::Directory;
-use fetch::Flights;
-use lower::LowerTiers;
-use pool::{CURRENT, FramePool, PENDING};
-use statistics::ReadTotals;
-use working_set::WorkingSet;
 
 /// See the module.
 pub(crate) struct PageCache {

@@ -14,9 +14,9 @@
 use std::ptr::NonNull;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
 
+use alluvium_storage::page::{PAGE_SIZE_BYTES, Page};
+use alluvium_storage::{Lsn, PageNo};
 use parking_lot::Mutex;
-use storage::page::{PAGE_SIZE_BYTES, Page};
-use storage::{Lsn, PageNo};
 
 use super::region::Region;
 

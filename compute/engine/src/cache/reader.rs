@@ -3,9 +3,9 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
-use storage::btree::PageReader;
-use storage::page::Page;
-use storage::{Lsn, PageNo};
+use alluvium_storage::btree::PageReader;
+use alluvium_storage::page::Page;
+use alluvium_storage::{Lsn, PageNo};
 
 use super::pool::{Frame, FramePool};
 use super::{CacheError, PageCache};

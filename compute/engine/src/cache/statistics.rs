@@ -7,7 +7,7 @@ use std::cell::Cell;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use base::page_reads::{PageReads, Tier};
+use alluvium_base::page_reads::{PageReads, Tier};
 
 const HITS_PER_UPDATE: u64 = 256;
 

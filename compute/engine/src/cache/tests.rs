@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use logstore::client::EpochGrant;
-use storage::{BranchId, Epoch, Lsn, PageNo};
+use alluvium_logstore::client::EpochGrant;
+use alluvium_storage::{BranchId, Epoch, Lsn, PageNo};
 use tokio::runtime::Runtime;
 
 use super::eviction::Collector;
@@ -22,7 +22,7 @@ fn cache(runtime: &Runtime, pages: usize) -> Arc<PageCache> {
     let positions = Arc::new(Positions::new(Lsn(100)));
     let config = CacheConfig {
         branch: BranchId(1),
-        memory_bytes: pages * storage::page::PAGE_SIZE_BYTES,
+        memory_bytes: pages * alluvium_storage::page::PAGE_SIZE_BYTES,
         tiers: crate::TierConfig::default(),
         client: Arc::new(ReplayPages::new(Arc::new(MemoryLog::default()))),
         runtime: runtime.handle().clone(),
@@ -218,7 +218,7 @@ fn within_a_group_a_page_is_copied_once() {
 
 #[test]
 fn a_frame_is_free_again_once_its_last_pin_is_gone() {
-    let pool = FramePool::new(16 * storage::page::PAGE_SIZE_BYTES, 0);
+    let pool = FramePool::new(16 * alluvium_storage::page::PAGE_SIZE_BYTES, 0);
     let frames: Vec<_> = std::iter::from_fn(|| pool.take()).collect();
     assert_eq!((frames.len(), pool.available()), (16, 0));
     // The reserve is for the sequencer only.

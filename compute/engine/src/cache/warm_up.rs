@@ -3,11 +3,11 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use alluvium_pagecache::page_list::{MAX_LISTED_PAGES, PageList};
+use alluvium_pageserver::client::{GetPage, PageImage, Priority};
+use alluvium_storage::page::{PAGE_SIZE_BYTES, Page};
+use alluvium_storage::{Lsn, PageNo};
 use bytes::Bytes;
-use pagecache::page_list::{MAX_LISTED_PAGES, PageList};
-use pageserver::client::{GetPage, PageImage, Priority};
-use storage::page::{PAGE_SIZE_BYTES, Page};
-use storage::{Lsn, PageNo};
 use tokio::time::sleep;
 
 use super::pool::Frame;

@@ -7,8 +7,8 @@ use std::hash::BuildHasher;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use alluvium_storage::PageNo;
 use foldhash::quality::FixedState;
-use storage::PageNo;
 
 use super::{Frame, PageCache};
 
@@ -79,7 +79,7 @@ impl PageCache {
 
     /// The estimated size of the distinct pages that were used in the last `window`.
     pub(crate) fn working_set_bytes(&self, window: Duration) -> u64 {
-        self.working_set.pages(window.as_secs()) * storage::page::PAGE_SIZE_BYTES as u64
+        self.working_set.pages(window.as_secs()) * alluvium_storage::page::PAGE_SIZE_BYTES as u64
     }
 }
 

@@ -8,11 +8,10 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use storage::Lsn;
+use alluvium_storage::Lsn;
 
-use super::LockModes;
-use super::LockName;
 use super::table::LockTable;
+use super::{LockModes, LockName};
 
 /// A power of two. Some hundred are in use at a time, those of commits that are not durable.
 const PLACES: usize = 1 << 14;

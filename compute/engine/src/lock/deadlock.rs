@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use base::error::{SqlError, SqlState};
+use alluvium_base::error::{SqlError, SqlState};
 use hashbrown::{HashMap, HashSet};
 
 use super::table::{Lock, LockTable, WaitKind, Waiter, Waits};

@@ -7,7 +7,7 @@
 
 use std::sync::atomic::Ordering;
 
-use storage::TreeId;
+use alluvium_storage::TreeId;
 
 use super::table::LockTable;
 use super::{LockModes, LockName, OwnerId};

@@ -23,14 +23,13 @@ mod table;
 #[cfg(test)]
 mod tests;
 
+use std::hash::{BuildHasher, Hasher};
+
+use alluvium_base::store::{AdvisoryKey, LockTarget};
+use alluvium_storage::{PageNo, TreeId};
 pub(crate) use modes::LockModes;
 pub(crate) use owner::OwnerId;
 pub(crate) use table::{Acquired, LockTable};
-
-use std::hash::{BuildHasher, Hasher};
-
-use base::store::{AdvisoryKey, LockTarget};
-use storage::{PageNo, TreeId};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct LockName {

@@ -1,6 +1,6 @@
 //! PostgreSQL's table lock modes and their conflicts.
 
-use base::store::{RowLockMode, TableLockMode};
+use alluvium_base::store::{RowLockMode, TableLockMode};
 
 /// A set of lock modes, one bit each.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use base::store::LockStatus;
+use alluvium_base::store::LockStatus;
 
 use super::LockName;
 use super::table::{Lock, LockTable, Waiter};

@@ -6,13 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use base::error::{Result, SqlError, SqlState};
-use base::store::{Interrupt, WaitPolicy};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{Interrupt, WaitPolicy};
+use alluvium_storage::TreeId;
 use hashbrown::HashMap;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use smallvec::SmallVec;
-
-use storage::TreeId;
 use tokio::time::Instant;
 
 use super::commit_lsns::CommitLsns;
@@ -368,7 +367,7 @@ impl LockTable {
     }
 
     fn wait(&self, name: LockName, waiter: &Arc<Waiter>, interrupt: &Interrupt) -> Result<()> {
-        let _wait = interrupt.waiting(base::interrupt::Wait::Lock);
+        let _wait = interrupt.waiting(alluvium_base::interrupt::Wait::Lock);
         let for_waker = waiter.clone();
         // The lock around `notify` orders it after the waiter's check of the flag.
         interrupt.set_waker(Some(Box::new(move || {

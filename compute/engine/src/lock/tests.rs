@@ -5,9 +5,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use base::error::{Result, SqlState};
-use base::store::{AdvisoryKey, Interrupt, InterruptReason, LockTarget, RowLockMode, TableLockMode, WaitPolicy};
-use storage::{PageNo, TreeId};
+use alluvium_base::error::{Result, SqlState};
+use alluvium_base::store::{
+    AdvisoryKey, Interrupt, InterruptReason, LockTarget, RowLockMode, TableLockMode, WaitPolicy,
+};
+use alluvium_storage::{PageNo, TreeId};
 
 use super::table::Acquired;
 use super::{LockModes, LockName, LockTable, OwnerId};

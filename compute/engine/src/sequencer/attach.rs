@@ -4,13 +4,13 @@
 //! by the number of leaves, however much was written. A leaf that another commit changed meanwhile is reported:
 //! its writes must be built into its current version.
 
-use storage::btree::{self, PageWriter, ReplacementNeeds};
-use storage::{Lsn, PageNo};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_storage::btree::{self, PageWriter, ReplacementNeeds};
+use alluvium_storage::{Lsn, PageNo};
 
 use super::commit::{BATCH_LIMIT_BYTES, refused};
 use super::rebuilt::RebuiltLeaves;
 use super::{Commit, CommitTree, Sequencer, SequencerError};
-use base::error::{Result, SqlError, SqlState};
 
 /// A commit whose leaves are built.
 pub(crate) struct LargeBatch<'a> {
@@ -45,7 +45,7 @@ impl Sequencer {
                 inner.writes_catalog = self.writes_catalog(batch.commit);
                 self.batch(&mut inner, Some(batch.commit), &mut [], |writer| {
                     // Leaves that are freed go there.
-                    writer.latest(storage::meta::META_PAGE)?;
+                    writer.latest(alluvium_storage::meta::META_PAGE)?;
                     let mut needs = vec![ReplacementNeeds::default(); batch.rebuilt.len()];
                     for (number, tree) in batch.rebuilt.iter().enumerate() {
                         for (position, leaf) in tree.iter() {
@@ -69,7 +69,7 @@ impl Sequencer {
                         .iter()
                         .map(|tree| btree::prepare(writer, tree.tree, tree.pairs()).map_err(refused))
                         .collect::<Result<Vec<_>, _>>()?;
-                    let freed = batch.unused.len() / storage::meta::META_CAPACITY + 1;
+                    let freed = batch.unused.len() / alluvium_storage::meta::META_CAPACITY + 1;
                     let rebuilt: usize = needs.iter().map(ReplacementNeeds::pages_bound).sum();
                     self.check_room_with(&prepared, true, rebuilt + freed)?;
                     for tree in batch.rebuilt {
@@ -80,7 +80,7 @@ impl Sequencer {
                     for (tree, prepared) in batch.direct.iter().zip(&prepared) {
                         btree::apply_sorted_afresh(writer, prepared, tree.pairs())?;
                     }
-                    storage::meta::free(writer, batch.unused)
+                    alluvium_storage::meta::free(writer, batch.unused)
                 })
             });
             std::mem::swap(&mut replaced, &mut inner.replaced);

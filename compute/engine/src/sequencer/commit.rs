@@ -3,23 +3,22 @@
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
-use base::error::{Result, SqlError, SqlState};
-use base::supervision::check_interrupt;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::supervision::check_interrupt;
+use alluvium_storage::btree::{self, Depth, LocatedPages, Prepared};
+use alluvium_storage::page::PAGE_SIZE_BYTES;
+use alluvium_storage::{Lsn, PageNo, TreeId};
 use bytes::Bytes;
 use parking_lot::MutexGuard;
 use smallvec::SmallVec;
-use storage::btree::{self, Depth, LocatedPages, Prepared};
-use storage::page::PAGE_SIZE_BYTES;
-use storage::{Lsn, PageNo, TreeId};
 
 use super::writer::{BatchWriter, NewestReader};
 use super::{Inner, Sequencer, SequencerError};
 use crate::blocking::{INTERRUPT_POLL, blocking};
 use crate::cache::{CacheError, CopiedPage, GuardedReader, PinnedPage, SnapshotReader};
-use crate::reclamation;
 use crate::serializable::Validation;
-use crate::threads;
 use crate::transaction::{TreeWrites, Writes};
+use crate::{reclamation, threads};
 
 /// The largest step back of the wall clock that commit times do not follow, in microseconds.
 const SMOOTHED_STEP_US: u64 = 1_000_000;
@@ -31,7 +30,7 @@ const COPY_AHEAD_LIMIT: usize = 256;
 /// within these bounds.
 const UNSEALED_LIMITS_BYTES: (u64, u64) = (4 << 20, 32 << 20);
 /// Longest batch that we make; consumers refuse more.
-pub(super) const BATCH_LIMIT_BYTES: usize = (storage::batch::MAX_BATCH_BYTES / 2) as usize;
+pub(super) const BATCH_LIMIT_BYTES: usize = (alluvium_storage::batch::MAX_BATCH_BYTES / 2) as usize;
 
 /// The writes to one tree.
 pub(crate) struct CommitTree {
@@ -137,7 +136,7 @@ impl Sequencer {
         if self.unsealed_bytes.load(Ordering::Relaxed) < limit_bytes {
             return self.shipper.check();
         }
-        let _wait = crate::blocking::waiting(base::interrupt::Wait::Log);
+        let _wait = crate::blocking::waiting(alluvium_base::interrupt::Wait::Log);
         blocking(|| {
             let mut waiting = self.waiting.lock();
             while self.unsealed_bytes.load(Ordering::Relaxed) >= limit_bytes {

@@ -24,18 +24,17 @@ mod writer;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use base::catalog_history::{CatalogDelta, CatalogHistory};
-use base::error::{Result, SqlError, SqlState};
-use bytes::Bytes;
-use hashbrown::HashMap;
-use pageserver::config::WallClock;
-use parking_lot::{Condvar, Mutex, MutexGuard};
-use storage::batch::BatchEncoder;
-use storage::btree::TreeError;
-use storage::{Lsn, PageNo, TreeId};
-
+use alluvium_base::catalog_history::{CatalogDelta, CatalogHistory};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_pageserver::config::WallClock;
+use alluvium_storage::batch::BatchEncoder;
+use alluvium_storage::btree::TreeError;
+use alluvium_storage::{Lsn, PageNo, TreeId};
 pub(crate) use attach::{Attached, LargeBatch};
+use bytes::Bytes;
 pub(crate) use commit::{Commit, CommitTree};
+use hashbrown::HashMap;
+use parking_lot::{Condvar, Mutex, MutexGuard};
 pub(crate) use rebuilt::{RebuiltLeaf, RebuiltLeaves};
 pub(crate) use trees::PageRun;
 
@@ -46,7 +45,7 @@ use crate::serializable::WriteHistory;
 use crate::shipper::{CANNOT_WRITE, Group, Shipper};
 
 /// Log bytes between two appends' cuts. The log takes twice as much in one append.
-pub(crate) const PART_LIMIT_BYTES: usize = storage::batch::DEFAULT_PART_BYTES;
+pub(crate) const PART_LIMIT_BYTES: usize = alluvium_storage::batch::DEFAULT_PART_BYTES;
 
 /// Attached trees remembered before those that no snapshot can miss are forgotten.
 const ATTACHED_LIMIT: usize = 1024;
@@ -201,8 +200,8 @@ impl Sequencer {
             waiting: Mutex::new(()),
             sealed: Condvar::new(),
             catalog_version: AtomicU64::new(end.0),
-            catalog_tree: storage::meta::CATALOG_TREE,
-            pending_frees_tree: storage::meta::PENDING_FREES_TREE,
+            catalog_tree: alluvium_storage::meta::CATALOG_TREE,
+            pending_frees_tree: alluvium_storage::meta::PENDING_FREES_TREE,
             commits: AtomicU64::new(0),
             attached: Mutex::new(HashMap::new()),
             last_attached: AtomicU64::new(end.0),

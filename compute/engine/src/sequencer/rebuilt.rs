@@ -3,11 +3,11 @@
 //! A commit of a gigabyte rebuilds more than a hundred thousand leaves; kept encoded they take some fifty bytes
 //! each.
 
+use alluvium_storage::btree::Replacement;
+use alluvium_storage::bulk::NewLeaf;
+use alluvium_storage::varint::{DecodeError, Input, put_bytes, put_varint};
+use alluvium_storage::{Lsn, PageNo, TreeId};
 use hashbrown::HashSet;
-use storage::btree::Replacement;
-use storage::bulk::NewLeaf;
-use storage::varint::{DecodeError, Input, put_bytes, put_varint};
-use storage::{Lsn, PageNo, TreeId};
 
 /// One leaf's replacement, with where it came from.
 #[derive(Clone, Debug)]

@@ -2,10 +2,10 @@
 
 use std::sync::atomic::Ordering;
 
-use base::error::{Result, SqlError, SqlState};
-use storage::Lsn;
-use storage::batch::Batch;
-use storage::redo::redo;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_storage::Lsn;
+use alluvium_storage::batch::Batch;
+use alluvium_storage::redo::redo;
 
 use super::{Inner, Sequencer};
 use crate::reclamation;

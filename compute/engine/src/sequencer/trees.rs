@@ -3,12 +3,12 @@
 //! Pages that no tree leads to are named in the tree of pending frees by the very batch that takes their numbers. So a
 //! crash, like an abort, leaves rows that say what to free, and never a lost page.
 
-use base::error::Result;
-use storage::btree::{self, PageWriter, Prepared, Reclaimed};
-use storage::bulk::BulkTree;
-use storage::pending_frees::PendingFree;
-use storage::record::{Record, RedoOp};
-use storage::{Lsn, PageNo, TreeId, meta};
+use alluvium_base::error::Result;
+use alluvium_storage::btree::{self, PageWriter, Prepared, Reclaimed};
+use alluvium_storage::bulk::BulkTree;
+use alluvium_storage::pending_frees::PendingFree;
+use alluvium_storage::record::{Record, RedoOp};
+use alluvium_storage::{Lsn, PageNo, TreeId, meta};
 
 use super::commit::refused;
 use super::writer::BatchWriter;
@@ -122,7 +122,7 @@ impl Sequencer {
     pub(crate) fn write_loaded(&self, records: &[Vec<u8>]) -> Result<Lsn> {
         let decoded: Vec<Record<'_>> =
             records.iter().map(|record| Record::decode_exact(record)).collect::<Result<_, _>>().map_err(|error| {
-                base::error::SqlError::internal(format!("cannot decode a bulk-loaded page: {error}"))
+                alluvium_base::error::SqlError::internal(format!("cannot decode a bulk-loaded page: {error}"))
             })?;
         let (_, lsn) = self.upkeep_batch(|writer| {
             for record in &decoded {

@@ -1,12 +1,12 @@
 //! The latest pages: [`BatchWriter`], as trees change them within one batch, and [`NewestReader`], as
 //! the holder of the sequencer reads them.
 
-use base::error::SqlError;
-use storage::PageNo;
-use storage::batch::BatchEncoder;
-use storage::btree::{PageReader, PageWriter, TreeError};
-use storage::page::Page;
-use storage::record::RedoOp;
+use alluvium_base::error::SqlError;
+use alluvium_storage::PageNo;
+use alluvium_storage::batch::BatchEncoder;
+use alluvium_storage::btree::{PageReader, PageWriter, TreeError};
+use alluvium_storage::page::Page;
+use alluvium_storage::record::RedoOp;
 
 use super::SequencerError;
 use crate::cache::{Change, CopiedPage, PageCache};
@@ -73,7 +73,7 @@ impl PageWriter for BatchWriter<'_> {
                 "page {page} was not in memory, or no memory was left, while a commit was applied"
             ))));
         };
-        storage::redo::redo(target, op)
+        alluvium_storage::redo::redo(target, op)
             .map_err(|error| SequencerError::Broken(TreeError::Damaged { tree: target.tree(), page, reason: error.0 }))
     }
 }

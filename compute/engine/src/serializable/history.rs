@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use alluvium_storage::{Lsn, TreeId};
 use parking_lot::Mutex;
-use storage::{Lsn, TreeId};
 
 use super::ReadSet;
 use crate::sequencer::Commit;
@@ -119,7 +119,7 @@ impl State {
 
 #[cfg(test)]
 mod tests {
-    use storage::PageNo;
+    use alluvium_storage::PageNo;
 
     use super::*;
 

@@ -14,8 +14,8 @@ mod recording_cursor;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use base::error::{Result, SqlError, SqlState};
-use storage::Lsn;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_storage::Lsn;
 
 pub(crate) use self::history::WriteHistory;
 pub(crate) use self::read_set::ReadSet;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use base::store::KeyRange;
-use storage::TreeId;
+use alluvium_base::store::KeyRange;
+use alluvium_storage::TreeId;
 
 use crate::transaction::{TreeWrites, Write};
 
@@ -186,9 +186,9 @@ impl ReadSet {
 mod tests {
     use std::ops::RangeBounds;
 
+    use alluvium_storage::PageNo;
     use bytes::Bytes;
     use proptest::prelude::*;
-    use storage::PageNo;
 
     use super::*;
 

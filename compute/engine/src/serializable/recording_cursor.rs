@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use base::error::Result;
-use base::store::{Cursor, Direction, KeyRange, PeekVisitor};
+use alluvium_base::error::Result;
+use alluvium_base::store::{Cursor, Direction, KeyRange, PeekVisitor};
+use alluvium_storage::TreeId;
 use parking_lot::Mutex;
-use storage::TreeId;
 
 use super::read_set::{ReadSet, successor};
 

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use logstore::client::{Asker, LogClient, ReplicaReport};
-use storage::Lsn;
+use alluvium_logstore::client::{Asker, LogClient, ReplicaReport};
+use alluvium_storage::Lsn;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 

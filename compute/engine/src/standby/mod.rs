@@ -15,17 +15,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use base::error::{SqlError, SqlState};
-use base::store::ReplayStatus;
+use alluvium_base::error::{SqlError, SqlState};
+use alluvium_base::store::ReplayStatus;
+use alluvium_logstore::client::{LogClient, LogError};
+use alluvium_storage::batch::{Batch, BatchDecoder};
+use alluvium_storage::{BranchId, Lsn};
 use futures::StreamExt;
-use logstore::client::{LogClient, LogError};
-use storage::batch::{Batch, BatchDecoder};
-use storage::{BranchId, Lsn};
-
-use crate::engine::Engine;
-
 pub(crate) use gate::{CatalogGate, GatePass};
 pub(crate) use lag::{Lag, REPORT_EVERY, Reporting};
+
+use crate::engine::Engine;
 
 /// State that only a read replica has.
 #[derive(Default)]

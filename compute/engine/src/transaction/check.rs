@@ -8,13 +8,13 @@ use std::cell::RefCell;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use base::error::{Result, SqlError, SqlState};
-use base::store::PageProblem;
-use pageserver::client::PageError;
-use storage::btree::{self, Cursor, PageReader, SpaceCheck, TreeError, TreeVisitor};
-use storage::page::Page;
-use storage::pending_frees::PendingFree;
-use storage::{Lsn, PageNo, TreeId};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::PageProblem;
+use alluvium_pageserver::client::PageError;
+use alluvium_storage::btree::{self, Cursor, PageReader, SpaceCheck, TreeError, TreeVisitor};
+use alluvium_storage::page::Page;
+use alluvium_storage::pending_frees::PendingFree;
+use alluvium_storage::{Lsn, PageNo, TreeId};
 
 use crate::cache::{CacheError, PageCache};
 use crate::sequencer::Sequencer;
@@ -142,7 +142,7 @@ impl TreeVisitor<CheckError> for Report<'_, '_> {
     }
 }
 
-/// See [`base::store::Statement::check_pages`]. `trees` are none of the caller's own.
+/// See [`alluvium_base::store::Statement::check_pages`]. `trees` are none of the caller's own.
 pub(super) fn check_pages(
     sequencer: &Sequencer,
     at: Lsn,

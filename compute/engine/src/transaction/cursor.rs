@@ -4,11 +4,10 @@ use std::cmp::Ordering;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use base::error::Result;
-use base::store::{Cursor, Direction, Interrupt, KeyRange, PeekVisitor};
+use alluvium_base::error::Result;
+use alluvium_base::store::{Cursor, Direction, Interrupt, KeyRange, PeekVisitor};
+use alluvium_storage::{Lsn, TreeId, btree};
 use bytes::Bytes;
-use storage::btree;
-use storage::{Lsn, TreeId};
 
 use super::read::existing;
 use super::writes::{Write, WritesCursor};
@@ -60,7 +59,7 @@ impl Base {
     }
 }
 
-/// See [`base::store::Statement::peek`].
+/// See [`alluvium_base::store::Statement::peek`].
 pub(super) fn peek(
     cache: &Arc<PageCache>,
     (tree, at): (TreeId, Lsn),

@@ -9,25 +9,24 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use base::error::{Result, SqlError, SqlState};
-use base::store::{
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{
     AdvisoryKey, BulkLoader, CursorMark, Interrupt, IsolationLevel, RowLockMode, SavepointId, TableLockMode,
     Transaction, TransactionOptions, WaitPolicy,
 };
+use alluvium_storage::pending_frees::PendingFree;
+use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use storage::pending_frees::PendingFree;
-use storage::{Lsn, TreeId};
 
-use super::large;
 use super::load::Loader;
 use super::locks::Locks;
 use super::moved_rows::Moves;
 use super::overlay::Overlay;
 use super::own_trees::{OwnTree, Trees, TreesMark};
-use super::read;
 use super::statements::OpenStatements;
 use super::writes::{TreeWrites, Write, Writes};
+use super::{large, read};
 use crate::engine::Engine;
 use crate::group_commit::LastWrite;
 use crate::lock::{Acquired, LockModes, LockName, OwnerId};
@@ -206,7 +205,7 @@ impl EngineTransaction {
     /// Undoes creations, loads, drops and moves after a mark.
     fn undo_trees(&self, state: &mut State, mark: TreesMark) {
         // A cancel must not leave it half done.
-        let _whole = base::supervision::shielded();
+        let _whole = alluvium_base::supervision::shielded();
         state.trees.dropped.truncate(mark.dropped);
         self.engine.reclaim_later(state.trees.abandon_adopted(mark.adopted));
         state.moves.rollback_to(mark.moves);

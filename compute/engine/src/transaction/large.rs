@@ -14,13 +14,13 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
-use base::error::{Result, SqlError, SqlState};
-use base::store::Interrupt;
-use storage::btree::{self, Depth, LeafFinder, PageReader};
-use storage::bulk::LeafRebuilder;
-use storage::page::{FLAG_OVERFLOW, MAX_INLINE_VALUE_BYTES, PAGE_SIZE_BYTES};
-use storage::pending_frees::PendingFree;
-use storage::{PageNo, TreeId};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::Interrupt;
+use alluvium_storage::btree::{self, Depth, LeafFinder, PageReader};
+use alluvium_storage::bulk::LeafRebuilder;
+use alluvium_storage::page::{FLAG_OVERFLOW, MAX_INLINE_VALUE_BYTES, PAGE_SIZE_BYTES};
+use alluvium_storage::pending_frees::PendingFree;
+use alluvium_storage::{PageNo, TreeId};
 
 use super::sink::{LoadError, PageSink};
 use super::writes::{TreeWrites, Write, Writes};
@@ -112,7 +112,11 @@ fn count_leaves<'k>(engine: &Engine, tree: TreeId, keys: impl Iterator<Item = &'
     btree::count_leaves(&reader, tree, keys, most).unwrap_or(1)
 }
 
-pub(super) fn commit(engine: &Arc<Engine>, interrupt: &Arc<Interrupt>, commit: &Commit) -> Result<storage::Lsn> {
+pub(super) fn commit(
+    engine: &Arc<Engine>,
+    interrupt: &Arc<Interrupt>,
+    commit: &Commit,
+) -> Result<alluvium_storage::Lsn> {
     // Trees that this transaction has made are read like all others.
     engine.block_durable(engine.positions.applied())?;
     let mut work = Work {
@@ -161,7 +165,7 @@ struct Loaded {
 }
 
 impl<'a> Work<'a> {
-    fn run(&mut self, commit: &'a Commit) -> Result<storage::Lsn> {
+    fn run(&mut self, commit: &'a Commit) -> Result<alluvium_storage::Lsn> {
         for tree in &commit.trees {
             // The tree of pending frees changes with every run of pages that is taken here.
             let is_direct =
@@ -247,7 +251,7 @@ impl<'a> Work<'a> {
     }
 
     /// Tries until no leaf has changed since it was built.
-    fn attach(&mut self, commit: &Commit) -> Result<storage::Lsn> {
+    fn attach(&mut self, commit: &Commit) -> Result<alluvium_storage::Lsn> {
         let sequencer = &self.engine.sequencer;
         let mut pins = self.pin_inner_pages()?;
         let mut rooms = 0;

@@ -5,10 +5,10 @@
 
 use std::sync::Arc;
 
-use base::error::Result;
-use base::store::{BulkLoader, BulkPush};
-use storage::TreeId;
-use storage::bulk::{BulkBuilder, Pushed};
+use alluvium_base::error::Result;
+use alluvium_base::store::{BulkLoader, BulkPush};
+use alluvium_storage::TreeId;
+use alluvium_storage::bulk::{BulkBuilder, Pushed};
 
 use super::handle::Shared;
 use super::sink::PageSink;

@@ -1,10 +1,10 @@
 //! [`Locks`]: the locks that a transaction has taken, in order, so that a savepoint can give back what came after it.
 
-use base::error::{Result, SqlError, SqlState};
-use base::store::SavepointId;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::SavepointId;
+use alluvium_storage::{Lsn, TreeId};
 use hashbrown::HashMap;
 use smallvec::SmallVec;
-use storage::{Lsn, TreeId};
 
 use crate::lock::{Acquired, LockModes, LockName, LockTable, OwnerId};
 

@@ -8,11 +8,11 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use base::store::CursorMark;
+use alluvium_base::store::CursorMark;
+use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
-use storage::{Lsn, TreeId};
 
 /// Memory for the moves of one transaction.
 const TRANSACTION_LIMIT_BYTES: usize = 4 << 20;

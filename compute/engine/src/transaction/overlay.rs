@@ -24,13 +24,13 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
-use base::error::{Result, SqlError, SqlState};
-use base::store::{LockedRow, SavepointId, StatementId};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{LockedRow, SavepointId, StatementId};
+use alluvium_storage::spill::SpillSpace;
+use alluvium_storage::{PageNo, TreeId};
 use bytes::Bytes;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
-use storage::spill::SpillSpace;
-use storage::{PageNo, TreeId};
 
 use self::layer::{Layer, entry_bytes};
 use super::runs::Runs;

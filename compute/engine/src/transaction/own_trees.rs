@@ -1,7 +1,7 @@
 //! [`Trees`]: the trees that a transaction has created and dropped, which no other transaction sees before it commits.
 
-use storage::pending_frees::PendingFree;
-use storage::{Lsn, TreeId};
+use alluvium_storage::pending_frees::PendingFree;
+use alluvium_storage::{Lsn, TreeId};
 
 use crate::sequencer::PageRun;
 

@@ -4,15 +4,14 @@ use std::hash::BuildHasher;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use base::error::Result;
-use base::store::{KeyRange, Leaf, LeafSample};
+use alluvium_base::error::Result;
+use alluvium_base::store::{KeyRange, Leaf, LeafSample};
+use alluvium_pageserver::client::PageError;
+use alluvium_storage::btree::{self, Depth, PageReader, TreeError};
+use alluvium_storage::page::{EntryValue, Page};
+use alluvium_storage::{Lsn, PageNo, TreeId};
 use bytes::Bytes;
 use foldhash::quality::FixedState;
-use storage::btree::{self, Depth, PageReader, TreeError};
-use storage::page::{EntryValue, Page};
-use storage::{Lsn, PageNo, TreeId};
-
-use pageserver::client::PageError;
 use smallvec::SmallVec;
 
 use crate::cache::{CacheError, GuardedReader, PageCache, SnapshotReader};
@@ -60,7 +59,7 @@ pub(super) fn leaves(engine: &Engine, tree: TreeId, at: Lsn) -> Result<Vec<Leaf>
     Ok(existing(cache, tree, at, outcome)?.map_or_else(Vec::new, |()| leaves))
 }
 
-/// See [`base::store::Statement::sample_leaves`].
+/// See [`alluvium_base::store::Statement::sample_leaves`].
 pub(super) fn sample_leaves(cache: &Arc<PageCache>, tree: TreeId, at: Lsn, share: f64) -> Result<Option<LeafSample>> {
     let (mut sample, mut is_chosen) = (LeafSample::default(), false);
     let threshold = (share * u64::MAX as f64) as u64;

@@ -3,9 +3,9 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use base::error::Result;
-use storage::TreeId;
-use storage::spill::{Merge, Run, RunWriter, SpillSpace};
+use alluvium_base::error::Result;
+use alluvium_storage::TreeId;
+use alluvium_storage::spill::{Merge, Run, RunWriter, SpillSpace};
 
 use super::overlay::Sequence;
 use super::writes::{Write, spill_failed, spilled_key};

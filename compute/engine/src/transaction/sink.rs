@@ -6,12 +6,12 @@
 
 use std::sync::Arc;
 
-use base::error::{Result, SqlError};
-use base::store::Interrupt;
-use storage::btree::TreeError;
-use storage::bulk::BulkSink;
-use storage::record::{Record, RedoOp};
-use storage::{Lsn, PageNo, TreeId};
+use alluvium_base::error::{Result, SqlError};
+use alluvium_base::store::Interrupt;
+use alluvium_storage::btree::TreeError;
+use alluvium_storage::bulk::BulkSink;
+use alluvium_storage::record::{Record, RedoOp};
+use alluvium_storage::{Lsn, PageNo, TreeId};
 
 use super::handle::Shared;
 use crate::cache::CacheError;
@@ -127,12 +127,10 @@ impl PageSink {
         let lsn = self.engine.sequencer.write_loaded(&self.records)?;
         self.records.clear();
         // What is not durable cannot be evicted: the load must not fill the memory with it.
-        let limit = self
-            .engine
-            .contact
-            .load_window
-            .bytes()
-            .min(u64::from(self.engine.cache.capacity_pages()) * storage::page::PAGE_SIZE_BYTES as u64 / 8);
+        let limit =
+            self.engine.contact.load_window.bytes().min(
+                u64::from(self.engine.cache.capacity_pages()) * alluvium_storage::page::PAGE_SIZE_BYTES as u64 / 8,
+            );
         if lsn.since(self.engine.positions.durable().min(lsn)) > limit {
             self.engine.block_durable(Lsn(lsn.0 - limit / 2))?;
         }

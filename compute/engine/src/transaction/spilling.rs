@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use storage::spill::{FreeBytes, SpillSpace};
+use alluvium_storage::spill::{FreeBytes, SpillSpace};
 
 use crate::config::{ComputeConfig, SpillBound};
 use crate::tiers::MemoryScale;

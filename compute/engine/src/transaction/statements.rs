@@ -1,9 +1,9 @@
 //! [`OpenStatements`]: the snapshots of a transaction's open statements.
 
-use base::error::{Result, SqlError};
-use base::store::{StatementId, StatementOutcome};
+use alluvium_base::error::{Result, SqlError};
+use alluvium_base::store::{StatementId, StatementOutcome};
+use alluvium_storage::Lsn;
 use smallvec::SmallVec;
-use storage::Lsn;
 
 use super::own_trees::TreesMark;
 use crate::snapshot::Snapshot;

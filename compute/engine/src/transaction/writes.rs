@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 use std::sync::Arc;
 
-use base::error::{Result, SqlError, SqlState};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_storage::TreeId;
+use alluvium_storage::spill::{Merge, Run, SpillError};
 use bytes::Bytes;
-use storage::TreeId;
-use storage::spill::{Merge, Run, SpillError};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Write {
@@ -140,7 +140,7 @@ impl Writes {
         };
         let upper = match end(upper) {
             Bound::Unbounded => {
-                let next = TreeId(storage::PageNo(self.tree.0.0 + 1));
+                let next = TreeId(alluvium_storage::PageNo(self.tree.0.0 + 1));
                 Bound::Excluded(spilled_key(next, &[]))
             }
             bound => bound,

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use cluster::agent::Agent;
-use cluster::{NodeState, Role};
+use alluvium_cluster::agent::Agent;
+use alluvium_cluster::{NodeState, Role};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{Next, RoleMachine};

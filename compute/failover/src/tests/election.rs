@@ -1,7 +1,7 @@
 //! Claims of the next epoch.
 
-use pageserver::cluster::agent::MAIN_BRANCH;
-use storage::{BranchId, Epoch};
+use alluvium_pageserver::cluster::agent::MAIN_BRANCH;
+use alluvium_storage::{BranchId, Epoch};
 
 use super::fixture::Cluster;
 use crate::election::{CLAIM_TIMEOUT, Election};

@@ -4,17 +4,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use alluvium_cluster::{Computes, InstanceType, Node, NodeState, Role, RoleKind};
+use alluvium_compute::testing::BareCommit;
+use alluvium_compute::{Compute, ComputeConfig};
+use alluvium_logstore::{LogStore, LogStoreConfig};
+use alluvium_pageserver::cluster::agent::{MAIN_BRANCH, MAIN_NAME};
+use alluvium_pageserver::config::WallClock;
+use alluvium_pageserver::{PageServer, PageServerConfig};
+use alluvium_storage::object::{ObjectStore, RetryPolicy};
+use alluvium_storage::{BranchId, Lsn};
 use async_trait::async_trait;
-use cluster::{Computes, InstanceType, Node, NodeState, Role, RoleKind};
-use compute::testing::BareCommit;
-use compute::{Compute, ComputeConfig};
-use logstore::{LogStore, LogStoreConfig};
-use pageserver::cluster::agent::{MAIN_BRANCH, MAIN_NAME};
-use pageserver::config::WallClock;
-use pageserver::{PageServer, PageServerConfig};
 use parking_lot::Mutex;
-use storage::object::{ObjectStore, RetryPolicy};
-use storage::{BranchId, Lsn};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
@@ -37,7 +37,7 @@ pub async fn until(what: &str, condition: impl AsyncFn() -> bool) {
 
 /// Commits a row, and returns the end of the log once it is durable.
 pub async fn commit(primary: &Compute) -> Lsn {
-    let commit = BareCommit::new([(storage::meta::CATALOG_TREE, b"key".to_vec(), "value".into())]);
+    let commit = BareCommit::new([(alluvium_storage::meta::CATALOG_TREE, b"key".to_vec(), "value".into())]);
     let lsn = tokio::task::block_in_place(|| commit.run(primary)).expect("it commits");
     until("a durable commit", async || primary.positions().2 >= lsn).await;
     lsn

@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
-use pagecache::page_list::PageList;
-use storage::PageNo;
+use alluvium_pagecache::page_list::PageList;
+use alluvium_storage::PageNo;
 
 use crate::follower::{Follower, PERIOD_POLLS};
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use storage::Lsn;
+use alluvium_storage::Lsn;
 use tokio::time::Instant;
 
 use crate::history_lease::{Change, LEASE_AFTER, Policy, RENEW_AFTER};

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::NodeState;
-use compute::{Compute, ComputeConfig};
-use pageserver::cluster::agent::{MAIN_BRANCH, MAIN_NAME};
-use pageserver::cluster::directory::Directory;
-use pageserver::cluster::record::BranchRecord;
-use storage::BranchId;
-use storage::layout::ShardLayout;
+use alluvium_cluster::NodeState;
+use alluvium_compute::{Compute, ComputeConfig};
+use alluvium_pageserver::cluster::agent::{MAIN_BRANCH, MAIN_NAME};
+use alluvium_pageserver::cluster::directory::Directory;
+use alluvium_pageserver::cluster::record::BranchRecord;
+use alluvium_storage::BranchId;
+use alluvium_storage::layout::ShardLayout;
 use tokio::task::JoinSet;
 
 use super::fixture::Cluster;

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use cluster::agent::{Agent, PRIMARY};
-use cluster::{Instance, InstanceType, NodeState, Request, RoleKind, Verb};
-use compute::Compute;
-use pageserver::cluster::agent::{MAIN_BRANCH, MAIN_NAME};
+use alluvium_cluster::agent::{Agent, PRIMARY};
+use alluvium_cluster::{Instance, InstanceType, NodeState, Request, RoleKind, Verb};
+use alluvium_compute::Compute;
+use alluvium_pageserver::cluster::agent::{MAIN_BRANCH, MAIN_NAME};
 
 use super::fixture::{Call, Cluster, DRAIN_TIMEOUT, Running, commit, until};
 use crate::{LocalPool, NodeError, RoleSource};

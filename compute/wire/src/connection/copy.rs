@@ -1,8 +1,8 @@
 //! The COPY sub-protocol of a connection.
 
+use alluvium_base::error::{Result, SqlError};
+use alluvium_session::SchedulingClass;
 use bytes::{Buf, BytesMut};
-use sql::error::{Result, SqlError};
-use sql::session::SchedulingClass;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::{Arrived, Connection, End, Mode, arrived, violation};

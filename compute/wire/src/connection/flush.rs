@@ -1,8 +1,8 @@
 //! Writing a connection's output to a client that may not read it.
 
-use sql::error::{Result, SqlError, SqlState};
-use sql::interrupt::Wait;
-use sql::store::InterruptReason;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::interrupt::Wait;
+use alluvium_base::store::InterruptReason;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 
 use super::{Connection, End};

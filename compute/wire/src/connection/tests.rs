@@ -4,10 +4,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use alluvium_base::store::InterruptReason;
+use alluvium_base::testing::MemoryStore;
+use alluvium_session::{ConnectionRequest, Server, SessionContext};
 use bytes::BytesMut;
-use sql::session::{ConnectionRequest, Server, SessionContext};
-use sql::store::InterruptReason;
-use sql::testing::MemoryStore;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 
 use super::Connection;

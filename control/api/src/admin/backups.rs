@@ -1,10 +1,10 @@
 //! The log's archive and backups over HTTP.
 
+use alluvium_backup::{BackupError, BackupKind, BackupRecord, Job, JobKind, Summary};
 use axum::Router;
 use axum::extract::{Path, RawQuery, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::routing::{delete, get, post};
-use backup::{BackupError, BackupKind, BackupRecord, Job, JobKind, Summary};
 use serde::{Deserialize, Serialize};
 use utoipa::{OpenApi, ToSchema};
 

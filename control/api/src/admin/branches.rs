@@ -3,11 +3,12 @@
 use std::str::FromStr;
 use std::sync::Arc;
 
+use alluvium_cluster::{BranchStatus, NodeState, Source};
+use alluvium_pageserver::cluster::branches::BranchPoint;
 use axum::body::Bytes;
 use axum::extract::{Path, RawQuery, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
-use cluster::{BranchPoint, BranchStatus, NodeState, Source};
 use futures::future::join_all;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};

@@ -1,8 +1,8 @@
 //! Errors as Google's APIs give them: a `google.rpc.Status` within `error`.
 
+use alluvium_cluster::{Refusal, RefusalKind};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use cluster::{Refusal, RefusalKind};
 use serde::Serialize;
 use utoipa::ToSchema;
 

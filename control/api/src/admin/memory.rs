@@ -1,9 +1,9 @@
 //! Cache nodes and the sizes of computes over HTTP.
 
+use alluvium_cluster::memory::CacheNodeStatus;
 use axum::body::Bytes;
 use axum::extract::{Path, RawQuery, State};
 use axum::http::HeaderMap;
-use cluster::memory::CacheNodeStatus;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

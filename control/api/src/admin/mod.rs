@@ -1,6 +1,6 @@
 //! The admin API: instances and operations on them, over HTTP with JSON, in the shape that AlloyDB's users know.
 //!
-//! Each change is an operation that the cluster remembers (see [`cluster::operation`]), so that any process that serves this
+//! Each change is an operation that the cluster remembers (see [`alluvium_cluster::operation`]), so that any process that serves this
 //! API can tell its state, and none has to stay alive for it.
 
 mod access;
@@ -21,16 +21,14 @@ mod tests;
 
 use std::sync::Arc;
 
+pub use access::{Access, CurrentAccess, Scope};
+use alluvium_cluster::{AutoScaling, Computes, Instance, InstanceType, Operation, Progress, Request, Storage, Verb};
 use axum::Router;
 use axum::body::Bytes;
 use axum::extract::{Path, RawQuery, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::{delete, get, post, put};
-use cluster::{AutoScaling, Computes, Instance, InstanceType, Operation, Progress, Request, Storage, Verb};
-use serde::Serialize;
-
-pub use access::{Access, CurrentAccess, Scope};
 pub use backups::{BackupResource, DisasterRecovery};
 pub use branches::{branch_option, percent_encoded};
 pub use error::{ErrorAnswer, ErrorBody};
@@ -44,6 +42,7 @@ pub use resource::{
     ReadPoolConfig,
 };
 pub use retention::Retention;
+use serde::Serialize;
 
 /// Page that shows the OpenAPI document.
 const REFERENCE: &str = include_str!("reference.html");
@@ -57,7 +56,7 @@ pub struct Admin {
     /// Its branches and page servers.
     pub storage: Arc<Storage>,
     /// Its archive and its backups.
-    pub backups: Arc<backup::Service>,
+    pub backups: Arc<alluvium_backup::Service>,
     pub access: Access,
     /// The address at which clients reach the primary of `main`, host:port; none: the one that its compute advertises.
     pub write_address: Option<String>,

@@ -1,6 +1,6 @@
 //! The resources of the admin API, in the shape of AlloyDB's.
 
-use cluster::{BranchStatus, Instance, InstanceStatus, InstanceType, NodeStatus, Operation, Progress, Verb};
+use alluvium_cluster::{BranchStatus, Instance, InstanceStatus, InstanceType, NodeStatus, Operation, Progress, Verb};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -47,8 +47,8 @@ pub struct PageServer {
 
 impl PageServer {
     /// As the API shows it.
-    pub fn of(server: cluster::PageServerStatus) -> PageServer {
-        let cluster::PageServerStatus { id, address, shards, zone, secondary_shards, is_present } = server;
+    pub fn of(server: alluvium_cluster::PageServerStatus) -> PageServer {
+        let alluvium_cluster::PageServerStatus { id, address, shards, zone, secondary_shards, is_present } = server;
         PageServer {
             id,
             address,

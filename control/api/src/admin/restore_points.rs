@@ -1,9 +1,9 @@
 //! Restore points over HTTP.
 
+use alluvium_cluster::BranchStatus;
 use axum::body::Bytes;
 use axum::extract::{Path, RawQuery, State};
 use axum::http::HeaderMap;
-use cluster::BranchStatus;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -47,7 +47,7 @@ pub(super) struct RestorePoints {
 }
 
 impl RestorePoint {
-    fn of(cluster: &str, found: &cluster::RestorePoint, branches: &[BranchStatus]) -> RestorePoint {
+    fn of(cluster: &str, found: &alluvium_cluster::RestorePoint, branches: &[BranchStatus]) -> RestorePoint {
         RestorePoint {
             name: format!("clusters/{cluster}/restorePoints/{}", found.name),
             branch: branches.iter().find(|branch| branch.number == found.branch).map(|branch| branch.name.clone()),

@@ -24,7 +24,7 @@ pub struct Retention {
 }
 
 impl Retention {
-    pub(super) fn of(found: cluster::Retention) -> Retention {
+    pub(super) fn of(found: alluvium_pageserver::compaction::Retention) -> Retention {
         Retention { bytes: Some(found.bytes), time: Some(format!("{}s", found.time_us / 1_000_000)) }
     }
 }
@@ -53,7 +53,7 @@ pub(super) struct Leases {
 }
 
 impl Lease {
-    fn of(cluster: &str, branch: &str, found: &cluster::Lease) -> Lease {
+    fn of(cluster: &str, branch: &str, found: &alluvium_cluster::Lease) -> Lease {
         Lease {
             name: format!("clusters/{cluster}/branches/{branch}/leases/{}", found.name),
             lsn: found.lsn.to_string(),
@@ -79,7 +79,7 @@ pub(super) async fn set_retention(
     let retention = match body(&bytes)? {
         Retention { bytes: None, time: None } => None,
         Retention { bytes: Some(bytes), time: Some(time) } => {
-            Some(cluster::Retention { bytes, time_us: seconds("time", &time)? * 1_000_000 })
+            Some(alluvium_pageserver::compaction::Retention { bytes, time_us: seconds("time", &time)? * 1_000_000 })
         }
         Retention { .. } => return Err(ErrorBody::invalid("set both bytes and time, or neither")),
     };

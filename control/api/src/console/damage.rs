@@ -3,11 +3,11 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use alluvium_cluster::damage::{Affected, DamagedObject};
+use alluvium_cluster::health::Problem;
+use alluvium_storage::object::finding::Outcome;
 use axum::extract::{Path, RawQuery, State};
 use axum::http::HeaderMap;
-use backup::Outcome;
-use cluster::damage::{Affected, DamagedObject};
-use cluster::health::Problem;
 use futures::future::join_all;
 use serde::Serialize;
 use tokio::time::{Instant, timeout};

@@ -1,8 +1,8 @@
 //! Events over HTTP.
 
+use alluvium_cluster::events::{MAX_EVENTS, Severity};
 use axum::extract::{Path, RawQuery, State};
 use axum::http::HeaderMap;
-use cluster::events::{MAX_EVENTS, Severity};
 use serde::Serialize;
 use utoipa::ToSchema;
 

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use alluvium_cluster::events::Severity;
+use alluvium_cluster::health::{self, MISSING, Tier};
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
-use cluster::events::Severity;
-use cluster::health::{self, MISSING, Tier};
 use serde::Serialize;
 use tokio::time::{Instant, timeout};
 use utoipa::ToSchema;

@@ -1,9 +1,9 @@
 //! The log service over HTTP: its state and its members.
 
+use alluvium_cluster::log_zones;
 use axum::body::Bytes;
 use axum::extract::{Path, RawQuery, State};
 use axum::http::HeaderMap;
-use cluster::log_zones;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -107,7 +107,7 @@ pub(super) async fn add_log_node(
 ) -> Answer {
     console.check(&headers, Scope::Operate, &cluster)?;
     let NewLogNode { address } = request(query, &body)?;
-    cluster::check_address(&address).map_err(invalid)?;
+    alluvium_cluster::check_address(&address).map_err(invalid)?;
     console.backend.change_log_member(node, Some(&address)).await?;
     Ok(json(&serde_json::Map::new()))
 }

@@ -25,27 +25,26 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_cluster::health::Health;
+use alluvium_cluster::monitor::Monitor;
+use alluvium_cluster::{Computes, Storage, TierClient};
+pub(crate) use assets::router as assets;
 use async_trait::async_trait;
 use axum::Router;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use axum::routing::{delete, get, post, put};
-use cluster::health::Health;
-use cluster::monitor::Monitor;
-use cluster::{Computes, Storage, TierClient};
-use parking_lot::Mutex;
-use serde_json::Value;
-use tokio::sync::Semaphore;
-use tokio::time::Instant;
-use utoipa::OpenApi;
-
-pub(crate) use assets::router as assets;
 pub use history::{History, INTERVAL_SECONDS, Interval, Load, StatementCost, statement_text};
 pub use node::Question;
+use parking_lot::Mutex;
+use serde_json::Value;
 pub use sessions::{Lock, Session, Sessions, Signal};
 pub use sql::{Explain, SqlAnswer, SqlFailure, SqlRequest, SqlResult, SqlTarget};
 pub use tables::{Table, Tables};
+use tokio::sync::Semaphore;
+use tokio::time::Instant;
+use utoipa::OpenApi;
 
 use crate::admin::{Access, Admin, ErrorBody, Scope, in_json};
 
@@ -80,7 +79,7 @@ pub struct Console {
     access: Access,
     computes: Arc<Computes>,
     storage: Arc<Storage>,
-    backups: Arc<backup::Service>,
+    backups: Arc<alluvium_backup::Service>,
     monitor: Monitor,
     backend: Box<dyn Backend>,
     read_address: Option<String>,

@@ -118,7 +118,7 @@ impl Console {
     }
 
     /// The answer of each compute process; `None` if it gave none.
-    async fn sessions(&self, branch: &str) -> Result<Vec<(cluster::NodeStatus, Option<Sessions>)>, ErrorBody> {
+    async fn sessions(&self, branch: &str) -> Result<Vec<(alluvium_cluster::NodeStatus, Option<Sessions>)>, ErrorBody> {
         let (processes, question) = (self.processes().await?, Question::Sessions { branch: branch.to_owned() });
         let asked: Vec<_> = processes.iter().map(|process| self.ask::<Sessions>(process, &question)).collect();
         let answers = join_all(asked).await;

@@ -2,10 +2,10 @@
 
 use std::num::NonZeroU64;
 
+use alluvium_cluster::ShardPlacement;
 use axum::body::Bytes;
 use axum::extract::{Path, RawQuery, State};
 use axum::http::HeaderMap;
-use cluster::ShardPlacement;
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

@@ -1,8 +1,9 @@
 //! The space in the object store, and the state of each shard, over HTTP.
 
+use alluvium_cluster::usage::ShardState;
+use alluvium_pageserver::usage::ShardUsage;
 use axum::extract::{Path, State};
 use axum::http::HeaderMap;
-use cluster::usage::{ShardState, ShardUsage};
 use serde::Serialize;
 use utoipa::ToSchema;
 

@@ -2,12 +2,12 @@
 
 use std::collections::HashSet;
 
+use alluvium_logstore::archive::{RECOVERY_OBJECT, RecoveryError, RecoveryObject, Stage};
+use alluvium_pageserver::cluster::restored::IDENTITY_OBJECT;
+use alluvium_storage::object::Finding;
+use alluvium_storage::object::duplicated::has_both_copies;
+use alluvium_storage::object::finding::{ALTERED, MISSING, Outcome};
 use bytes::Bytes;
-use logstore::archive::{RECOVERY_OBJECT, RecoveryError, RecoveryObject, Stage};
-use pageserver::cluster::restored::IDENTITY_OBJECT;
-use storage::object::Finding;
-use storage::object::duplicated::has_both_copies;
-use storage::object::finding::{ALTERED, MISSING, Outcome};
 
 use super::Pass;
 use crate::catalog::{BACKUPS_IDENTITY, BackupRecord, BackupStore, marker, of_backups};

@@ -9,7 +9,7 @@
 //! | descriptors and their chunks | their sound half |
 //! | the markers of a store of backups | its catalog |
 //!
-//! Each finding is reported at once ([`logstore::findings`]). A report is withdrawn only by a pass that has checked its object.
+//! Each finding is reported at once ([`alluvium_logstore::findings`]). A report is withdrawn only by a pass that has checked its object.
 
 mod backups;
 mod schedule;
@@ -18,24 +18,24 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::damage::record_reports;
-use logstore::archive::{
+use alluvium_cluster::damage::record_reports;
+use alluvium_logstore::archive::{
     ARCHIVE_KEY, ArchiveId, Lineage, PointNote, RANGE_PREFIX, RECOVERY_OBJECT, RecoveryError, RecoveryObject,
     archived_ranges, check_piece, identity_key, parse_piece_key, piece_key, request_check,
 };
-use logstore::client::{LogClient, LogError, MetadataClient};
-use logstore::findings::{self, Report};
-use pageserver::cluster::directory::{Directory, DirectoryError};
-use pageserver::damage::STAGED_PREFIX;
-use storage::object::Finding;
-use storage::object::finding::{ALTERED, MISSING, Outcome};
-use storage::{BranchId, Lsn};
+use alluvium_logstore::client::{LogClient, LogError, MetadataClient};
+use alluvium_logstore::findings::{self, Report};
+use alluvium_pageserver::cluster::directory::{Directory, DirectoryError};
+use alluvium_pageserver::damage::STAGED_PREFIX;
+use alluvium_storage::object::Finding;
+use alluvium_storage::object::finding::{ALTERED, MISSING, Outcome};
+use alluvium_storage::{BranchId, Lsn};
+pub(crate) use schedule::make_due;
 use tokio::time::{Instant, sleep};
 
 use crate::Stores;
 use crate::catalog::{BackupStore, OF_BACKUPS};
 use crate::error::BackupError;
-pub(crate) use schedule::make_due;
 
 /// The longest wait for the leader's repair of the identity and the recovery point, and the interval at which they are read.
 const LEADER_REPAIRS_WITHIN: Duration = Duration::from_secs(5);
@@ -157,7 +157,7 @@ impl Pass<'_> {
     async fn check_archive(&mut self) -> Result<bool, BackupError> {
         let metadata = &self.scrubber.metadata;
         let Some(noted) = metadata.get(ARCHIVE_KEY).await? else { return Ok(true) };
-        let corrupt = |error: logstore::Malformed| LogError::Corrupt { reason: error.to_string() };
+        let corrupt = |error: alluvium_logstore::Malformed| LogError::Corrupt { reason: error.to_string() };
         if !self.check_point(ArchiveId::decode(noted.bytes).map_err(corrupt)?).await? {
             return Ok(false);
         }

@@ -4,11 +4,11 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use logstore::client::{LogError, MetadataClient, SwapOutcome};
-use logstore::findings;
+use alluvium_logstore::client::{LogError, MetadataClient, SwapOutcome};
+use alluvium_logstore::findings;
+use alluvium_storage::{BranchId, Lsn};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use storage::{BranchId, Lsn};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{END, Scrubber};

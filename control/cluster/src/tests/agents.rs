@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use logstore::{LogStore, LogStoreConfig};
-use pageserver::config::WallClock;
+use alluvium_logstore::{LogStore, LogStoreConfig};
+use alluvium_pageserver::config::WallClock;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;

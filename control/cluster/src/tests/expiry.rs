@@ -2,21 +2,22 @@
 
 use std::sync::Arc;
 
+use alluvium_logstore::client::{LogError, MetadataClient, MetadataSnapshot, MetadataValue, SwapOutcome};
+use alluvium_logstore::{LogStore, LogStoreConfig};
+use alluvium_pageserver::client::{GetPage, PageClient, PageError, PageImage, PageServerStatus};
+use alluvium_pageserver::cluster::agent::{MAIN_BRANCH, MAIN_NAME};
+use alluvium_pageserver::cluster::branches::BranchPoint;
+use alluvium_pageserver::cluster::directory::Directory;
+use alluvium_pageserver::cluster::record::BranchRecord;
+use alluvium_storage::layout::ShardLayout;
+use alluvium_storage::{BranchId, Lsn};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
-use logstore::client::{LogError, MetadataClient, MetadataSnapshot, MetadataValue, SwapOutcome};
-use logstore::{LogStore, LogStoreConfig};
-use pageserver::client::{GetPage, PageClient, PageError, PageImage, PageServerStatus};
-use pageserver::cluster::agent::{MAIN_BRANCH, MAIN_NAME};
-use pageserver::cluster::directory::Directory;
-use pageserver::cluster::record::BranchRecord;
 use parking_lot::Mutex;
-use storage::layout::ShardLayout;
-use storage::{BranchId, Lsn};
 
-use crate::{BranchPoint, RefusalKind, Source, Storage};
+use crate::{RefusalKind, Source, Storage};
 
 /// The time at which branches are made, the one at which they expire, and one at which expiry runs.
 const MADE_US: u64 = 10;

@@ -1,8 +1,8 @@
 //! The agent of a page server that shares its process with the log service. No other server can join, so it sends no heartbeats,
 //! and an idle database writes nothing.
 
+use alluvium_storage::layout::ShardLayout;
 use futures::future::BoxFuture;
-use storage::layout::ShardLayout;
 
 use super::Agent;
 use crate::cluster::directory::DirectoryError;

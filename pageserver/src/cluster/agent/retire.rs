@@ -13,9 +13,9 @@
 
 use std::collections::{HashMap, HashSet};
 
-use storage::layer::{LayerDescriptor, shard_prefix};
-use storage::manifest::{Head, Manifest, manifest_key};
-use storage::{BranchId, Generation, Lsn, ShardId};
+use alluvium_storage::layer::{LayerDescriptor, shard_prefix};
+use alluvium_storage::manifest::{Head, Manifest, manifest_key};
+use alluvium_storage::{BranchId, Generation, Lsn, ShardId};
 use tokio::time::Instant;
 use uuid::Uuid;
 

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use storage::manifest::StoredManifest;
-use storage::{BranchId, Lsn, ShardId};
+use alluvium_storage::manifest::StoredManifest;
+use alluvium_storage::{BranchId, Lsn, ShardId};
 
 use super::servers::{Cluster, wait_until_served};
 use crate::client::PageClient;
@@ -210,7 +210,7 @@ async fn a_branch_with_children_is_deleted() {
     assert_eq!(load(&cluster).await.branches.into_keys().collect::<Vec<_>>(), [BRANCH, restored[1]]);
     assert_eq!(objects(restored[0]).await, Vec::<String>::new());
     assert!(cluster.host("a").attached().keys().all(|(branch, _)| *branch == restored[1]));
-    let heirs = (0..2).map(|shard| ((restored[1], storage::ShardId(shard)), None)).collect();
+    let heirs = (0..2).map(|shard| ((restored[1], alluvium_storage::ShardId(shard)), None)).collect();
     let manifests = crate::cluster::descendants::manifests_of(&store, &heirs).await.expect("they exist");
     let layers = manifests.iter().flat_map(|manifest| &manifest.layers);
     let inherited = layers.filter(|layer| layer.branch == BRANCH).count();

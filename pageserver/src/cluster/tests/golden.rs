@@ -4,9 +4,9 @@
 //! A file of `golden/` that this test fails on is a record that has changed: clusters that exist would not start any more. Such a
 //! change needs a new version, and a new file.
 
+use alluvium_storage::layout::ShardLayout;
+use alluvium_storage::{BranchId, Lsn};
 use bytes::Bytes;
-use storage::layout::ShardLayout;
-use storage::{BranchId, Lsn};
 use uuid::Uuid;
 
 use crate::cluster::record::{
@@ -55,7 +55,7 @@ fn records_of_all_versions() {
     let incarnation = Uuid::from_bytes(std::array::from_fn(|byte| byte as u8));
     let server = ServerRecord { incarnation, beat: 77, address: "pages.one:7100".to_owned() };
     check("server", &server, &server.encode(), ServerRecord::decode);
-    let secondaries = [(BranchId(1), storage::ShardId(3)), (BranchId(9), storage::ShardId(0))].into();
+    let secondaries = [(BranchId(1), alluvium_storage::ShardId(3)), (BranchId(9), alluvium_storage::ShardId(0))].into();
     let zone = ZoneRecord { incarnation, zone: "zone-a".to_owned(), takes_secondaries: true, secondaries };
     check("zone", &zone, &zone.encode(), ZoneRecord::decode);
 

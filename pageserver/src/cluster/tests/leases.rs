@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use storage::Lsn;
+use alluvium_storage::Lsn;
 
 use super::servers::{Cluster, wait_until_served};
 use crate::client::PageClient;

@@ -12,9 +12,9 @@ mod zones;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use alluvium_storage::layout::ShardLayout;
+use alluvium_storage::{BranchId, Generation, Lsn, ShardId};
 use proptest::prelude::*;
-use storage::layout::ShardLayout;
-use storage::{BranchId, Generation, Lsn, ShardId};
 use uuid::Uuid;
 
 use super::directory::Snapshot;

@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_logstore::client::{LogError, MetadataClient, MetadataSnapshot, MetadataValue, SwapOutcome};
+use alluvium_storage::commit::Moment;
+use alluvium_storage::layout::ShardLayout;
+use alluvium_storage::{BranchId, ShardId};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::BoxStream;
-use logstore::client::{LogError, MetadataClient, MetadataSnapshot, MetadataValue, SwapOutcome};
 use parking_lot::Mutex;
-use storage::commit::Moment;
-use storage::layout::ShardLayout;
-use storage::{BranchId, ShardId};
 use tokio::sync::watch;
 use uuid::Uuid;
 

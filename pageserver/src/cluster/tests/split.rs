@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use storage::layer::shard_prefix;
-use storage::layout::ShardLayout;
-use storage::manifest::{Head, Manifest, manifest_key};
-use storage::object::{ObjectStore, RetryPolicy};
-use storage::{BranchId, Lsn, ShardId};
+use alluvium_storage::layer::shard_prefix;
+use alluvium_storage::layout::ShardLayout;
+use alluvium_storage::manifest::{Head, Manifest, manifest_key};
+use alluvium_storage::object::{ObjectStore, RetryPolicy};
+use alluvium_storage::{BranchId, Lsn, ShardId};
 use uuid::Uuid;
 
 use super::servers::{Cluster, wait_until_served};
@@ -164,7 +164,7 @@ async fn shards_split_twice_at_once_keep_their_history() {
                 None,
                 &branch_history,
                 (ShardId(*shard), *layout),
-                (Uuid::from_u128(1), storage::Generation(0)),
+                (Uuid::from_u128(1), alluvium_storage::Generation(0)),
             )
             .await;
             let begins = owner.expect("taken over").manifest().await.durable_lsn;

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use logstore::client::LogClient;
-use storage::layer::shard_prefix;
-use storage::layout::ShardLayout;
-use storage::manifest::{Manifest, manifest_key};
-use storage::object::{ObjectStore, RetryPolicy};
-use storage::{BranchId, Epoch, Generation, Lsn, ShardId};
+use alluvium_logstore::client::LogClient;
+use alluvium_storage::layer::shard_prefix;
+use alluvium_storage::layout::ShardLayout;
+use alluvium_storage::manifest::{Manifest, manifest_key};
+use alluvium_storage::object::{ObjectStore, RetryPolicy};
+use alluvium_storage::{BranchId, Epoch, Generation, Lsn, ShardId};
 use uuid::Uuid;
 
 use super::servers::Metadata;
@@ -80,7 +80,7 @@ async fn a_used_store_without_an_identity_is_not_paired() {
 async fn a_log_that_lacks_a_manifests_position_is_not_joined() {
     let (store, directory) = (store(), empty_directory());
     check(&directory, &store, &[], None).await;
-    let log_position = Some(storage::LogPosition { term_id: 1, index: 20 });
+    let log_position = Some(alluvium_storage::LogPosition { term_id: 1, index: 20 });
     let manifest = Manifest { log_position, ..Manifest::empty(MAIN_BRANCH, ShardId(0), two_shards()) };
     store.put(&manifest_key(&shard_prefix(MAIN_BRANCH, ShardId(0))), manifest.encode()).await.unwrap();
     for index in [19, 20] {
@@ -151,7 +151,7 @@ async fn a_truncated_identity_is_repaired_and_reported_unless_the_store_is_anoth
         ours.put("identity/current", sound.slice(..length)).await.unwrap();
         check(&directory, &ours, &[], None).await;
         assert_eq!(ours.get("identity/current").await.unwrap(), sound);
-        let reports = logstore::findings::reports(&*metadata).await.unwrap();
+        let reports = alluvium_logstore::findings::reports(&*metadata).await.unwrap();
         assert!(reports[0].finding.object == "identity/current" && reports[0].remove(&*metadata).await.unwrap());
     }
     let other = store();

@@ -4,11 +4,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_storage::commit::{Commit, Moment, Neighbours};
+use alluvium_storage::layout::ShardLayout;
+use alluvium_storage::{BranchId, Lsn};
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use storage::commit::{Commit, Moment, Neighbours};
-use storage::layout::ShardLayout;
-use storage::{BranchId, Lsn};
 use uuid::Uuid;
 
 use super::servers::Metadata;

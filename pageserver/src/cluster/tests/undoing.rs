@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use alluvium_logstore::client::{LogError, MetadataClient, MetadataSnapshot, MetadataValue, SwapOutcome};
+use alluvium_storage::layout::ShardLayout;
+use alluvium_storage::manifest::StoredManifest;
+use alluvium_storage::{BranchId, Generation, Lsn, ShardId};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
-use logstore::client::{LogError, MetadataClient, MetadataSnapshot, MetadataValue, SwapOutcome};
 use parking_lot::Mutex;
-use storage::layout::ShardLayout;
-use storage::manifest::StoredManifest;
-use storage::{BranchId, Generation, Lsn, ShardId};
 
 use super::servers::{Cluster, Metadata, wait_until_served};
 use crate::branch_history::BranchHistory;
@@ -200,7 +200,7 @@ impl Descendants for Held {
         &self,
         branch: BranchId,
         shard: ShardId,
-    ) -> Option<std::collections::HashSet<storage::layer::LayerName>> {
+    ) -> Option<std::collections::HashSet<alluvium_storage::layer::LayerName>> {
         self.inner.named(branch, shard).await
     }
 

@@ -1,7 +1,7 @@
 //! Secondaries: their placement, their pages through flushes and compactions, and the loss of an owner.
 
+use alluvium_storage::{BranchId, ShardId};
 use async_trait::async_trait;
-use storage::{BranchId, ShardId};
 
 use super::servers::Cluster;
 use crate::client::{GetPage, PageClient, PageError, PageImage, PageServerStatus};

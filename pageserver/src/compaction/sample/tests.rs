@@ -2,12 +2,12 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use storage::layer::format::LayerIdentity;
-use storage::layer::{LayerCache, LayerDescriptor, LayerKind, LayerName, LayerReader, RunSettings, RunWriter};
-use storage::layout::ShardLayout;
-use storage::object::{ObjectStore, RetryPolicy};
-use storage::record::{Record, RedoOp};
-use storage::{BranchId, Generation, Lsn, PageNo, ShardId, TreeId};
+use alluvium_storage::layer::format::LayerIdentity;
+use alluvium_storage::layer::{LayerCache, LayerDescriptor, LayerKind, LayerName, LayerReader, RunSettings, RunWriter};
+use alluvium_storage::layout::ShardLayout;
+use alluvium_storage::object::{ObjectStore, RetryPolicy};
+use alluvium_storage::record::{Record, RedoOp};
+use alluvium_storage::{BranchId, Generation, Lsn, PageNo, ShardId, TreeId};
 
 use super::super::{ALL_PAGES, Floor, Job, JobContext, JobKind, Tile, run_job};
 use super::compare_samples;

@@ -3,8 +3,8 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
+use alluvium_storage::Lsn;
 use bytes::Bytes;
-use storage::Lsn;
 
 use super::{IsolationLevel, KeyRange, Leaf, OpenStatement, Store, TransactionOptions};
 use crate::error::Result;
@@ -53,7 +53,7 @@ pub fn changed_ranges(before: &[Leaf], now: &[Leaf], since: Lsn) -> Vec<KeyRange
 
 #[cfg(test)]
 mod tests {
-    use storage::PageNo;
+    use alluvium_storage::PageNo;
 
     use super::*;
 

@@ -2,7 +2,7 @@
 
 use std::ops::{Bound, Range};
 
-use storage::TreeId;
+use alluvium_storage::TreeId;
 
 use super::KeyRange;
 

@@ -16,8 +16,8 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
+use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;
-use storage::{Lsn, TreeId};
 
 use super::{
     Cursor, CursorMark, Direction, KeyBatch, KeyRange, Leaf, LeafSample, LockedRow, PageProblem, PeekVisitor,

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 use std::sync::Arc;
 
+use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;
-use storage::{Lsn, TreeId};
 
 use super::memory_store::{Committed, Shared};
 use crate::error::Result;

@@ -3,9 +3,9 @@
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
+use alluvium_storage::TreeId;
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
-use storage::TreeId;
 
 use crate::error::{Result, SqlError, SqlState};
 use crate::interrupt::Interrupt;

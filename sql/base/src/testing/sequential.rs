@@ -3,9 +3,9 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
+use alluvium_storage::TreeId;
 use bytes::Bytes;
 use parking_lot::Mutex;
-use storage::TreeId;
 
 use crate::error::Result;
 use crate::store::{

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use alluvium_storage::TreeId;
 use bytes::Bytes;
-use storage::TreeId;
 
 use super::{MemoryStore, Sequential};
 use crate::error::{Result, SqlState};

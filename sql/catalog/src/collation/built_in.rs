@@ -2,9 +2,11 @@
 
 use std::sync::LazyLock;
 
+use alluvium_types::collation::{VERSION, locale};
+use alluvium_types::functions::information::BOOTSTRAP_ROLE_OID;
+
 use super::{C, Collation, DEFAULT, Provider};
-use crate::catalog::{BOOTSTRAP_ROLE_OID, Oid, PG_CATALOG_OID};
-use crate::types::collation::{VERSION, locale};
+use crate::{Oid, PG_CATALOG_OID};
 
 /// OID, name, provider and locale.
 const FIXED: &[(Oid, &str, Provider, &str)] = &[

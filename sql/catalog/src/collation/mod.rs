@@ -4,15 +4,15 @@
 
 mod built_in;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_types::collation::{Collator, VERSION, case, locale};
+use alluvium_types::functions::collation::is_collatable;
+use alluvium_types::text::quote_identifier;
+use alluvium_types::{BaseType, DataType};
 use serde::{Deserialize, Serialize};
 
 use super::stored::Dependency;
 use super::{Catalog, Column, CustomTypeKind, FIRST_USER_OID, Index, Locale, Oid, PG_CATALOG_OID};
-use crate::error::{Result, SqlError, SqlState};
-pub use crate::functions::collation::is_collatable;
-use crate::types::collation::{Collator, VERSION, case, locale};
-use crate::types::text::quote_identifier;
-use crate::types::{BaseType, DataType};
 
 /// The OID of the database's default collation.
 pub const DEFAULT: Oid = 100;
@@ -171,7 +171,11 @@ impl Catalog {
     }
 
     /// As [`Catalog::collation_named`]; 42704 if there is none.
-    pub fn require_collation(&self, name: &syntax::ast::QualifiedName, search_path: &[String]) -> Result<&Collation> {
+    pub fn require_collation(
+        &self,
+        name: &alluvium_syntax::ast::QualifiedName,
+        search_path: &[String],
+    ) -> Result<&Collation> {
         self.collation_named(name.schema(), &name.name, search_path).ok_or_else(|| undefined(&name.dotted()))
     }
 

@@ -2,11 +2,11 @@
 
 use std::cmp::Ordering;
 
+use alluvium_base::error::SqlError;
+use alluvium_types::{DataType, Datum};
 use serde::{Deserialize, Serialize};
 
 use crate::datum_codec::{decode_datum, encode_datum};
-use crate::error::SqlError;
-use crate::types::{DataType, Datum};
 
 /// FOR VALUES, or DEFAULT.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

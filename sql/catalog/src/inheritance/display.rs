@@ -1,11 +1,12 @@
 //! Partition keys, bounds and partition constraints as SQL text.
 
+use alluvium_base::error::Result;
+use alluvium_types::text::{quote_identifier, to_string};
+use alluvium_types::{BaseType, Datum};
+
 use super::{BoundValue, KeyPart, KeySource, PartitionBound, RangeValue};
-use crate::catalog::Table;
-use crate::catalog::stored::Deparser;
-use crate::error::Result;
-use crate::types::text::{quote_identifier, to_string};
-use crate::types::{BaseType, Datum};
+use crate::Table;
+use crate::stored::Deparser;
 
 /// Terms joined by AND or OR, in parentheses if there are several.
 fn joined(mut terms: Vec<String>, operator: &str) -> String {

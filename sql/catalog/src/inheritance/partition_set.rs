@@ -5,14 +5,14 @@ use std::hash::BuildHasher;
 use std::ops::Bound::{self, Excluded, Included, Unbounded};
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_types::collation::Collator;
+use alluvium_types::functions::partition_hash;
+use alluvium_types::{DataType, Datum};
 use foldhash::quality::FixedState;
 
 use super::{BoundValue, PartitionBound, PartitionKey, PartitionStrategy, RangeValue};
-use crate::catalog::{Oid, Table};
-use crate::error::Result;
-use crate::functions::partition_hash;
-use crate::types::collation::Collator;
-use crate::types::{DataType, Datum};
+use crate::{Oid, Table};
 
 /// The partitions of a table. They are numbered in the order of their bounds, and the default partition is the last.
 #[derive(Clone, Debug)]

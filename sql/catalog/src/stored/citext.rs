@@ -3,15 +3,15 @@
 //! Where the search path lacks the extension, as in a dump, such text would be read as a comparison of `text`. Its operands are then
 //! shown in lower case, which is how the operators of `citext` are defined.
 
-use syntax::VisitorMut;
-use syntax::ast::{
+use alluvium_base::error::Result;
+use alluvium_syntax::VisitorMut;
+use alluvium_syntax::ast::{
     Alias, Call, Expr, ExprKind, FromItem, Ident, Literal, OperatorName, Pos, QualifiedName, Query, QueryBody, Select,
     SpecialForm, Step, Target,
 };
+use alluvium_types::DataType;
 
 use super::{identity, markers};
-use crate::error::Result;
-use crate::types::DataType;
 
 const CITEXT: &str = "citext";
 

@@ -1,12 +1,14 @@
 //! Conditions of policies and triggers. Each is stored as the query `SELECT FROM table … WHERE condition`, which gives the rows that
 //! it reads their names and lets it have subqueries.
 
-use syntax::ast::{Alias, ColumnRef, Expr, FromItem, Ident, Pos, QualifiedName, Query, QueryBody, RelationRef, Select};
-use syntax::{Visitor, VisitorMut, Walk};
+use alluvium_base::error::{Result, SqlError};
+use alluvium_syntax::ast::{
+    Alias, ColumnRef, Expr, FromItem, Ident, Pos, QualifiedName, Query, QueryBody, RelationRef, Select,
+};
+use alluvium_syntax::{Visitor, VisitorMut, Walk};
 
 use super::Definition;
-use crate::catalog::Catalog;
-use crate::error::{Result, SqlError};
+use crate::Catalog;
 
 /// The query that stores a condition. It reads one row of the relation for each alias, or else one under the relation's name.
 pub fn condition_query(condition: &Expr, relation: &QualifiedName, aliases: &[&str]) -> Query {

@@ -1,21 +1,21 @@
 //! Stored definitions as `pg_get_viewdef` and `pg_get_expr` show them. The text means the same as the definition when it is read
 //! with the session's search path and settings, here and in PostgreSQL.
 
-use syntax::ast::{
+use alluvium_base::error::Result;
+use alluvium_syntax::ast::{
     self, Alias, Expr, ExprKind, FromItem, FunctionName, Ident, Literal, Pos, QualifiedName, Query, QueryBody, Select,
     Target, TypeName,
 };
-use syntax::{Print, Printer, Style, VisitorMut, Walk};
+use alluvium_syntax::{Print, Printer, Style, VisitorMut, Walk};
+use alluvium_types::functions::EvalContext;
+use alluvium_types::{DataType, text};
 
 use super::citext::Comparisons;
 use super::equivalents::Equivalents;
 use super::markers::Unmark;
 use super::using::ShowUsing;
 use super::{Definition, Dependency, identity, names};
-use crate::catalog::{Catalog, Function, Table};
-use crate::error::Result;
-use crate::functions::EvalContext;
-use crate::types::{DataType, text};
+use crate::{Catalog, Function, Table};
 
 /// The session for which definitions are shown.
 #[derive(Clone, Copy)]
@@ -74,7 +74,7 @@ impl Deparser<'_> {
 
     /// A query with the names of its relations and columns, in the forms that PostgreSQL shows.
     fn named_query(&self, definition: &Definition) -> Result<Box<Query>> {
-        self.named(syntax::parse_query(&definition.text)?)
+        self.named(alluvium_syntax::parse_query(&definition.text)?)
     }
 
     fn named<T: Walk>(&self, mut query: T) -> Result<T> {
@@ -97,7 +97,7 @@ impl Deparser<'_> {
         function: &Function,
         only_value: bool,
     ) -> Result<String> {
-        let mut statement = self.named(syntax::parse_dml(&definition.text)?)?;
+        let mut statement = self.named(alluvium_syntax::parse_dml(&definition.text)?)?;
         statement.walk_mut(&mut Shown { deparser: *self })?;
         let is_qualified = !matches!(statement, ast::Dml::Query(_));
         statement.walk_mut(&mut ParameterNames { function, is_qualified })?;

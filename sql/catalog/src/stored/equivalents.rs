@@ -1,16 +1,16 @@
 //! The forms that PostgreSQL's parser puts in the place of others, and that it therefore shows.
 
-use syntax::ast::{
+use alluvium_base::error::Result;
+use alluvium_syntax::ast::{
     Call, ColumnRef, Expr, ExprKind, FunctionName, Grouping, LikeKind, Literal, OperatorName, Pos, QualifiedName,
     Query, QueryBody,
 };
-use syntax::{Print, Visitor, VisitorMut, Walk};
+use alluvium_syntax::{Print, Visitor, VisitorMut, Walk};
+use alluvium_types::functions::extensions::extension_of_type;
+use alluvium_types::functions::{EvalContext, FunctionKind, Overloads};
+use alluvium_types::{DataType, text};
 
 use super::{identity, markers};
-use crate::error::Result;
-use crate::functions::extensions::extension_of_type;
-use crate::functions::{EvalContext, FunctionKind, Overloads};
-use crate::types::{DataType, text};
 
 /// Replaces the forms in a bound definition whose markers have been removed.
 pub(super) struct Equivalents;

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use syntax::Print;
-use syntax::ast::{Call, Expr, ExprKind, Ident, Literal, QualifiedName, TypeName};
+use alluvium_base::error::{Result, SqlError};
+use alluvium_syntax::Print;
+use alluvium_syntax::ast::{Call, Expr, ExprKind, Ident, Literal, QualifiedName, TypeName};
+use alluvium_types::functions::EvalContext;
+use alluvium_types::{DataType, Datum, EnumLabel, text};
 
-use crate::catalog::Oid;
-use crate::error::{Result, SqlError};
-use crate::functions::EvalContext;
-use crate::types::{DataType, Datum, EnumLabel, text};
+use crate::Oid;
 
 /// The relation OID in a column's identity that means the definition's own table.
 pub const OWN_TABLE: Oid = 0;
@@ -135,7 +135,7 @@ pub const EXTENSION_SCHEMA: &str = "#extension";
 
 /// Whether `citext` has a function or an aggregate of this name.
 pub fn has_citext_variant(name: &str) -> bool {
-    matches!(name, "min" | "max") || crate::functions::citext::has_function(name)
+    matches!(name, "min" | "max") || alluvium_types::functions::citext::has_function(name)
 }
 
 /// The schema that marks an operator of an extension.

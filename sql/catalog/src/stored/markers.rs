@@ -1,11 +1,11 @@
 //! Markers in stored text for what is shown and has no effect on binding. Their spelling is part of the catalog's format.
 
-use syntax::VisitorMut;
-use syntax::ast::{Argument, Call, Expr, ExprKind, Ident, Literal, Pos, QualifiedName, TypeName};
+use alluvium_base::error::Result;
+use alluvium_syntax::VisitorMut;
+use alluvium_syntax::ast::{Argument, Call, Expr, ExprKind, Ident, Literal, Pos, QualifiedName, TypeName};
+use alluvium_types::DataType;
 
 use super::identity;
-use crate::error::Result;
-use crate::types::DataType;
 
 const CAST: &str = "#cast";
 const USING: &str = "#using";

@@ -31,18 +31,19 @@ pub mod markers;
 mod names;
 mod using;
 
-use serde::{Deserialize, Serialize};
-use syntax::ast::{self, ColumnRef, Expr, ExprKind, FunctionName, Literal, Query, RelationRef, Step, TypeName};
-use syntax::{Print, Visitor, Walk};
-
+use alluvium_base::error::Result;
+use alluvium_syntax::ast::{
+    self, ColumnRef, Expr, ExprKind, FunctionName, Literal, Query, RelationRef, Step, TypeName,
+};
+use alluvium_syntax::{Print, Visitor, Walk};
+use alluvium_types::custom::element_of_array;
+use alluvium_types::functions::extensions::{extension_of_function, extension_of_type};
 pub use condition::{Condition, condition_query, has_subquery};
 pub use deparse::Deparser;
 pub use names::{UniqueNames, entries, own_entries};
+use serde::{Deserialize, Serialize};
 
 use super::{Catalog, FIRST_USER_OID, Oid, Table};
-use crate::error::Result;
-use crate::functions::extensions::{extension_of_function, extension_of_type};
-use crate::types::custom::element_of_array;
 
 /// A query or an expression as the catalog stores it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -96,7 +97,7 @@ impl Dependency {
             Self::Function(oid) | Self::Operator(oid) | Self::Cast(oid) => Some(oid),
             Self::Attributes(oid) | Self::PrimaryKey(oid) => Some(oid),
             Self::TextSearch(oid) | Self::Collation(oid) => Some(oid),
-            Self::Type(oid) => Some(crate::relation_of_type(oid).map_or(oid, |(relation, _)| relation)),
+            Self::Type(oid) => Some(alluvium_types::relation_of_type(oid).map_or(oid, |(relation, _)| relation)),
             Self::OwnColumn(_) | Self::Extension(_) => None,
         }
     }
@@ -188,7 +189,7 @@ impl Definition {
     }
 
     fn unmarked(&self, table: Option<&Table>, shows_casts: bool) -> Result<Expr> {
-        let mut expr = syntax::parse_expression(&self.text)?;
+        let mut expr = alluvium_syntax::parse_expression(&self.text)?;
         if self.is_bound() {
             expr.walk_mut(&mut markers::Unmark { shows_casts })?;
         }
@@ -200,7 +201,7 @@ impl Definition {
 
     /// The query, with current names. Every relation has its schema.
     pub fn query(&self, catalog: &Catalog) -> Result<Box<Query>> {
-        let mut query = syntax::parse_query(&self.text)?;
+        let mut query = alluvium_syntax::parse_query(&self.text)?;
         query.walk_mut(&mut markers::Unmark { shows_casts: false })?;
         names::of_query(&mut query, catalog, None)?;
         Ok(query)
@@ -208,7 +209,7 @@ impl Definition {
 
     /// A statement of a routine's body, with current names.
     pub fn statement(&self, catalog: &Catalog) -> Result<ast::Dml> {
-        let mut statement = syntax::parse_dml(&self.text)?;
+        let mut statement = alluvium_syntax::parse_dml(&self.text)?;
         statement.walk_mut(&mut markers::Unmark { shows_casts: false })?;
         names::of_query(&mut statement, catalog, None)?;
         Ok(statement)
@@ -216,7 +217,7 @@ impl Definition {
 
     /// The name of the function, if an expression is a call.
     pub(crate) fn called_function(&self) -> Option<String> {
-        match syntax::parse_expression(&self.text).ok()?.kind {
+        match alluvium_syntax::parse_expression(&self.text).ok()?.kind {
             ExprKind::Call(call) => Some(call.name.0.name),
             ExprKind::Special { form, .. } => Some(form.name().to_owned()),
             _ => None,

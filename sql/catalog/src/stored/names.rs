@@ -1,15 +1,15 @@
 //! Replacement of the identities of relations, FROM entries and columns by their current names.
 
-use hashbrown::{HashMap, HashSet};
-use syntax::ast::{
+use alluvium_base::error::{Result, SqlError};
+use alluvium_syntax::ast::{
     ColumnRef, Expr, ExprKind, FromItem, Ident, QualifiedName, Query, QueryBody, Select, Step, TypeName,
 };
-use syntax::{Visitor, VisitorMut, Walk};
+use alluvium_syntax::{Visitor, VisitorMut, Walk};
+use alluvium_types::text::MAX_NAME_BYTES;
+use hashbrown::{HashMap, HashSet};
 
 use super::identity;
-use crate::catalog::{Catalog, Oid, Table};
-use crate::error::{Result, SqlError};
-use crate::types::text::MAX_NAME_BYTES;
+use crate::{Catalog, Oid, Table};
 
 /// A set of names that makes each new one unique by a numeric suffix.
 #[derive(Debug, Default)]
@@ -122,7 +122,7 @@ struct Aliases {
 }
 
 impl Visitor for Aliases {
-    fn dml(&mut self, statement: &syntax::ast::Dml) -> Result<()> {
+    fn dml(&mut self, statement: &alluvium_syntax::ast::Dml) -> Result<()> {
         let Some((target, sources)) = statement.target_and_sources() else { return Ok(()) };
         target.alias.iter().for_each(|alias| _ = self.written.take(&alias.name));
         self.select(&Select { from: sources.to_vec(), ..Select::default() })
@@ -201,7 +201,7 @@ impl Names<'_> {
 }
 
 impl VisitorMut for Names<'_> {
-    fn dml(&mut self, statement: &mut syntax::ast::Dml) -> Result<()> {
+    fn dml(&mut self, statement: &mut alluvium_syntax::ast::Dml) -> Result<()> {
         let Some((target, columns, _)) = statement.written_mut() else { return Ok(()) };
         target.relation.name = self.source.relation(&target.relation.name)?;
         target.alias.take_if(|alias| alias.name == target.relation.name.name);

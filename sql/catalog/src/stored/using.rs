@@ -4,12 +4,12 @@
 //! column can make a name differ between the sides or occur twice on one, and then the join is shown with ON. So is one whose
 //! operator needs its schema.
 
-use syntax::ast::{ColumnRef, Expr, ExprKind, FromItem, Ident, JoinCondition, Select};
-use syntax::{Visitor, VisitorMut, Walk};
+use alluvium_base::error::Result;
+use alluvium_syntax::ast::{ColumnRef, Expr, ExprKind, FromItem, Ident, JoinCondition, Select};
+use alluvium_syntax::{Visitor, VisitorMut, Walk};
 
 use super::{entries, identity, markers};
-use crate::catalog::{Catalog, Oid};
-use crate::error::Result;
+use crate::{Catalog, Oid};
 
 /// Turns marked conditions back into USING, in a query that still has its identities.
 pub(super) struct ShowUsing<'a> {
@@ -64,7 +64,7 @@ impl ShowUsing<'_> {
 
     /// Restores USING from the bottom up. Returns whether all marked joins in the item have it.
     fn restore(&self, item: &mut FromItem, merged: &mut Merged) -> Result<bool> {
-        base::stack::check()?;
+        alluvium_base::stack::check()?;
         let FromItem::Join(join) = item else { return Ok(true) };
         let (left, right) = (self.restore(&mut join.left, merged)?, self.restore(&mut join.right, merged)?);
         let JoinCondition::On(condition) = &mut join.condition else { return Ok(left && right) };

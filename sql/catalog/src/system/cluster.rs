@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_types::{Datum, Inet, Interval, Numeric};
+
 use super::SystemContext;
 use super::rows::{Rows, acl_items, oid_array, regtype_array, row, system_views, text_array_or_null};
-use crate::catalog::acl::Securable;
-use crate::catalog::{READ_ALL_STATS_OID, Relation, Role};
-use crate::error::Result;
-use crate::types::{Datum, Inet, Interval, Numeric};
+use crate::acl::Securable;
+use crate::{READ_ALL_STATS_OID, Relation, Role};
 
 system_views! { "pg_catalog"
     1262 pg_database = pg_database {

@@ -1,9 +1,10 @@
 //! Views of `information_schema` about composite types.
 
+use alluvium_base::error::Result;
+
 use super::SystemContext;
 use super::information_schema::{schema, shown_collation, sizes, type_name};
 use super::rows::{Rows, row, system_views};
-use crate::error::Result;
 
 system_views! { "information_schema"
     13245 attributes = attributes {

@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_types::{row_array_oid, row_type_oid};
+
 use super::SystemContext;
 use super::relations::{defined_relations, derived_oid, indexes_of};
 use super::rows::{Rows, row};
-use crate::catalog::stored::Dependency;
-use crate::catalog::{Catalog, CustomTypeKind, Dependent, Oid, Table, class, row_array_oid, row_type_oid};
-use crate::error::Result;
+use crate::stored::Dependency;
+use crate::{Catalog, CustomTypeKind, Dependent, Oid, Table, class};
 
 /// Catalog, object and sub-object.
 type Address = (Oid, Oid, i32);
@@ -82,7 +84,7 @@ fn referenced(catalog: &Catalog, dependent: Dependent, dependency: &Dependency) 
             (class::CONSTRAINT, catalog.table(table)?.primary_key.as_ref()?.constraint_oid, 0)
         }
         (&Dependency::TextSearch(oid), _) => {
-            (crate::catalog::text_search_class(catalog.text_search_object(oid)?.kind()), oid, 0)
+            (crate::text_search_class(catalog.text_search_object(oid)?.kind()), oid, 0)
         }
         (Dependency::Extension(name), _) => {
             (class::EXTENSION, catalog.extensions().find(|extension| extension.name == *name)?.oid, 0)

@@ -1,10 +1,11 @@
 //! Views of `information_schema` about domains.
 
+use alluvium_base::error::Result;
+
 use super::SystemContext;
 use super::information_schema::{schema, sizes, type_name, type_schema, visible_tables};
 use super::rows::{Rows, row, system_views};
 use super::types::default_of_domain;
-use crate::error::Result;
 
 system_views! { "information_schema"
     13280 column_domain_usage = column_domain_usage {

@@ -1,8 +1,9 @@
 //! System views that hold nothing here: publications, foreign tables and so on.
 
+use alluvium_base::error::Result;
+
 use super::SystemContext;
 use super::rows::{Rows, system_views};
-use crate::error::Result;
 
 system_views! { "pg_catalog"
     6104 pg_publication = empty {

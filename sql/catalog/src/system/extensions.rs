@@ -1,13 +1,14 @@
 //! System views of installed and available extensions.
 
+use alluvium_base::error::Result;
+use alluvium_types::TYPES;
+use alluvium_types::functions::FunctionRef;
+use alluvium_types::functions::extensions::{AvailableExtension, EXTENSIONS, extension_of_type};
+
 use super::SystemContext;
 use super::routines::{operators, with_extensions};
 use super::rows::{Rows, row, system_views};
-use crate::catalog::{Oid, OperatorClass, PG_CATALOG_OID, class};
-use crate::error::Result;
-use crate::functions::FunctionRef;
-use crate::functions::extensions::{AvailableExtension, EXTENSIONS, extension_of_type};
-use crate::types::TYPES;
+use crate::{Oid, OperatorClass, PG_CATALOG_OID, class};
 
 system_views! { "pg_catalog"
     3079 pg_extension = pg_extension {

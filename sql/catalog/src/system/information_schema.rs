@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_types::{BaseType, DataType, Numeric};
+
 use super::SystemContext;
 use super::relations::indexes_of;
 use super::rows::{Rows, row, system_views};
-use crate::catalog::acl::{Acl, Securable};
-use crate::catalog::{Catalog, Deferral, Oid, Privilege, Relation, Table, View};
-use crate::error::Result;
-use crate::types::{BaseType, DataType, Numeric};
+use crate::acl::{Acl, Securable};
+use crate::{Catalog, Deferral, Oid, Privilege, Relation, Table, View};
 
 system_views! { "information_schema"
     13227 information_schema_catalog_name = catalog_name {
@@ -133,7 +134,7 @@ fn schemata(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 /// By column of a view: whether it can be written. Empty: none of them.
 fn updatable_columns(context: &SystemContext<'_>, view: &Arc<View>) -> Vec<bool> {
     let view = Relation::View(view.clone());
-    crate::catalog::updatable::updatable_columns(context.catalog, &context.search_path(), &view).unwrap_or_default()
+    crate::updatable::updatable_columns(context.catalog, &context.search_path(), &view).unwrap_or_default()
 }
 
 fn add_table(context: &SystemContext<'_>, rows: &mut Rows, named: (&str, &str), kind: &str, is_insertable: bool) {
@@ -146,10 +147,10 @@ fn tables(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for table in visible_tables(context) {
         add_table(context, rows, (schema(context, table.schema), &table.name), "BASE TABLE", true);
         if let Some(found) = table.of_type.and_then(|oid| context.catalog.custom_type(oid)) {
-            rows.amend("is_typed", crate::types::Datum::text("YES"));
-            rows.amend("user_defined_type_catalog", crate::types::Datum::text(context.database_name()));
-            rows.amend("user_defined_type_schema", crate::types::Datum::text(schema(context, found.schema)));
-            rows.amend("user_defined_type_name", crate::types::Datum::text(&found.name));
+            rows.amend("is_typed", alluvium_types::Datum::text("YES"));
+            rows.amend("user_defined_type_catalog", alluvium_types::Datum::text(context.database_name()));
+            rows.amend("user_defined_type_schema", alluvium_types::Datum::text(schema(context, found.schema)));
+            rows.amend("user_defined_type_name", alluvium_types::Datum::text(&found.name));
         }
     }
     for view in visible_views(context) {
@@ -324,9 +325,9 @@ fn views(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             table_name: &view.name, 
             view_definition: context.deparse(|shown| shown.view_definition(view.oid, false))?.filter(|_| is_owner),
             check_option: check_option, is_updatable: is_updatable, is_insertable_into: is_updatable,
-            is_trigger_updatable: yes_or_no(view.has_instead_of(crate::catalog::TriggerEvent::Update)),
-            is_trigger_deletable: yes_or_no(view.has_instead_of(crate::catalog::TriggerEvent::Delete)),
-            is_trigger_insertable_into: yes_or_no(view.has_instead_of(crate::catalog::TriggerEvent::Insert)));
+            is_trigger_updatable: yes_or_no(view.has_instead_of(crate::TriggerEvent::Update)),
+            is_trigger_deletable: yes_or_no(view.has_instead_of(crate::TriggerEvent::Delete)),
+            is_trigger_insertable_into: yes_or_no(view.has_instead_of(crate::TriggerEvent::Insert)));
     }
     Ok(())
 }

@@ -1,11 +1,12 @@
 //! System catalogs of hierarchies: `pg_inherits` and `pg_partitioned_table`.
 
+use alluvium_base::error::Result;
+
 use super::SystemContext;
 use super::operator_classes::{HASH_ENUM_CLASS, operator_class};
 use super::relations::type_layout;
 use super::rows::{Rows, int2_vector, oid_vector, row, system_views};
-use crate::catalog::{KeyPart, KeySource, PartitionStrategy};
-use crate::error::Result;
+use crate::{KeyPart, KeySource, PartitionStrategy};
 
 system_views! { "pg_catalog"
     2611 pg_inherits = pg_inherits {

@@ -1,11 +1,12 @@
 //! Convenience views: `pg_tables`, `pg_views`, `pg_indexes`, `pg_sequences`, `pg_stats`.
 
+use alluvium_base::error::Result;
+use alluvium_types::{Array, DataType, Datum};
+
 use super::relations::indexes_of;
 use super::rows::{Rows, float4_array, row, system_views};
 use super::{SystemContext, views};
-use crate::catalog::{Oid, Privilege};
-use crate::error::Result;
-use crate::types::{Array, DataType, Datum};
+use crate::{Oid, Privilege};
 
 system_views! { "pg_catalog"
     12033 pg_tables = pg_tables {
@@ -132,7 +133,7 @@ fn pg_stats(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 }
 
 /// Sets the columns of the last row that tell of the values of a column or an expression.
-pub(super) fn amend_statistics(rows: &mut Rows, found: &crate::catalog::ColumnStatistics) {
+pub(super) fn amend_statistics(rows: &mut Rows, found: &crate::ColumnStatistics) {
     let (values, shares): (Vec<Datum>, Vec<f32>) =
         found.common.iter().map(|(value, share)| (value.clone(), *share as f32)).unzip();
     rows.amend("null_frac", Datum::Float4(found.null_fraction as f32));

@@ -31,26 +31,24 @@ mod types;
 mod user_routines;
 mod wanted;
 
+use alluvium_base::error::Result;
+use alluvium_base::store::Store;
+use alluvium_types::functions::EvalContext;
+use alluvium_types::functions::information::SystemInformation;
+use alluvium_types::{DataType, Row};
 pub(super) use cluster::{DEFAULT_TABLESPACE, TABLESPACES};
 pub use relations::SEQUENCE_COLUMNS;
 pub(super) use relations::{defined_relations, derived_oid};
-pub use routines::{JOIN_ESTIMATORS, RESTRICTION_ESTIMATORS};
+pub use routines::{
+    JOIN_ESTIMATORS, RESTRICTION_ESTIMATORS, function_by_name, function_by_signature, function_name, function_signature,
+};
 pub(super) use routines::{builtin_operator, function_arguments, function_result};
-pub use routines::{function_by_name, function_by_signature, function_name, function_signature};
 pub(super) use rows::text_array_or_null;
 pub(super) use types::{LANGUAGES, PSEUDO_TYPES};
 pub use wanted::{RelationKey, wanted_relations};
 
 use super::snapshot::{INFORMATION_SCHEMA_OID, PG_CATALOG_OID};
 use super::{Catalog, Oid};
-use crate::error::Result;
-use crate::functions::EvalContext;
-pub use crate::functions::information::{
-    Activity, CursorEntry, LockEntry, NoSystemInformation, PreparedStatementEntry, Setting, StatementTotals,
-    SystemInformation,
-};
-use crate::store::Store;
-use crate::types::{DataType, Row};
 
 /// A relation of `pg_catalog` or `information_schema`.
 pub struct SystemView {
@@ -95,7 +93,7 @@ pub struct SystemContext<'a> {
     pub catalog: &'a Catalog,
     /// The engine.
     pub store: &'a dyn Store,
-    /// The statement's evaluation context; [`crate::functions::SessionFunctions::system_information`] of its
+    /// The statement's evaluation context; [`alluvium_types::functions::SessionFunctions::system_information`] of its
     /// session answers what is not in the catalog.
     pub eval: &'a EvalContext,
     /// The relations whose rows are asked for, ascending; none: all.
@@ -109,8 +107,8 @@ impl SystemContext<'_> {
     }
 
     /// The time at which the server began to count; null without a session.
-    fn started(&self) -> crate::types::Datum {
-        let function = crate::functions::SessionFunction::PgPostmasterStartTime;
+    fn started(&self) -> alluvium_types::Datum {
+        let function = alluvium_types::functions::SessionFunction::PgPostmasterStartTime;
         self.eval.session.call(function, &[], self.eval).unwrap_or_default()
     }
 

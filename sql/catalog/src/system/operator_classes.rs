@@ -1,12 +1,13 @@
 //! Access methods and operator classes: `pg_am`, `pg_opclass`, `pg_opfamily`, `pg_amop`.
 
+use alluvium_base::error::Result;
+use alluvium_types::functions::oids::operator_oids;
+use alluvium_types::{BaseType, DataType, TYPES};
+
 use super::SystemContext;
 use super::routines::operators;
 use super::rows::{Rows, row, system_views};
-use crate::catalog::{Catalog, IndexMethod, Oid, OperatorClass, PG_CATALOG_OID};
-use crate::error::Result;
-use crate::functions::oids::operator_oids;
-use crate::types::{BaseType, DataType, TYPES};
+use crate::{Catalog, IndexMethod, Oid, OperatorClass, PG_CATALOG_OID};
 
 system_views! { "pg_catalog"
     2601 pg_am = pg_am {

@@ -1,12 +1,13 @@
 //! `pg_policy` and `pg_policies`.
 
+use alluvium_base::error::Result;
+
 use super::SystemContext;
 use super::listings::schema;
 use super::rows::{Rows, name_array, oid_array, row, system_views};
-use crate::catalog::PolicyCommand;
-use crate::catalog::acl::PUBLIC_ROLE;
-use crate::catalog::stored::Definition;
-use crate::error::Result;
+use crate::PolicyCommand;
+use crate::acl::PUBLIC_ROLE;
+use crate::stored::Definition;
 
 system_views! { "pg_catalog"
     3256 pg_policy = pg_policy {

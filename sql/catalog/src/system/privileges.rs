@@ -1,9 +1,10 @@
 //! `pg_default_acl`: the privileges set by ALTER DEFAULT PRIVILEGES.
 
+use alluvium_base::error::Result;
+
 use super::SystemContext;
 use super::rows::{Rows, acl_items, row, system_views};
-use crate::catalog::acl::Securable;
-use crate::error::Result;
+use crate::acl::Securable;
 
 system_views! { "pg_catalog"
     826 pg_default_acl = pg_default_acl {

@@ -1,18 +1,19 @@
 //! System catalogs of relations: `pg_class`, `pg_attribute`, `pg_index`, `pg_constraint` and more.
 
+use alluvium_base::error::Result;
+use alluvium_types::{BaseType, DataType, Datum, row_type_oid};
+
 use super::SystemContext;
 use super::depend::pg_depend;
 use super::operator_classes::{GIST, operator_class};
 use super::rows::{
     Rows, ToDatum, acl_items, int2_array, int2_vector, oid_vector, row, system_views, text_array_or_null,
 };
-use crate::catalog::acl::Securable;
-use crate::catalog::{
+use crate::acl::Securable;
+use crate::{
     Catalog, Column, Composite, CustomType, Deferral, INFORMATION_SCHEMA_OID, IndexMethod, Oid, PG_CATALOG_OID,
-    PUBLIC_SCHEMA_OID, Relation, Table, TableIndex, class, row_type_oid,
+    PUBLIC_SCHEMA_OID, Relation, Table, TableIndex, class,
 };
-use crate::error::Result;
-use crate::types::{BaseType, DataType, Datum};
 
 system_views! { "pg_catalog"
     2615 pg_namespace = pg_namespace {
@@ -370,9 +371,9 @@ fn pg_index(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             let columns = index.columns();
             let valid = index.index.as_ref().is_none_or(|index| index.valid)
                 && context.catalog.is_index_complete(table, index.oid());
-            let data_type = |column: &crate::catalog::IndexColumn| index.attribute(column).1;
+            let data_type = |column: &crate::IndexColumn| index.attribute(column).1;
             // An expression has no attribute number: 0.
-            let attribute = |column: &crate::catalog::IndexColumn| match column.expression() {
+            let attribute = |column: &crate::IndexColumn| match column.expression() {
                 Some(_) => 0,
                 None => column.column as i16 + 1,
             };
@@ -383,9 +384,8 @@ fn pg_index(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             let keys = keys.collect::<Result<Vec<_>>>()?;
             let expressions = (!keys.is_empty()).then(|| keys.join(", "));
             let predicate = definition.and_then(|index| index.predicate.as_ref()).map(show).transpose()?;
-            let option = |column: &crate::catalog::IndexColumn| {
-                i16::from(column.descending) | i16::from(column.nulls_first) << 1
-            };
+            let option =
+                |column: &crate::IndexColumn| i16::from(column.descending) | i16::from(column.nulls_first) << 1;
             row!(rows,
                 indexrelid: index.oid(), indrelid: table.oid,
                 indnatts: (columns.len() + index.included().len()) as i16,
@@ -393,7 +393,7 @@ fn pg_index(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
                 indnullsnotdistinct: definition.is_some_and(|index| index.nulls_not_distinct),
                 indimmediate: !index.deferral().is_deferrable(), indisexclusion: index.is_exclusion(),
                 indisclustered: table.marks.clustered == Some(index.oid()),
-                indisreplident: table.marks.replica_identity == crate::catalog::ReplicaIdentity::Index(index.oid()), indisvalid: valid, indisready: true,
+                indisreplident: table.marks.replica_identity == crate::ReplicaIdentity::Index(index.oid()), indisvalid: valid, indisready: true,
                 indislive: true, indkey: int2_vector(columns.iter().map(attribute).chain(included)),
                 indcollation: oid_vector((0..columns.len()).map(|at| index.collation(at, context.catalog.type_collation(data_type(&columns[at])).unwrap_or(0)))),
                 indclass: oid_vector((0..columns.len()).map(|at| match definition.filter(|index| !index.is_by_value()) {
@@ -408,15 +408,15 @@ fn pg_index(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 }
 
 /// `pg_constraint.conexclop`
-fn exclusion_operators(index: &TableIndex) -> crate::types::Datum {
+fn exclusion_operators(index: &TableIndex) -> alluvium_types::Datum {
     let Some(definition) = index.index.as_ref().filter(|definition| definition.is_exclusion()) else {
-        return crate::types::Datum::Null;
+        return alluvium_types::Datum::Null;
     };
     super::rows::oid_array(definition.columns.iter().zip(&definition.exclusion).map(|(column, symbol)| {
         let data_type = index.attribute(column).1;
-        let resolved = crate::functions::Overloads::builtin(symbol).operator(Some(data_type), data_type).ok();
+        let resolved = alluvium_types::functions::Overloads::builtin(symbol).operator(Some(data_type), data_type).ok();
         resolved
-            .and_then(|found| crate::functions::oids::operator_oids(symbol, found.function.args()))
+            .and_then(|found| alluvium_types::functions::oids::operator_oids(symbol, found.function.args()))
             .map_or(0, |found| found.oid)
     }))
 }

@@ -1,11 +1,12 @@
 //! The views of `information_schema` that relate user-defined routines to roles, and to the objects that they use or that use them.
 
+use alluvium_base::error::Result;
+
 use super::SystemContext;
 use super::rows::{Rows, row, system_views};
-use crate::catalog::acl::{Acl, PUBLIC_ROLE, Securable};
-use crate::catalog::stored::Dependency;
-use crate::catalog::{Dependent, Function, Oid, Privilege, Relation};
-use crate::error::Result;
+use crate::acl::{Acl, PUBLIC_ROLE, Securable};
+use crate::stored::Dependency;
+use crate::{Dependent, Function, Oid, Privilege, Relation};
 
 system_views! { "information_schema"
     13255 check_constraint_routine_usage = check_constraint_routine_usage {
@@ -79,7 +80,7 @@ fn add_relation(
         specific_catalog: database, specific_schema: schema, specific_name: specific_name(function), routine_catalog: database,
         routine_schema: schema, routine_name: &function.name);
     let names = [database, context.catalog.schema_name(relation.schema()).unwrap_or_default(), relation.name()];
-    columns.into_iter().zip(names).for_each(|(column, name)| rows.amend(column, crate::types::Datum::text(name)));
+    columns.into_iter().zip(names).for_each(|(column, name)| rows.amend(column, alluvium_types::Datum::text(name)));
     true
 }
 
@@ -103,7 +104,7 @@ fn routine_column_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Result<
                 context.catalog.relation_by_oid(oid).zip(context.catalog.attribute_name(oid, at))
             && add_relation(context, rows, function, &relation, TABLE)
         {
-            rows.amend("column_name", crate::types::Datum::text(name));
+            rows.amend("column_name", alluvium_types::Datum::text(name));
         }
     }
     Ok(())

@@ -1,23 +1,23 @@
 //! Functions, operators and aggregates: `pg_proc`, `pg_operator`, `pg_aggregate`, from the function registry.
 //!
-//! Their OIDs are PostgreSQL's own, see [`crate::functions::oids`]. The functions behind operators and types are listed
+//! Their OIDs are PostgreSQL's own, see [`alluvium_types::functions::oids`]. The functions behind operators and types are listed
 //! too, since the other catalogs refer to them.
 
 use std::borrow::Cow;
 use std::sync::LazyLock;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_types::functions::extensions::extension_of_routine;
+use alluvium_types::functions::oids::{self, OperatorOids, function_oid, operator_oids};
+use alluvium_types::functions::registry::{all_aggregates, all_scalars, all_table_functions};
+use alluvium_types::functions::{FunctionRef, ScalarFunction, Volatility};
+use alluvium_types::text::quote_identifier;
+use alluvium_types::{BaseType, DataType, Datum, TYPES};
 use hashbrown::HashMap;
 
 use super::SystemContext;
 use super::rows::{Rows, char_array, oid_array, oid_vector, row, system_views, text_array};
 use super::types::{self, ANY_ARRAY, CSTRING, CSTRING_ARRAY, INDEX_HANDLER, INTERNAL, TABLE_HANDLER, type_name};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::extensions::extension_of_routine;
-use crate::functions::oids::{self, OperatorOids, function_oid, operator_oids};
-use crate::functions::registry::{all_aggregates, all_scalars, all_table_functions};
-use crate::functions::{FunctionRef, ScalarFunction, Volatility};
-use crate::types::text::quote_identifier;
-use crate::types::{BaseType, DataType, Datum, TYPES};
 
 system_views! { "pg_catalog"
     1255 pg_proc = pg_proc {
@@ -384,7 +384,7 @@ pub fn function_signature(oid: u32) -> Option<String> {
 
 /// The only function of a name, in `pg_catalog` or without a schema, as `regproc` reads it. 42883, 42725.
 pub fn function_by_name(text: &str) -> Result<u32> {
-    let parts = crate::catalog::split_qualified_name(text)?;
+    let parts = alluvium_types::text::split_qualified_name(text)?;
     let name = match parts.as_slice() {
         [name] => Some(name),
         [schema, name] if schema == "pg_catalog" => Some(name),

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use crate::types::{Array, BaseType, DataType, Datum, Row};
+use alluvium_types::{Array, BaseType, DataType, Datum, Row};
 
 /// Column types of the declarations, besides those of [`DataType`].
 pub(super) mod column {
-    use crate::types::{BaseType, DataType};
+    use alluvium_types::{BaseType, DataType};
 
     pub const BOOL: DataType = DataType::BOOL;
     pub const BYTEA: DataType = DataType::BYTEA;
@@ -116,23 +116,23 @@ impl Rows {
 /// Adds a row: `row!(rows, relname: name, relnatts: 3i16)`.
 macro_rules! row {
     ($rows:expr, $($column:ident: $value:expr),* $(,)?) => {
-        $rows.add([$((stringify!($column), $crate::catalog::system::rows::ToDatum::to_datum($value))),*])
+        $rows.add([$((stringify!($column), crate::system::rows::ToDatum::to_datum($value))),*])
     };
 }
 
 /// Declares system views: `oid name = function { column: TYPE, … }`.
 macro_rules! system_views {
     ($schema:literal $($oid:literal $name:ident = $fill:path { $($column:ident: $type:ident),* $(,)? })*) => {
-        pub(super) static VIEWS: &[$crate::catalog::system::SystemView] = &[$({
-            const COLUMNS: &[(&str, $crate::types::DataType)] =
-                &[$((stringify!($column), $crate::catalog::system::rows::column::$type)),*];
-            $crate::catalog::system::SystemView {
+        pub(super) static VIEWS: &[crate::system::SystemView] = &[$({
+            const COLUMNS: &[(&str, alluvium_types::DataType)] =
+                &[$((stringify!($column), crate::system::rows::column::$type)),*];
+            crate::system::SystemView {
                 oid: $oid,
                 schema: $schema,
                 name: stringify!($name),
                 columns: COLUMNS,
                 rows: |context| {
-                    let mut rows = $crate::catalog::system::rows::Rows::new($oid, COLUMNS);
+                    let mut rows = crate::system::rows::Rows::new($oid, COLUMNS);
                     $fill(context, &mut rows)?;
                     Ok(rows.finish())
                 },
@@ -141,7 +141,8 @@ macro_rules! system_views {
     };
 }
 
-pub(super) use {row, system_views};
+pub(super) use row;
+pub(super) use system_views;
 
 /// Values of system views.
 pub(super) trait ToDatum {

@@ -1,8 +1,9 @@
 //! Views of `information_schema` that hold nothing here: foreign tables and so on.
 
+use alluvium_base::error::Result;
+
 use super::SystemContext;
 use super::rows::{Rows, system_views};
-use crate::error::Result;
 
 system_views! { "information_schema"
     13275 column_column_usage = empty {

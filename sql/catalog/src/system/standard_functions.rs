@@ -1,9 +1,10 @@
 //! The helper functions of `information_schema`. Tools call them in their own versions of its views.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_types::functions::SessionFunction as F;
+use alluvium_types::{DataType, Datum};
+
 use super::information_schema::sizes;
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::SessionFunction as F;
-use crate::types::{DataType, Datum};
 
 /// Calls such a function; `None` when it is none of them.
 pub(crate) fn call(function: F, args: &[Datum]) -> Result<Option<Datum>> {

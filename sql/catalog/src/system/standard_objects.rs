@@ -1,12 +1,13 @@
 //! `information_schema` beyond tables and columns: element types of arrays, privileges, roles, collations.
 
+use alluvium_base::error::Result;
+
 use super::SystemContext;
 use super::information_schema::{schema, type_name, type_schema, visible_tables, yes_or_no};
 use super::relations::indexes_of;
 use super::rows::{Rows, row, system_views};
-use crate::catalog::Privilege;
-use crate::catalog::acl::{Acl, Privileges, Securable};
-use crate::error::Result;
+use crate::Privilege;
+use crate::acl::{Acl, Privileges, Securable};
 
 system_views! { "information_schema"
     13241 administrable_role_authorizations = administrable_roles {

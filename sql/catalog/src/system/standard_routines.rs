@@ -1,14 +1,15 @@
 //! `information_schema.routines` and `parameters`: the functions of `pg_proc` as the standard describes them.
 
+use alluvium_base::error::Result;
+use alluvium_types::functions::Volatility;
+use alluvium_types::{DataType, relation_of_type};
+
 use super::SystemContext;
 use super::information_schema::yes_or_no;
 use super::routines::{Routine, routines as all_routines};
 use super::rows::{Rows, row, system_views};
 use super::types::type_name;
-use crate::catalog::{Function, Language, RoutineKind, relation_of_type};
-use crate::error::Result;
-use crate::functions::Volatility;
-use crate::types::DataType;
+use crate::{Function, Language, RoutineKind};
 
 system_views! { "information_schema"
     13334 parameters = parameters {

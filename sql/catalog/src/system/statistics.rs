@@ -2,12 +2,13 @@
 //!
 //! Reads and writes are not counted for each table, so those columns are NULL; numbers of rows are estimated from the tree.
 
+use alluvium_base::error::Result;
+use alluvium_types::Datum;
+
 use super::listings::schema;
 use super::relations::indexes_of;
 use super::rows::{Rows, ToDatum, row, system_views};
 use super::{SystemContext, views};
-use crate::error::Result;
-use crate::types::Datum;
 
 system_views! { "pg_catalog"
     12142 pg_stat_all_tables = all_tables {

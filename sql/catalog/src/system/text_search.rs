@@ -1,12 +1,12 @@
 //! System catalogs of full-text search: configurations, dictionaries, templates and the parser.
 
-use types::text_search::dictionary::Template;
-use types::text_search::objects::{PARSER_OID, TextSearchObject, built_in};
+use alluvium_base::error::Result;
+use alluvium_types::text_search::dictionary::Template;
+use alluvium_types::text_search::objects::{PARSER_OID, TextSearchObject, built_in};
 
 use super::SystemContext;
 use super::rows::{Rows, row, system_views};
-use crate::catalog::{Catalog, Oid, PG_CATALOG_OID, class, text_search_class};
-use crate::error::Result;
+use crate::{Catalog, Oid, PG_CATALOG_OID, class, text_search_class};
 
 system_views! { "pg_catalog"
     3602 pg_ts_config = pg_ts_config {

@@ -1,11 +1,12 @@
 //! `pg_trigger`, and the views of triggers in `information_schema`. Foreign keys have no internal triggers.
 
+use alluvium_base::error::Result;
+use alluvium_types::Datum;
+
 use super::SystemContext;
 use super::listings::schema;
 use super::rows::{Rows, int2_vector, row, system_views};
-use crate::catalog::{Deferral, Firing, Privilege, Relation, Trigger, TriggerEvent, TriggerTiming};
-use crate::error::Result;
-use crate::types::Datum;
+use crate::{Deferral, Firing, Privilege, Relation, Trigger, TriggerEvent, TriggerTiming};
 
 system_views! { "pg_catalog"
     2620 pg_trigger = pg_trigger {

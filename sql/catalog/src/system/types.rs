@@ -1,15 +1,17 @@
 //! System catalogs of types: `pg_type`, `pg_cast`, `pg_collation`, `pg_language`.
 
+use alluvium_base::error::Result;
+use alluvium_types::cast::{CastContext, cast_context};
+use alluvium_types::functions::oids::{TypeFunctions, function_oid, type_functions};
+use alluvium_types::{BaseType, DataType, Datum, TYPES, row_array_oid, row_type_oid};
+
 use super::SystemContext;
 use super::operator_classes::operator_class;
 use super::relations::{by_value, type_layout};
 use super::rows::{Rows, ToDatum, acl_items, row, system_views};
-use crate::catalog::acl::Securable;
-use crate::catalog::{CustomTypeKind, Domain, Oid, PG_CATALOG_OID, collation::Provider, row_array_oid, row_type_oid};
-use crate::error::Result;
-use crate::functions::oids::{TypeFunctions, function_oid, type_functions};
-use crate::types::cast::{CastContext, cast_context};
-use crate::types::{BaseType, DataType, Datum, TYPES};
+use crate::acl::Securable;
+use crate::collation::Provider;
+use crate::{CustomTypeKind, Domain, Oid, PG_CATALOG_OID};
 
 system_views! { "pg_catalog"
     1247 pg_type = pg_type {
@@ -192,7 +194,7 @@ pub(super) fn default_of_domain(context: &SystemContext<'_>, domain: &Domain) ->
 
 fn pg_enum(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for found in context.catalog.custom_types() {
-        for (label, order) in found.labels().iter().zip(crate::catalog::EnumLabel::sort_orders(found.labels())) {
+        for (label, order) in found.labels().iter().zip(alluvium_types::EnumLabel::sort_orders(found.labels())) {
             row!(rows,
                 oid: label.oid, enumtypid: found.oid, enumsortorder: order, enumlabel: &label.name);
         }
@@ -272,7 +274,7 @@ pub(super) fn casts() -> impl Iterator<Item = (DataType, DataType)> {
     let types =
         || TYPES.iter().map(|info| DataType::new(info.base)).filter(|data_type| !data_type.base.is_signature_only());
     let pairs = types().flat_map(move |from| types().map(move |to| (from, to)));
-    pairs.filter(|(from, to)| from != to && crate::types::cast::is_listed(from.base, to.base))
+    pairs.filter(|(from, to)| from != to && alluvium_types::cast::is_listed(from.base, to.base))
 }
 
 /// The function of a cast, which bears the name of the type that it makes; without one the text is converted.

@@ -1,14 +1,15 @@
 //! The rows of user-defined objects in `pg_proc`, `pg_aggregate`, `pg_operator` and `pg_cast`.
 
+use alluvium_base::error::Result;
+use alluvium_types::cast::CastContext;
+use alluvium_types::functions::Volatility;
+use alluvium_types::functions::oids::operator_oids;
+use alluvium_types::{BaseType, DataType, Datum};
+
 use super::rows::{Rows, acl_items, char_array, oid_array, oid_vector, row, text_array, text_array_or_null};
 use super::{LANGUAGES, SystemContext};
-use crate::catalog::acl::Securable;
-use crate::catalog::{Catalog, Function, Oid, Operator, OperatorHints, PG_CATALOG_OID, ParameterMode, RoutineKind};
-use crate::error::Result;
-use crate::functions::Volatility;
-use crate::functions::oids::operator_oids;
-use crate::types::cast::CastContext;
-use crate::types::{BaseType, DataType, Datum};
+use crate::acl::Securable;
+use crate::{Catalog, Function, Oid, Operator, OperatorHints, PG_CATALOG_OID, ParameterMode, RoutineKind};
 
 /// `pg_proc.provariadic`: the type of the elements.
 fn variadic_type(function: &Function) -> Oid {

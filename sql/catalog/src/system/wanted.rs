@@ -5,9 +5,10 @@
 
 use std::sync::Arc;
 
+use alluvium_types::Datum;
+
 use super::{SystemContext, SystemView};
-use crate::catalog::{Catalog, Oid, Relation, Sequence, Table, View};
-use crate::types::Datum;
+use crate::{Catalog, Oid, Relation, Sequence, Table, View};
 
 /// How a column of a system view names the relation that a row belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -10,8 +10,9 @@
 
 use std::ops::Bound;
 
+use alluvium_types::Datum;
+
 use super::{Term, TermSearch};
-use crate::types::Datum;
 
 /// The term of an empty range.
 pub(super) const EMPTY: [u8; 1] = [u8::MAX];

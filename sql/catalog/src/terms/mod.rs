@@ -7,19 +7,18 @@
 mod interval;
 mod search;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::KeyRange;
+use alluvium_storage::key::{KeyOrder, KeyReader, MalformedKey, put_bytes};
+use alluvium_types::codec::encode_key;
+use alluvium_types::functions::trigram::{self, Trigram};
+use alluvium_types::text_search::{Query, Vector};
+use alluvium_types::{DataType, Datum};
+pub use search::TermSearch;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
-use storage::key::{KeyOrder, KeyReader, MalformedKey, put_bytes};
 
-pub use search::TermSearch;
-
-use crate::catalog::{Index, OperatorClass, Table};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::trigram::{self, Trigram};
-use crate::store::KeyRange;
-use crate::types::codec::encode_key;
-use crate::types::text_search::{Query, Vector};
-use crate::types::{DataType, Datum};
+use crate::{Index, OperatorClass, Table};
 
 /// A longer term is kept as its beginning and a hash.
 const MAX_TERM_BYTES: usize = 64;
@@ -155,7 +154,7 @@ fn add_keys_and_values(value: &Value, in_array: bool, terms: &mut Vec<Term>) {
         Value::String(text) if in_array => terms.push(key_term(text)),
         scalar => {
             let mut term = vec![VALUE];
-            crate::types::codec::put_json(scalar, &mut term);
+            alluvium_types::codec::put_json(scalar, &mut term);
             terms.push(term);
         }
     }
@@ -175,7 +174,7 @@ fn add_paths(value: &Value, path: &mut Vec<u8>, terms: &mut Vec<Term>) {
         Value::Array(items) => items.iter().for_each(|item| add_paths(item, path, terms)),
         scalar => {
             let mut term = path.clone();
-            crate::types::codec::put_json(scalar, &mut term);
+            alluvium_types::codec::put_json(scalar, &mut term);
             terms.push(term);
         }
     }
@@ -216,9 +215,10 @@ pub fn row_key(entry: &[u8]) -> Result<&[u8]> {
 mod tests {
     use std::sync::Arc;
 
+    use alluvium_types::functions::{EvalContext, Intrinsic};
+    use alluvium_types::json;
+
     use super::*;
-    use crate::functions::{EvalContext, Intrinsic};
-    use crate::types::json;
 
     fn jsonb(text: &str) -> Datum {
         Datum::Jsonb(Arc::new(json::parse_jsonb(text).expect("the document is valid")))

@@ -1,12 +1,13 @@
 //! Translation of an operator and a value into the terms that a row must have.
 
+use alluvium_base::error::Result;
+use alluvium_types::functions::trigram::{self, Measure};
+use alluvium_types::functions::{Comparison, EvalContext, Intrinsic as I};
+use alluvium_types::text_search::{Node, Operator, Query};
+use alluvium_types::{BaseType, Category, DataType, Datum, ltree};
+
 use super::interval::{EMPTY, Interval};
 use super::{KEPT_BYTES, Term, TermClass, distinct, key_term, limited, of_trigram, stored_bytes};
-use crate::error::Result;
-use crate::functions::trigram::{self, Measure};
-use crate::functions::{Comparison, EvalContext, Intrinsic as I};
-use crate::types::text_search::{Node, Operator, Query};
-use crate::types::{BaseType, Category, DataType, Datum, ltree};
 
 /// The terms that a row must have.
 #[derive(Debug, PartialEq, Eq)]
@@ -56,7 +57,7 @@ impl TermSearch {
 
     /// The lexemes that a query needs. Negations, weights and distances are left to the recheck.
     fn of_query(query: Query<'_>) -> Result<Self> {
-        base::stack::check()?;
+        alluvium_base::stack::check()?;
         let is_union = match query.node() {
             Node::Empty => return Ok(Self::NOTHING),
             Node::Not(_) => return Ok(Self::EVERYTHING),
@@ -135,7 +136,7 @@ impl TermClass {
             ),
             (Self::Trigrams, I::RegexMatch | I::RegexIMatch, expression) => TermSearch::all(
                 trigram::of_regular_expression(
-                    crate::functions::collation::unmarked(expression).as_str().unwrap_or_default(),
+                    alluvium_types::functions::collation::unmarked(expression).as_str().unwrap_or_default(),
                 )
                 .iter()
                 .map(of_trigram)

@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{self, ColumnAction, ColumnDefinition, TableAction, TriggerSelection};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::{Oid, Relation, Table};
+use alluvium_syntax::ast::{self, ColumnAction, ColumnDefinition, TableAction, TriggerSelection};
 
 use super::create::inherited_column;
 use super::{error, invalid, parts, wrong_kind};
 use crate::alter_table;
-use crate::catalog::{Oid, Relation, Table};
 use crate::constraint::{FoundConstraint, find_constraint};
 use crate::create_table::NewColumn;
-use crate::error::{Result, SqlError, SqlState};
-use crate::store::TableLockMode;
 use crate::transaction::{DdlTransaction, QualifiedName};
 
 const NO_ONLY: &str = "Do not specify the ONLY keyword.";
@@ -272,7 +272,7 @@ impl Recursion<'_, '_> {
     fn add_constraint(&mut self, constraint: &ast::Constraint) -> Result<()> {
         let table = self.table.clone();
         let is_named =
-            |check: &&crate::catalog::Check| constraint.name.as_ref().is_some_and(|name| name.name == check.name);
+            |check: &&alluvium_catalog::Check| constraint.name.as_ref().is_some_and(|name| name.name == check.name);
         let inherited =
             table.checks.iter().find(is_named).filter(|check| table.inheritance.inherited_checks.contains(&check.oid));
         match (&constraint.kind, inherited) {

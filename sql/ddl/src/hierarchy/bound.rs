@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{self, Expr};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::{BoundValue, KeyPart, Oid, PartitionBound, PartitionStrategy, RangeValue, Table};
+use alluvium_planner::{constraints_imply_bounds, partition_levels};
+use alluvium_syntax::ast::{self, Expr};
 
 use super::{error, invalid};
-use crate::catalog::{BoundValue, KeyPart, Oid, PartitionBound, PartitionStrategy, RangeValue, Table};
-use crate::error::{Result, SqlError, SqlState};
-use crate::planner::{constraints_imply_bounds, partition_levels};
-use crate::store::TableLockMode;
 use crate::transaction::DdlTransaction;
 
 impl DdlTransaction<'_> {

@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{self, CreateTable, Qualifiers, TableElement, TableOrigin};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::stored::Definition;
+use alluvium_catalog::{Column, Relation, Table};
+use alluvium_syntax::ast::{self, CreateTable, Qualifiers, TableElement, TableOrigin};
+use alluvium_types::Datum;
 
 use super::link::NewLink;
 use super::{by_names, error, wrong_kind};
-use crate::catalog::stored::Definition;
-use crate::catalog::{Column, Relation, Table};
 use crate::constraint::NewConstraint;
 use crate::create_table::add_column;
-use crate::error::{Result, SqlError, SqlState};
-use crate::store::TableLockMode;
 use crate::transaction::{DdlTransaction, qualified, undefined_relation};
-use crate::types::Datum;
 
 /// A parent's column as a child gets it. An identity is not inherited.
 pub(super) fn inherited_column(parent: &Table, column: &Column) -> Result<Column> {
@@ -201,7 +201,7 @@ impl DdlTransaction<'_> {
     }
 
     /// Gives a table that has just been created the checks of its parents and, if it is a partition, their indexes, keys and triggers.
-    pub fn finish_inheritance(&mut self, oid: crate::catalog::Oid) -> Result<()> {
+    pub fn finish_inheritance(&mut self, oid: alluvium_catalog::Oid) -> Result<()> {
         let table = self.table(oid)?;
         self.require_agreeing_defaults(&table)?;
         for parent in &table.inheritance.parents {

@@ -1,15 +1,15 @@
 //! PARTITION BY, and the restrictions on a partitioned table.
 
-use syntax::ast::{self, ExprKind, IndexElement, PartitionBy};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::{KeyPart, KeySource, PartitionKey, PartitionStrategy, Table};
+use alluvium_executor::table::require_immutable;
+use alluvium_syntax::ast::{self, ExprKind, IndexElement, PartitionBy};
+use alluvium_types::functions::has_partition_hash;
 
 use super::{error, invalid, wrong_kind};
-use crate::catalog::{KeyPart, KeySource, PartitionKey, PartitionStrategy, Table};
 use crate::constraint::MAX_KEY_COLUMNS;
 use crate::create_table::refuse_system_column;
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::has_partition_hash;
 use crate::index::{operator_class, require_indexable};
-use crate::table::require_immutable;
 use crate::transaction::DdlTransaction;
 
 impl DdlTransaction<'_> {
@@ -122,7 +122,7 @@ impl DdlTransaction<'_> {
         }
         for index in table.indexes.iter().filter(|index| index.unique || index.deferral.is_deferrable()) {
             // Values that are equal under a nondeterministic collation meet in one partition only if the key has it too.
-            let meet = |(at, column): &(usize, &crate::catalog::IndexColumn)| {
+            let meet = |(at, column): &(usize, &alluvium_catalog::IndexColumn)| {
                 let own = index.collator(*at).filter(|collator| !collator.is_deterministic());
                 let mut parts = table.inheritance.key.iter().flat_map(|key| &key.parts);
                 own.is_none()

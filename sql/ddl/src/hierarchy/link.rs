@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{self, DetachMode};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::{Inheritance, MAX_HIERARCHY_DEPTH, Oid, Table};
+use alluvium_syntax::ast::{self, DetachMode};
 
 use super::{by_names, error, wrong_kind};
-use crate::catalog::{Inheritance, MAX_HIERARCHY_DEPTH, Oid, Table};
-use crate::error::{Result, SqlError, SqlState};
-use crate::store::TableLockMode;
 use crate::transaction::{DdlTransaction, QualifiedName, qualified};
 
 /// The statement that makes a link.

@@ -2,7 +2,7 @@
 //!
 //! A statement locks a parent before its children. Every child has the columns and the inheritable checks of its parents, by name.
 //! A partition also has a *part* of each index, foreign key and row trigger of its parent: an object of its own, recorded in
-//! [`Inheritance::attached`](crate::catalog::Inheritance::attached).
+//! [`Inheritance::attached`](alluvium_catalog::Inheritance::attached).
 
 mod alter;
 mod bound;
@@ -13,13 +13,13 @@ mod parts;
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::stored::{Definition, Deparser};
+use alluvium_catalog::{Oid, Table};
+use alluvium_syntax::Print;
 pub(super) use alter::apply;
-use syntax::Print;
 
-use crate::catalog::stored::{Definition, Deparser};
-use crate::catalog::{Oid, Table};
-use crate::error::{Result, SqlError, SqlState};
-use crate::store::TableLockMode;
 use crate::transaction::DdlTransaction;
 
 fn error<T>(state: SqlState, message: impl Into<String>) -> Result<T> {

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use syntax::ast;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::{Check, ForeignKey, IndexColumn, Oid, Relation, Table, TableIndex, Trigger, TriggerConstraint};
+use alluvium_syntax::ast;
 
 use super::{by_names, error};
-use crate::catalog::{Check, ForeignKey, IndexColumn, Oid, Relation, Table, TableIndex, Trigger, TriggerConstraint};
 use crate::constraint::{ConstraintKind, NewConstraint, NewKey, find_constraint};
-use crate::error::{Result, SqlError, SqlState};
-use crate::store::TableLockMode;
 use crate::transaction::{DdlTransaction, QualifiedName, qualified, undefined_relation};
 
 fn indexes(table: &Table) -> impl Iterator<Item = Oid> + '_ {

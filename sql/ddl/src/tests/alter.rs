@@ -1,9 +1,10 @@
 //! ALTER TABLE and CREATE INDEX on tables with rows: validation, and consistency of all trees afterwards.
 
+use alluvium_base::store::{Direction, KeyRange};
+use alluvium_executor::table::{TableAccess, WriteContext};
+use alluvium_types::Row;
+
 use super::*;
-use crate::store::{Direction, KeyRange};
-use crate::table::{TableAccess, WriteContext};
-use crate::types::Row;
 
 /// A session whose table `t` has rows.
 pub(super) struct Data {
@@ -59,16 +60,16 @@ impl Data {
             assert!(!access.primary_key(&row, &mut own).unwrap() || own == key, "row under another row's key");
             for (index, entries) in access.indexes().iter().zip(&mut entries) {
                 let mut entry = Vec::new();
-                let exclusive =
-                    index.entry_key(&crate::functions::EvalContext::detached(), &row, &key, &mut entry).unwrap()
-                        == crate::table::Entry::Exclusive;
+                let exclusive = index
+                    .entry_key(&alluvium_types::functions::EvalContext::detached(), &row, &key, &mut entry)
+                    .unwrap()
+                    == alluvium_executor::table::Entry::Exclusive;
                 entries.push((entry, if exclusive { key.clone() } else { Vec::new() }));
             }
             let live = table.live_columns().map(|(at, _)| match &row[at] {
                 Datum::Null => "null".to_owned(),
-                value => {
-                    crate::types::text::to_string(value, table.columns[at].data_type, &EvalContext::detached()).unwrap()
-                }
+                value => alluvium_types::text::to_string(value, table.columns[at].data_type, &EvalContext::detached())
+                    .unwrap(),
             });
             shown.push(live.collect::<Vec<_>>().join(","));
         }

@@ -1,9 +1,10 @@
 //! The rows of the catalog tree: round trips and damage.
 
+use alluvium_catalog::extended_statistics::{Combination, ExtendedStatistics, FunctionalDependency};
+use alluvium_catalog::object::{Object, ObjectKey, ObjectKind, decode_row};
+use alluvium_types::DataType;
+
 use super::*;
-use crate::catalog::extended_statistics::{Combination, ExtendedStatistics, FunctionalDependency};
-use crate::catalog::object::{Object, ObjectKey, ObjectKind, decode_row};
-use crate::types::DataType;
 
 fn check_round_trip(object: Object) {
     let key = object.key(5);
@@ -24,7 +25,7 @@ fn check_round_trip(object: Object) {
 
 #[test]
 fn every_kind_comes_back() {
-    let tree = storage::TreeId(storage::PageNo(77));
+    let tree = alluvium_storage::TreeId(alluvium_storage::PageNo(77));
     check_round_trip(Object::Counters(tree));
     check_round_trip(Object::Role(Role::superuser(10, "postgres")));
     check_round_trip(Object::Database(Database::new(5, "postgres", 10)));
@@ -33,8 +34,8 @@ fn every_kind_comes_back() {
     let mut column = Column::new("b", DataType::INT4);
     column.missing = Datum::Int4(-7);
     let mut table = Table::new(20_000, 2200, "t", vec![Column::new("a", DataType::TEXT), column], tree);
-    let condition = syntax::parse_expression(r##""#0.1" > 'x'::text"##).unwrap();
-    let expression = crate::catalog::stored::Definition::bound(&condition, Vec::new()).unwrap();
+    let condition = alluvium_syntax::parse_expression(r##""#0.1" > 'x'::text"##).unwrap();
+    let expression = alluvium_catalog::stored::Definition::bound(&condition, Vec::new()).unwrap();
     table.checks.push(Check { oid: 20_001, name: "c".into(), expression, not_valid: false });
     table.privileges.push(Grant { grantee: 0, grantor: 10, privileges: vec![(Privilege::Select, true)], column: None });
     check_round_trip(Object::Table(table));

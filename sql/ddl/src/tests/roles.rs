@@ -32,20 +32,20 @@ fn roles() {
     assert!(bob.login && bob.create_db && !bob.superuser && bob.member_of.is_empty());
     assert_eq!((bob.connection_limit, bob.settings.as_slice()), (3, &[("search_path".into(), "a, b".into())][..]));
     let verifier = bob.password.as_deref().unwrap();
-    assert!(crate::scram::is_verifier(verifier), "{verifier}");
-    assert_eq!(verifier, crate::scram::verifier("secret", &[7; 16]));
+    assert!(alluvium_base::scram::is_verifier(verifier), "{verifier}");
+    assert_eq!(verifier, alluvium_base::scram::verifier("secret", &[7; 16]));
 }
 
 /// The example of RFC 7677.
 #[test]
 fn scram_keys_are_those_of_the_rfc() {
     let salt = [0x5b, 0x6d, 0x99, 0x68, 0x9d, 0x12, 0x35, 0x8e, 0xec, 0xa0, 0x4b, 0x14, 0x12, 0x36, 0xfa, 0x81];
-    let salted = crate::scram::salted_password("pencil", &salt, 4096);
-    let (_, server) = crate::scram::keys(&salted);
+    let salted = alluvium_base::scram::salted_password("pencil", &salt, 4096);
+    let (_, server) = alluvium_base::scram::keys(&salted);
     let message = "n=user,r=rOprNGfwEbeRWgbNEkqO,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,\
                    s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096,c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0";
-    let signature = crate::scram::hmac(&server, &[message.as_bytes()]);
-    assert_eq!(crate::scram::base64(&signature), "6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=");
+    let signature = alluvium_base::scram::hmac(&server, &[message.as_bytes()]);
+    assert_eq!(alluvium_base::scram::base64(&signature), "6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=");
 }
 
 #[test]

@@ -1,8 +1,9 @@
 //! System views: every row fits its declaration, and the rows that psql reads exist.
 
+use alluvium_types::functions::SessionFunction as F;
+use alluvium_types::{BaseType, DataType, Row};
+
 use super::*;
-use crate::functions::SessionFunction as F;
-use crate::types::{BaseType, DataType, Row};
 
 fn rows(session: &Session, schema: &str, name: &str) -> Vec<Row> {
     let catalog = session.catalog();
@@ -14,7 +15,7 @@ fn rows(session: &Session, schema: &str, name: &str) -> Vec<Row> {
 /// Asked for one relation, a view computes all of its rows.
 #[test]
 fn rows_of_one_relation_are_found_by_its_oid_and_name() {
-    use crate::catalog::system::{views, wanted_relations};
+    use alluvium_catalog::system::{views, wanted_relations};
     let session = sample();
     let (catalog, eval) = (session.catalog(), EvalContext::detached());
     let mut asked = 0;
@@ -76,7 +77,7 @@ fn sample() -> Session {
 fn every_value_fits_its_column() {
     let session = sample();
     let mut seen = std::collections::HashSet::new();
-    for view in crate::catalog::system::views() {
+    for view in alluvium_catalog::system::views() {
         assert!(seen.insert(view.oid), "OID {} of {view:?} is taken", view.oid);
         for row in rows(&session, view.schema, view.name) {
             assert_eq!(row.len(), view.columns.len(), "{view:?}");
@@ -151,7 +152,7 @@ fn look(session: &Session, name: &str, filter: (&str, &str), wanted: &[&str]) ->
     let at = |name: &str| view.columns.iter().position(|column| column.0 == name).unwrap();
     let text = |row: &Row, at: usize| match &row[at] {
         Datum::Null => "null".to_owned(),
-        value => crate::types::text::to_string(value, view.columns[at].1, &eval).unwrap(),
+        value => alluvium_types::text::to_string(value, view.columns[at].1, &eval).unwrap(),
     };
     let all = rows(session, view.schema, name);
     let found = all.iter().filter(|row| text(row, at(filter.0)) == filter.1);

@@ -2,20 +2,20 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{self, CreateTrigger};
-
-use super::{duplicate, find};
-use crate::alter_table::position;
-use crate::catalog::{
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::{
     BuiltinTrigger, Deferral, Firing, Oid, PG_CATALOG_OID, Privilege, Relation, Table, Trigger, TriggerConstraint,
     TriggerEvent, TriggerTiming,
 };
+use alluvium_syntax::ast::{self, CreateTrigger};
+use alluvium_types::DataType;
+use alluvium_types::functions::oids::function_oid;
+
+use super::{duplicate, find};
+use crate::alter_table::position;
 use crate::constraint::find_constraint;
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::oids::function_oid;
-use crate::store::TableLockMode;
 use crate::transaction::{DdlTransaction, qualified, system_relation, undefined_relation};
-use crate::types::DataType;
 
 /// CREATE TRIGGER.
 pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTrigger) -> Result<()> {

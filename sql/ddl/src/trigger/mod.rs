@@ -2,18 +2,17 @@
 
 mod create;
 
-use syntax::ast::{AlterObject, FiringMode, ObjectAction, ObjectAddress, TriggerSelection};
-
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::object::Object;
+use alluvium_catalog::{Firing, Oid, Relation, Table, Trigger, TriggerEvent, TriggerTiming, View, class};
+use alluvium_executor::TriggerCall;
+use alluvium_syntax::ast::{AlterObject, FiringMode, ObjectAction, ObjectAddress, TriggerSelection};
+use alluvium_types::Datum;
 pub(super) use create::create;
 
 use super::drop::Target;
 use super::transaction::{DdlTransaction, QualifiedName, undefined_relation};
-use crate::catalog::object::Object;
-use crate::catalog::{Firing, Oid, Relation, Table, Trigger, TriggerEvent, TriggerTiming, View, class};
-use crate::error::{Result, SqlError, SqlState};
-use crate::executor::TriggerCall;
-use crate::store::TableLockMode;
-use crate::types::Datum;
 
 /// ALTER TRIGGER … RENAME TO.
 pub(super) fn rename(work: &mut DdlTransaction<'_>, statement: &AlterObject) -> Result<()> {
@@ -195,7 +194,7 @@ impl DdlTransaction<'_> {
         for oid in tables {
             let Some(table) = self.catalog.table(*oid).cloned() else { continue };
             let event = TriggerEvent::Truncate;
-            for planned in crate::planner::plan_triggers(&table, &[event], &[], &self.plan_context())? {
+            for planned in alluvium_planner::plan_triggers(&table, &[event], &[], &self.plan_context())? {
                 let trigger = &table.triggers[planned.position];
                 if trigger.timing != timing
                     || planned

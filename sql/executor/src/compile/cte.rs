@@ -3,11 +3,12 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError};
+use alluvium_planner::plan::{self, Expr};
+use alluvium_types::functions::{TableFunctionRef, Volatility};
+
 use super::{Compiler, CteBinding, Scope};
-use crate::error::{Result, SqlError};
-use crate::executor::operators::{CteCode, CteScanCode, Factory, FunctionScanCode, Node, WithCode, WorkTableCode};
-use crate::functions::{TableFunctionRef, Volatility};
-use crate::plan::{self, Expr};
+use crate::operators::{CteCode, CteScanCode, Factory, FunctionScanCode, Node, WithCode, WorkTableCode};
 
 impl Compiler {
     /// Whether the present operator may be opened several times in one execution.

@@ -2,22 +2,21 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError};
+use alluvium_catalog::Catalog;
+use alluvium_planner::plan::{Expr, Node, Plan, Subquery, SubqueryKind};
+use alluvium_types::functions::{Builtin, FunctionRef, Intrinsic, Volatility, operand};
+use alluvium_types::{BaseType, DataType, Datum};
+
 use super::{Compiler, Scope};
-use crate::catalog::Catalog;
-use crate::error::{Result, SqlError};
-use crate::executor::expr::{
-    Arithmetic, CompiledExpr, ConstantList, IntegerTree, ListSource, SubqueryCode, SubqueryQuestion,
-};
-use crate::functions::{Builtin, FunctionRef, Intrinsic, Volatility, operand};
-use crate::plan::{Expr, Node, Plan, Subquery, SubqueryKind};
-use crate::types::{BaseType, DataType, Datum};
+use crate::expr::{Arithmetic, CompiledExpr, ConstantList, IntegerTree, ListSource, SubqueryCode, SubqueryQuestion};
 
 /// Lists of constants longer than this become hash sets.
 const HASHED_LIST: usize = 8;
 
 impl Compiler {
     pub(super) fn expr(&mut self, expr: &Expr) -> Result<CompiledExpr> {
-        base::supervision::descend()?;
+        alluvium_base::supervision::descend()?;
         self.note_type(expr.data_type());
         Ok(match expr {
             Expr::Literal { value, .. } => CompiledExpr::Literal(value.clone()),
@@ -67,7 +66,7 @@ impl Compiler {
                 CompiledExpr::Subscript { array: self.boxed_expr(array)?, indexes: self.exprs(indexes)?.into() }
             }
             Expr::Record { fields, names } => {
-                let row_type = crate::plan::row_type(fields, names.as_deref());
+                let row_type = alluvium_planner::plan::row_type(fields, names.as_deref());
                 CompiledExpr::Record { fields: self.exprs(fields)?.into(), row_type }
             }
             Expr::Subquery(subquery) => self.subquery(subquery)?,
@@ -99,7 +98,7 @@ impl Compiler {
 
     /// The answer of a subquery that calls a volatile function is not remembered.
     fn note_call<F: Builtin>(&mut self, function: &FunctionRef<F>) {
-        if !function.is_builtin() || function.intrinsic() == Some(crate::functions::Intrinsic::Snapshot) {
+        if !function.is_builtin() || function.intrinsic() == Some(alluvium_types::functions::Intrinsic::Snapshot) {
             self.shape.routines = self.shape.routines.max(Some(function.volatility()));
             self.routine_calls += 1;
             self.shape.may_read_settings |= function.volatility() != Volatility::Immutable;
@@ -273,7 +272,7 @@ fn is_membership_test(operator: &FunctionRef, all: bool) -> bool {
     operator.intrinsic() == Some(if all { Intrinsic::NOT_EQUAL } else { Intrinsic::EQUAL })
 }
 
-/// Whether values of the two types compare by [`crate::executor::expr::compare`] as their operators do.
+/// Whether values of the two types compare by [`crate::expr::compare`] as their operators do.
 fn is_ordered_alike(left: DataType, right: DataType) -> bool {
     use BaseType::{
         Bool, Bpchar, Bytea, Date, Float4, Float8, Int2, Int4, Int8, Name, Numeric, Oid, Text, Time, Timestamp,

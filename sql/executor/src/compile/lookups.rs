@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_planner::plan::{self, Expr, IndexRange, Plan, Subquery, SubqueryKind};
+use alluvium_types::Datum;
+use alluvium_types::functions::operand;
+
 use super::Compiler;
-use crate::error::Result;
-use crate::executor::CompiledExpr;
-use crate::executor::operators::{Factory, FilterCode, LookAheadCode, Lookup, Node};
-use crate::executor::read_ahead::FIRST_ROWS_IF_LIMITED;
-use crate::functions::operand;
-use crate::plan::{self, Expr, IndexRange, Plan, Subquery, SubqueryKind};
-use crate::types::Datum;
+use crate::CompiledExpr;
+use crate::operators::{Factory, FilterCode, LookAheadCode, Lookup, Node};
+use crate::read_ahead::FIRST_ROWS_IF_LIMITED;
 
 /// Filters that one condition is split into, at most.
 const MOST_STAGES: usize = 8;
@@ -158,7 +159,7 @@ fn has_candidates(expr: &Expr) -> bool {
 }
 
 fn find_in_expr<'p>(expr: &'p Expr, found: &mut Vec<Candidate<'p>>) {
-    if crate::stack::check().is_err() {
+    if alluvium_base::stack::check().is_err() {
         return;
     }
     expr.for_each_child(&mut |child| find_in_expr(child, found));
@@ -172,7 +173,7 @@ fn find_in_expr<'p>(expr: &'p Expr, found: &mut Vec<Candidate<'p>>) {
 
 /// Adds the scans that run whenever `plan` does. Its consumer takes at most `most_rows`.
 fn find_in_plan<'p>(plan: &'p Plan, most_rows: usize, subquery: Option<&'p Subquery>, found: &mut Vec<Candidate<'p>>) {
-    if crate::stack::check().is_err() {
+    if alluvium_base::stack::check().is_err() {
         return;
     }
     match &plan.node {
@@ -227,7 +228,7 @@ fn lift(expr: &mut Expr, reads_row: &mut bool) -> bool {
             true
         }
         _ => {
-            let mut is_lifted = crate::stack::check().is_ok();
+            let mut is_lifted = alluvium_base::stack::check().is_ok();
             expr.for_each_child_mut(&mut |child| is_lifted = is_lifted && lift(child, reads_row));
             is_lifted
         }

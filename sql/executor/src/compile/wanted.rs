@@ -1,10 +1,11 @@
 //! Filter pushdown into system views: finds the relation OIDs or names that a filter compares with.
 
+use alluvium_catalog::SystemView;
+use alluvium_catalog::system::RelationKey;
+use alluvium_planner::plan::Expr;
+use alluvium_types::{BaseType, DataType};
+
 use super::expression::columns_read;
-use crate::catalog::SystemView;
-use crate::catalog::system::RelationKey;
-use crate::plan::Expr;
-use crate::types::{BaseType, DataType};
 
 /// A column that a filter holds against values which read no row of the view: how it names relations, and the values.
 pub(super) fn relations<'f>(view: &SystemView, filter: &'f Expr) -> Option<(RelationKey, Vec<&'f Expr>)> {

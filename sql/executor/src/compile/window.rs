@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError};
+use alluvium_planner::plan::{Expr, Plan, SortKey, WindowCall, WindowFunction};
+
 use super::Compiler;
-use crate::error::{Result, SqlError};
-use crate::executor::CompiledExpr;
-use crate::executor::operators::{Factory, Node, SortOrder, WindowCallCode, WindowCode, WindowFunctionCode};
-use crate::plan::{Expr, Plan, SortKey, WindowCall, WindowFunction};
+use crate::CompiledExpr;
+use crate::operators::{Factory, Node, SortOrder, WindowCallCode, WindowCode, WindowFunctionCode};
 
 impl Compiler {
     pub(super) fn windows(&mut self, input: &Plan, calls: &[WindowCall]) -> Result<Arc<dyn Factory>> {

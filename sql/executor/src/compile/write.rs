@@ -2,20 +2,21 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::stored::Definition;
+use alluvium_planner::plan::{self, Expr, Plan, ResultRelation};
+use alluvium_types::functions::Volatility;
+
 use super::Compiler;
 use super::lookups::is_single;
-use crate::catalog::stored::Definition;
-use crate::error::{Result, SqlError};
-use crate::executor::RowWriter;
-use crate::executor::hierarchy::{Members, PartitionLevel};
-use crate::executor::operators::{
+use crate::RowWriter;
+use crate::hierarchy::{Members, PartitionLevel};
+use crate::operators::{
     Command, ConflictAction, ConflictUpdateCode, DeleteCode, Factory, InsertCode, MergeActionCode, MergeClauseCode,
     MergeCode, ModifyCode, UpdateCode,
 };
-use crate::executor::row_writer::{Assignments, EarlyValues, WriteForecast};
-use crate::functions::Volatility;
-use crate::plan::{self, Expr, Plan, ResultRelation};
-use crate::store::TableLockMode;
+use crate::row_writer::{Assignments, EarlyValues, WriteForecast};
 use crate::table::{Exclusion, TableAccess, UniqueKey};
 
 /// A longer list of VALUES is inserted like the rows of a query, in the order of its keys.

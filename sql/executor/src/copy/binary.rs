@@ -5,11 +5,12 @@
 //! tuple  = number of fields i16, per field its length i32 (-1 is NULL) and its bytes in the type's binary form
 //! ```
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_types::functions::EvalContext;
+use alluvium_types::{DataType, Datum};
+
 use super::MAX_LINE_BYTES;
 use super::split::bad_format;
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::EvalContext;
-use crate::types::{DataType, Datum};
 
 const SIGNATURE: &[u8; 11] = b"PGCOPY\n\xFF\r\n\0";
 /// Flag bits that a reader must understand; none is defined for what we take.
@@ -32,10 +33,10 @@ pub(super) fn write_tuple(row: &[Datum], types: &[DataType], eval: &EvalContext,
         }
         let at = out.len();
         out.extend_from_slice(&[0; 4]);
-        crate::types::binary::encode(datum, *data_type, eval, out)?;
+        alluvium_types::binary::encode(datum, *data_type, eval, out)?;
         let length = (out.len() - at - 4) as i32;
         out[at..at + 4].copy_from_slice(&length.to_be_bytes());
-        base::memory::check_output_row(out.len() - start)?;
+        alluvium_base::memory::check_output_row(out.len() - start)?;
     }
     Ok(())
 }

@@ -2,15 +2,16 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::OpenStatement;
+use alluvium_planner::plan::{Expr, ResultRelation};
+use alluvium_types::{Datum, Row};
+
 use super::binary::BinaryReader;
 use super::split::Lines;
 use super::{BadRow, CopyFormat, CopyOptions, CopyProgress, FieldColumn, Header, LineBlock, LineParser};
-use crate::error::{Result, SqlError, SqlState};
-use crate::executor::{CompiledExpr, Context, ExecContext, InsertBuffer, RowWriter, compile_writer};
-use crate::plan::{Expr, ResultRelation};
-use crate::store::OpenStatement;
 use crate::table::LoadFailure;
-use crate::types::{Datum, Row};
+use crate::{CompiledExpr, Context, ExecContext, InsertBuffer, RowWriter, compile_writer};
 
 /// Longest piece of data shown in an error's context, bytes.
 const SHOWN_BYTES: usize = 100;
@@ -25,7 +26,7 @@ pub struct CopyTarget {
     /// The statement names them.
     pub has_column_list: bool,
     /// For every column of the table (dropped ones included) its value over a row of the fields, as in
-    /// [`crate::plan::Insert::values`]: the field, or the default.
+    /// [`alluvium_planner::plan::Insert::values`]: the field, or the default.
     pub values: Vec<Expr>,
     /// WHERE, over a row of those values.
     pub filter: Option<Expr>,
@@ -33,7 +34,7 @@ pub struct CopyTarget {
 
 impl CopyTarget {
     /// The target of an INSERT of one row of parameters into the same columns, as the planner has bound it.
-    pub fn of_insert(insert: &crate::plan::Insert, columns: Vec<usize>) -> Self {
+    pub fn of_insert(insert: &alluvium_planner::plan::Insert, columns: Vec<usize>) -> Self {
         let values = insert.values.iter().cloned().map(field_of_parameter).collect();
         Self { relation: insert.target.clone(), columns, has_column_list: false, values, filter: None }
     }
@@ -310,7 +311,7 @@ impl Sink {
             self.fields.clear();
             for (position, column) in self.parser.columns.iter().enumerate() {
                 let value = reader.field(position).map_or(Ok(Datum::Null), |bytes| {
-                    crate::types::binary::decode(bytes, column.data_type, self.context.eval())
+                    alluvium_types::binary::decode(bytes, column.data_type, self.context.eval())
                 });
                 let place = || format!("{}, column {}", self.place(), column.name);
                 self.fields.push(value.map_err(|error| with_context(error, place()))?);

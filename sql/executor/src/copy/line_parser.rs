@@ -3,12 +3,13 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError};
+use alluvium_types::functions::EvalContext;
+use alluvium_types::{BaseType, DataType, Datum, Row, text};
+
 use super::input::{invalid_utf8, shown};
 use super::split::{Field, Lines, bad_format, split_csv, split_text};
 use super::{CopyFormat, CopyOptions, Header};
-use crate::error::{Result, SqlError};
-use crate::functions::EvalContext;
-use crate::types::{BaseType, DataType, Datum, Row, text};
 
 /// A column that COPY FROM reads.
 #[derive(Clone)]

@@ -28,4 +28,4 @@ pub use output::CopyOut;
 pub use progress::{CopyProgress, Counter};
 
 /// Longest line (of text and csv) or row (binary), bytes.
-pub const MAX_LINE_BYTES: usize = 2 * crate::table::MAX_ROW_BYTES;
+pub const MAX_LINE_BYTES: usize = 2 * alluvium_types::MAX_ROW_BYTES;

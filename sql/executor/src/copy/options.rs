@@ -1,9 +1,8 @@
 //! COPY's options, with Postgres' defaults and refusals.
 
-use syntax::ast::{OptionValue, UtilityOption};
-
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::encoding::Encoding;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_syntax::ast::{OptionValue, UtilityOption};
+use alluvium_types::encoding::Encoding;
 
 /// How rows are written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

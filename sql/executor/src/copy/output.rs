@@ -1,13 +1,13 @@
 //! COPY TO: formats rows as bytes.
 
-use base::memory::{grow_escaped, pieces};
+use alluvium_base::error::{Result, SqlError};
+use alluvium_base::memory::{grow_escaped, pieces};
+use alluvium_planner::plan::OutputColumn;
+use alluvium_types::functions::EvalContext;
+use alluvium_types::{DataType, Datum, text};
 
 use super::binary::{write_end, write_header, write_tuple};
 use super::{CopyFormat, CopyOptions, Header};
-use crate::error::{Result, SqlError};
-use crate::functions::EvalContext;
-use crate::plan::OutputColumn;
-use crate::types::{DataType, Datum, text};
 
 /// Writes rows in one of COPY's formats.
 pub struct CopyOut {
@@ -70,8 +70,9 @@ impl CopyOut {
                 None => text::format(datum, self.types[position], eval, &mut value).map(|()| &*value)?,
             };
             self.write(shown, self.force_quote[position], out)?;
-            self.scratch = Some(value).filter(|value| value.len() < base::memory::LARGE_BYTES).unwrap_or_default();
-            base::memory::check_output_row(out.len() - start)?;
+            self.scratch =
+                Some(value).filter(|value| value.len() < alluvium_base::memory::LARGE_BYTES).unwrap_or_default();
+            alluvium_base::memory::check_output_row(out.len() - start)?;
         }
         out.push(b'\n');
         Ok(())

@@ -2,10 +2,10 @@
 
 use std::borrow::Cow;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
 use memchr::{memchr2, memchr3};
 
 use super::{CopyFormat, CopyOptions, MAX_LINE_BYTES};
-use crate::error::{Result, SqlError, SqlState};
 
 /// The line ending, taken from the first line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

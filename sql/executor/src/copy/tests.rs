@@ -2,19 +2,20 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{IsolationLevel, Transaction};
+use alluvium_catalog::Table;
+use alluvium_planner::plan::{Expr, OutputColumn};
+use alluvium_types::{DataType, Datum, Row};
+
 use super::{CopyFormat, CopyIn, CopyOptions, CopyOut, CopyTarget};
-use crate::catalog::Table;
-use crate::error::{Result, SqlError, SqlState};
-use crate::executor::tests::bed::{Bed, eval_context, result_relation, seq_scan, show};
-use crate::plan::{Expr, OutputColumn};
-use crate::store::{IsolationLevel, Transaction};
-use crate::types::{DataType, Datum, Row};
+use crate::tests::bed::{Bed, eval_context, result_relation, seq_scan, show};
 
 /// The options of `COPY t FROM STDIN <text>`.
 fn options_of(text: &str, from: bool) -> Result<CopyOptions> {
     let direction = if from { "FROM STDIN" } else { "TO STDOUT" };
-    let statements = syntax::parse(&format!("COPY t {direction} {text}"))?;
-    let syntax::ast::Statement::Copy(copy) = &statements[0].ast else { panic!("COPY") };
+    let statements = alluvium_syntax::parse(&format!("COPY t {direction} {text}"))?;
+    let alluvium_syntax::ast::Statement::Copy(copy) = &statements[0].ast else { panic!("COPY") };
     CopyOptions::of(&copy.options, from)
 }
 

@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use crate::types::Datum;
+use alluvium_types::Datum;
 
 /// Order of two values that are not NULL and of one type; integers may differ in width.
 #[inline]

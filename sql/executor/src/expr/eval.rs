@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_types::functions::{FunctionRef, Intrinsic};
+use alluvium_types::{Array, DataType, Datum, Record, cast};
 use smallvec::SmallVec;
 
 use super::{Arithmetic, CompiledExpr, compare};
-use crate::error::{Result, SqlError, SqlState};
-use crate::executor::Context;
-use crate::functions::{FunctionRef, Intrinsic};
-use crate::types::{Array, DataType, Datum, Record, cast};
+use crate::Context;
 
 impl CompiledExpr {
     /// The value over an input row.
@@ -314,8 +314,8 @@ pub(super) fn array_of(values: Vec<Datum>, element: DataType) -> Result<Datum> {
     dimensions.extend(&first.dimensions);
     let inner = first.dimensions.clone();
     let bytes = (values.len() * size_of::<Datum>()).saturating_mul(first.elements.len());
-    base::memory::check_value_bytes(bytes)?;
-    let _reserved = base::memory::reserve(bytes)?;
+    alluvium_base::memory::check_value_bytes(bytes)?;
+    let _reserved = alluvium_base::memory::reserve(bytes)?;
     let mut elements = Vec::new();
     for value in values {
         match value {

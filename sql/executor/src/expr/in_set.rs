@@ -1,9 +1,10 @@
 //! [`InSet`]: the rows of an `IN` subquery that runs once, and the three-valued test for membership in them.
 
-use crate::error::Result;
-use crate::executor::Context;
-use crate::executor::spill::{RowBuffer, RowCursor, SpillingSet};
-use crate::types::Datum;
+use alluvium_base::error::Result;
+use alluvium_types::Datum;
+
+use crate::Context;
+use crate::spill::{RowBuffer, RowCursor, SpillingSet};
 
 pub(super) struct InSet {
     /// Rows without NULL.

@@ -3,9 +3,10 @@
 //! A tree of operators over integer columns, parameters and constants has no side effects. It is first computed on plain
 //! `i64`; a NULL, an overflow or a division by zero abandons that, and the operators' functions give the value or the error.
 
+use alluvium_types::{BaseType, DataType, Datum};
+
 use super::{Arithmetic, CompiledExpr};
-use crate::executor::Context;
-use crate::types::{BaseType, DataType, Datum};
+use crate::Context;
 
 /// Most levels of one tree. Each level of an abandoned computation tries those below it again.
 const MAX_LEVELS: u8 = 12;

@@ -1,10 +1,11 @@
 //! `IN` over a list that is the same for all rows, as a hash set.
 
+use alluvium_base::error::Result;
+use alluvium_types::Datum;
+use alluvium_types::hash::{RowSet, row_bytes};
+
 use super::CompiledExpr;
-use crate::error::Result;
-use crate::executor::Context;
-use crate::executor::hash::{RowSet, row_bytes};
-use crate::types::Datum;
+use crate::Context;
 
 /// The source of the list of a [`CompiledExpr::InOnce`].
 pub(crate) enum ListSource {

@@ -13,9 +13,8 @@ mod subquery;
 
 use std::sync::Arc;
 
-use crate::functions::{Comparison, FunctionRef};
-use crate::types::{DataType, Datum, RowType};
-
+use alluvium_types::functions::{Comparison, FunctionRef};
+use alluvium_types::{DataType, Datum, RowType};
 pub(crate) use compare::compare;
 pub(crate) use integer::IntegerTree;
 pub(crate) use list::{ConstantList, ListSource};
@@ -77,7 +76,7 @@ pub(crate) enum CompiledExpr {
         branches: Box<[(CompiledExpr, CompiledExpr)]>,
         otherwise: Option<Box<CompiledExpr>>,
     },
-    /// See [`crate::functions::operand`].
+    /// See [`alluvium_types::functions::operand`].
     WithOperand {
         slot: usize,
         value: Box<CompiledExpr>,

@@ -4,16 +4,17 @@
 //! hash set. One that depends on enclosing rows is run for each, but not twice for identical values of the
 //! columns that it reads, as long as it calls nothing volatile.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_types::functions::FunctionRef;
+use alluvium_types::hash::{RowSet, hash_row, row_bytes};
+use alluvium_types::{DataType, Datum, Row};
+
 use super::CompiledExpr;
 use super::eval::{array_of, call_predicate};
 use super::in_set::{InSet, row_matches};
-use crate::error::{Result, SqlError, SqlState};
-use crate::executor::Context;
-use crate::executor::hash::{RowSet, hash_row, row_bytes};
-use crate::executor::operators::Node;
-use crate::executor::spill::{RowBuffer, RowCursor};
-use crate::functions::FunctionRef;
-use crate::types::{DataType, Datum, Row};
+use crate::Context;
+use crate::operators::Node;
+use crate::spill::{RowBuffer, RowCursor};
 
 /// Answers of a correlated subquery that are remembered at most.
 const REMEMBERED_ANSWERS: usize = 100_000;

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use crate::catalog::Oid;
-use crate::error::Result;
-use crate::executor::RowProgram;
-use crate::functions::EvalContext;
-use crate::plan::{Expr, Pruning};
-use crate::store::TableLockMode;
-use crate::types::Datum;
+use alluvium_base::error::Result;
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::Oid;
+use alluvium_planner::plan::{Expr, Pruning};
+use alluvium_types::Datum;
+use alluvium_types::functions::EvalContext;
+
+use crate::RowProgram;
 
 /// The partitions of one scan that an execution must lock.
 pub struct PartitionLocks {

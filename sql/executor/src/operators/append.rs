@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_planner::plan::Pruning;
+use alluvium_types::Row;
+
 use super::{Factory, Node, Operator, SortOrder};
-use crate::error::Result;
-use crate::executor::{CompiledExpr, Context};
-use crate::plan::Pruning;
-use crate::types::Row;
+use crate::{CompiledExpr, Context};
 
 pub(crate) struct AppendCode {
     pub(crate) inputs: Vec<Node>,

@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_planner::plan::PartOptions;
+use alluvium_types::Row;
+
 use super::{Factory, Node, Operator};
-use crate::engine::{Part, PartOptions, Rows};
-use crate::error::Result;
-use crate::executor::Context;
-use crate::types::Row;
+use crate::Context;
+use crate::engine::{Part, Rows};
 
 /// A part that the other engine runs.
 pub(crate) struct PartCode {

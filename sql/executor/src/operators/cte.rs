@@ -3,11 +3,12 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError};
+use alluvium_types::Row;
+
 use super::{Factory, Node, Operator};
-use crate::error::{Result, SqlError};
-use crate::executor::Context;
-use crate::executor::spill::{RowBuffer, RowPosition, SpillingSet};
-use crate::types::Row;
+use crate::Context;
+use crate::spill::{RowBuffer, RowPosition, SpillingSet};
 
 /// One compiled query of a WITH.
 pub(crate) struct CteCode {

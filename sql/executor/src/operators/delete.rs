@@ -1,13 +1,14 @@
 //! DELETE.
 
+use alluvium_base::error::Result;
+use alluvium_base::store::RowLockMode;
+use alluvium_types::{Datum, Row};
+
 use super::modify::{Changes, Command};
 use super::{Operator, passes};
-use crate::error::Result;
-use crate::executor::row_writer::TargetState;
-use crate::executor::{CompiledExpr, Context, RowWriter};
-use crate::store::RowLockMode;
+use crate::row_writer::TargetState;
 use crate::table::ColumnDecoder;
-use crate::types::{Datum, Row};
+use crate::{CompiledExpr, Context, RowWriter};
 
 pub(crate) struct DeleteCode {
     pub(crate) recheck: Option<CompiledExpr>,

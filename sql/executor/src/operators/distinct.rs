@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_types::Row;
+
 use super::{Factory, Node, Operator, eval_into};
-use crate::error::Result;
-use crate::executor::spill::{Deduplicator, Source};
-use crate::executor::{CompiledExpr, Context};
-use crate::types::Row;
+use crate::spill::{Deduplicator, Source};
+use crate::{CompiledExpr, Context};
 
 /// Each row once, where it is first met while memory lasts; the others follow.
 pub(crate) struct DistinctCode {

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_types::Row;
+
 use super::{Factory, Node, Operator, eval_into};
-use crate::error::Result;
-use crate::executor::{CompiledExpr, Context};
-use crate::types::Row;
+use crate::{CompiledExpr, Context};
 
 /// Keeps the rows for which the predicate is true.
 pub(crate) struct FilterCode {

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_types::functions::TableFunctionRef;
+use alluvium_types::{Datum, Row};
+
 use super::{Factory, Operator};
-use crate::error::Result;
-use crate::executor::{CompiledExpr, Context};
-use crate::functions::TableFunctionRef;
-use crate::types::{Datum, Row};
+use crate::{CompiledExpr, Context};
 
 /// Rows of a set-returning function.
 pub(super) type FunctionRows = Box<dyn Iterator<Item = Result<Row>> + Send>;

@@ -4,16 +4,16 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_planner::plan::JoinKind;
+use alluvium_types::hash::hash_row;
+use alluvium_types::{Datum, Row};
 use hashbrown::HashTable;
 
 use super::{Factory, Node, Operator, passes};
-use crate::error::Result;
-use crate::executor::hash::hash_row;
-use crate::executor::memory::{hashed_bytes, owned_bytes};
-use crate::executor::spill::{PARTITIONS, Partition, Partitions, Source};
-use crate::executor::{CompiledExpr, Context, Reservation};
-use crate::plan::JoinKind;
-use crate::types::{Datum, Row};
+use crate::memory::{hashed_bytes, owned_bytes};
+use crate::spill::{PARTITIONS, Partition, Partitions, Source};
+use crate::{CompiledExpr, Context, Reservation};
 
 pub(crate) struct HashJoinCode {
     pub(crate) kind: JoinKind,
@@ -215,7 +215,7 @@ impl HashJoinCode {
             if self.key(&self.right_keys, row, cx, &mut key)? || self.keeps_right() {
                 partitions.push(hash_row(&key), row, cx)?;
             }
-            Ok::<_, crate::error::SqlError>(())
+            Ok::<_, alluvium_base::error::SqlError>(())
         };
         table.rows.iter().try_for_each(|row| spill(row))?;
         drop(table);

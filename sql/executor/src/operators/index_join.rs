@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError};
+use alluvium_planner::plan::JoinKind;
+use alluvium_types::{Datum, Row};
+
 use super::index_scan::{Search, Searched};
 use super::scan::RowOutput;
 use super::{Factory, Node, Operator, passes};
-use crate::error::{Result, SqlError};
-use crate::executor::read_ahead::{FIRST_ROWS_IF_LIMITED, RowsAhead};
-use crate::executor::{CompiledExpr, Context};
-use crate::plan::JoinKind;
-use crate::types::{Datum, Row};
+use crate::read_ahead::{FIRST_ROWS_IF_LIMITED, RowsAhead};
+use crate::{CompiledExpr, Context};
 
 /// The compiled join. `output` has no filter of its own.
 pub(crate) struct IndexJoinCode {

@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
-use storage::key::KeyReader;
+use alluvium_base::error::{Result, SqlError};
+use alluvium_planner::plan::ScanOutput;
+use alluvium_storage::key::KeyReader;
+use alluvium_types::collation::key_holds_value;
+use alluvium_types::{Datum, Row};
 
 use super::index_scan::{Search, Searched, next_entry};
 use super::{Factory, Operator, passes};
-use crate::error::{Result, SqlError};
-use crate::executor::{CompiledExpr, Context};
-use crate::plan::ScanOutput;
 use crate::table::{IndexAccess, KeyColumn, TableAccess, stored_key};
-use crate::types::collation::key_holds_value;
-use crate::types::{Datum, Row};
+use crate::{CompiledExpr, Context};
 
 /// The compiled scan.
 pub(crate) struct IndexOnlyScanCode {

@@ -2,18 +2,19 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{Cursor, Direction, KeyBatch, KeyRange};
+use alluvium_types::{Datum, Place, Row, SearchEnd, place};
+
 use super::scan::RowOutput;
 use super::{Factory, Operator};
-use crate::error::{Result, SqlError, SqlState};
-use crate::executor::read_ahead::Window;
-use crate::executor::{CompiledExpr, Context};
-use crate::store::{Cursor, Direction, KeyBatch, KeyRange};
+use crate::read_ahead::Window;
 use crate::table::{
     IndexAccess, IndexCursor, KeyColumn, RunContext, TableAccess, ValueRange, key_range, scan_in_key_order, stored_key,
 };
-use crate::types::{Datum, Place, Row, SearchEnd, place};
+use crate::{CompiledExpr, Context};
 
-/// A compiled [`crate::plan::IndexRange`].
+/// A compiled [`alluvium_planner::plan::IndexRange`].
 pub(crate) struct RangeCode {
     pub(crate) equal: Box<[SearchKey]>,
     pub(crate) lower: Option<RangeEndCode>,
@@ -29,7 +30,7 @@ pub(crate) struct SearchKey {
     pub(crate) null: bool,
 }
 
-/// A compiled [`crate::plan::RangeEnd`].
+/// A compiled [`alluvium_planner::plan::RangeEnd`].
 pub(crate) struct RangeEndCode {
     pub(crate) values: Box<[SearchKey]>,
     pub(crate) included: bool,

@@ -2,19 +2,19 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{LockedRow, RowLockMode, WaitPolicy};
+use alluvium_catalog::Oid;
+use alluvium_types::functions::{member_locator, member_locator_of};
+use alluvium_types::{Datum, Row};
 use bytes::Bytes;
 
 use super::modify::{Changes, Command};
 use super::{Operator, eval_into, passes};
-use crate::catalog::Oid;
-use crate::error::{Result, SqlError, SqlState};
-use crate::executor::hierarchy::{Member, Members};
-use crate::executor::row_writer::{Assignments, MemberRow, TargetRow};
-use crate::executor::{CompiledExpr, Context, InsertBuffer, RowWriter};
-use crate::functions::{member_locator, member_locator_of};
-use crate::store::{LockedRow, RowLockMode, WaitPolicy};
+use crate::hierarchy::{Member, Members};
+use crate::row_writer::{Assignments, MemberRow, TargetRow};
 use crate::table::{Entry, Exclusion, RunContext, TableAccess, UniqueKey};
-use crate::types::{Datum, Row};
+use crate::{CompiledExpr, Context, InsertBuffer, RowWriter};
 
 pub(crate) struct InsertCode {
     pub(crate) values: Vec<CompiledExpr>,
@@ -209,7 +209,7 @@ impl ConflictAction {
     fn arbiters_in(&self, member: &Member) -> Result<Vec<UniqueKey>> {
         let Some(index) = self.index else {
             if member.table().indexes.iter().any(|index| index.deferral.is_deferrable()) {
-                return Err(crate::binder::deferrable_arbiter());
+                return Err(alluvium_planner::binder::deferrable_arbiter());
             }
             return Ok(member.writer.access().unique_keys().collect());
         };

@@ -3,15 +3,16 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_base::store::{Cursor, Direction, KeyBatch, KeyRange};
+use alluvium_planner::plan::TermCondition;
+use alluvium_types::Row;
+
 use super::scan::RowOutput;
 use super::{Factory, Operator};
-use crate::error::Result;
-use crate::executor::read_ahead::Window;
-use crate::executor::{CompiledExpr, Context};
-use crate::plan::TermCondition;
-use crate::store::{Cursor, Direction, KeyBatch, KeyRange};
+use crate::read_ahead::Window;
 use crate::table::{IndexAccess, RowKeys, TermReader};
-use crate::types::Row;
+use crate::{CompiledExpr, Context};
 
 /// Rows by what their columns contain.
 pub(crate) struct InvertedScanCode {

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_types::{Datum, Row};
+
 use super::sort::SortOrder;
 use super::{Factory, Node, Operator};
-use crate::error::{Result, SqlError, SqlState};
-use crate::executor::{CompiledExpr, Context};
-use crate::types::{Datum, Row};
+use crate::{CompiledExpr, Context};
 
 pub(crate) struct LimitCode {
     pub(crate) input: Node,

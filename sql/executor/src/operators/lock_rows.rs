@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{LockedRow, RowLockMode, WaitPolicy};
+use alluvium_types::functions::split_member_locator;
+use alluvium_types::{Datum, Row};
+
 use super::{Factory, Node, Operator, passes};
-use crate::error::{Result, SqlError, SqlState};
-use crate::executor::hierarchy::Members;
-use crate::executor::{CompiledExpr, Context};
-use crate::functions::split_member_locator;
-use crate::store::{LockedRow, RowLockMode, WaitPolicy};
+use crate::hierarchy::Members;
 use crate::table::{ColumnDecoder, ForeignKeyAccess, TableAccess, decode_columns};
-use crate::types::{Datum, Row};
+use crate::{CompiledExpr, Context};
 
 pub(crate) struct LockTargetCode {
     pub(crate) access: Arc<TableAccess>,

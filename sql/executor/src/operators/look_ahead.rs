@@ -4,13 +4,14 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_types::Row;
+
 use super::index_scan::Searched;
 use super::scan::RowOutput;
 use super::{Factory, Node, Operator};
-use crate::error::Result;
-use crate::executor::Context;
-use crate::executor::read_ahead::RowsAhead;
-use crate::types::Row;
+use crate::Context;
+use crate::read_ahead::RowsAhead;
 
 /// A subquery is read ahead if it runs for this part (1/n) of the rows. CASE, OR and remembered answers can make it rarer.
 const LEAST_SHARE: usize = 8;

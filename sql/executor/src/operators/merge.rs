@@ -1,14 +1,15 @@
 //! MERGE.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{RowLockMode, WaitPolicy};
+use alluvium_types::functions::member_locator_of;
+use alluvium_types::{Datum, Row};
+
 use super::modify::{Changes, Command};
 use super::{Operator, eval_into, passes};
-use crate::error::{Result, SqlError, SqlState};
-use crate::executor::row_writer::{Assignments, TargetRow, TargetState};
-use crate::executor::{CompiledExpr, Context, InsertBuffer, RowWriter};
-use crate::functions::member_locator_of;
-use crate::store::{RowLockMode, WaitPolicy};
+use crate::row_writer::{Assignments, TargetRow, TargetState};
 use crate::table::ColumnDecoder;
-use crate::types::{Datum, Row};
+use crate::{CompiledExpr, Context, InsertBuffer, RowWriter};
 
 pub(crate) struct MergeCode {
     /// The condition of ON.

@@ -31,6 +31,8 @@ mod window;
 use std::sync::Arc;
 
 pub(super) use aggregate::{AggregateCode, AggregateFunctionCode};
+use alluvium_base::error::Result;
+use alluvium_types::{Datum, Row};
 pub(super) use append::AppendCode;
 pub(super) use columnar::{ColumnarCode, PartCode};
 pub(super) use cte::{CteCode, CteScanCode, CteState, WithCode, WorkTableCode};
@@ -60,8 +62,6 @@ pub(super) use window::{WindowCallCode, WindowCode, WindowFunctionCode};
 
 use super::actuals::Measured;
 use super::{CompiledExpr, Context};
-use crate::error::Result;
-use crate::types::{Datum, Row};
 
 /// A running operator.
 pub(super) trait Operator: Send {

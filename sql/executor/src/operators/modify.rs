@@ -4,15 +4,16 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_types::functions::member_locator;
+use alluvium_types::{Datum, Row};
+
 use super::{Factory, Node, Operator, eval_into};
-use crate::error::Result;
-use crate::executor::context::WrittenRow;
-use crate::executor::read_ahead::RowsAhead;
-use crate::executor::row_writer::WriteForecast;
-use crate::executor::spill::{RowBuffer, RowPosition};
-use crate::executor::{CompiledExpr, Context, RowWriter};
-use crate::functions::member_locator;
-use crate::types::{Datum, Row};
+use crate::context::WrittenRow;
+use crate::read_ahead::RowsAhead;
+use crate::row_writer::WriteForecast;
+use crate::spill::{RowBuffer, RowPosition};
+use crate::{CompiledExpr, Context, RowWriter};
 
 pub(crate) struct ModifyCode<C> {
     pub(crate) command: C,
@@ -21,20 +22,20 @@ pub(crate) struct ModifyCode<C> {
     /// Present if the input may be read ahead, and the rows that it leads to look up keys.
     pub(crate) forecast: Option<WriteForecast>,
     pub(crate) returning: Option<Vec<CompiledExpr>>,
-    /// See [`ResultRelation::returned_locator`](crate::plan::ResultRelation::returned_locator).
+    /// See [`ResultRelation::returned_locator`](alluvium_planner::plan::ResultRelation::returned_locator).
     pub(crate) returned_locator: Option<usize>,
     /// The statement itself, not a query of its WITH: its rows count.
     pub(crate) main: bool,
 }
 
 /// The part in which the four statements differ: which rows they write, and with which values.
-pub(in crate::executor) trait Command: Send + Sync + 'static {
+pub(crate) trait Command: Send + Sync + 'static {
     /// Reads all of `input` and adds each written row to `changes`.
     fn run(&self, input: &mut dyn Operator, writer: &RowWriter, changes: &mut Changes<'_>, cx: &Context) -> Result<()>;
 }
 
 /// The rows changed so far.
-pub(in crate::executor) struct Changes<'a> {
+pub(crate) struct Changes<'a> {
     main: bool,
     returning: Option<&'a [CompiledExpr]>,
     returned: &'a mut Option<RowBuffer>,

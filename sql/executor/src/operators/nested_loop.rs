@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_planner::plan::JoinKind;
+use alluvium_types::{Datum, Row};
+
 use super::{Factory, Node, Operator, passes};
-use crate::error::Result;
-use crate::executor::spill::{RowBuffer, RowPosition};
-use crate::executor::{CompiledExpr, Context};
-use crate::plan::JoinKind;
-use crate::types::{Datum, Row};
+use crate::spill::{RowBuffer, RowPosition};
+use crate::{CompiledExpr, Context};
 
 pub(crate) struct NestedLoopCode {
     pub(crate) kind: JoinKind,

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_types::functions::TableFunctionRef;
+use alluvium_types::{Datum, Record, Row, RowType};
+
 use super::function_scan::{FunctionRows, start};
 use super::{Factory, Node, Operator};
-use crate::error::Result;
-use crate::executor::{CompiledExpr, Context};
-use crate::functions::TableFunctionRef;
-use crate::types::{Datum, Record, Row, RowType};
+use crate::{CompiledExpr, Context};
 
 pub(crate) enum ProjectSetItemCode {
     Scalar(CompiledExpr),

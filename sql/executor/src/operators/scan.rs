@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_base::store::{Cursor, Direction, KeyRange};
+use alluvium_planner::plan::ScanOutput;
+use alluvium_types::{Datum, Row};
+
 use super::{Factory, Operator};
-use crate::error::Result;
-use crate::executor::read_ahead::{RowLoader, Window};
-use crate::executor::{CompiledExpr, Context};
-use crate::plan::ScanOutput;
-use crate::store::{Cursor, Direction, KeyRange};
+use crate::read_ahead::{RowLoader, Window};
 use crate::table::{ColumnDecoder, TableAccess, decode_columns, scan_in_key_order};
-use crate::types::{Datum, Row};
+use crate::{CompiledExpr, Context};
 
 /// Rows of a scan between two looks for long values.
 const ROWS_BETWEEN_CHECKS: usize = 16;

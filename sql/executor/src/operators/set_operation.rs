@@ -4,14 +4,15 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_planner::plan::SetOperation;
+use alluvium_types::hash::{RowSet, hash_row};
+use alluvium_types::{Datum, Row};
+
 use super::{Factory, Node, Operator};
-use crate::error::Result;
-use crate::executor::hash::{RowSet, hash_row};
-use crate::executor::memory::hashed_bytes;
-use crate::executor::spill::{Partition, Partitions, Source};
-use crate::executor::{Context, Reservation};
-use crate::plan::SetOperation;
-use crate::types::{Datum, Row};
+use crate::memory::hashed_bytes;
+use crate::spill::{Partition, Partitions, Source};
+use crate::{Context, Reservation};
 
 pub(crate) struct SetOperationCode {
     pub(crate) operation: SetOperation,

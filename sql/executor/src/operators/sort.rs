@@ -4,17 +4,17 @@ use std::cmp::Ordering;
 use std::collections::BinaryHeap;
 use std::sync::Arc;
 
-use storage::key::KeyOrder;
+use alluvium_base::error::Result;
+use alluvium_planner::plan::SortKey;
+use alluvium_storage::key::KeyOrder;
+use alluvium_types::{Datum, Row};
 
 use super::limit::row_count;
 use super::{Factory, Node, Operator};
-use crate::error::Result;
-use crate::executor::expr::compare;
-use crate::executor::memory::owned_bytes;
-use crate::executor::spill::{RowSorter, SortedRows};
-use crate::executor::{CompiledExpr, Context, Reservation};
-use crate::plan::SortKey;
-use crate::types::{Datum, Row};
+use crate::expr::compare;
+use crate::memory::owned_bytes;
+use crate::spill::{RowSorter, SortedRows};
+use crate::{CompiledExpr, Context, Reservation};
 
 /// More rows than this are not kept in a heap, whatever the limit.
 const HEAP_ROWS: u64 = 100_000;

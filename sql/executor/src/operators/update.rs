@@ -1,13 +1,14 @@
 //! UPDATE.
 
+use alluvium_base::error::Result;
+use alluvium_base::store::RowLockMode;
+use alluvium_types::Row;
+
 use super::modify::{Changes, Command};
 use super::{Operator, passes};
-use crate::error::Result;
-use crate::executor::row_writer::{Assignments, TargetState};
-use crate::executor::{CompiledExpr, Context, RowWriter};
-use crate::store::RowLockMode;
+use crate::row_writer::{Assignments, TargetState};
 use crate::table::ColumnDecoder;
-use crate::types::Row;
+use crate::{CompiledExpr, Context, RowWriter};
 
 pub(crate) struct UpdateCode {
     pub(crate) assignments: Assignments,

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 use std::vec::IntoIter;
 
+use alluvium_base::error::Result;
+use alluvium_catalog::system::{RelationKey, wanted_relations};
+use alluvium_catalog::{SystemContext, SystemView};
+use alluvium_types::Row;
+
 use super::{Factory, Operator, eval_into, passes};
-use crate::catalog::system::{RelationKey, wanted_relations};
-use crate::catalog::{SystemContext, SystemView};
-use crate::error::Result;
-use crate::executor::{CompiledExpr, Context};
-use crate::types::Row;
+use crate::{CompiledExpr, Context};
 
 /// VALUES.
 pub(crate) struct ValuesCode {

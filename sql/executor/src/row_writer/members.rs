@@ -5,18 +5,19 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::RowLockMode;
+use alluvium_catalog::{Oid, Table, TriggerEvent};
+use alluvium_planner::plan::PolicyCheck;
+use alluvium_types::functions::{member_locator_of, split_member_locator};
+use alluvium_types::hash::row_bytes;
+use alluvium_types::{Datum, Row};
 use hashbrown::HashMap;
 
 use super::{Assignments, InsertBuffer, RowWriter, TargetRow, TargetState};
-use crate::catalog::{Oid, Table, TriggerEvent};
-use crate::error::{Result, SqlError, SqlState};
-use crate::executor::hierarchy::{Member, Members, PartitionLevel, conflict_moves_row};
-use crate::executor::{CompiledExpr, Context, row_bytes};
-use crate::functions::{member_locator_of, split_member_locator};
-use crate::plan::PolicyCheck;
-use crate::store::RowLockMode;
+use crate::hierarchy::{Member, Members, PartitionLevel, conflict_moves_row};
 use crate::table::{ColumnDecoder, LoadFailure, partition_violation};
-use crate::types::{Datum, Row};
+use crate::{CompiledExpr, Context};
 
 /// Memory of the rows that a statement holds back for all partitions together, bytes.
 const MAX_BUFFERED_BYTES: usize = 32 << 20;
@@ -26,17 +27,17 @@ const MAX_LOADERS: usize = 4;
 const MAX_NUMBERED_ROWS: u64 = 1 << 20;
 
 /// A stored row of a member, with all its columns.
-pub(in crate::executor) struct MemberRow {
-    pub(in crate::executor) member: Arc<Member>,
-    pub(in crate::executor) values: Row,
+pub(crate) struct MemberRow {
+    pub(crate) member: Arc<Member>,
+    pub(crate) values: Row,
     /// Whether an update may move it to another partition.
-    pub(in crate::executor) may_move: bool,
+    pub(crate) may_move: bool,
 }
 
 /// A new row as its member stores it. It has its generated columns and meets the constraints.
-pub(in crate::executor) struct RoutedRow {
-    pub(in crate::executor) member: Arc<Member>,
-    pub(in crate::executor) values: Row,
+pub(crate) struct RoutedRow {
+    pub(crate) member: Arc<Member>,
+    pub(crate) values: Row,
 }
 
 /// The [`InsertBuffer`] of each partition.
@@ -94,23 +95,23 @@ impl PartitionBuffers {
 
 impl RowWriter {
     /// Gives the writer the partition constraint of its table, and the descendants that store its rows.
-    pub(in crate::executor) fn in_hierarchy(self, bounds: Vec<PartitionLevel>, members: Option<Box<Members>>) -> Self {
+    pub(crate) fn in_hierarchy(self, bounds: Vec<PartitionLevel>, members: Option<Box<Members>>) -> Self {
         Self { bounds, members, ..self }
     }
 
     /// The descendants that store its rows.
     #[inline]
-    pub(in crate::executor) fn members(&self) -> Option<&Members> {
+    pub(crate) fn members(&self) -> Option<&Members> {
         self.members.as_deref()
     }
 
     /// [`RowWriter::access`], to be kept.
-    pub(in crate::executor) fn shared_access(&self) -> &Arc<crate::table::TableAccess> {
+    pub(crate) fn shared_access(&self) -> &Arc<crate::table::TableAccess> {
         &self.access
     }
 
     /// The foreign keys that refer to its rows.
-    pub(in crate::executor) fn referenced(&self) -> &[Arc<crate::table::ForeignKeyAccess>] {
+    pub(crate) fn referenced(&self) -> &[Arc<crate::table::ForeignKeyAccess>] {
         &self.referenced
     }
 
@@ -128,7 +129,7 @@ impl RowWriter {
     }
 
     /// [`RowWriter::propose`] for the member that a row belongs to. `None` if a trigger has skipped the row.
-    pub(in crate::executor) fn propose_routed(
+    pub(crate) fn propose_routed(
         &self,
         members: &Members,
         row: &mut [Datum],
@@ -182,7 +183,7 @@ impl RowWriter {
     }
 
     /// [`RowWriter::insert_proposed`] for a row that has been routed.
-    pub(in crate::executor) fn insert_routed(
+    pub(crate) fn insert_routed(
         &self,
         routed: &RoutedRow,
         row: &[Datum],

@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_base::store::{KeyBatch, KeyRange};
+use alluvium_catalog::stored::Definition;
+use alluvium_types::{Datum, Row};
+
 use super::RowWriter;
-use crate::catalog::stored::Definition;
-use crate::error::Result;
-use crate::executor::read_ahead::RowLoader;
-use crate::executor::{CompiledExpr, Context};
-use crate::store::{KeyBatch, KeyRange};
+use crate::read_ahead::RowLoader;
 use crate::table::{Entry, Exclusion, RunContext, UniqueKey};
-use crate::types::{Datum, Row};
+use crate::{CompiledExpr, Context};
 
 /// Values of new rows by column position, as far as they can be computed early and a second time: `None` where they cannot.
 pub(crate) type EarlyValues = Vec<(usize, Option<CompiledExpr>)>;
@@ -36,7 +37,7 @@ fn assign_early(values: &EarlyValues, input: &[Datum], new: &mut [Datum], cx: &C
 
 impl RowWriter {
     /// Whether an update of these columns may look up a key.
-    pub(in crate::executor) fn update_reads_keys(&self, assigned: impl Fn(usize) -> bool) -> bool {
+    pub(crate) fn update_reads_keys(&self, assigned: impl Fn(usize) -> bool) -> bool {
         let mut computed = self.access.indexes().iter().map(|index| index.index()).filter(|index| !index.is_plain());
         let referring = self.references.iter().flat_map(|reference| reference.constraint().columns.iter().copied());
         let deferrable = self.access.deferrable().iter().flat_map(|at| self.access.indexes()[*at].columns());
@@ -45,7 +46,7 @@ impl RowWriter {
     }
 
     /// Loads the pages that the checks of the rows for `inputs` will read. An error in a row is left to its write.
-    pub(in crate::executor) fn load_keys(&self, forecast: &WriteForecast, inputs: &[Row], cx: &Context) -> Result<()> {
+    pub(crate) fn load_keys(&self, forecast: &WriteForecast, inputs: &[Row], cx: &Context) -> Result<()> {
         let (mut keys, mut new) = (KeyBatch::default(), Row::new());
         let width = self.access.table().columns.len();
         let exclusions = forecast.exclusions.as_deref().unwrap_or_default();
@@ -142,7 +143,7 @@ impl RowWriter {
     fn has_unknown_partition(&self, values: &EarlyValues) -> bool {
         let is_unknown = |column: usize| values.iter().any(|(at, code)| *at == column && code.is_none());
         self.access.table().inheritance.key.iter().flat_map(|key| &key.parts).any(|part| match part.source {
-            crate::catalog::KeySource::Column(column) => is_unknown(column),
+            alluvium_catalog::KeySource::Column(column) => is_unknown(column),
             _ => values.iter().any(|(_, code)| code.is_none()),
         })
     }

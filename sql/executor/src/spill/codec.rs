@@ -3,11 +3,12 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_types::codec::{decode_ranges, decode_value, encode_value};
+use alluvium_types::collation::Collated;
+use alluvium_types::{Array, BaseType, DataType, Datum, Record, Row, RowType};
+
 use super::damaged;
-use crate::error::Result;
-use crate::types::codec::{decode_ranges, decode_value, encode_value};
-use crate::types::collation::Collated;
-use crate::types::{Array, BaseType, DataType, Datum, Record, Row, RowType};
 
 /// Tags that only rows have, of values without a length.
 const TAG_INT4: u8 = 255;

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use storage::spill::{Sorted, Sorter, SpillSpace};
+use alluvium_base::error::{Result, SqlError};
+use alluvium_base::interrupt::Interrupt;
+use alluvium_storage::spill::{Sorted, Sorter, SpillSpace};
 
 use crate::Reservation;
-use crate::error::{Result, SqlError};
-use crate::interrupt::Interrupt;
 
 /// Collects entries in any order and gives them back by key; equal keys in the order in which they came.
 pub struct EntrySorter {

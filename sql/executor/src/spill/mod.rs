@@ -1,7 +1,7 @@
 //! Spilling: the containers in which operators keep any number of rows in bounded memory.
 //!
 //! Each container holds a [`Reservation`](crate::Reservation), and goes on in a temporary file when that may not grow. All files are
-//! [`storage::spill::BlockFile`]s, and all sorts on disk are those of [`storage::spill::Sorter`].
+//! [`alluvium_storage::spill::BlockFile`]s, and all sorts on disk are those of [`alluvium_storage::spill::Sorter`].
 //!
 //! | container | gives | used by |
 //! |---|---|---|
@@ -22,8 +22,8 @@ mod spool;
 
 use std::sync::Arc;
 
-use storage::spill::{BlockFile, SpillError, SpillSpace};
-
+use alluvium_base::error::{Result, SqlError};
+use alluvium_storage::spill::{BlockFile, SpillError, SpillSpace};
 pub use codec::{read_tagged, write_tagged};
 pub(crate) use partitions::{Deduplicator, PARTITIONS, Partition, Partitions, Source};
 pub(crate) use row_buffer::{RowBuffer, RowPosition};
@@ -31,8 +31,6 @@ pub(crate) use row_file::RowCursor;
 pub(crate) use row_sorter::{RowSorter, SortedRows};
 pub(crate) use set::SpillingSet;
 pub use spool::Spool;
-
-use crate::error::{Result, SqlError};
 
 #[cold]
 fn damaged() -> SqlError {

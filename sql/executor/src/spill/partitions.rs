@@ -7,16 +7,16 @@
 use std::hash::BuildHasher;
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_storage::spill::BlockFile;
+use alluvium_types::hash::{RowSet, hash_row};
+use alluvium_types::{Datum, Row};
 use foldhash::quality::FixedState;
-use storage::spill::BlockFile;
 
 use super::new_file;
 use super::row_file::{RowCursor, RowFile};
-use crate::error::Result;
-use crate::hash::{RowSet, hash_row};
 use crate::memory::hashed_bytes;
 use crate::operators::Operator;
-use crate::types::{Datum, Row};
 use crate::{Context, Reservation};
 
 /// Partitions of a level.

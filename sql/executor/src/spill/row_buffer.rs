@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use storage::spill::SpillSpace;
+use alluvium_base::error::Result;
+use alluvium_storage::spill::SpillSpace;
+use alluvium_types::{Datum, Row};
 
 use super::new_file;
 use super::row_file::{RowCursor, RowFile};
-use crate::error::Result;
 use crate::memory::owned_bytes;
-use crate::types::{Datum, Row};
 use crate::{Context, Reservation};
 
 /// Rows to be read any number of times from any position, also while more are added.

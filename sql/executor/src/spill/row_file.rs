@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use storage::spill::{BLOCK_BYTES, BlockFile, BlockPlace};
+use alluvium_base::error::{Result, SqlError};
+use alluvium_storage::spill::{BLOCK_BYTES, BlockFile, BlockPlace};
+use alluvium_types::{Datum, Row};
 
 use super::codec::{decode_row, encode_row};
 use super::damaged;
-use crate::error::{Result, SqlError};
-use crate::types::{Datum, Row};
 
 const LENGTH_BYTES: usize = size_of::<u32>();
 

@@ -3,13 +3,14 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_types::Row;
+
 use super::codec::{decode_row, encode_row};
 use super::entry_sorter::{EntrySorter, SortedEntries};
 use super::sort_key::put_key;
-use crate::error::Result;
 use crate::memory::owned_bytes;
 use crate::operators::SortOrder;
-use crate::types::Row;
 use crate::{Context, Reservation};
 
 /// The most rows that are sorted without being encoded.

@@ -6,15 +6,15 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError};
+use alluvium_storage::key::KeyOrder;
+use alluvium_storage::spill::{Merge, Run, RunWriter, SpillSpace};
+use alluvium_types::Datum;
+use alluvium_types::hash::{RowSet, hash_row};
 use sha2::{Digest, Sha256};
-use storage::key::KeyOrder;
-use storage::spill::{Merge, Run, RunWriter, SpillSpace};
 
 use super::sort_key::put_key;
-use crate::error::{Result, SqlError};
-use crate::hash::{RowSet, hash_row};
 use crate::memory::hashed_bytes;
-use crate::types::Datum;
 use crate::{Context, Reservation};
 
 /// Keys of this length or more are replaced by their SHA-256 hash.

@@ -1,11 +1,11 @@
 //! Normalized keys: bytes that compare as [`Datum::compare`] compares their values. Unlike an index key, one needs no declared type.
 
-use storage::key::{self, KeyOrder, KeyWriter};
+use alluvium_base::error::Result;
+use alluvium_storage::key::{self, KeyOrder, KeyWriter};
+use alluvium_types::codec::encode_key;
+use alluvium_types::{BaseType, DataType, Datum};
 
 use super::codec::scalar_type;
-use crate::error::Result;
-use crate::types::codec::encode_key;
-use crate::types::{BaseType, DataType, Datum};
 
 /// Appends one column of a key.
 pub(super) fn put_key(value: &Datum, order: KeyOrder, out: &mut Vec<u8>) -> Result<()> {

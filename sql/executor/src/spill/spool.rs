@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use storage::spill::SpillSpace;
+use alluvium_base::error::Result;
+use alluvium_storage::spill::SpillSpace;
+use alluvium_types::Row;
 
 use super::{RowBuffer, RowPosition};
 use crate::Reservation;
-use crate::error::Result;
-use crate::types::Row;
 
 /// Rows that are written and then read once. Those beyond a limit go to a temporary file.
 pub struct Spool {

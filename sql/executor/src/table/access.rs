@@ -2,11 +2,18 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError};
+use alluvium_base::store::{Statement, Store};
+use alluvium_catalog::Table;
+use alluvium_storage::TreeId;
+use alluvium_storage::page::MAX_KEY_BYTES;
+use alluvium_storage::row::RowEncoder;
+use alluvium_types::Datum;
+use alluvium_types::codec::encode_key;
+use alluvium_types::functions::EvalContext;
+use alluvium_types::text::quote_identifier;
 use bytes::Bytes;
-use storage::TreeId;
-use storage::row::RowEncoder;
 
-use super::MAX_KEY_BYTES;
 use super::codec::{RowCodec, check_key_length};
 use super::computed::GeneratedColumns;
 use super::constraint::unique_violation;
@@ -14,13 +21,6 @@ use super::index::{Entry, IndexAccess, KeyColumn, primary_key_columns};
 use super::long_key::{MAX_FULL_KEY_BYTES, abbreviate};
 use super::long_value::LongValues;
 use super::row_id::RowIds;
-use crate::catalog::Table;
-use crate::error::{Result, SqlError};
-use crate::functions::EvalContext;
-use crate::store::{Statement, Store};
-use crate::types::Datum;
-use crate::types::codec::encode_key;
-use crate::types::text::quote_identifier;
 
 #[derive(Clone, Copy)]
 pub struct WriteContext<'a> {

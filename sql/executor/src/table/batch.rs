@@ -7,16 +7,16 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_storage::TreeId;
+use alluvium_storage::row::RowEncoder;
+use alluvium_types::{Datum, Row};
 use bytes::Bytes;
-use storage::TreeId;
-use storage::row::RowEncoder;
 
 use super::access::{TableAccess, WriteContext};
 use super::index::Entry as IndexEntry;
 use super::loader::LoadFailure;
 use super::long_value::LongValues;
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::{Datum, Row};
 
 /// Bytes that gather at most, and the row that makes them more.
 const BATCH_BYTES: usize = 1 << 20;

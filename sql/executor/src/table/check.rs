@@ -7,12 +7,13 @@
 use std::hash::{BuildHasher, Hasher};
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{Direction, KeyRange, Statement};
+use alluvium_catalog::Table;
+use alluvium_types::Row;
+use alluvium_types::functions::EvalContext;
+
 use super::{IndexAccess, TableAccess};
-use crate::catalog::Table;
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::EvalContext;
-use crate::store::{Direction, KeyRange, Statement};
-use crate::types::Row;
 
 /// A digest of expected or actual index entries: a count and an order-independent sum. Two different sets of entries
 /// have the same 128 bits by accident only, and no accident is that unlikely.

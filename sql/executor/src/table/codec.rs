@@ -2,17 +2,15 @@
 
 use std::sync::Arc;
 
-use storage::row::{Field, MalformedRow, RowEncoder, RowLayout, RowReader};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{KeyBatch, Statement};
+use alluvium_catalog::Table;
+use alluvium_storage::TreeId;
+use alluvium_storage::row::{Field, MalformedRow, RowEncoder, RowLayout, RowReader};
+use alluvium_types::codec::{Shape, column_width, decode_shaped, encode_shaped};
+use alluvium_types::{DataType, Datum, MAX_ROW_BYTES, Row};
 
-use storage::TreeId;
-
-use super::MAX_ROW_BYTES;
 use super::long_value::{self, LongValueSink, LongValues, UNREAD};
-use crate::catalog::Table;
-use crate::error::{Result, SqlError, SqlState};
-use crate::store::{KeyBatch, Statement};
-use crate::types::codec::{Shape, column_width, decode_shaped, encode_shaped};
-use crate::types::{DataType, Datum, Row};
 
 /// How one column is read.
 #[derive(Clone, Debug)]

@@ -3,13 +3,14 @@
 
 use std::sync::Arc;
 
-use crate::catalog::{Index, Table};
-use crate::error::{Result, SqlError, SqlState};
-use crate::executor::RowProgram;
-use crate::functions::{EvalContext, Volatility};
-use crate::plan::Expr;
-use crate::planner::stored::{BoundIndex, bind};
-use crate::types::{DataType, Datum, Row};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::{Index, Table};
+use alluvium_planner::plan::Expr;
+use alluvium_planner::stored::{BoundIndex, bind};
+use alluvium_types::functions::{EvalContext, Volatility};
+use alluvium_types::{DataType, Datum, Row};
+
+use crate::RowProgram;
 
 /// An index's expressions and condition, compiled.
 pub(super) struct CompiledIndex {
@@ -99,7 +100,7 @@ pub fn require_immutable(expr: &Expr, what: &str) -> Result<()> {
             // As in PostgreSQL, the checks of a domain are assumed to be immutable.
             function.is_domain_cast() || function.volatility() == Volatility::Immutable && !function.is_session()
         }
-        Expr::Cast { expr, to, .. } => crate::types::cast::is_immutable(expr.data_type(), *to),
+        Expr::Cast { expr, to, .. } => alluvium_types::cast::is_immutable(expr.data_type(), *to),
         Expr::Subquery(_) => {
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, format!("cannot use subquery in {what}")));
         }

@@ -1,12 +1,11 @@
 //! Constraint violation errors, in PostgreSQL's wording. Their details show only values that the current role may read.
 
-use crate::catalog::Table;
-use crate::catalog::stored::Deparser;
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::EvalContext;
-use crate::plan::PolicyCheck;
-pub use crate::plan::RowCheck;
-use crate::types::{DataType, Datum};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::Table;
+use alluvium_catalog::stored::Deparser;
+use alluvium_planner::plan::{PolicyCheck, RowCheck};
+use alluvium_types::functions::EvalContext;
+use alluvium_types::{DataType, Datum};
 
 /// Longest value that `Failing row contains` shows in full, bytes.
 const SHOWN_VALUE_BYTES: usize = 64;
@@ -15,7 +14,7 @@ const SHOWN_VALUE_BYTES: usize = 64;
 #[inline]
 pub fn check_not_null(table: &Table, row: &[Datum], context: &EvalContext) -> Result<()> {
     let violates =
-        |(column, datum): &(&crate::catalog::Column, &Datum)| column.not_null && !column.dropped && datum.is_null();
+        |(column, datum): &(&alluvium_catalog::Column, &Datum)| column.not_null && !column.dropped && datum.is_null();
     match table.newest().columns.iter().zip(row).find(violates) {
         None => Ok(()),
         Some((column, _)) => Err(not_null_violation(table, &column.name, row, context)),
@@ -145,7 +144,7 @@ pub fn format_row_values<'a>(
             continue;
         }
         let start = text.len();
-        if crate::types::text::format(datum, data_type, context, &mut text).is_err() {
+        if alluvium_types::text::format(datum, data_type, context, &mut text).is_err() {
             text.push_str("...");
         }
         if let Some(limit) = limit

@@ -1,12 +1,13 @@
 //! Domain constraints: NOT NULL, and CHECK conditions over VALUE.
 
-use crate::binder::{ScalarColumns, bind_scalar};
-use crate::catalog::{Catalog, Check, CustomType, Domain, Oid};
-use crate::error::{Result, SqlError, SqlState};
-use crate::executor::RowProgram;
-use crate::functions::EvalContext;
-use crate::planner::stored::detached_context;
-use crate::types::{DataType, Datum, custom};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::{Catalog, Check, CustomType, Domain, Oid};
+use alluvium_planner::binder::{ScalarColumns, bind_scalar};
+use alluvium_planner::stored::detached_context;
+use alluvium_types::functions::EvalContext;
+use alluvium_types::{DataType, Datum, custom};
+
+use crate::RowProgram;
 
 /// The conditions of a domain, compiled on first use.
 fn program(domain: &Domain, eval: &EvalContext) -> Result<std::sync::Arc<RowProgram>> {
@@ -54,7 +55,7 @@ fn check_value(found: &CustomType, outermost: &CustomType, value: &Datum, eval: 
         return Err(SqlError::new(SqlState::NOT_NULL_VIOLATION, message));
     }
     if domain.data_type.has_domain() {
-        crate::stack::check()?;
+        alluvium_base::stack::check()?;
         let base = Catalog::of_types(eval).and_then(|catalog| catalog.custom_type(domain.data_type.custom));
         match base.filter(|_| domain.data_type.is_domain()) {
             Some(base) => check_value(base, outermost, value, eval)?,

@@ -9,21 +9,19 @@ mod read_ahead;
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{Direction, KeyRange, RowLockMode, Statement, WaitPolicy};
+use alluvium_catalog::terms::{TermClass, TermSearch};
+use alluvium_catalog::{Index, Table};
+use alluvium_storage::key::KeyReader;
+use alluvium_types::codec::{decode_key, encode_key};
+use alluvium_types::functions::{EvalContext, FunctionRef, Overloads};
+use alluvium_types::{Datum, Row};
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
-use storage::key::KeyReader;
 
 use super::constraint::may_read_key;
-use super::terms::TermSearch;
-use super::{
-    ColumnDecoder, IndexAccess, IndexCursor, RowCodec, RowKeys, RunContext, TermClass, TermReader, format_row_values,
-};
-use crate::catalog::{Index, Table};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::{EvalContext, FunctionRef, Overloads};
-use crate::store::{Direction, KeyRange, RowLockMode, Statement, WaitPolicy};
-use crate::types::codec::{decode_key, encode_key};
-use crate::types::{Datum, Row};
+use super::{ColumnDecoder, IndexAccess, IndexCursor, RowCodec, RowKeys, RunContext, TermReader, format_row_values};
 
 impl IndexAccess {
     /// The values of a row that can conflict with others; `None` if one is NULL or the constraint's condition is not met.

@@ -10,21 +10,21 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{KeyBatch, KeyRange, LockedRow, RowLockMode, Transaction, WaitPolicy};
+use alluvium_catalog::{Catalog, ForeignKey, KeySource, Oid, Table};
+use alluvium_planner::plan::ForeignKeyLink;
+use alluvium_storage::TreeId;
+use alluvium_types::cast::cast;
+use alluvium_types::codec::key_is_exact;
+use alluvium_types::functions::EvalContext;
+use alluvium_types::{BaseType, DataType, Datum, Row, text};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
-use storage::TreeId;
 
 use super::access::{TableAccess, UniqueKey, WriteContext};
 use super::constraint::{format_row_values, may_read_key};
 use super::index::{Entry, IndexAccess, KeyColumn, ValueRange, key_range};
-use crate::catalog::{Catalog, ForeignKey, KeySource, Oid, Table};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::EvalContext;
-use crate::plan::ForeignKeyLink;
-use crate::store::{KeyBatch, KeyRange, LockedRow, RowLockMode, Transaction, WaitPolicy};
-use crate::types::cast::cast;
-use crate::types::codec::key_is_exact;
-use crate::types::{BaseType, DataType, Datum, Row, text};
 
 /// The suffix that turns a key into the name of its key lock. A row of that very key would share the lock: a wait that
 /// need not have been.
@@ -375,7 +375,7 @@ impl KeyPlace<'_> {
     }
 
     /// Whether a row has the key as a statement sees it.
-    pub fn exists_at(&self, statement: &crate::store::Statement) -> Result<bool> {
+    pub fn exists_at(&self, statement: &alluvium_base::store::Statement) -> Result<bool> {
         self.0.as_ref().map_or(Ok(false), |(tree, key)| Ok(statement.get(*tree, key)?.is_some()))
     }
 

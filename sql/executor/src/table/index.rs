@@ -3,24 +3,24 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{Direction, KeyRange};
+use alluvium_catalog::terms::{self, TermClass, put_term};
+use alluvium_catalog::{Index, IndexColumn, IndexMethod, Table};
+use alluvium_storage::TreeId;
+use alluvium_storage::key::{KeyOrder, KeyReader};
+use alluvium_storage::page::MAX_KEY_BYTES;
+use alluvium_types::codec::{decode_key, encode_key, skip_key};
+use alluvium_types::collation::{Collator, VERSION, key_type};
+use alluvium_types::functions::EvalContext;
+use alluvium_types::{DataType, Datum, Row};
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
-use storage::TreeId;
-use storage::key::{KeyOrder, KeyReader};
 
-use super::MAX_KEY_BYTES;
 use super::codec::check_key_length;
 use super::computed::CompiledIndex;
 use super::constraint::unique_violation;
 use super::long_key::{IndexCursor, MAX_FULL_KEY_BYTES, RunContext, abbreviate, indexed_columns};
-use super::terms::{self, TermClass, put_term};
-use crate::catalog::{Index, IndexColumn, IndexMethod, Table};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::EvalContext;
-use crate::store::{Direction, KeyRange};
-use crate::types::codec::{decode_key, encode_key, skip_key};
-use crate::types::collation::{Collator, VERSION, key_type};
-use crate::types::{DataType, Datum, Row};
 
 #[derive(Clone, Debug)]
 pub struct KeyColumn {
@@ -42,7 +42,7 @@ impl KeyColumn {
         }
     }
 
-    /// Reads a value. With a collator, only where [`crate::types::collation::key_holds_value`].
+    /// Reads a value. With a collator, only where [`alluvium_types::collation::key_holds_value`].
     #[inline]
     pub(crate) fn decode(&self, reader: &mut KeyReader<'_>) -> Result<Datum> {
         if self.collator.is_none() {
@@ -362,7 +362,7 @@ fn replace_by_hash(key: &mut Vec<u8>, start: usize) {
     key.extend_from_slice(&hash);
 }
 
-/// Bounds of a search in values, none of them NULL; see [`crate::plan::IndexRange`].
+/// Bounds of a search in values, none of them NULL; see [`alluvium_planner::plan::IndexRange`].
 pub(crate) struct ValueRange<'a> {
     /// Equalities on the leading columns.
     pub(crate) equal: &'a [Datum],
@@ -409,7 +409,7 @@ pub(crate) fn key_range(columns: &[KeyColumn], range: &ValueRange<'_>) -> Result
     Ok(KeyRange { lower, upper })
 }
 
-/// The marker of a non-NULL column, see [`storage::key`].
+/// The marker of a non-NULL column, see [`alluvium_storage::key`].
 const PRESENT: u8 = 1;
 
 /// Behind every key that begins with `prefix`.

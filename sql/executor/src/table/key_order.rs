@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_base::store::{Cursor, Direction, KeyRange, PeekVisitor, Statement};
+use alluvium_types::functions::EvalContext;
+
 use super::TableAccess;
 use super::long_key::{Run, RunContext, Runs, full_primary_key, stored_key};
-use crate::error::Result;
-use crate::executor::Context;
-use crate::functions::EvalContext;
-use crate::store::{Cursor, Direction, KeyRange, PeekVisitor, Statement};
+use crate::Context;
 
 /// Opens a scan of a range of full keys. The cursor returns keys as they are stored.
 #[inline]
@@ -36,7 +37,7 @@ struct KeyOrderCursor {
     statement: Statement,
     eval: Arc<EvalContext>,
     work_mem_bytes: usize,
-    spill_space: Arc<storage::spill::SpillSpace>,
+    spill_space: Arc<alluvium_storage::spill::SpillSpace>,
 }
 
 impl Cursor for KeyOrderCursor {

@@ -3,20 +3,20 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use alluvium_base::error::{Result, SqlError};
+use alluvium_base::store::{BulkLoader, BulkPush, Statement};
+use alluvium_storage::TreeId;
+use alluvium_storage::key::KeyReader;
+use alluvium_storage::row::RowEncoder;
+use alluvium_storage::spill::SpillSpace;
+use alluvium_types::codec::decode_key;
+use alluvium_types::{Datum, Row};
 use bytes::Bytes;
-use storage::TreeId;
-use storage::key::KeyReader;
-use storage::row::RowEncoder;
-use storage::spill::SpillSpace;
 
 use super::access::{TableAccess, UniqueKey, WriteContext};
 use super::long_key::{indexed_columns, is_abbreviated};
 use super::long_value::{LoadingLongValues, LongValueLoader, LongValues};
 use crate::entry_sorter::{EntrySorter, SortedEntries};
-use crate::error::{Result, SqlError};
-use crate::store::{BulkLoader, BulkPush, Statement};
-use crate::types::codec::decode_key;
-use crate::types::{Datum, Row};
 
 /// Fills a table made or truncated by the running transaction and still empty.
 ///

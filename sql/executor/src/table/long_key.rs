@@ -14,18 +14,19 @@ use std::borrow::Cow;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{Cursor, Direction, KeyRange, PeekVisitor, Statement};
+use alluvium_catalog::Table;
+use alluvium_storage::TreeId;
+use alluvium_storage::page::MAX_KEY_BYTES;
+use alluvium_storage::spill::SpillSpace;
+use alluvium_types::{Datum, Row};
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
-use storage::TreeId;
-use storage::spill::SpillSpace;
 
 use super::index::primary_key_columns;
-use super::{IndexAccess, MAX_KEY_BYTES, RowCodec};
-use crate::catalog::Table;
+use super::{IndexAccess, RowCodec};
 use crate::entry_sorter::{EntrySorter, SortedEntries};
-use crate::error::{Result, SqlError, SqlState};
-use crate::store::{Cursor, Direction, KeyRange, PeekVisitor, Statement};
-use crate::types::{Datum, Row};
 
 /// The longest key before abbreviation.
 pub(super) const MAX_FULL_KEY_BYTES: usize = 1 << 20;
@@ -58,7 +59,7 @@ pub(super) fn is_abbreviated(stored: &[u8]) -> bool {
 pub struct RunContext<'a> {
     pub statement: &'a Statement,
     pub table: &'a Table,
-    pub eval: &'a crate::functions::EvalContext,
+    pub eval: &'a alluvium_types::functions::EvalContext,
     pub work_mem_bytes: usize,
     pub spill_space: &'a Arc<SpillSpace>,
     /// Called for each entry of a run. Its error ends the scan.

@@ -8,7 +8,7 @@
 //! row, column marked as long   form u8 · bytes of the value u32 · number u64   (form 0; form 1: as LZ4 block)
 //!                                                               · LZ4 block    (form 2)
 //! tree of long values          key    number, u64 big-endian
-//!                              value  the value's bytes in a row (`types::codec`), or their LZ4 block
+//!                              value  the value's bytes in a row (`alluvium_types::codec`), or their LZ4 block
 //! ```
 //!
 //! A value belongs to one version of one row: it is written with it, and deleted in the transaction that deletes the row
@@ -16,14 +16,14 @@
 //! snapshot that has the row has the value. A number is not used again while this process lives: what a number stands
 //! for never changes, whichever version of the tree is read.
 
-use storage::TreeId;
-use storage::row::RowReader;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{BulkLoader, BulkPush, Statement};
+use alluvium_catalog::LONG_BYTES;
+use alluvium_storage::TreeId;
+use alluvium_storage::row::RowReader;
+use alluvium_types::Datum;
 
 use super::access::WriteContext;
-use crate::catalog::LONG_BYTES;
-use crate::error::{Result, SqlError, SqlState};
-use crate::store::{BulkLoader, BulkPush, Statement};
-use crate::types::Datum;
 
 /// Form, length and number.
 const STORED_BYTES: usize = 13;
@@ -104,7 +104,7 @@ pub(super) fn read(tree: Option<TreeId>, stored: &[u8], statement: &Statement) -
 /// The key of a value in the tree of long values, and its pages at most; `None` if it is kept in its row.
 pub(super) fn place(stored: &[u8]) -> Option<([u8; 8], usize)> {
     let stored = Stored::parse(stored).ok()?;
-    Some((stored.number().ok()??.to_be_bytes(), 1 + stored.bytes / storage::page::PAGE_SIZE_BYTES))
+    Some((stored.number().ok()??.to_be_bytes(), 1 + stored.bytes / alluvium_storage::page::PAGE_SIZE_BYTES))
 }
 
 /// Takes values that go to a table's tree of long values.

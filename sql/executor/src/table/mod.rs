@@ -37,18 +37,13 @@ mod term_search;
 #[cfg(test)]
 mod tests;
 
-pub use crate::catalog::may_be_long;
-use crate::catalog::terms;
-pub use access::UniqueKey;
-pub use access::{TableAccess, WriteContext};
+pub use access::{TableAccess, UniqueKey, WriteContext};
 pub use batch::RowBatch;
 pub use check::check_table;
-pub use codec::RowCodec;
-pub use codec::{ColumnDecoder, decode_columns};
+pub use codec::{ColumnDecoder, RowCodec, decode_columns};
 pub use computed::require_immutable;
 pub use constraint::{
-    RowCheck, check_not_null, check_violation, format_row_values, no_partition, partition_violation,
-    row_check_violation,
+    check_not_null, check_violation, format_row_values, no_partition, partition_violation, row_check_violation,
 };
 pub use domain::{check_domain, check_domain_by_oid};
 pub use exclusion::Exclusion;
@@ -59,13 +54,6 @@ pub(crate) use key_order::scan_in_key_order;
 pub use loader::{LoadFailure, TableLoader};
 pub use long_key::RunContext;
 pub(crate) use long_key::{IndexCursor, stored_key};
-pub use long_value::LongValueSink;
-pub use long_value::{LoadingLongValues, LongValueLoader, LongValues};
+pub use long_value::{LoadingLongValues, LongValueLoader, LongValueSink, LongValues};
 pub use row_id::RowIds;
 pub(crate) use term_search::{RowKeys, TermReader};
-pub use terms::TermClass;
-
-/// Longest key that a tree takes, bytes.
-pub use storage::page::MAX_KEY_BYTES;
-
-pub use crate::types::MAX_ROW_BYTES;

@@ -1,15 +1,14 @@
 //! Row ids of tables without a primary key.
 
-use hashbrown::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use base::pruning::Pruning;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::pruning::Pruning;
+use alluvium_base::store::Store;
+use alluvium_storage::TreeId;
+use hashbrown::HashMap;
 use parking_lot::RwLock;
-use storage::TreeId;
-
-use crate::error::{Result, SqlError, SqlState};
-use crate::store::Store;
 
 /// Bytes of a row id in a key.
 pub(crate) const ROW_ID_BYTES: usize = 8;

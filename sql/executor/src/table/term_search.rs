@@ -3,12 +3,11 @@
 
 use std::ops::Bound;
 
+use alluvium_base::error::Result;
+use alluvium_base::store::{Cursor, Direction, KeyBatch, KeyRange, Statement};
+use alluvium_catalog::terms::{self, TermSearch, put_term};
+use alluvium_storage::TreeId;
 use bytes::Bytes;
-use storage::TreeId;
-
-use super::terms::{self, TermSearch, put_term};
-use crate::error::Result;
-use crate::store::{Cursor, Direction, KeyBatch, KeyRange, Statement};
 
 /// Steps to a later key before the tree is searched for it.
 const MAX_STEPS: usize = 16;
@@ -72,7 +71,7 @@ impl RowKeys {
     }
 
     fn of(reader: TermReader<'_>, column: usize, search: &TermSearch, memory: &mut usize) -> Result<Option<Self>> {
-        base::stack::check()?;
+        alluvium_base::stack::check()?;
         (reader.poll)()?;
         let scan = |range| reader.statement.scan(reader.tree, range, Direction::Forward);
         let mut each = |parts: &[TermSearch]| -> Result<Vec<_>> {
@@ -174,7 +173,7 @@ impl RowKeys {
 
 /// Adds the ranges of entries that a search reads.
 pub(super) fn add_entry_ranges(column: usize, search: &TermSearch, ranges: &mut Vec<KeyRange>) -> Result<()> {
-    base::stack::check()?;
+    alluvium_base::stack::check()?;
     match search {
         TermSearch::All(parts) | TermSearch::Any(parts) => {
             parts.iter().try_for_each(|part| add_entry_ranges(column, part, ranges))?;
@@ -191,7 +190,7 @@ pub(super) fn add_entry_ranges(column: usize, search: &TermSearch, ranges: &mut 
 
 /// Adds the beginning of the entries of each term that a search names.
 fn add_terms(tree: TreeId, column: usize, search: &TermSearch, keys: &mut KeyBatch) -> Result<()> {
-    base::stack::check()?;
+    alluvium_base::stack::check()?;
     match search {
         TermSearch::All(parts) | TermSearch::Any(parts) => {
             parts.iter().try_for_each(|part| add_terms(tree, column, part, keys))?;

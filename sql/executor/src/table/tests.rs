@@ -2,19 +2,19 @@
 
 use std::sync::Arc;
 
-use storage::TreeId;
-
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{Interrupt, OpenStatement, Store, TransactionOptions};
+use alluvium_base::testing::MemoryStore;
+use alluvium_catalog::{Column, PrimaryKey, Table};
+use alluvium_storage::TreeId;
+use alluvium_storage::page::MAX_KEY_BYTES;
+use alluvium_storage::row::RowEncoder;
+use alluvium_types::functions::EvalContext;
+use alluvium_types::{DataType, Datum, Row};
 use bytes::Bytes;
-use storage::row::RowEncoder;
 
 use super::long_value::{LongValueSink, LongValues};
-use super::{MAX_KEY_BYTES, RowIds, TableAccess};
-use crate::catalog::{Column, PrimaryKey, Table};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::EvalContext;
-use crate::store::{Interrupt, OpenStatement, Store, TransactionOptions};
-use crate::testing::MemoryStore;
-use crate::types::{DataType, Datum, Row};
+use super::{RowIds, TableAccess};
 
 /// Refuses long values.
 struct Short;
@@ -90,12 +90,12 @@ fn keys_have_a_longest() {
 #[test]
 fn row_ids_go_on_behind_the_last_key() {
     let store = MemoryStore::new();
-    let tree = TreeId(storage::PageNo(77));
+    let tree = TreeId(alluvium_storage::PageNo(77));
     store.put_immediate(tree, &41u64.to_be_bytes(), bytes::Bytes::from_static(b"row")).expect("put");
     let ids = RowIds::default();
     assert_eq!(ids.allocate(&store, tree).expect("id"), 42);
     assert_eq!(ids.allocate(&store, tree).expect("id"), 43);
-    assert_eq!(ids.allocate(&store, TreeId(storage::PageNo(78))).expect("id"), 1);
+    assert_eq!(ids.allocate(&store, TreeId(alluvium_storage::PageNo(78))).expect("id"), 1);
 }
 
 /// The bytes that stand for a long value are a format: see `docs/internals/formats.md`.
@@ -104,14 +104,14 @@ fn long_values_leave_their_rows() {
     struct Numbered(Vec<Vec<u8>>);
     impl LongValueSink for Numbered {
         fn write(&mut self, tree: TreeId, value: Vec<u8>) -> Result<u64> {
-            assert_eq!(tree, TreeId(storage::PageNo(9)));
+            assert_eq!(tree, TreeId(alluvium_storage::PageNo(9)));
             self.0.push(value);
             Ok(0x0102 + self.0.len() as u64)
         }
     }
     let columns = ["id", "a", "b", "c", "d"].map(|name| Column::new(name, DataType::BYTEA));
     let mut table = Table::clone(&table(columns.into()));
-    table.long_values = Some(TreeId(storage::PageNo(9)));
+    table.long_values = Some(TreeId(alluvium_storage::PageNo(9)));
     let access = TableAccess::new(&Arc::new(table), &EvalContext::detached());
     // Nothing to compress, half of it, all of it; and one that is not long.
     let mut state = 1u32;

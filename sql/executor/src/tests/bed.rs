@@ -2,21 +2,21 @@
 
 use std::sync::Arc;
 
-use base::plan_options::EngineUse;
-
-use crate::catalog::{Catalog, Column, Index, IndexColumn, PrimaryKey, Table};
-use crate::error::{Result, SqlError};
-use crate::executor::{ExecContext, Execution, HashMemory, Prepared};
-use crate::functions::{
+use alluvium_base::error::{Result, SqlError};
+use alluvium_base::interrupt::Interrupt;
+use alluvium_base::plan_options::EngineUse;
+use alluvium_base::store::{IsolationLevel, Statement, Store, Transaction, TransactionOptions};
+use alluvium_base::testing::MemoryStore;
+use alluvium_catalog::{Catalog, Column, Index, IndexColumn, PrimaryKey, Table};
+use alluvium_planner::plan::{AggregateCall, Expr, IndexRange, Node, OutputColumn, Plan, ScanOutput, SortKey};
+use alluvium_types::functions::{
     AggregateFunction, AggregateState, Body, EvalContext, FunctionRef, ScalarFunction, SessionFunction,
     SessionFunctions, Volatility,
 };
-use crate::interrupt::Interrupt;
-use crate::plan::{AggregateCall, Expr, IndexRange, Node, OutputColumn, Plan, ScanOutput, SortKey};
-use crate::store::{IsolationLevel, Statement, Store, Transaction, TransactionOptions};
+use alluvium_types::{DataType, Datum, Row};
+
 use crate::table::RowIds;
-use crate::testing::MemoryStore;
-use crate::types::{DataType, Datum, Row};
+use crate::{ExecContext, Execution, HashMemory, Prepared};
 
 pub(crate) struct NoSession;
 
@@ -139,7 +139,7 @@ impl Bed {
             row_ids: Arc::clone(&self.row_ids),
             work_mem_bytes: self.work_mem_bytes,
             hash_memory: Arc::clone(&self.hash_memory),
-            spill_space: storage::spill::SpillSpace::unlimited("/tmp"),
+            spill_space: alluvium_storage::spill::SpillSpace::unlimited("/tmp"),
             spread: EngineUse::Off,
         }
     }
@@ -154,7 +154,7 @@ impl Bed {
         let statement = transaction.begin_statement()?;
         let result = (|| {
             let prepared =
-                Arc::new(Prepared::new(Arc::new(plan), &Arc::new(crate::functions::EvalContext::detached()))?);
+                Arc::new(Prepared::new(Arc::new(plan), &Arc::new(alluvium_types::functions::EvalContext::detached()))?);
             let mut execution = Execution::open(prepared, self.context(statement.handle(), params))?;
             let (mut rows, mut row) = (Vec::new(), Row::new());
             while execution.next(&mut row)? {
@@ -260,7 +260,7 @@ const fn operator(
 fn divide(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     match args {
         [Datum::Int4(_), Datum::Int4(0)] => {
-            Err(SqlError::new(crate::error::SqlState::DIVISION_BY_ZERO, "division by zero"))
+            Err(SqlError::new(alluvium_base::error::SqlState::DIVISION_BY_ZERO, "division by zero"))
         }
         [Datum::Int4(a), Datum::Int4(b)] => Ok(Datum::Int4(a / b)),
         _ => Err(SqlError::internal("arguments")),
@@ -268,7 +268,7 @@ fn divide(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
 }
 
 fn out_of_range(_: &EvalContext, _: &[Datum]) -> Result<Datum> {
-    Err(SqlError::new(crate::error::SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "integer out of range"))
+    Err(SqlError::new(alluvium_base::error::SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "integer out of range"))
 }
 
 fn compare_with(args: &[Datum], holds: fn(std::cmp::Ordering) -> bool) -> Result<Datum> {
@@ -389,9 +389,9 @@ pub(crate) fn sort_key(expr: Expr) -> SortKey {
     SortKey { expr, descending: false, nulls_first: false }
 }
 
-pub(crate) fn result_relation(table: &Arc<Table>) -> crate::plan::ResultRelation {
+pub(crate) fn result_relation(table: &Arc<Table>) -> alluvium_planner::plan::ResultRelation {
     let table = Arc::clone(table);
-    crate::plan::ResultRelation {
+    alluvium_planner::plan::ResultRelation {
         table,
         checks: Vec::new(),
         references: Vec::new(),
@@ -406,7 +406,8 @@ pub(crate) fn result_relation(table: &Arc<Table>) -> crate::plan::ResultRelation
 pub(crate) fn insert(table: &Arc<Table>, input: Plan, returning: Option<Vec<Expr>>) -> Plan {
     let values = (0..table.columns.len()).map(col).collect();
     let width = returning.as_ref().map_or(0, Vec::len);
-    let insert = crate::plan::Insert { target: result_relation(table), input, values, on_conflict: None, returning };
+    let insert =
+        alluvium_planner::plan::Insert { target: result_relation(table), input, values, on_conflict: None, returning };
     plan(Node::Insert(Box::new(insert)), width)
 }
 
@@ -417,7 +418,7 @@ pub(crate) fn update(
     returning: Option<Vec<Expr>>,
 ) -> Plan {
     let width = returning.as_ref().map_or(0, Vec::len);
-    let update = crate::plan::Update {
+    let update = alluvium_planner::plan::Update {
         target: result_relation(table),
         input: target_scan(table, filter.clone()),
         recheck: filter,
@@ -432,5 +433,8 @@ pub(crate) fn delete(table: &Arc<Table>, filter: Option<Expr>, returning: Option
     let width = returning.as_ref().map_or(0, Vec::len);
     let input = target_scan(table, filter.clone());
     let (target, columns) = (result_relation(table), (0..table.columns.len()).collect());
-    plan(Node::Delete(Box::new(crate::plan::Delete { target, input, recheck: filter, columns, returning })), width)
+    plan(
+        Node::Delete(Box::new(alluvium_planner::plan::Delete { target, input, recheck: filter, columns, returning })),
+        width,
+    )
 }

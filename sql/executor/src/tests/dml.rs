@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{SqlError, SqlState};
+use alluvium_base::store::IsolationLevel;
+use alluvium_catalog::Table;
+use alluvium_planner::plan::{ConflictUpdate, Expr, Node, OnConflict, Plan};
+use alluvium_types::{Datum, Row};
+
 use super::bed::*;
-use crate::catalog::Table;
-use crate::error::{SqlError, SqlState};
-use crate::plan::{ConflictUpdate, Expr, Node, OnConflict, Plan};
-use crate::store::IsolationLevel;
-use crate::types::{Datum, Row};
 
 fn with_conflict(plan: Plan, on_conflict: OnConflict) -> Plan {
     let Plan { node: Node::Insert(mut insert), columns, .. } = plan else { panic!("an INSERT") };
@@ -149,7 +150,8 @@ fn checks_reject_false_only() {
         let Plan { node: Node::Insert(mut insert), .. } = insert(&table, values(&[row]), None) else {
             panic!("INSERT")
         };
-        insert.target.checks = vec![(crate::table::RowCheck::Constraint("t_b_check".to_owned()), less(col(1), int(5)))];
+        insert.target.checks =
+            vec![(alluvium_planner::plan::RowCheck::Constraint("t_b_check".to_owned()), less(col(1), int(5)))];
         bed.run(plan(Node::Insert(insert), 0))
     };
     check(ints(&[1, 4])).expect("true");
@@ -224,11 +226,10 @@ fn read_committed_rechecks_changed_rows() {
     bed.run(delete(&table, Some(eq(col(0), int(3))), None)).expect("delete");
     let changed = update(&table, Some(less(col(1), int(10))), vec![(1, add(col(1), int(100)))], None);
     let prepared = Arc::new(
-        crate::executor::Prepared::new(Arc::new(changed), &Arc::new(crate::functions::EvalContext::detached()))
+        crate::Prepared::new(Arc::new(changed), &Arc::new(alluvium_types::functions::EvalContext::detached()))
             .expect("compiles"),
     );
-    let mut execution =
-        crate::executor::Execution::open(prepared, bed.context(statement.handle(), &[])).expect("opens");
+    let mut execution = crate::Execution::open(prepared, bed.context(statement.handle(), &[])).expect("opens");
     assert_eq!(execution.run().expect("runs"), 1);
     statement.finish();
     slow.commit().expect("commit");

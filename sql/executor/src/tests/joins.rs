@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use alluvium_planner::plan::{Expr, IndexRange, JoinKind, Node, Plan, RangeEnd};
+use alluvium_types::{Datum, Row};
+
 use super::bed::*;
-use crate::executor::HashMemory;
-use crate::plan::{Expr, IndexRange, JoinKind, Node, Plan, RangeEnd};
-use crate::types::{Datum, Row};
+use crate::HashMemory;
 
 /// A small generator: the tests are the same every time.
 fn random(seed: &mut u64) -> u64 {

@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
-use super::bed::*;
-use crate::error::SqlState;
-use crate::functions::FunctionRef;
-use crate::plan::{
+use alluvium_base::error::SqlState;
+use alluvium_planner::plan::{
     Cte, Expr, FrameBound, FrameUnits, Node, Plan, SetOperation, SortKey, Subquery, SubqueryKind, WindowCall,
     WindowFrame, WindowFunction,
 };
-use crate::types::{DataType, Datum, Row};
+use alluvium_types::functions::FunctionRef;
+use alluvium_types::{DataType, Datum, Row};
+
+use super::bed::*;
 
 fn numbers(count: i32) -> Vec<Row> {
     (0..count).map(|n| ints(&[n * 7919 % count, n])).collect()
@@ -365,7 +366,7 @@ fn instrumented_runs_count_rows_and_loops() {
     let right = project(values(&[ints(&[1]), ints(&[2])]), vec![add(col(0), outer(1, 0))]);
     let join = plan(
         Node::NestedLoopJoin {
-            kind: crate::plan::JoinKind::Inner,
+            kind: alluvium_planner::plan::JoinKind::Inner,
             left: Box::new(values(&[ints(&[1]), ints(&[2]), ints(&[3])])),
             right: Box::new(right),
             on: None,
@@ -374,13 +375,13 @@ fn instrumented_runs_count_rows_and_loops() {
         2,
     );
     let prepared = Arc::new(
-        crate::executor::Prepared::new(Arc::new(join), &Arc::new(crate::functions::EvalContext::detached()))
+        crate::Prepared::new(Arc::new(join), &Arc::new(alluvium_types::functions::EvalContext::detached()))
             .expect("compiles"),
     );
-    let transaction = bed.begin(crate::store::IsolationLevel::ReadCommitted);
+    let transaction = bed.begin(alluvium_base::store::IsolationLevel::ReadCommitted);
     let statement = transaction.begin_statement().expect("statement");
     let context = bed.context(statement.handle(), &[]);
-    let actuals = crate::executor::run_instrumented(Arc::clone(&prepared), context, statement).expect("runs");
+    let actuals = crate::run_instrumented(Arc::clone(&prepared), context, statement).expect("runs");
     let Node::NestedLoopJoin { left, right, .. } = &prepared.plan().node else { panic!("a join") };
     let counts = |plan: &Plan| actuals.of(plan).map(|node| (node.rows, node.loops));
     assert_eq!(counts(prepared.plan()), Some((6, 1)));

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use alluvium_planner::plan::{Cte, Expr, JoinKind, Node, Plan, SetOperation};
+use alluvium_types::{DataType, Datum, Row};
+
 use super::bed::*;
-use crate::executor::spill::{RowBuffer, RowCursor};
-use crate::executor::{HashMemory, Reservation};
-use crate::plan::{Cte, Expr, JoinKind, Node, Plan, SetOperation};
-use crate::types::{DataType, Datum, Row};
+use crate::spill::{RowBuffer, RowCursor};
+use crate::{HashMemory, Reservation};
 
 /// So many rows: a number below `keys` in no order, NULL now and then, and a number of its own.
 fn rows(count: usize, keys: usize) -> Vec<Row> {
@@ -95,7 +96,7 @@ fn a_reservation_gets_its_share_whatever_another_has_taken() {
 
 #[test]
 fn a_buffer_is_read_while_it_grows_and_after_it_is_cut() {
-    let mut buffer = RowBuffer::new(1 << 10, &storage::spill::SpillSpace::unlimited(std::env::temp_dir()));
+    let mut buffer = RowBuffer::new(1 << 10, &alluvium_storage::spill::SpillSpace::unlimited(std::env::temp_dir()));
     let (mut model, mut cursor) = (Vec::new(), RowCursor::default());
     for (round, kept) in [9000, 8990, 4000, 5, 0, 7000].into_iter().enumerate() {
         for number in model.len()..9000 {

@@ -7,15 +7,15 @@ mod queue;
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError};
+use alluvium_base::store::Statement;
+use alluvium_catalog::{Table, Trigger, TriggerEvent, TriggerTiming};
+use alluvium_planner::plan::PlannedTrigger;
+use alluvium_types::functions::EvalContext;
+use alluvium_types::{Datum, Row, RowType};
 pub use queue::{AfterTriggers, DeferredEvent, EventLog, TransitionTables};
 
 use super::{CompiledExpr, Context};
-use crate::catalog::{Table, Trigger, TriggerEvent, TriggerTiming};
-use crate::error::{Result, SqlError};
-use crate::functions::EvalContext;
-use crate::plan::PlannedTrigger;
-use crate::store::Statement;
-use crate::types::{Datum, Row, RowType};
 
 /// One call of a trigger function. Rows have no dropped columns.
 pub struct TriggerCall<'a> {
@@ -37,7 +37,7 @@ pub struct TriggerCall<'a> {
     pub statement: Option<&'a Statement>,
 }
 
-/// The compiled triggers of a [`ResultRelation`](crate::plan::ResultRelation). Executions share them.
+/// The compiled triggers of a [`ResultRelation`](alluvium_planner::plan::ResultRelation). Executions share them.
 pub(crate) struct Triggers {
     table: Arc<Table>,
     row_type: Arc<RowType>,

@@ -3,16 +3,16 @@
 
 use std::sync::Arc;
 
-use storage::spill::SpillSpace;
+use alluvium_base::error::{Result, SqlError};
+use alluvium_base::store::OpenStatement;
+use alluvium_catalog::{Oid, TriggerEvent};
+use alluvium_storage::spill::SpillSpace;
+use alluvium_types::functions::{EvalContext, FunctionRows, Volatility};
+use alluvium_types::{Datum, Row};
 
 use super::{TriggerCall, Triggers};
-use crate::catalog::{Oid, TriggerEvent};
-use crate::error::{Result, SqlError};
-use crate::executor::ExecContext;
-use crate::executor::spill::{RowBuffer, RowPosition};
-use crate::functions::{EvalContext, FunctionRows, Volatility};
-use crate::store::OpenStatement;
-use crate::types::{Datum, Row};
+use crate::ExecContext;
+use crate::spill::{RowBuffer, RowPosition};
 
 /// The rows that a statement has changed in one table by one kind of change.
 pub struct TransitionTables {

@@ -1,11 +1,12 @@
 //! Built-in functions that the binder implements itself. They have no entry among the overloads, so a call is given its tag
 //! here, and only if the built-in functions are visible to it.
 
+use alluvium_types::DataType;
+use alluvium_types::functions::Overloads;
+use alluvium_types::functions::aggregates::ordered_set::ORDERED_SET;
+
 use super::window::plain_function;
-use crate::functions::Overloads;
-use crate::functions::aggregates::ordered_set::ORDERED_SET;
 use crate::plan::WindowFunction;
-use crate::types::DataType;
 
 /// The tag of such a function.
 pub(super) enum BuiltinForm {

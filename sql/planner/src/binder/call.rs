@@ -1,19 +1,19 @@
 //! Function calls: scalar functions and aggregates.
 
-use syntax::ast::{self, Expr, OrderBy};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_syntax::ast::{self, Expr, OrderBy};
+use alluvium_types::cast::CastContext as Context;
+use alluvium_types::functions::extensions::extension_of_function;
+use alluvium_types::functions::variadic::{spread_function, variadic_function};
+use alluvium_types::functions::{FunctionKind, Intrinsic, Overloads};
+use alluvium_types::{BaseType, Category, DataType};
 
 use super::builtin_form::BuiltinForm;
 use super::logical::SetCall;
 use super::names::{Clause, Scope};
-use super::resolve::{self, Context};
 use super::routine_call::{Meaning, PROCEDURE_MARK};
 use super::scalar::{Aggregate, ColumnId, Order, Scalar};
-use super::{Binder, order};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::extensions::extension_of_function;
-use crate::functions::variadic::{spread_function, variadic_function};
-use crate::functions::{FunctionKind, Intrinsic, Overloads};
-use crate::types::{BaseType, Category, DataType};
+use super::{Binder, order, resolve};
 
 /// The parts of a call.
 pub(super) struct Call<'a> {
@@ -116,7 +116,7 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, "VARIADIC argument must be an array"));
         }
         let mut coerced =
-            vec![Scalar::Literal { value: crate::types::Datum::text(&name.name), data_type: DataType::TEXT }];
+            vec![Scalar::Literal { value: alluvium_types::Datum::text(&name.name), data_type: DataType::TEXT }];
         for (at, (arg, to)) in args.drain(..).zip(declared).enumerate() {
             coerced.push(match to.base {
                 BaseType::Any => self.settle(arg)?,
@@ -207,7 +207,8 @@ impl Binder<'_> {
                 if let [arg] = args.as_slice()
                     && !arg.data_type().is_record()
                     && let Some(to) = resolve::type_of_call(name)
-                    && (arg.data_type().is_unknown() || resolve::can_cast(arg.data_type(), to, Context::Explicit))
+                    && (arg.data_type().is_unknown()
+                        || alluvium_types::cast::can_cast(arg.data_type(), to, Context::Explicit))
                 {
                     return self.coerce(arg.clone(), to, Context::Explicit);
                 }

@@ -1,12 +1,13 @@
 //! Coercions: unknown literals and parameters take the type asked for, everything else is cast where
 //! Postgres allows it in that context.
 
-use super::Binder;
-use super::resolve::{self, Context};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_types::cast::CastContext as Context;
+use alluvium_types::functions::{EvalContext, domain_function};
+use alluvium_types::{BaseType, DataType, Datum};
+
 use super::scalar::Scalar;
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::{EvalContext, domain_function};
-use crate::types::{BaseType, DataType, Datum};
+use super::{Binder, resolve};
 
 impl Binder<'_> {
     /// Coerces a scalar to a type, or fails with Postgres' error for CAST.
@@ -102,7 +103,7 @@ impl Binder<'_> {
         if from.array != to.array && resolve::is_relabelling(from, to) {
             return Ok(Some(retype(scalar, to)));
         }
-        if !resolve::can_cast(from, to, context) {
+        if !alluvium_types::cast::can_cast(from, to, context) {
             return Ok(None);
         }
         Ok(Some(self.cast(scalar, to, context)))
@@ -181,7 +182,7 @@ impl Binder<'_> {
             }
             Scalar::Call { function, mut args, .. } if is_marker => {
                 let value = self.coerce(args.remove(0), to, context)?;
-                if !crate::catalog::collation::is_collatable(to) {
+                if !alluvium_types::functions::collation::is_collatable(to) {
                     return Ok(value);
                 }
                 let data_type = value.data_type();
@@ -220,7 +221,7 @@ impl Binder<'_> {
     /// The type that several expressions agree on.
     pub(super) fn common_type(&mut self, scalars: &[Scalar], clause: &str) -> Result<DataType> {
         let types: Vec<DataType> = scalars.iter().map(Scalar::data_type).collect();
-        crate::functions::common_type(&types, clause, &self.context.eval)
+        alluvium_types::functions::common_type(&types, clause, &self.context.eval)
     }
 
     /// Coerces all to their common type.
@@ -277,8 +278,8 @@ pub(super) fn beneath_domain(scalar: Scalar) -> Scalar {
 pub(crate) fn fold_cast(scalar: Scalar, eval: &EvalContext) -> Scalar {
     if let Scalar::Cast { expr, to, explicit } = &scalar
         && let Scalar::Literal { value, data_type } = &**expr
-        && crate::types::cast::is_immutable(*data_type, *to)
-        && let Ok(value) = resolve::cast(value, *data_type, *to, *explicit, eval)
+        && alluvium_types::cast::is_immutable(*data_type, *to)
+        && let Ok(value) = alluvium_types::cast::cast(value, *data_type, *to, *explicit, eval)
     {
         return Scalar::Literal { value, data_type: *to };
     }

@@ -3,14 +3,14 @@
 //! Hash tables, IN lists and IS DISTINCT FROM compare values directly. That agrees with the resolved operator only after the
 //! conversions that the operator would make.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_types::cast::{CastContext as Context, CastContext, can_cast};
+use alluvium_types::functions::{FunctionRef, Overloads};
+use alluvium_types::{BaseType, DataType};
+
 use super::operand::SharedOperands;
-use super::resolve::{self, Context};
 use super::scalar::Scalar;
-use super::{Binder, constant};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::{FunctionRef, Overloads};
-use crate::types::cast::{CastContext, can_cast};
-use crate::types::{BaseType, DataType};
+use super::{Binder, constant, resolve};
 
 /// For an operator that converts one of its operands itself (date, timestamp and timestamptz with each other): the equivalent
 /// operator over the wider type alone.

@@ -2,20 +2,19 @@
 
 use std::sync::Arc;
 
-use syntax::ast::Alias;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::stored::identity;
+use alluvium_catalog::{Catalog, Oid};
+use alluvium_syntax::ast::Alias;
+use alluvium_types::cast::{CastContext as Context, FieldMismatch, cannot_cast_record};
+use alluvium_types::{BaseType, DataType, RowType};
 
-use super::Binder;
 use super::logical::Rel;
 use super::names::Namespace;
-use super::resolve::{self, Context};
 use super::row::field_at;
 use super::scalar::Scalar;
-use crate::catalog::stored::identity;
-use crate::catalog::{Catalog, Oid};
-use crate::error::{Result, SqlError, SqlState};
+use super::{Binder, resolve};
 use crate::plan::RowNames;
-use crate::types::cast::{FieldMismatch, cannot_cast_record};
-use crate::types::{BaseType, DataType, RowType};
 
 impl Binder<'_> {
     /// Makes the plan depend on the relations whose rows are in a type.
@@ -72,7 +71,7 @@ impl Binder<'_> {
         for (at, (field, (_, wanted))) in fields.into_iter().zip(&row_type.columns).enumerate() {
             let given = field.data_type();
             // An implicit conversion would neither apply the modifier nor change the representation.
-            let field = match context != Context::Implicit || resolve::can_cast(given, *wanted, context) {
+            let field = match context != Context::Implicit || alluvium_types::cast::can_cast(given, *wanted, context) {
                 true => self.try_coerce(field, *wanted, context.max(Context::Assignment))?,
                 false => None,
             };

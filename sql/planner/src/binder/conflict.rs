@@ -2,17 +2,18 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{self, ConflictAction, ConflictKey, ConflictTarget, Expr};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::updatable::Write;
+use alluvium_catalog::{Index, Table};
+use alluvium_syntax::ast::{self, ConflictAction, ConflictKey, ConflictTarget, Expr};
+use alluvium_types::{BaseType, DataType, Datum};
 
 use super::logical::{ArbiterChoice, OnConflict, Scan};
 use super::names::{Clause, Item, Level, Namespace, Scope};
 use super::scalar::{ColumnId, Scalar};
-use super::write_target::{Write, WriteTarget};
+use super::write_target::WriteTarget;
 use super::{Binder, bind_over_row};
-use crate::catalog::{Index, Table};
-use crate::error::{Result, SqlError, SqlState};
-use crate::planner::implies;
-use crate::types::{BaseType, DataType, Datum};
+use crate::implies;
 
 impl Binder<'_> {
     pub(super) fn on_conflict(
@@ -181,7 +182,7 @@ impl Binder<'_> {
         }
         let mut candidates = Vec::new();
         for index in table.indexes.iter().filter(|index| index.unique && index.valid) {
-            let bound = crate::planner::stored::BoundIndex::of(index, table, &self.context.eval)?;
+            let bound = crate::stored::BoundIndex::of(index, table, &self.context.eval)?;
             let keys = index.columns.iter().map(|key| match key.expression() {
                 Some(number) => bound.expressions[number].clone(),
                 None => column(key.column),

@@ -1,9 +1,10 @@
 //! Constant folding, and the identities of AND, OR, NOT and CASE.
 
+use alluvium_types::functions::{EvalContext, Volatility};
+use alluvium_types::{DataType, Datum};
+
 use super::Binder;
 use super::scalar::Scalar;
-use crate::functions::{EvalContext, Volatility};
-use crate::types::{DataType, Datum};
 
 impl Binder<'_> {
     /// Evaluates an immutable call of literals. One that fails is left for run time: it may never be reached.

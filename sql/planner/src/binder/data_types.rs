@@ -2,15 +2,15 @@
 
 use std::num::{IntErrorKind, ParseIntError};
 
-use syntax::Print;
-use syntax::ast::{Expr, Literal, TypeName};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::Catalog;
+use alluvium_syntax::Print;
+use alluvium_syntax::ast::{Expr, Literal, TypeName};
+use alluvium_types::functions::EvalContext;
+use alluvium_types::functions::extensions::extension_of_type;
+use alluvium_types::{BaseType, DataType, IntervalFields, TYPES};
 
 use super::Binder;
-use crate::catalog::Catalog;
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::EvalContext;
-use crate::functions::extensions::extension_of_type;
-use crate::types::{BaseType, DataType, IntervalFields, TYPES};
 
 impl Binder<'_> {
     /// The type that a type name means, with its modifier.

@@ -3,10 +3,11 @@
 //! A row that changed while its lock was awaited is read again. The conditions and computed columns between the table and the
 //! locking clause must then be evaluated again, so they are repeated above the lock.
 
+use alluvium_base::error::{Result, SqlError};
+
 use super::logical::{Rel, Scan};
 use super::names::Namespace;
 use super::scalar::{ColumnId, Scalar};
-use crate::error::{Result, SqlError};
 use crate::plan::JoinKind;
 
 /// The tables that a FROM item reads. As in PostgreSQL, those of WITH queries and of subqueries in expressions do not count.
@@ -66,7 +67,7 @@ impl Recheck {
     }
 
     fn collect(&mut self, rel: &Rel, tables: &[ColumnId]) -> Result<()> {
-        crate::stack::check()?;
+        alluvium_base::stack::check()?;
         let reached_before = self.reached.len();
         match rel {
             Rel::Scan(scan) if tables.contains(&scan.first) => self.reached.push(scan.first),

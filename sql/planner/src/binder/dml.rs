@@ -1,6 +1,9 @@
 //! UPDATE and DELETE, and SET lists.
 
-use syntax::ast::{self, Assignment, ColumnTarget, Expr, ExprKind, FromItem};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::updatable::Write;
+use alluvium_catalog::{PolicyCommand, Privilege, Table};
+use alluvium_syntax::ast::{self, Assignment, ColumnTarget, Expr, ExprKind, FromItem};
 
 use super::logical::{Delete, Rel, Scan, Update};
 use super::names::{Clause, Level, Namespace, Scope};
@@ -8,10 +11,8 @@ use super::operand::SharedOperands;
 use super::returning::{Change, Returned};
 use super::scalar::{ColumnId, Scalar};
 use super::value_list::{Value, ValueList};
-use super::write_target::{Seen, Write, WriteTarget};
+use super::write_target::{Seen, WriteTarget};
 use super::{Binder, Query};
-use crate::catalog::{PolicyCommand, Privilege, Table};
-use crate::error::{Result, SqlError, SqlState};
 use crate::plan::{JoinKind, PolicyCheck};
 
 /// The target of UPDATE or DELETE.

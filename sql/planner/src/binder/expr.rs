@@ -1,20 +1,20 @@
 //! Expressions: one arm for each form of the syntax tree.
 
-use syntax::ast::{ColumnRef, Expr, ExprKind, Ident, Literal, Pos, Test, TypeName};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::stored::identity;
+use alluvium_syntax::ast::{ColumnRef, Expr, ExprKind, Ident, Literal, Pos, Test, TypeName};
+use alluvium_types::cast::CastContext as Context;
+use alluvium_types::functions::Intrinsic;
+use alluvium_types::{BaseType, DataType, Datum};
 
 use super::comparison::list_agrees_with_operators;
 use super::names::{Found, Scope};
 use super::operand::SharedOperands;
 use super::overloads::Operator;
-use super::resolve::{self, Context};
 use super::row::{is_constructor, settled_row};
 use super::scalar::Scalar;
-use super::{Binder, constant};
-use crate::catalog::stored::identity;
+use super::{Binder, constant, resolve};
 use crate::column_set::ColumnSet;
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::Intrinsic;
-use crate::types::{BaseType, DataType, Datum};
 
 impl Binder<'_> {
     /// Binds an expression.
@@ -236,8 +236,8 @@ impl Binder<'_> {
         // `xmax = 0`: the number is taken as a transaction id, so that both operands compare and hash alike.
         let right = match left.data_type().base == BaseType::Xid && right.data_type().same_type(DataType::INT4) {
             true => {
-                let digits = self.coerce(right, DataType::TEXT, resolve::Context::Explicit)?;
-                self.coerce(digits, DataType::XID, resolve::Context::Explicit)?
+                let digits = self.coerce(right, DataType::TEXT, alluvium_types::cast::CastContext::Explicit)?;
+                self.coerce(digits, DataType::XID, alluvium_types::cast::CastContext::Explicit)?
             }
             false => right,
         };
@@ -351,7 +351,7 @@ impl Binder<'_> {
                 let operand = self.expr(operand, scope)?;
                 let operand = self.settle(operand)?;
                 if operand.data_type().is_record() {
-                    let function = crate::functions::row_null_test(negated);
+                    let function = alluvium_types::functions::row_null_test(negated);
                     return Ok(Scalar::Call { function, args: vec![operand], data_type: DataType::BOOL });
                 }
                 return Ok(Scalar::IsNull { expr: Box::new(operand), negated });
@@ -419,7 +419,7 @@ impl Binder<'_> {
         let (mut terms, mut shared) = (Vec::with_capacity(items.len()), SharedOperands::default());
         let left = if items.len() > 1 { self.share_large(left, &mut shared) } else { left };
         for item in items {
-            base::supervision::poll()?;
+            alluvium_base::supervision::poll()?;
             let term = self.operator(symbol, left.clone(), item);
             terms.push(term.map_err(|error| self.place(error, pos))?);
         }

@@ -2,22 +2,21 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{self, Alias, FromItem, JoinCondition, QualifiedName};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::{Privilege, Relation, View};
+use alluvium_syntax::ast::{self, Alias, FromItem, JoinCondition, QualifiedName};
+use alluvium_types::functions::Overloads;
+use alluvium_types::{DataType, Datum};
 
-use super::Binder;
 use super::builtin_form::BuiltinForm;
 use super::derived_locks::{derived, tables_below};
 use super::logical::{Rel, Scan, SetCall, WindowCall};
 use super::names::{Clause, Item, ItemColumns, Level, Namespace, Scope};
-use super::resolve;
 use super::routine_call::Meaning;
 use super::scalar::{ColumnId, Scalar};
-use crate::catalog::{Privilege, Relation, View};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::Overloads;
+use super::{Binder, resolve};
 use crate::plan::JoinKind;
-use crate::store::TableLockMode;
-use crate::types::{DataType, Datum};
 
 /// The error for a lateral reference in a RIGHT or FULL join.
 fn no_lateral(error: SqlError) -> SqlError {
@@ -60,7 +59,7 @@ impl Binder<'_> {
         lateral: Option<&Scope<'_>>,
         parent: Option<&Scope<'_>>,
     ) -> Result<(Rel, Namespace)> {
-        base::supervision::descend()?;
+        alluvium_base::supervision::descend()?;
         // A chain of joins leans to the left, and is walked in a loop.
         let (mut spine, mut first) = (Vec::new(), item);
         let (mut rel, mut names) = loop {
@@ -354,7 +353,7 @@ impl Binder<'_> {
             else {
                 continue;
             };
-            let args = vec![self.coerce(array, resolved.args[0], resolve::Context::Implicit)?];
+            let args = vec![self.coerce(array, resolved.args[0], alluvium_types::cast::CastContext::Implicit)?];
             let column = self.columns.add(resolved.columns[0], "unnest");
             let element = self.columns.scalar(column);
             match self.row_type(&element) {

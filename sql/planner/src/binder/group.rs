@@ -1,16 +1,16 @@
 //! GROUP BY: keys, grouping sets, and the check for ungrouped columns.
 
-use syntax::ast::{Expr, ExprKind, Grouping, Select};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_syntax::ast::{Expr, ExprKind, Grouping, Select};
+use alluvium_types::functions::Intrinsic;
+use alluvium_types::{DataType, Datum};
 
 use super::logical::{Cte, Rel, WindowCall};
 use super::names::{Clause, ItemColumns, Namespace, Scope};
 use super::scalar::{Aggregate, ColumnId, Scalar};
 use super::select::Item;
 use super::{Binder, order};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::Intrinsic;
 use crate::plan::{FrameBound, SetOperation, WindowFrame};
-use crate::types::{DataType, Datum};
 
 /// A bound GROUP BY clause.
 pub(super) struct Groups {
@@ -82,7 +82,7 @@ impl Binder<'_> {
         scope: &Scope<'_>,
         groups: &mut Groups,
     ) -> Result<Vec<Vec<usize>>> {
-        base::supervision::descend()?;
+        alluvium_base::supervision::descend()?;
         let mut key_sets = |parts: &[Expr]| -> Result<Vec<Vec<usize>>> {
             parts.iter().map(|part| self.key_set(part, items, scope, groups)).collect()
         };

@@ -1,15 +1,15 @@
 //! Hypothetical-set aggregates, `rank(5) WITHIN GROUP (ORDER BY a)`. They are computed from counts of the rows that sort before
 //! the given one, so nothing is sorted.
 
-use syntax::ast;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_syntax::ast;
+use alluvium_types::DataType;
+use alluvium_types::cast::CastContext as Context;
+use alluvium_types::functions::Overloads;
 
 use super::names::{Clause, Scope};
-use super::resolve::Context;
 use super::scalar::{Aggregate, Scalar};
 use super::{Binder, constant, expr};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::Overloads;
-use crate::types::DataType;
 
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Rank {

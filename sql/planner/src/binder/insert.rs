@@ -1,20 +1,21 @@
 //! INSERT.
 
-use syntax::ast::{self, ColumnTarget, Expr, ExprKind, Overriding, Pos, QueryBody, Step};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::updatable::Write;
+use alluvium_catalog::{Privilege, Table};
+use alluvium_syntax::ast::{self, ColumnTarget, Expr, ExprKind, Overriding, Pos, QueryBody, Step};
+use alluvium_types::cast::CastContext as Context;
+use alluvium_types::functions::{FunctionRef, IDENTITY_NEXT};
+use alluvium_types::{DataType, Datum};
 
 use super::logical::{Insert, Rel, Scan};
 use super::names::{Clause, Item, ItemColumns, Level, Namespace, Scope};
-use super::resolve::Context;
 use super::returning::{Change, Returned};
 use super::scalar::Scalar;
 use super::value_list::Value;
-use super::write_target::{Write, WriteTarget};
+use super::write_target::WriteTarget;
 use super::{Binder, Query};
-use crate::catalog::{Privilege, Table};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::{FunctionRef, IDENTITY_NEXT};
 use crate::plan::{PolicyCheck, RowCheck};
-use crate::types::{DataType, Datum};
 
 /// A column that INSERT gives a value for.
 pub(super) struct InsertColumn {
@@ -343,8 +344,12 @@ impl Binder<'_> {
         self.assign(bound?, table, position)
     }
 
-    fn default_of_domain(&self, data_type: DataType) -> Option<crate::catalog::stored::Definition> {
-        crate::catalog::Catalog::of_types(&self.context.eval)?.custom_type(data_type.custom)?.domain()?.default.clone()
+    fn default_of_domain(&self, data_type: DataType) -> Option<alluvium_catalog::stored::Definition> {
+        alluvium_catalog::Catalog::of_types(&self.context.eval)?
+            .custom_type(data_type.custom)?
+            .domain()?
+            .default
+            .clone()
     }
 
     /// A new row of a table that the statement does not name, with its CHECK conditions.

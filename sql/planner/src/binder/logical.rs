@@ -7,13 +7,13 @@
 
 use std::sync::Arc;
 
+use alluvium_base::store::{RowLockMode, WaitPolicy};
+use alluvium_catalog::{Index, SystemView, Table};
+use alluvium_types::functions::{TableFunctionRef, Volatility};
+use alluvium_types::{DataType, RowType};
+
 use super::scalar::{Aggregate, ColumnId, Order, Scalar};
-use crate::catalog::{Index, SystemView, Table};
-use crate::functions::{TableFunctionRef, Volatility};
-use crate::plan::RowCheck;
-use crate::plan::{JoinKind, SetOperation, WindowFrame};
-use crate::store::{RowLockMode, WaitPolicy};
-use crate::types::{DataType, RowType};
+use crate::plan::{JoinKind, RowCheck, SetOperation, WindowFrame};
 
 /// A relational operator with its inputs.
 #[derive(Clone, Debug)]
@@ -295,7 +295,7 @@ impl Scan {
         self.first + self.table.columns.len()
     }
 
-    /// The arguments from which [`crate::functions::ROW_POSITION`] computes `ctid`.
+    /// The arguments from which [`alluvium_types::functions::ROW_POSITION`] computes `ctid`.
     pub fn position_arguments(&self) -> Vec<Scalar> {
         let key = Scalar::Column { id: self.key(), data_type: DataType::BYTEA };
         vec![key, Scalar::bool(self.table.long_values.is_some()), Scalar::bool(self.table.has_integer_key())]

@@ -1,17 +1,18 @@
 //! MERGE: the source joined with the target, and for each of its rows the first clause that applies.
 
-use syntax::ast::{self, ColumnTarget, Expr, MergeWhen, Overriding, Pos};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::Privilege;
+use alluvium_catalog::updatable::Write;
+use alluvium_syntax::ast::{self, ColumnTarget, Expr, MergeWhen, Overriding, Pos};
+use alluvium_types::DataType;
 
 use super::logical::{Merge, MergeAction, MergeClause, Rel, Scan};
 use super::names::{Clause, Level, Namespace, Scope};
 use super::returning::{Change, Returned};
 use super::scalar::{ColumnId, Scalar};
-use super::write_target::{Write, WriteTarget};
+use super::write_target::WriteTarget;
 use super::{Binder, Query, constant};
-use crate::catalog::Privilege;
-use crate::error::{Result, SqlError, SqlState};
 use crate::plan::JoinKind;
-use crate::types::DataType;
 
 impl Binder<'_> {
     pub(super) fn merge(&mut self, merge: &ast::Merge, parent: Option<&Scope<'_>>) -> Result<Query> {

@@ -65,10 +65,11 @@ mod write_target;
 
 use std::sync::Arc;
 
-use hashbrown::HashMap;
-use syntax::ast::{Dml, Pos};
-
-use crate::catalog::updatable;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::{Access, Oid, Table};
+use alluvium_syntax::ast::{Dml, Pos};
+use alluvium_types::{DataType, RowType};
 pub(crate) use coerce::fold_cast;
 pub use collation::OutputCollation;
 pub(crate) use collation::is_key_of;
@@ -76,21 +77,18 @@ pub(crate) use comparison::same_type_operator;
 pub use conflict::deferrable_arbiter;
 pub use data_types::{built_in_type, data_type_of, existing_built_in_type};
 pub use definition::Definer;
+use hashbrown::HashMap;
+use logical::Rel;
 pub use names::CURSOR_LOCATOR;
 pub(crate) use resolve::{add_int8, equal_operator, unnest};
 pub use routine_call::{procedure_query, scalar_function};
+use scalar::{ColumnId, Scalar};
 pub(crate) use scalar_entry::bind_over_row;
 pub use scalar_entry::{ScalarColumns, bind_scalar, collation_over_row};
 pub(crate) use trigger::bind_trigger_condition;
 pub use variables::{Variable, VariableConflict, VariableScope, VariableValues, Variables};
 
-use crate::catalog::{Access, Oid, Table};
-use crate::error::{Result, SqlError, SqlState};
-use crate::planner::{PlanContext, StatementKind};
-use crate::store::TableLockMode;
-use crate::types::{DataType, RowType};
-use logical::Rel;
-use scalar::{ColumnId, Scalar};
+use crate::{PlanContext, StatementKind};
 
 #[derive(Clone, Debug)]
 pub struct ColumnInfo {
@@ -372,7 +370,7 @@ impl<'c> Binder<'c> {
 
     /// Runs a step one level deeper.
     fn nested<T>(&mut self, step: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
-        base::supervision::descend()?;
+        alluvium_base::supervision::descend()?;
         step(self)
     }
 }

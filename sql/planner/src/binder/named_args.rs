@@ -1,9 +1,8 @@
 //! Named arguments, as in `make_interval(days => 10)`: reordered to match the signature. They are supported for the
 //! functions that PostgreSQL's documentation calls this way.
 
-use syntax::ast::{Argument, Expr, ExprKind, Literal, Pos};
-
-use crate::error::{Result, SqlError, SqlState};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_syntax::ast::{Argument, Expr, ExprKind, Literal, Pos};
 
 /// Names of a function's arguments in order, and whether a missing one is zero.
 const SIGNATURES: &[(&str, &[&str], bool)] = &[

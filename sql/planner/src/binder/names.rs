@@ -3,14 +3,14 @@
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
-use syntax::ast::Window;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_syntax::ast::Window;
+use alluvium_types::functions::{FunctionRef, MEMBER_POSITION, MEMBER_TABLE, ROW_POSITION};
+use alluvium_types::{DataType, Datum};
 
 use super::logical::{Scan, SetCall, WindowCall};
 use super::scalar::{Aggregate, ColumnId, Scalar};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::{FunctionRef, MEMBER_POSITION, MEMBER_TABLE, ROW_POSITION};
 use crate::plan::RowNames;
-use crate::types::{DataType, Datum};
 
 /// The transaction id of PostgreSQL that is older than all others.
 const FROZEN_TRANSACTION: u32 = 2;

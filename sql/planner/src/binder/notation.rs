@@ -3,12 +3,12 @@
 //! The other notation is tried where the written one names nothing. Only for a row that is a name or a parameter, because
 //! it is bound a second time.
 
-use syntax::ast::{Call, ColumnRef, Expr, ExprKind, Ident, QualifiedName, Step};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_syntax::ast::{Call, ColumnRef, Expr, ExprKind, Ident, QualifiedName, Step};
 
 use super::Binder;
 use super::names::Scope;
 use super::scalar::Scalar;
-use crate::error::{Result, SqlError, SqlState};
 
 fn is_simple(row: &Expr) -> bool {
     matches!(row.kind, ExprKind::Column(_) | ExprKind::Parameter(_))

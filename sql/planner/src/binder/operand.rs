@@ -1,10 +1,11 @@
 //! Operands that the binder's rewrites use several times, but that must be evaluated once.
 
+use alluvium_types::functions::FunctionRef;
+use alluvium_types::functions::operand::{OPERAND, WITH_OPERAND};
+use alluvium_types::{DataType, Datum};
+
 use super::Binder;
 use super::scalar::Scalar;
-use crate::functions::FunctionRef;
-use crate::functions::operand::{OPERAND, WITH_OPERAND};
-use crate::types::{DataType, Datum};
 
 /// The shared operands of one expression, each with its slot.
 #[derive(Default)]

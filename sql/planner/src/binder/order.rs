@@ -1,12 +1,12 @@
 //! ORDER BY items, and the types that can be sorted or grouped.
 
-use syntax::ast::{Direction, Expr, Literal, OrderBy};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_syntax::ast::{Direction, Expr, Literal, OrderBy};
+use alluvium_types::functions::EvalContext;
+use alluvium_types::{BaseType, DataType};
 
 use super::Binder;
 use super::scalar::{Order, Scalar};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::EvalContext;
-use crate::types::{BaseType, DataType};
 
 impl Binder<'_> {
     /// A sort key: NULLs come last ascending and first descending, unless told.

@@ -1,6 +1,6 @@
 //! Names of output columns without an alias.
 
-use syntax::ast::{Expr, ExprKind, Query, QueryBody, Step};
+use alluvium_syntax::ast::{Expr, ExprKind, Query, QueryBody, Step};
 
 /// Name of an output column, as Postgres chooses it.
 pub(super) fn output_name(expr: &Expr) -> String {

@@ -1,14 +1,14 @@
 //! Lookup of the functions and operators that a statement names. The catalog gives the candidates along the search path.
 
-use syntax::ast::{OperatorName, Pos};
+use alluvium_base::error::Result;
+use alluvium_catalog::stored::identity;
+use alluvium_syntax::ast::{OperatorName, Pos};
+use alluvium_types::DataType;
+use alluvium_types::functions::Overloads;
 
 use super::Binder;
 use super::resolve::Resolved;
 use super::scalar::Scalar;
-use crate::catalog::stored::identity;
-use crate::error::Result;
-use crate::functions::Overloads;
-use crate::types::DataType;
 
 /// The name of an operator: `=` or `OPERATOR(schema.=)`.
 #[derive(Clone, Copy)]

@@ -1,16 +1,16 @@
 //! Assignment to a part of a column: `SET a[1] = …`, `SET address.city = …`, and the same in the column list of INSERT.
 
-use syntax::ast::{Pos, Step};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_syntax::ast::{Pos, Step};
+use alluvium_types::cast::CastContext as Context;
+use alluvium_types::functions::{assign, field_assignment};
+use alluvium_types::{DataType, Datum};
 
 use super::Binder;
 use super::coerce::{beneath_domain, relabel};
 use super::names::Scope;
-use super::resolve::Context;
 use super::row::{field_at, is_slice, is_subscript, misplaced_star};
 use super::scalar::Scalar;
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::{assign, field_assignment};
-use crate::types::{DataType, Datum};
 
 /// The subscripts at the beginning of a path, and the rest.
 fn split_subscripts(steps: &[Step]) -> (&[Step], &[Step]) {
@@ -41,7 +41,7 @@ impl Binder<'_> {
 
     /// The type of the part of a column that a path names.
     pub(super) fn part_type(&mut self, name: &str, whole: DataType, steps: &[Step]) -> Result<DataType> {
-        crate::stack::check()?;
+        alluvium_base::stack::check()?;
         match split_subscripts(steps) {
             ([], []) => Ok(whole),
             ([], [Step::Field(field), rest @ ..]) => {
@@ -62,7 +62,7 @@ impl Binder<'_> {
         value: Scalar,
         scope: &Scope<'_>,
     ) -> Result<Scalar> {
-        crate::stack::check()?;
+        alluvium_base::stack::check()?;
         let data_type = current.data_type();
         if data_type.beneath() != data_type {
             // The rules of the domain hold for the value with all its parts.

@@ -1,14 +1,14 @@
 //! Queries: WITH, the body, ORDER BY, LIMIT.
 
-use syntax::ast::{self, QueryBody};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_syntax::ast::{self, QueryBody};
+use alluvium_types::DataType;
+use alluvium_types::cast::CastContext as Context;
 
 use super::logical::Rel;
 use super::names::{Clause, Level, Namespace, Scope};
-use super::resolve::Context;
 use super::scalar::{Order, Scalar};
 use super::{Binder, Output, Query};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::DataType;
 
 /// A query's sort keys, if its ORDER BY determines the final order.
 fn sort_keys(rel: &Rel) -> &[Order] {

@@ -1,18 +1,17 @@
 //! Record-returning functions in FROM: `json_to_recordset(…) AS t (a int, b text)` and
 //! `json_populate_recordset(NULL::record, …) AS t (a int, b text)`.
 //!
-//! Each gives JSON objects; their members become columns by [`crate::functions::member_function`].
+//! Each gives JSON objects; their members become columns by [`alluvium_types::functions::member_function`].
 
-use syntax::ast::{Alias, Expr, TypedColumn};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_syntax::ast::{Alias, Expr, TypedColumn};
+use alluvium_types::functions::Overloads;
+use alluvium_types::{DataType, Datum};
 
-use super::Binder;
 use super::logical::Rel;
 use super::names::{Namespace, Scope};
-use super::resolve;
 use super::scalar::Scalar;
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::Overloads;
-use crate::types::{DataType, Datum};
+use super::{Binder, resolve};
 
 /// A column with its type and what it is where the object has no such member.
 type Wanted = Vec<(String, DataType, Scalar)>;
@@ -37,7 +36,7 @@ impl Binder<'_> {
         };
         let document = if name.starts_with("jsonb") { DataType::JSONB } else { DataType::JSON };
         let bound = self.expr(from, scope)?;
-        let from = self.coerce(bound, document, resolve::Context::Implicit);
+        let from = self.coerce(bound, document, alluvium_types::cast::CastContext::Implicit);
         let from = from.map_err(|error| self.place(error, exprs[exprs.len() - 1].start()))?;
         // As jsonb an object is read once, not for each of its members. Columns of json want the text as it stands.
         let texts = document == DataType::JSON && wanted.iter().any(|(_, data_type, _)| *data_type == DataType::JSON);
@@ -45,7 +44,7 @@ impl Binder<'_> {
             true => (DataType::JSON, "json_array_elements"),
             false => (DataType::JSONB, "jsonb_array_elements"),
         };
-        let from = self.coerce(from, document, resolve::Context::Explicit)?;
+        let from = self.coerce(from, document, alluvium_types::cast::CastContext::Explicit)?;
         let item = self.columns.add(document, "item");
         let number = ordinality.then(|| self.columns.add(DataType::INT8, "ordinality"));
         let ids = [item].into_iter().chain(number).collect();
@@ -72,9 +71,12 @@ impl Binder<'_> {
             let id = self.columns.add(data_type, &column);
             let key = Scalar::Literal { value: Datum::text(&column), data_type: DataType::TEXT };
             let args = vec![self.columns.scalar(item), key, missing];
-            let member =
-                Scalar::Call { function: crate::functions::member_function(), args, data_type: data_type.beneath() };
-            let member = self.coerce(member, data_type, resolve::Context::Assignment)?;
+            let member = Scalar::Call {
+                function: alluvium_types::functions::member_function(),
+                args,
+                data_type: data_type.beneath(),
+            };
+            let member = self.coerce(member, data_type, alluvium_types::cast::CastContext::Assignment)?;
             computed.push((id, member));
             columns.push((column, self.columns.scalar(id)));
         }
@@ -123,12 +125,12 @@ impl Binder<'_> {
         for (at, (name, data_type, null)) in self.defined_columns(definitions)?.into_iter().enumerate() {
             let args = vec![row.clone(), integer(at), integer(definitions.len()), null];
             let field = Scalar::Call {
-                function: crate::functions::defined_field_function(),
+                function: alluvium_types::functions::defined_field_function(),
                 args,
                 data_type: data_type.bare(),
             };
             let id = self.columns.add(data_type, &name);
-            computed.push((id, self.coerce(field, data_type, resolve::Context::Assignment)?));
+            computed.push((id, self.coerce(field, data_type, alluvium_types::cast::CastContext::Assignment)?));
             columns.push((name, self.columns.scalar(id)));
         }
         columns.extend(number);

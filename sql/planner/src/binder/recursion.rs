@@ -1,9 +1,10 @@
 //! Validation of recursive queries: the places where a self-reference is allowed. Elsewhere, iterating over the working
 //! table need not reach a fixed point.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::logical::Rel;
 use super::scalar::Scalar;
-use crate::error::{Result, SqlError, SqlState};
 use crate::plan::{JoinKind, SetOperation};
 
 /// 42P19 unless the recursive term of CTE `id` refers to it at most once, in a permitted place.

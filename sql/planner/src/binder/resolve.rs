@@ -1,17 +1,15 @@
-//! Helpers for function and type resolution, over [`crate::functions`] and [`crate::types`].
+//! Helpers for function and type resolution, over [`alluvium_types::functions`] and [`alluvium_types`].
 
 use std::sync::Arc;
 
-use crate::functions::{EvalContext, FunctionRef, Overloads, TableFunctionRef};
-pub(super) use crate::types::cast::CastContext as Context;
-pub(super) use crate::types::cast::{can_cast, cast};
+use alluvium_base::error::{Result, SqlError};
+use alluvium_types::functions::{EvalContext, FunctionRef, Overloads, TableFunctionRef};
+use alluvium_types::{BaseType, DataType, Datum, RowType, text};
 
 use super::scalar::Scalar;
-use crate::error::{Result, SqlError};
-use crate::types::{BaseType, DataType, Datum, RowType, text};
 
 /// A resolved scalar call.
-pub(super) type Resolved = crate::functions::Resolved<FunctionRef>;
+pub(super) type Resolved = alluvium_types::functions::Resolved<FunctionRef>;
 
 /// A resolved set-returning call.
 pub(super) struct ResolvedTable {

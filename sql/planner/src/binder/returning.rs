@@ -4,16 +4,16 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{self, ColumnRef};
-use syntax::{Visitor, Walk};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_syntax::ast::{self, ColumnRef};
+use alluvium_syntax::{Visitor, Walk};
+use alluvium_types::{DataType, Datum};
 
 use super::logical::Scan;
 use super::names::{Clause, Item, ItemColumns, Level, Namespace, Scope};
 use super::scalar::{ColumnId, Scalar};
 use super::{Binder, Output};
-use crate::error::{Result, SqlError, SqlState};
 use crate::simplify::substitute;
-use crate::types::{DataType, Datum};
 
 /// The kind of change that produced the rows of RETURNING.
 #[derive(Clone, Copy)]

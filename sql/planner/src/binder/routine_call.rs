@@ -2,20 +2,20 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{self, Alias, Dml, Expr, ExprKind, Pos, QualifiedName, QueryBody, Select, Target};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::{Catalog, Function, Oid, RoutineKind, VisibleFunctions};
+use alluvium_syntax::ast::{self, Alias, Dml, Expr, ExprKind, Pos, QualifiedName, QueryBody, Select, Target};
+use alluvium_types::functions::{
+    AggregateRef, AggregateSteps, Builtin, FunctionRef, Polymorphic, Resolved, Routine, RoutineBody, Volatility,
+};
+use alluvium_types::{DataType, Datum, RowType, text};
 
 use super::Binder;
 use super::logical::{Rel, SetCall};
 use super::names::{Clause, Item, ItemColumns, Namespace, Scope};
 use super::routine_choice::resolved_call;
 use super::scalar::Scalar;
-use crate::catalog::{Catalog, Function, Oid, RoutineKind, VisibleFunctions};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::{
-    AggregateRef, AggregateSteps, Builtin, FunctionRef, Polymorphic, Resolved, Routine, RoutineBody, Volatility,
-};
 use crate::plan::RowNames;
-use crate::types::{DataType, Datum, RowType, text};
 
 /// The function that marks the call of a procedure in [`procedure_query`].
 pub(super) const PROCEDURE_MARK: &str = "#call";

@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
-use syntax::ast;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::stored::Definition;
+use alluvium_catalog::{Catalog, Function, Parameter, ParameterMode, Privilege, RoutineKind, VisibleFunctions};
+use alluvium_syntax::ast;
+use alluvium_types::cast::CastContext as Context;
+use alluvium_types::functions::{FunctionKind, Overloads, Polymorphic, Routine};
+use alluvium_types::{BaseType, DataType};
 
 use super::Binder;
 use super::names::{Clause, Level, Namespace, Scope};
-use super::resolve::Context;
 use super::row::settled_row;
 use super::scalar::Scalar;
-use crate::catalog::stored::Definition;
-use crate::catalog::{Catalog, Function, Parameter, ParameterMode, Privilege, RoutineKind, VisibleFunctions};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::{FunctionKind, Overloads, Polymorphic, Routine};
-use crate::types::{BaseType, DataType};
 
 /// A routine that fits the number and the names of a call's arguments.
 #[derive(Clone)]

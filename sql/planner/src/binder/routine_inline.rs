@@ -1,22 +1,22 @@
 //! Inlining of functions in SQL. A body that is one expression replaces its call, and a query that returns a set becomes a
 //! subquery in FROM. The planner then sees through the call, and the columnar engine can run it.
 
-use syntax::ast::{self, Dml, Expr, ExprKind, Ident, QueryBody, Select, Statement};
-use syntax::{Visitor, VisitorMut, Walk};
+use alluvium_base::error::{Result, SqlError};
+use alluvium_catalog::acl::PUBLIC_ROLE;
+use alluvium_catalog::{Dependent, Function, Language};
+use alluvium_syntax::ast::{self, Dml, Expr, ExprKind, Ident, QueryBody, Select, Statement};
+use alluvium_syntax::{Visitor, VisitorMut, Walk};
+use alluvium_types::DataType;
+use alluvium_types::cast::CastContext as Context;
+use alluvium_types::functions::Volatility;
 
 use super::coerce::relabel;
 use super::collation::may_hold_text;
 use super::logical::Rel;
 use super::names::{Clause, Level, Namespace, Scope};
-use super::resolve::Context;
 use super::routine_call::{BoundCall, argument_name};
 use super::scalar::{ColumnId, Scalar};
 use super::{Binder, fold_cast};
-use crate::catalog::acl::PUBLIC_ROLE;
-use crate::catalog::{Dependent, Function, Language};
-use crate::error::{Result, SqlError};
-use crate::functions::Volatility;
-use crate::types::DataType;
 
 /// The most calls that are inlined in one statement. Functions that call each other several times could multiply without it.
 pub(super) const MAX_INLINED_CALLS: usize = 256;
@@ -81,7 +81,7 @@ fn is_immutable(scalar: &Scalar) -> bool {
         Scalar::Call { function, .. } | Scalar::Quantified { operator: function, .. } => {
             function.volatility() != Volatility::Immutable || function.is_session()
         }
-        Scalar::Cast { expr, to, .. } => !crate::types::cast::is_immutable(expr.data_type(), *to),
+        Scalar::Cast { expr, to, .. } => !alluvium_types::cast::is_immutable(expr.data_type(), *to),
         other => matches!(other, Scalar::Subquery(_) | Scalar::Parameter { .. }),
     })
 }
@@ -131,7 +131,7 @@ impl Binder<'_> {
         let mut query = match function.body.as_ref().map(|body| body.statements()) {
             Some([only]) if let Ok(Dml::Query(query)) = only.statement(catalog) => query,
             Some(_) => return None,
-            None => match <[_; 1]>::try_from(syntax::parse(&function.source).ok()?).ok()? {
+            None => match <[_; 1]>::try_from(alluvium_syntax::parse(&function.source).ok()?).ok()? {
                 [ast::ParsedStatement { ast: Statement::Dml(Dml::Query(query)), .. }] => query,
                 _ => return None,
             },
@@ -266,7 +266,7 @@ pub(super) struct Inlining {
     /// Zero in a definition, and in an expression outside a statement: those outlast the version of a function.
     pub calls_left: usize,
     /// The functions whose bodies are being bound.
-    functions: Vec<crate::catalog::Oid>,
+    functions: Vec<alluvium_catalog::Oid>,
 }
 
 impl Inlining {

@@ -5,17 +5,17 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{Expr, Ident, Pos, Step};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_syntax::ast::{Expr, Ident, Pos, Step};
+use alluvium_types::cast::CastContext as Context;
+use alluvium_types::{BaseType, DataType, Datum, RowType};
 
 use super::logical::Rel;
 use super::names::{Item, ItemColumns, Namespace, Scope};
 use super::overloads::Operator;
-use super::resolve::Context;
 use super::scalar::{ColumnId, Scalar};
 use super::{Binder, Columns};
-use crate::error::{Result, SqlError, SqlState};
 use crate::plan::{JoinKind, RowNames};
-use crate::types::{BaseType, DataType, Datum, RowType};
 
 /// The row of a FROM entry as a value.
 pub(super) fn row_of(item: &Item) -> Scalar {
@@ -224,7 +224,7 @@ impl Binder<'_> {
         if let ([Step::Index(index)], true) = (chain, data_type.same_type(DataType::NAME)) {
             let position = self.expr(index, scope)?;
             let position = self.coerce(position, DataType::INT4, Context::Assignment)?;
-            let function = crate::functions::FunctionRef::builtin(&crate::functions::NAME_CHARACTER);
+            let function = alluvium_types::functions::FunctionRef::builtin(&alluvium_types::functions::NAME_CHARACTER);
             return Ok(Scalar::Call { function, args: vec![value, position], data_type: DataType::INTERNAL_CHAR });
         }
         let Some(element) = data_type.element() else {
@@ -293,7 +293,7 @@ impl Binder<'_> {
         let data_type = array.data_type().beneath();
         let mut args = vec![array];
         args.extend(self.bounds(chain, scope)?);
-        Ok(Scalar::Call { function: crate::functions::array::slice_function(), args, data_type })
+        Ok(Scalar::Call { function: alluvium_types::functions::array::slice_function(), args, data_type })
     }
 
     /// For each subscript its lower and upper bound, each with whether it was given.
@@ -350,7 +350,7 @@ pub(super) fn field_at(row: Scalar, at: usize, data_type: DataType) -> Scalar {
         }
         row => {
             let position = Scalar::Literal { value: Datum::Int4(at as i32), data_type: DataType::INT4 };
-            Scalar::Call { function: crate::functions::field_function(), args: vec![row, position], data_type }
+            Scalar::Call { function: alluvium_types::functions::field_function(), args: vec![row, position], data_type }
         }
     }
 }

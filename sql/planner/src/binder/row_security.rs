@@ -3,17 +3,17 @@
 //! Conditions on the rows that are read become a filter under a [`Rel::Barrier`], directly above the table's scan. Conditions on the
 //! rows that are written become checks. The role that counts is the one whose privileges count: inside a view, its owner.
 
-use syntax::ast::Expr;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::stored::{Condition, Definition, has_subquery};
+use alluvium_catalog::{Oid, Policy, PolicyCommand as Command};
+use alluvium_syntax::ast::Expr;
+use alluvium_types::{DataType, Datum};
 
 use super::Binder;
 use super::logical::{Merge, MergeAction, Rel, Scan};
 use super::names::{Clause, Item, ItemColumns, Level, Namespace, Scope};
 use super::scalar::{ColumnId, Scalar};
-use crate::catalog::stored::{Condition, Definition, has_subquery};
-use crate::catalog::{Oid, Policy, PolicyCommand as Command};
-use crate::error::{Result, SqlError, SqlState};
 use crate::plan::{PolicyCheck, RowCheck};
-use crate::types::{DataType, Datum};
 
 /// The binder's state for row-level security.
 #[derive(Default)]
@@ -70,7 +70,7 @@ fn without_locator(check: &mut Scalar, row: &Scan, is_new: bool) -> Result<()> {
             && let Scalar::Call { args, data_type: DataType::TID, .. } = part
             && matches!(args.first(), Some(Scalar::Column { id, .. }) if *id == row.key())
         {
-            let value = Datum::Bytea(bytes::Bytes::from_static(&crate::types::INVALID_TID));
+            let value = Datum::Bytea(bytes::Bytes::from_static(&alluvium_types::INVALID_TID));
             *part = Scalar::Literal { value, data_type: DataType::TID };
         }
     });

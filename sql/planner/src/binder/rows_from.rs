@@ -1,15 +1,15 @@
 //! `ROWS FROM (f(…), g(…))` and `unnest(a, b)`: functions side by side, the first rows of all in the first row.
 
-use syntax::ast::FromFunctions;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_syntax::ast::FromFunctions;
+use alluvium_types::DataType;
 
 use super::Binder;
 use super::logical::{Cte, Rel};
 use super::names::{Namespace, Scope};
 use super::overloads::Operator;
 use super::scalar::{Order, Scalar};
-use crate::error::{Result, SqlError, SqlState};
 use crate::plan::JoinKind;
-use crate::types::DataType;
 
 impl Binder<'_> {
     fn materialized(&mut self, query: Rel) -> Rel {

@@ -4,9 +4,10 @@
 //! else: ids are given in the order of binding, hence all own ids of the second copy are those of the first plus one
 //! constant.
 
+use alluvium_types::functions::{Volatility, operand};
+
 use super::logical::{Rel, Scan, WindowCall, WindowFunction};
 use super::scalar::{Aggregate, ColumnId, Order, Scalar, Subquery, SubqueryKind};
-use crate::functions::{Volatility, operand};
 
 /// How the right side names the columns that belong to a subquery: those from `first` on lie `offset` further.
 #[derive(Clone, Copy)]

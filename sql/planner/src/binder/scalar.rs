@@ -4,10 +4,11 @@
 
 use std::sync::Arc;
 
+use alluvium_types::functions::{AggregateRef, FunctionRef, Volatility};
+use alluvium_types::{DataType, Datum};
+
 use super::logical::Rel;
-use crate::functions::{AggregateRef, FunctionRef, Volatility};
 use crate::plan::RowNames;
-use crate::types::{DataType, Datum};
 
 /// A column of some relation of the statement, at any query level.
 pub type ColumnId = usize;

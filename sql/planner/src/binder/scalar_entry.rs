@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
-use syntax::ast;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::{Column, Oid, Table};
+use alluvium_syntax::ast;
+use alluvium_types::DataType;
+use alluvium_types::cast::CastContext as Context;
 
 use super::names::{Clause, Item, ItemColumns, Level, Namespace, Scope};
-use super::resolve::Context;
 use super::scalar::Scalar;
 use super::{Binder, OutputCollation};
-use crate::catalog::{Column, Oid, Table};
-use crate::error::{Result, SqlError, SqlState};
 use crate::plan::Expr;
-use crate::planner::{PlanContext, lower_over};
-use crate::types::DataType;
+use crate::{PlanContext, lower_over};
 
 /// The input columns and required result of a standalone expression.
 #[derive(Clone, Copy, Debug)]

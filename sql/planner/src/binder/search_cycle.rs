@@ -1,7 +1,9 @@
 //! The SEARCH and CYCLE clauses of a recursive query. Each adds columns to both terms, computed from those of the parent row.
 
-use syntax::ast::{self, ColumnRef, Expr, Ident, QueryBody};
-use syntax::{Visitor, Walk};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_syntax::ast::{self, ColumnRef, Expr, Ident, QueryBody};
+use alluvium_syntax::{Visitor, Walk};
+use alluvium_types::{DataType, Datum};
 
 use super::logical::Rel;
 use super::names::{Clause, Level, Namespace, Scope};
@@ -9,8 +11,6 @@ use super::overloads::Operator;
 use super::row::field_at;
 use super::scalar::{ColumnId, Scalar};
 use super::{Binder, constant, resolve};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::{DataType, Datum};
 
 /// The added columns of one query.
 pub(super) struct Traversal {

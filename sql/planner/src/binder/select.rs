@@ -1,6 +1,8 @@
 //! SELECT: the select list and the order in which the clauses become operators.
 
-use syntax::ast::{self, ColumnRef, ExprKind, LockStrength, LockWait, Select, Step};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{RowLockMode, TableLockMode, WaitPolicy};
+use alluvium_syntax::ast::{self, ColumnRef, ExprKind, LockStrength, LockWait, Select, Step};
 
 use super::derived_locks::Recheck;
 use super::group::ungrouped_arguments;
@@ -9,9 +11,7 @@ use super::names::{Clause, ItemColumns, Level, Namespace, Scope};
 use super::output_names::output_name;
 use super::scalar::{ColumnId, Order, Scalar};
 use super::{Binder, Output, Query, order};
-use crate::error::{Result, SqlError, SqlState};
 use crate::plan::JoinKind;
-use crate::store::{RowLockMode, TableLockMode, WaitPolicy};
 
 /// The most columns of a query, as in PostgreSQL (`MaxTupleAttributeNumber`).
 const MAX_TARGETS: usize = 1664;
@@ -323,7 +323,7 @@ impl Binder<'_> {
         if parent.is_some() {
             rel.for_each_output(&mut |id| own.push(id));
         }
-        let is_input = |columns: &super::Columns, id: ColumnId, data_type: crate::types::DataType| {
+        let is_input = |columns: &super::Columns, id: ColumnId, data_type: alluvium_types::DataType| {
             (parent.is_none() || own.contains(&id)) && columns.infos[id].data_type.same_type(data_type)
         };
         let mut exprs: Vec<(ColumnId, Scalar)> = Vec::new();

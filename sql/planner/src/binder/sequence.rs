@@ -1,16 +1,16 @@
 //! A sequence in FROM: one row with its state.
 
-use syntax::ast::Alias;
+use alluvium_base::error::{Result, SqlError};
+use alluvium_catalog::system::SEQUENCE_COLUMNS;
+use alluvium_catalog::{Privilege, Sequence};
+use alluvium_syntax::ast::Alias;
+use alluvium_types::functions::{FunctionRef, TableFunction};
+use alluvium_types::{DataType, Datum};
 
 use super::Binder;
 use super::logical::Rel;
 use super::names::Namespace;
 use super::scalar::Scalar;
-use crate::catalog::system::SEQUENCE_COLUMNS;
-use crate::catalog::{Privilege, Sequence};
-use crate::error::{Result, SqlError};
-use crate::functions::{FunctionRef, TableFunction};
-use crate::types::{DataType, Datum};
 
 /// Reads a sequence. No name in SQL stands for it, so it is not in the registry.
 static SEQUENCE_ROW: TableFunction = TableFunction {

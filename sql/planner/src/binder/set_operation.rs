@@ -1,14 +1,14 @@
 //! UNION, INTERSECT, EXCEPT.
 
-use syntax::ast::{self, Pos, QueryBody, SetOperator};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_syntax::ast::{self, Pos, QueryBody, SetOperator};
+use alluvium_types::DataType;
 
 use super::logical::Rel;
 use super::names::Scope;
 use super::scalar::{ColumnId, Scalar};
 use super::{Binder, Output, Query};
-use crate::error::{Result, SqlError, SqlState};
 use crate::plan::SetOperation;
-use crate::types::DataType;
 
 impl Binder<'_> {
     pub(super) fn set_operation(
@@ -66,7 +66,7 @@ impl Binder<'_> {
             } else if pair[0] == pair[1] && !pair[0].is_unknown() {
                 pair[0]
             } else {
-                crate::functions::common_type(&pair, name, &self.context.eval)
+                alluvium_types::functions::common_type(&pair, name, &self.context.eval)
                     .map_err(|error| self.place(error, right_item(at)))?
                     .bare()
             };
@@ -135,7 +135,7 @@ impl Binder<'_> {
             Rel::Map { input, exprs } => match exprs.iter_mut().find(|(column, _)| *column == id) {
                 Some((_, scalar)) => {
                     let open = std::mem::replace(scalar, Scalar::bool(true));
-                    *scalar = self.coerce(open, to, super::resolve::Context::Implicit)?;
+                    *scalar = self.coerce(open, to, alluvium_types::cast::CastContext::Implicit)?;
                     Some(())
                 }
                 None => self.open_definition(input, id, to)?,
@@ -144,7 +144,7 @@ impl Binder<'_> {
                 Some(position) => {
                     for row in rows {
                         let open = std::mem::replace(&mut row[position], Scalar::bool(true));
-                        row[position] = self.coerce(open, to, super::resolve::Context::Implicit)?;
+                        row[position] = self.coerce(open, to, alluvium_types::cast::CastContext::Implicit)?;
                     }
                     Some(())
                 }

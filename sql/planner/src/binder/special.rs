@@ -1,14 +1,14 @@
 //! Expressions with a syntax of their own: COALESCE, NULLIF, GROUPING, CURRENT_DATE, LIKE and the like.
 
-use syntax::ast::{Expr, LikeKind, Pos, SpecialForm, ValueFunction};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_syntax::ast::{Expr, LikeKind, Pos, SpecialForm, ValueFunction};
+use alluvium_types::DataType;
 
 use super::call::{owner_of, without_sets};
 use super::names::Scope;
 use super::operand::SharedOperands;
 use super::scalar::Scalar;
 use super::{Binder, constant, resolve};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::DataType;
 
 impl Binder<'_> {
     pub(super) fn special_form(&mut self, form: SpecialForm, args: &[Expr], scope: &Scope<'_>) -> Result<Scalar> {
@@ -37,7 +37,7 @@ impl Binder<'_> {
         // What is unknown is of the type that it is compared with.
         let (unknown, other) = (left.data_type().is_unknown(), right.data_type().bare());
         let left = match unknown && !other.is_unknown() {
-            true => self.coerce(left, other, resolve::Context::Implicit)?,
+            true => self.coerce(left, other, alluvium_types::cast::CastContext::Implicit)?,
             false => self.settle(left)?,
         };
         // The result is the first operand as the operator takes it.

@@ -1,18 +1,16 @@
 //! Subqueries in expressions, and comparisons of rows.
 
-use syntax::ast::{self, Expr, ExprKind, Pos};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_syntax::ast::{self, Expr, ExprKind, Pos};
+use alluvium_types::functions::FunctionRef;
+use alluvium_types::{DataType, Datum};
 
-use super::constant;
 use super::names::Scope;
 use super::operand::SharedOperands;
 use super::overloads::Operator;
-use super::resolve;
 use super::row::field_at;
 use super::scalar::{Scalar, Subquery, SubqueryKind};
-use super::{Binder, Query};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::FunctionRef;
-use crate::types::{DataType, Datum};
+use super::{Binder, Query, constant, resolve};
 
 impl Binder<'_> {
     pub(super) fn exists(&mut self, query: &ast::Query, negated: bool, scope: &Scope<'_>) -> Result<Scalar> {
@@ -85,7 +83,7 @@ impl Binder<'_> {
                     .resolve_operator(operator, Some(left_type), DataType::UNKNOWN)
                     .map_or(left_type, |found| found.args[1]),
             };
-            array = self.coerce(array, element.bare().to_array(), resolve::Context::Implicit)?;
+            array = self.coerce(array, element.bare().to_array(), alluvium_types::cast::CastContext::Implicit)?;
         }
         let Some(element) = array.data_type().element() else {
             let error = SqlError::new(SqlState::WRONG_OBJECT_TYPE, "op ANY/ALL (array) requires array on right side");
@@ -98,9 +96,9 @@ impl Binder<'_> {
                 SqlError::new(SqlState::WRONG_OBJECT_TYPE, "op ANY/ALL (array) requires operator to yield boolean");
             return Err(self.place(error, pos));
         }
-        let bound_left = self.coerce(bound_left, resolved.args[0], resolve::Context::Implicit)?;
+        let bound_left = self.coerce(bound_left, resolved.args[0], alluvium_types::cast::CastContext::Implicit)?;
         if !resolve::is_relabelling(element, resolved.args[1]) && !element.same_type(resolved.args[1]) {
-            array = self.coerce(array, resolved.args[1].to_array(), resolve::Context::Implicit)?;
+            array = self.coerce(array, resolved.args[1].to_array(), alluvium_types::cast::CastContext::Implicit)?;
         }
         Ok(Scalar::Quantified { expr: Box::new(bound_left), operator: resolved.function, array: Box::new(array), all })
     }
@@ -139,9 +137,9 @@ impl Binder<'_> {
                 let message = format!("row comparison operator must yield type boolean, not type {found}");
                 return Err(self.place(SqlError::new(SqlState::DATATYPE_MISMATCH, message), pos));
             }
-            coerced.push(self.coerce(value, resolved.args[0], resolve::Context::Implicit)?);
+            coerced.push(self.coerce(value, resolved.args[0], alluvium_types::cast::CastContext::Implicit)?);
             let read = self.columns.scalar(column.id);
-            match self.coerce(read, resolved.args[1], resolve::Context::Implicit)? {
+            match self.coerce(read, resolved.args[1], alluvium_types::cast::CastContext::Implicit)? {
                 Scalar::Column { id, .. } => columns.push(id),
                 scalar => {
                     let id = self.columns.add(scalar.data_type(), &column.name);

@@ -2,17 +2,17 @@
 
 use std::hash::BuildHasher;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_syntax::ast::TableSample;
+use alluvium_types::cast::CastContext as Context;
+use alluvium_types::functions::{Body, EvalContext, FunctionRef, ScalarFunction, Volatility};
+use alluvium_types::{DataType, Datum};
 use foldhash::quality::FixedState;
-use syntax::ast::TableSample;
 
 use super::Binder;
 use super::logical::Rel;
 use super::names::{Clause, Level, Namespace, Scope};
-use super::resolve::Context;
 use super::scalar::Scalar;
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::{Body, EvalContext, FunctionRef, ScalarFunction, Volatility};
-use crate::types::{DataType, Datum};
 
 /// Keys that differ in so many of their last bits only are sampled together by SYSTEM, as rows of one page are in Postgres.
 const NEIGHBOURS_BITS: u8 = 6;

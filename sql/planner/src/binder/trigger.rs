@@ -2,19 +2,19 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{ColumnRef, Expr, QualifiedName};
-use syntax::{Visitor, Walk};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::stored::{Definition, condition_query, has_subquery};
+use alluvium_catalog::{Table, Trigger, TriggerEvent, TriggerTiming};
+use alluvium_syntax::ast::{ColumnRef, Expr, QualifiedName};
+use alluvium_syntax::{Visitor, Walk};
+use alluvium_types::functions::{TableFunction, TableFunctionRef};
+use alluvium_types::{DataType, Datum};
 
 use super::logical::{Rel, Scan};
 use super::names::{Clause, Item, ItemColumns, Level, Namespace, Scope};
 use super::scalar::{ColumnId, Scalar};
 use super::{Binder, Definer};
-use crate::catalog::stored::{Definition, condition_query, has_subquery};
-use crate::catalog::{Table, Trigger, TriggerEvent, TriggerTiming};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::{TableFunction, TableFunctionRef};
-use crate::planner::PlanContext;
-use crate::types::{DataType, Datum};
+use crate::PlanContext;
 
 /// The names of the two rows that a WHEN condition reads.
 const ROWS: [&str; 2] = ["old", "new"];

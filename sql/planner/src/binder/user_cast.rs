@@ -1,13 +1,14 @@
 //! User-defined casts. They take precedence over the conversions that are implied, such as those through text.
 
+use alluvium_base::error::Result;
+use alluvium_catalog::{Cast, CastMethod, Catalog};
+use alluvium_types::cast::CastContext as Context;
+use alluvium_types::{DataType, Datum};
+
 use super::Binder;
 use super::coerce::relabel;
-use super::resolve::Context;
 use super::routine_call::scalar_function;
 use super::scalar::Scalar;
-use crate::catalog::{Cast, CastMethod, Catalog};
-use crate::error::Result;
-use crate::types::{DataType, Datum};
 
 impl<'c> Binder<'c> {
     /// The catalog that has the casts, unless it has none.

@@ -1,11 +1,11 @@
 //! Lists of values in VALUES and in `SET (…) = ROW(…)`, where `row.*` stands for the fields of a row.
 
-use syntax::ast::{ColumnRef, Expr, ExprKind, Pos, Step};
+use alluvium_base::error::Result;
+use alluvium_syntax::ast::{ColumnRef, Expr, ExprKind, Pos, Step};
 
 use super::Binder;
 use super::names::Scope;
 use super::scalar::Scalar;
-use crate::error::Result;
 
 /// A list whose stars are bound. Its other items are bound when their targets are known, since they may be DEFAULT.
 pub(super) struct ValueList<'e> {

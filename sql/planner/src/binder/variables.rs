@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{ColumnRef, Ident};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::Oid;
+use alluvium_syntax::ast::{ColumnRef, Ident};
+use alluvium_types::functions::collation::is_collatable;
+use alluvium_types::{DataType, Datum, RowType};
 
 use super::Binder;
 use super::names::Scope;
 use super::scalar::Scalar;
-use crate::catalog::Oid;
-use crate::catalog::collation::is_collatable;
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::{DataType, Datum, RowType};
 
 /// The meaning of a name that is both a variable and a column.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -1,18 +1,18 @@
 //! Window function calls.
 
-use syntax::ast::{self, Ident, Over, Window};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_syntax::ast::{self, Ident, Over, Window};
+use alluvium_types::cast::CastContext as Context;
+use alluvium_types::functions::FunctionKind;
+use alluvium_types::{BaseType, DataType};
 
 use super::builtin_form::BuiltinForm;
 use super::call::Call;
 use super::logical::{WindowCall, WindowFunction};
 use super::names::{Clause, Level, Scope};
-use super::resolve::Context;
 use super::scalar::{Order, Scalar};
 use super::{Binder, order};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::FunctionKind;
 use crate::plan::{FrameBound, FrameUnits, WindowFrame, WindowFunction as Plain};
-use crate::types::{BaseType, DataType};
 
 impl Binder<'_> {
     /// WINDOW name AS (…).
@@ -261,7 +261,9 @@ impl Binder<'_> {
     fn frame(&mut self, spec: &Window, order_by: &[Order], scope: &Scope<'_>) -> Result<WindowFrame<Scalar>> {
         let default = if order_by.is_empty() { WindowFrame::whole() } else { WindowFrame::to_current() };
         let Some(frame) = &spec.frame else { return Ok(default) };
-        use ast::FrameBound::{CurrentRow, Following, Preceding, UnboundedFollowing, UnboundedPreceding};
+        use alluvium_syntax::ast::FrameBound::{
+            CurrentRow, Following, Preceding, UnboundedFollowing, UnboundedPreceding,
+        };
         let (start, end) = (&frame.start, &frame.end);
         let moves = |bound: &ast::FrameBound| matches!(bound, Preceding(_) | Following(_));
         let range = frame.units == ast::FrameUnits::Range && (moves(start) || moves(end));

@@ -1,15 +1,15 @@
 //! WITH: common table expressions.
 
-use syntax::ast::{self, Dml, FromItem, QueryBody, SetOperator};
-use syntax::{Visitor, Walk};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_syntax::ast::{self, Dml, FromItem, QueryBody, SetOperator};
+use alluvium_syntax::{Visitor, Walk};
+use alluvium_types::DataType;
 
 use super::logical::{Cte, Rel};
 use super::names::Scope;
 use super::scalar::{ColumnId, Scalar};
 use super::search_cycle::Traversal;
 use super::{Binder, Query, recursion};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::DataType;
 
 /// A relation with its columns' names.
 type Named = (Rel, Vec<(String, Scalar)>);
@@ -35,7 +35,7 @@ impl Binder<'_> {
         parent: Option<&Scope<'_>>,
         body: impl FnOnce(&mut Self) -> Result<Query>,
     ) -> Result<Query> {
-        base::supervision::descend()?;
+        alluvium_base::supervision::descend()?;
         let is_top_level = std::mem::take(&mut self.at_top_level);
         let Some(with) = with else { return body(self) };
         let outer = self.ctes.len();
@@ -195,7 +195,7 @@ impl Binder<'_> {
             if found.is_unknown() || super::resolve::is_relabelling(found, *base) {
                 continue;
             }
-            let overall = crate::functions::common_type(&[*base, found], "UNION", &self.context.eval)?;
+            let overall = alluvium_types::functions::common_type(&[*base, found], "UNION", &self.context.eval)?;
             if !overall.same_type(*base) {
                 return Err(SqlError::new(
                     SqlState::DATATYPE_MISMATCH,

@@ -6,17 +6,16 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{FromItem, RelationRef};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::acl::Privileges;
+use alluvium_catalog::updatable::{Layer, Write, descend, source};
+use alluvium_catalog::{Access, Oid, Privilege, Relation, Table};
+use alluvium_syntax::ast::{FromItem, RelationRef};
 
 use super::Binder;
 use super::logical::{Rel, Scan};
 use super::names::{Clause, Item, ItemColumns, Level, Namespace, Scope};
 use super::scalar::{ColumnId, Scalar};
-pub(super) use super::updatable::Write;
-use super::updatable::{Layer, descend, source};
-use crate::catalog::acl::Privileges;
-use crate::catalog::{Access, Oid, Privilege, Relation, Table};
-use crate::error::{Result, SqlError, SqlState};
 use crate::plan::RowCheck;
 
 /// A table that is written to, with the views that the statement sees it through.
@@ -165,7 +164,7 @@ impl Binder<'_> {
         }
         let (table, layers) = descend(&self.context.catalog, self.context.search_path, found, write)?;
         layers.iter().for_each(|layer| self.depends_on(layer.view.oid));
-        self.lock_table(table.oid, crate::store::TableLockMode::RowExclusive);
+        self.lock_table(table.oid, alluvium_base::store::TableLockMode::RowExclusive);
         self.writes = true;
         let is_only = |from: &FromItem| matches!(from, FromItem::Relation { relation, .. } if relation.only);
         let only = layers.last().map_or(*only, |layer| layer.select.from.iter().any(is_only));

@@ -1,13 +1,14 @@
 //! Reduction of a scan's predicates to conditions on a partition key.
 
+use alluvium_catalog::PartitionSet;
+use alluvium_types::functions::Comparison;
+use alluvium_types::{BaseType, DataType, Datum, SearchFit, keeps_order, search_fit};
+
 use crate::binder::logical::Scan;
 use crate::binder::scalar::Scalar;
-use crate::catalog::PartitionSet;
 use crate::column_set::ColumnSet;
-use crate::functions::Comparison;
 use crate::plan::{KeyComparison, KeyCondition};
 use crate::search::is_search_value;
-use crate::types::{BaseType, DataType, Datum, SearchFit, keeps_order, search_fit};
 
 /// The operands of the conditions of all levels of one scan.
 pub(super) struct Operands {

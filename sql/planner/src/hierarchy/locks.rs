@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::{Catalog, Oid};
 use hashbrown::HashSet;
 
 use crate::PlannedStatement;
-use crate::catalog::{Catalog, Oid};
 use crate::plan::{Expr, Node, Plan, Pruning};
-use crate::store::TableLockMode;
 
 #[derive(Default)]
 struct Scanned {

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError};
+use alluvium_catalog::{KeyPart, KeySource, Table, TriggerEvent};
+
 use crate::binder::scalar::{ColumnId, Scalar};
 use crate::binder::{Binder, bind_over_row};
-
-use crate::catalog::{KeyPart, KeySource, Table, TriggerEvent};
-use crate::error::{Result, SqlError};
 use crate::plan::{Expr, Members, PartitionLevel, ResultRelation};
 use crate::write::Writes;
 use crate::{PlanContext, Planner, lower_over};

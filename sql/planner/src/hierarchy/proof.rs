@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_catalog::{PartitionBound, Table};
+
 use super::conditions::Operands;
 use super::members::bound_key;
 use crate::PlanContext;
 use crate::binder::bind_over_row;
 use crate::binder::logical::Scan;
 use crate::binder::scalar::Scalar;
-use crate::catalog::{PartitionBound, Table};
-use crate::error::Result;
 
 /// Whether the valid checks of a partition, with NOT NULL, exclude all other partitions and all keys that have none, at every level.
 pub fn constraints_imply_bounds(table: &Arc<Table>, context: &PlanContext<'_>) -> Result<bool> {

@@ -1,6 +1,6 @@
 //! Counters of executed plan nodes, for EXPLAIN ANALYZE.
 
-use base::page_reads::PageReads;
+use alluvium_base::page_reads::PageReads;
 use hashbrown::HashMap;
 
 use super::Plan;

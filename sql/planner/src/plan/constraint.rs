@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::catalog::{ForeignKey, Table};
+use alluvium_catalog::{ForeignKey, Table};
 
 /// The origin of a check on new rows.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,9 +55,9 @@ pub struct PartitionLevel {
     /// The key of the parent, over a row of the constrained table.
     pub key: Vec<super::Expr>,
     /// The partitions of the parent.
-    pub partitions: Arc<crate::catalog::PartitionSet>,
+    pub partitions: Arc<alluvium_catalog::PartitionSet>,
     /// The constrained table, or its ancestor among them.
-    pub partition: crate::catalog::Oid,
+    pub partition: alluvium_catalog::Oid,
 }
 
 /// The descendants of a table whose rows a statement writes or locks. Each is planned when its first row is met.
@@ -72,7 +72,7 @@ pub struct Members {
     /// Whether a CHECK constraint of any of them calls a user-defined function.
     pub checks_call_routines: bool,
     /// The kinds of changes that the statement makes.
-    pub events: Vec<crate::catalog::TriggerEvent>,
+    pub events: Vec<alluvium_catalog::TriggerEvent>,
     /// The columns of the table that its updates assign.
     pub assigned: Vec<usize>,
 }

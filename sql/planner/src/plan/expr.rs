@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use alluvium_types::functions::{AggregateRef, FunctionRef};
+use alluvium_types::{DataType, Datum, RowType};
+
 use super::Plan;
-use crate::functions::{AggregateRef, FunctionRef};
-use crate::types::{DataType, Datum, RowType};
 
 /// A bound scalar expression over an operator's input row.
 #[derive(Clone, Debug)]

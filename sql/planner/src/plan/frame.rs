@@ -1,8 +1,7 @@
 //! Window frames: the rows of its partition that a window function reads for each row.
 
-pub use syntax::ast::FrameExclusion;
-
-use crate::error::Result;
+use alluvium_base::error::Result;
+use alluvium_syntax::ast::FrameExclusion;
 
 /// A frame; `E` is an expression of the binder, the planner or the executor.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -15,20 +15,19 @@ mod walk;
 use std::sync::Arc;
 
 pub use actuals::{Actuals, NodeActuals, identity};
+use alluvium_base::store::{RowLockMode, WaitPolicy};
+use alluvium_catalog::terms::TermClass;
+use alluvium_catalog::{Index, Table};
+use alluvium_types::functions::{Intrinsic, TableFunctionRef};
+use alluvium_types::{DataType, Row, RowType};
 pub(crate) use bulk::BULK_COST;
 pub use constraint::{ForeignKeyLink, Members, PartitionLevel, PolicyCheck, RowCheck};
 pub use expr::{AggregateCall, Expr, HashedExists, RowNames, SortKey, Subquery, SubqueryKind, row_type};
-pub use frame::{FrameBound, FrameExclusion, FrameUnits, WindowFrame};
+pub use frame::{FrameBound, FrameUnits, WindowFrame};
 pub use part::{PartOptions, PartPlanner, PlannedPart};
 pub(crate) use pruning::{Branch, KeyComparison, KeyCondition, PruningLevel};
 pub use pruning::{Operand, Pruning};
 pub use trigger::PlannedTrigger;
-
-use crate::catalog::terms::TermClass;
-use crate::catalog::{Index, Table};
-use crate::functions::{Intrinsic, TableFunctionRef};
-use crate::store::{RowLockMode, WaitPolicy};
-use crate::types::{DataType, Row, RowType};
 
 /// An operator with its inputs, and the planner's estimates.
 #[derive(Clone, Debug)]
@@ -100,7 +99,7 @@ pub struct ScanOutput {
 
 /// How an index (or the primary key) is searched. The expressions read no input row: literals, parameters, outer columns,
 /// subqueries that are run once, and calls of them; in an [`Node::IndexJoin`] they read the left row. Each is of a type that
-/// [`crate::types::search_fit`] allows for its column. A NULL finds nothing.
+/// [`alluvium_types::search_fit`] allows for its column. A NULL finds nothing.
 #[derive(Clone, Debug)]
 pub struct IndexRange {
     /// Equalities on the leading columns.
@@ -156,7 +155,7 @@ pub enum Node {
     },
     /// A system view, computed from the catalog when the scan opens.
     SystemScan {
-        view: &'static crate::catalog::SystemView,
+        view: &'static alluvium_catalog::SystemView,
         filter: Option<Expr>,
     },
     /// Whole table in key order. `filter` reads a row of `output`.

@@ -2,8 +2,9 @@
 //! these may start on a socket thread. Estimates can be wrong, so the rows read there are limited
 //! (`Session::fetch_quickly`).
 
+use alluvium_catalog::{Index, Table};
+
 use super::{Expr, IndexRange, Node, Plan, SubqueryKind};
-use crate::catalog::{Index, Table};
 
 /// More rows of VALUES than this are not point work.
 const MOST_ROWS: usize = 64;

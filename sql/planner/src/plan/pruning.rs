@@ -7,12 +7,13 @@
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_catalog::{KeyInterval, Oid, PartitionSet};
+use alluvium_types::collation::key_type;
+use alluvium_types::functions::{Comparison, EvalContext};
+use alluvium_types::{DataType, Datum, Place, SearchEnd, place};
+
 use super::Expr;
-use crate::catalog::{KeyInterval, Oid, PartitionSet};
-use crate::error::Result;
-use crate::functions::{Comparison, EvalContext};
-use crate::types::collation::key_type;
-use crate::types::{DataType, Datum, Place, SearchEnd, place};
 
 /// Most alternatives that a conjunction is multiplied out to. Further terms are ignored.
 const MAX_ALTERNATIVES: usize = 4096;
@@ -77,7 +78,7 @@ pub(crate) struct KeyComparison {
     pub column: usize,
     pub operator: Comparison,
     pub operand: usize,
-    /// See [`crate::types::SearchFit::Loose`].
+    /// See [`alluvium_types::SearchFit::Loose`].
     pub is_loose: bool,
 }
 

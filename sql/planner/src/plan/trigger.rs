@@ -1,7 +1,8 @@
 //! The triggers that a statement may fire on one table.
 
+use alluvium_catalog::TriggerEvent;
+
 use super::Expr;
-use crate::catalog::TriggerEvent;
 
 /// A trigger that fires for one kind of change that the statement makes.
 #[derive(Clone, Debug)]

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_planner::plan::{Expr, OutputColumn};
+use alluvium_types::functions::{Routine, RoutineBody};
+use alluvium_types::{Datum, Row};
+
 use super::{Nested, NestedRows, NestedStatement};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::{Routine, RoutineBody};
-use crate::plan::{Expr, OutputColumn};
 use crate::prepared::CachedPlan;
 use crate::routines::Invocation;
-use crate::types::{Datum, Row};
 
 impl CachedPlan {
     /// The procedure whose arguments the plan evaluates.

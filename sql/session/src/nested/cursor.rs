@@ -3,16 +3,16 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use syntax::ast::{Dml, FetchDirection, Statement};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_syntax::ast::{Dml, FetchDirection, Statement};
+use alluvium_types::Datum;
 
 use super::utility::command_name;
 use super::{Nested, NestedRows, NestedStatement, Rows, Snapshot, not_volatile};
 use crate::SessionContext;
 use crate::cursor::{CursorOptions, CursorQuery, Fetching};
-use crate::error::{Result, SqlError, SqlState};
 use crate::open_cursors::Cursor;
 use crate::prepared::is_plannable;
-use crate::types::Datum;
 
 /// Keeps a cursor open for a loop, and closes it when dropped.
 pub(super) struct Pin {
@@ -44,7 +44,7 @@ impl Nested<'_> {
             Statement::Execute(execute) => {
                 let (named, values) = self.executed(execute, &statement.parsed)?;
                 let query = named.prepared.parsed.clone().filter(|parsed| is_plannable(&parsed.ast));
-                let names = Arc::new(crate::binder::Variables::of_arguments("", &vec![None; values.len()]));
+                let names = Arc::new(alluvium_planner::binder::Variables::of_arguments("", &vec![None; values.len()]));
                 let query = query.ok_or_else(|| returns_no_rows(statement))?;
                 let query = NestedStatement::new(query, named.prepared.parameters.clone(), names);
                 return self.open_named(name, scroll, &query, values);

@@ -2,21 +2,21 @@
 
 use std::sync::Arc;
 
-use plpgsql::{CallStack, Handle, Host, Rows};
-use syntax::ast::{FetchDirection, ParsedStatement, RaiseLevel};
+use alluvium_base::error::{Result, SqlError};
+use alluvium_base::interrupt::Interrupt;
+use alluvium_catalog::Catalog;
+use alluvium_planner::PlannedStatement;
+use alluvium_planner::binder::Variables;
+use alluvium_planner::plan::OutputColumn;
+use alluvium_plpgsql::{CallStack, Handle, Host, Rows};
+use alluvium_syntax::ast::{FetchDirection, ParsedStatement, RaiseLevel};
+use alluvium_types::functions::{EvalContext, RoutineBody};
+use alluvium_types::{DataType, Datum, Row};
 
 use super::{Nested, NestedRows, NestedStatement};
 use crate::Severity;
-use crate::binder::Variables;
-use crate::catalog::Catalog;
 use crate::cursor::Fetching;
-use crate::error::{Result, SqlError};
-use crate::functions::{EvalContext, RoutineBody};
-use crate::interrupt::Interrupt;
-use crate::plan::OutputColumn;
-use crate::planner::PlannedStatement;
 use crate::prepared::CachedPlan;
-use crate::types::{DataType, Datum, Row};
 
 fn statement_of(handle: &Handle) -> &NestedStatement {
     handle.downcast_ref().expect("the handle is one of a statement")

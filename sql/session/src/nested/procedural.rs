@@ -2,20 +2,20 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::{Function, Oid};
+use alluvium_executor::TriggerCall;
+use alluvium_plpgsql::{Call, Declaration, Emit, Host, Instance, Parameter, Program, RoutineKind, Types};
+use alluvium_syntax::ast::Do;
+use alluvium_types::functions::Volatility;
+use alluvium_types::{BaseType, DataType, Datum, Row};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
-use plpgsql::{Call, Declaration, Emit, Host, Instance, Parameter, Program, RoutineKind, Types};
-use syntax::ast::Do;
 
 use super::{Nested, Snapshot};
-use crate::catalog::{self, Function, Oid};
-use crate::error::{Result, SqlError, SqlState};
-use crate::executor::TriggerCall;
-use crate::functions::Volatility;
 use crate::plan_dependencies::PlanEnvironment;
 use crate::routines::Invocation;
 use crate::runner::Runner;
-use crate::types::{BaseType, DataType, Datum, Row};
 
 /// Routines whose plans a session keeps.
 const MAX_ROUTINES: usize = 4096;
@@ -29,7 +29,7 @@ type KeptInstance = (Arc<PlanEnvironment>, Arc<Instance>);
 /// The instances that a session has called, by routine and result type. They hold programs that other sessions have compiled, so they
 /// are dropped with those when memory is short.
 #[derive(Default)]
-pub(crate) struct Instances(catalog::Derived);
+pub(crate) struct Instances(alluvium_catalog::Derived);
 
 type InstanceMap = Mutex<HashMap<(Oid, DataType), Vec<KeptInstance>>>;
 
@@ -56,12 +56,12 @@ fn program_of(function: &Function) -> Result<Arc<Program>> {
             return Err(SqlError::new(SqlState::INVALID_FUNCTION_DEFINITION, message).with_hint(hint));
         }
         let (kind, result) = match function.result.base {
-            _ if function.kind == catalog::RoutineKind::Procedure => (RoutineKind::Procedure, function.result),
+            _ if function.kind == alluvium_catalog::RoutineKind::Procedure => (RoutineKind::Procedure, function.result),
             BaseType::Trigger => (RoutineKind::Trigger, DataType::RECORD),
             BaseType::EventTrigger => (RoutineKind::Function, DataType::VOID),
             _ => (RoutineKind::Function, function.result),
         };
-        let parameter = |declared: &catalog::Parameter| Parameter {
+        let parameter = |declared: &alluvium_catalog::Parameter| Parameter {
             name: declared.name.clone(),
             is_input: declared.mode.is_input(),
             is_output: declared.mode.is_output(),
@@ -82,7 +82,7 @@ impl Runner {
             _ => Snapshot::Caller(call.statement.cloned()),
         };
         // The result of any other trigger has no effect.
-        let chooses_row = call.trigger.for_each_row && call.trigger.timing != catalog::TriggerTiming::After;
+        let chooses_row = call.trigger.for_each_row && call.trigger.timing != alluvium_catalog::TriggerTiming::After;
         let returned = self.context.in_routine(&function, || {
             let mut nested = Nested::new(self.clone(), call.eval, snapshot);
             let instance = nested.instance(&function, &[], DataType::row_of(call.table.oid), None)?;
@@ -107,7 +107,7 @@ impl Nested<'_> {
         function: &Function,
         parameters: &[DataType],
         result: DataType,
-        collation: Option<catalog::Oid>,
+        collation: Option<alluvium_catalog::Oid>,
     ) -> Result<Arc<Instance>> {
         let (program, key, instances) =
             (program_of(function)?, (function.oid, result), self.runner.context.instances.map()?);

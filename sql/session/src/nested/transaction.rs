@@ -1,7 +1,8 @@
 //! COMMIT and ROLLBACK inside a procedure or a DO block.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::Nested;
-use crate::error::{Result, SqlError, SqlState};
 
 impl Nested<'_> {
     /// Notes that a statement runs in the transaction, whose modes are then fixed.
@@ -23,7 +24,7 @@ impl Nested<'_> {
         }
         let restarted = session.restart_transaction(commit, chain);
         self.refresh();
-        plpgsql::Host::send_notices(self);
+        alluvium_plpgsql::Host::send_notices(self);
         restarted
     }
 }

@@ -2,19 +2,20 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{Ddl, DiscardTarget, Execute, ParsedStatement, RowSource, Set, SetAction, Statement};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_planner::binder::VariableValues;
+use alluvium_settings::Scope;
+use alluvium_syntax::ast::{Ddl, DiscardTarget, Execute, ParsedStatement, RowSource, Set, SetAction, Statement};
+use alluvium_types::{Datum, Row};
 
 use super::{Nested, NestedRows, NestedStatement, Parameters, Rows, Snapshot, not_volatile};
-use crate::binder::VariableValues;
+use crate::Fetched;
 use crate::constraint_update::constraint_update;
 use crate::current_of::current_of;
 use crate::cursor::Fetching;
-use crate::error::{Result, SqlError, SqlState};
 use crate::portal::State;
 use crate::prepared::NamedStatement;
-use crate::types::{Datum, Row};
 use crate::utility::{Utility, changes_transaction, explained_execute, result_columns};
-use crate::{Fetched, Scope};
 
 impl Nested<'_> {
     /// Runs a statement without a plan.
@@ -153,13 +154,15 @@ impl Nested<'_> {
     }
 
     fn run_ddl(&self, statement: &Ddl, parsed: &ParsedStatement, parameters: Parameters<'_>) -> Result<NestedRows> {
-        if let Some(command) = ddl::forbidden_in_block(statement) {
+        if let Some(command) = alluvium_ddl::forbidden_in_block(statement) {
             let message = format!("{command} cannot be executed from a function");
             return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
         }
         let Parameters { values, types, variables } = parameters;
         let variables = variables.map(|variables| VariableValues { variables, types, values, source: &parsed.source });
-        let tag = self.runner.with_ddl(|context| ddl::execute_with(statement, &parsed.source, variables, context))?;
+        let tag = self
+            .runner
+            .with_ddl(|context| alluvium_ddl::execute_with(statement, &parsed.source, variables, context))?;
         Ok(NestedRows::done(row_count(&tag.0)))
     }
 
@@ -198,7 +201,7 @@ fn is_allowed_when_restricted(statement: &Statement) -> bool {
 }
 
 fn is_transaction_mode(setting: &str) -> bool {
-    crate::Definition::find(setting).is_some_and(|definition| definition.is_transaction_mode())
+    alluvium_settings::Definition::find(setting).is_some_and(|definition| definition.is_transaction_mode())
 }
 
 /// The number at the end of a command tag.

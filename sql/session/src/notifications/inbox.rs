@@ -7,13 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::interrupt::{Interrupt, InterruptReason};
+use alluvium_storage::spill::SpillSpace;
 use parking_lot::Mutex;
-use storage::spill::SpillSpace;
 
 use super::Notification;
 use super::spool::{Entry, Spool};
-use crate::error::{Result, SqlError, SqlState};
-use crate::interrupt::{Interrupt, InterruptReason};
 
 /// The disk space beyond which a listener that has stopped reading is given no further commit.
 const MAX_BACKLOG_BYTES: usize = if cfg!(test) { 4 << 20 } else { 1 << 30 };

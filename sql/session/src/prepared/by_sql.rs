@@ -3,19 +3,19 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_planner::binder::{VariableValues, Variables, data_type_of};
+use alluvium_syntax::ast::{
     CreateTableAs, Ddl, Dml, Execute, Expr, Literal, ParsedStatement, Pos, Prepare, Query, QueryBody, RowSource,
     Select, Statement, Target,
 };
+use alluvium_types::cast::{CastContext, can_cast, cast};
+use alluvium_types::{DataType, Datum, Row};
 
 use super::{NamedStatement, Prepared, duplicate_statement, is_plannable};
 use crate::SessionContext;
-use crate::binder::{VariableValues, Variables, data_type_of};
 use crate::current_of::current_of;
-use crate::error::{Result, SqlError, SqlState};
 use crate::runner::Runner;
-use crate::types::cast::{CastContext, can_cast, cast};
-use crate::types::{DataType, Datum, Row};
 
 impl SessionContext {
     /// A statement that PREPARE has made; 26000 when there is none.
@@ -66,7 +66,7 @@ impl Runner {
         let names = Variables::of_arguments("", &vec![None; values.len()]);
         let given = VariableValues { variables: &names, types: &prepared.parameters, values, source };
         let statement = Ddl::CreateTableAs(create);
-        Ok(self.with_ddl(|context| ddl::execute_with(&statement, "", Some(given), context))?.0)
+        Ok(self.with_ddl(|context| alluvium_ddl::execute_with(&statement, "", Some(given), context))?.0)
     }
 
     /// The values that an EXECUTE gives to the parameters of its statement.
@@ -116,7 +116,7 @@ impl Runner {
         let coerce = |(position, to): (usize, &DataType)| {
             let (value, column, argument) = (&row[position], &columns[position], &arguments[position]);
             match unknown(argument) {
-                Some(Datum::Text(text)) => return crate::types::text::parse(&text, *to, &eval),
+                Some(Datum::Text(text)) => return alluvium_types::text::parse(&text, *to, &eval),
                 Some(_) => return Ok(Datum::Null),
                 None => {}
             }

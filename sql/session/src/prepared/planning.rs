@@ -6,22 +6,22 @@
 
 use std::sync::Arc;
 
-use base::plan_options::{EngineUse, ScanMethods};
-use syntax::ast::ParsedStatement;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::plan_options::{EngineUse, ScanMethods};
+use alluvium_catalog::Catalog;
+use alluvium_executor::engine::Engine;
+use alluvium_planner::binder::{VariableScope, Variables};
+use alluvium_planner::plan::OutputColumn;
+use alluvium_planner::{OtherEngine, PlanContext};
+use alluvium_syntax::ast::ParsedStatement;
+use alluvium_types::{DataType, Datum};
 
 use super::{CachedPlan, Prepared, dml_of, hinted_types, oids};
-use crate::binder::{VariableScope, Variables};
-use crate::catalog::Catalog;
-use crate::engine::Engine;
-use crate::error::{Result, SqlError, SqlState};
 use crate::nested::Parameters;
-use crate::plan::OutputColumn;
 use crate::plan_cache::KeyRef;
 use crate::plan_dependencies::PlanDependencies;
-use crate::planner::{self, OtherEngine, PlanContext};
 use crate::runner::Runner;
 use crate::table_sizes::TableSizes;
-use crate::types::{DataType, Datum};
 
 impl Runner {
     /// Plans a query or a data change. `hints` are the known types of its parameters.
@@ -61,7 +61,8 @@ impl Runner {
         {
             return Ok(prepared);
         }
-        let parsed = syntax::parse(text)?.pop().ok_or_else(|| SqlError::internal("an internal statement is empty"))?;
+        let parsed =
+            alluvium_syntax::parse(text)?.pop().ok_or_else(|| SqlError::internal("an internal statement is empty"))?;
         let prepared =
             Arc::new(self.prepare_as(parsed, &hinted_types(&types, &self.context.eval_context())?, None, true)?);
         self.context.keep_known(text, &types, true, &prepared);
@@ -117,19 +118,19 @@ impl Runner {
             other_engine: self.other_engine(&engine),
             scans: self.scan_methods(),
         };
-        let held_bytes = base::memory::held_bytes();
+        let held_bytes = alluvium_base::memory::held_bytes();
         let (made, reads) = self.context.observed(|| -> Result<_> {
-            let bind = if unchecked { planner::bind_without_policies } else { planner::bind };
+            let bind = if unchecked { alluvium_planner::bind_without_policies } else { alluvium_planner::bind };
             let bound = bind(dml_of(parsed)?, &context)?;
             let again = (!bound.parameters.is_empty()).then(|| bound.clone());
-            Ok((planner::plan_bound(bound, &context)?, again))
+            Ok((alluvium_planner::plan_bound(bound, &context)?, again))
         });
         let (planned, bound) = made?;
         let dependencies = PlanDependencies::new(&planned, reads, environment.clone(), &catalog);
         let mut plan = CachedPlan::new(planned, Arc::new(dependencies), &context.eval)?;
         plan.bound = bound.filter(|bound| !plan.small || bound.needs_values);
         plan.sizes = sizes.guesses();
-        plan.bytes = base::memory::held_bytes().saturating_sub(held_bytes);
+        plan.bytes = alluvium_base::memory::held_bytes().saturating_sub(held_bytes);
         self.context.server.plans.note_plan(plan.bytes);
         Ok(plan)
     }
@@ -151,7 +152,11 @@ impl Runner {
             other_engine: self.other_engine(&engine),
             scans: self.scan_methods(),
         };
-        CachedPlan::new(planner::plan_for_values(bound, values, &context)?, generic.dependencies.clone(), &context.eval)
+        CachedPlan::new(
+            alluvium_planner::plan_for_values(bound, values, &context)?,
+            generic.dependencies.clone(),
+            &context.eval,
+        )
     }
 
     /// The plan to run with these parameters, for the catalog as it is now. `None`: the statement does not give the columns
@@ -215,13 +220,17 @@ impl Runner {
                 transaction.lock_table(
                     self.context.lock_space | u64::from(table),
                     mode,
-                    crate::store::WaitPolicy::Block,
+                    alluvium_base::store::WaitPolicy::Block,
                 )?;
             }
             for partitions in &plan.partitions {
                 partitions.for_each(values, &self.context.eval_context(), |table, mode| {
                     transaction
-                        .lock_table(self.context.lock_space | u64::from(table), mode, crate::store::WaitPolicy::Block)
+                        .lock_table(
+                            self.context.lock_space | u64::from(table),
+                            mode,
+                            alluvium_base::store::WaitPolicy::Block,
+                        )
                         .map(drop)
                 })?;
             }
@@ -262,8 +271,12 @@ impl Runner {
             scans: self.scan_methods(),
         };
         let eval = context.eval.clone();
-        CachedPlan::new(planner::plan_adapted(dml_of(parsed)?, adapted, context)?, plan.dependencies.clone(), &eval)
-            .map(Arc::new)
+        CachedPlan::new(
+            alluvium_planner::plan_adapted(dml_of(parsed)?, adapted, context)?,
+            plan.dependencies.clone(),
+            &eval,
+        )
+        .map(Arc::new)
     }
 }
 

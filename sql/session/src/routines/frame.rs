@@ -1,14 +1,16 @@
 //! The frame of a routine: SECURITY DEFINER and SET clauses.
 
-use crate::catalog::Function;
-use crate::error::Result;
+use alluvium_base::error::Result;
+use alluvium_catalog::Function;
+use alluvium_settings::Scope;
+
+use crate::SessionContext;
 use crate::frames::{FrameGuard, FrameKind, FrameRole};
-use crate::{Scope, SessionContext};
 
 impl SessionContext {
     /// Runs the body of a routine with its role and settings. 54001 when calls nest too deeply.
     pub(crate) fn in_routine<T>(&self, function: &Function, run: impl FnOnce() -> Result<T>) -> Result<T> {
-        crate::stack::check()?;
+        alluvium_base::stack::check()?;
         self.interrupt.check()?;
         let definer = match function.security_definer {
             true => Some(FrameRole::of(function.owner, &*self.catalog()?)),

@@ -6,14 +6,15 @@ mod sql_result;
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::{Catalog, Function, Language, Oid};
+use alluvium_executor::Spool;
+use alluvium_types::functions::{EvalContext, FunctionRows, Routine, RoutineBody, Volatility};
+use alluvium_types::{DataType, Datum, Row};
+
 use super::SessionContext;
 use super::nested::{Nested, NestedStatement, Snapshot};
 use super::runner::Runner;
-use crate::catalog::{Catalog, Function, Language, Oid};
-use crate::error::{Result, SqlError, SqlState};
-use crate::executor::Spool;
-use crate::functions::{EvalContext, FunctionRows, Routine, RoutineBody, Volatility};
-use crate::types::{DataType, Datum, Row};
 
 /// One call of a routine.
 pub(crate) struct Invocation<'a> {
@@ -49,7 +50,7 @@ impl Nested<'_> {
         match invocation.function.language {
             Language::Sql => sql_body::call(self, invocation, emit),
             Language::Internal if invocation.function.constructed_type().is_some() => {
-                crate::functions::construct_range(invocation.call.result, invocation.args, invocation.eval)
+                alluvium_types::functions::construct_range(invocation.call.result, invocation.args, invocation.eval)
             }
             Language::Plpgsql => self.call_plpgsql(invocation, emit),
             Language::Internal => Err(SqlError::internal("an aggregate is called as a function")),
@@ -73,11 +74,14 @@ fn dropped(name: &str) -> SqlError {
 impl SessionContext {
     /// Starts the query that a built-in function has been given as text.
     pub(crate) fn open_text(self: Arc<Self>, sql: &str, eval: &EvalContext) -> Result<(Vec<DataType>, FunctionRows)> {
-        let Ok([parsed]) = <[_; 1]>::try_from(syntax::parse(sql)?) else {
+        let Ok([parsed]) = <[_; 1]>::try_from(alluvium_syntax::parse(sql)?) else {
             return Err(SqlError::new(SqlState::INVALID_CURSOR_DEFINITION, "cannot open multi-query plan as cursor"));
         };
-        let statement =
-            NestedStatement::new(parsed, Vec::new(), Arc::new(planner::binder::Variables::of_arguments("", &[])));
+        let statement = NestedStatement::new(
+            parsed,
+            Vec::new(),
+            Arc::new(alluvium_planner::binder::Variables::of_arguments("", &[])),
+        );
         let mut nested = Nested::new(self.routine_runner()?, eval, Snapshot::Caller(eval.statement.clone()));
         let mut rows = nested.run(&statement, Arc::from([]))?;
         let types = rows.columns.iter().flat_map(|columns| columns.iter()).map(|column| column.data_type).collect();

@@ -2,18 +2,18 @@
 
 use std::sync::{Arc, Weak};
 
+use alluvium_base::error::{Result, SqlError};
+use alluvium_catalog::{Catalog, Function};
+use alluvium_planner::binder::Variables;
+use alluvium_syntax::Print;
+use alluvium_syntax::ast::{ParsedStatement, Statement};
+use alluvium_types::functions::Routine;
+use alluvium_types::{DataType, Datum, Row};
 use parking_lot::Mutex;
-use syntax::Print;
-use syntax::ast::{ParsedStatement, Statement};
 
 use super::sql_result::ResultForm;
 use super::{Emit, Invocation};
-use crate::binder::Variables;
-use crate::catalog::{Catalog, Function};
-use crate::error::{Result, SqlError};
-use crate::functions::Routine;
 use crate::nested::{Nested, NestedStatement};
-use crate::types::{DataType, Datum, Row};
 
 /// The most combinations of argument types whose plans a polymorphic function keeps.
 const MAX_VARIANTS: usize = 16;
@@ -21,7 +21,7 @@ const MAX_VARIANTS: usize = 16;
 /// The statements of a body for arguments of some types.
 struct Variant {
     types: Vec<DataType>,
-    collation: Option<crate::catalog::Oid>,
+    collation: Option<alluvium_catalog::Oid>,
     /// The catalog whose names a bound body was given. A body in a string keeps its own.
     catalog: Option<Weak<Catalog>>,
     statements: Arc<[NestedStatement]>,
@@ -46,7 +46,7 @@ fn statements(nested: &Nested<'_>, function: &Function, call: &Routine) -> Resul
             });
             bound.collect::<Result<_>>()?
         }
-        _ => syntax::parse(&function.source)?,
+        _ => alluvium_syntax::parse(&function.source)?,
     };
     let names: Vec<_> =
         function.inputs().map(|input| Some(input.name.as_str()).filter(|name| !name.is_empty())).collect();

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use crate::catalog::{Function, RoutineKind};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::{EvalContext, Routine};
-use crate::plan::OutputColumn;
-use crate::table::check_domain;
-use crate::types::cast::{CastContext, can_cast, cast};
-use crate::types::{DataType, Datum, Record, Row, RowType};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::{Function, RoutineKind};
+use alluvium_executor::table::check_domain;
+use alluvium_planner::plan::OutputColumn;
+use alluvium_types::cast::{CastContext, can_cast, cast};
+use alluvium_types::functions::{EvalContext, Routine};
+use alluvium_types::{DataType, Datum, Record, Row, RowType};
 
 /// The way in which a row of the last statement becomes a value of the result.
 pub(super) enum ResultForm {

@@ -2,24 +2,26 @@
 
 use std::sync::Arc;
 
-use ddl::DdlContext;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{TableLockMode, WaitPolicy};
+use alluvium_catalog::{Privilege, Relation};
+use alluvium_ddl::DdlContext;
+use alluvium_executor::StatementRunner;
+use alluvium_syntax::ast::{LockTable, ParsedStatement, Statement};
 use parking_lot::Mutex;
 use rand::RngCore;
-use syntax::ast::{LockTable, ParsedStatement, Statement};
 
 use super::Runner;
 use crate::Severity;
-use crate::catalog::{Privilege, Relation};
-use crate::error::{Result, SqlError, SqlState};
-use crate::executor::StatementRunner;
-use crate::store::{TableLockMode, WaitPolicy};
 
 impl Runner {
     /// Runs one of these statements, and returns its command tag.
     pub fn run_command(&self, parsed: &ParsedStatement) -> Result<String> {
         let tag = match &parsed.ast {
             Statement::Ddl(statement) => {
-                return Ok(self.with_ddl(|context| ddl::execute_with(statement, &parsed.source, None, context))?.0);
+                return Ok(self
+                    .with_ddl(|context| alluvium_ddl::execute_with(statement, &parsed.source, None, context))?
+                    .0);
             }
             Statement::Lock(lock) => self.lock_tables(lock).map(|()| "LOCK TABLE")?,
             Statement::SetConstraints { names, deferred } => {

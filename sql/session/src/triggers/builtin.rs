@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use crate::catalog::{BuiltinTrigger, TriggerEvent, TriggerTiming};
-use crate::error::{Result, SqlError, SqlState};
-use crate::executor::TriggerCall;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::{BuiltinTrigger, TriggerEvent, TriggerTiming};
+use alluvium_executor::TriggerCall;
+use alluvium_types::cast::cast;
+use alluvium_types::{BaseType, DataType, Datum, Row, text};
+
 use crate::runner::Runner;
-use crate::types::cast::cast;
-use crate::types::{BaseType, DataType, Datum, Row, text};
 
 impl Runner {
     pub(super) fn call_builtin_trigger(&self, function: BuiltinTrigger, call: &TriggerCall<'_>) -> Result<Option<Row>> {

@@ -3,10 +3,11 @@
 //! Their events are appended to a log. The events of one trigger fire in order, so a position for each trigger tells which have fired.
 //! ROLLBACK TO SAVEPOINT cuts back both: an event that fired since the savepoint fires again, because its effects are undone.
 
+use alluvium_base::error::Result;
+use alluvium_catalog::Oid;
+use alluvium_executor::{DeferredEvent, EventLog, TriggerCall};
+
 use crate::SessionContext;
-use crate::catalog::Oid;
-use crate::error::Result;
-use crate::executor::{DeferredEvent, EventLog, TriggerCall};
 use crate::runner::Runner;
 
 /// The deferred events of a transaction.

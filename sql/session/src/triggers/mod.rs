@@ -5,17 +5,17 @@ mod deferred;
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::{BuiltinTrigger, Oid};
+use alluvium_executor::{AfterTriggers, TransitionTables, TriggerCall};
+use alluvium_types::Row;
+use alluvium_types::functions::FunctionRows;
+use alluvium_types::functions::information::TransitionTable;
 pub(crate) use deferred::{DeferredTriggers, TriggerMark};
 
 use crate::SessionContext;
-use crate::catalog::{BuiltinTrigger, Oid};
-use crate::error::{Result, SqlError, SqlState};
-use crate::executor::{AfterTriggers, TransitionTables, TriggerCall};
 use crate::frames::FrameKind;
-use crate::functions::FunctionRows;
-use crate::functions::information::TransitionTable;
 use crate::runner::Runner;
-use crate::types::Row;
 
 /// A trigger that is running.
 pub(crate) struct RunningTrigger {
@@ -35,7 +35,7 @@ impl RunningTrigger {
 impl Runner {
     /// Calls the function of a trigger.
     pub(crate) fn call_trigger(&self, call: &TriggerCall<'_>) -> Result<Option<Row>> {
-        crate::stack::check()?;
+        alluvium_base::stack::check()?;
         self.context.interrupt.check()?;
         let (trigger, table) = (call.trigger, call.table.oid);
         let names = [(false, &trigger.old_table), (true, &trigger.new_table)]

@@ -2,7 +2,7 @@
 //!
 //! Each kind of reference is a node type of its own, so that a visitor can find and replace it.
 
-use base::error::SqlError;
+use alluvium_base::error::SqlError;
 
 use super::Expr;
 

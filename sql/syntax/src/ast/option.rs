@@ -1,6 +1,6 @@
 //! Lists of options in parentheses, as EXPLAIN, COPY, VACUUM and REINDEX take them. Their names are checked when they run.
 
-use base::error::{Result, SqlError, SqlState};
+use alluvium_base::error::{Result, SqlError, SqlState};
 
 use super::Ident;
 

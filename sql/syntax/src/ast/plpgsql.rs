@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use base::error::SqlState;
+use alluvium_base::error::SqlState;
 
 use super::{Ident, ParsedStatement, Pos, QualifiedName, TypeName};
 

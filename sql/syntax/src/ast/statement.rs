@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use base::store::TableLockMode;
+use alluvium_base::store::TableLockMode;
 
 use super::{
     Call, CopyStatement, Ddl, DeclareCursor, Dml, Expr, Fetch, Ident, QualifiedName, RelationRef, Set,

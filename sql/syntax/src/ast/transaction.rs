@@ -1,6 +1,6 @@
 //! Transaction control statements.
 
-use base::store::IsolationLevel;
+use alluvium_base::store::IsolationLevel;
 
 use super::Ident;
 

@@ -1,6 +1,6 @@
 //! Calls of functions: arguments, and the clauses of aggregates and window functions.
 
-use base::error::Result;
+use alluvium_base::error::Result;
 
 use crate::ast::{Argument, Call, Expr, ExprKind, Over, QualifiedName};
 use crate::keyword::{Category, Kw};

@@ -1,6 +1,6 @@
 //! COPY, with its options in parentheses or in the older syntax without them.
 
-use base::error::Result;
+use alluvium_base::error::Result;
 
 use crate::ast::{CopyEndpoint, CopyRelation, CopyStatement, Ident, OptionValue, Statement, UtilityOption};
 use crate::keyword::Kw;

@@ -1,6 +1,6 @@
 //! DECLARE, FETCH, MOVE and CLOSE.
 
-use base::error::{Result, SqlError, SqlState};
+use alluvium_base::error::{Result, SqlError, SqlState};
 
 use crate::ast::{DeclareCursor, Fetch, FetchDirection, Statement};
 use crate::keyword::Kw;

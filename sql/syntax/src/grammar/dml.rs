@@ -1,6 +1,6 @@
 //! INSERT, UPDATE, DELETE and MERGE.
 
-use base::error::{Result, SqlState};
+use alluvium_base::error::{Result, SqlState};
 
 use crate::ast::{
     Assignment, ColumnTarget, ConflictAction, ConflictKey, ConflictTarget, Delete, Dml, Expr, ExprKind, Insert, Merge,

@@ -1,6 +1,6 @@
 //! Expressions with operators, by precedence climbing.
 
-use base::error::Result;
+use alluvium_base::error::Result;
 
 use super::name::negated;
 use super::special::{NORMAL_FORMS, sql_call, text_constant};

@@ -1,6 +1,6 @@
 //! FROM: tables, subqueries, functions and joins.
 
-use base::error::Result;
+use alluvium_base::error::Result;
 
 use crate::ast::{
     Alias, Expr, FromFunctions, FromItem, Join, JoinCondition, JoinKind, JsonFunction, TableSample, TypedColumn,

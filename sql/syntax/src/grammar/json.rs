@@ -1,6 +1,6 @@
 //! The functions of SQL/JSON.
 
-use base::error::{Result, SqlState};
+use alluvium_base::error::{Result, SqlState};
 
 use crate::ast::{
     Call, Expr, ExprKind, JsonBehavior, JsonCall, JsonColumn, JsonFunction, JsonOptions, JsonReturning, JsonTablePath,

@@ -25,14 +25,13 @@ mod unsupported;
 mod utility;
 mod window;
 
-use base::error::Result;
+use alluvium_base::error::Result;
+pub use plpgsql::parse_plpgsql;
+pub use statement::parse;
 
 use crate::ast::{Expr, Query};
 use crate::parser::Parser;
 use crate::token::Tk;
-
-pub use plpgsql::parse_plpgsql;
-pub use statement::parse;
 
 /// Parses a stored query: the definition of a view.
 pub fn parse_query(text: &str) -> Result<Box<Query>> {

@@ -1,6 +1,6 @@
 //! Names and numbers.
 
-use base::error::Result;
+use alluvium_base::error::Result;
 
 use crate::ast::{CollationName, FunctionName, Ident, Literal, OperatorName, Pos, QualifiedName, RelationRef};
 use crate::keyword::{Category, Kw};

@@ -1,6 +1,6 @@
 //! Operands: constants, column references, parentheses, rows, arrays and CASE.
 
-use base::error::{Result, SqlState};
+use alluvium_base::error::{Result, SqlState};
 
 use super::special::sql_call;
 use crate::ast::{Call, ColumnRef, Expr, ExprKind, Ident, Literal, Pos, QualifiedName, Step, TypeName};

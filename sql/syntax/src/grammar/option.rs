@@ -1,6 +1,6 @@
 //! Options of utility statements, and their values.
 
-use base::error::Result;
+use alluvium_base::error::Result;
 
 use crate::ast::{Ident, OptionValue, UtilityOption};
 use crate::keyword::Kw;

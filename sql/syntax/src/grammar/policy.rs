@@ -1,6 +1,6 @@
 //! CREATE POLICY and ALTER POLICY.
 
-use base::error::Result;
+use alluvium_base::error::Result;
 
 use crate::ast::{AlterPolicy, CreatePolicy, Ident, PolicyClauses, PolicyCommand, QualifiedName};
 use crate::keyword::Kw;

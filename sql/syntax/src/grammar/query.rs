@@ -1,6 +1,6 @@
 //! Queries: WITH, SELECT, VALUES, set operations, and the clauses that sort, limit and lock their rows.
 
-use base::error::{Result, SqlError, SqlState};
+use alluvium_base::error::{Result, SqlError, SqlState};
 
 use crate::ast::{
     ColumnRef, Cte, CycleClause, Direction, Expr, ExprKind, FromItem, Grouping, Literal, LockStrength, LockWait,

@@ -1,6 +1,6 @@
 //! CREATE and ALTER of functions and procedures.
 
-use base::error::Result;
+use alluvium_base::error::Result;
 
 use crate::ast::{
     AlterRoutine, BodyStatement, CreateRoutine, Expr, FunctionName, ObjectKind, ResultType, RoutineBody, RoutineOption,

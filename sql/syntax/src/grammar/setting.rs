@@ -2,7 +2,7 @@
 //!
 //! Most keywords of these statements can also name a setting. `TO`, `=`, `FROM` or a dot after the word shows that it does.
 
-use base::error::{Result, SqlState};
+use alluvium_base::error::{Result, SqlState};
 
 use crate::ast::{IntervalField, OptionValue, Set, SetAction, SettingClause, SettingValue, Statement};
 use crate::keyword::Kw;

@@ -1,6 +1,6 @@
 //! Functions with a syntax of their own: CAST, COALESCE, EXTRACT, CURRENT_DATE and the like.
 
-use base::error::Result;
+use alluvium_base::error::Result;
 
 use crate::ast::{Argument, Call, Expr, ExprKind, Literal, Pos, QualifiedName, SpecialForm, TypeName, ValueFunction};
 use crate::keyword::Kw;

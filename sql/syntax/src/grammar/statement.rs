@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use base::error::Result;
+use alluvium_base::error::Result;
 
 use crate::ast::{CreateTableAs, Ddl, Dml, ParsedStatement, Statement};
 use crate::keyword::Kw;
@@ -39,7 +39,7 @@ pub fn parse(text: &str) -> Result<Vec<ParsedStatement>> {
 impl Parser<'_> {
     /// One statement, without its semicolon.
     pub(crate) fn statement(&mut self) -> Result<Statement> {
-        base::supervision::descend()?;
+        alluvium_base::supervision::descend()?;
         if self.at_dml() {
             return self.dml_statement();
         }

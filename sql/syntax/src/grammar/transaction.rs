@@ -1,7 +1,7 @@
 //! Transaction control statements and transaction modes.
 
-use base::error::Result;
-use base::store::IsolationLevel;
+use alluvium_base::error::Result;
+use alluvium_base::store::IsolationLevel;
 
 use crate::ast::{Ident, TransactionControl, TransactionModes};
 use crate::keyword::Kw;

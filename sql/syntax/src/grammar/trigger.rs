@@ -2,7 +2,7 @@
 
 use std::mem::discriminant;
 
-use base::error::Result;
+use alluvium_base::error::Result;
 
 use crate::ast::{ConstraintTrigger, CreateTrigger, Transition, TriggerEvent, TriggerTiming};
 use crate::keyword::Kw;

@@ -1,6 +1,6 @@
 //! Names of types.
 
-use base::error::{Result, SqlState};
+use alluvium_base::error::{Result, SqlState};
 
 use crate::ast::{Expr, ExprKind, IntervalField, Literal, QualifiedName, TypeName, TypedColumn};
 use crate::keyword::Kw;

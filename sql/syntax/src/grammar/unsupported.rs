@@ -1,6 +1,6 @@
 //! Unsupported statements. They are recognised by their first keywords, and the rest is skipped.
 
-use base::error::Result;
+use alluvium_base::error::Result;
 
 use crate::ast::{Statement, Unsupported};
 use crate::keyword::Kw;

@@ -1,7 +1,7 @@
 //! Short utility statements: PREPARE, EXECUTE, DEALLOCATE, EXPLAIN, LISTEN, NOTIFY, LOCK, DISCARD, CALL and DO.
 
-use base::error::Result;
-use base::store::TableLockMode;
+use alluvium_base::error::Result;
+use alluvium_base::store::TableLockMode;
 
 use crate::ast::{Ddl, DiscardTarget, Do, Execute, Explain, Ident, LockTable, Pos, Prepare, Statement, UtilityOption};
 use crate::keyword::Kw;

@@ -1,6 +1,6 @@
 //! Windows and their frames.
 
-use base::error::{Result, SqlState};
+use alluvium_base::error::{Result, SqlState};
 
 use crate::ast::{Frame, FrameBound, FrameExclusion, FrameUnits, Window};
 use crate::keyword::Kw;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use base::store::TableLockMode;
+use alluvium_base::store::TableLockMode;
 
 use super::{Print, Printer};
 use crate::ast::{DeclareCursor, Execute, Fetch, FetchDirection, Ident, LockTable, Statement};

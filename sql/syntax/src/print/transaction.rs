@@ -1,6 +1,6 @@
 //! Transaction control statements and transaction modes.
 
-use base::store::IsolationLevel;
+use alluvium_base::store::IsolationLevel;
 
 use super::{Print, Printer};
 use crate::ast::{TransactionControl, TransactionModes};

@@ -3,14 +3,14 @@
 use std::sync::mpsc;
 use std::time::Duration;
 
-use base::error::SqlState;
+use alluvium_base::error::SqlState;
 
 use crate::{parse, parse_plpgsql};
 
 /// Runs on a stack like that of the server's threads, and fails if the work takes more than two minutes.
 fn with_server_stack(work: impl FnOnce() + Send + 'static) {
     let (done, wait) = mpsc::sync_channel(1);
-    let thread = std::thread::Builder::new().stack_size(base::stack::STACK_BYTES);
+    let thread = std::thread::Builder::new().stack_size(alluvium_base::stack::STACK_BYTES);
     let run = move || {
         work();
         done.send(())

@@ -1,6 +1,6 @@
 //! Walks over the trees of stored definitions.
 
-use base::error::Result;
+use alluvium_base::error::Result;
 
 use crate::ast::{ColumnRef, FunctionName, RelationRef};
 use crate::{VisitorMut, Walk, parse_query};

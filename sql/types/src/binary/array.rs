@@ -3,10 +3,11 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::malformed;
-use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
-use crate::types::{Array, DataType, Datum, Record};
+use crate::{Array, DataType, Datum, Record};
 
 pub(super) fn decode(bytes: &[u8], data_type: DataType, context: &EvalContext) -> Result<Datum> {
     let element = data_type.element().unwrap_or(data_type);
@@ -45,7 +46,7 @@ pub(super) fn decode(bytes: &[u8], data_type: DataType, context: &EvalContext) -
     let _reserved = crate::value_limit::reserve_elements(total as usize)?;
     let mut elements = Vec::with_capacity(total as usize);
     for _ in 0..total {
-        crate::supervision::poll()?;
+        alluvium_base::supervision::poll()?;
         let (length, after) = rest.split_first_chunk::<4>().ok_or_else(|| malformed(data_type))?;
         rest = after;
         elements.push(match i32::from_be_bytes(*length) {
@@ -114,7 +115,7 @@ pub(super) fn decode_record(mut rest: &[u8], data_type: DataType, context: &Eval
         *rest = after;
         Ok(i32::from_be_bytes(*head))
     };
-    crate::stack::check()?;
+    alluvium_base::stack::check()?;
     let row_type = context.row_type(data_type)?;
     let (count, expected) = (next(&mut rest)?, row_type.columns.len());
     if usize::try_from(count) != Ok(expected) {

@@ -1,11 +1,11 @@
 //! Numerics: digit count u16, weight i16, sign u16, display scale u16, then base-10000 digits.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
 use num_bigint::{BigInt, BigUint, Sign};
 
 use super::malformed;
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::DataType;
-use crate::types::numeric::{MAX_SCALE, Numeric};
+use crate::DataType;
+use crate::numeric::{MAX_SCALE, Numeric};
 
 const POSITIVE: u16 = 0x0000;
 const NEGATIVE: u16 = 0x4000;

@@ -4,11 +4,12 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+
 use super::malformed;
-use crate::error::Result;
 use crate::functions::EvalContext;
-use crate::types::range::{Ranges, Span};
-use crate::types::{DataType, Datum};
+use crate::range::{Ranges, Span};
+use crate::{DataType, Datum};
 
 const EMPTY: u8 = 1;
 const LOWER_INCLUDED: u8 = 2;

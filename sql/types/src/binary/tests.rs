@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::types::golden;
+use crate::golden;
 
 #[test]
 fn golden_values_come_back() {
@@ -55,7 +55,7 @@ fn malformed_bytes_are_refused() {
 proptest! {
     #[test]
     fn hostile_bytes_are_refused_or_read(bytes: Vec<u8>, position in 0usize..1_000) {
-        let info = &crate::types::TYPES[position % crate::types::TYPES.len()];
+        let info = &crate::TYPES[position % crate::TYPES.len()];
         let _ = decode(&bytes, DataType::new(info.base), &golden::context());
         let _ = decode(&bytes, DataType::array_of(info.base), &golden::context());
     }

@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::supervision::Polled;
 use serde_json::Value;
 
 use super::{CastContext, apply_modifier, cast_context};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::EvalContext;
-use crate::supervision::Polled;
-use crate::types::datetime::{
+use crate::datetime::{
     DAY_US, HOUR_US, MAX_TIMESTAMP_US, MIN_TIMESTAMP_US, local_from_utc, offset_at, timestamp_from_parts,
     utc_from_local,
 };
-use crate::types::{Array, BaseType, BitString, DataType, Datum, Interval, Numeric, json, text};
+use crate::functions::EvalContext;
+use crate::{Array, BaseType, BitString, DataType, Datum, Interval, Numeric, json, text};
 
 /// Converts a value from one type to another and fits it to the other's modifier. `explicit`: CAST syntax, which
 /// cuts text that is too long. NULL stays NULL.

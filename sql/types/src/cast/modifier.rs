@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use crate::error::{Result, SqlError, SqlState};
-use crate::supervision::Polled;
-use crate::types::datetime::round_to_digits;
-use crate::types::{Array, BaseType, DataType, Datum, IntervalFields};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::supervision::Polled;
+
+use crate::datetime::round_to_digits;
+use crate::{Array, BaseType, DataType, Datum, IntervalFields};
 
 /// Fits a value of the type to its modifier. Text too long is cut by an explicit cast; on assignment only blanks
 /// may be cut, and other text is 22001.

@@ -1,9 +1,10 @@
 //! Conversion of a row to a named row type, field by field.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::{CastContext, can_cast, cast};
-use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
-use crate::types::{DataType, Datum, Record};
+use crate::{DataType, Datum, Record};
 
 /// The reason why a row does not fit a row type.
 #[derive(Clone, Copy, Debug)]
@@ -30,7 +31,7 @@ pub fn cannot_cast_record(to: DataType, mismatch: FieldMismatch, context: &EvalC
 
 /// The row as one of a named type. Its fields must obey their domains.
 pub(super) fn convert(record: &Record, to: DataType, explicit: bool, context: &EvalContext) -> Result<Datum> {
-    crate::stack::check()?;
+    alluvium_base::stack::check()?;
     let row_type = context.row_type(to)?;
     let (given, wanted) = (record.values.len(), row_type.columns.len());
     if given != wanted {

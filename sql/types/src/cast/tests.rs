@@ -1,7 +1,7 @@
 //! Conversions compared with PostgreSQL's.
 
 use super::*;
-use crate::types::{golden, text};
+use crate::{golden, text};
 
 #[test]
 fn values_convert_as_in_postgres() {

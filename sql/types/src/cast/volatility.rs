@@ -3,7 +3,7 @@
 //! A cast counts as immutable only if it is known to be so: a new type is stable until it is listed here.
 
 use super::{catalog_cast, is_object, unit};
-use crate::types::{BaseType, Category, DataType};
+use crate::{BaseType, Category, DataType};
 
 /// Whether a cast gives the same result in every session. Any other may read a setting, the clock or the catalog.
 pub fn is_immutable(from: DataType, to: DataType) -> bool {

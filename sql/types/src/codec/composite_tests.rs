@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use storage::key::{KeyOrder, KeyReader};
+use alluvium_storage::key::{KeyOrder, KeyReader};
 
 use super::*;
-use crate::types::{Record, RowType};
+use crate::{Record, RowType};
 
 const COMPOSITE: DataType = DataType::composite(16_400);
 

@@ -1,6 +1,6 @@
 //! Values as columns of keys.
 //!
-//! Beyond the primitives of [`storage::key`]:
+//! Beyond the primitives of [`alluvium_storage::key`]:
 //!
 //! ```text
 //! text, varchar, name …  bytes · char(n): bytes without trailing blanks · uuid 16 bytes · interval its span, i128
@@ -13,16 +13,16 @@
 use core::net::IpAddr;
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_storage::key::{self, Decimal, KeyOrder, KeyReader, KeyWriter, MalformedKey};
 use bytes::Bytes;
 use num_bigint::{BigInt, BigUint, Sign};
 use serde_json::{Map, Value};
-use storage::key::{self, Decimal, KeyOrder, KeyReader, KeyWriter, MalformedKey};
 
 use super::corrupted;
 use super::row::check;
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::json::MAX_DEPTH;
-use crate::types::{Array, BaseType, BitString, DataType, Datum, Inet, Interval, Numeric, json, without_blanks};
+use crate::json::MAX_DEPTH;
+use crate::{Array, BaseType, BitString, DataType, Datum, Inet, Interval, Numeric, json, without_blanks};
 
 /// Whether [`decode_key`] gives back the value itself, and not merely one equal to it (`1.0` for `1.00`, 30 days
 /// for a month, 0 for -0). Where it is false, the row must keep the value too.
@@ -101,7 +101,7 @@ fn put(value: &Datum, data_type: DataType, out: &mut Vec<u8>) -> Result<()> {
         (B::Record, Datum::Record(record)) => return super::record_key::put_record(record, out),
         (B::Range | B::Multirange, Datum::Range(ranges)) => return super::record_key::put_ranges(ranges, out),
         (base, Datum::Range(ranges)) if base.range_subtype().is_some() => return super::range::put_key(ranges, out),
-        (_, Datum::Oid(value)) if super::column_width(data_type) == storage::row::ColumnWidth::Fixed(4) => {
+        (_, Datum::Oid(value)) if super::column_width(data_type) == alluvium_storage::row::ColumnWidth::Fixed(4) => {
             key::put_u32(out, *value);
         }
         (B::Json | B::Xid | B::PgNodeTree | B::Refcursor, _) => {
@@ -309,8 +309,8 @@ fn take_numeric(reader: &mut KeyReader<'_>) -> Result<Numeric> {
     };
     let magnitude = BigUint::from_radix_be(digits, 100).ok_or_else(|| corrupted("numeric digit"))?;
     let scale = 2 * (digits.len() as i64 - i64::from(exponent));
-    let limit = i64::from(crate::types::numeric::MAX_INTEGER_DIGITS);
-    if scale < -limit || scale > i64::from(crate::types::numeric::MAX_SCALE) + 1 {
+    let limit = i64::from(crate::numeric::MAX_INTEGER_DIGITS);
+    if scale < -limit || scale > i64::from(crate::numeric::MAX_SCALE) + 1 {
         return Err(corrupted("numeric out of range"));
     }
     let mut mantissa = BigInt::from_biguint(if negative { Sign::Minus } else { Sign::Plus }, magnitude);

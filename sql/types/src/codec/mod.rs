@@ -1,4 +1,4 @@
-//! Values in rows and keys: [`Datum`] over the primitives of [`storage::row`] and [`storage::key`].
+//! Values in rows and keys: [`Datum`] over the primitives of [`alluvium_storage::row`] and [`alluvium_storage::key`].
 //!
 //! Rows keep values exactly. Keys keep their order, and not always their representation: see [`key_is_exact`].
 
@@ -12,14 +12,13 @@ mod shape;
 #[cfg(test)]
 mod tests;
 
-pub use key::put_json;
-pub use key::{decode_key, encode_key, key_is_exact, skip_key};
+use alluvium_base::error::{SqlError, SqlState};
+pub use key::{decode_key, encode_key, key_is_exact, put_json, skip_key};
 pub use range::decode_row as decode_ranges;
 pub use row::{column_width, decode_value, encode_value};
 pub use shape::{Shape, ShapedField, decode_shaped, encode_shaped};
 
 use super::{DataType, Datum};
-use crate::error::{SqlError, SqlState};
 
 #[cold]
 fn corrupted(what: impl std::fmt::Display) -> SqlError {

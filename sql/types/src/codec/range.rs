@@ -10,12 +10,12 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
-use storage::key::{KeyOrder, KeyReader};
+use alluvium_base::error::Result;
+use alluvium_storage::key::{KeyOrder, KeyReader};
 
 use super::{corrupted, decode_value, encode_key, encode_value};
-use crate::error::Result;
-use crate::types::range::{Ranges, Span};
-use crate::types::{DataType, Datum};
+use crate::range::{Ranges, Span};
+use crate::{DataType, Datum};
 
 const BOUNDED: u8 = 1;
 const INCLUDED: u8 = 2;

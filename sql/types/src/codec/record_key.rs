@@ -10,13 +10,13 @@
 
 use std::sync::Arc;
 
-use storage::key::{self, KeyOrder, KeyReader};
+use alluvium_base::error::Result;
+use alluvium_storage::key::{self, KeyOrder, KeyReader};
 
 use super::key::take_element;
 use super::{corrupted, encode_key};
-use crate::error::Result;
-use crate::types::range::Ranges;
-use crate::types::{BaseType, DataType, Datum, DomainScope, Record, RowType};
+use crate::range::Ranges;
+use crate::{BaseType, DataType, Datum, DomainScope, Record, RowType};
 
 const END: u16 = u16::MAX;
 
@@ -44,7 +44,7 @@ fn take_u16(reader: &mut KeyReader<'_>) -> Result<u16> {
 }
 
 fn take_type(reader: &mut KeyReader<'_>) -> Result<DataType> {
-    crate::stack::check()?;
+    alluvium_base::stack::check()?;
     let levels = reader.take_u8().map_err(corrupted)?;
     let number = take_u16(reader)?;
     let found =

@@ -3,7 +3,7 @@
 //! ```text
 //! bool 1 byte · int2, int4, int8, float4, float8, date, time, timestamp(tz), oid …, pg_lsn: little endian
 //! interval    microseconds i64, days i32, months i32
-//! uuid        16 bytes · text, varchar, char(n), json, name …: UTF-8 · bytea as it is · jsonb: see types::json
+//! uuid        16 bytes · text, varchar, char(n), json, name …: UTF-8 · bytea as it is · jsonb: see alluvium_types::json
 //! numeric     0..=250 scale, or 251 and scale u16; then the mantissa, little-endian two's complement, as few
 //!             bytes as hold it; or one of 253 -Infinity, 254 Infinity, 255 NaN alone
 //! enum        the label's position, u64
@@ -16,14 +16,14 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError};
+use alluvium_storage::row::ColumnWidth;
 use bytes::Bytes;
 use num_bigint::BigInt;
-use storage::row::ColumnWidth;
 
 use super::{corrupted, mismatch};
-use crate::error::{Result, SqlError};
-use crate::types::numeric::MAX_SCALE;
-use crate::types::{Array, BaseType, BitString, DataType, Datum, Inet, Interval, Numeric, json};
+use crate::numeric::MAX_SCALE;
+use crate::{Array, BaseType, BitString, DataType, Datum, Inet, Interval, Numeric, json};
 
 const LONG_SCALE: u8 = 251;
 const NEGATIVE_INFINITY: u8 = 253;

@@ -9,12 +9,12 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::row::{decode_array, encode_array, encode_item, take_item};
 use super::{corrupted, decode_ranges, decode_value, encode_value};
-use crate::error::Result;
-use crate::types::{DataType, Datum, Record, RowType};
+use crate::{DataType, Datum, Record, RowType};
 
 /// The part of a type's definition that its stored values cannot be read without. An array has the shape of its elements.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

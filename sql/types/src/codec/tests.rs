@@ -1,10 +1,10 @@
 //! Round trips, order of keys against [`Datum::compare`], and rejection, for every type.
 
+use alluvium_storage::key::{KeyOrder, KeyReader};
 use proptest::prelude::*;
-use storage::key::{KeyOrder, KeyReader};
 
 use super::*;
-use crate::types::{TYPES, golden, text};
+use crate::{TYPES, golden, text};
 
 /// Every value of the golden file that its type accepts.
 fn golden_values() -> Vec<(DataType, Datum)> {
@@ -55,7 +55,7 @@ fn rows_keep_values_exactly() {
         encode_value(&value, &mut bytes);
         let back = decode_value(data_type, &bytes).expect("just encoded");
         assert_eq!(shown(&back, data_type), shown(&value, data_type), "{}", data_type.builtin_name());
-        if let storage::row::ColumnWidth::Fixed(width) = column_width(data_type) {
+        if let alluvium_storage::row::ColumnWidth::Fixed(width) = column_width(data_type) {
             assert_eq!(bytes.len(), usize::from(width), "{}", data_type.builtin_name());
         }
     }
@@ -104,13 +104,13 @@ fn equal_values_hash_alike() {
 fn numeric() -> impl Strategy<Value = Datum> {
     let digits = (any::<i128>(), 0u32..39, 0u16..30);
     digits.prop_map(|(mantissa, shift, scale)| {
-        Datum::Numeric(crate::types::Numeric::new(mantissa / 10i128.checked_pow(shift).unwrap_or(1), scale))
+        Datum::Numeric(crate::Numeric::new(mantissa / 10i128.checked_pow(shift).unwrap_or(1), scale))
     })
 }
 
 fn interval() -> impl Strategy<Value = Datum> {
     (-100i32..100, -4_000i32..4_000, -400_000_000_000i64..400_000_000_000).prop_map(|(months, days, microseconds)| {
-        Datum::Interval(std::sync::Arc::new(crate::types::Interval { months, days, microseconds }))
+        Datum::Interval(std::sync::Arc::new(crate::Interval { months, days, microseconds }))
     })
 }
 
@@ -131,7 +131,7 @@ fn jsonb() -> impl Strategy<Value = Datum> {
         ]
     });
     nested.prop_map(|text| {
-        Datum::Jsonb(std::sync::Arc::new(crate::types::json::parse_jsonb(&text).expect("valid by construction")))
+        Datum::Jsonb(std::sync::Arc::new(crate::json::parse_jsonb(&text).expect("valid by construction")))
     })
 }
 

@@ -3,14 +3,14 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
 use bytes::Bytes;
 use icu_collator::options::{AlternateHandling, CaseLevel, CollatorOptions, MaxVariable, Strength};
 use icu_collator::{CollatorBorrowed, CollatorPreferences};
 use serde::{Deserialize, Serialize};
 
 use super::locale;
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::Datum;
+use crate::Datum;
 
 /// The version of the sort keys. Any release of ICU4X may change them, so an index records the version that built it.
 pub const VERSION: &str = "2.4.1";

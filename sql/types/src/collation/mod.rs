@@ -14,7 +14,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 pub use collator::{Collator, VERSION};
 
-use crate::types::{Array, BaseType, DataType, Datum, Record};
+use crate::{Array, BaseType, DataType, Datum, Record};
 
 /// A text that compares and hashes by its sort key. It exists only while a statement runs, and its declared type is `bytea`.
 #[derive(Debug)]

@@ -1,7 +1,7 @@
 //! Tests of the stored form of sort keys. Their order is tested against PostgreSQL by `sql/tests/sessions/collation_*.slt`.
 
 use super::{Collator, VERSION};
-use crate::types::Datum;
+use crate::Datum;
 
 /// Indexes hold sort keys. After an update of either crate, `VERSION` must change, so that they are rebuilt.
 #[test]

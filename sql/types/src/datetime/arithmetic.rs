@@ -1,13 +1,13 @@
 //! Interval arithmetic on timestamps. Infinite values are unchanged.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
 use jiff::tz::TimeZone;
 
 use super::{
     DAY_US, MAX_DATE_DAYS, MAX_TIMESTAMP_US, MIN_DATE_DAYS, MIN_TIMESTAMP_US, civil_from_timestamp, days_from_civil,
     days_in_month, local_from_utc, utc_from_local,
 };
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::Interval;
+use crate::Interval;
 
 #[cold]
 fn out_of_range(what: &str) -> SqlError {

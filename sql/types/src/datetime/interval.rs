@@ -1,10 +1,11 @@
 //! Reading intervals: PostgreSQL's verbose form, the SQL standard's, and ISO 8601 durations.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::calendar::{DAY_US, HOUR_US, MINUTE_US, SECOND_US};
 use super::interval_format::IntervalStyle;
 use super::parse::{Problem, fraction_us};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::{Interval, IntervalFields};
+use crate::{Interval, IntervalFields};
 
 /// Sums of fields, wide enough not to overflow before the end.
 #[derive(Default)]

@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use super::calendar::{HOUR_US, MINUTE_US, SECOND_US};
-use crate::types::Interval;
+use crate::Interval;
 
 /// The IntervalStyle setting.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

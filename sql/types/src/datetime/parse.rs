@@ -1,5 +1,6 @@
 //! Reading dates, times and timestamps in the many forms that PostgreSQL accepts.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
 use jiff::tz::TimeZone;
 
 use super::abbreviation::Abbreviation;
@@ -9,7 +10,6 @@ use super::calendar::{
 };
 use super::tokens::{Token, tokenize};
 use super::zone::{local_from_utc, named_zone, offset_at, parse_offset, unknown_zone, utc_from_local};
-use crate::error::{Result, SqlError, SqlState};
 use crate::functions::{DateOrder, EvalContext};
 
 /// Why an input is refused; the text and the type make the message.

@@ -3,13 +3,13 @@
 //! The zone database covers the years -9999 to 9999. Other years are taken as the year at the same place of the
 //! 400-year cycle, whose weekdays are the same.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
 
 use super::abbreviation::Abbreviation;
 use super::calendar::{DAY_US, SECOND_US, civil_from_timestamp};
-use crate::error::{Result, SqlError, SqlState};
 
 /// Seconds from the Unix epoch to 2000-01-01.
 const EPOCH_SECONDS: i64 = 946_684_800;

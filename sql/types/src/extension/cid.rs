@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use super::{ExtensionType, Order};
 use crate::functions::define::scalar;
-use crate::types::{BaseType, Category, DataType, Datum, TypeInfo};
+use crate::{BaseType, Category, DataType, Datum, TypeInfo};
 
 /// `cid`. Its only operator is `=`.
 pub static CID: ExtensionType = ExtensionType {

@@ -1,10 +1,11 @@
 //! The types of the extension `ltree`. See [`crate::ltree`]. Their binary format is a version number and the text.
 
+use alluvium_base::error::Result;
+
 use super::{ExtensionType, Order};
-use crate::error::Result;
 use crate::functions::comparisons;
 use crate::ltree::{self, functions, pattern, word_query};
-use crate::types::{BaseType, DataType, TypeInfo};
+use crate::{BaseType, DataType, TypeInfo};
 
 const VERSION: u8 = 1;
 

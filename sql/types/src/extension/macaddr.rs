@@ -2,13 +2,14 @@
 
 use std::fmt::Write;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::{Cast, ExtensionType, Order};
-use crate::error::{Result, SqlError, SqlState};
+use crate::cast::CastContext;
 use crate::functions::comparisons;
 use crate::functions::define::scalar;
-use crate::types::cast::CastContext;
-use crate::types::text::invalid_input;
-use crate::types::{BaseType, Category, DataType, Datum, TypeInfo};
+use crate::text::invalid_input;
+use crate::{BaseType, Category, DataType, Datum, TypeInfo};
 
 const MAC: DataType = DataType::new(BaseType::Macaddr);
 const MAC8: DataType = DataType::new(BaseType::Macaddr8);

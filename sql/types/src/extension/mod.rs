@@ -17,12 +17,12 @@ use std::fmt;
 use std::hash::Hasher;
 use std::sync::Arc;
 
-use storage::key::{self, KeyReader, MalformedKey};
-use storage::row::ColumnWidth;
+use alluvium_base::error::{Result, SqlError};
+use alluvium_storage::key::{self, KeyReader, MalformedKey};
+use alluvium_storage::row::ColumnWidth;
 
 use super::cast::CastContext;
 use super::{BaseType, Datum, TypeInfo};
-use crate::error::{Result, SqlError};
 use crate::functions::{EvalContext, ScalarFunction};
 
 /// The operations of a type. Each `&[u8]` is a value in its stored form, which must never change once it is released.

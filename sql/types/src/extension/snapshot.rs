@@ -4,13 +4,14 @@
 
 use std::fmt::Write;
 
+use alluvium_base::error::Result;
+
 use super::{Cast, ExtensionType, Order};
-use crate::error::Result;
+use crate::cast::CastContext;
 use crate::functions::define::{scalar, session, unexpected};
 use crate::functions::{EvalContext, FunctionRows, SessionFunction as F, TableFunction, comparisons};
-use crate::types::cast::CastContext;
-use crate::types::text::invalid_input;
-use crate::types::{BaseType, Category, DataType as T, Datum, TypeInfo};
+use crate::text::invalid_input;
+use crate::{BaseType, Category, DataType as T, Datum, TypeInfo};
 
 const NEW: T = T::new(BaseType::PgSnapshot);
 const OLD: T = T::new(BaseType::TxidSnapshot);

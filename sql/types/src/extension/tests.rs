@@ -2,14 +2,14 @@
 
 use std::hash::{BuildHasher, RandomState};
 
-use storage::key::KeyOrder;
+use alluvium_base::error::SqlState;
+use alluvium_storage::key::KeyOrder;
 
 use super::macaddr::MACADDR;
 use super::*;
-use crate::error::SqlState;
-use crate::types::cast::{apply_modifier, cast};
-use crate::types::codec::{column_width, decode_key, decode_value, encode_key, encode_value};
-use crate::types::{DataType, binary, text};
+use crate::cast::{apply_modifier, cast};
+use crate::codec::{column_width, decode_key, decode_value, encode_key, encode_value};
+use crate::{DataType, binary, text};
 
 fn parse(name: &str, literal: &str) -> (Datum, DataType) {
     let data_type = DataType::from_name(name).unwrap();
@@ -58,7 +58,7 @@ static WORD: ExtensionType = ExtensionType {
     order: Order {
         compare: |a, b| a.to_ascii_lowercase().cmp(&b.to_ascii_lowercase()),
         hash: |value, state| state.write(&value.to_ascii_lowercase()),
-        put_key: |value, out| key::put_bytes(out, &value.to_ascii_lowercase()),
+        put_key: |value, out| alluvium_storage::key::put_bytes(out, &value.to_ascii_lowercase()),
         key_is_exact: false,
         ..Order::BYTEWISE
     },

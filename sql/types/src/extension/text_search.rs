@@ -2,12 +2,12 @@
 
 use std::cmp::Ordering;
 
-use storage::key::{self, KeyReader, MalformedKey};
+use alluvium_storage::key::{self, KeyReader, MalformedKey};
 
 use super::{ExtensionType, Order};
 use crate::functions::comparisons;
 use crate::text_search::{functions, query, query_parser, vector};
-use crate::types::{BaseType, Category, DataType, TypeInfo};
+use crate::{BaseType, Category, DataType, TypeInfo};
 
 /// `tsvector`
 pub static TSVECTOR: ExtensionType = ExtensionType {

@@ -1,10 +1,11 @@
 //! Functions that pg_dump and administration tools call: access control lists as text, options, keywords, sizes.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::define::{int4, numeric, scalar, session, string, unexpected};
 use super::{EvalContext, FunctionRows, ScalarFunction, SessionFunction as F, TableFunction};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::text::keywords::{KeywordKind, is_bare_label, keywords};
-use crate::types::{BaseType, DataType as T, Datum, Numeric, Row};
+use crate::text::keywords::{KeywordKind, is_bare_label, keywords};
+use crate::{BaseType, DataType as T, Datum, Numeric, Row};
 
 const TEXTS: T = T::array_of(BaseType::Text);
 
@@ -22,7 +23,7 @@ pub static ROW_POSITION: ScalarFunction =
     scalar("ctid", &[T::BYTEA, T::BOOL, T::BOOL], T::TID, |_, args| match (&args[0], &args[1], &args[2]) {
         (Datum::Bytea(locator), Datum::Bool(marked), Datum::Bool(is_integer)) => {
             let key = &locator[..locator.len().saturating_sub(usize::from(*marked))];
-            Ok(Datum::Bytea(crate::types::tid::of_row_key(key, *is_integer)))
+            Ok(Datum::Bytea(crate::tid::of_row_key(key, *is_integer)))
         }
         (other, ..) => Err(SqlError::internal(format!("invalid row locator {other:?}"))),
     });

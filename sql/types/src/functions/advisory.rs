@@ -2,7 +2,7 @@
 
 use super::define::session;
 use super::{ScalarFunction, SessionFunction as F};
-use crate::types::DataType as T;
+use crate::DataType as T;
 
 macro_rules! by_one_key_or_two {
     ($($name:ident -> $result:expr),* $(,)?) => {

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::supervision::Polled;
+
 use super::define::{array, int4, scalar, string, typed};
 use super::{EvalContext, FunctionRef, FunctionRows, ScalarFunction, TableFunction, concatenate_arrays, with_element};
-use crate::error::{Result, SqlError, SqlState};
-use crate::supervision::Polled;
-use crate::types::{Array, BaseType, DataType as T, Datum, text};
+use crate::{Array, BaseType, DataType as T, Datum, text};
 
 const ANY: T = T::new(BaseType::AnyArray);
 const ARRAY: T = T::new(BaseType::AnyCompatibleArray);
@@ -245,7 +246,7 @@ fn position(args: &[Datum]) -> Result<Datum> {
     };
     let skipped = (i64::from(start) - i64::from(lower)).max(0) as usize;
     for (index, item) in from.elements.iter().enumerate().skip(skipped) {
-        crate::supervision::poll()?;
+        alluvium_base::supervision::poll()?;
         if same(item, &args[1]) {
             return Ok(Datum::Int4(lower + index as i32));
         }

@@ -3,11 +3,12 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::define::{array, boolean, int4, scalar};
 use super::random::up_to;
 use super::{EvalContext, ScalarFunction};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::{Array, BaseType, DataType as T, Datum};
+use crate::{Array, BaseType, DataType as T, Datum};
 
 const ARRAY: T = T::new(BaseType::AnyArray);
 

@@ -4,12 +4,12 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
 use serde_json::Value;
 
 use super::define::{array, scalar, typed, unexpected};
 use super::{FunctionRef, ScalarFunction};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::{Array, BaseType, DataType as T, Datum};
+use crate::{Array, BaseType, DataType as T, Datum};
 
 const ANY: T = T::new(BaseType::Any);
 pub const MAX_ELEMENTS: i64 = 134_217_727;
@@ -226,7 +226,7 @@ fn put(into: &mut Value, path: &[&str], new: Value) -> Result<()> {
                 // Keys stay in jsonb's order.
                 let mut pairs: Vec<(String, Value)> = std::mem::take(map).into_iter().collect();
                 pairs.push(((*step).to_owned(), container_or_null(rest)));
-                if let Value::Object(sorted) = crate::types::json::object(pairs) {
+                if let Value::Object(sorted) = crate::json::object(pairs) {
                     *map = sorted;
                 }
             }
@@ -244,10 +244,10 @@ fn put(into: &mut Value, path: &[&str], new: Value) -> Result<()> {
             };
             if items.len() <= index {
                 let bytes = index.saturating_mul(size_of::<Value>());
-                crate::memory::check_value_bytes(bytes)?;
-                let _reserved = crate::memory::reserve(bytes)?;
+                alluvium_base::memory::check_value_bytes(bytes)?;
+                let _reserved = alluvium_base::memory::reserve(bytes)?;
                 items.resize(index + 1, Value::Null);
-                crate::supervision::poll()?;
+                alluvium_base::supervision::poll()?;
             }
             if items[index].is_null() && !rest.is_empty() {
                 items[index] = container_or_null(rest);

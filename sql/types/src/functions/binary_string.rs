@@ -1,13 +1,13 @@
 //! bytea and hashes: encode, decode, md5, sha.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::memory::{pieces, reserve_value};
 use sha2::Digest;
 
 use super::ScalarFunction;
 use super::define::{bytea, int4, int8, scalar, string};
-use crate::error::{Result, SqlError, SqlState};
-use crate::memory::{pieces, reserve_value};
-use crate::types::encoding::Encoding;
-use crate::types::{DataType as T, Datum};
+use crate::encoding::Encoding;
+use crate::{DataType as T, Datum};
 
 /// The signatures.
 pub static FUNCTIONS: &[ScalarFunction] = &[
@@ -44,7 +44,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
 pub(super) fn convert_from(bytes: &bytes::Bytes, source: &str) -> Result<Datum> {
     match encoding(source, "source")?.decode(bytes)? {
         Some(text) => Ok(Datum::text(text)),
-        None => crate::types::binary::decode(bytes, T::TEXT, &super::EvalContext::detached()),
+        None => crate::binary::decode(bytes, T::TEXT, &super::EvalContext::detached()),
     }
 }
 
@@ -59,7 +59,7 @@ pub(super) fn index_error(index: i64, length: usize) -> SqlError {
 
 fn hex(bytes: &[u8]) -> String {
     let mut out = String::with_capacity(bytes.len() * 2);
-    crate::types::text::put_hex(bytes, &mut out);
+    crate::text::put_hex(bytes, &mut out);
     out
 }
 
@@ -77,13 +77,13 @@ fn encode(from: &[u8], encoding: &str) -> Result<Datum> {
     Ok(Datum::text(match encoding.to_ascii_lowercase().as_str() {
         "hex" => {
             let (_reserved, mut out) = (reserve_value(2 * from.len())?, String::with_capacity(2 * from.len()));
-            pieces(from).try_for_each(|piece| piece.map(|piece| crate::types::text::put_hex(piece, &mut out)))?;
+            pieces(from).try_for_each(|piece| piece.map(|piece| crate::text::put_hex(piece, &mut out)))?;
             out
         }
         "base64" => encode_base64(from)?,
         "escape" => {
             let mut out = String::new();
-            crate::types::text::format_escape(from, |byte| (1..0x80).contains(&byte), &mut out)?;
+            crate::text::format_escape(from, |byte| (1..0x80).contains(&byte), &mut out)?;
             out
         }
         _ => return Err(unknown_encoding(encoding)),
@@ -96,7 +96,7 @@ fn encode_base64(from: &[u8]) -> Result<String> {
     let mut out = String::with_capacity(from.len() * 4 / 3 + 4);
     for (index, chunk) in from.chunks(3).enumerate() {
         if index > 0 && index % 19 == 0 {
-            crate::supervision::poll()?;
+            alluvium_base::supervision::poll()?;
             out.push('\n');
         }
         let group = chunk.iter().fold(0u32, |group, byte| group << 8 | u32::from(*byte)) << (8 * (3 - chunk.len()));
@@ -110,9 +110,9 @@ fn encode_base64(from: &[u8]) -> Result<String> {
 
 fn decode(from: &str, encoding: &str) -> Result<Datum> {
     Ok(Datum::Bytea(match encoding.to_ascii_lowercase().as_str() {
-        "hex" => crate::types::text::parse_hex(from)?,
+        "hex" => crate::text::parse_hex(from)?,
         "base64" => decode_base64(from)?.into(),
-        "escape" => crate::types::text::parse_escape(from)?,
+        "escape" => crate::text::parse_escape(from)?,
         _ => return Err(unknown_encoding(encoding)),
     }))
 }

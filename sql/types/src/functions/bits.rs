@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::ScalarFunction;
 use super::define::{int4, scalar, unexpected};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::{BitString, DataType as T, Datum};
+use crate::{BitString, DataType as T, Datum};
 
 fn bits(value: &Datum) -> Result<&BitString> {
     match value {
@@ -73,7 +74,7 @@ fn overlay(args: &[Datum]) -> Result<Datum> {
 
 fn position(value: &BitString, wanted: &BitString) -> Result<i32> {
     for at in value.len().checked_sub(wanted.len()).into_iter().flat_map(|last| 0..=last) {
-        crate::supervision::poll()?;
+        alluvium_base::supervision::poll()?;
         if wanted.bits().enumerate().all(|(i, bit)| value.get(at + i as u32) == bit) {
             return Ok(at as i32 + 1);
         }

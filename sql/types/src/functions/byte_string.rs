@@ -1,9 +1,10 @@
 //! Byte strings and the bytes of values: trimming and overlaying bytea, checksums, binary digits, and bytewise comparison of text.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::define::{bytea, int4, int8, scalar, string};
 use super::{EvalContext, ScalarFunction};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::{DataType as T, Datum};
+use crate::{DataType as T, Datum};
 
 const B: T = T::BYTEA;
 
@@ -54,7 +55,7 @@ signatures! {
 /// A value in the binary format of the protocol.
 fn send(context: &EvalContext, value: &Datum, data_type: T) -> Result<Datum> {
     let mut out = Vec::new();
-    crate::types::binary::encode(value, data_type, context, &mut out)?;
+    crate::binary::encode(value, data_type, context, &mut out)?;
     Ok(Datum::Bytea(out.into()))
 }
 

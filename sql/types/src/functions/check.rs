@@ -1,8 +1,9 @@
 //! The consistency check, as a set-returning function: a row for each problem, none for what is sound.
 
+use alluvium_base::error::Result;
+
 use super::{EvalContext, FunctionRows, TableFunction};
-use crate::error::Result;
-use crate::types::{DataType as T, Datum};
+use crate::{DataType as T, Datum};
 
 const COLUMNS: &[(&str, T)] = &[("database", T::TEXT), ("relation", T::TEXT), ("page", T::INT8), ("problem", T::TEXT)];
 

@@ -1,10 +1,11 @@
 //! String functions that ignore case when their arguments are of type citext.
 
+use alluvium_base::error::Result;
+
 use super::define::{int4, scalar, string};
 use super::string::{lower, position, translate, upper};
 use super::{EvalContext, FunctionRows, ScalarFunction, TableFunction, regexp};
-use crate::error::Result;
-use crate::types::{BaseType, DataType as T, Datum};
+use crate::{BaseType, DataType as T, Datum};
 
 const C: T = T::CITEXT;
 const S: T = T::TEXT;

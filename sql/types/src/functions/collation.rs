@@ -1,11 +1,12 @@
 //! The functions that the binder puts into expressions under a collation, and the built-in functions that depend on one.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::define::{scalar, string, typed, unexpected};
 use super::pattern::ASCII_MARK;
 use super::{AggregateRef, AggregateState, Builtin, Comparison, EvalContext, FunctionRef, Intrinsic, ScalarFunction};
 use crate::collation::{Rule, case, map_elements, plain};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::{BaseType, DataType as T, Datum};
+use crate::{BaseType, DataType as T, Datum};
 
 const ANY: T = T::new(BaseType::Any);
 

@@ -1,13 +1,13 @@
 //! Password hashes of the extension `pgcrypto`: `crypt` and `gen_salt`, with Blowfish (bcrypt) and MD5.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
 use blowfish::Blowfish;
 use md5::{Digest, Md5};
 
 use super::define::{int4, scalar, string};
 use super::extensions::random_bytes;
 use super::{EvalContext, ScalarFunction};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::{DataType as T, Datum};
+use crate::{DataType as T, Datum};
 
 /// The signatures.
 pub static FUNCTIONS: &[ScalarFunction] = &[
@@ -79,7 +79,7 @@ fn bcrypt(password: &[u8], cost: u32, salt: &[u8]) -> Result<Vec<u8>> {
     let mut cipher = Blowfish::bc_init_state();
     cipher.salted_expand_key(salt, &key);
     for _ in 0..1u64 << cost {
-        crate::supervision::poll()?;
+        alluvium_base::supervision::poll()?;
         [key.as_slice(), salt].into_iter().for_each(|part| cipher.bc_expand_key(part));
     }
     let words: Vec<u32> =
@@ -107,7 +107,7 @@ fn md5_crypt(password: &[u8], salt: &[u8]) -> Result<String> {
     let bits: Vec<u8> = lengths.map(|length| if length & 1 == 1 { 0 } else { password[0] }).collect();
     let mut hash = digest(&[password, MD5_PREFIX.as_bytes(), salt, &alternate, &bits]);
     for round in 0..1000 {
-        crate::supervision::poll()?;
+        alluvium_base::supervision::poll()?;
         let (first, last) = if round % 2 == 1 { (password, &hash[..]) } else { (&hash[..], password) };
         hash = digest(&[
             first,

@@ -5,14 +5,15 @@ pub(super) mod make;
 pub(super) mod periods;
 pub(super) mod truncate;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::define::{float8, int4, interval, scalar, string, unexpected};
 use super::{EvalContext, ScalarFunction};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::datetime::{
+use crate::datetime::{
     self, DAY_US, SECOND_US, When, add_interval_in_zone, check_timestamp, civil_from_timestamp, days_in_month,
     is_infinite, local_from_utc, offset_at, parse_zone, round_to_digits, utc_from_local,
 };
-use crate::types::{DataType as T, Datum, Interval};
+use crate::{DataType as T, Datum, Interval};
 
 /// Microseconds between the Unix epoch and 2000-01-01.
 pub(super) const UNIX_EPOCH_SHIFT_US: i64 = 946_684_800 * SECOND_US;

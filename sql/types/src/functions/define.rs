@@ -1,9 +1,10 @@
 //! Builders of function signatures: [`scalar`] defines an immutable strict function, and modifiers change those
 //! properties.
 
+use alluvium_base::error::{Result, SqlError};
+
 use super::{Body, EvalContext, ScalarFunction, SessionFunction, Volatility};
-use crate::error::{Result, SqlError};
-use crate::types::{Array, BaseType, DataType, Datum, Interval, Numeric};
+use crate::{Array, BaseType, DataType, Datum, Interval, Numeric};
 
 /// The implementation of a scalar function.
 pub(crate) type Eval = fn(&EvalContext, &[Datum]) -> Result<Datum>;

@@ -2,10 +2,11 @@
 
 use std::sync::{Arc, OnceLock};
 
+use alluvium_base::error::{Result, SqlError};
+
 use super::{EvalContext, SessionFunction, SessionFunctions};
-use crate::error::{Result, SqlError};
-use crate::types::encoding::Encoding;
-use crate::types::{Datum, TypeLookup};
+use crate::encoding::Encoding;
+use crate::{Datum, TypeLookup};
 
 struct NoSession {
     types: Option<Arc<dyn TypeLookup>>,

@@ -1,9 +1,10 @@
 //! The operator `<->` of the extension `btree_gist`: the absolute difference of two numbers, dates, times or intervals.
 
+use alluvium_base::error::Result;
+
 use super::define::scalar;
 use super::{EvalContext, Overloads, ScalarFunction};
-use crate::error::Result;
-use crate::types::{DataType as T, Datum};
+use crate::{DataType as T, Datum};
 
 macro_rules! distances {
     ($($operand:ident $result:ident,)*) => {

@@ -1,12 +1,12 @@
 //! [`DocumentPath`]: a chain of `->`, `->>`, `#>` and `#>>` with constant operands, as a value that can be compared and stored.
 
+use alluvium_base::error::Result;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::json_path::{as_text, element_at, found, walk};
 use super::{FunctionRef, Intrinsic};
-use crate::error::Result;
-use crate::types::{DataType, Datum};
+use crate::{DataType, Datum};
 
 /// A path into `jsonb` documents. The default is the document itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+
 use super::define::typed;
 use super::{EvalContext, ScalarFunction};
-use crate::error::Result;
-use crate::types::{Array, BaseType, DataType as T, Datum};
+use crate::{Array, BaseType, DataType as T, Datum};
 
 const ENUM: T = T::new(BaseType::AnyEnum);
 const ARRAY: T = T::new(BaseType::AnyArray);

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
 use hmac::{EagerHash, Hmac, KeyInit, Mac};
 use rand::RngCore;
 use sha2::Digest;
 
 use super::define::{bytea, int4, scalar, string};
 use super::{EvalContext, ScalarFunction};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::{BaseType, DataType as T, Datum};
+use crate::{BaseType, DataType as T, Datum};
 
 /// An extension that CREATE EXTENSION accepts.
 #[derive(Debug)]
@@ -275,8 +275,7 @@ mod tests {
 
     #[test]
     fn names_have_the_uuids_that_postgres_gives_them() {
-        let text =
-            |value: Datum| crate::types::text::to_string(&value, T::UUID, &EvalContext::detached()).expect("text");
+        let text = |value: Datum| crate::text::to_string(&value, T::UUID, &EvalContext::detached()).expect("text");
         let name = [call("uuid_ns_url", &[]), Datum::text("http://www.postgresql.org")];
         assert_eq!(text(call("uuid_generate_v3", &name)), "cf16fe52-3365-3a1f-8572-288d8d2aaa46");
         assert_eq!(text(call("uuid_generate_v5", &name)), "e1ee1ad4-cd4e-5889-962a-4f605a68d94e");
@@ -287,8 +286,7 @@ mod tests {
 
     #[test]
     fn digests_are_those_of_pgcrypto() {
-        let hex =
-            |value: Datum| crate::types::text::to_string(&value, T::BYTEA, &EvalContext::detached()).expect("text");
+        let hex = |value: Datum| crate::text::to_string(&value, T::BYTEA, &EvalContext::detached()).expect("text");
         let texts = ["Hi There", "sha1"].map(Datum::text);
         assert_eq!(hex(call("digest", &texts)), "\\x4b3aed5f9fe40159b499536fb8a10cdf3bc62b4c");
         let texts = ["what do ya want for nothing?", "Jefe", "sha256"].map(Datum::text);

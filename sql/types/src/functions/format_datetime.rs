@@ -1,14 +1,14 @@
 //! `to_char` of moments and intervals, and the templates that `to_date` and `to_timestamp` share with it.
 
-use super::define::scalar;
-use super::define::{interval, string};
+use alluvium_base::error::{Result, SqlError, SqlState};
+
+use super::define::{interval, scalar, string};
 use super::{EvalContext, ScalarFunction};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::datetime::{
+use crate::datetime::{
     DAY_US, HOUR_US, MINUTE_US, SECOND_US, civil_from_timestamp, day_of_week, day_of_year, days_from_civil, iso_week,
     julian_day, local_from_utc, offset_at, zone_abbreviation,
 };
-use crate::types::{DataType as T, Datum};
+use crate::{DataType as T, Datum};
 
 /// The signatures.
 pub static FUNCTIONS: &[ScalarFunction] = &[
@@ -56,7 +56,7 @@ pub(super) fn pieces(template: &str) -> Result<Vec<Piece>> {
         _ => pieces.push(Piece::Literal { text: text.to_owned(), quoted }),
     };
     while let Some(first) = rest.chars().next() {
-        crate::supervision::poll()?;
+        alluvium_base::supervision::poll()?;
         if first == '"' {
             let (mut inside, mut characters) = (String::new(), rest[1..].char_indices());
             let mut end = rest.len();
@@ -204,7 +204,7 @@ fn print(parts: &Parts, template: &str) -> Result<Datum> {
     }
     let mut out = String::new();
     for piece in pieces(template)? {
-        crate::supervision::poll()?;
+        alluvium_base::supervision::poll()?;
         match piece {
             Piece::Literal { text, .. } => out.push_str(&text),
             Piece::Field { name, .. } if parts.days.is_none() && CALENDAR.contains(&name) => {

@@ -1,10 +1,11 @@
 //! `to_char` of numbers, and `to_number`.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::ScalarFunction;
 use super::define::{float8, int8, numeric, scalar, string};
 use super::format_datetime::ordinal_ending;
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::{DataType as T, Datum, Numeric};
+use crate::{DataType as T, Datum, Numeric};
 
 /// The signatures.
 pub static FUNCTIONS: &[ScalarFunction] = &[
@@ -72,7 +73,7 @@ impl Template {
         let mut template = Template { fill: true, ..Self::default() };
         let (mut rest, mut shifted) = (text, false);
         while let Some(first) = rest.chars().next() {
-            crate::supervision::poll()?;
+            alluvium_base::supervision::poll()?;
             let starts = |word: &str| rest.get(..word.len()).is_some_and(|head| head.eq_ignore_ascii_case(word));
             let (piece, length) = match first {
                 '"' => {

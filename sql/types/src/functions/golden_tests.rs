@@ -1,9 +1,10 @@
 //! Functions and operators compared with PostgreSQL's answers.
 
+use alluvium_base::error::Result;
+
 use super::Overloads;
-use crate::error::Result;
-use crate::types::cast::{apply_modifier, cast};
-use crate::types::{DataType, Datum, golden, text};
+use crate::cast::{apply_modifier, cast};
+use crate::{DataType, Datum, golden, text};
 
 #[test]
 fn calls_answer_as_in_postgres() {

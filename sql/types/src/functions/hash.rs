@@ -7,7 +7,7 @@ pub use partition::{has_partition_hash, partition_hash};
 
 use super::ScalarFunction;
 use super::define::{int8, scalar};
-use crate::types::{DataType as T, Datum};
+use crate::{DataType as T, Datum};
 
 type State = [u32; 3];
 

@@ -3,12 +3,12 @@
 //! A scan of a table with its descendants identifies a row by a *member locator*: the OID of the row's table, a byte of flags for
 //! `ctid`, and the row's locator in that table.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
 use bytes::Bytes;
 
 use super::define::{boolean, bytea, oid, scalar, session, typed, unexpected};
 use super::{EvalContext, ScalarFunction, SessionFunction as F, TableFunction, partition_hash};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::{BaseType, DataType as T, Datum, PartitionEntry};
+use crate::{BaseType, DataType as T, Datum, PartitionEntry};
 
 /// The flag of a locator whose last byte tells of long values, and that of a key which is one integer.
 const MARKED: u8 = 1;
@@ -36,7 +36,7 @@ pub static MEMBER_POSITION: ScalarFunction = scalar("ctid", &[T::BYTEA], T::TID,
         return Err(SqlError::unsupported("ctid of a row that is being written"));
     };
     let key = &locator[..locator.len().saturating_sub(usize::from(flags & MARKED != 0))];
-    Ok(Datum::Bytea(crate::types::tid::of_row_key(key, flags & INTEGER != 0)))
+    Ok(Datum::Bytea(crate::tid::of_row_key(key, flags & INTEGER != 0)))
 });
 
 /// The member locator of a row that has just been written: only its table is known.

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
 use serde_json::{Map, Value};
 
 use super::define::{array, jsonb, scalar, string, typed};
 use super::json_member::model_row;
 use super::{EvalContext, FunctionRows, ScalarFunction, TableFunction};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::{Array, BaseType, DataType as T, Datum, Record, hstore, json};
+use crate::{Array, BaseType, DataType as T, Datum, Record, hstore, json};
 
 const ELEMENT: T = T::new(BaseType::AnyElement);
 const TEXTS: T = T::array_of(BaseType::Text);
@@ -104,8 +104,7 @@ fn as_json(value: &Datum) -> Result<Datum> {
 fn of_row(context: &EvalContext, args: &[Datum], types: &[T]) -> Result<Datum> {
     let row = model_row("hstore", &args[0], types[0], context)?;
     let pair = |(field, (name, data_type)): (&Datum, &(String, T))| {
-        let shown =
-            (!field.is_null()).then(|| crate::types::text::to_string(field, *data_type, context)).transpose()?;
+        let shown = (!field.is_null()).then(|| crate::text::to_string(field, *data_type, context)).transpose()?;
         Ok((name.clone(), shown.map_or(Value::Null, Value::String)))
     };
     datum(row.values.iter().zip(&row.row_type.columns).map(pair).collect::<Result<_>>()?)
@@ -119,8 +118,7 @@ fn populate_record(context: &EvalContext, args: &[Datum], types: &[T]) -> Result
     }
     for (field, (name, data_type)) in row.values.iter_mut().zip(&row.row_type.columns) {
         if let Some(value) = map(&args[1])?.get(name) {
-            *field =
-                value.as_str().map_or(Ok(Datum::Null), |text| crate::types::text::parse(text, *data_type, context))?;
+            *field = value.as_str().map_or(Ok(Datum::Null), |text| crate::text::parse(text, *data_type, context))?;
         }
         context.check_domain(field, *data_type)?;
     }
@@ -140,7 +138,7 @@ twice! {
     "slice_array" "->" &[T::HSTORE, TEXTS], TEXTS, |_, args| {
         let map = map(&args[0])?;
         let found = |key: &Datum| {
-            crate::supervision::poll()?;
+            alluvium_base::supervision::poll()?;
             Ok(if key.is_null() { Datum::Null } else { text(map.get(string(key)?)) })
         };
         let keys = array(&args[1])?;

@@ -1,9 +1,9 @@
 //! Server and session state that functions and system views read: sessions, settings, locks and sizes.
 
-use storage::{Lsn, TreeId};
+use alluvium_base::error::{Result, SqlError};
+use alluvium_storage::{Lsn, TreeId};
 
-use crate::error::{Result, SqlError};
-use crate::types::{DataType, TypeLookup};
+use crate::{DataType, TypeLookup};
 
 type Oid = u32;
 
@@ -150,7 +150,7 @@ pub struct StatementTotals {
     pub mean_ms: f64,
     /// Sum of the squares of what executions differed from the mean.
     pub squares: f64,
-    pub reads: base::page_reads::PageReads,
+    pub reads: alluvium_base::page_reads::PageReads,
 }
 
 impl StatementTotals {
@@ -168,7 +168,7 @@ pub struct Activity {
     pub database: Oid,
     pub role: Oid,
     pub application_name: String,
-    pub client_address: Option<std::sync::Arc<crate::types::Inet>>,
+    pub client_address: Option<std::sync::Arc<crate::Inet>>,
     pub client_port: Option<i32>,
     /// Version of the protocol and cipher that encrypt the connection.
     pub encryption: Option<(String, String)>,

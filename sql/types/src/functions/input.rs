@@ -3,10 +3,11 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::define::{boolean, scalar, string};
 use super::{EvalContext, ScalarFunction, TableFunction};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::{Array, BaseType, DataType as T, Datum, text};
+use crate::{Array, BaseType, DataType as T, Datum, text};
 
 const TEXTS: T = T::array_of(BaseType::Text);
 const CSTRINGS: &[T] = &[T::array_of(BaseType::Cstring)];

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
 use serde_json::Value;
 
 use super::define::{jsonb, scalar, string};
 use super::json_path::as_text;
 use super::{EvalContext, FunctionRows, ScalarFunction, TableFunction};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::{DataType as T, Datum, Row, json};
+use crate::{DataType as T, Datum, Row, json};
 
 /// The signatures.
 pub static FUNCTIONS: &[ScalarFunction] = &[
@@ -147,7 +147,7 @@ fn object_text<'a>(text: &'a str, function: &str) -> Result<&'a str> {
 }
 
 fn cut(item: &str, as_texts: bool) -> Result<Datum> {
-    crate::supervision::poll()?;
+    alluvium_base::supervision::poll()?;
     Ok(match (as_texts, item) {
         (false, item) => Datum::Json(item.into()),
         (true, "null") => Datum::Null,
@@ -186,7 +186,7 @@ fn pieces(text: &str) -> Result<Vec<&str>> {
             b'[' | b'{' => depth += 1,
             b']' | b'}' => depth -= 1,
             b',' if depth == 1 => {
-                crate::supervision::poll()?;
+                alluvium_base::supervision::poll()?;
                 pieces.push(text[start..at].trim());
                 start = at + 1;
             }

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
 use serde_json::Value;
 
 use super::define::{array, boolean, scalar, string, typed};
 use super::{EvalContext, ScalarFunction};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::datetime::{DateStyle, format_date, format_timestamp, format_timestamptz};
-use crate::types::{Array, BaseType, DataType as T, Datum, Record, json, text};
+use crate::datetime::{DateStyle, format_date, format_timestamp, format_timestamptz};
+use crate::{Array, BaseType, DataType as T, Datum, Record, json, text};
 
 const ANY: T = T::new(BaseType::Any);
 const ANY_ARRAY: T = T::new(BaseType::AnyArray);
@@ -116,7 +116,7 @@ pub(crate) fn to_json(context: &EvalContext, value: &Datum, data_type: T) -> Res
 
 /// Appends the value as JSON text: numbers and bools bare, moments in ISO 8601, the rest as strings.
 pub(crate) fn write_json(context: &EvalContext, value: &Datum, data_type: T, out: &mut String) -> Result<()> {
-    crate::supervision::poll()?;
+    alluvium_base::supervision::poll()?;
     match value {
         Datum::Null => out.push_str("null"),
         Datum::Bool(value) => out.push_str(if *value { "true" } else { "false" }),
@@ -230,7 +230,7 @@ fn write_list(context: &EvalContext, array: &Array, separator: &str, out: &mut S
 
 /// The value as a jsonb.
 pub fn to_jsonb(context: &EvalContext, value: &Datum, data_type: T) -> Result<Value> {
-    crate::supervision::poll()?;
+    alluvium_base::supervision::poll()?;
     Ok(match value {
         Datum::Null => Value::Null,
         Datum::Bool(value) => Value::Bool(*value),

@@ -3,13 +3,13 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
 use serde_json::Value;
 
 use super::define::{string, typed, unexpected};
 use super::json::{items, members};
 use super::{EvalContext, FunctionRef, FunctionRows, ScalarFunction, TableFunction, TableFunctionRef};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::{Array, BaseType, DataType as T, Datum, Record, json, text};
+use crate::{Array, BaseType, DataType as T, Datum, Record, json, text};
 
 const ANY: T = T::new(BaseType::Any);
 const ELEMENT: T = T::new(BaseType::AnyElement);
@@ -196,7 +196,7 @@ fn populate_recordset(function: &str, args: &[Datum], context: &EvalContext) -> 
 
 /// A row with the fields replaced that an object has members for. All fields must obey their domains.
 fn populate(mut row: Record, object: &Object<'_>, context: &EvalContext) -> Result<Datum> {
-    crate::supervision::descend()?;
+    alluvium_base::supervision::descend()?;
     for (value, (name, data_type)) in row.values.iter_mut().zip(&row.row_type.columns) {
         if let Some(node) = object.get(name) {
             *value = convert(node, *data_type, value, name, context)?;

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
 use serde_json::Value;
 
 use super::define::{boolean, jsonb, scalar, string};
 use super::json::{items, members};
 use super::json_path::{Edit, delete_path, set};
 use super::{EvalContext, ScalarFunction};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::{BaseType, DataType as T, Datum, json};
+use crate::{BaseType, DataType as T, Datum, json};
 
 const J: T = T::JSONB;
 const PATH: T = T::array_of(BaseType::Text);
@@ -51,7 +51,7 @@ fn strip_value(value: &Value, in_arrays: bool) -> Value {
 
 /// Appends a valid document without its nulls and its white space.
 fn strip_text(text: &str, in_arrays: bool, out: &mut String) -> Result<()> {
-    crate::supervision::descend()?;
+    alluvium_base::supervision::descend()?;
     let (parts, brackets): (Vec<(Option<String>, &str)>, _) = match text.as_bytes().first() {
         Some(b'{') => (members(text)?.into_iter().map(|(key, value)| (Some(key), value)).collect(), ['{', '}']),
         Some(b'[') => (items(text)?.into_iter().map(|item| (None, item)).collect(), ['[', ']']),

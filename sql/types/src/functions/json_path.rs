@@ -4,13 +4,13 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::supervision::Polled;
 use serde_json::Value;
 
 use super::ScalarFunction;
 use super::define::{array, boolean, int4, jsonb, scalar, string};
-use crate::error::{Result, SqlError, SqlState};
-use crate::supervision::Polled;
-use crate::types::{BaseType, DataType as T, Datum, json};
+use crate::{BaseType, DataType as T, Datum, json};
 
 const TEXTS: T = T::array_of(BaseType::Text);
 
@@ -63,7 +63,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     })
     .infix(),
     scalar("||", &[T::JSONB, T::JSONB], T::JSONB, |_, args| {
-        let _reserved = crate::memory::reserve(args[0].heap_bytes() + args[1].heap_bytes())?;
+        let _reserved = alluvium_base::memory::reserve(args[0].heap_bytes() + args[1].heap_bytes())?;
         Ok(document(concatenate(jsonb(&args[0])?, jsonb(&args[1])?)))
     })
     .infix(),
@@ -316,7 +316,7 @@ fn edit(
 fn slice(from: &Datum, path: &[&str], as_text: bool) -> Result<Datum> {
     let mut rest = string(from)?.trim();
     for step in path {
-        crate::supervision::poll()?;
+        alluvium_base::supervision::poll()?;
         let next = match rest.as_bytes().first() {
             Some(b'{') => super::json::members(rest)?.into_iter().rev().find(|(key, _)| key == step).map(|pair| pair.1),
             Some(b'[') => {

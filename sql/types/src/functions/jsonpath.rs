@@ -6,6 +6,7 @@ mod run;
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -13,9 +14,8 @@ use serde_json::Value;
 use super::define::{boolean, jsonb, scalar, string};
 use super::pattern::{Options, Pattern};
 use super::{EvalContext, FunctionRows, ScalarFunction, TableFunction};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::jsonpath::{JsonPath, parse};
-use crate::types::{DataType as T, Datum};
+use crate::jsonpath::{JsonPath, parse};
+use crate::{DataType as T, Datum};
 
 const J: T = T::JSONB;
 const P: T = T::JSONPATH;

@@ -1,9 +1,10 @@
 //! Mathematical functions.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::ScalarFunction;
 use super::define::{float8, int4, int8, numeric, scalar};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::{DataType as T, Datum, Numeric};
+use crate::{DataType as T, Datum, Numeric};
 
 macro_rules! float_functions {
     ($($name:literal => $eval:expr),* $(,)?) => {
@@ -161,7 +162,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
         }
         (2..=limit)
             .try_fold(Numeric::ONE, |product, factor| {
-                crate::supervision::poll().and_then(|()| product.mul(&factor.into()))
+                alluvium_base::supervision::poll().and_then(|()| product.mul(&factor.into()))
             })
             .map(Datum::Numeric)
     }),
@@ -304,7 +305,7 @@ fn gcd_numeric(args: &[Datum]) -> Result<Numeric> {
     let scale = i32::from(a.scale().max(b.scale()).unwrap_or(0));
     let (mut a, mut b) = (a.abs(), b.abs());
     while !b.is_zero() {
-        crate::supervision::poll()?;
+        alluvium_base::supervision::poll()?;
         (a, b) = (b.clone(), a.rem(&b)?);
     }
     Ok(a.round(scale))

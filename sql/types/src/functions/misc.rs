@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{SqlError, SqlState};
+
 use super::define::{scalar, typed};
 use super::{FunctionRef, ScalarFunction};
-use crate::error::{SqlError, SqlState};
-use crate::types::{BaseType, DataType as T, Datum, Record};
+use crate::{BaseType, DataType as T, Datum, Record};
 
 const ANY: T = T::new(BaseType::Any);
 
@@ -68,9 +69,9 @@ pub fn row_null_test(negated: bool) -> FunctionRef {
 }
 
 /// Whether two rows have identical fields, which is stricter than equal ones.
-fn same_image(args: &[Datum]) -> crate::error::Result<bool> {
+fn same_image(args: &[Datum]) -> alluvium_base::error::Result<bool> {
     match args {
-        [Datum::Record(left), Datum::Record(right)] => Ok(crate::types::rows_identical(&left.values, &right.values)),
+        [Datum::Record(left), Datum::Record(right)] => Ok(crate::rows_identical(&left.values, &right.values)),
         _ => Err(super::define::unexpected(&args[0])),
     }
 }

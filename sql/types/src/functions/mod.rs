@@ -76,6 +76,7 @@ use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 
 pub use administration::{NAME_CHARACTER, ROW_POSITION};
+use alluvium_base::error::Result;
 pub use datetime::extract::unit_name;
 pub use document_path::DocumentPath;
 pub use format_settings::{FormatSettings, Formats};
@@ -102,10 +103,9 @@ pub use routine::{AggregateSteps, Routine, RoutineBody};
 pub use session::IDENTITY_NEXT;
 pub use session_function::SessionFunction;
 
-use crate::error::Result;
-use crate::types::datetime::DateStyle;
-use crate::types::encoding::Encoding;
-use crate::types::{BaseType, DataType, Datum, Row, TypeLookup};
+use crate::datetime::DateStyle;
+use crate::encoding::Encoding;
+use crate::{BaseType, DataType, Datum, Row, TypeLookup};
 
 /// The context in which functions are evaluated. The session fills it once a statement.
 #[derive(Clone)]
@@ -125,7 +125,7 @@ pub struct EvalContext {
     /// Functions that need the session, the catalog or the store (nextval, current_user, pg_get_indexdef …).
     pub session: Arc<dyn SessionFunctions>,
     /// The running statement, if it calls routines: STABLE and IMMUTABLE ones read through it.
-    pub statement: Option<base::store::Statement>,
+    pub statement: Option<alluvium_base::store::Statement>,
 }
 
 impl EvalContext {
@@ -172,11 +172,11 @@ pub trait SessionFunctions: Send + Sync {
     fn call(&self, function: SessionFunction, args: &[Datum], context: &EvalContext) -> Result<Datum>;
     /// Runs a function of the catalog that returns one value.
     fn call_routine(self: Arc<Self>, routine: &Routine, _args: &[Datum], _context: &EvalContext) -> Result<Datum> {
-        Err(crate::error::SqlError::unsupported(format!("calling {}() outside of a session", routine.name)))
+        Err(alluvium_base::error::SqlError::unsupported(format!("calling {}() outside of a session", routine.name)))
     }
     /// Runs a function of the catalog for rows.
     fn open_routine(self: Arc<Self>, routine: &Routine, _args: &[Datum], _: &EvalContext) -> Result<FunctionRows> {
-        Err(crate::error::SqlError::unsupported(format!("calling {}() outside of a session", routine.name)))
+        Err(alluvium_base::error::SqlError::unsupported(format!("calling {}() outside of a session", routine.name)))
     }
     /// Checks the body of a routine that has just been created.
     fn validate_function(self: Arc<Self>, _oid: u32) -> Result<()> {
@@ -194,7 +194,7 @@ pub trait SessionFunctions: Send + Sync {
     }
     /// Tests a value against the constraints of a domain, or of the elements of an array type: 23502, 23514.
     fn check_domain(&self, _value: &Datum, _domain: u32, _context: &EvalContext) -> Result<()> {
-        Err(crate::error::SqlError::unsupported("checking a domain without a session"))
+        Err(alluvium_base::error::SqlError::unsupported("checking a domain without a session"))
     }
     /// The session's generator of random numbers, which `setseed` starts.
     fn generator(&self) -> Option<&Generator> {
@@ -204,28 +204,28 @@ pub trait SessionFunctions: Send + Sync {
     fn clock_was_read(&self) {}
     /// Starts a query that cannot write, at the snapshot of the calling statement. Returns the types of its columns, and its rows.
     fn open_query(self: Arc<Self>, _sql: &str, _context: &EvalContext) -> Result<(Vec<DataType>, FunctionRows)> {
-        Err(crate::error::SqlError::unsupported("running a query without a session"))
+        Err(alluvium_base::error::SqlError::unsupported("running a query without a session"))
     }
     /// `work_mem` in bytes, and the space for temporary files beyond it.
-    fn sort_space(&self) -> Result<(usize, Arc<storage::spill::SpillSpace>)> {
-        Err(crate::error::SqlError::unsupported("sorting without a session"))
+    fn sort_space(&self) -> Result<(usize, Arc<alluvium_storage::spill::SpillSpace>)> {
+        Err(alluvium_base::error::SqlError::unsupported("sorting without a session"))
     }
     /// The session's interrupt, for threads that work for its statement.
-    fn interrupt(&self) -> Option<&base::interrupt::Interrupt> {
+    fn interrupt(&self) -> Option<&alluvium_base::interrupt::Interrupt> {
         None
     }
     /// The error to stop with, when the statement was cancelled or has timed out. Functions that can run long poll it.
     fn check_interrupt(&self) -> Result<()> {
-        self.interrupt().map_or(Ok(()), base::interrupt::Interrupt::check)?;
+        self.interrupt().map_or(Ok(()), alluvium_base::interrupt::Interrupt::check)?;
         // A thread of the columnar engine also works for its part.
-        crate::supervision::poll()
+        alluvium_base::supervision::poll()
     }
     /// The session's aliases of wide tids.
-    fn tid_aliases(&self) -> Option<&crate::types::TidAliases> {
+    fn tid_aliases(&self) -> Option<&crate::TidAliases> {
         None
     }
     /// Sends a NOTICE to the client, if there is one.
-    fn notice(&self, _notice: crate::error::SqlError) {}
+    fn notice(&self, _notice: alluvium_base::error::SqlError) {}
     /// 42501 if a name is qualified by a schema that the current role may not use.
     fn require_schema_usage(&self, _name: &str) -> Result<()> {
         Ok(())
@@ -252,7 +252,7 @@ pub trait SessionFunctions: Send + Sync {
     }
     /// The rows of `alluvium_check`: of one relation, or of everything.
     fn check(&self, _relation: Option<u32>, _context: &EvalContext) -> Result<Vec<Row>> {
-        Err(crate::error::SqlError::unsupported("alluvium_check without a session"))
+        Err(alluvium_base::error::SqlError::unsupported("alluvium_check without a session"))
     }
     /// Data for system views that is not in the catalog.
     fn system_information(&self) -> &dyn information::SystemInformation {

@@ -1,9 +1,10 @@
 //! Operators and functions of money.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::ScalarFunction;
 use super::define::{float8, int8, scalar, unexpected};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::{DataType as T, Datum};
+use crate::{DataType as T, Datum};
 
 fn cents(value: &Datum) -> Result<i64> {
     match value {

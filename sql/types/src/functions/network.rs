@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::ScalarFunction;
 use super::define::{int4, int8, scalar, unexpected};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::{DataType as T, Datum, Inet};
+use crate::{DataType as T, Datum, Inet};
 
 fn inet(value: &Datum) -> Result<&Inet> {
     match value {

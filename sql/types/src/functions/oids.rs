@@ -10,7 +10,7 @@ use std::sync::LazyLock;
 
 use hashbrown::HashMap;
 
-use crate::types::DataType;
+use crate::DataType;
 
 /// The OIDs in an operator's `pg_operator` row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,10 +3,11 @@
 //! The executor implements them, and no call by name reaches them. Both are volatile, so the planner neither copies nor folds
 //! them. Their first argument is a literal: the number of a slot that is unique in the statement.
 
+use alluvium_base::error::{Result, SqlError};
+
 use super::define::scalar;
 use super::{ANY, EvalContext, FunctionRef, ScalarFunction};
-use crate::error::{Result, SqlError};
-use crate::types::{DataType, Datum};
+use crate::{DataType, Datum};
 
 /// `(slot, value, body)`: stores `value` in the slot, then evaluates `body`.
 pub static WITH_OPERAND: ScalarFunction =

@@ -3,12 +3,13 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+
 use super::resolve::{self, Overload, Resolved};
 use super::{
     AggregateRef, Builtin, EvalContext, FunctionKind, FunctionRef, Routine, Signature, TableFunctionRef, registry,
 };
-use crate::error::Result;
-use crate::types::DataType;
+use crate::DataType;
 
 /// The candidates for a call, in the order of the search path. Of two with the same argument types, the first hides the other.
 pub struct Overloads<'a> {

@@ -2,16 +2,14 @@
 
 mod fields;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
 use fields::{Convention, Fields};
 
 use super::define::{scalar, string};
 use super::format_datetime::{DAYS, MONTHS, Piece, ROMAN_MONTHS, pieces};
 use super::{EvalContext, ScalarFunction};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::datetime::{
-    SECOND_US, check_date, check_timestamp, round_to_digits, timestamp_from_parts, utc_from_local,
-};
-use crate::types::{DataType as T, Datum};
+use crate::datetime::{SECOND_US, check_date, check_timestamp, round_to_digits, timestamp_from_parts, utc_from_local};
+use crate::{DataType as T, Datum};
 
 /// The signatures.
 pub static FUNCTIONS: &[ScalarFunction] = &[

@@ -18,16 +18,15 @@ mod tree;
 
 use std::sync::Arc;
 
-use hashbrown::HashMap;
-use parking_lot::Mutex;
-use smallvec::{SmallVec, smallvec};
-
-use crate::error::{Result, SqlError, SqlState};
-use crate::supervision::poll;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::supervision::poll;
 use automaton::Automaton;
+use hashbrown::HashMap;
 pub use options::{ASCII_MARK, Options};
+use parking_lot::Mutex;
 use prefilter::{Outcome, Prefilter};
 use simulation::Simulation;
+use smallvec::{SmallVec, smallvec};
 
 /// Byte offsets of the start and the end of a match, and then of each group.
 pub type Found = SmallVec<[Option<(usize, usize)>; 4]>;

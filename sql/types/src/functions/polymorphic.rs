@@ -1,8 +1,9 @@
 //! [`Polymorphic`]: the actual types of the polymorphic pseudo-types in one call.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::resolve::unify;
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::{BaseType, DataType, RangeTypes, TYPES, TypeLookup};
+use crate::{BaseType, DataType, RangeTypes, TYPES, TypeLookup};
 
 /// The types that the two families, `anyelement` and `anycompatible`, stand for. They are independent of each other.
 #[derive(Clone, Copy, Debug, Default)]

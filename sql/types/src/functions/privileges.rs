@@ -2,7 +2,7 @@
 
 use super::define::session;
 use super::{ScalarFunction, SessionFunction as F};
-use crate::types::DataType as T;
+use crate::DataType as T;
 
 macro_rules! on_object {
     ($($name:ident $([$column:expr])?),* $(,)?) => {

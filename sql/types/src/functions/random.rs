@@ -1,11 +1,11 @@
 //! Random numbers. After `setseed` a session draws from a generator of its own, which gives the numbers that PostgreSQL gives.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
 use num_bigint::{BigInt, BigUint};
 
 use super::define::{float8, int8, numeric, scalar};
 use super::{EvalContext, ScalarFunction};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::{DataType as T, Datum, Numeric};
+use crate::{DataType as T, Datum, Numeric};
 
 /// The signatures.
 pub static FUNCTIONS: &[ScalarFunction] = &[

@@ -3,11 +3,12 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::define::{scalar, string, unexpected};
 use super::{EvalContext, ScalarFunction, TableFunction};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::range::{Ranges, Span};
-use crate::types::{DataType as T, Datum};
+use crate::range::{Ranges, Span};
+use crate::{DataType as T, Datum};
 
 fn ranges(value: &Datum) -> Result<&Ranges> {
     match value {

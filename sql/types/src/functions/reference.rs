@@ -2,15 +2,16 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_base::{memory, supervision};
+
 use super::intrinsic::{QUICK_FUNCTIONS, QUICK_OPERATORS};
 use super::routine::UserAggregate;
 use super::{
     AggregateFunction, AggregateState, Body, Comparison, EvalContext, FunctionRows, Intrinsic, Routine, RoutineBody,
     ScalarFunction, TableFunction, Volatility, oids,
 };
-use crate::error::Result;
-use crate::types::{DataType, Datum, Record, Row, RowType};
-use crate::{memory, supervision};
+use crate::{DataType, Datum, Record, Row, RowType};
 
 /// The ways in which a function is called.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

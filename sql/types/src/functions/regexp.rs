@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::supervision::Polled;
+
 use super::define::{int4, scalar, string};
 use super::pattern::{ASCII_MARK, Found, Options, Pattern};
 use super::{EvalContext, FunctionRows, ScalarFunction, TableFunction};
-use crate::error::{Result, SqlError, SqlState};
-use crate::supervision::Polled;
-use crate::types::{Array, BaseType, DataType as T, Datum};
+use crate::{Array, BaseType, DataType as T, Datum};
 
 const TEXTS: T = T::array_of(BaseType::Text);
 const S: T = T::TEXT;
@@ -301,7 +302,7 @@ fn fill(text: &str, found: &Found, replacement: &str, out: &mut String) -> Resul
             Some(other) => out.extend(['\\', other]),
         }
     }
-    crate::memory::check_value_bytes(out.len())
+    alluvium_base::memory::check_value_bytes(out.len())
 }
 
 fn count(_: &EvalContext, args: &[Datum]) -> Result<Datum> {

@@ -1,7 +1,8 @@
 //! The built-in functions by name. Calls are resolved through [`super::Overloads`], which adds those of the catalog.
 
-use hashbrown::HashMap;
 use std::sync::LazyLock;
+
+use hashbrown::HashMap;
 
 use super::{AggregateFunction, Builtin, FunctionRef, ScalarFunction, TableFunction};
 
@@ -73,7 +74,7 @@ static TOPICS: &[&[ScalarFunction]] = &[
 
 /// [`TOPICS`], then the functions of extension types.
 static SCALARS: LazyLock<Vec<&[ScalarFunction]>> = LazyLock::new(|| {
-    let extensions = crate::types::TYPES.iter().filter_map(|info| info.base.extension());
+    let extensions = crate::TYPES.iter().filter_map(|info| info.base.extension());
     TOPICS.iter().chain(extensions.flat_map(|of| of.functions)).copied().collect()
 });
 
@@ -92,7 +93,7 @@ static TABLE_FUNCTIONS: &[&[TableFunction]] = &[
     super::array::TABLE_FUNCTIONS,
     super::check::TABLE_FUNCTIONS,
     super::input::TABLE_FUNCTIONS,
-    crate::types::extension::snapshot::TABLE_FUNCTIONS,
+    crate::extension::snapshot::TABLE_FUNCTIONS,
     super::hstore::TABLE_FUNCTIONS,
     super::json::TABLE_FUNCTIONS,
     &super::json_member::TABLE_FUNCTIONS,

@@ -1,11 +1,12 @@
 //! Overload resolution: candidate selection as in PostgreSQL's manual, "Type Conversion", chapters 10.2 (operators),
 //! 10.3 (functions) and 10.5 (UNION, CASE and related constructs).
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::{Builtin, FunctionRef, Polymorphic, Signature};
-use crate::error::{Result, SqlError, SqlState};
+use crate::cast::{CastContext, can_cast};
 use crate::functions::EvalContext;
-use crate::types::cast::{CastContext, can_cast};
-use crate::types::{BaseType, Category, DataType};
+use crate::{BaseType, Category, DataType};
 
 #[cfg(test)]
 #[path = "resolve_tests.rs"]

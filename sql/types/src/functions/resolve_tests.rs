@@ -1,9 +1,8 @@
 //! Tests of overload resolution. Expectations are PostgreSQL 15's (`pg_typeof`, and its error messages).
 
 use super::common_type;
-use crate::functions::EvalContext;
-use crate::functions::{FunctionKind, Overloads};
-use crate::types::{BaseType, DataType};
+use crate::functions::{EvalContext, FunctionKind, Overloads};
+use crate::{BaseType, DataType};
 
 const UNKNOWN: DataType = DataType::UNKNOWN;
 

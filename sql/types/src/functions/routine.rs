@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+
 use super::{AggregateState, EvalContext, FunctionKind, FunctionRef, Signature, Volatility};
-use crate::error::Result;
-use crate::types::{DataType, Datum, RowType};
+use crate::{DataType, Datum, RowType};
 
 /// A function of the catalog as one call uses it. The binder resolves its polymorphic types; before that it is a candidate with
 /// the declared ones. The body is looked up by OID when the call runs.

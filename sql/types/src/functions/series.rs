@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::operators::mistyped;
 use super::{EvalContext, TableFunction};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::{DataType, Datum, Interval, Numeric, Row, datetime};
+use crate::{DataType, Datum, Interval, Numeric, Row, datetime};
 
 type Rows = Box<dyn Iterator<Item = Result<Row>> + Send>;
 

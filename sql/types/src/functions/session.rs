@@ -2,8 +2,8 @@
 
 use super::define::{array, scalar, session};
 use super::{ScalarFunction, SessionFunction as F, TableFunction};
-use crate::types::text::{format_type_oid, type_of_oid};
-use crate::types::{BaseType, DataType as T, Datum};
+use crate::text::{format_type_oid, type_of_oid};
+use crate::{BaseType, DataType as T, Datum};
 
 const NAMES: T = T::array_of(BaseType::Name);
 
@@ -175,7 +175,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     }),
     scalar("pg_column_size", &[T::new(BaseType::Any)], T::INT4, |_, args| {
         let mut bytes = Vec::new();
-        crate::types::codec::encode_value(&args[0], &mut bytes);
+        crate::codec::encode_value(&args[0], &mut bytes);
         Ok(Datum::Int4(bytes.len() as i32))
     })
     .stable(),

@@ -1,13 +1,14 @@
 //! String functions.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::memory::reserve_value;
+use alluvium_base::supervision::{Polled, poll};
+
 use super::ScalarFunction;
 use super::define::{bytea, int4, int8, scalar, string, typed};
-use crate::error::{Result, SqlError, SqlState};
-use crate::memory::reserve_value;
-use crate::supervision::{Polled, poll};
-use crate::types::cast::cast;
-use crate::types::text::quote_identifier;
-use crate::types::{BaseType, DataType as T, Datum, text};
+use crate::cast::cast;
+use crate::text::quote_identifier;
+use crate::{BaseType, DataType as T, Datum, text};
 
 const ANY: T = T::new(BaseType::Any);
 const ELEMENT: T = T::new(BaseType::AnyElement);
@@ -235,7 +236,7 @@ pub(super) fn translate(text: &str, from: &str, to: &str) -> Result<String> {
 
 /// Appends to a text that is being built in a loop. Errors as for [`reserve_value`] and [`poll`].
 pub(crate) fn append(out: &mut String, piece: &str) -> Result<()> {
-    crate::memory::check_value_bytes(out.len() + piece.len())?;
+    alluvium_base::memory::check_value_bytes(out.len() + piece.len())?;
     poll()?;
     out.push_str(piece);
     Ok(())
@@ -249,7 +250,7 @@ fn replace(text: &str, old: &str, new: &str) -> Result<Datum> {
         copied = at + old.len();
     }
     out.push_str(&text[copied..]);
-    let _reserved = crate::memory::reserve(out.len())?;
+    let _reserved = alluvium_base::memory::reserve(out.len())?;
     Ok(Datum::text(out))
 }
 

@@ -1,11 +1,12 @@
 //! `format()`: `%s`, `%I`, `%L`, `%%`, with position, `-` and width.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::EvalContext;
 use super::define::{int8, string};
 use super::string::{append, quote_literal};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::text::{self, quote_identifier};
-use crate::types::{DataType, Datum};
+use crate::text::{self, quote_identifier};
+use crate::{DataType, Datum};
 
 fn invalid(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
@@ -85,7 +86,7 @@ pub(super) fn format(context: &EvalContext, args: &[Datum], types: &[DataType]) 
             (_, false) => quote_literal(&plain()?),
         };
         let missing = (width.unsigned_abs() as usize).saturating_sub(piece.chars().count());
-        let _reserved = crate::memory::reserve_value(missing)?;
+        let _reserved = alluvium_base::memory::reserve_value(missing)?;
         let spaces = " ".repeat(missing);
         let (first, second) = if left || width < 0 { (&piece, &spaces) } else { (&spaces, &piece) };
         append(&mut out, first)?;

@@ -1,9 +1,10 @@
 //! The built-in trigger functions as the catalog lists them. Only triggers run them, and the session implements those calls.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::define::scalar;
 use super::{EvalContext, ScalarFunction};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::{DataType as T, Datum};
+use crate::{DataType as T, Datum};
 
 fn not_a_trigger(_: &EvalContext, _: &[Datum]) -> Result<Datum> {
     Err(SqlError::new(SqlState::TRIGGER_PROTOCOL_VIOLATED, "trigger functions can only be called as triggers"))

@@ -6,10 +6,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError};
+
 use super::define::{float8, scalar, string};
 use super::{EvalContext, Intrinsic, ScalarFunction, SessionFunction};
-use crate::error::{Result, SqlError};
-use crate::types::{Array, BaseType, DataType as T, Datum};
+use crate::{Array, BaseType, DataType as T, Datum};
 
 /// Three characters.
 pub type Trigram = [char; 3];
@@ -128,7 +129,7 @@ pub fn trigrams(text: &str) -> Result<BTreeSet<Trigram>> {
 fn add_word(word: &str, found: &mut impl Extend<Trigram>) -> Result<()> {
     let mut last = [' '; 3];
     for next in word.chars().flat_map(char::to_lowercase).chain([' ']) {
-        crate::supervision::poll()?;
+        alluvium_base::supervision::poll()?;
         last = [last[1], last[2], next];
         found.extend([last]);
     }

@@ -4,15 +4,15 @@
 
 use std::sync::LazyLock;
 
+use alluvium_base::error::Result;
 use hashbrown::HashMap;
 use icu_normalizer::DecomposingNormalizerBorrowed as Normalizer;
 
 use super::define::{scalar, string};
 use super::{EvalContext, ScalarFunction};
-use crate::error::Result;
 use crate::functions::define::oid;
 use crate::text_search::functions::filtered;
-use crate::types::{BaseType, DataType as T, Datum};
+use crate::{BaseType, DataType as T, Datum};
 
 /// The signatures.
 pub static FUNCTIONS: &[ScalarFunction] = &[

@@ -2,12 +2,12 @@
 
 use std::borrow::Cow;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
 use icu_normalizer::{ComposingNormalizerBorrowed, DecomposingNormalizerBorrowed};
 
 use super::define::{scalar, string};
 use super::{EvalContext, ScalarFunction};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::{DataType as T, Datum};
+use crate::{DataType as T, Datum};
 
 /// The signatures.
 pub static FUNCTIONS: &[ScalarFunction] = &[

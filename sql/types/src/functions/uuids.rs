@@ -3,12 +3,13 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::datetime::UNIX_EPOCH_SHIFT_US;
 use super::define::{interval, scalar, unexpected};
 use super::{EvalContext, ScalarFunction};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::datetime::{SECOND_US, add_interval_in_zone};
-use crate::types::{DataType as T, Datum};
+use crate::datetime::{SECOND_US, add_interval_in_zone};
+use crate::{DataType as T, Datum};
 
 /// The signatures.
 pub static FUNCTIONS: &[ScalarFunction] = &[

@@ -1,9 +1,10 @@
 //! `VARIADIC array` in a call of a built-in function: the elements become its last arguments when the call runs.
 
+use alluvium_base::error::{Result, SqlError};
+
 use super::define::{array, string, typed};
 use super::{EvalContext, FunctionRef, ScalarFunction, Volatility, registry};
-use crate::error::{Result, SqlError};
-use crate::types::{BaseType, DataType, Datum};
+use crate::{BaseType, DataType, Datum};
 
 const ANY: DataType = DataType::new(BaseType::Any);
 const SPREAD: ScalarFunction = typed("VARIADIC", &[ANY], ANY, spread).variadic().nullable();

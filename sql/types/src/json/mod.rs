@@ -11,15 +11,14 @@ mod tests;
 use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::memory::{grow_escaped, pieces};
+use alluvium_base::supervision::Polled;
+pub use parse::{parse_jsonb, validate};
 use serde_json::{Map, Number, Value};
+pub use storage::{decode, encode};
 
 use super::Numeric;
-use crate::error::{Result, SqlError, SqlState};
-use crate::memory::{grow_escaped, pieces};
-use crate::supervision::Polled;
-
-pub use parse::{parse_jsonb, validate};
-pub use storage::{decode, encode};
 
 /// Nesting beyond which documents are refused: values are walked recursively.
 pub const MAX_DEPTH: usize = 1_000;
@@ -96,8 +95,8 @@ pub fn format(value: &Value, out: &mut String) -> Result<()> {
 
 /// Appends the document over several lines, as `jsonb_pretty` prints it. Indentation can make it far larger than the document.
 pub fn format_pretty(value: &Value, indent: usize, out: &mut String) -> Result<()> {
-    crate::memory::check_value_bytes(out.len())?;
-    crate::supervision::poll()?;
+    alluvium_base::memory::check_value_bytes(out.len())?;
+    alluvium_base::supervision::poll()?;
     let line = |out: &mut String, indent: usize| {
         out.push('\n');
         out.extend(std::iter::repeat_n(' ', indent));
@@ -134,7 +133,7 @@ pub fn format_pretty(value: &Value, indent: usize, out: &mut String) -> Result<(
     Ok(())
 }
 
-/// Appends a JSON string literal. Errors: see [`crate::memory::grow`].
+/// Appends a JSON string literal. Errors: see [`alluvium_base::memory::grow`].
 pub fn quote(text: &str, out: &mut String) -> Result<()> {
     let short = |byte: u8| match byte {
         b'"' | b'\\' => Some(char::from(byte)),

@@ -1,10 +1,10 @@
 //! Reading JSON text: one recursive descent for json (which only validates) and jsonb (which builds).
 
+use alluvium_base::error::{Result, SqlError, SqlState};
 use serde_json::Value;
 
 use super::{MAX_DEPTH, number, object};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::Numeric;
+use crate::Numeric;
 
 /// Checks that the text is one JSON document.
 pub fn validate(text: &str) -> Result<()> {
@@ -55,7 +55,7 @@ impl Parser<'_> {
         if depth > MAX_DEPTH {
             return Err(super::too_deep());
         }
-        crate::supervision::poll()?;
+        alluvium_base::supervision::poll()?;
         let text = &self.text[token.start..token.end];
         match token.kind {
             Kind::True => Ok(Value::Bool(true)),

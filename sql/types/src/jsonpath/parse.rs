@@ -1,10 +1,10 @@
 //! Parser of SQL/JSON paths.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
 use serde_json::Number;
 
 use super::{JsonPath, PathExpr, PathMethod, PathOperator, PathStep};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::Numeric;
+use crate::Numeric;
 
 /// Deepest nesting: paths are walked recursively.
 const MAX_DEPTH: u32 = 200;
@@ -36,7 +36,7 @@ fn syntax(near: &str) -> SqlError {
 /// Reads a path; 42601 when it is none.
 pub fn parse(text: &str) -> Result<JsonPath> {
     if text.trim().is_empty() {
-        return Err(crate::types::text::invalid_input("jsonpath", text));
+        return Err(crate::text::invalid_input("jsonpath", text));
     }
     let tokens = tokens(text)?;
     let mut parser = Parser { tokens, at: 0, depth: 0, operands: 0, in_filter: 0, in_subscript: 0 };
@@ -58,7 +58,7 @@ fn is_word(character: char) -> bool {
 fn tokens(text: &str) -> Result<Vec<Token>> {
     let (mut tokens, mut rest) = (Vec::new(), text);
     loop {
-        crate::supervision::poll()?;
+        alluvium_base::supervision::poll()?;
         rest = rest.trim_start();
         let Some(first) = rest.chars().next() else { return Ok(tokens) };
         if let Some(comment) = rest.strip_prefix("/*") {
@@ -241,14 +241,14 @@ impl Parser {
     fn binary(&mut self, least: u8) -> Result<PathExpr> {
         self.depth += 1;
         if self.depth > MAX_DEPTH {
-            return Err(crate::stack::exhausted());
+            return Err(alluvium_base::stack::exhausted());
         }
         let mut left = self.unary()?;
         loop {
             // Chains nest in each other, so all their operators may lie on one branch of the tree.
             self.operands += 1;
-            crate::stack::room_for(self.operands)?;
-            crate::supervision::poll()?;
+            alluvium_base::stack::room_for(self.operands)?;
+            alluvium_base::supervision::poll()?;
             if least <= 2 && self.take_word("like_regex") {
                 left = self.like_regex(left)?;
                 continue;
@@ -309,7 +309,7 @@ impl Parser {
             }
         }
         if self.take("!") {
-            crate::stack::check()?;
+            alluvium_base::stack::check()?;
             let inner = self.unary()?;
             return Ok(PathExpr::Not(Box::new(inner)));
         }

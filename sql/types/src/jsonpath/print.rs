@@ -3,7 +3,7 @@
 use std::fmt;
 
 use super::{JsonPath, PathExpr, PathOperator, PathStep};
-use crate::types::json::quote;
+use crate::json::quote;
 
 struct Quoted<'a>(&'a str);
 
@@ -17,11 +17,11 @@ impl fmt::Display for Quoted<'_> {
 
 impl JsonPath {
     /// Its canonical text. 53200 if there is no memory for that, and the error of an interrupt.
-    pub fn text(&self) -> crate::error::Result<String> {
+    pub fn text(&self) -> alluvium_base::error::Result<String> {
         let mut text = if self.strict { "strict " } else { "" }.to_owned();
         let printed = fmt::write(&mut text, format_args!("{}", fmt::from_fn(|out| print(&self.expr, true, out))));
-        crate::supervision::poll()?;
-        printed.map(|()| text).map_err(|_| crate::memory::out_of_memory())
+        alluvium_base::supervision::poll()?;
+        printed.map(|()| text).map_err(|_| alluvium_base::memory::out_of_memory())
     }
 }
 

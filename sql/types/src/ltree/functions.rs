@@ -1,11 +1,12 @@
 //! The functions and operators of the extension `ltree`.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::{MAX_LEVELS, labels, path, pattern, too_many, word_query};
-use crate::error::{Result, SqlError, SqlState};
 use crate::extension::ltree::LTREE;
 use crate::functions::define::{int4, scalar, string, unexpected};
 use crate::functions::{EvalContext, ScalarFunction};
-use crate::types::{BaseType, DataType as T, Datum};
+use crate::{BaseType, DataType as T, Datum};
 
 const L: T = T::new(BaseType::Ltree);
 const LS: T = T::array_of(BaseType::Ltree);
@@ -90,7 +91,7 @@ fn first(test: Test, paths: &Datum, others: &Datum) -> Result<Datum> {
     let others = elements(others)?;
     for path in elements(paths)? {
         for other in others {
-            crate::supervision::poll()?;
+            alluvium_base::supervision::poll()?;
             if test(bytes(path)?, bytes(other)?)? {
                 return Ok(path.clone());
             }

@@ -7,9 +7,8 @@ pub(crate) mod functions;
 pub(crate) mod pattern;
 pub(crate) mod word_query;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
 pub use pattern::literal_prefix;
-
-use crate::error::{Result, SqlError, SqlState};
 
 const TERMINATOR: u8 = 1;
 

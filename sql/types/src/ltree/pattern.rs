@@ -2,10 +2,11 @@
 
 use std::fmt::{self, Write};
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::supervision::{Polled, poll};
+
 use super::{MAX_LEVELS, Scanner, labels, path};
-use crate::error::{Result, SqlError, SqlState};
 use crate::functions::string::lower;
-use crate::supervision::{Polled, poll};
 
 /// A label with the marks after it.
 #[derive(Clone, Copy)]

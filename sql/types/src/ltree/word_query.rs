@@ -1,10 +1,11 @@
 //! `ltxtquery`: a Boolean expression over words, each of which may match any label of a path.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::stack;
+use alluvium_base::supervision::{Polled, poll};
+
 use super::pattern::Word;
 use super::{Scanner, is_label_character, labels};
-use crate::error::{Result, SqlError, SqlState};
-use crate::stack;
-use crate::supervision::{Polled, poll};
 
 /// The meaning of the parts of an expression. The parser folds it, and builds no tree.
 trait Fold {

@@ -1,10 +1,10 @@
 //! `+ - * / %` and conversions, with the result scales of PostgreSQL.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
 use num_bigint::BigInt;
 use num_traits::ToPrimitive;
 
 use super::{MAX_SCALE, Numeric, Parts, big_power_of_ten, divide_rounding, divide_rounding_big, power_of_ten};
-use crate::error::{Result, SqlError, SqlState};
 
 /// Significant digits that a quotient (or a root, a logarithm …) has at least.
 pub(super) const MIN_SIGNIFICANT_DIGITS: i32 = 16;

@@ -2,13 +2,13 @@
 //!
 //! Inside, numbers are fixed-point big integers with guard digits; only the result is rounded.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::supervision::poll;
 use num_bigint::BigInt;
 use num_traits::{One, Signed, ToPrimitive, Zero};
 
 use super::arithmetic::{MAX_RESULT_SCALE, MIN_SIGNIFICANT_DIGITS};
 use super::{MAX_INTEGER_DIGITS, Numeric, big_power_of_ten, digit_count, divide_rounding_big, overflow};
-use crate::error::{Result, SqlError, SqlState};
-use crate::supervision::poll;
 
 /// Digits computed beyond those asked for.
 const GUARD_DIGITS: u32 = 12;

@@ -14,10 +14,9 @@ use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
 use num_bigint::{BigInt, Sign};
 use num_traits::{Signed, ToPrimitive, Zero};
-
-use crate::error::{Result, SqlError, SqlState};
 
 /// Fractional digits that a value can have.
 pub const MAX_SCALE: u16 = 16_383;
@@ -32,7 +31,7 @@ pub struct Numeric(Repr);
 
 #[derive(Clone, Debug)]
 enum Repr {
-    /// A 128-bit mantissa in two halves: keeps the alignment of [`crate::types::Datum`] at 8 bytes.
+    /// A 128-bit mantissa in two halves: keeps the alignment of [`crate::Datum`] at 8 bytes.
     Small {
         high: i64,
         low: u64,

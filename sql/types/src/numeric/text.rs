@@ -2,10 +2,10 @@
 
 use std::fmt;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
 use num_bigint::BigInt;
 
 use super::{MAX_INTEGER_DIGITS, MAX_SCALE, Numeric, Parts, big_power_of_ten, overflow};
-use crate::error::{Result, SqlError, SqlState};
 
 impl Numeric {
     /// Reads what PostgreSQL's numeric input accepts: digits with point and exponent, NaN, the infinities,

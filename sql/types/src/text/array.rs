@@ -3,15 +3,16 @@
 use std::fmt::Write;
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::supervision::poll;
+
 use super::{format, is_blank, parse};
-use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
-use crate::supervision::poll;
-use crate::types::{Array, BaseType, DataType, Datum, Record};
+use crate::{Array, BaseType, DataType, Datum, Record};
 
 /// Longest text of an array or a record, in bytes: as long as a row may be. Quotes double with each level of nesting, so
 /// that a short statement can ask for any length. Tests have a lower limit, because they run without optimisation.
-const MAX_NESTED_BYTES: usize = if cfg!(test) { 1 << 20 } else { crate::types::MAX_ROW_BYTES };
+const MAX_NESTED_BYTES: usize = if cfg!(test) { 1 << 20 } else { crate::MAX_ROW_BYTES };
 
 fn malformed(text: &str, detail: &str) -> SqlError {
     let error = SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, format!("malformed array literal: \"{text}\""));
@@ -277,7 +278,7 @@ fn put_quoted(value: &Datum, element: DataType, context: &EvalContext, out: &mut
 
 pub(super) fn check_nested(text: &str) -> Result<()> {
     if text.len() <= MAX_NESTED_BYTES {
-        return crate::memory::check_value_bytes(text.len());
+        return alluvium_base::memory::check_value_bytes(text.len());
     }
     let message = format!("text of nested rows and arrays exceeds the limit of {MAX_NESTED_BYTES} bytes");
     Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message))

@@ -1,9 +1,8 @@
 //! bytea: the hex and escape formats.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::memory::{grow, grow_escaped, pieces};
 use bytes::Bytes;
-
-use crate::error::{Result, SqlError, SqlState};
-use crate::memory::{grow, grow_escaped, pieces};
 
 /// Reads `\x0123`, or text with `\\` and `\ooo`.
 pub fn parse_bytea(text: &str) -> Result<Bytes> {

@@ -13,15 +13,16 @@ mod tests;
 use std::fmt::Write;
 use std::sync::Arc;
 
-use super::{BaseType, BitString, DataType, Datum, Inet, custom, datetime, json, money, numeric::Numeric};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::EvalContext;
-
+use alluvium_base::error::{Result, SqlError, SqlState};
 pub use array::{format_array, format_record, parse_array};
 pub(crate) use bytea::{format_escape, parse_escape, parse_hex, put_hex};
 pub use bytea::{format_hex, parse_bytea};
 pub use names::{format_type_oid, quote_identifier, split_qualified_name, type_by_name, type_of_oid};
 pub use numbers::{format_float4, format_float8, parse_float4, parse_float8, parse_integer};
+
+use super::numeric::Numeric;
+use super::{BaseType, BitString, DataType, Datum, Inet, custom, datetime, json, money};
+use crate::functions::EvalContext;
 
 /// Longest name, in bytes.
 pub const MAX_NAME_BYTES: usize = 63;
@@ -98,7 +99,7 @@ fn parse_bare(text: &str, data_type: DataType, context: &EvalContext) -> Result<
         Xid => Datum::Oid(numbers::parse_oid(text, "xid")?),
         Regclass | Regtype | Regproc | Regprocedure | Regoper | Regoperator | Regnamespace | Regrole | Regconfig
         | Regdictionary => Datum::Oid(names::parse_object(text, data_type.base, context)?),
-        PgLsn => Datum::PgLsn(text.parse::<storage::Lsn>().map_err(|_| invalid_input("pg_lsn", text))?.0),
+        PgLsn => Datum::PgLsn(text.parse::<alluvium_storage::Lsn>().map_err(|_| invalid_input("pg_lsn", text))?.0),
         OidVector | Int2Vector => array::parse_vector(text, data_type, context)?,
         Timetz => {
             let (us, west) = datetime::parse_timetz(text, context)?;
@@ -188,7 +189,7 @@ pub fn long_text(value: &Datum) -> Option<&str> {
     let (Datum::Text(text) | Datum::Bpchar(text) | Datum::Citext(text) | Datum::Json(text)) = value else {
         return None;
     };
-    (text.len() >= base::memory::LARGE_BYTES).then_some(&**text)
+    (text.len() >= alluvium_base::memory::LARGE_BYTES).then_some(&**text)
 }
 
 /// Appends a value as the type's output function prints it. NULL appends nothing. 54000 where the text is too long, 53200 where
@@ -203,7 +204,7 @@ pub fn format(value: &Datum, data_type: DataType, context: &EvalContext, out: &m
             text.chars().for_each(|byte| out.push_str(&format!("\\{:03o}", byte as u32 & 0xFF)));
         }
         Datum::Text(text) | Datum::Bpchar(text) | Datum::Citext(text) | Datum::Json(text) => {
-            let _reserved = crate::memory::grow(out, text.len())?;
+            let _reserved = alluvium_base::memory::grow(out, text.len())?;
             out.push_str(text);
         }
         Datum::Bool(value) => out.push(if *value { 't' } else { 'f' }),
@@ -231,7 +232,7 @@ pub fn format(value: &Datum, data_type: DataType, context: &EvalContext, out: &m
         Datum::Jsonb(value) => json::format(value, out)?,
         Datum::Oid(oid) => names::format_object(*oid, data_type.base, context, out),
         Datum::PgLsn(lsn) => {
-            let _ = write!(out, "{}", storage::Lsn(*lsn));
+            let _ = write!(out, "{}", alluvium_storage::Lsn(*lsn));
         }
         Datum::Timetz(us, west) => datetime::format_timetz(*us, *west, out),
         Datum::Inet(value) => value.format(data_type.base == BaseType::Cidr, out),

@@ -2,12 +2,13 @@
 
 use std::fmt::Write;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::keywords::{KeywordKind, keyword_kind};
 use super::numbers::parse_oid;
-use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
 use crate::text_search::objects::{self, TextSearchKind};
-use crate::types::{BaseType, DataType, TypeLookup};
+use crate::{BaseType, DataType, TypeLookup};
 
 /// Types of PostgreSQL that do not exist here. `regtype` knows their OIDs, because tools compare the types of columns with them.
 const ABSENT_TYPES: [(u32, &str); 8] = [
@@ -170,7 +171,7 @@ pub fn format_type_oid(oid: u32, modifier: i32, context: &EvalContext) -> String
     match type_of_oid(oid, context) {
         Some(data_type) => data_type.with_modifier(modifier).full_name(context),
         None if oid == 0 => "-".into(),
-        None => crate::types::custom::UNKNOWN_TYPE.into(),
+        None => crate::custom::UNKNOWN_TYPE.into(),
     }
 }
 
@@ -192,7 +193,7 @@ fn is_quoted_keyword(name: &str) -> bool {
 /// Splits `a."B".c` into its identifiers, folded; 42602 when it is no name.
 pub fn split_qualified_name(text: &str) -> Result<Vec<String>> {
     // A part may be as short as two bytes.
-    let _reserved = crate::memory::reserve(text.len().saturating_mul(size_of::<String>()))?;
+    let _reserved = alluvium_base::memory::reserve(text.len().saturating_mul(size_of::<String>()))?;
     split_identifier(text).ok_or_else(|| SqlError::new(SqlState::INVALID_NAME, "invalid name syntax"))
 }
 

@@ -1,10 +1,10 @@
 //! Integers and floats.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
 use num_bigint::BigInt;
 use num_traits::FromPrimitive;
 
 use super::invalid_input;
-use crate::error::{Result, SqlError, SqlState};
 
 fn is_space(c: char) -> bool {
     c.is_ascii_whitespace() || c == '\x0b'

@@ -3,11 +3,12 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::{format, is_blank, parse};
-use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
-use crate::types::range::{Ranges, Span};
-use crate::types::{BaseType, DataType, Datum};
+use crate::range::{Ranges, Span};
+use crate::{BaseType, DataType, Datum};
 
 struct Reader<'a> {
     text: &'a str,
@@ -85,7 +86,7 @@ impl Reader<'_> {
         if !from && !self.take('(') {
             return Err(self.malformed("Missing left parenthesis or bracket."));
         }
-        crate::supervision::poll()?;
+        alluvium_base::supervision::poll()?;
         let lower = self.bound()?;
         if !self.take(',') {
             return Err(self.malformed("Missing comma after lower bound."));

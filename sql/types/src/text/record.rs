@@ -3,10 +3,11 @@
 use std::iter::Peekable;
 use std::str::Chars;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::{is_blank, parse};
-use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
-use crate::types::{DataType, Datum, Record};
+use crate::{DataType, Datum, Record};
 
 /// Reads a value of a named row type. Its fields must obey their domains.
 pub(super) fn parse_record(text: &str, data_type: DataType, context: &EvalContext) -> Result<Datum> {
@@ -14,7 +15,7 @@ pub(super) fn parse_record(text: &str, data_type: DataType, context: &EvalContex
         let message = format!("malformed record literal: \"{text}\"");
         SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, message).with_detail(detail)
     };
-    crate::stack::check()?;
+    alluvium_base::stack::check()?;
     let row_type = context.row_type(data_type)?;
     let mut rest = text.trim_start_matches(is_blank).chars().peekable();
     if rest.next() != Some('(') {

@@ -1,7 +1,7 @@
 //! Input and output compared with PostgreSQL's, and round trips.
 
 use super::*;
-use crate::types::{Record, RowType, golden};
+use crate::{Record, RowType, golden};
 
 #[test]
 fn text_is_read_and_printed_as_postgres_does() {

@@ -1,5 +1,6 @@
 //! Analysis of a text by a configuration: the parser's tokens go through the dictionaries, and become a vector or a query.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
 use smallvec::SmallVec;
 
 use super::dictionary::{Lexizer, Outcome};
@@ -8,10 +9,9 @@ use super::parser::{TokenType, Tokens};
 use super::query_parser::Part;
 use super::vector::{self, MAX_POSITIONS, Position};
 use super::{MAX_LEXEME_BYTES, Operand, Operator};
-use crate::error::{Result, SqlError, SqlState};
+use crate::Datum;
 use crate::extension::text_search::TSVECTOR;
 use crate::functions::EvalContext;
-use crate::types::Datum;
 
 /// A configuration with the dictionaries that have been needed so far.
 pub(super) struct Analyzer<'a> {

@@ -2,12 +2,12 @@
 
 use std::sync::LazyLock;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
 use hashbrown::{HashMap, HashSet};
 use rust_stemmers::{Algorithm, Stemmer};
 use serde::{Deserialize, Serialize};
 
 use super::invalid_parameter;
-use crate::error::{Result, SqlError, SqlState};
 use crate::functions::string::lower;
 use crate::functions::unaccent::unaccent;
 

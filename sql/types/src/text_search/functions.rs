@@ -2,6 +2,9 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::supervision::{Polled, poll};
+
 use super::analyzer::{Analyzer, document_vector};
 use super::dictionary::Outcome;
 use super::headline::{Options, headline};
@@ -12,13 +15,11 @@ use super::query_parser::{self, Part};
 use super::rank::{self, DEFAULT_WEIGHTS, Weights};
 use super::vector::{MAX_POSITIONS, Position, WEIGHTS, build, weight_of};
 use super::{Operator, Query, Vector, invalid_parameter, json, query, rewrite, statistics};
-use crate::error::{Result, SqlError, SqlState};
 use crate::extension::text_search::{TSQUERY, TSVECTOR};
 use crate::functions::define::{array, float8, int4, jsonb, oid, scalar, string};
 use crate::functions::{EvalContext, FunctionRows, ScalarFunction, TableFunction};
-use crate::supervision::{Polled, poll};
-use crate::types::text::split_qualified_name;
-use crate::types::{Array, BaseType, DataType as T, Datum, Row};
+use crate::text::split_qualified_name;
+use crate::{Array, BaseType, DataType as T, Datum, Row};
 
 const V: T = T::new(BaseType::Tsvector);
 const Q: T = T::new(BaseType::Tsquery);

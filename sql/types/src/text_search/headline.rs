@@ -6,16 +6,17 @@
 use std::cmp::Reverse;
 use std::ops::Range;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::analyzer::Analyzer;
 use super::dictionary::Outcome;
 use super::matching::{Document, matches};
 use super::parser::TokenType as T;
 use super::vector::Position;
 use super::{Operand, Query, invalid_parameter};
-use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
 use crate::functions::define::int4;
-use crate::types::{DataType, text};
+use crate::{DataType, text};
 
 /// The last argument of `ts_headline`.
 pub(super) struct Options {

@@ -3,13 +3,13 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
 use serde_json::Value;
 
 use super::analyzer::{Analyzer, vector_of};
 use super::invalid_parameter;
-use crate::error::Result;
 use crate::functions::define::string;
-use crate::types::{Datum, json};
+use crate::{Datum, json};
 
 /// The kinds of scalars in a document.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use storage::spill::{Sorted, Sorter, SpillError, SpillSpace};
+use alluvium_base::error::{Result, SqlError};
+use alluvium_storage::spill::{Sorted, Sorter, SpillError, SpillSpace};
 
-use crate::error::{Result, SqlError};
 use crate::functions::FunctionRows;
-use crate::types::{Datum, Row};
+use crate::{Datum, Row};
 
 /// The memory that a lexeme's counts take besides the lexeme, in the map and then in the sorter.
 const ENTRY_BYTES: usize = 128;

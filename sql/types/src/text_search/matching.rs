@@ -1,8 +1,9 @@
 //! Evaluation of a query on a document.
 
+use alluvium_base::error::Result;
+use alluvium_base::supervision::descend;
+
 use super::{Node, Operand, Operator, Query, Vector};
-use crate::error::Result;
-use crate::supervision::descend;
 
 /// The words that a query is tested on: a vector, or a stretch of a document.
 pub(super) trait Document {

@@ -21,11 +21,10 @@ mod statistics;
 mod tests;
 pub(crate) mod vector;
 
+use alluvium_base::error::{SqlError, SqlState};
 pub use analyzer::document_vector;
 pub use query::{Node, Operand, Operator, Query};
 pub use vector::Vector;
-
-use crate::error::{SqlError, SqlState};
 
 /// Length of the longest lexeme.
 const MAX_LEXEME_BYTES: usize = 2046;

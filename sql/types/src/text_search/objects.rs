@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
 use serde::{Deserialize, Serialize};
 
 use super::dictionary::{Dictionary, LANGUAGES, Template, stop_words};
 use super::parser::{TOKEN_TYPES, TokenType as T};
-use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
 use crate::functions::information::BOOTSTRAP_ROLE_OID;
-use crate::types::text::{quote_identifier, split_qualified_name};
+use crate::text::{quote_identifier, split_qualified_name};
 
 /// `pg_ts_parser.oid` of `default`, the only parser.
 pub const PARSER_OID: u32 = 3722;

@@ -9,10 +9,11 @@
 
 use std::fmt::Write;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::stack;
+
 use super::vector::WEIGHTS;
 use super::{MAX_VALUE_BYTES, quote, take, take_lexeme};
-use crate::error::{Result, SqlError, SqlState};
-use crate::stack;
 
 const OPERAND: u8 = 0;
 pub(super) const NOT: u8 = 1;
@@ -95,7 +96,7 @@ impl Operator {
 
     /// Joins two stored queries. If one is empty, the result is the other.
     pub(super) fn join(self, mut left: Vec<u8>, right: &[u8]) -> Result<Vec<u8>> {
-        crate::supervision::poll()?;
+        alluvium_base::supervision::poll()?;
         let has_both = !left.is_empty() && !right.is_empty();
         if left.len() + right.len() > MAX_STORED_BYTES {
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "tsquery is too large"));

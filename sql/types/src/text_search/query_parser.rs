@@ -1,9 +1,10 @@
 //! Text input of queries, in the notation of `tsquery` and in that of web search engines.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::query::negate;
 use super::vector::{Position, weight_of};
 use super::{MAX_LEXEME_BYTES, Operand, Operator, invalid_parameter};
-use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
 
 /// The notations in which lexemes are written.
@@ -70,7 +71,7 @@ impl<'a> Scanner<'a> {
         let notation = self.notation;
         let (quoted, mut lexeme) = (notation != Notation::Web && self.eat("'"), String::new());
         loop {
-            crate::supervision::poll()?;
+            alluvium_base::supervision::poll()?;
             let is_first = lexeme.is_empty();
             let ends = |next: char| {
                 next.is_whitespace()
@@ -198,7 +199,7 @@ fn reduce(pending: &mut Vec<Pending>, mut right: Part, precedence: u8) -> Result
         Pending::Binary(_, operator) => operator.precedence() >= precedence,
     };
     while let Some(last) = pending.pop_if(binds) {
-        crate::supervision::poll()?;
+        alluvium_base::supervision::poll()?;
         right = match last {
             Pending::Binary(left, operator) => left.join(operator, right)?,
             _ => Part { stored: negate(right.stored), ..right },
@@ -214,13 +215,13 @@ pub(super) type Normalize<'a> = dyn FnMut(&str, u8, bool) -> Result<Part> + 'a;
 pub(super) fn standard(text: &str, normalize: &mut Normalize<'_>) -> Result<Part> {
     let (mut scanner, mut pending) = (Scanner::new(text, Notation::Query), Vec::new());
     loop {
-        crate::supervision::poll()?;
+        alluvium_base::supervision::poll()?;
         if !scanner.skip_spaces() {
             return if pending.is_empty() { Ok(Part::default()) } else { Err(scanner.error("no operand in tsquery")) };
         }
         if let Some(opening) = scanner.next_if(|next| matches!(next, '!' | '(')) {
             if pending.len() >= MAX_PENDING {
-                return Err(crate::stack::exhausted());
+                return Err(alluvium_base::stack::exhausted());
             }
             pending.push(if opening == '!' { Pending::Not } else { Pending::Open });
             continue;

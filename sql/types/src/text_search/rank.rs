@@ -1,13 +1,13 @@
 //! Relevance of a document: `ts_rank` by the frequency and proximity of the query's lexemes, `ts_rank_cd` by cover density
 //! (Clarke, Cormack and Tudhope, 1999). The mix of single and double precision gives the digits that PostgreSQL prints.
 
+use alluvium_base::error::Result;
+use alluvium_base::supervision::poll;
 use smallvec::SmallVec;
 
 use super::matching::{Document, matches};
 use super::vector::{Entry, Position};
 use super::{Node, Operand, Operator, Query, Vector};
-use crate::error::Result;
-use crate::supervision::poll;
 
 /// The value of an occurrence of each weight, D to A.
 pub(super) type Weights = [f32; 4];

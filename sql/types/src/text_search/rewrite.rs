@@ -3,10 +3,11 @@
 
 use std::cmp::{Ordering, Reverse};
 
+use alluvium_base::error::Result;
+use alluvium_base::supervision::descend;
+
 use super::query::{NOT, negate};
 use super::{Node, Operand, Operator, Query};
-use crate::error::Result;
-use crate::supervision::descend;
 
 #[derive(Clone)]
 struct Tree<'a> {

@@ -1,13 +1,14 @@
 //! The functions that read their input from a query: `ts_stat`, and `ts_rewrite` with a table of rules.
 
+use alluvium_base::error::Result;
+
 use super::lexeme_counts::LexemeCounts;
 use super::vector::weight_of;
 use super::{Query, Vector, invalid_parameter, rewrite};
-use crate::error::Result;
 use crate::extension::text_search::{TSQUERY, TSVECTOR};
 use crate::functions::define::string;
 use crate::functions::{EvalContext, FunctionRows};
-use crate::types::{BaseType, DataType, Datum};
+use crate::{BaseType, DataType, Datum};
 
 /// The rows of a query whose columns must be `count` of one type.
 fn rows_of(
@@ -28,7 +29,7 @@ pub(super) fn count_lexemes(context: &EvalContext, args: &[Datum]) -> Result<Fun
     }
     let mut weights = Vec::new();
     for letter in args.get(1).map_or(Ok(""), string)?.chars() {
-        crate::supervision::poll()?;
+        alluvium_base::supervision::poll()?;
         weights.extend(weight_of(letter).filter(|weight| !weights.contains(weight)));
     }
     let (memory_bytes, space) = context.session.sort_space()?;

@@ -7,9 +7,10 @@
 
 use std::fmt::Write;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::query_parser::{Notation, Scanner};
 use super::{MAX_LEXEME_BYTES, MAX_VALUE_BYTES, Operand, quote, take, take_lexeme};
-use crate::error::{Result, SqlError, SqlState};
 
 /// The most positions that a lexeme has.
 pub(super) const MAX_POSITIONS: usize = 256;

@@ -7,12 +7,12 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
 use bytes::Bytes;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 
 use super::{NARROW_BYTES, OFFSET_BITS};
-use crate::error::{Result, SqlError, SqlState};
 
 /// The offsets of aliases. They are positive as 16-bit integers, and 32767 remains an ordinary bound.
 const OFFSETS: Range<u16> = 0x6000..0x7000;

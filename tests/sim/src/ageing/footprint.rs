@@ -32,7 +32,7 @@ impl Footprints {
             objects.len() as u64,
             cluster.hosts.iter().map(|host| host.attached().len() as u64).sum(),
             metadata.map(|(key, value)| (key.len() + value.bytes.len()) as u64).sum(),
-            logstore::disk::Disk::list(&site.disk).expect("a sound disk").len() as u64,
+            alluvium_logstore::disk::Disk::list(&site.disk).expect("a sound disk").len() as u64,
             heap_bytes() - site.disk.memory_bytes() as u64,
         ];
         tracing::info!(day = self.0.len(), ?sizes, "footprint");

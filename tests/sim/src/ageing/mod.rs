@@ -16,10 +16,11 @@ use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use ::cluster::{BranchPoint, Source};
-use pageserver::client::PageClient;
-use pageserver::cluster::agent::{MAIN_BRANCH, MAIN_NAME};
-use storage::{BranchId, Lsn};
+use alluvium_cluster::Source;
+use alluvium_pageserver::client::PageClient;
+use alluvium_pageserver::cluster::agent::{MAIN_BRANCH, MAIN_NAME};
+use alluvium_pageserver::cluster::branches::BranchPoint;
+use alluvium_storage::{BranchId, Lsn};
 use tokio::time::Instant;
 
 use self::cluster::{Cluster, Site};
@@ -85,7 +86,7 @@ async fn simulate(seed: u64, days: u64) -> Ageing {
     let (dice, window_days) = (Dice::new(seed), (days / 20).clamp(2, 7));
     let site = Site {
         bucket: Default::default(),
-        disk: logstore::disk::simulated::SimulatedDisk::new(),
+        disk: alluvium_logstore::disk::simulated::SimulatedDisk::new(),
         window_us: window_days * DAY_US,
     };
     let main = Model { branch: MAIN_BRANCH, begin: Lsn::ZERO, commits: Default::default(), wrong: Vec::new() };

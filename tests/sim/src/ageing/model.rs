@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 
-use storage::{BranchId, Lsn};
+use alluvium_storage::{BranchId, Lsn};
 
 use super::database::Database;
 

@@ -1,4 +1,4 @@
-//! Branch computes as the program runs them ([`failover::BranchComputes`]), in two processes that stand for an old and a new primary
+//! Branch computes as the program runs them ([`alluvium_failover::BranchComputes`]), in two processes that stand for an old and a new primary
 //! of `main`.
 //!
 //! Each session appends to a list, so the position that it gets shows every commit before it. The seed decides the delays of the
@@ -8,16 +8,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use base::error::Result;
-use base::store::{Direction, KeyRange, StatementOutcome, Store, TransactionOptions};
-use base::testing::Sequential;
-use cluster::{Computes, Instance, InstanceType, Request, Verb};
-use compute::{Compute, ComputeConfig};
-use failover::{Branch, BranchComputes, BranchHost, BranchLimits, Clients, OpenError};
+use alluvium_base::error::Result;
+use alluvium_base::store::{Direction, KeyRange, StatementOutcome, Store, TransactionOptions};
+use alluvium_base::testing::Sequential;
+use alluvium_cluster::{Computes, Instance, InstanceType, Request, Verb};
+use alluvium_compute::{Compute, ComputeConfig};
+use alluvium_failover::{Branch, BranchComputes, BranchHost, BranchLimits, Clients, OpenError};
+use alluvium_pageserver::cluster::agent::MAIN_NAME;
+use alluvium_pageserver::cluster::branches::{BranchPoint, Branches, NewBranch};
+use alluvium_storage::BranchId;
 use futures::future::join_all;
-use pageserver::cluster::agent::MAIN_NAME;
-use pageserver::cluster::branches::{BranchPoint, Branches, NewBranch};
-use storage::BranchId;
 use tokio::sync::oneshot;
 
 use super::log::SimLog;

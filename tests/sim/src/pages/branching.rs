@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use pageserver::cluster::branches::{BranchPoint, Branches, NewBranch};
-use pageserver::cluster::directory::DirectoryError;
-use storage::{BranchId, Lsn};
+use alluvium_pageserver::cluster::branches::{BranchPoint, Branches, NewBranch};
+use alluvium_pageserver::cluster::directory::DirectoryError;
+use alluvium_storage::{BranchId, Lsn};
 
 use super::{BranchState, Plane};
 use crate::world::MAIN;

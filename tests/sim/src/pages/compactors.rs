@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use async_trait::async_trait;
-use pageserver::client::PageError;
-use pageserver::cluster::directory::Directory;
-use pageserver::compactors::{
+use alluvium_pageserver::client::PageError;
+use alluvium_pageserver::cluster::directory::Directory;
+use alluvium_pageserver::compactors::{
     Assignment, Discovery, JobQueue, JobSource, LeaseId, OfferSeen, SourceError, Worker, WorkerSeen,
 };
-use storage::layer::LayerDescriptor;
+use alluvium_storage::layer::LayerDescriptor;
+use async_trait::async_trait;
 use tokio::sync::watch;
 
 use super::Plane;

@@ -10,16 +10,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use base::error::{Result, SqlError, SqlState};
-use base::store::{
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{
     Direction, IsolationLevel, KeyRange, RowLockMode, StatementOutcome, Store, TransactionOptions, WaitPolicy,
 };
-use base::testing::Sequential;
-use compute::{BackpressureConfig, Compute, ComputeConfig, StartError};
-use logstore::client::LogError;
-use pageserver::cluster::directory::Directory;
-use pageserver::cluster::routes::RoutedPages;
-use storage::PageNo;
+use alluvium_base::testing::Sequential;
+use alluvium_compute::{BackpressureConfig, Compute, ComputeConfig, StartError};
+use alluvium_logstore::client::LogError;
+use alluvium_pageserver::cluster::directory::Directory;
+use alluvium_pageserver::cluster::routes::RoutedPages;
+use alluvium_storage::PageNo;
 
 use super::lists::Recorded;
 use super::log::SimLog;
@@ -173,7 +173,7 @@ impl Plane {
             let options = world.options.pages.as_ref().expect("there are page servers");
             (options.compute_pages, options.lag_bytes)
         });
-        let (memory_bytes, limit_bytes) = (pages as usize * storage::page::PAGE_SIZE_BYTES, 1 << 20);
+        let (memory_bytes, limit_bytes) = (pages as usize * alluvium_storage::page::PAGE_SIZE_BYTES, 1 << 20);
         ComputeConfig {
             memory_bytes,
             transaction_limit_bytes: limit_bytes,
@@ -218,7 +218,7 @@ impl Plane {
             let oracle = &world.oracles[&MAIN];
             (oracle.last_batch(), oracle.pages(oracle.last_batch()))
         });
-        let copy = |(page_no, page): (PageNo, Arc<storage::page::Page>)| (page_no, Box::new((*page).clone()));
+        let copy = |(page_no, page): (PageNo, Arc<alluvium_storage::page::Page>)| (page_no, Box::new((*page).clone()));
         let pages = Fetched(pages.into_iter().map(copy).collect());
         let at = format!("at the end, {last}");
         let rows = tables::check(&pages, &at).expect("all pages are there");
@@ -603,7 +603,7 @@ impl Life {
     }
 
     /// Pages in its memory are what replay of the log gives (checker P).
-    fn compare_memory(&self, compute: &Compute, at: storage::Lsn) {
+    fn compare_memory(&self, compute: &Compute, at: alluvium_storage::Lsn) {
         let expected: BTreeMap<_, _> = self
             .plane
             .sim

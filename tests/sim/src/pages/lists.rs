@@ -5,11 +5,11 @@
 
 use std::collections::BTreeMap;
 
-use ::history::{History, Isolation, Operation, Outcome, Transaction as Told};
-use base::error::{Result, SqlError, SqlState};
-use base::store::{IsolationLevel, RowLockMode, StatementOutcome, Store, TransactionOptions, WaitPolicy};
-use base::testing::Sequential;
-use compute::Compute;
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{IsolationLevel, RowLockMode, StatementOutcome, Store, TransactionOptions, WaitPolicy};
+use alluvium_base::testing::Sequential;
+use alluvium_compute::Compute;
+use alluvium_history::{History, Isolation, Operation, Outcome, Transaction as Told};
 
 use super::computes::{Life, Work, is_expected};
 use super::tables::{LIST, TREE, key, list, list_value};

@@ -4,19 +4,19 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use alluvium_logstore::client::{
+    Asker, BranchStatus, EpochGrant, LogChunk, LogClient, LogError, MetadataClient, MetadataSnapshot, MetadataValue,
+    SwapOutcome,
+};
+use alluvium_logstore::command::Command;
+use alluvium_logstore::filter::{Filtering, Pieces, StreamFilter, filtered, unfiltered};
+use alluvium_logstore::state_machine::Outcome;
+use alluvium_pageserver::stream_filter::PageFiltering;
+use alluvium_storage::{BranchId, Epoch, Lsn};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
-use logstore::client::{
-    Asker, BranchStatus, EpochGrant, LogChunk, LogClient, LogError, MetadataClient, MetadataSnapshot, MetadataValue,
-    SwapOutcome,
-};
-use logstore::command::Command;
-use logstore::filter::{Filtering, Pieces, StreamFilter, filtered, unfiltered};
-use logstore::state_machine::Outcome;
-use pageserver::stream_filter::PageFiltering;
-use storage::{BranchId, Epoch, Lsn};
 
 use super::process::Process;
 use crate::clients::{Ask, Asked};
@@ -230,7 +230,7 @@ impl LogClient for SimLog {
         self.order(Command::ReportConsumer { branch, consumer, durable_lsn }, true).await.map(|_| ())
     }
 
-    async fn stream_lengths(&self) -> Result<logstore::client::StreamLengths, LogError> {
+    async fn stream_lengths(&self) -> Result<alluvium_logstore::client::StreamLengths, LogError> {
         match self.ask(Ask::Lengths, true).await? {
             Asked::Lengths(lengths) => Ok(lengths),
             _ => panic!("the lengths were asked for, something else was answered"),

@@ -35,22 +35,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use pageserver::client::PageClient;
-use pageserver::cluster::directory::Directory;
-use pageserver::cluster::routes::RoutedPages;
-use pageserver::config::WallClock;
-use parking_lot::Mutex;
-use storage::{BranchId, Lsn};
-
-use crate::simulation::Sim;
-use crate::world::MAIN;
+use alluvium_pageserver::client::PageClient;
+use alluvium_pageserver::cluster::directory::Directory;
+use alluvium_pageserver::cluster::routes::RoutedPages;
+use alluvium_pageserver::config::WallClock;
+use alluvium_storage::{BranchId, Lsn};
 use compactors::Compactor;
 use computes::Ledger;
 use log::SimLog;
 use nodes::Nodes;
+use parking_lot::Mutex;
 use process::Process;
 use servers::Server;
 use store::SimStore;
+
+use crate::simulation::Sim;
+use crate::world::MAIN;
 
 /// The process of readers and operators, which never fails.
 pub const CLIENT: u64 = 900;

@@ -1,14 +1,14 @@
-//! The oracle: every page at every LSN, from replaying the log with `storage::redo`. Page servers are compared with
+//! The oracle: every page at every LSN, from replaying the log with `alluvium_storage::redo`. Page servers are compared with
 //! this.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use alluvium_storage::batch::BatchDecoder;
+use alluvium_storage::page::Page;
+use alluvium_storage::redo::redo;
+use alluvium_storage::{BranchId, Epoch, Lsn, PageNo};
 use bytes::Bytes;
-use storage::batch::BatchDecoder;
-use storage::page::Page;
-use storage::redo::redo;
-use storage::{BranchId, Epoch, Lsn, PageNo};
 
 use crate::checks::History;
 

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use pageserver::client::{GetPage, PageClient, PageError, PageImage, Priority};
-use storage::btree::TreeError;
-use storage::page::Page;
-use storage::{BranchId, Lsn, PageNo};
+use alluvium_pageserver::client::{GetPage, PageClient, PageError, PageImage, Priority};
+use alluvium_storage::btree::TreeError;
+use alluvium_storage::page::Page;
+use alluvium_storage::{BranchId, Lsn, PageNo};
 
 use super::Plane;
 use super::servers::connect;

@@ -4,17 +4,17 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use alluvium_pageserver::client::{CommitAt, GetPage, PageClient, PageError, PageImage, PageServerStatus};
+use alluvium_pageserver::cluster::agent::{Agent, Identity};
+use alluvium_pageserver::cluster::descendants::RegisteredDescendants;
+use alluvium_pageserver::cluster::directory::Directory;
+use alluvium_pageserver::compaction::{CompactionSettings, Retention};
+use alluvium_pageserver::compactors::JobQueue;
+use alluvium_pageserver::{PageHost, PageServerConfig};
+use alluvium_storage::BranchId;
+use alluvium_storage::commit::Moment;
+use alluvium_storage::layout::ShardLayout;
 use async_trait::async_trait;
-use pageserver::client::{CommitAt, GetPage, PageClient, PageError, PageImage, PageServerStatus};
-use pageserver::cluster::agent::{Agent, Identity};
-use pageserver::cluster::descendants::RegisteredDescendants;
-use pageserver::cluster::directory::Directory;
-use pageserver::compaction::{CompactionSettings, Retention};
-use pageserver::compactors::JobQueue;
-use pageserver::{PageHost, PageServerConfig};
-use storage::BranchId;
-use storage::commit::Moment;
-use storage::layout::ShardLayout;
 use tokio::sync::{oneshot, watch};
 use uuid::Uuid;
 

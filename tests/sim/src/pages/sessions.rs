@@ -3,7 +3,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use base::store::{Interrupt, InterruptReason};
+use alluvium_base::store::{Interrupt, InterruptReason};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::timeout;

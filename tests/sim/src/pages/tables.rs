@@ -1,5 +1,5 @@
 //! A database in one tree: a bank, a ring and lists. Its batches are made as a compute's sequencer makes them, by
-//! `storage::btree` on the newest pages; whoever reads it at any LSN finds it whole.
+//! `alluvium_storage::btree` on the newest pages; whoever reads it at any LSN finds it whole.
 //!
 //! - **Bank:** accounts come and go, money only moves: the sum is always the same (checker B).
 //! - **Ring:** each node names the next; nodes move. Following them passes all and comes back (checker C).
@@ -8,18 +8,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use alluvium_storage::batch::{BatchEncoder, MIN_PART_BYTES};
+use alluvium_storage::btree::{Cursor, PageReader, PageWriter, TreeError, check_space, check_tree, get, write_sorted};
+use alluvium_storage::meta::{self, CATALOG_TREE, PENDING_FREES_TREE};
+use alluvium_storage::page::Page;
+use alluvium_storage::record::RedoOp;
+use alluvium_storage::redo::redo;
+use alluvium_storage::{Lsn, PageNo};
 use bytes::Bytes;
-use storage::batch::{BatchEncoder, MIN_PART_BYTES};
-use storage::btree::{Cursor, PageReader, PageWriter, TreeError, check_space, check_tree, get, write_sorted};
-use storage::meta::{self, CATALOG_TREE, PENDING_FREES_TREE};
-use storage::page::Page;
-use storage::record::RedoOp;
-use storage::redo::redo;
-use storage::{Lsn, PageNo};
 
 use crate::random::Random;
 
-pub const TREE: storage::TreeId = CATALOG_TREE;
+pub const TREE: alluvium_storage::TreeId = CATALOG_TREE;
 const ACCOUNTS: u32 = 30;
 pub const MOST_ACCOUNTS: u32 = 90;
 pub const NODES: u32 = 15;

@@ -3,11 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use alluvium_storage::layer::LayerName;
+use alluvium_storage::layout::ShardLayout;
+use alluvium_storage::manifest::{Head, Manifest};
+use alluvium_storage::{BranchId, Lsn, ShardId};
 use bytes::Bytes;
-use storage::layer::LayerName;
-use storage::layout::ShardLayout;
-use storage::manifest::{Head, Manifest};
-use storage::{BranchId, Lsn, ShardId};
 
 use crate::world::MAIN;
 
@@ -94,7 +94,7 @@ impl StoreWatch {
                 self.manifest(branch, shard, manifest);
             }
             Key::Layer(.., name) => {
-                if name.sequence >= pageserver::owner::FIRST_PART {
+                if name.sequence >= alluvium_pageserver::owner::FIRST_PART {
                     self.parts.insert(key.to_owned(), bytes.clone());
                 }
                 assert!(before.is_none_or(|before| before == crc), "{key}: written twice, with other bytes");

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use alluvium_storage::batch::{BatchEncoder, MIN_PART_BYTES};
+use alluvium_storage::page::{EntryBytes, Page};
+use alluvium_storage::record::RedoOp;
+use alluvium_storage::redo::redo;
+use alluvium_storage::{Lsn, PageNo, TreeId};
 use bytes::Bytes;
-use storage::batch::{BatchEncoder, MIN_PART_BYTES};
-use storage::page::{EntryBytes, Page};
-use storage::record::RedoOp;
-use storage::redo::redo;
-use storage::{Lsn, PageNo, TreeId};
 
 use crate::random::Random;
 

@@ -17,24 +17,24 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use backup::{
+use alluvium_backup::{
     BackupError, BackupKind, BackupStore, BackupWriter, Progress, Renewal, Restore, Source, Stores, Summary,
     verify_objects,
 };
-use logstore::archive::{RecoveryObject, starting_state};
-use logstore::survivor::Survivor;
-use pageserver::client::{GetPage, PageClient, PageError, Priority};
+use alluvium_logstore::archive::{RecoveryObject, starting_state};
+use alluvium_logstore::survivor::Survivor;
+use alluvium_pageserver::client::{GetPage, PageClient, PageError, Priority};
+use alluvium_storage::page::Page;
+use alluvium_storage::{BranchId, Lsn};
+use cluster::{Cluster, Ledger, Shared};
 use parking_lot::Mutex;
-use storage::page::Page;
-use storage::{BranchId, Lsn};
+use store::{Bucket, Budget, Gate};
 use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::pages::oracle::Oracle;
 use crate::random::Random;
 use crate::simulation::block_on;
-use cluster::{Cluster, Ledger, Shared};
-use store::{Bucket, Budget, Gate};
 
 /// The archive's default limit.
 const MAX_LAG_US: u64 = 10_000_000;

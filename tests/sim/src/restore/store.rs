@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_storage::object::RetryPolicy;
 use async_trait::async_trait;
 use futures::StreamExt;
 use futures::stream::BoxStream;
@@ -14,7 +15,6 @@ use object_store::{
     PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
 };
 use parking_lot::Mutex;
-use storage::object::RetryPolicy;
 use tokio::sync::watch;
 
 use super::{Dice, sleep};
@@ -64,10 +64,10 @@ impl Bucket {
     }
 
     /// A client whose requests pass `gate`. Once `budget` is used up, no request has an effect.
-    pub fn client(&self, dice: &Dice, gate: &Gate, budget: Budget) -> storage::object::ObjectStore {
+    pub fn client(&self, dice: &Dice, gate: &Gate, budget: Budget) -> alluvium_storage::object::ObjectStore {
         let handle = Handle { inner: self.0.clone(), dice: dice.clone(), gate: gate.clone(), budget };
         let retry = RetryPolicy::exponential(6, Duration::from_millis(10), Duration::from_millis(100), || 0.5);
-        storage::object::ObjectStore::new(Arc::new(handle), Path::default(), retry)
+        alluvium_storage::object::ObjectStore::new(Arc::new(handle), Path::default(), retry)
     }
 }
 

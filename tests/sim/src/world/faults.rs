@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use logstore::command::Command;
-use logstore::identity::node_id;
-use logstore::members::Member;
-use storage::BranchId;
+use alluvium_logstore::command::Command;
+use alluvium_logstore::identity::node_id;
+use alluvium_logstore::members::Member;
+use alluvium_storage::BranchId;
 
 use super::{Event, MOST_NODES, World};
 use crate::faults::Fault;

@@ -1,6 +1,6 @@
 //! Load pacing: clients slow down late in a run, during long pauses, and when page servers lag.
 
-use storage::BranchId;
+use alluvium_storage::BranchId;
 
 use super::World;
 use crate::machine::Machine;

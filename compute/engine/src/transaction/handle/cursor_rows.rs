@@ -5,10 +5,10 @@
 
 use std::sync::atomic::Ordering;
 
-use base::error::{Result, SqlError, SqlState};
-use base::store::{CursorMark, RowLockMode, Transaction, WaitPolicy};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{CursorMark, RowLockMode, Transaction, WaitPolicy};
+use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;
-use storage::{Lsn, TreeId};
 
 use super::EngineTransaction;
 use super::row_locks::too_many_moves;

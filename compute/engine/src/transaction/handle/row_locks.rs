@@ -2,11 +2,11 @@
 
 use std::sync::atomic::Ordering;
 
-use base::error::{Result, SqlError, SqlState};
-use base::store::{LockedRow, RowLockMode, StatementId, Transaction, WaitPolicy};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{LockedRow, RowLockMode, StatementId, Transaction, WaitPolicy};
+use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;
 use smallvec::SmallVec;
-use storage::{Lsn, TreeId};
 
 use super::{EngineTransaction, State, over};
 use crate::lock::{Acquired, LockModes, LockName};

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use base::error::{Result, SqlState};
-use base::store::StatementId;
+use alluvium_base::error::{Result, SqlState};
+use alluvium_base::store::StatementId;
+use alluvium_storage::{Lsn, TreeId};
 use parking_lot::Mutex;
-use storage::{Lsn, TreeId};
 
 use super::{EngineTransaction, State};
 use crate::serializable::{ReadSet, Validation, conflict};

@@ -2,14 +2,14 @@
 
 use std::sync::atomic::Ordering;
 
-use base::error::{Result, SqlError, SqlState};
-use base::store::{
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{
     Cursor, CursorMark, Direction, KeyBatch, KeyRange, Leaf, LeafSample, LockedRow, PageProblem, PeekVisitor,
     RowLockMode, SavepointId, StatementId, StatementMode, StatementOutcome, Statements, WaitPolicy,
 };
+use alluvium_storage::btree::Depth;
+use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;
-use storage::btree::Depth;
-use storage::{Lsn, TreeId};
 
 use super::{EngineTransaction, State, over};
 use crate::cache::tree_error;
@@ -258,7 +258,7 @@ impl Statements for EngineTransaction {
 
     fn write(&self, id: StatementId, tree: TreeId, key: &[u8], value: Option<Bytes>) -> Result<()> {
         self.check_writable()?;
-        storage::btree::check_limits(key, value.as_deref()).map_err(tree_error)?;
+        alluvium_storage::btree::check_limits(key, value.as_deref()).map_err(tree_error)?;
         let state = &mut *self.shared.state.lock();
         if self.begin_write(state, id)? {
             state.overlay.note_nested_write(id, tree, key)?;
@@ -272,7 +272,7 @@ impl Statements for EngineTransaction {
     fn put_all(&self, id: StatementId, tree: TreeId, rows: Vec<(&[u8], Bytes)>) -> Result<()> {
         self.check_writable()?;
         for (key, value) in &rows {
-            storage::btree::check_limits(key, Some(value)).map_err(tree_error)?;
+            alluvium_storage::btree::check_limits(key, Some(value)).map_err(tree_error)?;
         }
         let state = &mut *self.shared.state.lock();
         if self.begin_write(state, id)? {

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use base::error::Result;
+use alluvium_base::error::Result;
+use alluvium_storage::TreeId;
+use alluvium_storage::spill::SpillSpace;
 use hashbrown::HashMap;
-use storage::TreeId;
-use storage::spill::SpillSpace;
 
 use super::Sequence;
 use crate::transaction::runs::SpilledRun;

@@ -4,19 +4,19 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use base::error::SqlState;
-use base::store::{
+use alluvium_base::error::SqlState;
+use alluvium_base::store::{
     BulkPush, IsolationLevel, LockedRow, RowLockMode, StatementOutcome, Store, TableLockMode, TransactionOptions,
     WaitPolicy,
 };
-use base::testing::Sequential;
+use alluvium_base::testing::Sequential;
+use alluvium_logstore::client::{LogClient, LogError};
+use alluvium_storage::BranchId;
 use bytes::Bytes;
 
 use super::{World, config, put, rows, text};
 use crate::ComputeConfig;
 use crate::testing::{Fault, MemoryLog};
-use logstore::client::{LogClient, LogError};
-use storage::BranchId;
 
 #[test]
 fn statements_see_earlier_statements_only() {
@@ -157,7 +157,7 @@ fn a_commit_is_seen_by_writers_before_it_is_durable_and_by_snapshots_after() {
 /// REPEATABLE READ transaction that begins with it. No client receives data that may still be lost.
 #[test]
 fn statements_after_a_lock_see_what_its_holder_before_committed() {
-    type Lock = fn(&Sequential, storage::TreeId) -> base::error::Result<()>;
+    type Lock = fn(&Sequential, alluvium_storage::TreeId) -> alluvium_base::error::Result<()>;
     // Outside any statement, which would take the snapshot of REPEATABLE READ first.
     let row: Lock = |one, tree| one.lock_key(tree, b"lock");
     let changed: Lock = |one, tree| one.lock_row(tree, b"a", RowLockMode::Exclusive, WaitPolicy::Block).map(drop);
@@ -430,7 +430,7 @@ fn what_aborts_and_drops_leave_over_is_given_back() {
         }
         let engine = world.compute.engine();
         engine.block_durable(engine.positions.applied()).expect("durable");
-        let meta = world.pages.page_at(storage::meta::META_PAGE, engine.positions.durable()).expect("meta");
+        let meta = world.pages.page_at(alluvium_storage::meta::META_PAGE, engine.positions.durable()).expect("meta");
         (meta.next_page().0, meta.free_total())
     };
     let (size, free) = settle(&world);

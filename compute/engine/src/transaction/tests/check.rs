@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::SqlError;
+use alluvium_base::store::{InterruptReason, IsolationLevel, PageProblem};
+use alluvium_pageserver::client::{GetPage, PageClient, PageError, PageImage, PageServerStatus};
+use alluvium_storage::{BranchId, PageNo, TreeId};
 use async_trait::async_trait;
-use base::error::SqlError;
-use base::store::{InterruptReason, IsolationLevel, PageProblem};
 use bytes::Bytes;
-use pageserver::client::{GetPage, PageClient, PageError, PageImage, PageServerStatus};
-use storage::{BranchId, PageNo, TreeId};
 
 use super::{World, begin};
 use crate::testing::{MemoryLog, ReplayPages};
@@ -21,7 +21,7 @@ fn fill(world: &World, tree: TreeId) {
         let length = if row % 500 == 7 { 60_000 } else { 60 };
         transaction.put(tree, &row.to_be_bytes(), Bytes::from(vec![row as u8; length])).expect("put");
     }
-    transaction.end_statement(base::store::StatementOutcome::Keep);
+    transaction.end_statement(alluvium_base::store::StatementOutcome::Keep);
     world.commit(&transaction).expect("commit");
 }
 

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Barrier};
 use std::thread;
 
-use base::error::SqlState;
-use base::store::{IsolationLevel, RowLockMode, StatementOutcome, WaitPolicy};
-use base::testing::Sequential;
+use alluvium_base::error::SqlState;
+use alluvium_base::store::{IsolationLevel, RowLockMode, StatementOutcome, WaitPolicy};
+use alluvium_base::testing::Sequential;
+use alluvium_storage::TreeId;
 use bytes::Bytes;
-use storage::TreeId;
 
 use super::{World, begin};
 

@@ -5,11 +5,11 @@ use std::sync::{Arc, Barrier};
 use std::thread;
 use std::time::Duration;
 
-use base::error::SqlState;
-use base::store::{Direction, IsolationLevel, KeyRange, LockedRow, RowLockMode, StatementOutcome, WaitPolicy};
-use base::testing::Sequential;
+use alluvium_base::error::SqlState;
+use alluvium_base::store::{Direction, IsolationLevel, KeyRange, LockedRow, RowLockMode, StatementOutcome, WaitPolicy};
+use alluvium_base::testing::Sequential;
+use alluvium_storage::TreeId;
 use bytes::Bytes;
-use storage::TreeId;
 
 use super::{World, begin, put, rows};
 use crate::testing::MemoryLog;

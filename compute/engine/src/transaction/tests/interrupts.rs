@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use alluvium_base::error::Result;
+use alluvium_base::store::{Direction, Interrupt, InterruptReason, KeyRange, Store, TransactionOptions};
+use alluvium_base::supervision::interruptible;
+use alluvium_base::testing::Sequential;
+use alluvium_pageserver::client::{GetPage, PageClient, PageError, PageImage, PageServerStatus};
+use alluvium_storage::{BranchId, TreeId};
 use async_trait::async_trait;
-use base::error::Result;
-use base::store::{Direction, Interrupt, InterruptReason, KeyRange, Store, TransactionOptions};
-use base::supervision::interruptible;
-use base::testing::Sequential;
-use pageserver::client::{GetPage, PageClient, PageError, PageImage, PageServerStatus};
-use storage::{BranchId, TreeId};
 
 use super::World;
 use crate::testing::{MemoryLog, ReplayPages};
@@ -100,7 +100,7 @@ fn waits_for_pages_end_when_the_statement_is_interrupted() {
         }
         // Who waits for the fetch of another: that one is interrupted, and this one fetches for itself.
         let other = {
-            let transaction = super::begin(&compute, base::store::IsolationLevel::ReadCommitted);
+            let transaction = super::begin(&compute, alluvium_base::store::IsolationLevel::ReadCommitted);
             transaction.begin_statement().expect("statement");
             std::thread::spawn(move || scan(&transaction, tree))
         };
@@ -108,7 +108,7 @@ fn waits_for_pages_end_when_the_statement_is_interrupted() {
         if !silent {
             server.away.store(false, Ordering::Release);
             other.join().expect("no panic").expect("the page server is back");
-            let transaction = super::begin(&compute, base::store::IsolationLevel::ReadCommitted);
+            let transaction = super::begin(&compute, alluvium_base::store::IsolationLevel::ReadCommitted);
             transaction.begin_statement().expect("statement");
             assert_eq!(super::rows(&transaction, tree).len(), 2, "nothing interrupted was committed");
             world.runtime.block_on(compute.shutdown()).expect("shutdown");
@@ -142,7 +142,7 @@ fn commits_that_wait_for_the_log_end_when_the_statement_is_interrupted() {
         let (compute, commits) = (world.compute.clone(), commits.clone());
         ends_soon(&world.compute, reason, "57014", move |_| {
             loop {
-                let transaction = super::begin(&compute, base::store::IsolationLevel::ReadCommitted);
+                let transaction = super::begin(&compute, alluvium_base::store::IsolationLevel::ReadCommitted);
                 let value = bytes::Bytes::from(vec![commits.load(Ordering::Relaxed) as u8; 1000]);
                 for row in 0..500_u32 {
                     transaction.put(tree, &row.to_be_bytes(), value.clone())?;

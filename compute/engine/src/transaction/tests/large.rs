@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use base::store::{Direction, IsolationLevel, KeyRange, RowLockMode, StatementOutcome, Store, WaitPolicy};
-use base::testing::Sequential;
+use alluvium_base::store::{Direction, IsolationLevel, KeyRange, RowLockMode, StatementOutcome, Store, WaitPolicy};
+use alluvium_base::testing::Sequential;
+use alluvium_storage::{TreeId, btree};
 use bytes::Bytes;
-use storage::{TreeId, btree};
 
 use super::{World, begin};
 
@@ -65,7 +65,7 @@ fn check(world: &World, trees: &[TreeId], models: &[&Rows]) {
     transaction.statement().expect("statement").check_pages(trees, true, &mut add).expect("the check runs");
     assert_eq!(problems, []);
     let reader = crate::cache::SnapshotReader::new(engine.cache.clone(), engine.positions.durable());
-    for (number, expected) in storage::testing::replay(&world.log.bytes()) {
+    for (number, expected) in alluvium_storage::testing::replay(&world.log.bytes()) {
         let cached = btree::PageReader::page(&reader, number).expect("page");
         assert_eq!(cached.bytes(), expected.bytes(), "page {number}");
     }
@@ -269,7 +269,7 @@ fn a_large_commit_that_is_cancelled_gives_its_pages_back() {
     let interrupt = transaction.interrupt().clone();
     let canceller = thread::spawn(move || {
         thread::sleep(std::time::Duration::from_millis(30));
-        interrupt.raise(base::store::InterruptReason::UserCancel);
+        interrupt.raise(alluvium_base::store::InterruptReason::UserCancel);
     });
     let outcome = world.commit(&transaction);
     canceller.join().expect("no panic");

@@ -13,11 +13,11 @@ mod serializable;
 
 use std::sync::Arc;
 
-use base::error::Result;
-use base::store::{Interrupt, IsolationLevel, Store, TransactionOptions};
-use base::testing::Sequential;
+use alluvium_base::error::Result;
+use alluvium_base::store::{Interrupt, IsolationLevel, Store, TransactionOptions};
+use alluvium_base::testing::Sequential;
+use alluvium_storage::{BranchId, TreeId};
 use bytes::Bytes;
-use storage::{BranchId, TreeId};
 use tokio::runtime::Runtime;
 
 use crate::testing::{MemoryLog, ReplayPages};
@@ -66,7 +66,7 @@ impl World {
 
     /// Stops the compute and starts another at the end of the log.
     pub(super) fn restart(&mut self, cache_pages: usize) {
-        self.config.memory_bytes = cache_pages * storage::page::PAGE_SIZE_BYTES;
+        self.config.memory_bytes = cache_pages * alluvium_storage::page::PAGE_SIZE_BYTES;
         self.runtime.block_on(self.compute.shutdown()).expect("shutdown");
         self.compute = self.runtime.block_on(start(&self.log, &self.pages, &self.config));
     }
@@ -101,7 +101,7 @@ impl World {
         for (key, value) in rows {
             put(&transaction, tree, key, value);
         }
-        transaction.end_statement(base::store::StatementOutcome::Keep);
+        transaction.end_statement(alluvium_base::store::StatementOutcome::Keep);
         self.commit(&transaction).expect("commit");
     }
 }
@@ -115,7 +115,7 @@ impl Drop for World {
 
 fn config(cache_pages: usize) -> ComputeConfig {
     ComputeConfig {
-        memory_bytes: cache_pages * storage::page::PAGE_SIZE_BYTES,
+        memory_bytes: cache_pages * alluvium_storage::page::PAGE_SIZE_BYTES,
         transaction_limit_bytes: 64 << 20,
         ..ComputeConfig::new(BranchId(1), 0)
     }
@@ -140,7 +140,7 @@ pub(super) fn text(value: Option<Bytes>) -> Option<String> {
 
 /// All rows that a transaction sees, by a forward scan checked against a backward one.
 pub(super) fn rows(transaction: &Sequential, tree: TreeId) -> Vec<(String, String)> {
-    use base::store::{Direction, KeyRange};
+    use alluvium_base::store::{Direction, KeyRange};
     let read = |direction| {
         let mut cursor = transaction.scan(tree, KeyRange::ALL, direction).expect("scan");
         let mut rows = Vec::new();

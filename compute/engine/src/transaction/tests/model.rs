@@ -6,14 +6,14 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use base::store::{
+use alluvium_base::store::{
     Cursor, Direction, KeyRange, LockedRow, OpenStatement, RowLockMode, SavepointId, StatementMode, Store, Transaction,
     TransactionOptions, WaitPolicy,
 };
-use base::testing::MemoryStore;
+use alluvium_base::testing::MemoryStore;
+use alluvium_storage::TreeId;
 use bytes::Bytes;
 use proptest::prelude::*;
-use storage::TreeId;
 
 use super::World;
 

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::thread;
 
-use base::store::{IsolationLevel, RowLockMode, WaitPolicy};
+use alluvium_base::store::{IsolationLevel, RowLockMode, WaitPolicy};
+use alluvium_storage::page::Page;
+use alluvium_storage::redo::redo;
+use alluvium_storage::testing::{decode_log, replay};
+use alluvium_storage::{BranchId, Lsn, PageNo, TreeId, btree};
 use bytes::Bytes;
-use storage::page::Page;
-use storage::redo::redo;
-use storage::testing::{decode_log, replay};
-use storage::{BranchId, Lsn, PageNo, TreeId, btree};
 
 use super::{World, begin, rows};
 use crate::testing::{MemoryLog, ReplayPages};
@@ -59,7 +59,7 @@ fn workload(world: &World) -> Vec<TreeId> {
         loader.push(&row.to_be_bytes(), &[1; 64]).expect("push");
     }
     loader.finish().expect("finish");
-    transaction.end_statement(base::store::StatementOutcome::Keep);
+    transaction.end_statement(alluvium_base::store::StatementOutcome::Keep);
     world.commit(&transaction).expect("commit");
     let dropper = world.begin();
     dropper.drop_tree(trees[1]).expect("drop");
@@ -132,8 +132,9 @@ fn check_database(log: &[u8], trees: &[TreeId], pages: &BTreeMap<PageNo, Box<Pag
     for tree in trees {
         let transaction = begin(&compute, IsolationLevel::ReadCommitted);
         let is_root = pages.get(&tree.0).is_some_and(|page| page.is_slotted() && page.tree() == *tree);
-        let mut cursor =
-            transaction.scan(*tree, base::store::KeyRange::ALL, base::store::Direction::Forward).expect("scan");
+        let mut cursor = transaction
+            .scan(*tree, alluvium_base::store::KeyRange::ALL, alluvium_base::store::Direction::Forward)
+            .expect("scan");
         let mut last: Option<Vec<u8>> = None;
         while cursor.advance().expect("every row can be read") {
             assert!(is_root && last.as_deref().is_none_or(|last| last < cursor.key()));
@@ -144,7 +145,7 @@ fn check_database(log: &[u8], trees: &[TreeId], pages: &BTreeMap<PageNo, Box<Pag
     let tree = transaction.create_tree().expect("create");
     transaction.put(tree, b"after", Bytes::from_static(b"restart")).expect("put");
     let lsn = transaction.commit().expect("commit").expect("wrote");
-    runtime.block_on(base::store::Store::wait_durable(&*compute, lsn)).expect("durable");
+    runtime.block_on(alluvium_base::store::Store::wait_durable(&*compute, lsn)).expect("durable");
     assert!(lsn > Lsn::ZERO);
     assert_eq!(rows(&begin(&compute, IsolationLevel::ReadCommitted), tree).len(), 1);
     runtime.block_on(compute.shutdown()).expect("shutdown");

@@ -1,8 +1,8 @@
 //! The page fetches of commits whose leaves are not in memory.
 
-use base::store::StatementOutcome;
+use alluvium_base::store::StatementOutcome;
+use alluvium_storage::TreeId;
 use bytes::Bytes;
-use storage::TreeId;
 
 use super::World;
 use crate::cache::thread_reads;

@@ -2,11 +2,11 @@
 
 use std::ops::Bound;
 
-use base::error::SqlState;
-use base::store::{Direction, IsolationLevel, KeyRange, RowLockMode, StatementOutcome, WaitPolicy};
-use base::testing::Sequential;
+use alluvium_base::error::SqlState;
+use alluvium_base::store::{Direction, IsolationLevel, KeyRange, RowLockMode, StatementOutcome, WaitPolicy};
+use alluvium_base::testing::Sequential;
+use alluvium_storage::TreeId;
 use bytes::Bytes;
-use storage::TreeId;
 
 use super::{World, put};
 

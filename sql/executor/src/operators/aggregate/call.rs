@@ -6,16 +6,16 @@
 
 use std::sync::Arc;
 
-use storage::key::KeyOrder;
+use alluvium_base::error::Result;
+use alluvium_storage::key::KeyOrder;
+use alluvium_types::functions::{AggregateRef, AggregateState};
+use alluvium_types::hash::{RowSet, hash_row};
+use alluvium_types::{DataType, Datum, Row};
 
-use crate::error::Result;
-use crate::executor::hash::{RowSet, hash_row};
-use crate::executor::memory::hashed_bytes;
-use crate::executor::operators::{SortOrder, eval_into, passes};
-use crate::executor::spill::{RowSorter, SortedRows};
-use crate::executor::{CompiledExpr, Context, Reservation};
-use crate::functions::{AggregateRef, AggregateState};
-use crate::types::{DataType, Datum, Row};
+use crate::memory::hashed_bytes;
+use crate::operators::{SortOrder, eval_into, passes};
+use crate::spill::{RowSorter, SortedRows};
+use crate::{CompiledExpr, Context, Reservation};
 
 /// One compiled aggregate call.
 pub(crate) struct AggregateFunctionCode {

@@ -4,16 +4,16 @@ mod call;
 
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_types::hash::{RowSet, hash_row};
+use alluvium_types::{Datum, Row};
 pub(crate) use call::AggregateFunctionCode;
 use call::{CallInput, CallOutput, CallState, GroupedRow};
 
 use super::{Factory, Node, Operator, eval_into};
-use crate::error::Result;
-use crate::executor::hash::{RowSet, hash_row};
-use crate::executor::memory::hashed_bytes;
-use crate::executor::spill::{Partition, Partitions, Source};
-use crate::executor::{CompiledExpr, Context, Reservation};
-use crate::types::{Datum, Row};
+use crate::memory::hashed_bytes;
+use crate::spill::{Partition, Partitions, Source};
+use crate::{CompiledExpr, Context, Reservation};
 
 /// Approximate memory of the state of a call.
 const STATE_BYTES: usize = 96;

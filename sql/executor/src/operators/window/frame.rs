@@ -3,13 +3,15 @@
 use std::cmp::Ordering;
 use std::slice::from_ref;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_planner::plan::{FrameBound, FrameUnits};
+use alluvium_syntax::ast::FrameExclusion;
+use alluvium_types::datetime::DAY_US;
+use alluvium_types::{Datum, Interval, Numeric};
+
 use super::WindowCallCode;
-use crate::error::{Result, SqlError, SqlState};
-use crate::executor::spill::{RowBuffer, RowCursor};
-use crate::executor::{CompiledExpr, Context, compare};
-use crate::plan::{FrameBound, FrameExclusion, FrameUnits};
-use crate::types::datetime::DAY_US;
-use crate::types::{Datum, Interval, Numeric};
+use crate::spill::{RowBuffer, RowCursor};
+use crate::{CompiledExpr, Context, compare};
 
 /// Rows of a partition: the first, and the one behind the last.
 pub(super) type Span = (usize, usize);

@@ -1,14 +1,15 @@
 //! The value of a window function for the current row.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_syntax::ast::FrameExclusion;
+use alluvium_types::functions::AggregateState;
+use alluvium_types::{Datum, Row};
+
 use super::frame::{Current, Frames, Span, peer_group};
 use super::{WindowCallCode, WindowFunctionCode};
-use crate::error::{Result, SqlError, SqlState};
-use crate::executor::Context;
-use crate::executor::operators::AggregateFunctionCode;
-use crate::executor::spill::RowCursor;
-use crate::functions::AggregateState;
-use crate::plan::FrameExclusion;
-use crate::types::{Datum, Row};
+use crate::Context;
+use crate::operators::AggregateFunctionCode;
+use crate::spill::RowCursor;
 
 /// The state of one call, from row to row.
 #[derive(Default)]

@@ -5,15 +5,15 @@ mod function;
 
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_planner::plan::WindowFrame;
+use alluvium_types::{Datum, Row};
 use frame::{Current, Seeker, Span, peer_group};
 use function::CallState;
 
 use super::{AggregateFunctionCode, Factory, Node, Operator, SortOrder};
-use crate::error::Result;
-use crate::executor::spill::{RowBuffer, RowCursor, RowSorter, SortedRows};
-use crate::executor::{CompiledExpr, Context};
-use crate::plan::WindowFrame;
-use crate::types::{Datum, Row};
+use crate::spill::{RowBuffer, RowCursor, RowSorter, SortedRows};
+use crate::{CompiledExpr, Context};
 
 pub(crate) enum WindowFunctionCode {
     RowNumber,

@@ -2,13 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use alluvium_base::error::Result;
+use alluvium_base::store::{KeyBatch, KeyRange};
+use alluvium_catalog::stored::Definition;
+use alluvium_catalog::terms;
+use alluvium_types::Row;
+
 use super::Exclusion;
-use crate::catalog::stored::Definition;
-use crate::error::Result;
-use crate::store::{KeyBatch, KeyRange};
+use crate::table::RunContext;
 use crate::table::term_search::add_entry_ranges;
-use crate::table::{RunContext, terms};
-use crate::types::Row;
 
 /// Entries that are visited for one column of one search. A longer list is not used to find rows.
 const MOST_ENTRIES: usize = 256;

@@ -1,6 +1,6 @@
 //! [`Derivation`]: the collation of an expression, and PostgreSQL's rules for combining those of operands.
 
-use crate::catalog::{Oid, collation};
+use alluvium_catalog::{Oid, collation};
 
 /// The precedence of a collation, ascending.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

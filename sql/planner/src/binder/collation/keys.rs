@@ -1,9 +1,10 @@
 //! Sort keys in bound expressions, as the planner recognizes them.
 
+use alluvium_types::Datum;
+use alluvium_types::collation::{Collator, Rule};
+use alluvium_types::functions::collation::{KEY_VALUE, SORT_KEY};
+
 use crate::binder::scalar::Scalar;
-use crate::functions::collation::{KEY_VALUE, SORT_KEY};
-use crate::types::Datum;
-use crate::types::collation::{Collator, Rule};
 
 impl Scalar {
     /// The operand and the collator, if it is the sort key of a text or of an array of texts.

@@ -10,20 +10,20 @@ mod keys;
 mod relations;
 mod scalars;
 
+use alluvium_base::error::{Result, SqlError};
+use alluvium_catalog::{Catalog, Oid, PG_CATALOG_OID, collation};
+use alluvium_syntax::ast::{CollationName, Expr};
+use alluvium_types::functions::collation::{is_collatable, not_collatable};
+use alluvium_types::functions::define::scalar;
+use alluvium_types::functions::{FunctionRef, ScalarFunction};
+use alluvium_types::{BaseType, DataType, Datum};
 use derivation::Derivation;
 pub(crate) use keys::is_key_of;
-use syntax::ast::{CollationName, Expr};
 
 use super::names::Scope;
 use super::scalar::{ColumnId, Scalar};
 use super::{Binder, Query};
-use crate::catalog::{Catalog, Oid, PG_CATALOG_OID, collation};
-use crate::error::{Result, SqlError};
-use crate::functions::collation::{is_collatable, not_collatable};
-use crate::functions::define::scalar;
-use crate::functions::{FunctionRef, ScalarFunction};
-use crate::planner::PlanContext;
-use crate::types::{BaseType, DataType, Datum};
+use crate::PlanContext;
 
 /// A value with a collation: the value, the collation's OID, and whether it is explicit.
 static MARKER: ScalarFunction =

@@ -3,16 +3,17 @@
 //! An operator that removes duplicates under a nondeterministic collation works on sort keys in columns of their own. A projection
 //! above it turns them back into text, under the ids that the rest of the query reads.
 
+use alluvium_base::error::{SqlError, SqlState};
+use alluvium_catalog::Oid;
+use alluvium_types::collation::key_type;
+use alluvium_types::functions::Intrinsic;
+
 use super::derivation::{Derivation, Strength};
 use super::may_hold_text;
 use super::scalars::{Need, Pass, key_value};
 use crate::binder::logical::{Cte, Rel, WindowFunction};
 use crate::binder::scalar::{Aggregate, ColumnId, Order, Scalar};
-use crate::catalog::Oid;
-use crate::error::{SqlError, SqlState};
-use crate::functions::Intrinsic;
 use crate::plan::SetOperation;
-use crate::types::collation::key_type;
 
 /// Computed columns with their expressions.
 type Computed = Vec<(ColumnId, Scalar)>;

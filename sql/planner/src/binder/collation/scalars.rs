@@ -2,23 +2,23 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::collation::{self, Rules};
+use alluvium_catalog::{Catalog, Oid};
+use alluvium_types::collation::{Rule, case, key_type};
+use alluvium_types::functions::collation::{
+    ASCII_PATTERN, CollationUse, INDETERMINATE, KEY_VALUE, LOWER, NONDETERMINISTIC, SORT_KEY, is_collatable,
+};
+use alluvium_types::functions::operand::{OPERAND, WITH_OPERAND};
+use alluvium_types::functions::{Builtin, FunctionRef, Intrinsic, Overloads, Routine, ScalarFunction, field_function};
+use alluvium_types::{BaseType, DataType, Datum};
 use hashbrown::{HashMap, HashSet};
 
 use super::derivation::{Derivation, Strength};
 use super::{MARKER, OutputCollation, catalog_of, may_hold_text};
+use crate::PlanContext;
 use crate::binder::scalar::{ColumnId, Scalar, Subquery, SubqueryKind};
 use crate::binder::{Columns, constant, fold_cast};
-use crate::catalog::collation::{self, Rules};
-use crate::catalog::{Catalog, Oid};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::collation::{
-    ASCII_PATTERN, CollationUse, INDETERMINATE, KEY_VALUE, LOWER, NONDETERMINISTIC, SORT_KEY, is_collatable,
-};
-use crate::functions::operand::{OPERAND, WITH_OPERAND};
-use crate::functions::{Builtin, FunctionRef, Intrinsic, Overloads, Routine, ScalarFunction, field_function};
-use crate::planner::PlanContext;
-use crate::types::collation::{Rule, case, key_type};
-use crate::types::{BaseType, DataType, Datum};
 
 /// The comparisons that are made between values.
 #[derive(Clone, Copy, PartialEq)]
@@ -95,7 +95,7 @@ impl<'a> Pass<'a> {
 
     /// Whether the stack has room for another level.
     pub fn may_descend(&mut self) -> bool {
-        crate::stack::check().map_err(|error| self.fail(error)).is_ok()
+        alluvium_base::stack::check().map_err(|error| self.fail(error)).is_ok()
     }
 
     pub fn name(&self, oid: Oid) -> &'a str {

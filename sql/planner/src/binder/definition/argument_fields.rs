@@ -1,11 +1,11 @@
 //! `argument.field` in the bound body of a routine, which is stored as `($n).field`.
 
-use syntax::ast::{ColumnRef, Dml, Expr, ExprKind, FromItem, JoinCondition, Step};
-use syntax::{Visitor, VisitorMut, Walk};
+use alluvium_base::error::Result;
+use alluvium_catalog::Function;
+use alluvium_syntax::ast::{ColumnRef, Dml, Expr, ExprKind, FromItem, JoinCondition, Step};
+use alluvium_syntax::{Visitor, VisitorMut, Walk};
 
 use super::recorder::written_name;
-use crate::catalog::Function;
-use crate::error::Result;
 
 /// The arguments that are rows, with their numbers.
 struct RowArguments<'a>(Vec<(&'a str, u32)>);

@@ -3,17 +3,17 @@
 //! They are stored as markers and serve only the display: loading leaves them to the binder again. So a cast that is not
 //! found here is not shown, and the text still means the same.
 
-use syntax::ast::{Call, Expr, ExprKind, LikeKind, Literal, SpecialForm};
-use syntax::{Visitor, Walk};
+use alluvium_base::error::Result;
+use alluvium_syntax::ast::{Call, Expr, ExprKind, LikeKind, Literal, SpecialForm};
+use alluvium_syntax::{Visitor, Walk};
+use alluvium_types::cast::CastContext as Context;
+use alluvium_types::functions::FunctionKind;
+use alluvium_types::{BaseType, DataType};
 
 use super::number;
-use crate::binder::Binder;
 use crate::binder::overloads::Operator;
-use crate::binder::resolve::{self, Context};
 use crate::binder::scalar::Scalar;
-use crate::error::Result;
-use crate::functions::FunctionKind;
-use crate::types::{BaseType, DataType};
+use crate::binder::{Binder, resolve};
 
 /// Operands with the types that they are converted to.
 type Casts<'e> = Vec<(&'e Expr, DataType)>;
@@ -36,7 +36,7 @@ fn paired<'e>(operands: impl IntoIterator<Item = &'e Expr>, types: Vec<Option<Da
 pub(super) fn reads_column(expr: &Expr) -> bool {
     struct Finder(bool);
     impl Visitor for Finder {
-        fn column(&mut self, _: &syntax::ast::ColumnRef) -> Result<()> {
+        fn column(&mut self, _: &alluvium_syntax::ast::ColumnRef) -> Result<()> {
             self.0 = true;
             Ok(())
         }
@@ -81,7 +81,7 @@ impl Binder<'_> {
         if from.is_unknown() {
             return operand.as_literal() == Some(&Literal::Null);
         }
-        if from.same_type(to) { from.is_domain() } else { resolve::can_cast(from, to, Context::Implicit) }
+        if from.same_type(to) { from.is_domain() } else { alluvium_types::cast::can_cast(from, to, Context::Implicit) }
     }
 
     /// The types of the two operands of an operator.
@@ -120,7 +120,7 @@ impl Binder<'_> {
             return self.compared_with_each(operand, "=", &list.iter().collect::<Vec<_>>());
         }
         let types = [operand].into_iter().chain(list).map(|expr| self.type_of(expr)).collect::<Option<Vec<_>>>()?;
-        let common = crate::functions::common_type(&types, "IN", &self.context.eval).ok()?;
+        let common = alluvium_types::functions::common_type(&types, "IN", &self.context.eval).ok()?;
         let mut casts = paired([operand], self.operator_types("=", types[0], common)?);
         casts.extend(list.iter().map(|item| (item, common)));
         (constants == list.len()).then_some(casts)

@@ -1,13 +1,13 @@
 //! INSERT, UPDATE and DELETE as stored definitions, in the body of a routine. The target is an entry like those of FROM. It always
 //! has an alias, and its relation and columns have identities.
 
-use syntax::ast::{ConflictTarget, Dml, Expr, Ident, Pos, Select};
+use alluvium_base::error::{Result, SqlError};
+use alluvium_catalog::stored::{Dependency, identity};
+use alluvium_syntax::ast::{ConflictTarget, Dml, Expr, Ident, Pos, Select};
 
 use super::recorder::unstorable;
 use super::rewrite::Rewrite;
 use super::{Numbering, number};
-use crate::catalog::stored::{Dependency, identity};
-use crate::error::{Result, SqlError};
 
 impl Numbering {
     /// Numbers the target of a data change, and the row `excluded`.

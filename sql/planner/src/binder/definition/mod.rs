@@ -1,4 +1,4 @@
-//! Binding of definitions for the catalog (see [`crate::catalog::stored`]).
+//! Binding of definitions for the catalog (see [`alluvium_catalog::stored`]).
 //!
 //! The nodes of the tree are numbered, and the tree is bound like any other while a [`Recorder`] notes what each node was
 //! resolved to. Then the nodes are replaced by their identities. So names are resolved in one place only, the binder.
@@ -12,20 +12,19 @@ mod rewrite;
 
 use std::sync::Arc;
 
-use syntax::ast::{self, Expr, ExprKind, FromItem, Pos, Step};
-use syntax::{Print, VisitorMut, Walk};
-
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::stored::{Definition, condition_query};
+use alluvium_catalog::{Function, Oid, Table};
+use alluvium_syntax::ast::{self, Expr, ExprKind, FromItem, Pos, Step};
+use alluvium_syntax::{Print, VisitorMut, Walk};
+use alluvium_types::DataType;
 pub(super) use recorder::{EntryId, Recorder};
 
 use super::logical::Scan;
 use super::names::{Clause, Level, Namespace, Scope};
 use super::scalar::Scalar;
 use super::{Binder, ScalarColumns};
-use crate::catalog::stored::{Definition, condition_query};
-use crate::catalog::{Function, Oid, Table};
-use crate::error::{Result, SqlError, SqlState};
-use crate::planner::PlanContext;
-use crate::types::DataType;
+use crate::PlanContext;
 
 /// The circumstances in which a definition is bound.
 #[derive(Clone, Copy, Debug)]
@@ -42,7 +41,7 @@ impl Definer {
 
     /// Binds a statement of a routine's body. The context has the types of its arguments as parameter hints.
     pub fn body(self, statement: &ast::Dml, function: &Function, context: &PlanContext<'_>) -> Result<Definition> {
-        let value = |(index, input): (usize, &crate::catalog::Parameter)| Scalar::Parameter {
+        let value = |(index, input): (usize, &alluvium_catalog::Parameter)| Scalar::Parameter {
             index,
             data_type: input.data_type,
         };

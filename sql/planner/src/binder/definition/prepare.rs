@@ -1,13 +1,13 @@
 //! Replacement of forms that have no stored form by equivalent ones, before a definition is bound.
 
-use syntax::VisitorMut;
-use syntax::ast::{
+use alluvium_base::error::Result;
+use alluvium_catalog::stored::entries;
+use alluvium_syntax::VisitorMut;
+use alluvium_syntax::ast::{
     ColumnRef, Expr, ExprKind, FromItem, Literal, OperatorName, Pos, QualifiedName, Query, QueryBody, Select, Target,
 };
 
 use super::casts::reads_column;
-use crate::catalog::stored::entries;
-use crate::error::Result;
 
 /// Repeats a string constant for each of its comparisons, as PostgreSQL does: each may read it as another type.
 pub(super) struct RepeatConstants;
@@ -69,14 +69,14 @@ impl VisitorMut for RepeatConstants {
 /// Whether an expression has one of the forms above. Copying those could double the tree at each level.
 fn repeats(expr: &Expr) -> bool {
     struct Finder(bool);
-    impl syntax::Visitor for Finder {
+    impl alluvium_syntax::Visitor for Finder {
         fn expr(&mut self, expr: &Expr) -> Result<()> {
             self.0 |= matches!(expr.kind, ExprKind::Between { .. } | ExprKind::InList { .. });
             Ok(())
         }
     }
     let mut finder = Finder(false);
-    syntax::Walk::walk(expr, &mut finder).is_err() || finder.0
+    alluvium_syntax::Walk::walk(expr, &mut finder).is_err() || finder.0
 }
 
 /// Turns the joins with this alias into subqueries, whose whole rows can be stored.

@@ -5,24 +5,23 @@
 
 use std::sync::Arc;
 
-use hashbrown::{HashMap, HashSet};
-use syntax::ast::{
+use alluvium_base::error::{Result, SqlError};
+use alluvium_catalog::stored::{Dependency, UniqueNames, identity, own_entries};
+use alluvium_catalog::{FIRST_USER_OID, Oid, Privilege, Relation};
+use alluvium_syntax::ast::{
     self, ColumnRef, Expr, ExprKind, FromItem, Ident, OperatorName, Pos, QualifiedName, Select, SpecialForm, Window,
 };
-use syntax::{Visitor, Walk};
+use alluvium_syntax::{Visitor, Walk};
+use alluvium_types::functions::extensions::extension_of_type;
+use alluvium_types::{BaseType, DataType, Datum};
+use hashbrown::{HashMap, HashSet};
 
 use super::{Definer, entry_number, number};
-use crate::binder::Binder;
 use crate::binder::logical::Rel;
 use crate::binder::names::{Found, Item, ItemColumns, Namespace, Scope};
 use crate::binder::output_names::output_name;
 use crate::binder::scalar::{ColumnId, Scalar};
-use crate::binder::select;
-use crate::catalog::stored::{Dependency, UniqueNames, identity, own_entries};
-use crate::catalog::{FIRST_USER_OID, Oid, Privilege, Relation};
-use crate::error::{Result, SqlError};
-use crate::functions::extensions::extension_of_type;
-use crate::types::{BaseType, DataType, Datum};
+use crate::binder::{Binder, select};
 
 /// The mark of an entry of FROM in a definition.
 #[derive(Clone, Copy, Debug)]
@@ -585,7 +584,7 @@ impl Binder<'_> {
                 catalog.require_usage_of_name(recorder.definer.role, name)?;
                 Datum::Oid(relation.oid())
             }
-            None => crate::types::text::parse(text, data_type, &self.context.eval)?,
+            None => alluvium_types::text::parse(text, data_type, &self.context.eval)?,
         };
         let is_empty = matches!(&value, Datum::Array(array) if array.elements.is_empty());
         if (data_type.base == BaseType::Record || data_type.base.is_custom_range()) && !is_empty {

@@ -1,20 +1,20 @@
 //! Replacement of the nodes of a bound definition by their stored forms.
 
-use syntax::VisitorMut;
-use syntax::ast::{
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::stored::{entries, identity, markers};
+use alluvium_syntax::VisitorMut;
+use alluvium_syntax::ast::{
     Alias, ColumnRef, Expr, ExprKind, FromItem, FunctionName, Grouping, Ident, JoinCondition, JoinKind, Literal, Query,
     QueryBody, Select, SpecialForm, Step, Target, TypeName,
 };
+use alluvium_types::functions::EvalContext;
+use alluvium_types::{BaseType, DataType, text};
 
 use super::recorder::{Recorder, Star, unstorable, written_name};
 use super::{entry_number, number};
+use crate::PlanContext;
 use crate::binder::output_names::output_name;
 use crate::binder::{built_in_type, data_type_of};
-use crate::catalog::stored::{entries, identity, markers};
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::EvalContext;
-use crate::planner::PlanContext;
-use crate::types::{BaseType, DataType, text};
 
 const CITEXT: &str = "citext";
 
@@ -41,7 +41,7 @@ pub(super) struct Rewrite<'a> {
     pub recorder: &'a Recorder,
     pub context: &'a PlanContext<'a>,
     /// The dependencies that the stored tree does not show.
-    pub implied: Vec<crate::catalog::stored::Dependency>,
+    pub implied: Vec<alluvium_catalog::stored::Dependency>,
 }
 
 impl Rewrite<'_> {
@@ -229,7 +229,7 @@ impl Rewrite<'_> {
     }
 
     /// Gives the name of a user-defined function or operator its identity. False for a built-in one.
-    fn identify(&self, name: &mut syntax::ast::QualifiedName) -> bool {
+    fn identify(&self, name: &mut alluvium_syntax::ast::QualifiedName) -> bool {
         let oid = number(name.pos).and_then(|number| *self.recorder.routines.borrow().get(&number)?);
         oid.map(|oid| name.qualifiers = vec![identity::routine(oid)]).is_some()
     }
@@ -265,16 +265,16 @@ impl Rewrite<'_> {
 }
 
 impl VisitorMut for Rewrite<'_> {
-    fn collation(&mut self, name: &mut syntax::ast::CollationName) -> Result<()> {
+    fn collation(&mut self, name: &mut alluvium_syntax::ast::CollationName) -> Result<()> {
         let found = self.context.catalog.require_collation(&name.0, self.context.search_path)?;
         name.0.qualifiers.clear();
-        if found.oid >= crate::catalog::FIRST_USER_OID {
-            name.0.name = crate::catalog::collation::identity(found.oid);
+        if found.oid >= alluvium_catalog::FIRST_USER_OID {
+            name.0.name = alluvium_catalog::collation::identity(found.oid);
         }
         Ok(())
     }
 
-    fn dml(&mut self, statement: &mut syntax::ast::Dml) -> Result<()> {
+    fn dml(&mut self, statement: &mut alluvium_syntax::ast::Dml) -> Result<()> {
         let written = self.store_target(statement)?;
         self.implied.extend(written);
         Ok(())
@@ -381,7 +381,7 @@ impl VisitorMut for Rewrite<'_> {
                     "normalize" | "is_normalized" => call.args.get_mut(1),
                     _ => None,
                 };
-                keyword.into_iter().for_each(|keyword| keyword.value.pos = syntax::ast::Pos::NONE);
+                keyword.into_iter().for_each(|keyword| keyword.value.pos = alluvium_syntax::ast::Pos::NONE);
             }
             _ => {}
         }
@@ -412,7 +412,7 @@ impl VisitorMut for Rewrite<'_> {
         Ok(())
     }
 
-    fn operator(&mut self, name: &mut syntax::ast::OperatorName) -> Result<()> {
+    fn operator(&mut self, name: &mut alluvium_syntax::ast::OperatorName) -> Result<()> {
         self.identify(&mut name.0);
         if let Some(extension) =
             number(name.0.pos).and_then(|number| self.recorder.extensions.borrow().get(&number).copied())

@@ -1,17 +1,19 @@
-//! SQL/JSON: the constructors and IS JSON. Each becomes a call of a function of [`crate::functions::sql_json`], or of an aggregate.
+//! SQL/JSON: the constructors and IS JSON. Each becomes a call of a function of [`alluvium_types::functions::sql_json`], or of an aggregate.
 
 mod query;
 mod table;
 
-use syntax::ast::{self, Expr, ExprKind, JsonCall, JsonFunction, JsonKind, JsonValue, Pos, QualifiedName, TypeName};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_syntax::ast::{
+    self, Expr, ExprKind, JsonCall, JsonFunction, JsonKind, JsonValue, Pos, QualifiedName, TypeName,
+};
+use alluvium_types::cast::CastContext as Context;
+use alluvium_types::functions::sql_json::Form;
+use alluvium_types::{BaseType, Category, DataType, Datum};
 
 use super::Binder;
 use super::names::Scope;
-use super::resolve::Context;
 use super::scalar::Scalar;
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::sql_json::Form;
-use crate::types::{BaseType, Category, DataType, Datum};
 
 impl Binder<'_> {
     /// A function of SQL/JSON in an expression.

@@ -1,15 +1,15 @@
 //! JSON_EXISTS, JSON_VALUE and JSON_QUERY.
 
-use syntax::ast::{JsonBehavior, JsonCall, JsonFunction, JsonOptions, JsonWrapper};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_syntax::ast::{JsonBehavior, JsonCall, JsonFunction, JsonOptions, JsonWrapper};
+use alluvium_types::cast::CastContext as Context;
+use alluvium_types::functions::sql_json::{Form, QueryFlags};
+use alluvium_types::{DataType, Datum};
 
 use super::text_constant;
 use crate::binder::Binder;
 use crate::binder::names::Scope;
-use crate::binder::resolve::Context;
 use crate::binder::scalar::Scalar;
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::sql_json::{Form, QueryFlags};
-use crate::types::{DataType, Datum};
 
 /// A call of a query function, or a column of JSON_TABLE.
 pub(super) struct PathQuery<'a> {
@@ -146,6 +146,6 @@ fn is_allowed(behavior: &JsonBehavior, function: JsonFunction) -> bool {
 
 /// A path from its text, as a constant.
 pub(super) fn path_constant(text: &str) -> Result<Scalar> {
-    let value = Datum::text(crate::types::jsonpath::parse(text)?.text()?);
+    let value = Datum::text(alluvium_types::jsonpath::parse(text)?.text()?);
     Ok(Scalar::Literal { value, data_type: DataType::JSONPATH })
 }

@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use syntax::ast::{Alias, Ident, JsonBehavior, JsonCall, JsonColumn, JsonFunction, JsonTablePath};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_syntax::ast::{Alias, Ident, JsonBehavior, JsonCall, JsonColumn, JsonFunction, JsonTablePath};
+use alluvium_types::functions::sql_json::table_rows;
+use alluvium_types::{Array, DataType, Datum, json};
 
 use super::is_json;
 use super::query::{PathQuery, path_constant};
@@ -11,9 +14,6 @@ use crate::binder::expr::integer;
 use crate::binder::logical::Rel;
 use crate::binder::names::{Clause, Level, Namespace, Scope};
 use crate::binder::scalar::Scalar;
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::sql_json::table_rows;
-use crate::types::{Array, DataType, Datum, json};
 
 /// The paths and columns that have been bound.
 struct Layout {
@@ -92,10 +92,10 @@ impl Binder<'_> {
         layout: &mut Layout,
         scope: &Scope<'_>,
     ) -> Result<()> {
-        crate::stack::check()?;
+        alluvium_base::stack::check()?;
         table.name.iter().try_for_each(|name| layout.claim(name))?;
         let own = layout.paths.len() as i32;
-        layout.paths.push(Datum::text(crate::types::jsonpath::parse(&table.path)?.text()?));
+        layout.paths.push(Datum::text(alluvium_types::jsonpath::parse(&table.path)?.text()?));
         layout.parents.push(Datum::Int4(parent));
         let element = |array: &Scalar, data_type| Scalar::Subscript {
             array: Box::new(array.clone()),

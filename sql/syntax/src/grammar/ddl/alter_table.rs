@@ -1,6 +1,6 @@
 //! ALTER TABLE, INDEX, VIEW, MATERIALIZED VIEW, SEQUENCE and FOREIGN TABLE.
 
-use base::error::{Result, SqlState};
+use alluvium_base::error::{Result, SqlState};
 
 use crate::ast::{
     AlterTable, ColumnAction, Ddl, Ident, MoveAll, ObjectKind, RelationRef, SequenceOptionKind, TableAction,

@@ -1,6 +1,6 @@
 //! Constraints of tables, columns and domains, and the keys of indexes.
 
-use base::error::{Result, SqlState};
+use alluvium_base::error::{Result, SqlState};
 
 use crate::ast::{
     Constraint, ConstraintAttributes, ConstraintKind, Exclusion, Expr, ForeignKey, Ident, IndexElement,

@@ -1,6 +1,6 @@
 //! CREATE and ALTER of types and domains, and CREATE COLLATION.
 
-use base::error::{Result, SqlState};
+use alluvium_base::error::{Result, SqlState};
 
 use crate::ast::{
     AlterDomain, AlterType, AttributeAction, CollationSource, CreateCollation, CreateDomain, CreateType, Ddl,

@@ -1,6 +1,6 @@
 //! Databases, schemas and extensions.
 
-use base::error::{Result, SqlState};
+use alluvium_base::error::{Result, SqlState};
 
 use crate::ast::{
     AlterDatabase, AlterExtension, CreateDatabase, CreateExtension, CreateSchema, DatabaseAction, DatabaseOption, Ddl,

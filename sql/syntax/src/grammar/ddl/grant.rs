@@ -1,6 +1,6 @@
 //! GRANT, REVOKE and ALTER DEFAULT PRIVILEGES.
 
-use base::error::{Result, SqlState};
+use alluvium_base::error::{Result, SqlState};
 
 use crate::ast::{
     AlterDefaultPrivileges, Ddl, Grant, GrantRole, GrantTarget, Ident, ObjectAddress, ObjectClass, ObjectKind,

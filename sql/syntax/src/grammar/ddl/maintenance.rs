@@ -1,6 +1,6 @@
 //! TRUNCATE, REFRESH, VACUUM, ANALYZE, REINDEX and CLUSTER.
 
-use base::error::Result;
+use alluvium_base::error::Result;
 
 use crate::ast::{Cluster, Ident, Refresh, Reindex, ReindexScope, Truncate, UtilityOption, Vacuum};
 use crate::keyword::Kw;

@@ -14,7 +14,7 @@ mod statistics;
 mod table;
 mod text_search;
 
-use base::error::{Result, SqlError};
+use alluvium_base::error::{Result, SqlError};
 
 use crate::ast::{Ddl, Definition, DefinitionValue, Literal, ObjectKind, Persistence, Phrase, Pos};
 use crate::keyword::{Category, Kw};

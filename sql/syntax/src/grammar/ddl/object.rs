@@ -1,6 +1,6 @@
 //! Addresses of objects of any kind; DROP, COMMENT, and the forms of ALTER that all kinds share.
 
-use base::error::Result;
+use alluvium_base::error::Result;
 
 use crate::ast::{
     AlterObject, Comment, Ddl, DropObjects, Ident, ObjectAction, ObjectAddress, ObjectKind, ParameterMode,

@@ -1,6 +1,6 @@
 //! CREATE of aggregates, operators and casts, after the word CREATE.
 
-use base::error::Result;
+use alluvium_base::error::Result;
 
 use crate::ast::{
     AlterOperator, CastMethod, CreateAggregate, CreateCast, CreateOperator, Ddl, ObjectKind, RoutineSignature,

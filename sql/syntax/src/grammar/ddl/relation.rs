@@ -1,6 +1,6 @@
 //! CREATE VIEW, CREATE INDEX and CREATE SEQUENCE.
 
-use base::error::{Result, SqlState};
+use alluvium_base::error::{Result, SqlState};
 
 use crate::ast::{
     CheckOption, CreateIndex, CreateSequence, CreateView, Cte, Ddl, Dml, Expr, FromItem, Ident, Persistence, Pos,

@@ -1,6 +1,6 @@
 //! CREATE, ALTER and DROP ROLE; DROP OWNED and REASSIGN OWNED.
 
-use base::error::{Result, SqlState};
+use alluvium_base::error::{Result, SqlState};
 
 use crate::ast::{
     AlterObject, AlterRole, CreateRole, Ddl, DropOwned, DropRole, Ident, ObjectAction, ObjectAddress, ObjectKind,

@@ -1,6 +1,6 @@
 //! CREATE and ALTER STATISTICS.
 
-use base::error::{Result, SqlError, SqlState};
+use alluvium_base::error::{Result, SqlError, SqlState};
 
 use crate::ast::{AlterObject, CreateStatistics, Ddl, ObjectAction, ObjectKind};
 use crate::keyword::Kw;

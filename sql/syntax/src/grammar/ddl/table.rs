@@ -1,6 +1,6 @@
 //! CREATE TABLE, CREATE TABLE AS and CREATE MATERIALIZED VIEW.
 
-use base::error::{Result, SqlState};
+use alluvium_base::error::{Result, SqlState};
 
 use crate::ast::{
     ColumnDefinition, CreateTable, CreateTableAs, Ddl, ForeignOption, Ident, PartitionBound, PartitionBy, Persistence,

@@ -1,6 +1,6 @@
 //! CREATE and ALTER of text search configurations and dictionaries.
 
-use base::error::Result;
+use alluvium_base::error::Result;
 
 use crate::ast::{AlterTextSearch, CreateTextSearch, Ddl, ObjectKind, TextSearchAction};
 use crate::keyword::Kw;

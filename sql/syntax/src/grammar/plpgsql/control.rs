@@ -1,6 +1,6 @@
 //! Control structures of PL/pgSQL: IF, CASE, loops, EXIT, CONTINUE and RETURN.
 
-use base::error::{Result, SqlState};
+use alluvium_base::error::{Result, SqlState};
 
 use super::PlParser;
 use super::scope::{Scope, ScopeKind, lookup};

@@ -1,6 +1,6 @@
 //! Cursor statements of PL/pgSQL: OPEN, FETCH, MOVE and CLOSE.
 
-use base::error::{Result, SqlState};
+use alluvium_base::error::{Result, SqlState};
 
 use super::PlParser;
 use super::scope::lookup;

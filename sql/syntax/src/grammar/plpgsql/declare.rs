@@ -1,6 +1,6 @@
 //! Declarations of PL/pgSQL: variables, aliases and bound cursors.
 
-use base::error::{Result, SqlState};
+use alluvium_base::error::{Result, SqlState};
 
 use super::PlParser;
 use super::scope::{Scope, ScopeKind, built_in, lookup};

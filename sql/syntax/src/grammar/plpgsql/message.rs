@@ -1,6 +1,6 @@
 //! Messages and diagnostics of PL/pgSQL: RAISE, ASSERT and GET DIAGNOSTICS.
 
-use base::error::{Result, SqlError, SqlState};
+use alluvium_base::error::{Result, SqlError, SqlState};
 
 use super::{PlParser, check_condition};
 use crate::ast::{PlDiagnostic, PlKind, PlRaise, RaiseLevel};

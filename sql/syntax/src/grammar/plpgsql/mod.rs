@@ -11,7 +11,8 @@ mod sql;
 
 use std::sync::Arc;
 
-use base::error::{Result, SqlError, SqlState};
+use alluvium_base::error::{Result, SqlError, SqlState};
+use scope::{Scope, ScopeKind};
 
 use crate::ast::{
     Ident, PlBlock, PlCondition, PlHandler, PlKind, PlPlace, PlProgram, PlQuery, PlRoutine, PlStatement, PlType,
@@ -20,7 +21,6 @@ use crate::ast::{
 use crate::keyword::Kw;
 use crate::parser::Parser;
 use crate::token::Tk;
-use scope::{Scope, ScopeKind};
 
 /// The words that never name a variable.
 const RESERVED: &[&str] = &[
@@ -214,7 +214,7 @@ impl PlParser<'_> {
     }
 
     fn statements(&mut self) -> Result<Vec<PlStatement>> {
-        base::supervision::descend()?;
+        alluvium_base::supervision::descend()?;
         let mut statements = Vec::new();
         while self.at_assignment() || !TERMINATORS.iter().any(|word| self.sql.at_word(word)) {
             statements.push(self.statement()?);

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use base::error::{Result, SqlState};
+use alluvium_base::error::{Result, SqlState};
 
 use super::PlParser;
 use crate::Visitor;
@@ -133,7 +133,7 @@ impl PlParser<'_> {
         }
     }
 
-    pub(super) fn unknown_variable(&self, names: &[Ident]) -> base::error::SqlError {
+    pub(super) fn unknown_variable(&self, names: &[Ident]) -> alluvium_base::error::SqlError {
         let dotted: Vec<&str> = names.iter().map(|part| part.name.as_str()).collect();
         self.sql.syntax_error(names[0].pos, format!("\"{}\" is not a known variable", dotted.join(".")))
     }

@@ -2,7 +2,7 @@
 //!
 //! A piece of SQL ends at a token that the enclosing statement names, such as `THEN`. Its tokens are then parsed on their own.
 
-use base::error::{Result, SqlError, SqlState};
+use alluvium_base::error::{Result, SqlError, SqlState};
 
 use super::PlParser;
 use super::scope::{References, lookup};

@@ -3,13 +3,14 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::super::money::out_of_range;
 use super::super::operators::datetime::{add_intervals, divide_interval};
 use super::super::operators::mistyped;
 use super::super::{AggregateFunction, AggregateState, EvalContext};
 use super::aggregate;
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::{BaseType, DataType, Datum, Interval, Numeric};
+use crate::{BaseType, DataType, Datum, Interval, Numeric};
 
 /// Rows; with an argument, rows where it is not NULL.
 #[derive(Default)]

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::super::operators::mistyped;
 use super::super::{AggregateFunction, AggregateState, EvalContext};
 use super::{MAX_RESULT_BYTES, aggregate, check_size};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::{Array, BaseType, DataType, Datum};
+use crate::{Array, BaseType, DataType, Datum};
 
 /// string_agg of text or bytea: a value's own delimiter stands before it, except the first's.
 #[derive(Default)]

@@ -6,13 +6,13 @@ mod tests;
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
 use serde_json::Value;
 
 use super::super::json_build::{key, to_jsonb, write_json};
 use super::super::{AggregateFunction, AggregateState, EvalContext};
 use super::{MAX_RESULT_BYTES, aggregate, check_size};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::{BaseType, DataType, Datum, json};
+use crate::{BaseType, DataType, Datum, json};
 
 const ANY: DataType = DataType::new(BaseType::Any);
 /// A `jsonb` document takes many times its stored size in memory, and PostgreSQL stores up to 256 MiB.

@@ -1,7 +1,7 @@
 //! Output of the JSON aggregates, verified with PostgreSQL 15.
 
 use super::*;
-use crate::types::text;
+use crate::text;
 
 #[test]
 fn documents_are_those_of_postgres() {

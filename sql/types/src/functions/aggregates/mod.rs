@@ -9,9 +9,10 @@ pub(super) mod statistics;
 #[cfg(test)]
 mod tests;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::{AggregateFunction, AggregateState};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::DataType;
+use crate::DataType;
 
 /// The most memory of a result. It is one value and cannot spill. PostgreSQL has the same limit for the stored size of a value.
 const MAX_RESULT_BYTES: usize = if cfg!(test) { 1 << 20 } else { 1 << 30 };
@@ -19,7 +20,7 @@ const MAX_RESULT_BYTES: usize = if cfg!(test) { 1 << 20 } else { 1 << 30 };
 /// 54000 for a result of more than `most_bytes`.
 fn check_size(bytes: usize, most_bytes: usize) -> Result<()> {
     if bytes <= most_bytes {
-        return crate::memory::check_value_bytes(bytes);
+        return alluvium_base::memory::check_value_bytes(bytes);
     }
     Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, format!("aggregate result exceeds {most_bytes} bytes")))
 }

@@ -3,11 +3,12 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::super::operators::mistyped;
 use super::super::{AggregateFunction, AggregateState, EvalContext, add_intervals, scale_interval};
 use super::aggregate;
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::{Array, BaseType, DataType, Datum};
+use crate::{Array, BaseType, DataType, Datum};
 
 /// Names of the functions that need WITHIN GROUP.
 pub const ORDERED_SET: [&str; 3] = ["mode", "percentile_cont", "percentile_disc"];

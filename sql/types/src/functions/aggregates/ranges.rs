@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+
 use super::super::{AggregateFunction, AggregateState, EvalContext};
 use super::aggregate;
-use crate::error::Result;
-use crate::types::range::Ranges;
-use crate::types::{DataType as T, Datum};
+use crate::range::Ranges;
+use crate::{DataType as T, Datum};
 
 /// The union. Spans are joined at the end, and meanwhile whenever their number has doubled.
 #[derive(Default)]
@@ -32,7 +33,7 @@ impl AggregateState for Union {
     }
 
     fn memory_bytes(&self) -> usize {
-        64 + self.all.as_ref().map_or(0, |all| all.spans.len() * size_of::<crate::types::range::Span>())
+        64 + self.all.as_ref().map_or(0, |all| all.spans.len() * size_of::<crate::range::Span>())
     }
 }
 

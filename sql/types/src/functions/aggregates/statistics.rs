@@ -1,11 +1,12 @@
 //! Variance, standard deviation, and the two-argument statistics.
 
+use alluvium_base::error::Result;
+
 use super::super::operators::mistyped;
 use super::super::{AggregateFunction, AggregateState, EvalContext};
 use super::aggregate;
 use super::basic::check_overflow;
-use crate::error::Result;
-use crate::types::{DataType, Datum, Numeric};
+use crate::{DataType, Datum, Numeric};
 
 /// The statistic to compute from the sums of squares.
 #[derive(Clone, Copy)]

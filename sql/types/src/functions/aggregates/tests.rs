@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::*;
 use crate::functions::EvalContext;
-use crate::types::{Array, Datum};
+use crate::{Array, Datum};
 
 #[test]
 fn every_growing_result_has_a_limit() {

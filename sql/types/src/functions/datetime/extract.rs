@@ -1,14 +1,15 @@
 //! `extract` and `date_part`.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::super::define::{scalar, string, unexpected};
 use super::super::{EvalContext, ScalarFunction};
 use super::UNIX_EPOCH_SHIFT_US;
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::datetime::{
+use crate::datetime::{
     DAY_US, HOUR_US, MINUTE_US, SECOND_US, civil_from_days, day_of_week, day_of_year, iso_week, julian_day,
     local_from_utc, offset_at,
 };
-use crate::types::{DataType as T, Datum, Interval, Numeric};
+use crate::{DataType as T, Datum, Interval, Numeric};
 
 macro_rules! parts {
     ($($name:literal $type:ident $result:ident $eval:ident;)*) => {
@@ -69,7 +70,7 @@ fn unknown(name: &str, value: &Datum) -> SqlError {
 
 /// The standard name of a unit of `extract` or `date_trunc`, given any of its synonyms.
 pub fn unit_name(text: &str) -> String {
-    let lower = text[..text.floor_char_boundary(crate::types::text::MAX_NAME_BYTES)].to_ascii_lowercase();
+    let lower = text[..text.floor_char_boundary(crate::text::MAX_NAME_BYTES)].to_ascii_lowercase();
     match lower.as_str() {
         "microsecond" | "usec" | "usecs" | "us" | "useconds" => "microseconds",
         "millisecond" | "msec" | "msecs" | "ms" | "mseconds" => "milliseconds",

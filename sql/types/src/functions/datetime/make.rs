@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::super::define::{float8, int4, scalar, string};
 use super::super::{EvalContext, ScalarFunction};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::datetime::{
+use crate::datetime::{
     DAY_US, HOUR_US, MINUTE_US, When, check_date, check_timestamp, days_from_civil, days_in_month,
     timestamp_from_parts, utc_from_local, zone_east,
 };
-use crate::types::{DataType as T, Datum, Interval};
+use crate::{DataType as T, Datum, Interval};
 
 const I: T = T::INT4;
 const F: T = T::FLOAT8;

@@ -1,14 +1,15 @@
 //! OVERLAPS of periods that are given by a length or by times of day, arithmetic in a named zone, and AT LOCAL.
 
+use alluvium_base::error::Result;
+
 use super::{moment, overlaps};
-use crate::error::Result;
-use crate::functions::define::{interval, scalar, string, unexpected};
-use crate::functions::{EvalContext, ScalarFunction};
-use crate::types::cast::cast;
-use crate::types::datetime::{
+use crate::cast::cast;
+use crate::datetime::{
     DAY_US, add_interval, add_interval_in_zone, calendar_zone, check_timestamp, timestamp_from_parts,
 };
-use crate::types::{DataType as T, Datum, Interval};
+use crate::functions::define::{interval, scalar, string, unexpected};
+use crate::functions::{EvalContext, ScalarFunction};
+use crate::{DataType as T, Datum, Interval};
 
 macro_rules! signatures {
     (periods { $($start:ident),* } $($others:expr,)*) => {
@@ -44,7 +45,7 @@ signatures! {
         cast(&args[0], T::TIMESTAMP, T::TIMESTAMPTZ, true, context)
     }).stable(),
     scalar("timezone", &[T::TIMETZ], T::TIMETZ, |context, args| {
-        let east = crate::types::datetime::offset_at(&context.time_zone(), context.transaction_timestamp_us);
+        let east = crate::datetime::offset_at(&context.time_zone(), context.transaction_timestamp_us);
         super::in_zone(&args[0], -i64::from(east))
     }).stable(),
     scalar("timestamptz", &[T::DATE, T::TIME], T::TIMESTAMPTZ, at_time).stable(),

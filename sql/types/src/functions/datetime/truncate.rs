@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
 use jiff::tz::TimeZone;
 
 use super::super::define::{interval, scalar, string};
 use super::super::{EvalContext, ScalarFunction};
 use super::extract::unit_name;
 use super::moment;
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::datetime::{
+use crate::datetime::{
     DAY_US, HOUR_US, MINUTE_US, SECOND_US, calendar_zone, check_timestamp, civil_from_days, day_of_week,
     days_from_civil, is_infinite, local_from_utc, utc_from_local,
 };
-use crate::types::{DataType as T, Datum, Interval};
+use crate::{DataType as T, Datum, Interval};
 
 /// The signatures.
 pub static FUNCTIONS: &[ScalarFunction] = &[

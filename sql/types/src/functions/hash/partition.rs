@@ -2,10 +2,10 @@
 
 use core::net::IpAddr;
 
-use super::hash;
-use crate::error::{Result, SqlError};
+use alluvium_base::error::{Result, SqlError};
 
-use crate::types::{BaseType, DataType, Datum, Numeric, without_blanks};
+use super::hash;
+use crate::{BaseType, DataType, Datum, Numeric, without_blanks};
 
 const SEED: u64 = 0x7A5B_2236_7996_DCFD;
 

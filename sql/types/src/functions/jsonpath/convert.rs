@@ -1,12 +1,12 @@
 //! The item methods that convert an item to another type: `.integer()`, `.string()`, `.datetime()` and the like.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
 use serde_json::Value;
 
 use super::moment::Moment;
-use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
-use crate::types::jsonpath::PathMethod;
-use crate::types::{Numeric, json, text};
+use crate::jsonpath::PathMethod;
+use crate::{Numeric, json, text};
 
 /// The text of an item that is a string, and not a moment.
 pub(super) fn string_of(item: &Value) -> Option<&str> {

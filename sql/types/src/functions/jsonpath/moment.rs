@@ -5,17 +5,17 @@
 
 use std::cmp::Ordering;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
 use serde_json::Value;
 
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::EvalContext;
-use crate::functions::parse_datetime::{Standard, read_standard};
-use crate::types::cast::cast;
-use crate::types::datetime::{
+use crate::cast::cast;
+use crate::datetime::{
     SECOND_US, check_date, check_timestamp, comparable_midnight, offset_at, timestamp_from_parts, utc_from_local,
 };
-use crate::types::jsonpath::PathMethod;
-use crate::types::{DataType as T, Datum};
+use crate::functions::EvalContext;
+use crate::functions::parse_datetime::{Standard, read_standard};
+use crate::jsonpath::PathMethod;
+use crate::{DataType as T, Datum};
 
 /// A date, time or timestamp, with the offset that it was written with.
 #[derive(Clone)]

@@ -6,16 +6,16 @@
 use std::cell::Cell;
 use std::cmp::Ordering;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::supervision::{descend, poll};
 use serde_json::{Map, Number, Value};
 
 use super::convert::{convert, moment_text, string_of};
 use super::moment::Moment;
 use super::path_pattern;
-use crate::error::{Result, SqlError, SqlState};
 use crate::functions::EvalContext;
-use crate::supervision::{descend, poll};
-use crate::types::jsonpath::{JsonPath, PathExpr, PathMethod, PathOperator, PathStep};
-use crate::types::{Numeric, json};
+use crate::jsonpath::{JsonPath, PathExpr, PathMethod, PathOperator, PathStep};
+use crate::{Numeric, json};
 
 struct Run<'a> {
     root: &'a Value,
@@ -360,15 +360,13 @@ impl Run<'_> {
                 }
                 item.clone()
             }
-            (PathMethod::Double, item) if let Some(text) = string_of(item) => {
-                match crate::types::text::parse_float8(text) {
-                    Ok(double) if double.is_finite() => number(&Numeric::from_f64(double)),
-                    _ => {
-                        let message = "string argument of jsonpath item method .double() is not a valid representation of a double precision number";
-                        return error(SqlState::NON_NUMERIC_SQL_JSON_ITEM, message);
-                    }
+            (PathMethod::Double, item) if let Some(text) = string_of(item) => match crate::text::parse_float8(text) {
+                Ok(double) if double.is_finite() => number(&Numeric::from_f64(double)),
+                _ => {
+                    let message = "string argument of jsonpath item method .double() is not a valid representation of a double precision number";
+                    return error(SqlState::NON_NUMERIC_SQL_JSON_ITEM, message);
                 }
-            }
+            },
             (PathMethod::Double, _) => {
                 let message = "jsonpath item method .double() can only be applied to a string or numeric value";
                 return error(SqlState::NON_NUMERIC_SQL_JSON_ITEM, message);

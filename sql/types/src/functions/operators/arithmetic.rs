@@ -1,9 +1,10 @@
 //! Arithmetic on numbers, with overflow checked as in Postgres, and bit operations.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::super::{EvalContext, ScalarFunction};
 use super::{mistyped, operator};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::{DataType, Datum};
+use crate::{DataType, Datum};
 
 #[cold]
 fn out_of_range(type_name: &str) -> SqlError {

@@ -1,9 +1,10 @@
 //! `=`, `<>`, `<`, `<=`, `>`, `>=`, for every pair of types that Postgres compares.
 
+use alluvium_base::error::Result;
+
 use super::super::{EvalContext, ScalarFunction};
 use super::operator;
-use crate::error::Result;
-use crate::types::{BaseType, DataType, Datum};
+use crate::{BaseType, DataType, Datum};
 
 macro_rules! evaluators {
     ($($name:ident: $test:ident;)*) => {

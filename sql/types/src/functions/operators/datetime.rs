@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::super::{EvalContext, ScalarFunction};
 use super::{mistyped, operator};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::datetime::{self, DAY_US};
-use crate::types::{DataType, Datum, Interval};
+use crate::datetime::{self, DAY_US};
+use crate::{DataType, Datum, Interval};
 
 #[cold]
 fn interval_out_of_range() -> SqlError {

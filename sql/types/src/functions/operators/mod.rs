@@ -6,9 +6,10 @@ pub(super) mod datetime;
 pub(super) mod other;
 pub(super) mod text;
 
+use alluvium_base::error::{Result, SqlError};
+
 use super::{Body, EvalContext, ScalarFunction, Volatility};
-use crate::error::{Result, SqlError};
-use crate::types::{DataType, Datum};
+use crate::{DataType, Datum};
 
 /// A strict, immutable operator.
 pub(super) const fn operator(

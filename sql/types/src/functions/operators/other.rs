@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::supervision::Polled;
+
 use super::super::array::{append, prepend};
 use super::super::define::typed;
 use super::super::{EvalContext, ScalarFunction, Volatility};
 use super::{mistyped, operator};
-use crate::error::{Result, SqlError, SqlState};
-use crate::supervision::Polled;
-use crate::types::{Array, BaseType, DataType, Datum};
+use crate::{Array, BaseType, DataType, Datum};
 
 const ANY_ARRAY: DataType = DataType::new(BaseType::AnyArray);
 const COMPATIBLE_ARRAY: DataType = DataType::new(BaseType::AnyCompatibleArray);

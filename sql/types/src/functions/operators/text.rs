@@ -1,12 +1,13 @@
 //! Text: concatenation, LIKE, regular expressions, prefixes.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::super::define::bytea;
 use super::super::pattern::{Options, Pattern};
 use super::super::string::lower;
 use super::super::{EvalContext, ScalarFunction};
 use super::{mistyped, operator};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::{DataType, Datum};
+use crate::{DataType, Datum};
 
 fn texts<'a>(name: &str, args: &'a [Datum]) -> Result<(&'a str, &'a str)> {
     match (args[0].as_str(), args[1].as_str()) {
@@ -92,7 +93,7 @@ fn like_bytes(text: &[u8], pattern: &[u8], character_bytes: impl Fn(u8) -> usize
             Some((from, after)) if *from < text.len() => {
                 *from += character_bytes(text[*from]);
                 if wanted - *after > POLLED_PREFIX_BYTES {
-                    crate::supervision::poll()?;
+                    alluvium_base::supervision::poll()?;
                 }
                 (at, wanted) = (*from, *after);
             }

@@ -1,10 +1,9 @@
 //! Date and time fields parsed by a template, and their combination into one value.
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+
 use super::{invalid, out_of_range};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::datetime::{
-    HOUR_US, MINUTE_US, SECOND_US, civil_from_days, day_of_week, days_from_civil, days_in_month,
-};
+use crate::datetime::{HOUR_US, MINUTE_US, SECOND_US, civil_from_days, day_of_week, days_from_civil, days_in_month};
 
 /// A field's value. As in Postgres 0 is the same as none.
 #[derive(Clone, Copy, Default)]

@@ -5,13 +5,13 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::Result;
+use alluvium_base::supervision::descend;
 use smallvec::SmallVec;
 
 use super::classes::Set;
 use super::too_complex;
 use super::tree::{Anchor, Bounds, Direction, Kind, Node, Traits};
-use crate::error::Result;
-use crate::supervision::descend;
 
 /// The most edges, with counted repetitions written out: about 30 MiB.
 const MAX_EDGES: usize = 1 << 18;

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError};
+use alluvium_base::supervision::poll;
+
 use super::classes::{Set, cases, class_of};
 use super::invalid;
 use super::syntax::Parser;
 use super::tree::{Anchor, Kind};
-use crate::error::{Result, SqlError};
-use crate::supervision::poll;
 
 /// The meaning of an escape, or of a member of a bracket expression.
 pub(super) enum Escape {

@@ -6,6 +6,8 @@
 
 use std::ops::Range;
 
+use alluvium_base::error::Result;
+use alluvium_base::supervision::descend;
 use hashbrown::HashSet;
 
 use super::Found;
@@ -13,8 +15,6 @@ use super::automaton::{Fragment, Part, Structure};
 use super::classes::cases;
 use super::simulation::Simulation;
 use super::tree::{Bounds, Direction};
-use crate::error::Result;
-use crate::supervision::descend;
 
 impl Simulation<'_> {
     /// Fills in the match that starts at a position. Returns false if there is none.

@@ -1,7 +1,8 @@
 //! Options of a regular expression: the flags of functions, and the prefixes of the pattern.
 
+use alluvium_base::error::{Result, SqlError};
+
 use super::invalid;
-use crate::error::{Result, SqlError};
 
 /// The prefix that the binder gives a pattern under the collation "C". No text of a client contains it.
 pub const ASCII_MARK: char = '\0';

@@ -6,6 +6,8 @@
 
 use std::sync::OnceLock;
 
+use alluvium_base::error::Result;
+use alluvium_base::supervision::poll;
 use parking_lot::Mutex;
 use regex_automata::hybrid::dfa::{Cache, DFA};
 use regex_automata::nfa::thompson::{self, NFA, WhichCaptures};
@@ -14,8 +16,6 @@ use regex_syntax::hir::{Capture, Class, Hir, Look, Repetition};
 
 use super::Found;
 use super::tree::{Anchor, Kind, Node};
-use crate::error::Result;
-use crate::supervision::poll;
 
 /// The product of text bytes and states that is searched without polling: about 100 ms at worst.
 const UNPOLLED_STEPS: usize = 1 << 23;

@@ -1,14 +1,14 @@
 //! Simulation of an automaton with all its states at once. It takes time in proportion to the states times the characters read,
 //! and polls the interrupt at each character.
 
+use alluvium_base::error::Result;
+use alluvium_base::supervision::poll;
 use smallvec::{SmallVec, smallvec};
 
 use super::Options;
 use super::automaton::{Automaton, Fragment, Label, StateId};
 use super::classes::Set;
 use super::tree::{Anchor, Direction};
-use crate::error::Result;
-use crate::supervision::poll;
 
 type States = SmallVec<[StateId; 16]>;
 
@@ -99,7 +99,7 @@ impl<'a> Simulation<'a> {
     }
 
     fn has_match(&mut self, fragment: Fragment, direction: Direction, at: usize) -> Result<bool> {
-        crate::stack::check()?;
+        alluvium_base::stack::check()?;
         let (limit, mut is_found) = (if direction == Direction::Forward { self.text.len() } else { 0 }, false);
         self.run(fragment, direction, at, limit, &mut |_| {
             is_found = true;

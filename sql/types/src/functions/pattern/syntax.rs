@@ -2,12 +2,13 @@
 
 use std::rc::Rc;
 
+use alluvium_base::error::{Result, SqlError};
+use alluvium_base::supervision::descend;
+
 use super::classes::{Set, cases, class_of};
 use super::escapes::Escape;
 use super::tree::{Anchor, Bounds, Direction, Kind, Node};
 use super::{Options, invalid, too_complex};
-use crate::error::{Result, SqlError};
-use crate::supervision::descend;
 
 /// The deepest nesting of parentheses. A cached pattern may be dropped on a thread with a small stack.
 const MAX_DEPTH: usize = 250;

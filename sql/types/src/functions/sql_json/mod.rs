@@ -3,17 +3,16 @@
 mod query;
 mod table;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
+use hashbrown::HashSet;
 pub use query::QueryFlags;
 pub use table::table_rows;
-
-use hashbrown::HashSet;
 
 use super::define::{array, boolean, string, typed};
 use super::json::{items, members};
 use super::json_build::{key, to_json, write_json};
 use super::{EvalContext, FunctionRef, ScalarFunction, Volatility};
-use crate::error::{Result, SqlError, SqlState};
-use crate::types::{BaseType, DataType, Datum, json};
+use crate::{BaseType, DataType, Datum, json};
 
 /// A function, by its arguments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -148,7 +147,7 @@ fn test(_: &EvalContext, args: &[Datum], _: &[DataType]) -> Result<Datum> {
 fn has_unique_keys(text: &str) -> Result<bool> {
     let mut pending = vec![text.trim()];
     while let Some(text) = pending.pop() {
-        crate::supervision::poll()?;
+        alluvium_base::supervision::poll()?;
         if text.starts_with('[') {
             pending.extend(items(text)?);
         } else if text.starts_with('{') {

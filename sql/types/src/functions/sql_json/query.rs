@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
+use alluvium_base::error::{Result, SqlError, SqlState};
 use serde_json::Value;
 
-use crate::error::{Result, SqlError, SqlState};
-use crate::functions::EvalContext;
 use crate::functions::define::int4;
 use crate::functions::json_member::convert_item;
-use crate::functions::jsonpath;
-use crate::types::{BaseType, DataType, Datum, json, text};
+use crate::functions::{EvalContext, jsonpath};
+use crate::{BaseType, DataType, Datum, json, text};
 
 /// The clauses of a call that are no values.
 #[derive(Clone, Copy, Debug)]

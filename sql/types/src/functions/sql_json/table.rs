@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use crate::error::Result;
+use alluvium_base::error::Result;
+
 use crate::functions::define::{array, boolean};
 use crate::functions::{EvalContext, FunctionRows, TableFunction, TableFunctionRef, jsonpath};
-use crate::types::{Array, BaseType, DataType as T, Datum, Row};
+use crate::{Array, BaseType, DataType as T, Datum, Row};
 
 static ROWS: TableFunction = TableFunction {
     name: "json_table",

@@ -1,7 +1,7 @@
 //! Liveness of failover after the faults: one primary, one role for each node, and a promotion when the primary dies.
 
-use cluster::agent::PRIMARY;
-use cluster::{InstanceStatus, InstanceType, NodeState};
+use alluvium_cluster::agent::PRIMARY;
+use alluvium_cluster::{InstanceStatus, InstanceType, NodeState};
 
 use super::operator::resize_primary;
 use super::{Running, name};

@@ -4,11 +4,11 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use alluvium_compute::Compute;
+use alluvium_failover::{FrontEnd, Host, Sessions};
+use alluvium_storage::BranchId;
 use async_trait::async_trait;
-use compute::Compute;
-use failover::{FrontEnd, Host, Sessions};
 use parking_lot::Mutex;
-use storage::BranchId;
 
 use super::SILENCE_LIMIT_MS;
 use crate::pages::Plane;

@@ -13,10 +13,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use cluster::{Computes, InstanceType, Node, NodeState, Role, RoleKind};
-use compute::ComputeConfig;
-use failover::{Clients, ComputeNode, NodeConfig, NodeError, RoleSource, Served};
-use pageserver::cluster::agent::MAIN_NAME;
+use alluvium_cluster::{Computes, InstanceType, Node, NodeState, Role, RoleKind};
+use alluvium_compute::ComputeConfig;
+use alluvium_failover::{Clients, ComputeNode, NodeConfig, NodeError, RoleSource, Served};
+use alluvium_pageserver::cluster::agent::MAIN_NAME;
+use host::SimHost;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -27,7 +28,6 @@ use super::{CLIENT, Plane};
 use crate::options::FailoverOptions;
 use crate::threads::{block_on, spawn};
 use crate::world::MAIN;
-use host::SimHost;
 
 /// The program's default of `--log-silence`.
 pub const SILENCE_LIMIT_MS: u64 = 500;
@@ -140,7 +140,7 @@ async fn supervise(plane: Arc<Plane>, id: u64, options: FailoverOptions) {
 fn check(error: &NodeError) {
     let is_expected = match error {
         NodeError::Start(error) | NodeError::Promotion(error) => is_expected_at_start(error),
-        NodeError::Cluster(refusal) => refusal.kind == cluster::RefusalKind::Unavailable,
+        NodeError::Cluster(refusal) => refusal.kind == alluvium_cluster::RefusalKind::Unavailable,
         // The host has checked the errors of the compute.
         NodeError::Branch(_) | NodeError::PrimaryFailed(_) | NodeError::NotDurable(_) | NodeError::Host(_) => true,
         NodeError::AgentEnded | NodeError::PoolNotReady => false,

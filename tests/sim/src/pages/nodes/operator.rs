@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use cluster::agent::PRIMARY;
-use cluster::{Instance, InstanceType, Operation, Refusal, RefusalKind, Request, Verb};
-use pageserver::cluster::agent::MAIN_NAME;
+use alluvium_cluster::agent::PRIMARY;
+use alluvium_cluster::{Instance, InstanceType, Operation, Refusal, RefusalKind, Request, Verb};
+use alluvium_pageserver::cluster::agent::MAIN_NAME;
 
 use super::Running;
 use crate::options::FailoverOptions;
