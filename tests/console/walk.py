@@ -1,6 +1,6 @@
 """An operator's walk through the console of `alluvium dev --tokens …`. Arguments: its URL, a token that may operate, and a free port.
 
-tests/console.rs has made the role `app`, a table whose name is markup, and a session that waits for a lock of another one.
+tests/console/mod.rs has made the role `app`, a table whose name is markup, and a session that waits for a lock of another one.
 """
 
 import sys

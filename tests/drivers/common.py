@@ -1,7 +1,7 @@
 """What the suites of all drivers share: the list of cases, the values and errors, and the way of running.
 
 Each suite runs every case of cases.txt, no more and no fewer, in that order, and ends with status 1 when one
-fails. `tests/drivers.rs` is the same suite for tokio-postgres.
+fails. `tests/drivers/mod.rs` is the same suite for tokio-postgres.
 """
 
 import argparse

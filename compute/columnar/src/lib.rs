@@ -35,7 +35,7 @@
 //! - After any error or panic of a part, the row engine's plan runs. Errors of expressions therefore come only from the
 //!   row engine, and a part never fails its statement.
 //! - A copy shows a whole table at one LSN: immutable segments with masks over changed rows, and patches that hold
-//!   those rows. Each row is live in exactly one of them (`compute/columnar/src/copy.rs`).
+//!   those rows. Each row is live in exactly one of them (`compute/columnar/src/copy/mod.rs`).
 //! - A copy is moved to any snapshot by looking up the keys that commits wrote (`compute/engine/src/changed_keys.rs`). Where
 //!   these are unknown, as on a replica, the changed leaves are read again (`compute/columnar/src/changed.rs`).
 //! - Copies are built from committed definitions only. A transaction's own writes are one more patch; such a copy is

@@ -20,14 +20,14 @@
 //! # Invariants
 //!
 //! - Every row that INSERT, ON CONFLICT, UPDATE, DELETE, MERGE or COPY writes goes through `RowWriter`, which has the
-//!   steps and their order (`sql/executor/src/row_writer.rs`). The plan describes the table and its constraints once,
+//!   steps and their order (`sql/executor/src/row_writer/mod.rs`). The plan describes the table and its constraints once,
 //!   as a `ResultRelation`.
 //! - A statement that writes does all its work before it returns its first row.
 //! - Uniqueness is decided by `get_latest` under the key's lock, not by the snapshot. The index of a deferrable key
 //!   accepts duplicates until it is checked, so a deferrable primary key is an index, not the order of the rows
 //!   (`sql/executor/src/uniqueness.rs`). So is one with a nondeterministic collation.
 //! - A writer of an EXCLUDE constraint locks the values that are compared by `=`. The index is searched at the newest
-//!   snapshot when the statement or the transaction ends (`sql/executor/src/table/exclusion.rs`).
+//!   snapshot when the statement or the transaction ends (`sql/executor/src/table/exclusion/mod.rs`).
 //! - The executor checks new references (`sql/executor/src/references.rs`). Referential actions are nested statements,
 //!   which it starts through `StatementRunner`.
 //! - Index expressions and generated columns are immutable and read only their row
@@ -41,7 +41,7 @@
 //! - A large sort compares normalized keys, which must order values as `Datum::compare` does
 //!   (`sql/executor/src/spill/sort_key.rs`).
 //! - A write through a parent locks and plans a member when the first row reaches it, and checks that it is still
-//!   attached (`sql/executor/src/hierarchy.rs`). Policies, statement triggers and transition tables are those of the
+//!   attached (`sql/executor/src/hierarchy/mod.rs`). Policies, statement triggers and transition tables are those of the
 //!   named table; constraints, indexes and row triggers are the member's (`sql/executor/src/row_writer/members.rs`).
 //! - BEFORE and INSTEAD OF triggers run nested in the statement. AFTER triggers are queued with copies of their rows,
 //!   in a queue that spills, and fire after the referential actions (`sql/executor/src/trigger/`). A plan with triggers

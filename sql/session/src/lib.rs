@@ -24,7 +24,7 @@
 //! - A transaction under `alluvium.as_of` has one time, the catalog of that time and the rights of today
 //!   (`sql/session/src/history.rs`, `sql/catalog/src/past.rs`). Its plans are valid for that one catalog.
 //! - The statements of a VOLATILE routine each have a snapshot; those of any other borrow the caller's statement and
-//!   cannot write (`sql/session/src/nested.rs`). Only a DO or CALL of the client has the session, so only there can a
+//!   cannot write (`sql/session/src/nested/mod.rs`). Only a DO or CALL of the client has the session, so only there can a
 //!   transaction end. The cursors of its loops then keep their remaining rows.
 //! - Every routine runs in a frame with its role and settings (`sql/session/src/routines/frame.rs`), and never on a
 //!   socket thread. A STABLE or IMMUTABLE one reads through its caller's statement. CALL evaluates its arguments in a
@@ -39,7 +39,7 @@
 //! - A deferred check records a key, not a row, and reads the tables as they are at commit. ROLLBACK TO SAVEPOINT
 //!   therefore has no checks to remove (`sql/session/src/deferred.rs`). It does cut back the log of deferred triggers,
 //!   and the record of which have fired (`sql/session/src/triggers/deferred.rs`).
-//! - Notifications are delivered in commit order, after their commit is durable (`sql/session/src/notifications.rs`).
+//! - Notifications are delivered in commit order, after their commit is durable (`sql/session/src/notifications/mod.rs`).
 //!   They stay in the memory and the temporary files of one primary. A listener that falls too far behind is
 //!   terminated; no commit fails because of it.
 

@@ -1,7 +1,7 @@
 //! Fuzz targets: functions that take any bytes, and panic if the code under test panics, answers XX000 or breaks a round trip.
 //! Each returns whether the input was valid, so that a driver can tell that it gets past the first check.
 //!
-//! The gate (`tests/fuzz.rs`) and the cargo-fuzz package (`fuzz/`) both compile this module.
+//! The gate (`tests/fuzz/mod.rs`) and the cargo-fuzz package (`fuzz/`) both compile this module.
 
 mod copy;
 mod values;

@@ -15,7 +15,7 @@ use crate::interleavings::{Target, play};
 
 const LIST_HEADER: &str = "\
 # Steps of the test scripts to which PostgreSQL 15 answers otherwise: the script, and the beginning of the step.
-# Most use syntax of later versions, or have a comment in their script. See tests/replay.rs.
+# Most use syntax of later versions, or have a comment in their script. See tests/replay/mod.rs.
 ";
 /// The length of a step in the list, in characters.
 const LISTED_CHARACTERS: usize = 100;

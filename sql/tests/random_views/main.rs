@@ -1,7 +1,6 @@
 //! Random views keep their rows under random renames, added columns, search paths and settings. After each change the
 //! definition that `pg_get_viewdef` shows is run too, and must give the same rows.
 
-#[path = "random_views/generator.rs"]
 mod generator;
 
 use std::sync::Arc;

@@ -29,21 +29,21 @@ fn check(name: &str, script: &str) {
 
 #[test]
 fn queries() {
-    check("queries", include_str!("golden/queries.txt"));
+    check("queries", include_str!("queries.txt"));
 }
 
 /// Index searches with values of any type and origin.
 #[test]
 fn searches() {
-    check("searches", include_str!("golden/searches.txt"));
+    check("searches", include_str!("searches.txt"));
 }
 
 #[test]
 fn names_and_types() {
-    check("names_and_types", include_str!("golden/names_and_types.txt"));
+    check("names_and_types", include_str!("names_and_types.txt"));
 }
 
 #[test]
 fn tpch() {
-    check("tpch", include_str!("golden/tpch.txt"));
+    check("tpch", include_str!("tpch.txt"));
 }

@@ -7,9 +7,7 @@
 
 #![allow(clippy::disallowed_methods, reason = "the test waits to see that somebody else waits")]
 
-#[path = "sessions/frames.rs"]
 mod frames;
-#[path = "sessions/limits.rs"]
 mod limits;
 
 use std::fmt::Write as _;

@@ -49,7 +49,7 @@ fn number(digits: &str) -> u32 {
 
 static FUNCTIONS: LazyLock<Signatures<u32>> = LazyLock::new(|| {
     let mut found = HashMap::new();
-    entries(include_str!("oids/functions.txt"), |name, entry| {
+    entries(include_str!("functions.txt"), |name, entry| {
         let (oid, args) = signature(entry);
         found.insert((name, args), number(oid));
     });
@@ -58,7 +58,7 @@ static FUNCTIONS: LazyLock<Signatures<u32>> = LazyLock::new(|| {
 
 static OPERATORS: LazyLock<Signatures<OperatorOids>> = LazyLock::new(|| {
     let mut found = HashMap::new();
-    entries(include_str!("oids/operators.txt"), |symbol, entry| {
+    entries(include_str!("operators.txt"), |symbol, entry| {
         let (oids, args) = signature(entry);
         let (oid, function) = oids.split_once('/').expect("an operator has two numbers");
         let (function, function_name) = function.split_once(':').expect("an operator's function has a name");
@@ -107,7 +107,7 @@ static TYPES: LazyLock<HashMap<&'static str, TypeFunctions>> = LazyLock::new(|| 
         let (modifier_input, modifier_output) = (next(), next());
         Some((name, TypeFunctions { stem, input, output, receive, send, modifier_input, modifier_output }))
     };
-    include_str!("oids/types.txt").lines().filter_map(entry).collect()
+    include_str!("types.txt").lines().filter_map(entry).collect()
 });
 
 /// The functions of a type by its `pg_type.typname`; of arrays those of `anyarray`'s values.
