@@ -20,7 +20,7 @@ use alluvium_planner::plan::OutputColumn;
 use alluvium_session::{ConnectionRequest, Fetched, Format, RowSink, Server, Session};
 use alluvium_storage::object::{ObjectStore, RetryPolicy};
 use alluvium_storage::page::Page;
-use alluvium_storage::redo::redo;
+use alluvium_storage::record::redo::redo;
 use alluvium_storage::testing::decode_log;
 use alluvium_storage::{BranchId, Lsn, PageNo};
 use alluvium_types::Datum;

@@ -106,7 +106,7 @@ const FORBIDDEN_TEXT: &[(&str, &[&str], &str)] = &[
     ("logstore/src", &["SystemTime"], "the log service knows no wall clock"),
     ("logstore/src/core", &["std::fs", "std::thread", "tokio::", "Instant::now"], "the Raft core does no I/O"),
     (
-        "logstore/src/state_machine.rs",
+        "logstore/src/state_machine/mod.rs",
         &["std::fs", "std::thread", "tokio::", "Instant::now"],
         "the state machine does no I/O",
     ),

@@ -34,34 +34,20 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 pub mod archive;
-pub mod branch_offset;
 pub mod client;
 pub mod cluster;
-pub mod cluster_join;
-pub mod command;
-mod committed_tail;
 pub mod core;
 pub mod disk;
-mod dropped;
-pub mod filter;
 pub mod findings;
 pub mod grpc;
 pub mod history;
-pub mod identity;
-pub mod leader_placement;
-mod local;
-pub mod members;
 pub mod node;
-mod node_metrics;
 mod participants;
 pub mod segment;
 pub mod state_machine;
-pub mod step_driver;
 mod store;
 pub mod stream;
-mod subscription;
 pub mod survivor;
-pub mod transport;
 mod wire;
 
 pub use node::ClusterView;

@@ -20,21 +20,21 @@ use raft::eraftpb::{Entry, Message};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 
 use crate::archive::LogState;
+use crate::client::local::LocalClient;
+use crate::client::subscription::to_log_error;
 use crate::client::{LogClient, LogError, MetadataClient};
-use crate::command::Command;
-use crate::committed_tail::CommittedTail;
+use crate::cluster::identity::{MAX_NODE_ID, raft_id};
+use crate::cluster::leader_placement::Writers;
+use crate::cluster::members::{Member, Members};
+use crate::cluster::transport::{NoPeers, Transport};
 use crate::core::{CoreConfig, FetchRequest};
 use crate::disk::Disk;
 use crate::disk::local::LocalDisk;
-use crate::identity::{MAX_NODE_ID, raft_id};
-use crate::leader_placement::Writers;
-use crate::local::LocalClient;
-use crate::members::{Member, Members};
+use crate::node::committed_tail::CommittedTail;
 use crate::node::{ClusterView, Node, NodeConfig, Read, Reply, SyncRequest};
 use crate::segment::{MIN_SEGMENT_BYTES, SegmentSet, Spare, StoreError, read_entries};
+use crate::state_machine::command::Command;
 use crate::stream::Connection;
-use crate::subscription::to_log_error;
-use crate::transport::{NoPeers, Transport};
 
 /// Queue space is counted in units of this many bytes.
 pub(crate) const PERMIT_BYTES: usize = 1024;

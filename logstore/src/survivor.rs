@@ -8,11 +8,11 @@ use alluvium_storage::{BranchId, Lsn};
 
 use crate::archive::LogState;
 use crate::client::LogChunk;
-use crate::command::Command;
 use crate::disk::Disk;
 use crate::disk::local::LocalDisk;
 use crate::segment::{BranchCursor, Recovered, SegmentConfig, SegmentLog, Spare, StoreError};
 use crate::state_machine::StateMachine;
+use crate::state_machine::command::Command;
 use crate::store::OpenError;
 
 /// A node's files. Opening them cuts a torn tail, as a start of the node would, and changes nothing else of the log.

@@ -8,11 +8,11 @@ use alluvium_storage::layout::ShardLayout;
 use alluvium_storage::{BranchId, Generation, ShardId};
 
 use crate::admission::AdmissionSettings;
-use crate::branch_history::BranchHistory;
 use crate::cluster::descendants::Descendants;
 use crate::compaction::CompactionSettings;
 use crate::compactors::JobQueue;
 use crate::damage::LayerCopies;
+use crate::shard::branch_history::BranchHistory;
 
 /// Settings of one page server serving one shard.
 #[derive(Clone, Debug)]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use alluvium_logstore::branch_offset::ShiftedLog;
+use alluvium_logstore::client::branch_offset::ShiftedLog;
 use alluvium_logstore::client::{LogClient, LogError};
 use alluvium_storage::commit::Moment;
 use alluvium_storage::layout::ShardLayout;
@@ -16,17 +16,17 @@ use bytes::Bytes;
 use futures::future::join_all;
 use parking_lot::RwLock;
 
-use crate::branch_history::BranchHistory;
-use crate::caches::Caches;
 use crate::client::{CommitAt, GetPage, PageClient, PageError, PageImage, PageServerStatus};
 use crate::config::PageServerConfig;
+use crate::damage::scrub::ScrubReport;
 use crate::damage::{Damage, ShardCheck, branch_objects};
-use crate::owner::{OwnerError, of_timeline};
-use crate::scrub::ScrubReport;
-use crate::secondary::Secondaries;
+use crate::read::caches::Caches;
 use crate::server::{PageServer, StartError};
+use crate::shard::branch_history::BranchHistory;
+use crate::shard::owner::{OwnerError, of_timeline};
+use crate::shard::secondary::Secondaries;
+use crate::shard::usage::ShardUsage;
 use crate::tasks::consumer_name;
-use crate::usage::ShardUsage;
 
 /// Smallest buffer of a shard.
 const LEAST_BUFFER_BYTES: usize = 1 << 20;

@@ -49,9 +49,6 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 pub mod admission;
-pub mod branch_history;
-pub mod breaker;
-pub mod caches;
 pub mod client;
 pub mod cluster;
 pub mod compaction;
@@ -60,26 +57,14 @@ pub mod config;
 pub mod damage;
 pub mod grpc;
 pub mod host;
+pub mod ingest;
 pub mod layer_map;
 pub mod metrics;
-pub mod owner;
-pub mod replay;
-pub mod scrub;
 pub mod server;
-pub mod stream_filter;
-pub mod usage;
 
-mod buffer;
 mod commit_times;
-mod decode;
-mod page_cache;
-mod read;
-mod secondary;
-mod shard;
-mod shard_version;
-mod spill;
-mod steady_clock;
-mod stream_lengths;
+pub mod read;
+pub mod shard;
 mod tasks;
 
 #[cfg(test)]

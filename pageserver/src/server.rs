@@ -15,15 +15,15 @@ use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use uuid::Uuid;
 
-use crate::caches::Caches;
 use crate::client::{CommitAt, GetPage, PageClient, PageError, PageImage, PageServerStatus, Priority};
 use crate::config::PageServerConfig;
+use crate::damage::scrub::{self, ScrubReport};
 use crate::damage::{Damage, ShardCheck};
-use crate::owner::OwnerError;
-use crate::scrub::{self, ScrubReport};
+use crate::read::caches::Caches;
 use crate::shard::Shard;
+use crate::shard::owner::OwnerError;
+use crate::shard::usage::ShardUsage;
 use crate::tasks::{self, Compactor};
-use crate::usage::ShardUsage;
 
 /// Why a page server does not start.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -13,10 +13,10 @@ use alluvium_storage::btree::{
     Cursor, PageReader, PageWriter, TreeError, apply_sorted, check_tree, get, get_many, prepare, write_sorted,
 };
 use alluvium_storage::bulk::{BulkBuilder, BulkSink};
-use alluvium_storage::page::Page;
+use alluvium_storage::page::{Page, meta};
 use alluvium_storage::record::RedoOp;
-use alluvium_storage::redo::redo;
-use alluvium_storage::{Epoch, Lsn, PageNo, TreeId, meta};
+use alluvium_storage::record::redo::redo;
+use alluvium_storage::{Epoch, Lsn, PageNo, TreeId};
 use bytes::Bytes;
 
 /// An array of pages at their latest version, and the batch being written.

@@ -7,10 +7,9 @@ use bytes::Bytes;
 use crate::batch::{Batch, BatchDecoder, BatchEncoder, BatchSpan, MIN_PART_BYTES};
 use crate::btree::{PageReader, PageWriter, TreeError};
 use crate::ids::{Epoch, Lsn, PageNo};
-use crate::meta;
-use crate::page::Page;
+use crate::page::{Page, meta};
 use crate::record::RedoOp;
-use crate::redo::redo;
+use crate::record::redo::redo;
 
 /// All pages of one branch at their latest version, and the log that made them.
 #[derive(Clone)]

@@ -8,10 +8,10 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use alluvium_logstore::filter::Filtering;
+use alluvium_logstore::client::filter::Filtering;
 use alluvium_logstore::grpc::LogServer;
 use alluvium_logstore::{LogStore, LogStoreConfig};
-use alluvium_pageserver::stream_filter::PageFiltering;
+use alluvium_pageserver::ingest::stream_filter::PageFiltering;
 
 /// How long a start may take before the test gives up.
 const START_LIMIT: Duration = Duration::from_secs(60);

@@ -3,9 +3,9 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use alluvium_cluster::events::Severity;
+use alluvium_cluster::health::events::Severity;
+use alluvium_cluster::health::monitor::Monitor;
 use alluvium_cluster::health::{Health, Problem};
-use alluvium_cluster::monitor::Monitor;
 use alluvium_cluster::{Refusal, RefusalKind, TierClient};
 use alluvium_control::admin::{Admin, ErrorBody};
 use alluvium_control::console::{Backend, Console, Question, SqlAnswer, SqlRequest, SqlTarget};
@@ -84,7 +84,7 @@ impl TierClient for ClusterTiers {
             Reach::Local(log) => log.upgrade().ok_or_else(|| Refusal::new(RefusalKind::Unavailable, "stopping"))?,
         };
         let view = log.view().await.map_err(refusal)?;
-        let node_id = alluvium_logstore::identity::node_id(view.raft_id);
+        let node_id = alluvium_logstore::cluster::identity::node_id(view.raft_id);
         let (address, incarnation) = ("local".to_owned(), view.raft_id >> 16);
         Ok(LogClusterStatus {
             term: view.term,

@@ -8,7 +8,7 @@ use std::time::Duration;
 use alluvium_base::error::{SqlError, SqlState};
 use alluvium_base::interrupt::{InterruptReason, Wait};
 use alluvium_base::store::Store;
-use alluvium_cluster::damage::Affected;
+use alluvium_cluster::health::damage::Affected;
 use alluvium_compute::{Compute, Ownership};
 use alluvium_control::admin::ErrorBody;
 use alluvium_control::console::{
@@ -211,7 +211,7 @@ impl Observed {
         let interrupted = || if is_late() { Err(SqlError::internal("the search timed out")) } else { Ok(()) };
         let mut trees = vec![
             (self.compute.catalog_tree(), "the catalog".to_owned()),
-            (TreeId(alluvium_storage::meta::META_PAGE), "the list of free pages".to_owned()),
+            (TreeId(alluvium_storage::page::meta::META_PAGE), "the list of free pages".to_owned()),
         ];
         let is_complete = self.server.relation_trees().map(|relations| trees.extend(relations)).is_ok();
         let mut affected = Affected { is_complete, ..Affected::default() };

@@ -9,7 +9,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use alluvium_cluster::processes::REPORT_EVERY;
+use alluvium_cluster::health::processes::REPORT_EVERY;
 use axum::http::Method;
 use clap::{Args, ValueEnum};
 use serde_json::{Value, json};

@@ -5,7 +5,7 @@ use std::time::Duration;
 use alluvium_backup::{Stores, VOLATILE_PREFIXES};
 use alluvium_logstore::LogStore;
 use alluvium_logstore::archive::{ARCHIVE_KEY, ArchiveConfig, Archiver, starting_state};
-use alluvium_logstore::members::Members;
+use alluvium_logstore::cluster::members::Members;
 use alluvium_storage::object::ObjectStore;
 use clap::Args;
 use futures::future::BoxFuture;

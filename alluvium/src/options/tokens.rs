@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_cluster::processes::{self, Process};
+use alluvium_cluster::health::processes::{self, Process};
 use alluvium_logstore::client::LogClient;
 use alluvium_transport::secret::Secret;
 use alluvium_transport::versions::SERVICE_VERSIONS;

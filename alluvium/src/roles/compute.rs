@@ -177,7 +177,7 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
     let name = arguments.node_name.clone().unwrap_or_else(|| shell::own_name(address));
     crate::options::tokens::report(
         log.clone(),
-        alluvium_cluster::processes::COMPUTE,
+        alluvium_cluster::health::processes::COMPUTE,
         name.clone(),
         remote.secret.clone(),
     );

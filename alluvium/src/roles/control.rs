@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_cluster::check_address;
-use alluvium_cluster::scaling::Scaler;
+use alluvium_cluster::instances::scaling::Scaler;
 use alluvium_control::admin::Admin;
 use alluvium_failover::Clients;
 use clap::Args;

@@ -12,7 +12,7 @@ use alluvium_logstore::grpc::{RemoteConfig, RemoteLog};
 use alluvium_logstore::stream::Credentials;
 use alluvium_logstore::{LogStore, LogStoreConfig};
 use alluvium_pageserver::config::WallClock;
-use alluvium_pageserver::stream_filter::PageFiltering;
+use alluvium_pageserver::ingest::stream_filter::PageFiltering;
 use alluvium_transport::listener::{Incoming, serve_calls};
 use async_trait::async_trait;
 use clap::Args;

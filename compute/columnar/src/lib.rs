@@ -35,18 +35,18 @@
 //! - After any error or panic of a part, the row engine's plan runs. Errors of expressions therefore come only from the
 //!   row engine, and a part never fails its statement.
 //! - A copy shows a whole table at one LSN: immutable segments with masks over changed rows, and patches that hold
-//!   those rows. Each row is live in exactly one of them (`compute/columnar/src/copy/mod.rs`).
+//!   those rows. Each row is live in exactly one of them (`compute/columnar/src/copies/copy/mod.rs`).
 //! - A copy is moved to any snapshot by looking up the keys that commits wrote (`compute/engine/src/changed_keys.rs`). Where
-//!   these are unknown, as on a replica, the changed leaves are read again (`compute/columnar/src/changed.rs`).
+//!   these are unknown, as on a replica, the changed leaves are read again (`compute/columnar/src/copies/changed.rs`).
 //! - Copies are built from committed definitions only. A transaction's own writes are one more patch; such a copy is
 //!   never kept, and its queries are not distributed.
 //! - Each segment holds a column in the narrowest form that fits, and otherwise as bytes (`forms`). Rows with irregular
-//!   values take a separate branch of the plan (`scan::odd`, `translate::branches`).
+//!   values take a separate branch of the plan (`operators::scan::odd`, `translate::branches`).
 //! - Values are compared, hashed and sorted only through their keys (`keys`), whose equality and order are those of
 //!   SQL.
 //! - An expression gives decimals only if all its results have one scale; otherwise the row engine's arithmetic
 //!   computes it. Sums of decimals have 128 bits and are checked.
-//! - An aggregate is an expression over primitive ones whose state is their result (`aggregates::primitive`), so
+//! - An aggregate is an expression over primitive ones whose state is their result (`operators::aggregates::primitive`), so
 //!   groups, grouping sets, window frames and fragments share them.
 //! - A hash join sends its build keys to the scans below its other side, which test them before reading other columns.
 //! - A fragment is sent as our operators with an LSN and a key range, so other computes need neither statistics nor a
@@ -58,49 +58,16 @@
 // Tests may read clocks, sleep and draw at random.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
-mod admission;
-mod aggregates;
-mod append;
-mod bounds;
-mod cache;
-mod changed;
-mod column_id;
-mod copy;
-mod decimal;
-mod exact_sum;
-mod export;
-mod forms;
+mod columns;
+mod copies;
+mod execution;
+mod expressions;
+mod files;
 mod fragments;
-mod function;
-mod import;
-mod join_filters;
-mod key_set;
-mod keys;
-mod masked;
-mod memo;
-mod numeric_bytes;
-mod operator_memory;
-mod packed;
-mod parquet;
-mod part;
-mod result;
-mod row_function;
-mod scan;
-mod segment;
-mod spill;
-mod stoppable;
-mod stored;
-mod streaming;
-mod supervised;
-mod tables;
+mod operators;
 #[cfg(test)]
 mod tests;
 mod translate;
-mod values;
-mod window;
-#[cfg(test)]
-mod write_tests;
-mod yielding;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -113,10 +80,10 @@ use alluvium_executor::{ExecContext, HashMemory};
 use alluvium_planner::plan::{OutputColumn, PartPlanner, Plan, PlannedPart};
 use alluvium_storage::Lsn;
 use alluvium_storage::object::ObjectStore;
-use alluvium_types::functions::information::EngineTable;
+use alluvium_types::functions::system::information::EngineTable;
+use copies::tables::{Storing, Tables};
+use execution::part::ColumnarPart;
 pub use fragments::{Fragment, Peer, Peers};
-use part::ColumnarPart;
-use tables::{Storing, Tables};
 
 /// Why a part of a plan is not run here.
 pub(crate) type Refusal = String;
@@ -137,7 +104,7 @@ pub struct Limits {
 #[derive(Clone)]
 pub struct Columnar {
     tables: Arc<Tables>,
-    workers: Arc<part::Workers>,
+    workers: Arc<execution::part::Workers>,
     objects: Option<ObjectStore>,
 }
 
@@ -149,10 +116,10 @@ impl Columnar {
         objects: Option<(ObjectStore, String)>,
         peers: Option<Arc<dyn Peers>>,
     ) -> std::io::Result<Columnar> {
-        let workers = Arc::new(part::Workers::new(&limits, peers)?);
+        let workers = Arc::new(execution::part::Workers::new(&limits, peers)?);
         // The other half is for copies under construction and for replaced ones that queries still read.
         let copies_bytes = limits.memory_bytes.max(limits.disk_bytes) / 2;
-        let cache = cache::ColumnCache::new(limits.memory_bytes, limits.directory, limits.disk_bytes);
+        let cache = copies::cache::ColumnCache::new(limits.memory_bytes, limits.directory, limits.disk_bytes);
         let storing =
             objects.clone().map(|(objects, prefix)| Storing::new(objects, prefix, copies_bytes, workers.handle()));
         let tables = Arc::new(Tables::new(cache, copies_bytes, storing));
@@ -190,14 +157,14 @@ impl Engine for Columnar {
 
     fn export(&self, name: &str, interrupt: &Arc<Interrupt>) -> alluvium_base::error::Result<Box<dyn ExportFile>> {
         let objects = self.objects_for("COPY to")?;
-        Ok(Box::new(export::ExportedObject::begin(objects, name, self.workers.handle(), interrupt.clone())?))
+        Ok(Box::new(files::export::ExportedObject::begin(objects, name, self.workers.handle(), interrupt.clone())?))
     }
 
     fn import(&self, pattern: &str, copy: &mut CopyIn, interrupt: &Arc<Interrupt>) -> alluvium_base::error::Result<()> {
-        import::run((self.objects_for("COPY from")?, &self.workers), pattern, copy, interrupt)
+        files::import::run((self.objects_for("COPY from")?, &self.workers), pattern, copy, interrupt)
     }
 
     fn parquet(&self, columns: &[OutputColumn], lsn: Lsn) -> alluvium_base::error::Result<Box<dyn ParquetFile>> {
-        Ok(Box::new(parquet::File::new(columns, lsn)?))
+        Ok(Box::new(files::parquet::File::new(columns, lsn)?))
     }
 }

@@ -25,21 +25,21 @@ use tokio::time::timeout;
 
 use crate::backpressure::{Backpressure, Watch};
 use crate::blocking::block_on;
+use crate::cache::earlier_changes::EarlierChanges;
 use crate::cache::{CacheConfig, Eviction, PageCache};
 use crate::changed_keys::Watcher;
 use crate::config::ComputeConfig;
-use crate::contact::{Asking, Contact, Doubt};
-use crate::earlier_changes::EarlierChanges;
 use crate::engine::Engine;
 use crate::lock::{Acquired, LockModes, LockName, LockTable, OwnerId};
+use crate::log::contact::{Asking, Contact, Doubt};
+use crate::log::positions::Positions;
+use crate::log::shipper::{Destination, Group, Shipper, drive};
 use crate::metrics::Metrics;
-use crate::page_gc::{ReclaimQueue, Reclaimer};
-use crate::positions::Positions;
+use crate::pages::gc::{ReclaimQueue, Reclaimer};
 use crate::sequencer::{Commit, CommitTree, Sequencer};
-use crate::shipper::{Destination, Group, Shipper, drive};
-use crate::snapshot::Snapshots;
 use crate::standby::{self, REPORT_EVERY, Reporting, Standby};
 use crate::threads;
+use crate::transaction::snapshot::Snapshots;
 use crate::transaction::{EngineTransaction, MovedRows, Spilling, TreeWrites, Write, Writes, get_newest, last_key};
 
 /// One compute: the primary of its branch until another takes the next epoch, or a read replica.

@@ -8,7 +8,7 @@ use alluvium_storage::BranchId;
 use alluvium_storage::spill::FreeBytes;
 
 use crate::backpressure::BackpressureConfig;
-use crate::tiers::TierConfig;
+use crate::cache::tiers::TierConfig;
 
 #[derive(Clone, Debug)]
 pub struct ComputeConfig {

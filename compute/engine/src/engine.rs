@@ -6,22 +6,22 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use alluvium_base::error::Result;
 use alluvium_base::store::Interrupt;
 use alluvium_storage::Lsn;
-use alluvium_storage::pending_frees::PendingFree;
+use alluvium_storage::page::pending_frees::PendingFree;
 use tokio::runtime::Handle;
 
 use crate::backpressure::Backpressure;
 use crate::blocking::block_on;
 use crate::cache::PageCache;
+use crate::cache::earlier_changes::EarlierChanges;
 use crate::config::ComputeConfig;
-use crate::contact::Contact;
-use crate::earlier_changes::EarlierChanges;
 use crate::lock::{LockTable, OwnerId};
-use crate::page_gc::ReclaimQueue;
-use crate::positions::Positions;
+use crate::log::contact::Contact;
+use crate::log::positions::Positions;
+use crate::log::shipper::Shipper;
+use crate::pages::gc::ReclaimQueue;
 use crate::sequencer::Sequencer;
-use crate::shipper::Shipper;
-use crate::snapshot::Snapshots;
 use crate::standby::Standby;
+use crate::transaction::snapshot::Snapshots;
 use crate::transaction::{MovedRows, Spilling};
 
 /// See the module.

@@ -11,7 +11,7 @@ use alluvium_pageserver::client::{GetPage, PageClient, PageError, PageImage, Pag
 use alluvium_storage::batch::BatchDecoder;
 use alluvium_storage::page::Page;
 use alluvium_storage::record::Record;
-use alluvium_storage::redo::redo;
+use alluvium_storage::record::redo::redo;
 use alluvium_storage::{BranchId, Epoch, Lsn, PageNo, TreeId};
 use async_trait::async_trait;
 use bytes::Bytes;

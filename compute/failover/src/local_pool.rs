@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_cluster::agent::Agent;
+use alluvium_cluster::instances::agent::Agent;
 use alluvium_cluster::{Computes, Instance, InstanceType, Node, RefusalKind, Request, Verb};
 use alluvium_compute::{Compute, ComputeConfig};
 use alluvium_logstore::client::{LogClient, MetadataClient};

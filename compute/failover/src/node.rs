@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_cluster::agent::Agent;
+use alluvium_cluster::instances::agent::Agent;
 use alluvium_cluster::{InstanceType, Node, Role};
 use alluvium_compute::ComputeConfig;
 use alluvium_logstore::client::{LogClient, MetadataClient};

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use alluvium_cluster::events::{self, Event};
+use alluvium_cluster::health::events::{self, Event};
 use alluvium_cluster::{Computes, Node, NodeState, Verb};
 use alluvium_logstore::client::MetadataClient;
 use alluvium_pageserver::config::WallClock;

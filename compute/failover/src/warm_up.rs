@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use alluvium_compute::{Compute, ComputeConfig};
 use alluvium_logstore::client::{LogError, MetadataClient};
-use alluvium_logstore::command::MAX_VALUE_BYTES;
+use alluvium_logstore::state_machine::command::MAX_VALUE_BYTES;
 use alluvium_pagecache::page_list::PageList;
 use alluvium_pageserver::cluster::directory::Directory;
 use alluvium_storage::{BranchId, PageNo};

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_cluster::Refusal;
+use alluvium_cluster::instances::presence::SHOW_EVERY;
 use alluvium_cluster::memory::{CacheRecord, MemoryDirectory};
-use alluvium_cluster::presence::SHOW_EVERY;
 use tokio::time::{Instant, sleep};
 
 use crate::node::CacheNode;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_cluster::memory::{CacheNodeStatus, MemoryDirectory};
-use alluvium_pageserver::breaker::CircuitBreaker;
+use alluvium_pageserver::client::breaker::CircuitBreaker;
 use alluvium_storage::PageNo;
 use alluvium_storage::layout::STRIPE_PAGES;
 use parking_lot::RwLock;

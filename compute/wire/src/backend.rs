@@ -4,7 +4,7 @@ use alluvium_base::error::{ErrorFields, SqlError};
 use alluvium_planner::plan::OutputColumn;
 use alluvium_session::{Format, Notification, Severity, TransactionStatus};
 use alluvium_types::DataType;
-use alluvium_types::encoding::Encoding;
+use alluvium_types::text::encoding::Encoding;
 use bytes::BufMut;
 
 /// Appends a message: type byte, length, and whatever `body` appends.

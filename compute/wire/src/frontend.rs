@@ -5,7 +5,7 @@
 //! end, panics on short ones and replaces invalid UTF-8; hence this one.)
 
 use alluvium_base::error::SqlError;
-use alluvium_types::encoding::Encoding;
+use alluvium_types::text::encoding::Encoding;
 
 use crate::limits;
 

@@ -51,7 +51,7 @@ use std::time::Duration;
 
 use alluvium_base::error::{SqlError, SqlState};
 use alluvium_session::{ConnectionRequest, Server, Severity};
-use alluvium_types::encoding::Encoding;
+use alluvium_types::text::encoding::Encoding;
 use branches::{BRANCH_SETTING, Relay};
 pub use branches::{Destination, Hosted, OtherBranches};
 use bytes::BytesMut;

@@ -7,8 +7,8 @@ use alluvium_base::error::Result;
 use alluvium_planner::plan::OutputColumn;
 use alluvium_session::{Format, RowSink, SessionContext};
 use alluvium_types::Datum;
-use alluvium_types::encoding::Encoding;
 use alluvium_types::functions::EvalContext;
+use alluvium_types::text::encoding::Encoding;
 use bytes::BufMut;
 use tokio::io::AsyncWrite;
 

@@ -6,12 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use alluvium_logstore::archive::RecoveryPoint;
-use alluvium_pageserver::branch_history::BranchHistory;
 use alluvium_pageserver::cluster::agent::{MAIN_BRANCH, MAIN_NAME};
 use alluvium_pageserver::cluster::directory::Snapshot;
 use alluvium_pageserver::cluster::record::BranchRecord;
 use alluvium_pageserver::cluster::restored::consumer_name;
-use alluvium_pageserver::owner::ManifestOwner;
+use alluvium_pageserver::shard::branch_history::BranchHistory;
+use alluvium_pageserver::shard::owner::ManifestOwner;
 use alluvium_storage::layer::{LayerId, shard_prefix};
 use alluvium_storage::layout::ShardLayout;
 use alluvium_storage::manifest::{Found, Head, Manifest, ReadError, StoredManifest, manifest_key};

@@ -3,7 +3,7 @@
 //! Processes of the old cluster may still run. Every name that they could hand out again is left behind: the new timeline has its
 //! own archive, identity, generations, epochs, metadata versions and branch numbers.
 
-use alluvium_cluster::events::{self, Event};
+use alluvium_cluster::health::events::{self, Event};
 use alluvium_logstore::archive::{
     ARCHIVE_CONSUMER, ARCHIVE_KEY, ArchiveId, ArchivedRange, LINEAGE_KEY, Lineage, LogState, PIECE_BYTES, Piece,
     RECOVERY_OBJECT, RecoveryObject, RecoveryPoint, Stage, piece_key, range_key,

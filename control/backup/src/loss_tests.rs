@@ -343,7 +343,7 @@ async fn a_lost_catalog_is_rebuilt_from_the_descriptors() {
         assert!(begun.elapsed() >= Duration::from_secs(120), "a garbage collection may have been deleting objects");
         assert_eq!(backups.list().await.unwrap(), [listed, vec![third]].concat());
         verify_objects(&backups, Some(first), &Progress::default()).await.unwrap();
-        let events = alluvium_cluster::events::list(&*log).await.unwrap();
+        let events = alluvium_cluster::health::events::list(&*log).await.unwrap();
         assert!(matches!(&events[..], [event] if event.message.contains("rebuilt from 2 of 2")), "{events:?}");
     }
 }
@@ -376,7 +376,7 @@ async fn a_truncated_layer_that_fails_backups_is_one_event() {
     for now_us in 0..2 {
         assert!(writer.run(BackupKind::Continuous, now_us, &Progress::default()).await.is_err());
     }
-    let events = alluvium_cluster::events::list(&*log).await.unwrap();
+    let events = alluvium_cluster::health::events::list(&*log).await.unwrap();
     let is_helpful = |message: &str| message.contains(&key) && message.contains("ctl repair --scrub");
     assert!(matches!(&events[..], [event] if is_helpful(&event.message)), "{events:?}");
 }

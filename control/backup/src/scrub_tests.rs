@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use alluvium_cluster::damage::record_reports;
+use alluvium_cluster::health::damage::record_reports;
 use alluvium_logstore::archive::{
     ArchiveConfig, Archiver, LogState, RECOVERY_OBJECT, RecoveryObject, Stage, mark_fence, request_check,
 };
@@ -134,7 +134,7 @@ impl Database {
     /// The messages of the events about an object, newest first.
     async fn events(&self, object: &str) -> Vec<String> {
         record_reports(&*self.scrubber.metadata, (self.scrubber.clock)()).await.unwrap();
-        let events = alluvium_cluster::events::list(&*self.scrubber.metadata).await.unwrap();
+        let events = alluvium_cluster::health::events::list(&*self.scrubber.metadata).await.unwrap();
         events.into_iter().filter(|event| event.subject == object).map(|event| event.message).collect()
     }
 

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_cluster::damage::SCRUB_BYTES_PER_SECOND;
-use alluvium_cluster::events::{self, Event};
+use alluvium_cluster::health::damage::SCRUB_BYTES_PER_SECOND;
+use alluvium_cluster::health::events::{self, Event};
 use alluvium_logstore::archive::{PointNote, RecoveryObject};
 use alluvium_logstore::client::{LogClient, MetadataClient};
 use alluvium_logstore::findings;

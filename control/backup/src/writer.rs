@@ -7,8 +7,8 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_cluster::damage::DAMAGED;
-use alluvium_cluster::events::{self, Event};
+use alluvium_cluster::health::damage::DAMAGED;
+use alluvium_cluster::health::events::{self, Event};
 use alluvium_logstore::archive::{
     ArchivedRange, Piece, RECOVERY_OBJECT, ReadError, RecoveryObject, RecoveryPoint, Stage, find_piece, piece_key,
     request_repair,

@@ -10,8 +10,8 @@
 //! branches/points/<name>    a named point in a branch's history                   RestorePoint
 //! ```
 //!
-//! These are values of the log service's metadata map, as JSON. There is no scheduler: each node runs an [`agent`] that
-//! decides by [`plan`] and claims a free slot by compare-and-swap, as page servers do with shards. The slot gives the node its
+//! These are values of the log service's metadata map, as JSON. There is no scheduler: each node runs an [`instances::agent`] that
+//! decides by [`instances::plan`] and claims a free slot by compare-and-swap, as page servers do with shards. The slot gives the node its
 //! [`Role`]. So scaling and failover need no process that could be missing. `alluvium ctl` and the admin API change the
 //! instances through [`Computes`].
 //!
@@ -26,46 +26,28 @@
 //! - Expiry marks a branch, then checks for restore points. Their creators write the point, then check for the mark.
 //!   One of them always sees the other.
 
-mod advice;
-pub mod agent;
-mod computes;
-pub mod damage;
-pub mod events;
-mod expiry;
+pub mod branches;
 pub mod health;
+pub mod instances;
 pub mod log_service;
 pub mod log_zones;
 pub mod memory;
 mod metadata;
-pub mod monitor;
-pub mod operation;
-pub mod plan;
-pub mod presence;
-mod probes;
-pub mod processes;
-pub mod record;
-mod restore;
-mod restore_points;
-mod retention;
-mod role;
-pub mod scaling;
 mod shards;
 mod storage;
 mod tier_client;
-pub mod usage;
-mod view;
 
-pub use computes::Computes;
-pub use expiry::cancel_expiries;
-pub use operation::{Operation, Progress, Refusal, RefusalKind, Request, Verb};
-pub use record::{AutoScaling, Instance, InstanceType, Node, NodeState, Order, OrderKind};
-pub use restore_points::RestorePoint;
-pub use retention::Lease;
-pub use role::{Role, RoleKind};
+pub use branches::expiry::cancel_expiries;
+pub use branches::restore_points::RestorePoint;
+pub use branches::retention::Lease;
+pub use instances::computes::Computes;
+pub use instances::operation::{Operation, Progress, Refusal, RefusalKind, Request, Verb};
+pub use instances::record::{AutoScaling, Instance, InstanceType, Node, NodeState, Order, OrderKind};
+pub use instances::role::{Role, RoleKind};
+pub use instances::view::{InstanceStatus, NodeStatus};
 pub use shards::ShardPlacement;
 pub use storage::{BranchStatus, PageServerStatus, Source, Storage};
 pub use tier_client::{TierClient, check_address};
-pub use view::{InstanceStatus, NodeStatus};
 
 #[cfg(test)]
 mod tests;

@@ -11,7 +11,7 @@ use alluvium_pageserver::cluster::branches::log_of;
 use alluvium_storage::{BranchId, Lsn};
 use tokio::time::sleep;
 
-use crate::events::{Event, Severity};
+use crate::health::events::{Event, Severity};
 use crate::health::{Health, MISSING, Problem, Process, Tier};
 use crate::log_zones::{self, LogZone};
 use crate::{Refusal, RefusalKind, Storage};

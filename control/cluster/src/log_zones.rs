@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use alluvium_logstore::client::MetadataClient;
 use serde::{Deserialize, Serialize};
 
+use crate::instances::operation::Refusal;
 use crate::metadata::{change, decode};
-use crate::operation::Refusal;
 
 const PREFIX: &str = "volatile/log-zones/";
 

@@ -17,11 +17,11 @@ use alluvium_storage::Lsn;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
+use crate::instances::operation::{Refusal, RefusalKind};
+use crate::instances::presence;
+use crate::instances::record::Node;
+use crate::instances::view::NodeStatus;
 use crate::metadata::{NODES, change, decode};
-use crate::operation::{Refusal, RefusalKind};
-use crate::presence;
-use crate::record::Node;
-use crate::view::NodeStatus;
 
 const CACHES: &str = "volatile/caches/";
 const CACHE_SIZES: &str = "sizes/caches/";

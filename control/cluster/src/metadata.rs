@@ -5,8 +5,8 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::operation::{Operation, Refusal, RefusalKind};
-use crate::plan::Snapshot;
+use crate::instances::operation::{Operation, Refusal, RefusalKind};
+use crate::instances::plan::Snapshot;
 
 /// All that this crate has in the metadata map.
 pub(crate) const ALL: &str = "compute/";

@@ -2,7 +2,7 @@
 
 use alluvium_pageserver::cluster::directory::DirectoryError;
 use alluvium_pageserver::cluster::record::BranchRecord;
-use alluvium_pageserver::scrub::ScrubReport;
+use alluvium_pageserver::damage::scrub::ScrubReport;
 use alluvium_storage::ShardId;
 
 use crate::storage::live;

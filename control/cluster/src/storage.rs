@@ -17,11 +17,11 @@ use alluvium_storage::{BranchId, Lsn};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::events::{self, Event, Severity};
 use crate::health::Problem;
+use crate::health::events::{self, Event, Severity};
+use crate::instances::operation::{Refusal, RefusalKind};
+use crate::instances::record::Instance;
 use crate::metadata::{INSTANCES, decode};
-use crate::operation::{Refusal, RefusalKind};
-use crate::record::Instance;
 
 /// How long a change waits until page servers or computes have followed it.
 pub(crate) const FOLLOWED_WITHIN: Duration = Duration::from_secs(10);

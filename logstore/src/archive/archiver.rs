@@ -31,9 +31,9 @@ use super::{
     archived_ranges, identity_key, piece_key, range_key,
 };
 use crate::LogStore;
+use crate::client::local::LocalClient;
 use crate::client::{LogChunk, LogClient, LogError, MetadataClient, SwapOutcome};
 use crate::findings::report;
-use crate::local::LocalClient;
 use crate::node::Read;
 
 /// Charged for a group beside its bytes, so that tiny ones do not make a piece with millions of them.

@@ -8,7 +8,7 @@ use futures::future::try_join_all;
 use super::archiver::Trouble;
 use super::{ArchiveConfig, ArchiveId, branch_folder, range_key};
 use crate::client::MetadataClient;
-use crate::local::LocalClient;
+use crate::client::local::LocalClient;
 
 /// Pieces that one call deletes, all at the same time. The archiver's next round waits for them.
 const PIECES_AT_ONCE: usize = 64;

@@ -7,8 +7,8 @@ use super::{
     ArchiveId, ArchivedRange, Piece, STRETCH_BITS, archived_range, parse_piece_key, piece_key, range_key,
     stretch_folder,
 };
+use crate::client::local::LocalClient;
 use crate::client::{LogChunk, LogError, MetadataClient};
-use crate::local::LocalClient;
 
 /// Reads one branch.
 pub(crate) struct ArchiveReader {

@@ -23,9 +23,9 @@ use super::{
     ArchiveConfig, ArchiveId, ArchivedRange, LINEAGE_KEY, LateNote, Lineage, LogState, PointNote, RECOVERY_OBJECT,
     RecoveryError, RecoveryObject, RecoveryPoint, Stage, identity_key,
 };
+use crate::client::local::LocalClient;
 use crate::client::{LogError, MetadataClient, SwapOutcome};
 use crate::findings::report;
-use crate::local::LocalClient;
 use crate::node::Read;
 
 /// Points within [`ArchiveConfig::max_lag`]. The rest of the lag is for slow requests and a change of the leader.

@@ -22,7 +22,7 @@ use bytes::{Buf, Bytes};
 use super::notes::Lineage;
 use super::{ArchiveId, ArchivedRange};
 use crate::client::MetadataValue;
-use crate::members::Members;
+use crate::cluster::members::Members;
 use crate::state_machine::{BranchState, MAX_BRANCHES, StateMachine};
 use crate::wire::{Malformed, get_length, get_u8, get_u32, get_u64, put_u64};
 

@@ -10,8 +10,8 @@ use tokio::time::{sleep, timeout};
 
 use super::notes::LATE_KEY;
 use super::{ArchiveConfig, LateNote, RECOVERY_OBJECT};
-use crate::identity::node_id;
-use crate::local::LocalClient;
+use crate::client::local::LocalClient;
+use crate::cluster::identity::node_id;
 use crate::node::Read;
 use crate::store::Request;
 

@@ -10,8 +10,8 @@ use alluvium_storage::{BranchId, Lsn};
 use super::archiver::{Trouble, next_piece};
 use super::reader::{ReadError, listed_after, walk_to};
 use super::{ArchiveConfig, ArchivedRange, piece_key};
+use crate::client::local::LocalClient;
 use crate::client::{LogError, MetadataClient, SwapOutcome};
-use crate::local::LocalClient;
 use crate::wire::{get_u64, put_u64};
 
 /// The request: branch u64 · position u64, or [`CHECK`].

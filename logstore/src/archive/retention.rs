@@ -14,8 +14,8 @@ use super::{
     ARCHIVE_CONSUMER, ArchiveConfig, ArchivedRange, RANGE_PREFIX, archived_ranges, branch_folder, parse_piece_key,
     range_key,
 };
+use crate::client::local::LocalClient;
 use crate::client::{MetadataClient, SwapOutcome};
-use crate::local::LocalClient;
 use crate::node::Read;
 
 /// Listing is worth it when this share of the retention could go.

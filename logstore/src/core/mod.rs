@@ -21,18 +21,17 @@ mod terms;
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use coalesce::coalesce;
+pub use index::{FetchRequest, LogIndex};
 use protobuf::Message as _;
+use quorum_first::QuorumFirst;
 use raft::eraftpb::{
     ConfChange, ConfChangeType, ConfChangeV2, Entry, EntryType, HardState, Message, MessageType, Snapshot,
 };
 use raft::{Config, ProgressState, RawNode, Ready, StateRole};
-
-use crate::members::Step;
-use coalesce::coalesce;
-use quorum_first::QuorumFirst;
-
-pub use index::{FetchRequest, LogIndex};
 pub use terms::TermRuns;
+
+use crate::cluster::members::Step;
 
 /// An election that does not wait for the timeout begins within so many ticks, so that nodes rarely begin one together.
 const HURRIED_TICKS: usize = 4;

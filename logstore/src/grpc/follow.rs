@@ -12,8 +12,8 @@ use tonic::Streaming;
 use super::attempts::Attempts;
 use super::convert::{from_failure, unavailable};
 use super::endpoints::Endpoints;
+use crate::client::filter::{FilteredChunk, Pieces, StreamFilter, StreamPiece};
 use crate::client::{LogChunk, LogError};
-use crate::filter::{FilteredChunk, Pieces, StreamFilter, StreamPiece};
 
 pub(super) const FIRST_PAUSE: Duration = Duration::from_millis(20);
 pub(super) const LAST_PAUSE: Duration = Duration::from_millis(500);

@@ -81,7 +81,7 @@ impl Operator {
         };
         Ok(ClusterStatus {
             term: view.term,
-            leader: crate::identity::node_id(view.leader_raft_id),
+            leader: crate::cluster::identity::node_id(view.leader_raft_id),
             last_index: view.last_index,
             committed_index: view.committed_index,
             nodes: view.members.iter().cloned().map(status).collect(),

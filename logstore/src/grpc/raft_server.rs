@@ -11,9 +11,9 @@ use super::MAX_MESSAGE_BYTES;
 use super::convert::to_failure;
 use crate::LogStore;
 use crate::client::LogError;
-use crate::cluster_join::{Admission, admit};
-use crate::identity::node_id;
-use crate::members::Member;
+use crate::cluster::identity::node_id;
+use crate::cluster::join::{Admission, admit};
+use crate::cluster::members::Member;
 use crate::node::ClusterView;
 use crate::stream::Credentials;
 

@@ -26,11 +26,11 @@ use super::endpoints::{Endpoints, NodeClient};
 use super::follow::follow;
 use super::seen::Seen;
 use super::watch::watch;
+use crate::client::filter::{Pieces, StreamFilter, StreamPiece};
 use crate::client::{
     Asker, BranchStatus, EpochGrant, LogChunk, LogClient, LogError, MetadataClient, MetadataSnapshot, MetadataValue,
     StreamLengths, SwapOutcome,
 };
-use crate::filter::{Pieces, StreamFilter, StreamPiece};
 use crate::stream::{Append, AppendStream, Queued, Writer};
 
 /// See [`RemoteConfig::patience`].

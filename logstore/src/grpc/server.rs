@@ -13,9 +13,9 @@ use super::convert::{from_status_request, to_failure, to_replica, to_value};
 use super::gather::gather;
 use super::versions::{Versioned, checking};
 use crate::LogStore;
+use crate::client::filter::{FilteredChunk, Filtering, Pieces, StreamFilter, StreamPiece, filtered, unfiltered};
+use crate::client::local::LocalClient;
 use crate::client::{LogChunk, LogClient, LogError, MetadataClient, SwapOutcome};
-use crate::filter::{FilteredChunk, Filtering, Pieces, StreamFilter, StreamPiece, filtered, unfiltered};
-use crate::local::LocalClient;
 
 /// Serves a log and its metadata map.
 pub struct LogServer {

@@ -8,14 +8,14 @@ use raft::eraftpb::{ConfState, HardState};
 use super::Node;
 use crate::archive::LogState;
 use crate::client::LogError;
-use crate::command::Command;
-use crate::committed_tail::CommittedTail;
+use crate::cluster::identity::node_id;
+use crate::cluster::members::{Members, Step};
+use crate::cluster::transport::Transport;
 use crate::core::{Core, LogIndex, PeerProgress, TermRuns};
-use crate::identity::node_id;
-use crate::members::{Members, Step};
+use crate::node::committed_tail::CommittedTail;
 use crate::segment::{Checkpoint, SegmentLog, StoreError};
 use crate::state_machine::StateMachine;
-use crate::transport::Transport;
+use crate::state_machine::command::Command;
 
 /// A new node gets its vote when it lacks at most this many entries: so near the end that it keeps up.
 const CAUGHT_UP_ENTRIES: u64 = 256;

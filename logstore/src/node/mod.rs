@@ -6,9 +6,12 @@
 //! While the disk is slow, another thread syncs what is written ([`Node::set_syncer`]), so that heartbeats, messages and
 //! proposals do not wait for it; on a quick disk, by the caller's thread, which saves two changes of threads.
 
+pub(crate) mod committed_tail;
 mod membership;
+pub(crate) mod metrics;
 mod reads;
 mod space;
+pub mod step_driver;
 mod sync;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,19 +29,21 @@ pub use sync::SyncRequest;
 use sync::Syncs;
 use tokio::sync::oneshot;
 
+use crate::client::subscription::subscribe;
 use crate::client::{LogChunk, LogError};
-use crate::command::{Command, MAX_CONSUMER_BYTES, MAX_KEY_BYTES, MAX_VALUE_BYTES, split_term_id, with_term_id};
-use crate::committed_tail::CommittedTail;
+use crate::cluster::identity::node_id;
+use crate::cluster::members::MAX_ADDRESS_BYTES;
+use crate::cluster::transport::Transport;
 use crate::core::{Core, CoreConfig, FetchRequest, LogIndex, ProposeError, Work};
 use crate::disk::Disk;
 use crate::history::{run_id, term_id};
-use crate::identity::node_id;
-use crate::members::MAX_ADDRESS_BYTES;
-use crate::node_metrics::NodeMetrics;
+use crate::node::committed_tail::CommittedTail;
+use crate::node::metrics::NodeMetrics;
 use crate::segment::{Checkpoint, SegmentConfig, SegmentLog, SegmentSet, Spare, StoreError, read_entries};
+use crate::state_machine::command::{
+    Command, MAX_CONSUMER_BYTES, MAX_KEY_BYTES, MAX_VALUE_BYTES, split_term_id, with_term_id,
+};
 use crate::state_machine::{Outcome, StateMachine};
-use crate::subscription::subscribe;
-use crate::transport::Transport;
 
 /// Everything a node needs to know.
 #[derive(Clone, Debug)]

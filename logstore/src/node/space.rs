@@ -11,10 +11,10 @@ use raft::eraftpb::{Entry, Message, MessageType};
 use super::Node;
 use crate::archive::ARCHIVE_KEY;
 use crate::client::LogError;
-use crate::command::Command;
-use crate::identity::node_id;
+use crate::client::subscription::to_log_error;
+use crate::cluster::identity::node_id;
 use crate::segment::{SegmentLog, StoreError};
-use crate::subscription::to_log_error;
+use crate::state_machine::command::Command;
 
 /// Room that only the log's own housekeeping may use, so that a full disk does not keep it from being trimmed.
 const HEADROOM_BYTES: u64 = 64 << 10;

@@ -13,8 +13,8 @@ use std::collections::VecDeque;
 use std::sync::mpsc::SyncSender;
 
 use super::Node;
+use crate::cluster::transport::Transport;
 use crate::segment::{StoreError, Unsynced};
-use crate::transport::Transport;
 
 /// After a sync that took so long, the next is done beside the node's own thread.
 const SLOW_SYNC_US: u64 = 10_000;

@@ -14,11 +14,11 @@ use raft::eraftpb::ConfState;
 use super::format::{Damage, RECORD_HEADER_BYTES, RecordKind, decode_header, put_record, record_bytes};
 use crate::archive::{ArchiveId, ArchivedRange, Piece, PieceError};
 use crate::client::LogChunk;
-use crate::command::Command;
+use crate::cluster::members::{Member, Members};
 use crate::core::TermRuns;
-use crate::members::{Member, Members};
 use crate::segment::Checkpoint;
 use crate::state_machine::StateMachine;
+use crate::state_machine::command::Command;
 
 /// The bytes of a golden file, hexadecimal, thirty-two a line.
 fn golden(name: &str, written: &[u8]) -> Vec<u8> {
@@ -114,7 +114,7 @@ fn state_machines_of_other_versions_are_refused() {
 fn a_term_id_in_a_command_and_in_the_state_machine() {
     let command = Command::AcquireEpoch { branch: BranchId(7) };
     let (context, data) = command.encode();
-    let context = crate::command::with_term_id(0x0102_0304_0506_0708, &context);
+    let context = crate::state_machine::command::with_term_id(0x0102_0304_0506_0708, &context);
     assert_eq!(context[..], [1, 8, 8, 7, 6, 5, 4, 3, 2, 1, 1, 2, 7, 0, 0, 0, 0, 0, 0, 0]);
     assert_eq!(Command::decode(context.clone(), data.clone()), Ok(Some(command.clone())));
     assert!((1..context.len()).all(|length| Command::decode(context.slice(..length), data.clone()).is_err()));

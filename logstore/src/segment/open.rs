@@ -15,9 +15,9 @@ use super::set::{Segment, SegmentSet};
 use super::spare::{SPARE_NAME, Spare};
 use super::writer::{FLAG_RESTARTED, Location, SegmentConfig, SegmentLog, new_segment};
 use super::{MIN_SEGMENT_BYTES, ReadStop, SEGMENT_ALIGNMENT_BYTES, StoreError, end_marks, file_name, parse_file_name};
+use crate::cluster::identity::node_id;
 use crate::core::TermRuns;
 use crate::disk::Disk;
-use crate::identity::node_id;
 use crate::state_machine::{self, StateMachine};
 
 /// The state recovered from the files.

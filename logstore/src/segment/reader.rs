@@ -9,9 +9,9 @@ use raft::eraftpb::{Entry, EntryType};
 use super::format::{self, Damage, RECORD_HEADER_BYTES, RecordKind, decode_header, record_bytes, split_entry};
 use super::{ReadStop, Record, Segment, SegmentSet, StoreError};
 use crate::client::LogChunk;
-use crate::command::Command;
 use crate::disk::DiskFile;
 use crate::state_machine::check_append;
+use crate::state_machine::command::Command;
 
 const BLOCK_BYTES: usize = 256 << 10;
 const PROBE_BYTES: usize = 16 << 10;

@@ -16,11 +16,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use super::frame::{FrameReader, Kind, MAX_HELLO_BYTES, MAX_PAYLOAD_BYTES, decode, put_frame, put_message};
 use super::versions::NODE_AND_CLIENT;
 use super::{CLIENT_VERSIONS, Credentials, HELLO_TIMEOUT, PEER_VERSIONS, PREFACE, prepare};
+use crate::client::local::LocalClient;
 use crate::client::{LogClient, LogError};
+use crate::cluster::identity::node_id;
+use crate::cluster::leader_placement::Writers;
 use crate::grpc::to_failure;
-use crate::identity::node_id;
-use crate::leader_placement::Writers;
-use crate::local::LocalClient;
 
 /// Appends of one connection that wait for their answer; more wait in the network.
 const MAX_APPENDS_IN_FLIGHT: usize = 1024;

@@ -25,9 +25,9 @@ use super::frame::{FrameReader, Kind, MAX_HELLO_BYTES, decode, put_frame, put_me
 use super::send_buffer::SendBuffer;
 use super::versions::{CLIENT_AND_NODE, CLIENT_VERSIONS, PEER_VERSIONS};
 use super::{CONNECT_TIMEOUT, HELLO_TIMEOUT, PREFACE, open};
-use crate::identity::node_id;
-use crate::members::Members;
-use crate::transport::Transport;
+use crate::cluster::identity::node_id;
+use crate::cluster::members::Members;
+use crate::cluster::transport::Transport;
 
 /// No message is added to so many bytes that wait for a peer.
 const QUEUE_BYTES: usize = 64 << 20;

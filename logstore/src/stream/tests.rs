@@ -18,8 +18,8 @@ use super::frame::{FrameReader, Kind, MAX_HELLO_BYTES, MAX_PAYLOAD_BYTES, decode
 use super::peers::greet;
 use super::*;
 use crate::client::{LogClient, LogError};
+use crate::cluster::transport::Transport;
 use crate::grpc::{RemoteConfig, RemoteLog};
-use crate::transport::Transport;
 use crate::{LogStore, LogStoreConfig};
 
 fn credentials(cluster: &str, token: &str) -> Credentials {

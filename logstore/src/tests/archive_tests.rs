@@ -18,7 +18,7 @@ use crate::archive::{
 };
 use crate::client::{LogError, SwapOutcome};
 use crate::disk::simulated::SeededChoice;
-use crate::step_driver::StepDriver;
+use crate::node::step_driver::StepDriver;
 use crate::{LogStore, LogStoreConfig};
 
 pub(super) fn config(store: &ObjectStore) -> ArchiveConfig {

@@ -6,7 +6,7 @@ use alluvium_storage::{BranchId, Epoch, Lsn};
 use bytes::Bytes;
 use futures::StreamExt;
 
-use crate::branch_offset::ShiftedLog;
+use crate::client::branch_offset::ShiftedLog;
 use crate::client::{LogClient, LogError};
 use crate::{LogStore, LogStoreConfig};
 

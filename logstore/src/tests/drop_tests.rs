@@ -7,7 +7,7 @@ use super::archive_tests::{config, range, wait_for};
 use super::store_tests::{BRANCH, small};
 use crate::LogStore;
 use crate::archive::{ArchiveConfig, Archiver};
-use crate::command::Command;
+use crate::state_machine::command::Command;
 use crate::state_machine::{MAX_BRANCHES, MAX_CONSUMERS, StateMachine};
 
 fn apply(machine: &mut StateMachine, command: &Command) -> bool {

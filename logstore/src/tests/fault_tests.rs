@@ -15,14 +15,14 @@ use super::node_tests::{
 use super::serve;
 use crate::archive::{ArchiveConfig, Archiver};
 use crate::client::{LogClient, LogError};
-use crate::command::Command;
+use crate::cluster::members::Member;
+use crate::cluster::transport::NoPeers;
 use crate::disk::Disk;
 use crate::disk::simulated::{SeededChoice, SimulatedDisk};
-use crate::members::Member;
 use crate::node::Node;
 use crate::segment::parse_file_name;
 use crate::state_machine::Outcome;
-use crate::transport::NoPeers;
+use crate::state_machine::command::Command;
 use crate::{LogStore, LogStoreConfig};
 
 fn state(node: &Node) -> String {

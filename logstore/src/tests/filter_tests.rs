@@ -9,9 +9,9 @@ use futures::StreamExt;
 
 use super::serve;
 use crate::archive::{ArchiveConfig, Archiver};
-use crate::branch_offset::ShiftedLog;
+use crate::client::branch_offset::ShiftedLog;
+use crate::client::filter::{ChunkFilter, FilteredChunk, Filtering, MAX_FILTER_BYTES, StreamFilter, StreamPiece};
 use crate::client::{LogChunk, LogClient, LogError};
-use crate::filter::{ChunkFilter, FilteredChunk, Filtering, MAX_FILTER_BYTES, StreamFilter, StreamPiece};
 use crate::grpc::RemoteLog;
 use crate::{LogStore, LogStoreConfig};
 

@@ -1,7 +1,7 @@
 //! Leadership moves to the writers, and does not flap.
 
 use super::node_tests::Cluster;
-use crate::leader_placement::Writers;
+use crate::cluster::leader_placement::Writers;
 
 #[test]
 fn more_than_half_of_the_bytes_are_a_majority() {

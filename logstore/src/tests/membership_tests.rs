@@ -4,8 +4,8 @@ use raft::eraftpb::{EntryType, Message};
 
 use super::node_tests::Cluster;
 use crate::client::LogError;
-use crate::command::Command;
-use crate::transport::NoPeers;
+use crate::cluster::transport::NoPeers;
+use crate::state_machine::command::Command;
 
 /// Found in simulation: a node was elected while the entry that takes its vote was on its way. It went on leading without a vote, removed
 /// itself, and Raft panicked.

@@ -13,9 +13,7 @@ mod node_tests;
 mod quorum_first_tests;
 mod read_tests;
 mod rollback_tests;
-mod segment_change_tests;
-mod segment_size_tests;
-mod segment_tests;
+pub(crate) mod segments;
 mod space_tests;
 mod store_tests;
 mod sync_tests;
@@ -30,7 +28,7 @@ use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 
 use crate::LogStore;
-use crate::filter::Filtering;
+use crate::client::filter::Filtering;
 use crate::grpc::{LogServer, RemoteConfig, RemoteLog};
 
 /// A client that gives up after `patience`.

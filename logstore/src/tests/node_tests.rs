@@ -9,15 +9,15 @@ use raft::eraftpb::{Entry, Message, MessageType};
 use tokio::sync::oneshot;
 
 use crate::client::{LogChunk, LogError};
-use crate::command::Command;
+use crate::cluster::members::{Member, Members};
+use crate::cluster::transport::{NoPeers, Transport};
 use crate::core::CoreConfig;
 use crate::disk::Disk;
 use crate::disk::simulated::{SeededChoice, SimulatedDisk};
-use crate::members::{Member, Members};
 use crate::node::{Node, NodeConfig};
 use crate::segment::{BranchCursor, Spare, StoreError, file_name, parse_file_name};
 use crate::state_machine::Outcome;
-use crate::transport::{NoPeers, Transport};
+use crate::state_machine::command::Command;
 
 pub(super) const BRANCH: BranchId = BranchId(1);
 pub(super) const SEGMENT_BYTES: u64 = 16 << 10;

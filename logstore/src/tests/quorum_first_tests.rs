@@ -3,8 +3,8 @@
 use alluvium_storage::{Epoch, Lsn};
 
 use super::node_tests::{Answer, BRANCH, Cluster, content};
-use crate::command::Command;
 use crate::state_machine::Outcome;
+use crate::state_machine::command::Command;
 
 fn append(cluster: &mut Cluster, leader: u64, epoch: Epoch, start_lsn: Lsn) -> Answer {
     let bytes = content(start_lsn, 700, epoch.0);

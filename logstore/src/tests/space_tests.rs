@@ -4,8 +4,8 @@ use alluvium_storage::{Epoch, Lsn};
 
 use super::node_tests::{BRANCH, Cluster, content};
 use crate::client::LogError;
-use crate::command::Command;
 use crate::state_machine::Outcome;
+use crate::state_machine::command::Command;
 
 /// A cluster whose leader has heard from its followers.
 fn cluster() -> (Cluster, u64, Epoch, Lsn) {

@@ -7,9 +7,9 @@ use alluvium_storage::{Epoch, Lsn};
 use raft::eraftpb::{Message, MessageType};
 
 use super::node_tests::{Answer, BRANCH, Cluster, content};
-use crate::command::Command;
 use crate::node::SyncRequest;
 use crate::state_machine::Outcome;
+use crate::state_machine::command::Command;
 
 const SLOW_US: u64 = 50_000;
 

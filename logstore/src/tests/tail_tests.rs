@@ -6,14 +6,14 @@ use alluvium_storage::{Epoch, Lsn};
 use raft::eraftpb::{Message, MessageType};
 
 use super::node_tests::{BRANCH, Client, Cluster, SEGMENT_BYTES, begun_segments, config, open, written_bytes};
-use crate::command::Command;
+use crate::cluster::identity::raft_id;
+use crate::cluster::members::Member;
+use crate::cluster::transport::NoPeers;
 use crate::disk::Disk;
 use crate::disk::simulated::{SeededChoice, SimulatedDisk};
-use crate::identity::raft_id;
-use crate::members::Member;
 use crate::node::Node;
 use crate::segment::{Spare, StoreError};
-use crate::transport::NoPeers;
+use crate::state_machine::command::Command;
 
 const SECTOR_BYTES: usize = 512;
 /// After so many ticks without a write, what says where the log ends is durable.

@@ -7,9 +7,9 @@ use alluvium_storage::{BranchId, Epoch, Lsn};
 
 use super::node_tests::{BRANCH, Cluster};
 use crate::archive::{ARCHIVE_CONSUMER, ARCHIVE_KEY, ArchiveId};
-use crate::command::Command;
+use crate::cluster::members::Members;
 use crate::disk::simulated::SeededChoice;
-use crate::members::Members;
+use crate::state_machine::command::Command;
 use crate::state_machine::{Outcome, StateMachine};
 
 const READERS: [&str; 2] = ["shard 1", "shard 2"];

@@ -16,8 +16,8 @@ use alluvium_storage::layout::ShardLayout;
 use alluvium_storage::manifest::{Manifest, manifest_key};
 use alluvium_storage::object::{ObjectStore, RetryPolicy};
 use alluvium_storage::page::Page;
+use alluvium_storage::record::redo::redo;
 use alluvium_storage::record::{Record, RedoOp};
-use alluvium_storage::redo::redo;
 use alluvium_storage::{Generation, Lsn, PageNo, ShardId, TreeId};
 
 use super::log::FileLog;

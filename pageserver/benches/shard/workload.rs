@@ -3,7 +3,7 @@
 use alluvium_storage::batch::{BatchEncoder, DEFAULT_PART_BYTES};
 use alluvium_storage::page::{EntryBytes, Page};
 use alluvium_storage::record::RedoOp;
-use alluvium_storage::redo::redo;
+use alluvium_storage::record::redo::redo;
 use alluvium_storage::{Lsn, PageNo, TreeId};
 
 use super::log::FileLog;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_logstore::branch_offset::ShiftedLog;
 use alluvium_logstore::client::LogClient;
+use alluvium_logstore::client::branch_offset::ShiftedLog;
 use alluvium_logstore::state_machine::MAX_METADATA_BYTES;
 use alluvium_storage::commit::Moment;
 use alluvium_storage::layout::MAX_SHARDS;

@@ -15,7 +15,7 @@ use super::record::{
     decode_number, encode_number,
 };
 use super::store_identity::{REFUSAL, STORE, text};
-use crate::branch_history::BranchHistory;
+use crate::shard::branch_history::BranchHistory;
 
 const PREFIX: &str = "pages/";
 /// Prefix of the servers' heartbeats. A server writes one only to a log that it has checked, and computes rely on that.

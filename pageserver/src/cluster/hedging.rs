@@ -7,7 +7,7 @@ use std::time::Duration;
 use alluvium_storage::BranchId;
 use tokio::time::{Instant, timeout};
 
-use crate::breaker::CircuitBreaker;
+use crate::client::breaker::CircuitBreaker;
 use crate::client::{GetPage, PageClient, PageError, PageImage};
 use crate::metrics as names;
 

@@ -18,10 +18,10 @@ use tokio::time::Instant;
 use super::directory::Directory;
 use super::hedging::{self, Connection};
 use crate::client::{CommitAt, GetPage, PageClient, PageError, PageImage, PageServerStatus};
+use crate::damage::scrub::ScrubReport;
 use crate::damage::{Damage, LayerCopies};
 use crate::host::scatter;
-use crate::scrub::ScrubReport;
-use crate::usage::ShardUsage;
+use crate::shard::usage::ShardUsage;
 
 /// A request without an answer for so long is looked at again: its shard may be served elsewhere by now.
 const PATIENCE: Duration = Duration::from_secs(1);

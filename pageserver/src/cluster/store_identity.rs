@@ -15,7 +15,7 @@
 
 use std::sync::Arc;
 
-use alluvium_logstore::branch_offset::ShiftedLog;
+use alluvium_logstore::client::branch_offset::ShiftedLog;
 use alluvium_logstore::client::{LogClient, SwapOutcome};
 use alluvium_logstore::findings::report;
 use alluvium_storage::layer::shard_prefix;
@@ -30,8 +30,8 @@ use uuid::Uuid;
 
 use super::agent::MAIN_BRANCH;
 use super::directory::{Directory, DirectoryError, Snapshot};
-use crate::branch_history::BranchHistory;
-use crate::owner::check_log_position;
+use crate::shard::branch_history::BranchHistory;
+use crate::shard::owner::check_log_position;
 
 /// Metadata key of the identity.
 pub(super) const STORE: &str = "pages/store";

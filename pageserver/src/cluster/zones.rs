@@ -17,7 +17,7 @@ use super::plan::ShardKey;
 use super::record::{MAX_SECONDARIES, ZoneRecord};
 use crate::host::PageHost;
 use crate::metrics as names;
-use crate::secondary::Secondary;
+use crate::shard::secondary::Secondary;
 
 /// A secondary that has not started by then is tried again in the next round: the agent has other work.
 const START_WITHIN: Duration = Duration::from_secs(2);

@@ -15,6 +15,7 @@
 
 mod plan;
 mod search;
+pub(crate) mod steady_clock;
 #[cfg(test)]
 mod tests;
 mod write;
@@ -28,7 +29,7 @@ pub(crate) use self::search::{Probe, probe_commits};
 pub(crate) use self::write::merge;
 use crate::client::CommitAt;
 use crate::shard::Shard;
-use crate::shard_version::ShardVersion;
+use crate::shard::version::ShardVersion;
 
 /// A commit time that lies further in the future than this, in microseconds, is ahead of the clock. Clocks of machines may differ
 /// by less.

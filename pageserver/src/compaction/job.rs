@@ -15,7 +15,7 @@ use bytes::Bytes;
 
 use super::holes::{ImageHoles, needed};
 use super::{Job, JobKind, Throttle};
-use crate::replay::{Replay, ReplayError, initializes_page};
+use crate::read::replay::{Replay, ReplayError, initializes_page};
 
 pub struct JobContext<'a> {
     /// Where layers go.

@@ -11,6 +11,7 @@
 
 mod findings;
 mod record;
+pub mod scrub;
 
 use std::ops::Range;
 

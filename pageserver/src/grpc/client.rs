@@ -26,9 +26,9 @@ use tonic::transport::Channel;
 
 use super::MAX_PAGES_PER_REQUEST;
 use crate::client::{CommitAt, GetPage, PageClient, PageError, PageImage, PageServerStatus};
+use crate::damage::scrub::ScrubReport;
 use crate::damage::{Damage, ShardCheck};
-use crate::scrub::ScrubReport;
-use crate::usage::ShardUsage;
+use crate::shard::usage::ShardUsage;
 
 /// Requests handed to the stream and not yet sent. More wait at the caller.
 const UNSENT_REQUESTS: usize = 64;

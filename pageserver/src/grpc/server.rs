@@ -19,8 +19,8 @@ use tonic::{Request, Response, Status, Streaming};
 use super::MAX_PAGES_PER_REQUEST;
 use crate::client::{CommitAt, GetPage, PageClient, PageError, Priority};
 use crate::damage::ShardCheck;
-use crate::scrub::ScrubReport;
-use crate::usage::ShardUsage;
+use crate::damage::scrub::ScrubReport;
+use crate::shard::usage::ShardUsage;
 
 /// Pages of one stream taken on and not yet answered, by the message's most urgent priority: the answers of a client that
 /// does not read take no more memory than that. Beyond it, messages are answered as overloaded, so that those of little

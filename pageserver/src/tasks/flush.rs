@@ -11,12 +11,12 @@ use alluvium_storage::{BranchId, Lsn, ShardId};
 use super::after_failure;
 use super::local_copies::copy_new;
 use super::write_buffer::write_buffer;
-use crate::buffer::RecordBuffer;
 use crate::commit_times::StoredTimes;
 use crate::compaction::{ALL_PAGES, Job, JobError, JobKind, run_job};
+use crate::ingest::buffer::RecordBuffer;
+use crate::ingest::spill::{SpilledBuffer, is_gone};
 use crate::metrics as names;
 use crate::shard::{Shard, layer_bytes};
-use crate::spill::{SpilledBuffer, is_gone};
 
 /// Buffers set aside that become one run: one after another, they would wait for as many merges.
 const SPILLED_TOGETHER: usize = 8;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use alluvium_logstore::client::filter::unfiltered;
 use alluvium_logstore::client::{LogClient, LogError};
-use alluvium_logstore::filter::unfiltered;
 use alluvium_storage::Lsn;
 use alluvium_storage::layer::DiskCache;
 use alluvium_storage::page::PAGE_SIZE_BYTES;
@@ -14,11 +14,11 @@ use tokio::time::Instant;
 
 use super::bursts::Bursts;
 use super::{AGE_CHECK, after_failure};
-use crate::buffer::MOST_BUFFER_BYTES;
-use crate::decode::LogDecoder;
+use crate::ingest::buffer::MOST_BUFFER_BYTES;
+use crate::ingest::decode::LogDecoder;
+use crate::ingest::stream_filter::filter_of;
 use crate::metrics as names;
 use crate::shard::Shard;
-use crate::stream_filter::filter_of;
 
 /// After so long without log it is asked whether there is any, and after as long again it is looked for elsewhere.
 const SILENCE: Duration = Duration::from_secs(2);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::damage::ScrubPosition;
-use crate::scrub::{ScrubReport, check_shard};
+use crate::damage::scrub::{ScrubReport, check_shard};
 use crate::shard::Shard;
 
 /// Longest wait before a check that failed goes on.

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use super::after_failure;
 use super::write_buffer::write_buffer;
-use crate::buffer::RecordBuffer;
 use crate::commit_times::StoredTimes;
 use crate::compaction::JobError;
+use crate::ingest::buffer::RecordBuffer;
+use crate::ingest::spill::{Room, Spill};
 use crate::shard::Shard;
-use crate::spill::{Room, Spill};
 
 /// So long is looked for what hot pages were before a buffer: most of it is at hand, and what is not may be away.
 const IMAGES_TIME: Duration = Duration::from_secs(2);

@@ -6,9 +6,9 @@ use alluvium_storage::PageNo;
 use alluvium_storage::layer::{APPENDED_LEVEL, LayerDescriptor, LayerKind};
 use tokio::time::Instant;
 
-use crate::buffer::{BufferScan, RecordBuffer};
 use crate::compaction::{ALL_PAGES, JobContext, JobError};
-use crate::replay::{CatchUp, image_record, initializes_page};
+use crate::ingest::buffer::{BufferScan, RecordBuffer};
+use crate::read::replay::{CatchUp, image_record, initializes_page};
 use crate::shard::Shard;
 
 /// Pages beyond the layers' frontier get a layer of their own if they take this part (1/n) of a full buffer.

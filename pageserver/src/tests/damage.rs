@@ -7,7 +7,7 @@ use super::workload::{BRANCH, Random};
 use super::{Fixture, config, eventually};
 use crate::PageServer;
 use crate::client::{GetPage, PageError, Priority};
-use crate::scrub::ScrubReport;
+use crate::damage::scrub::ScrubReport;
 
 async fn scrub(server: &PageServer) -> ScrubReport {
     server.scrub(u64::MAX).await.expect("the check ends")

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use alluvium_logstore::client::filter::{Filtering, Pieces, StreamFilter, StreamPiece, filtered};
 use alluvium_logstore::client::{BranchStatus, EpochGrant, LogChunk, LogClient, LogError};
-use alluvium_logstore::filter::{Filtering, Pieces, StreamFilter, StreamPiece, filtered};
 use alluvium_storage::{BranchId, Epoch, LogPosition, Lsn};
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -15,7 +15,7 @@ use futures::stream::BoxStream;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::stream_filter::PageFiltering;
+use crate::ingest::stream_filter::PageFiltering;
 
 /// One branch's log.
 struct Stream {

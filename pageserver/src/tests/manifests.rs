@@ -1,6 +1,6 @@
 //! A damaged or missing manifest, with and without an owner.
 
-use alluvium_logstore::branch_offset::ShiftedLog;
+use alluvium_logstore::client::branch_offset::ShiftedLog;
 use alluvium_storage::BranchId;
 use alluvium_storage::manifest::Head;
 
@@ -157,7 +157,7 @@ async fn a_new_owner_begins_with_the_kept_version() {
 async fn an_overtaken_owner_does_not_take_damage_for_its_own() {
     let mut fixture = Fixture::new(3, 30);
     let history = config().branch_history;
-    let old = crate::owner::ManifestOwner::attach(
+    let old = crate::shard::owner::ManifestOwner::attach(
         &fixture.store,
         None,
         &history,
@@ -171,7 +171,7 @@ async fn an_overtaken_owner_does_not_take_damage_for_its_own() {
     flip(&fixture.store).await;
     assert_eq!(old.is_current().await, Ok(false));
     let outcome = old.update(|_| {}, |_| async { false }, |_| {}).await;
-    assert!(matches!(outcome, Err(crate::owner::OwnerError::Lost { .. })), "{outcome:?}");
+    assert!(matches!(outcome, Err(crate::shard::owner::OwnerError::Lost { .. })), "{outcome:?}");
     let server = fixture.start(config()).await;
     fixture.check(server.client().as_ref(), 200).await;
 }
@@ -239,7 +239,7 @@ async fn either_object_of_a_part_is_enough_and_the_other_is_written_again() {
 
 #[tokio::test]
 async fn unreported_repairs_are_bounded() {
-    use crate::owner::{MAX_UNREPORTED, ManifestOwner};
+    use crate::shard::owner::{MAX_UNREPORTED, ManifestOwner};
 
     let (fixture, config, writer) =
         (Fixture::new(3, 30), config(), (uuid::Uuid::nil(), alluvium_storage::Generation(0)));

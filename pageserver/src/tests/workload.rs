@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use alluvium_storage::batch::BatchEncoder;
 use alluvium_storage::page::{EntryBytes, Page};
 use alluvium_storage::record::RedoOp;
-use alluvium_storage::redo::redo;
+use alluvium_storage::record::redo::redo;
 use alluvium_storage::{BranchId, Epoch, Lsn, PageNo, TreeId};
 use bytes::Bytes;
 

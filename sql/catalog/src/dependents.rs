@@ -8,7 +8,7 @@ use alluvium_types::DataType;
 use super::stored::{Definition, Dependency};
 use super::{Catalog, CustomType, CustomTypeKind, Oid, Relation, Sequence, Table, View, collation};
 use crate::OperatorClass;
-use crate::shared_map::SharedMap;
+use crate::snapshot::shared_map::SharedMap;
 
 /// An object, or a part of one, that depends on another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

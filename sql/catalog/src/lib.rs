@@ -12,7 +12,7 @@
 //! - Catalog rows are read only when durable, so no session plans with objects that a lost log tail could take back.
 //! - No plan relies on an index, key or NOT NULL that is newer than its snapshot. REPEATABLE READ plans such a
 //!   statement again without them, or over the table's old trees; where neither can answer, it gets 40001.
-//!   `sql/catalog/src/older_snapshot.rs` has the rule for each kind of DDL.
+//!   `sql/catalog/src/snapshot/older_snapshot.rs` has the rule for each kind of DDL.
 //! - Stored definitions (queries of views, defaults, checks, generated columns, index expressions) are bound when they
 //!   are created, and kept as SQL text with identities and typed constants (`sql/catalog/src/stored/`). Loading one
 //!   reads no search path or setting, and a rename changes one row. Built-in functions and operators are stored by
@@ -21,114 +21,82 @@
 //! - DROP, ALTER and `pg_depend` read one dependency graph (`sql/catalog/src/dependents.rs`).
 //! - GIN and GiST are one inverted index in a B-tree. An operator class turns a value into terms, and an operator into
 //!   a search that finds at least the matching rows, which are rechecked (`sql/catalog/src/terms/`,
-//!   `sql/catalog/src/operator_class.rs`).
+//!   `sql/catalog/src/relations/operator_class.rs`).
 //! - The objects of an extension are compiled in. Its row in the catalog makes them exist, in its schema
 //!   (`sql/catalog/src/extension.rs`).
 //! - Only a child stores the link to its parents. The catalog derives an index of children and the sorted bounds
-//!   (`sql/catalog/src/inheritance/`). Columns of parent and child correspond by name. The version of a parent covers
+//!   (`sql/catalog/src/relations/inheritance/`). Columns of parent and child correspond by name. The version of a parent covers
 //!   its descendants, so cached plans notice ATTACH and DETACH.
 //! - System catalogs are computed when they are scanned (`sql/catalog/src/system/`). They refer to each other by
 //!   PostgreSQL's OIDs; that of a relation's row type is derived from the relation's own.
 //! - A temporary object is an ordinary one in the schema `pg_temp_N` of its session, which comes first in the search
-//!   path. The schema is dropped when the session ends, or at start-up after a crash (`sql/catalog/src/temporary.rs`).
+//!   path. The schema is dropped when the session ends, or at start-up after a crash (`sql/catalog/src/relations/temporary.rs`).
 //! - **Absent:** binding, planning and execution. Transaction IDs, except the numbers that `txid_current()` allocates.
 //!   Which of these are in progress, and how the last ones ended, is known only in the primary's memory
-//!   (`sql/catalog/src/transaction_number.rs`).
+//!   (`sql/catalog/src/persistence/transaction_number.rs`).
 
 // Tests may read clocks, sleep and draw at random.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
-pub mod acl;
-mod address;
-mod administration;
 pub mod collation;
+pub mod functions;
+pub mod persistence;
+pub mod relations;
+mod routines;
+pub mod security;
+pub mod types;
 
-mod counter;
-pub mod custom_type;
-mod datum_codec;
-mod definition;
 mod dependents;
-mod derived;
 mod descriptor;
-pub mod extended_statistics;
 mod extension;
-mod footprint;
-mod function;
-pub mod information_functions;
-mod inheritance;
 mod lock_key;
-mod long_value;
-mod lookup;
 mod manager;
-pub mod object;
-pub mod older_snapshot;
-mod operator;
-mod operator_class;
-mod past;
-mod pinned;
-mod policy;
-mod predefined;
-mod privilege_functions;
-pub mod progress;
-mod relation;
-mod rights;
-mod role;
-mod routine;
-mod routine_definition;
-mod routine_names;
-mod row_type;
-pub mod sequence;
-mod shared_map;
-mod snapshot;
+pub mod snapshot;
 pub mod stored;
 pub mod system;
-mod temporary;
 pub mod terms;
 mod text_search;
-mod transaction_number;
-mod trigger;
-mod tuning;
-pub mod updatable;
-mod version;
 
-pub use custom_type::{CustomType, CustomTypeKind, Domain, RangeType};
-pub use definition::Constraint;
 pub use dependents::{Dependent, Edge};
-pub use derived::Derived;
+pub use descriptor::derived::Derived;
 pub use descriptor::{
     Check, Column, ColumnStatistics, Database, Deferral, Extension, FIRST_USER_OID, ForeignKey, ForeignKeyAction,
     Grant, Identity, Index, IndexColumn, IndexExpression, IndexMethod, Materialized, Oid, PrimaryKey, Privilege,
     Schema, Sequence, Table, TableStatistics, View,
 };
-pub use footprint::{Charge, catalog_bytes};
-pub use function::{Aggregate, AggregateMode, Function, Language, Parameter, ParameterMode, RoutineKind, SqlBody};
-pub use inheritance::{
+pub use functions::definition::Constraint;
+pub use manager::{CatalogChanges, CatalogManager, POSTGRES_DATABASE_OID, TEMPLATE_DATABASE_OID, is_initialized};
+pub use relations::inheritance::{
     BoundValue, Inheritance, KeyInterval, KeyPart, KeySource, MAX_HIERARCHY_DEPTH, PartitionBound, PartitionKey,
     PartitionSet, PartitionStrategy, RangeValue,
 };
-pub use long_value::{LONG_BYTES, may_be_long};
-pub use manager::{CatalogChanges, CatalogManager, POSTGRES_DATABASE_OID, TEMPLATE_DATABASE_OID, is_initialized};
-pub use operator::{Cast, CastMethod, Operator, OperatorHints};
-pub use operator_class::OperatorClass;
-pub use past::PastCatalog;
-pub use policy::{Policy, PolicyCommand, RowSecurity};
-pub use predefined::{
+pub use relations::long_value::{LONG_BYTES, may_be_long};
+pub use relations::operator_class::OperatorClass;
+pub use relations::relation::{Relation, TableIndex};
+pub use relations::sequence::{SequenceSession, Sequences};
+pub use relations::temporary::{OnCommit, TEMPORARY_SCHEMA_PREFIX, TemporaryObjects};
+pub use relations::trigger::{BuiltinTrigger, Firing, Trigger, TriggerConstraint, TriggerEvent, TriggerTiming};
+pub use relations::tuning::{ColumnTuning, Locale, ReplicaIdentity, TableMarks};
+pub use routines::function::{
+    Aggregate, AggregateMode, Function, Language, Parameter, ParameterMode, RoutineKind, SqlBody,
+};
+pub use routines::operator::{Cast, CastMethod, Operator, OperatorHints};
+pub use routines::routine::VisibleFunctions;
+pub use security::policy::{Policy, PolicyCommand, RowSecurity};
+pub use security::predefined::{
     CHECKPOINT_OID, DATABASE_OWNER_OID, READ_ALL_STATS_OID, READ_HISTORY_OID, READ_SERVER_FILES_OID,
     SIGNAL_BACKEND_OID, WRITE_SERVER_FILES_OID, is_predefined,
 };
-pub use relation::{Relation, TableIndex};
-pub use rights::{Access, denied};
-pub use role::{DefaultPrivileges, Membership, Role};
-pub use routine::VisibleFunctions;
-pub use row_type::{Attribute, Composite};
-pub use sequence::{SequenceSession, Sequences};
+pub use security::rights::{Access, denied};
+pub use security::role::{DefaultPrivileges, Membership, Role};
+pub use snapshot::footprint::{Charge, catalog_bytes};
+pub use snapshot::past::PastCatalog;
+pub use snapshot::version::RelationVersion;
 pub use snapshot::{Catalog, INFORMATION_SCHEMA_OID, PG_CATALOG_OID, PUBLIC_SCHEMA_OID};
 pub use system::{PREPARED_STATEMENTS_VIEW, SESSION_VIEWS, SystemContext, SystemView};
-pub use temporary::{OnCommit, TEMPORARY_SCHEMA_PREFIX, TemporaryObjects};
 pub use text_search::text_search_class;
-pub use trigger::{BuiltinTrigger, Firing, Trigger, TriggerConstraint, TriggerEvent, TriggerTiming};
-pub use tuning::{ColumnTuning, Locale, ReplicaIdentity, TableMarks};
-pub use version::RelationVersion;
+pub use types::custom_type::{CustomType, CustomTypeKind, Domain, RangeType};
+pub use types::row_type::{Attribute, Composite};
 
 /// OIDs of the system catalogs that comments and dependencies refer to.
 pub mod class {

@@ -16,20 +16,20 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{Direction, Interrupt, KeyRange, Statement, Store, TransactionOptions};
 use alluvium_base::supervision::unsupervised;
 use alluvium_storage::Lsn;
-use alluvium_types::functions::information::BOOTSTRAP_ROLE_OID;
+use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 use bytes::Bytes;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 
-use super::counter::OidAllocator;
-use super::footprint::Charge;
-use super::object::{Object, ObjectKey, ObjectKind, decode_row};
-use super::older_snapshot::SnapshotTables;
-use super::past::PastCatalog;
-use super::pinned::PinnedCatalog;
-use super::progress::IndexBuilds;
-use super::sequence::Sequences;
-use super::transaction_number::TransactionNumbers;
+use super::persistence::counter::OidAllocator;
+use super::persistence::object::{Object, ObjectKey, ObjectKind, decode_row};
+use super::persistence::transaction_number::TransactionNumbers;
+use super::relations::progress::IndexBuilds;
+use super::relations::sequence::Sequences;
+use super::snapshot::footprint::Charge;
+use super::snapshot::older_snapshot::SnapshotTables;
+use super::snapshot::past::PastCatalog;
+use super::snapshot::pinned::PinnedCatalog;
 use super::{Catalog, Database, Oid, Role, Schema, TEMPORARY_SCHEMA_PREFIX};
 
 /// `pg_database.oid` of the database `postgres`, as in Postgres 15.
@@ -183,7 +183,7 @@ impl CatalogManager {
 
     /// The newest committed catalog of a database. The same `Arc` comes back as long as nothing has changed.
     pub fn committed(&self, database: Oid) -> Result<Arc<Catalog>> {
-        super::derived::drop_if_short();
+        super::descriptor::derived::drop_if_short();
         let version = self.store.catalog_version();
         let known = match self.cached.lock().get(&database).cloned() {
             Some(catalog) if catalog.version() >= version => return Ok(catalog),

@@ -2,11 +2,11 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
-use alluvium_catalog::object::{Object, comment_key};
+use alluvium_catalog::persistence::object::{Object, comment_key};
 use alluvium_catalog::{Column, Domain, Oid, Relation, class};
 use alluvium_syntax::ast::{Comment, ObjectAddress, ObjectKind};
 
-use super::constraint::{FoundConstraint, find_constraint};
+use super::constraints::constraint::{FoundConstraint, find_constraint};
 use super::name_of;
 use super::transaction::{DdlTransaction, QualifiedName, qualified, relation_of_column, undefined_relation};
 
@@ -16,7 +16,7 @@ pub(super) fn comment(work: &mut DdlTransaction<'_>, Comment { kind, object, tex
         _ if kind.is_relation() => {
             let name = qualified(name_of(object)?, work)?;
             let found = lock(work, &name)?;
-            super::alter_relation::require_kind(&found, &kind.noun())?;
+            super::tables::alter_relation::require_kind(&found, &kind.noun())?;
             (class::RELATION, found.oid(), 0)
         }
         ObjectKind::Column if let Some(attribute) = attribute(work, name_of(object)?)? => attribute,
@@ -59,24 +59,26 @@ pub(super) fn comment(work: &mut DdlTransaction<'_>, Comment { kind, object, tex
             (class::ROLE, role.oid, 0)
         }
         ObjectKind::Function | ObjectKind::Procedure | ObjectKind::Routine | ObjectKind::Aggregate => {
-            let signature = super::routine::signature_of(object)?;
+            let signature = super::routines::routine::signature_of(object)?;
             (class::FUNCTION, work.lock_own_function(*kind, signature, TableLockMode::ShareUpdateExclusive)?.oid, 0)
         }
         ObjectKind::TextSearchConfiguration | ObjectKind::TextSearchDictionary => {
             let found = work.lock_own_text_search(*kind, name_of(object)?)?;
             (alluvium_catalog::text_search_class(found.kind()), found.oid, 0)
         }
-        ObjectKind::Operator => {
-            (class::OPERATOR, super::operator::lock(work, object, super::operator::require_owner)?.oid, 0)
-        }
+        ObjectKind::Operator => (
+            class::OPERATOR,
+            super::routines::operator::lock(work, object, super::routines::operator::require_owner)?.oid,
+            0,
+        ),
         ObjectKind::Collation => (class::COLLATION, work.lock_own_collation(name_of(object)?)?.oid, 0),
         ObjectKind::Statistics => {
             let found = work.lock_statistics_object(&qualified(name_of(object)?, work)?, false, false)?;
             (class::STATISTICS, found.map_or(0, |(_, own)| own.oid), 0)
         }
-        ObjectKind::Cast => (class::CAST, super::cast::lock(work, object)?, 0),
+        ObjectKind::Cast => (class::CAST, super::routines::cast::lock(work, object)?, 0),
         ObjectKind::Extension => {
-            let extension = super::extension::find(work, &name_of(object)?.name)?;
+            let extension = super::databases::extension::find(work, &name_of(object)?.name)?;
             work.require_owner(extension.owner, "extension", &extension.name)?;
             (class::EXTENSION, extension.oid, 0)
         }
@@ -87,7 +89,7 @@ pub(super) fn comment(work: &mut DdlTransaction<'_>, Comment { kind, object, tex
         ObjectKind::Policy => {
             let (name, relation) = super::name_on_relation(object, work)?;
             let table = work.lock_table(&relation, TableLockMode::ShareUpdateExclusive)?;
-            (class::POLICY, super::policy::find(&table, name)?.oid, 0)
+            (class::POLICY, super::security::policy::find(&table, name)?.oid, 0)
         }
         ObjectKind::Trigger => {
             let (name, relation) = super::name_on_relation(object, work)?;

@@ -8,14 +8,14 @@
 //!
 //! - A column of a row type holds a copy of that type's attributes, so that rows are decoded without the catalog. Every
 //!   write of a descriptor brings these copies up to date, under exclusive locks on their tables
-//!   (`sql/ddl/src/row_type.rs`).
+//!   (`sql/ddl/src/types/row_type.rs`).
 //! - A materialized view is a table with a stored query. REFRESH replaces its trees; CONCURRENTLY changes only the rows
 //!   that differ.
 //! - A copy of a template database has the template's OIDs, and new trees and sequence states
-//!   (`sql/ddl/src/template.rs`). An OID therefore identifies an object only within its database, and table locks take
+//!   (`sql/ddl/src/databases/template.rs`). An OID therefore identifies an object only within its database, and table locks take
 //!   their key from `Catalog::lock_key`.
 //! - CREATE INDEX CONCURRENTLY loads a provisional tree and catches up; only its last round blocks writers
-//!   (`sql/ddl/src/online_index.rs`). The tree of pending frees lists that tree until the catalog does, so a failure
+//!   (`sql/ddl/src/indexes/online_index.rs`). The tree of pending frees lists that tree until the catalog does, so a failure
 //!   leaves no invalid index.
 
 // Tests may read clocks, sleep and draw at random.
@@ -23,74 +23,24 @@
 
 use alluvium_planner::{binder, plan};
 
-mod absent;
-mod aggregate;
-mod alter_column;
-mod alter_relation;
-mod alter_table;
-mod analyze;
-mod analyze_extended;
-mod attributes;
-mod build;
-mod cast;
-mod collated;
-mod collation;
 mod comment;
-mod composite_type;
-mod constraint;
-mod create_table;
-mod create_table_as;
-mod custom_type;
-mod database;
-mod default_privileges;
-mod domain;
+mod constraints;
+mod databases;
 mod drop;
+mod indexes;
+mod routines;
+mod security;
+mod tables;
+mod types;
+mod views;
 
-mod enum_type;
-mod evaluate;
-mod exclusion;
 mod expression;
-mod extension;
-mod foreign_key;
-mod function;
-mod hierarchy;
-mod index;
-mod invalidate;
-mod like;
-mod lock_level;
 mod maintenance;
-mod materialized_view;
-mod membership;
-mod online_index;
-mod operator;
-mod options;
-mod owned;
-mod policy;
-mod privilege;
-mod progress;
-mod range_type;
-mod recluster;
-mod refresh_changes;
-mod relabel;
-mod role;
-mod routine;
-mod row_type;
-mod schema;
 mod sequence;
-mod signature;
-mod statistics;
-mod stored_settings;
-mod template;
-mod temporary;
 #[cfg(test)]
 mod tests;
 mod text_search;
 mod trigger;
-mod truncate;
-mod tuning;
-mod typed_table;
-mod using_index;
-mod view;
 
 mod transaction;
 
@@ -106,11 +56,11 @@ use alluvium_syntax::ast::{self, AlterObject, Ddl, ObjectAddress, ObjectKind};
 use alluvium_types::functions::EvalContext;
 use parking_lot::Mutex;
 
-pub use self::invalidate::invalidate_constraints;
+pub use self::constraints::invalidate::invalidate_constraints;
 pub use self::maintenance::forbidden_in_block;
-pub use self::temporary::{drop_temporary_schema, run_on_commit};
+pub use self::tables::temporary::{drop_temporary_schema, run_on_commit};
+pub use self::tables::truncate::refill;
 use self::transaction::DdlTransaction;
-pub use self::truncate::refill;
 
 /// A command tag, such as `CREATE TABLE` or `SELECT 3`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -226,57 +176,58 @@ fn in_statement<T>(context: &DdlContext<'_>, run: impl FnOnce(&mut DdlTransactio
 fn dispatch(statement: &Ddl, work: &mut DdlTransaction<'_>) -> Result<CommandTag> {
     match statement {
         Ddl::CreateTableAs(create) => {
-            let run = if create.materialized { materialized_view::create } else { create_table_as::create };
+            let run =
+                if create.materialized { views::materialized_view::create } else { tables::create_table_as::create };
             return Ok(CommandTag(run(work, create)?.map_or_else(|| statement.tag(), |rows| format!("SELECT {rows}"))));
         }
-        Ddl::CreateTable(create) => create_table::create(work, create),
-        Ddl::CreateView(create) => view::create(work, create),
-        Ddl::CreateIndex(create) => index::create(work, create),
+        Ddl::CreateTable(create) => tables::create_table::create(work, create),
+        Ddl::CreateView(create) => views::view::create(work, create),
+        Ddl::CreateIndex(create) => indexes::index::create(work, create),
         Ddl::CreateSequence(create) => sequence::create(work, create),
-        Ddl::CreateSchema(create) => schema::create(work, create),
-        Ddl::CreateDatabase(create) => database::create(work, create),
-        Ddl::CreateRole(create) => role::create(work, create),
-        Ddl::CreateType(create) => custom_type::create(work, create),
-        Ddl::CreateDomain(create) => domain::create(work, create),
-        Ddl::CreateAggregate(create) => aggregate::create(work, create),
-        Ddl::CreateOperator(create) => operator::create(work, create),
-        Ddl::AlterOperator(alter) => operator::set_estimators(work, alter),
-        Ddl::CreateCast(create) => cast::create(work, create),
-        Ddl::CreateRoutine(create) => function::create(work, create),
-        Ddl::AlterRoutine(alter) => function::alter(work, alter),
-        Ddl::CreateExtension(create) => extension::create(work, create),
-        Ddl::AlterExtension(alter) => extension::alter(work, alter),
+        Ddl::CreateSchema(create) => databases::schema::create(work, create),
+        Ddl::CreateDatabase(create) => databases::database::create(work, create),
+        Ddl::CreateRole(create) => security::role::create(work, create),
+        Ddl::CreateType(create) => types::custom_type::create(work, create),
+        Ddl::CreateDomain(create) => types::domain::create(work, create),
+        Ddl::CreateAggregate(create) => routines::aggregate::create(work, create),
+        Ddl::CreateOperator(create) => routines::operator::create(work, create),
+        Ddl::AlterOperator(alter) => routines::operator::set_estimators(work, alter),
+        Ddl::CreateCast(create) => routines::cast::create(work, create),
+        Ddl::CreateRoutine(create) => routines::function::create(work, create),
+        Ddl::AlterRoutine(alter) => routines::function::alter(work, alter),
+        Ddl::CreateExtension(create) => databases::extension::create(work, create),
+        Ddl::AlterExtension(alter) => databases::extension::alter(work, alter),
         Ddl::CreateTextSearch(create) => text_search::create(work, create),
         Ddl::AlterTextSearch(alter) => text_search::alter(work, alter),
-        Ddl::AlterTable(alter) => alter_table::alter(work, alter),
-        Ddl::AlterType(alter) => custom_type::alter_definition(work, alter),
-        Ddl::AlterDomain(alter) => domain::alter(work, alter),
-        Ddl::AlterDatabase(alter) => database::alter(work, alter),
-        Ddl::AlterRole(alter) => role::alter(work, alter),
-        Ddl::AlterObject(alter) if alter.kind == ObjectKind::Policy => policy::rename(work, alter),
+        Ddl::AlterTable(alter) => tables::alter_table::alter(work, alter),
+        Ddl::AlterType(alter) => types::custom_type::alter_definition(work, alter),
+        Ddl::AlterDomain(alter) => types::domain::alter(work, alter),
+        Ddl::AlterDatabase(alter) => databases::database::alter(work, alter),
+        Ddl::AlterRole(alter) => security::role::alter(work, alter),
+        Ddl::AlterObject(alter) if alter.kind == ObjectKind::Policy => security::policy::rename(work, alter),
         Ddl::AlterObject(alter) if alter.kind == ObjectKind::Trigger => trigger::rename(work, alter),
-        Ddl::AlterObject(alter) if alter.kind == ObjectKind::Statistics => statistics::alter(work, alter),
+        Ddl::AlterObject(alter) if alter.kind == ObjectKind::Statistics => maintenance::statistics::alter(work, alter),
         Ddl::AlterObject(alter) => alter_object(work, alter),
-        Ddl::AlterDefaultPrivileges(alter) => default_privileges::alter(work, alter),
+        Ddl::AlterDefaultPrivileges(alter) => security::default_privileges::alter(work, alter),
         Ddl::Drop(objects) => drop::drop(work, objects),
-        Ddl::DropRole(roles) => role::drop(work, roles),
-        Ddl::DropDatabase(named) => database::drop(work, named),
-        Ddl::DropOwned(owners) => owned::drop(work, owners),
-        Ddl::ReassignOwned(owners) => owned::reassign(work, owners),
-        Ddl::Grant(grant) => privilege::execute(work, grant),
-        Ddl::GrantRole(grant) => membership::execute(work, grant),
+        Ddl::DropRole(roles) => security::role::drop(work, roles),
+        Ddl::DropDatabase(named) => databases::database::drop(work, named),
+        Ddl::DropOwned(owners) => security::owned::drop(work, owners),
+        Ddl::ReassignOwned(owners) => security::owned::reassign(work, owners),
+        Ddl::Grant(grant) => security::privilege::execute(work, grant),
+        Ddl::GrantRole(grant) => security::membership::execute(work, grant),
         Ddl::Comment(text) => comment::comment(work, text),
-        Ddl::Truncate(tables) => truncate::truncate(work, tables),
-        Ddl::Refresh(refresh) => materialized_view::refresh(work, refresh),
+        Ddl::Truncate(tables) => tables::truncate::truncate(work, tables),
+        Ddl::Refresh(refresh) => views::materialized_view::refresh(work, refresh),
         Ddl::Vacuum(vacuum) => maintenance::vacuum(work, vacuum),
         Ddl::Reindex(reindex) => maintenance::reindex(work, reindex),
-        Ddl::CreatePolicy(create) => policy::create(work, create),
-        Ddl::AlterPolicy(alter) => policy::alter(work, alter),
+        Ddl::CreatePolicy(create) => security::policy::create(work, create),
+        Ddl::AlterPolicy(alter) => security::policy::alter(work, alter),
         Ddl::CreateTrigger(create) => trigger::create(work, create),
         Ddl::MoveAll(_) => Err(SqlError::unsupported("moving relations to another tablespace")),
-        Ddl::Cluster(cluster) => tuning::cluster(work, cluster),
-        Ddl::CreateStatistics(create) => statistics::create(work, create),
-        Ddl::CreateCollation(create) => collation::create(work, create),
+        Ddl::Cluster(cluster) => tables::tuning::cluster(work, cluster),
+        Ddl::CreateStatistics(create) => maintenance::statistics::create(work, create),
+        Ddl::CreateCollation(create) => types::collation::create(work, create),
     }?;
     Ok(CommandTag(statement.tag()))
 }
@@ -288,17 +239,19 @@ fn alter_object(work: &mut DdlTransaction<'_>, AlterObject { kind, object, actio
             text_search::alter_object(work, *kind, name_of(object)?, action)
         }
         (ObjectKind::Extension, ast::ObjectAction::SetSchema(to)) => {
-            extension::set_schema(work, &name_of(object)?.name, &to.name)
+            databases::extension::set_schema(work, &name_of(object)?.name, &to.name)
         }
-        (ObjectKind::Schema, _) => schema::alter(work, &name_of(object)?.name, action),
-        (ObjectKind::Database, _) => database::alter_object(work, &name_of(object)?.name, action),
-        (ObjectKind::Type | ObjectKind::Domain, _) => custom_type::alter(work, *kind, name_of(object)?, action),
+        (ObjectKind::Schema, _) => databases::schema::alter(work, &name_of(object)?.name, action),
+        (ObjectKind::Database, _) => databases::database::alter_object(work, &name_of(object)?.name, action),
+        (ObjectKind::Type | ObjectKind::Domain, _) => types::custom_type::alter(work, *kind, name_of(object)?, action),
         (ObjectKind::Function | ObjectKind::Procedure | ObjectKind::Routine | ObjectKind::Aggregate, _) => {
-            routine::alter(work, *kind, object, action)
+            routines::routine::alter(work, *kind, object, action)
         }
-        (ObjectKind::Collation, _) => collation::alter(work, name_of(object)?, action),
-        (ObjectKind::Operator, _) => operator::alter(work, object, action),
-        (ObjectKind::Role, ast::ObjectAction::Rename(to)) => role::rename(work, &name_of(object)?.name, &to.name),
+        (ObjectKind::Collation, _) => types::collation::alter(work, name_of(object)?, action),
+        (ObjectKind::Operator, _) => routines::operator::alter(work, object, action),
+        (ObjectKind::Role, ast::ObjectAction::Rename(to)) => {
+            security::role::rename(work, &name_of(object)?.name, &to.name)
+        }
         _ => Err(SqlError::unsupported(format!("ALTER {}", kind.sql()))),
     }
 }

@@ -2,11 +2,11 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
-use alluvium_catalog::object::Object;
+use alluvium_catalog::persistence::object::Object;
 use alluvium_catalog::{Oid, Relation, Sequence};
 use alluvium_planner::binder::built_in_type;
 use alluvium_syntax::ast::{self, CreateSequence, Literal, Persistence, SequenceOption, SequenceOptionKind};
-use alluvium_types::functions::information::SequencePosition;
+use alluvium_types::functions::system::information::SequencePosition;
 use alluvium_types::{BaseType, DataType};
 
 use super::transaction::{DdlTransaction, QualifiedName, duplicate_relation, qualified, relation_of_column};

@@ -2,7 +2,7 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
-use alluvium_catalog::object::{self, Object};
+use alluvium_catalog::persistence::object::{self, Object};
 use alluvium_catalog::{Extension, Oid, text_search_class};
 use alluvium_syntax::ast::{
     self, AlterTextSearch, CreateTextSearch, Definition, DefinitionValue, Ident, ObjectAction, ObjectKind,
@@ -58,7 +58,7 @@ pub(super) fn text_value(option: &Definition) -> Result<String> {
     match &option.value {
         Some(DefinitionValue::Name(name)) => Ok(name.name.dotted()),
         Some(DefinitionValue::Operator(name)) => Ok(name.0.dotted()),
-        Some(DefinitionValue::Literal(value)) => Ok(super::options::literal_text(value)),
+        Some(DefinitionValue::Literal(value)) => Ok(super::tables::options::literal_text(value)),
         None => Err(syntax_error(format!("{} requires a parameter", option.name.name))),
     }
 }

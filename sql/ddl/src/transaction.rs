@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{OpenStatement, RowLockMode, Statement, StatementMode, TableLockMode, WaitPolicy};
-use alluvium_catalog::acl::Securable;
-use alluvium_catalog::object::{Object, ObjectKey, ObjectKind};
+use alluvium_catalog::persistence::object::{Object, ObjectKey, ObjectKind};
+use alluvium_catalog::security::acl::Securable;
 use alluvium_catalog::{
     Catalog, INFORMATION_SCHEMA_OID, Oid, PG_CATALOG_OID, Privilege, Relation, Role, TEMPORARY_SCHEMA_PREFIX, Table,
 };
@@ -320,7 +320,7 @@ impl<'a> DdlTransaction<'a> {
     /// The schema that a new object goes to, locked against being dropped.
     pub fn creation_schema(&mut self, name: &QualifiedName) -> Result<Oid> {
         let schema = match &name.schema {
-            Some(schema) if schema.starts_with("pg_temp") => return Err(super::temporary::cannot_move()),
+            Some(schema) if schema.starts_with("pg_temp") => return Err(super::tables::temporary::cannot_move()),
             Some(schema) => self.schema(schema)?,
             None => {
                 let lasting = self.context.search_path.iter().filter(|name| !name.starts_with(TEMPORARY_SCHEMA_PREFIX));

@@ -16,7 +16,7 @@ use super::ExecContext;
 use super::expr::{ConstantList, SubqueryState};
 use super::memory::Reservation;
 use super::operators::CteState;
-use super::references::References;
+use super::row_writer::references::References;
 use crate::table::{TableAccess, WriteContext};
 
 /// How many places of each kind a compiled plan has.

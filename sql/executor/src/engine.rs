@@ -9,7 +9,7 @@ use alluvium_base::interrupt::Interrupt;
 use alluvium_planner::plan::{OutputColumn, PartOptions, PartPlanner, Plan, PlannedPart};
 use alluvium_storage::Lsn;
 use alluvium_types::functions::EvalContext;
-use alluvium_types::functions::information::EngineTable;
+use alluvium_types::functions::system::information::EngineTable;
 use alluvium_types::{Datum, Row};
 use bytes::Bytes;
 

@@ -25,10 +25,10 @@
 //! - A statement that writes does all its work before it returns its first row.
 //! - Uniqueness is decided by `get_latest` under the key's lock, not by the snapshot. The index of a deferrable key
 //!   accepts duplicates until it is checked, so a deferrable primary key is an index, not the order of the rows
-//!   (`sql/executor/src/uniqueness.rs`). So is one with a nondeterministic collation.
+//!   (`sql/executor/src/row_writer/uniqueness.rs`). So is one with a nondeterministic collation.
 //! - A writer of an EXCLUDE constraint locks the values that are compared by `=`. The index is searched at the newest
 //!   snapshot when the statement or the transaction ends (`sql/executor/src/table/exclusion/mod.rs`).
-//! - The executor checks new references (`sql/executor/src/references.rs`). Referential actions are nested statements,
+//! - The executor checks new references (`sql/executor/src/row_writer/references.rs`). Referential actions are nested statements,
 //!   which it starts through `StatementRunner`.
 //! - Index expressions and generated columns are immutable and read only their row
 //!   (`sql/executor/src/table/computed.rs`).
@@ -67,16 +67,12 @@ mod hierarchy;
 mod memory;
 mod operators;
 mod read_ahead;
-mod references;
-mod row_program;
 mod row_writer;
 mod runner;
 mod scroll;
-mod simple_expr;
 mod spill;
 pub mod table;
 mod trigger;
-mod uniqueness;
 
 #[cfg(test)]
 pub(crate) mod tests;
@@ -91,18 +87,18 @@ use alluvium_storage::spill::SpillSpace;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{Datum, Row};
 pub(crate) use context::Context;
+pub use expr::row_program::RowExpr;
+pub(crate) use expr::row_program::RowProgram;
+pub use expr::simple_expr::{Evaluator, SimpleExpr};
 pub(crate) use expr::{CompiledExpr, compare};
 pub use hierarchy::PartitionLocks;
 pub use memory::{HashMemory, Reservation};
 use operators::{Node, Operator};
 pub use read_ahead::Window;
-pub use references::{DeletedKeys, TakenKey};
-pub use row_program::RowExpr;
-pub(crate) use row_program::RowProgram;
+pub use row_writer::references::{DeletedKeys, TakenKey};
 pub(crate) use row_writer::{InsertBuffer, RowWriter};
 pub use runner::StatementRunner;
 pub use scroll::{Keep, Scroll, Scrolled};
-pub use simple_expr::{Evaluator, SimpleExpr};
 use spill::{RowBuffer, RowPosition};
 pub use spill::{Spool, entry_sorter, read_tagged, write_tagged};
 pub use trigger::{AfterTriggers, DeferredEvent, EventLog, TransitionTables, TriggerCall};

@@ -10,7 +10,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use alluvium_types::hash::row_bytes;
+use alluvium_types::value::hash::row_bytes;
 use alluvium_types::{Datum, Row};
 
 /// The memory that a reservation gets whatever others have taken.

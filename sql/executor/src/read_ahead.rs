@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use alluvium_base::error::{Result, SqlError};
 use alluvium_base::store::{Direction, KeyBatch, KeyRange, Statement, Store};
 use alluvium_types::Row;
-use alluvium_types::hash::row_bytes;
+use alluvium_types::value::hash::row_bytes;
 
 use crate::Context;
 use crate::table::{IndexAccess, TableAccess};

@@ -4,7 +4,7 @@ use alluvium_base::error::Result;
 use alluvium_base::store::Statement;
 use alluvium_types::Row;
 use alluvium_types::functions::EvalContext;
-use alluvium_types::hash::row_bytes;
+use alluvium_types::value::hash::row_bytes;
 
 use super::spill::{RowBuffer, RowCursor};
 use super::{Execution, Finished};

@@ -8,7 +8,7 @@ use alluvium_catalog::{Access, Catalog, Oid, Table};
 use alluvium_types::DataType;
 use alluvium_types::functions::EvalContext;
 
-use super::columnar::OtherEngine;
+use super::physical::columnar::OtherEngine;
 use crate::binder::VariableScope;
 use crate::plan::Plan;
 

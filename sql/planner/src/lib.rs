@@ -14,32 +14,32 @@
 //!   evaluated once, as a volatile one is.
 //! - The planner runs no user-defined code. A call holds the function's OID and its resolved types, and the session
 //!   finds the body when the call runs. A body in SQL is inlined only in a statement's plan, and only if every role may
-//!   execute it (`sql/planner/src/binder/routine_inline.rs`).
+//!   execute it (`sql/planner/src/binder/calls/routine_inline.rs`).
 //! - A write to a view is bound over the base table. The views contribute column names, conditions on existing rows
-//!   and, with WITH CHECK OPTION, conditions on new rows (`sql/planner/src/binder/write_target.rs`).
+//!   and, with WITH CHECK OPTION, conditions on new rows (`sql/planner/src/binder/writes/write_target.rs`).
 //! - FOR UPDATE on a view or subquery locks the rows of the base tables, or is refused
-//!   (`sql/planner/src/binder/derived_locks.rs`).
+//!   (`sql/planner/src/binder/queries/derived_locks.rs`).
 //! - In a filter, the conditions of a view or subquery come before those of the outer query. Only a `security_barrier`
 //!   view guarantees this across joins: predicates that are not leakproof stay above its plan, for reads and writes and
-//!   in both engines (`sql/planner/src/leakproof.rs`).
-//! - The scan of a parent becomes an Append over the members that pruning leaves (`sql/planner/src/hierarchy/`). Its
+//!   in both engines (`sql/planner/src/rewrite/leakproof.rs`).
+//! - The scan of a parent becomes an Append over the members that pruning leaves (`sql/planner/src/paths/hierarchy/`). Its
 //!   rows have the parent's columns and a locator that names the member. Only members that are scanned are locked;
 //!   parameters choose among them before the statement starts.
 //! - Policies are a barrier directly above the table's scan, and checks on the rows that are written
 //!   (`sql/planner/src/binder/row_security.rs`). Referential actions are planned without them. A view with an INSTEAD
-//!   OF trigger is written as a table without storage (`sql/planner/src/binder/trigger.rs`).
+//!   OF trigger is written as a table without storage (`sql/planner/src/binder/writes/trigger.rs`).
 //! - One pass over the bound statement derives collations and replaces the operands of comparisons, sorts and groupings
 //!   by sort keys (`sql/planner/src/binder/collation/`). No operator knows of collations. The pass is skipped where
 //!   neither the statement nor the catalog has one.
 //! - An index holds sort keys and records their version. Rows are stored by bytes, so a primary key of collated text
 //!   gives no order.
 //! - An index can be searched by any value of the column's type family that is known when the search starts. A
-//!   condition that the search does not decide exactly is rechecked on the rows (`sql/planner/src/search.rs`).
+//!   condition that the search does not decide exactly is rechecked on the rows (`sql/planner/src/paths/search.rs`).
 //!   `tests/plan_oracle.rs` fails where PostgreSQL uses an index and this planner scans the table.
 //! - The join order with the fewest loops without an index wins, whatever its estimated cost
-//!   (`sql/planner/src/join_order.rs`). A loop is free only beside an input that is certain to have one row
-//!   (`sql/planner/src/single_row.rs`).
-//! - In a query that reads many rows, the engine is chosen by cost for each subtree (`sql/planner/src/columnar.rs`). A
+//!   (`sql/planner/src/paths/join_order.rs`). A loop is free only beside an input that is certain to have one row
+//!   (`sql/planner/src/rewrite/single_row.rs`).
+//! - In a query that reads many rows, the engine is chosen by cost for each subtree (`sql/planner/src/physical/columnar.rs`). A
 //!   columnar part keeps the row engine's plan as its fallback and shows that plan's estimates, so the rest of the
 //!   query keeps its indexes and its join order.
 //! - **Absent:** the executor and the columnar engine.
@@ -49,47 +49,16 @@
 
 use alluvium_base::plan_options::ScanMethods;
 
-mod access;
 pub mod binder;
-mod column_set;
-mod columnar;
 mod context;
-mod correlation;
-mod cost;
-mod ctes;
-mod decorrelate;
-mod deparse;
-mod derived;
-mod equal_values;
-mod estimate;
 mod explain;
-mod explain_buffers;
-mod explain_format;
-mod function_rows;
-mod hierarchy;
-mod histogram;
-mod implication;
-mod inverted;
-mod join;
-mod join_graph;
-mod join_order;
-mod key_list;
-mod known_values;
-mod lateral;
-mod leakproof;
-mod lower;
-mod older_snapshot;
+pub mod logical;
+mod paths;
 mod physical;
 pub mod plan;
-mod pushdown;
-mod search;
-mod simplify;
-mod single_row;
-mod special_indexes;
+mod rewrite;
+mod statistics;
 pub mod stored;
-mod subquery;
-mod triggers;
-mod write;
 
 use std::sync::Arc;
 
@@ -97,20 +66,20 @@ use alluvium_base::error::Result;
 use alluvium_base::store::TableLockMode;
 use alluvium_syntax::ast::Dml;
 use alluvium_types::{DataType, Datum};
-use column_set::ColumnSet;
-pub use columnar::OtherEngine;
 pub use context::{PlanContext, PlannedStatement, RowEstimate, StatementKind};
-pub use cost::UNKNOWN_ROWS;
+pub use explain::format::ExplainFormat;
 pub use explain::{ExplainOptions, explain};
-pub use explain_format::ExplainFormat;
-pub use hierarchy::{constraints_imply_bounds, partition_key, partition_levels, plan_member};
-pub(crate) use implication::implies;
-pub use older_snapshot::plan_adapted;
-pub use triggers::plan_triggers;
+use logical::column_set::ColumnSet;
+pub use paths::cost::UNKNOWN_ROWS;
+pub use paths::hierarchy::{constraints_imply_bounds, partition_key, partition_levels, plan_member};
+pub(crate) use paths::implication::implies;
+pub use physical::columnar::OtherEngine;
+pub use physical::older_snapshot::plan_adapted;
+pub use physical::triggers::plan_triggers;
 
-use crate::binder::logical::Rel;
-use crate::binder::scalar::{ColumnId, Scalar};
 use crate::binder::{Binder, Bound, Columns};
+use crate::logical::rel::Rel;
+use crate::logical::scalar::{ColumnId, Scalar};
 use crate::plan::{Expr, JoinKind, Plan};
 
 /// Plans one statement.
@@ -118,7 +87,7 @@ pub(crate) struct Planner<'c> {
     context: &'c PlanContext<'c>,
     /// The access methods of the subtree that is being planned.
     scans: ScanMethods,
-    choice: columnar::EngineChoice<'c>,
+    choice: physical::columnar::EngineChoice<'c>,
     /// See [`PlannedStatement::columnar_refusals`].
     columnar_refusals: Vec<String>,
     columns: Columns,
@@ -127,13 +96,13 @@ pub(crate) struct Planner<'c> {
     outer: Vec<Vec<ColumnId>>,
     /// Estimated rows of CTEs by id.
     cte_rows: Vec<f64>,
-    derived: derived::DerivedColumns,
+    derived: statistics::derived::DerivedColumns,
     /// Columns that an outer join or a grouping set may fill with NULL.
     null_extended: ColumnSet,
     /// Columns of rows to be changed or locked whose long values nothing reads.
     unread: ColumnSet,
     /// Subqueries that are run once: a predicate that was copied asks the same one.
-    run_once: Vec<(subquery::Identity, Arc<Plan>)>,
+    run_once: Vec<(physical::subquery::Identity, Arc<Plan>)>,
     /// How many more leaves may be planned a second way, see `join`: they may hold such leaves in turn.
     lookups_left: usize,
     /// Whether the descendants of a table are scanned.
@@ -182,7 +151,7 @@ pub fn bind_without_policies(ast: &Dml, context: &PlanContext<'_>) -> Result<Bou
 /// Plans a bound statement for these values of its parameters, as if they had been written as literals.
 pub fn plan_for_values(bound: &Bound, values: &[Datum], context: &PlanContext<'_>) -> Result<PlannedStatement> {
     let mut bound = bound.clone();
-    known_values::put(&mut bound, values, &context.eval)?;
+    rewrite::known_values::put(&mut bound, values, &context.eval)?;
     plan_bound(bound, context)
 }
 
@@ -193,15 +162,17 @@ pub fn plan_bound(bound: Bound, context: &PlanContext<'_>) -> Result<PlannedStat
     let mut rel = query.rel;
     let mut planner = Planner::new(context, columns, parameters);
     if ctes > 0 {
-        ctes::merge(&mut rel, &mut output);
+        rewrite::ctes::merge(&mut rel, &mut output);
     }
-    subquery::run_locking_once(&mut rel);
+    physical::subquery::run_locking_once(&mut rel);
     rel.for_each_rel_mut(&mut |rel| note_null_extended(rel, &mut planner.null_extended));
     let mut rel = planner.optimize(rel);
-    planner.derived = derived::DerivedColumns::of(&mut rel);
+    planner.derived = statistics::derived::DerivedColumns::of(&mut rel);
     let mut plan = match kind {
         StatementKind::Select if !writes => planner.plan_for_both_engines(&rel, &output)?,
-        StatementKind::Insert if !columnar::inserts_values(&rel) => planner.plan_for_both_engines(&rel, &output)?,
+        StatementKind::Insert if !physical::columnar::inserts_values(&rel) => {
+            planner.plan_for_both_engines(&rel, &output)?
+        }
         _ => planner.arranged(&rel, &output)?,
     };
     for (column, output) in plan.columns.iter_mut().zip(query.output) {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
-use alluvium_catalog::extended_statistics::StatisticsObject;
+use alluvium_catalog::relations::extended_statistics::StatisticsObject;
 use alluvium_catalog::stored::Definition;
 use alluvium_catalog::{Catalog, Index, Table};
 use alluvium_types::DataType;
@@ -11,7 +11,7 @@ use alluvium_types::functions::EvalContext;
 
 use super::{PlanContext, lower_over};
 use crate::binder::bind_over_row;
-use crate::binder::scalar::Scalar;
+use crate::logical::scalar::Scalar;
 use crate::plan::Expr;
 
 /// For binding what reads nothing but the row. `eval` supplies the user-defined types, and nothing else.

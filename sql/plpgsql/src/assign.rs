@@ -7,7 +7,7 @@ use alluvium_executor::table::check_domain;
 use alluvium_planner::plan::OutputColumn;
 use alluvium_syntax::ast::{PlQueryId, PlStep, PlTarget, PlVariableId};
 use alluvium_types::functions::EvalContext;
-use alluvium_types::functions::assign::{array_assignment, member_assignment};
+use alluvium_types::functions::containers::assign::{array_assignment, member_assignment};
 use alluvium_types::{Array, BaseType, DataType, Datum, Record, Row, RowType};
 
 use crate::convert::{NULL, convert, fields_of, fit_row};
@@ -186,7 +186,7 @@ fn set_in_place(array: &mut Datum, index: &Datum, value: Datum) -> Option<Datum>
     let [(length, lower)] = array.dimensions[..] else { return Some(value) };
     match u32::try_from(i64::from(*index) - i64::from(lower)) {
         Ok(at) if at < length => Arc::make_mut(array).elements[at as usize] = value,
-        Ok(at) if at == length && i64::from(length) < alluvium_types::functions::assign::MAX_ELEMENTS => {
+        Ok(at) if at == length && i64::from(length) < alluvium_types::functions::containers::assign::MAX_ELEMENTS => {
             let array = Arc::make_mut(array);
             array.elements.push(value);
             array.dimensions[0].0 += 1;

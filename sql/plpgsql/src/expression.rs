@@ -10,7 +10,7 @@ use alluvium_planner::PlannedStatement;
 use alluvium_planner::binder::{Variable, Variables};
 use alluvium_planner::plan::{Expr, Node};
 use alluvium_syntax::ast::{PlQuery, PlQueryId, PlReference, PlVariableId};
-use alluvium_types::functions::assign::MAX_ELEMENTS;
+use alluvium_types::functions::containers::assign::MAX_ELEMENTS;
 use alluvium_types::functions::{Volatility, field_function};
 use alluvium_types::{DataType, Datum, Row, RowType};
 

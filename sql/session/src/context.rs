@@ -11,13 +11,13 @@ use alluvium_planner::StatementKind;
 use alluvium_settings::{SettingRole, Settings};
 use alluvium_storage::spill::SpillSpace;
 use alluvium_types::functions::EvalContext;
-use alluvium_types::functions::information::{CursorEntry, PreparedStatementEntry};
+use alluvium_types::functions::system::information::{CursorEntry, PreparedStatementEntry};
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 
-use super::advisory::AdvisoryLocks;
-use super::deferred::Deferred;
 use super::notifications::{Announcements, Inbox};
-use super::plan_dependencies::{PlanEnvironment, PlanningReads};
+use super::statements::plan_dependencies::{PlanEnvironment, PlanningReads};
+use super::transactions::advisory::AdvisoryLocks;
+use super::transactions::deferred::Deferred;
 use super::{Notice, Server, SessionActivity, Severity};
 
 /// Memory for the notices of a statement that have not been sent. More are dropped.
@@ -35,7 +35,7 @@ pub struct SessionContext {
     /// The role that connected.
     pub(super) login_role: SettingRole,
     /// The routines, triggers and security-restricted operations that are running.
-    pub(super) frames: super::frames::Frames,
+    pub(super) frames: super::security::frames::Frames,
     /// OID of the database.
     pub database: Oid,
     /// Values that this session took from sequences.
@@ -54,11 +54,11 @@ pub struct SessionContext {
     /// The running calls of PL/pgSQL.
     pub(super) call_stack: alluvium_plpgsql::CallStack,
     pub(super) instances: super::nested::Instances,
-    pub(super) cursors: super::open_cursors::Cursors,
+    pub(super) cursors: super::cursors::open_cursors::Cursors,
     /// Rows that the session has inserted, updated and deleted. Only its own thread writes these.
     written_rows: [AtomicU64; 3],
     /// The statements that PREPARE has made, by name.
-    pub(super) sql_statements: Mutex<std::collections::BTreeMap<String, super::prepared::NamedStatement>>,
+    pub(super) sql_statements: Mutex<std::collections::BTreeMap<String, super::statements::prepared::NamedStatement>>,
     /// The environment that statements are planned in.
     environment: Mutex<KnownEnvironment>,
     /// Session state read by the statement that is being planned.
@@ -71,7 +71,7 @@ pub struct SessionContext {
     pub(super) has_exported: AtomicBool,
     /// Whether `alluvium.as_of` has ever had a value.
     pub(super) uses_past: AtomicBool,
-    pub(super) past: Mutex<super::history::PastState>,
+    pub(super) past: Mutex<super::transactions::history::PastState>,
     /// This context, for methods that need an [`EvalContext`] and have only a reference.
     pub(super) own: Weak<SessionContext>,
     /// Whether the running transaction has done more than point work.

@@ -17,12 +17,12 @@
 //! # Invariants
 //!
 //! - The current role, the restriction in force and the running triggers are one stack of frames
-//!   (`sql/session/src/frames.rs`). Only a guard's drop pops a frame, so an error or a panic cannot leave one behind.
+//!   (`sql/session/src/security/frames.rs`). Only a guard's drop pops a frame, so an error or a panic cannot leave one behind.
 //! - A security-restricted operation runs only the listed kinds of statements (`sql/session/src/nested/utility.rs`). It
 //!   defers no check, creates no temporary object, and sees no cursor of its caller. Its own cursors and settings end
 //!   with it.
 //! - A transaction under `alluvium.as_of` has one time, the catalog of that time and the rights of today
-//!   (`sql/session/src/history.rs`, `sql/catalog/src/past.rs`). Its plans are valid for that one catalog.
+//!   (`sql/session/src/transactions/history.rs`, `sql/catalog/src/snapshot/past.rs`). Its plans are valid for that one catalog.
 //! - The statements of a VOLATILE routine each have a snapshot; those of any other borrow the caller's statement and
 //!   cannot write (`sql/session/src/nested/mod.rs`). Only a DO or CALL of the client has the session, so only there can a
 //!   transaction end. The cursors of its loops then keep their remaining rows.
@@ -32,12 +32,12 @@
 //! - A query runs only as far as rows are fetched, and keeps its statement until its portal closes. DDL on a table that
 //!   an open query of the same session reads gets 55006.
 //! - Sessions share one plan cache. An entry is used only while its text, parameter types, role, search path, settings
-//!   and the version of each relation are unchanged (`sql/session/src/plan_cache.rs`).
-//! - A plan records the catalog lookups that made it (`sql/session/src/plan_dependencies.rs`), including statistics and
+//!   and the version of each relation are unchanged (`sql/session/src/statements/plan_cache.rs`).
+//! - A plan records the catalog lookups that made it (`sql/session/src/statements/plan_dependencies.rs`), including statistics and
 //!   names that were not found. It is checked against the catalog of the session that uses it, so uncommitted DDL,
 //!   rollback and replicas need no invalidation messages.
 //! - A deferred check records a key, not a row, and reads the tables as they are at commit. ROLLBACK TO SAVEPOINT
-//!   therefore has no checks to remove (`sql/session/src/deferred.rs`). It does cut back the log of deferred triggers,
+//!   therefore has no checks to remove (`sql/session/src/transactions/deferred.rs`). It does cut back the log of deferred triggers,
 //!   and the record of which have fired (`sql/session/src/triggers/deferred.rs`).
 //! - Notifications are delivered in commit order, after their commit is durable (`sql/session/src/notifications/mod.rs`).
 //!   They stay in the memory and the temporary files of one primary. A listener that falls too far behind is
@@ -46,50 +46,20 @@
 // Tests may read clocks, sleep and draw at random.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
-mod activity;
-mod advisory;
 mod auto_traits;
-mod block;
-mod check;
-mod connect;
-mod constraint_update;
 mod context;
-mod copy_from;
-mod copy_progress;
-mod copy_to;
-mod current_of;
-mod cursor;
-mod deferred;
-mod export;
-mod first_password;
-mod foreign_keys;
+mod copy;
+mod cursors;
 mod format;
-mod fragment;
-mod frames;
-mod history;
-mod identity;
-mod inspection;
-mod maintenance;
+mod monitoring;
 mod nested;
 mod notifications;
-mod open_cursors;
-mod plan_cache;
-mod plan_dependencies;
-mod portal;
-mod portal_map;
-mod prepared;
-mod recovery;
 mod routines;
 mod runner;
+mod security;
 mod session_functions;
-mod signals;
-mod simple;
-mod snapshots;
-mod statement_log;
-mod statement_statistics;
-mod table_sizes;
-mod temporary;
-mod transaction_numbers;
+mod statements;
+mod transactions;
 mod triggers;
 mod utility;
 
@@ -99,7 +69,6 @@ mod tests;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-pub use activity::{Activity, ActivityState, Now, SessionActivity, TransactionCounts};
 use alluvium_base::error::{ErrorFields, Result, SqlError, SqlState};
 use alluvium_base::store::Store;
 use alluvium_catalog::{CatalogManager, POSTGRES_DATABASE_OID};
@@ -108,19 +77,20 @@ use alluvium_executor::engine::Engine;
 use alluvium_executor::table::RowIds;
 use alluvium_storage::Lsn;
 use alluvium_storage::spill::{FreeBytes, SpillSpace};
-use alluvium_types::functions::information::{EngineTable, StatementTotals};
-pub use connect::ConnectionRequest;
+use alluvium_types::functions::system::information::{EngineTable, StatementTotals};
 pub use context::SessionContext;
 pub use format::{Format, Severity, TransactionStatus};
 use hashbrown::HashMap;
-pub use history::History;
-pub use inspection::{NamedLock, RunningStatement, TableSize};
+pub use monitoring::activity::{Activity, ActivityState, Now, SessionActivity, TransactionCounts};
+pub use monitoring::inspection::{NamedLock, RunningStatement, TableSize};
+pub use monitoring::statement_log::Request;
+use monitoring::statement_statistics::StatementStatistics;
 pub use notifications::Notification;
-pub use portal::{Fetched, RowSink, SchedulingClass};
-pub use prepared::{Described, Prepared};
-pub use simple::Columns;
-pub use statement_log::Request;
-use statement_statistics::StatementStatistics;
+pub use security::connect::ConnectionRequest;
+pub use statements::portal::{Fetched, RowSink, SchedulingClass};
+pub use statements::prepared::{Described, Prepared};
+pub use statements::simple::Columns;
+pub use transactions::history::History;
 
 /// State shared by all sessions of one compute.
 pub struct Server {
@@ -143,10 +113,10 @@ pub struct Server {
     /// When the server started.
     pub started_us: i64,
     /// Statements that come again, with their plans.
-    plans: plan_cache::PlanCache,
+    plans: statements::plan_cache::PlanCache,
     statements: StatementStatistics,
-    exported_snapshots: snapshots::ExportedSnapshots,
-    copies: copy_progress::RunningCopies,
+    exported_snapshots: transactions::snapshots::ExportedSnapshots,
+    copies: copy::progress::RunningCopies,
     /// LISTEN and NOTIFY.
     channels: notifications::Channels,
     /// Runs queries that read much, where it can.
@@ -179,7 +149,7 @@ impl Server {
             hash_memory: Arc::default(),
             activity: Activity::default(),
             started_us: clock(),
-            plans: plan_cache::PlanCache::default(),
+            plans: statements::plan_cache::PlanCache::default(),
             statements: StatementStatistics::default(),
             channels: notifications::Channels::default(),
             exported_snapshots: Default::default(),
@@ -259,17 +229,17 @@ pub struct Notice {
 /// One client's session.
 pub struct Session {
     context: Arc<SessionContext>,
-    block: block::Block,
-    statements: HashMap<String, prepared::NamedStatement>,
-    portals: portal_map::PortalMap,
-    copy_in: Option<copy_from::CopyInProgress>,
+    block: transactions::block::Block,
+    statements: HashMap<String, statements::prepared::NamedStatement>,
+    portals: statements::portal_map::PortalMap,
+    copy_in: Option<copy::from::CopyInProgress>,
     commit_lsn: Option<Lsn>,
     /// Whether the transaction was asked to be deferrable.
     deferrable: Option<bool>,
     /// Rows that searches of the statement that begins now may read.
     allowance: u32,
     /// The running request, if its end may have to be logged.
-    logged: Option<statement_log::LoggedRequest>,
+    logged: Option<monitoring::statement_log::LoggedRequest>,
 }
 
 impl Session {

@@ -8,15 +8,15 @@ use alluvium_catalog::{Catalog, Privilege, Relation, Sequence, TEMPORARY_SCHEMA_
 use alluvium_settings::{DEFINITIONS, Kind, Scope, Settings};
 use alluvium_storage::TreeId;
 use alluvium_storage::spill::SpillSpace;
-use alluvium_types::functions::define::string;
-use alluvium_types::functions::information::{
+use alluvium_types::functions::framework::define::string;
+use alluvium_types::functions::system::information::{
     Activity, CursorEntry, EngineTable, LockEntry, PreparedStatementEntry, SequencePosition, Setting, StatementTotals,
     SystemInformation,
 };
 use alluvium_types::functions::{EvalContext, FunctionRows, Routine, SessionFunction as F, SessionFunctions};
 use alluvium_types::{Array, BaseType, DataType, Datum, Inet, TypeLookup};
 
-use super::advisory::wait_event;
+use super::transactions::advisory::wait_event;
 use super::{ActivityState, SessionActivity, SessionContext};
 
 impl SessionFunctions for SessionContext {
@@ -177,7 +177,7 @@ impl SessionFunctions for SessionContext {
                 Some(answer) => Ok(answer),
                 None => {
                     let (catalog, path) = (self.catalog()?, self.search_path());
-                    alluvium_catalog::information_functions::call(function, args, &catalog, &path, context)
+                    alluvium_catalog::functions::information_functions::call(function, args, &catalog, &path, context)
                 }
             },
         }
@@ -397,7 +397,7 @@ impl SystemInformation for SessionContext {
         self.frames.trigger_depth() as i32
     }
 
-    fn transition_table(&self, name: &str) -> Option<alluvium_types::functions::information::TransitionTable> {
+    fn transition_table(&self, name: &str) -> Option<alluvium_types::functions::system::information::TransitionTable> {
         self.transition_names().into_iter().find(|(known, _)| known == name).map(|(_, table)| table)
     }
 
@@ -441,11 +441,11 @@ impl SystemInformation for SessionContext {
         self.listening()
     }
 
-    fn copies(&self) -> Vec<alluvium_types::functions::information::CopyEntry> {
+    fn copies(&self) -> Vec<alluvium_types::functions::system::information::CopyEntry> {
         self.server.copies.list()
     }
 
-    fn index_builds(&self) -> Vec<alluvium_types::functions::information::IndexBuildEntry> {
+    fn index_builds(&self) -> Vec<alluvium_types::functions::system::information::IndexBuildEntry> {
         self.server.catalogs.index_builds().list()
     }
 

@@ -5,8 +5,8 @@ use alluvium_base::plan_options::EngineUse;
 use alluvium_base::store::IsolationLevel;
 use alluvium_storage::Lsn;
 use alluvium_types::datetime::{DateFormat, IntervalStyle, setting_zone};
-use alluvium_types::encoding::Encoding;
 use alluvium_types::functions::DateOrder;
+use alluvium_types::text::encoding::Encoding;
 
 use super::{
     Definition, Effect, Kind, LogSettings, MessageLevel, PlanCacheMode, SettingRole, StatementClass, TcpSettings,

@@ -21,7 +21,7 @@ use alluvium_storage::spill::SpillSpace;
 use alluvium_syntax::ast::{ParsedStatement, Statement, TransactionControl};
 use alluvium_syntax::parse;
 use alluvium_types::functions::EvalContext;
-use alluvium_types::functions::information::BOOTSTRAP_ROLE_OID;
+use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 use alluvium_types::{Row, text};
 use parking_lot::Mutex;
 

@@ -14,7 +14,7 @@ use alluvium_planner::{PlanContext, PlannedStatement};
 use alluvium_syntax::ast::{ParsedStatement, Statement};
 use alluvium_syntax::parse;
 use alluvium_types::functions::EvalContext;
-use alluvium_types::functions::information::BOOTSTRAP_ROLE_OID;
+use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 use alluvium_types::{Row, text};
 use parking_lot::Mutex;
 

@@ -13,7 +13,7 @@ use alluvium_syntax::ast::Statement;
 use alluvium_syntax::parse;
 use alluvium_types::DataType;
 use alluvium_types::functions::EvalContext;
-use alluvium_types::functions::information::BOOTSTRAP_ROLE_OID;
+use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 use parking_lot::Mutex;
 
 /// A database to plan against.

@@ -10,7 +10,8 @@ use alluvium_base::error::{Result, SqlError};
 use alluvium_base::testing::MemoryStore;
 use alluvium_planner::plan::OutputColumn;
 use alluvium_session::{ConnectionRequest, Fetched, Format, RowSink, Server, Session, Severity, TransactionStatus};
-use alluvium_types::functions::{EvalContext, registry};
+use alluvium_types::functions::EvalContext;
+use alluvium_types::functions::framework::registry;
 use alluvium_types::{Category, Datum, TYPES};
 
 const STATEMENTS: &str = include_str!("statements.sql");

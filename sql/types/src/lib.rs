@@ -3,13 +3,13 @@
 //! # Invariants
 //!
 //! - A value does not carry its type, except a row value, which has the names and types of its columns
-//!   (`sql/types/src/row_type.rs`). A function that accepts any type is given the declared types of its arguments
+//!   (`sql/types/src/data_type/row_type.rs`). A function that accepts any type is given the declared types of its arguments
 //!   (`functions::Body::Typed`).
 //! - User-defined types are read, written and named through the `TypeLookup` of an explicit `EvalContext`.
 //! - A base type without a variant of `Datum` is one table of operations over its stored bytes
 //!   (`sql/types/src/extension/`).
 //! - An enum value is stored as its label's position, which never changes. Adding or renaming a label touches no row
-//!   (`sql/types/src/enum_label.rs`).
+//!   (`sql/types/src/scalars/enum_label.rs`).
 //! - A composite value is stored by attribute number, with their count, so adding or dropping an attribute rewrites
 //!   nothing (`sql/types/src/codec/shape.rs`). In memory it has only the attributes that are not dropped. `DataType`
 //!   names the outermost domain and the base type; the catalog has those between.
@@ -17,13 +17,13 @@
 //!   specially matches on its `Intrinsic` tag, never on its name; only built-in functions have tags. The binder still
 //!   recognizes plain window functions, ordered-set aggregates, named arguments and `json_*_record` by name.
 //! - Caches and common subexpressions compare values by identity, not by equality: `1.0` is not `1.00`
-//!   (`sql/types/src/identity.rs`).
-//! - A value has a bounded size and depth, with shared parts counted each time (`sql/types/src/value_limit.rs`).
+//!   (`sql/types/src/value/identity.rs`).
+//! - A value has a bounded size and depth, with shared parts counted each time (`sql/types/src/value/limit.rs`).
 //!   `FunctionRef::call`, casts, constructors and aggregates check their results, so comparing, hashing and encoding
 //!   need no checks.
 //! - Text is UTF-8, and a `Datum` orders it by its bytes. Another collation is an ICU4X sort key that carries its text
 //!   (`sql/types/src/collation/`). Single-byte client encodings are converted on input and output
-//!   (`sql/types/src/encoding.rs`).
+//!   (`sql/types/src/text/encoding.rs`).
 //! - A cast has one volatility (`sql/types/src/cast/volatility.rs`), which folding, inlining and the checks of index
 //!   expressions share.
 //! - **Absent:** the catalog and the syntax tree.
@@ -32,52 +32,35 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
 pub mod binary;
-mod bits;
 pub mod cast;
 pub mod codec;
 pub mod collation;
-pub mod custom;
-mod data_type;
+pub mod data_type;
 pub mod datetime;
-mod datum;
-pub mod encoding;
-mod enum_label;
 pub mod extension;
 pub mod functions;
 #[cfg(test)]
 pub(crate) mod golden;
-pub mod hash;
-pub mod hstore;
-mod identity;
-mod interval_fields;
 pub mod json;
 pub mod jsonpath;
-mod lookup;
-pub mod ltree;
-mod money;
-mod network;
 pub mod numeric;
-mod order;
 pub mod range;
-mod row_type;
-mod search_key;
+pub mod scalars;
 pub mod text;
 pub mod text_search;
-pub(crate) mod tid;
-mod type_info;
-mod value_limit;
+pub mod value;
 
-pub use bits::BitString;
+pub use data_type::info::{Category, TYPES, TypeInfo};
+pub use data_type::lookup::{PartitionEntry, RangeTypes, TypeLookup};
+pub use data_type::row_type::{Record, RowType, relation_of_type, row_array_oid, row_type_oid};
 pub use data_type::{BaseType, DataType, DomainScope};
-pub use datum::{Array, Datum, Interval, MAX_ROW_BYTES, Row};
-pub use enum_label::EnumLabel;
-pub(crate) use identity::rows_identical;
-pub use interval_fields::IntervalFields;
-pub use lookup::{PartitionEntry, RangeTypes, TypeLookup};
-pub use network::Inet;
+pub use datetime::interval_fields::IntervalFields;
 pub use numeric::Numeric;
-pub use order::{compare_floats, without_blanks};
-pub use row_type::{Record, RowType, relation_of_type, row_array_oid, row_type_oid};
-pub use search_key::{Place, SearchEnd, SearchFit, keeps_order, place, search_fit};
-pub use tid::{INVALID_TID, TidAliases};
-pub use type_info::{Category, TYPES, TypeInfo};
+pub use scalars::bits::BitString;
+pub use scalars::enum_label::EnumLabel;
+pub use scalars::network::Inet;
+pub use scalars::tid::{INVALID_TID, TidAliases};
+pub use value::datum::{Array, Datum, Interval, MAX_ROW_BYTES, Row};
+pub(crate) use value::identity::rows_identical;
+pub use value::order::{compare_floats, without_blanks};
+pub use value::search_key::{Place, SearchEnd, SearchFit, keeps_order, place, search_fit};

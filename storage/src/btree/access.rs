@@ -3,8 +3,7 @@
 use std::ops::Deref;
 
 use crate::ids::{PageNo, TreeId};
-use crate::meta;
-use crate::page::Page;
+use crate::page::{Page, meta};
 use crate::record::RedoOp;
 
 /// Why a tree operation failed.
@@ -79,7 +78,7 @@ impl<R: PageReader> PageReader for &R {
 /// The latest version of every page, with the right to change them.
 ///
 /// The implementor of [`PageWriter::apply`] does three things, in this order: encode the record into the
-/// open batch ([`crate::batch::BatchEncoder::push`]), [`crate::redo::redo`] it on the page (on a copy where an older
+/// open batch ([`crate::batch::BatchEncoder::push`]), [`crate::record::redo::redo`] it on the page (on a copy where an older
 /// version must stay, on a fresh unused page where [`RedoOp::initializes_page`] and none is in memory), and
 /// remember the page, to stamp it with the batch's end when that is known.
 pub trait PageWriter {

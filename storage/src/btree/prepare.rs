@@ -6,7 +6,7 @@ use super::overflow::collect_overflow;
 use super::read::{check_child, check_root};
 use super::{MAX_VALUE_BYTES, PageWriter, TreeError};
 use crate::ids::{PageNo, TreeId};
-use crate::meta::META_CAPACITY;
+use crate::page::meta::META_CAPACITY;
 use crate::page::{
     BODY_BYTES, EntryValue, MAX_INLINE_ENTRY_BYTES, MAX_INLINE_VALUE_BYTES, MAX_KEY_BYTES, OverflowRef,
     common_prefix_len, overflow_pages,
@@ -63,7 +63,7 @@ pub fn prepare<'w, W: PageWriter>(
     writes: impl IntoIterator<Item = (&'w [u8], Option<&'w [u8]>)>,
 ) -> Result<Prepared, W::Error> {
     // Every batch may take page numbers.
-    writer.latest(crate::meta::META_PAGE)?;
+    writer.latest(crate::page::meta::META_PAGE)?;
     let mut prepared = Prepared { tree, leaves: SmallVec::new(), new_pages: 0 };
     let mut growth = Growth::default();
     let mut height = 0;

@@ -24,7 +24,7 @@ pub enum Reclaimed {
 /// rest of the work. Raises [`TreeError::NotResident`] before the first record when a page is needed:
 /// fetch it and call again. Leaves are needed only in trees with values out of line.
 pub fn reclaim_step<W: PageWriter>(writer: &mut W, tree: TreeId, max_pages: usize) -> Result<Reclaimed, W::Error> {
-    writer.latest(crate::meta::META_PAGE)?;
+    writer.latest(crate::page::meta::META_PAGE)?;
     let root = writer.latest(tree.0)?;
     check_root(root, tree)?;
     let out_of_line = root.flags() & FLAG_OVERFLOW != 0;

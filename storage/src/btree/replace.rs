@@ -121,7 +121,7 @@ impl ReplacementNeeds {
             // A split leaves a third of a page on either side; what goes up is as long as what came.
             2 * (2 * self.inner_pages + 3 * self.separator_bytes / BODY_BYTES) + self.height + 2
         };
-        made + self.inner_pages + self.freed_pages / crate::meta::META_CAPACITY + 8
+        made + self.inner_pages + self.freed_pages / crate::page::meta::META_CAPACITY + 8
     }
 
     /// Bytes of log at most, roughly.

@@ -2,8 +2,8 @@
 
 use super::PageReader;
 use crate::ids::PageNo;
-use crate::meta::META_PAGE;
 use crate::page::PageKind;
+use crate::page::meta::META_PAGE;
 
 /// A set of page numbers: a bit for each number up to the greatest, so 16 MiB for a terabyte of pages.
 #[derive(Clone, Debug, Default)]

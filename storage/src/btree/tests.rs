@@ -6,7 +6,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::ids::{PageNo, TreeId};
-use crate::meta::{CATALOG_TREE, PENDING_FREES_TREE};
+use crate::page::meta::{CATALOG_TREE, PENDING_FREES_TREE};
 use crate::page::{MAX_INLINE_VALUE_BYTES, MAX_KEY_BYTES, Page};
 use crate::testing::{MemoryPages, replay};
 

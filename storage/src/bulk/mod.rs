@@ -17,8 +17,8 @@ use crate::ids::{PageNo, TreeId};
 use crate::page::{
     BODY_BYTES, EntryBytes, FLAG_OVERFLOW, MAX_INLINE_ENTRY_BYTES, MAX_INLINE_VALUE_BYTES, Page, common_prefix_len,
 };
+use crate::record::redo::redo;
 use crate::record::{EntryRun, RedoOp, put_entry};
-use crate::redo::redo;
 
 /// Where page numbers come from and finished pages go.
 pub trait BulkSink {
@@ -254,6 +254,6 @@ fn entry_bytes(key_len: usize, value_len: usize, prefix_len: usize) -> usize {
     10 + key_len.saturating_sub(prefix_len).saturating_sub(4) + value_len
 }
 
-fn unsuited(error: crate::redo::RedoError) -> TreeError {
+fn unsuited(error: crate::record::redo::RedoError) -> TreeError {
     TreeError::Inconsistent(error.0)
 }

@@ -6,8 +6,8 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::btree::{Cursor, PageWriter, Reclaimed, check_space, check_tree, reclaim_step, write_sorted};
-use crate::meta::{CATALOG_TREE, PENDING_FREES_TREE};
 use crate::page::MAX_KEY_BYTES;
+use crate::page::meta::{CATALOG_TREE, PENDING_FREES_TREE};
 use crate::testing::{MemoryPages, replay};
 
 impl BulkSink for MemoryPages {

@@ -35,8 +35,8 @@ impl Page {
         match kind {
             PageKind::Leaf | PageKind::Internal => self.check_slotted(),
             PageKind::Overflow => self.check_overflow(),
-            PageKind::Meta => crate::meta::check_meta(self),
-            PageKind::FreeList => crate::meta::check_free_list(self),
+            PageKind::Meta => crate::page::meta::check_meta(self),
+            PageKind::FreeList => crate::page::meta::check_free_list(self),
             PageKind::Free if bytes[HEADER_BYTES..].iter().any(|&byte| byte != 0) => broken("free page is not empty"),
             PageKind::Free | PageKind::Unused => Ok(()),
         }

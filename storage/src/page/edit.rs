@@ -1,4 +1,4 @@
-//! Modification of slotted pages. Used by [`crate::redo`] alone, by writers and replay alike.
+//! Modification of slotted pages. Used by [`crate::record::redo`] alone, by writers and replay alike.
 //!
 //! Every operation is a function of the page's bytes and its arguments, checks its arguments before the
 //! first change, and leaves a page on which [`Page::check`] succeeds. Room is made by compaction where it
@@ -14,7 +14,7 @@ use super::{
     PageKind, SLOTS,
 };
 use crate::ids::TreeId;
-use crate::redo::RedoError;
+use crate::record::redo::RedoError;
 
 /// An entry on its way into a page: the key without the page's prefix, and the stored value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

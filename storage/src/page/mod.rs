@@ -20,14 +20,17 @@
 //! checksum is zero: a page changed by replay and the same page changed by a writer are byte-identical.
 //!
 //! **Trust.** Bytes become a [`Page`] through [`Page::load`] only, which verifies the checksum *and* the
-//! structure; every later change goes through [`crate::redo`], which keeps the structure valid whatever
+//! structure; every later change goes through [`crate::record::redo`], which keeps the structure valid whatever
 //! the record says. So accessors may index freely: a bad index is a broken invariant and panics.
 //! [`Page::restore`] only takes back bytes that were a page in this process before.
 
 mod check;
 mod edit;
 mod measure;
+pub mod meta;
 mod overflow;
+pub mod pending_frees;
+pub mod prefetch;
 mod slotted;
 #[cfg(test)]
 mod tests;
@@ -35,16 +38,15 @@ mod tests;
 use std::fmt;
 
 use bytes::Bytes;
-
-use crate::ids::{BranchId, Lsn, PageNo, TreeId};
-use crate::prefetch::prefetch;
-
 pub use edit::EntryBytes;
 pub use measure::{Fit, common_prefix_len};
 pub use overflow::{
     HEAD_FANOUT, OVERFLOW_CAPACITY_BYTES, OverflowRef, head_capacity_bytes, head_pages, overflow_pages,
 };
 pub use slotted::EntryValue;
+
+use crate::ids::{BranchId, Lsn, PageNo, TreeId};
+use crate::page::prefetch::prefetch;
 
 /// Bytes in a page.
 pub const PAGE_SIZE_BYTES: usize = 8192;

@@ -15,7 +15,7 @@
 use super::{HEADER_BYTES, PAGE_SIZE_BYTES, Page, PageDamage, PageKind};
 use crate::ids::{PageNo, TreeId};
 use crate::record::PageRun;
-use crate::redo::RedoError;
+use crate::record::redo::RedoError;
 
 const NEXT: usize = HEADER_BYTES;
 const LENGTH: usize = HEADER_BYTES + 8;

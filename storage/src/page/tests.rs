@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::record::RedoOp;
-use crate::redo::redo;
+use crate::record::redo::redo;
 
 const BRANCH: BranchId = BranchId(3);
 const NUMBER: PageNo = PageNo(77);

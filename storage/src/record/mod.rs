@@ -9,6 +9,8 @@
 //! Numbers are varints, byte strings a varint length and the bytes, unless said otherwise. Keys travel
 //! without the prefix of the page they go to. Decoding borrows from the input and checks every length.
 
+pub mod redo;
+
 #[cfg(test)]
 mod tests;
 

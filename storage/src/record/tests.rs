@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::page::{PAGE_SIZE_BYTES, PageKind};
-use crate::redo::redo;
+use crate::record::redo::redo;
 
 /// An operation with bytes of its own, from which a borrowed one is made.
 #[derive(Clone, Debug)]

@@ -15,10 +15,10 @@ use alluvium_storage::layer::{
 use alluvium_storage::layout::ShardLayout;
 use alluvium_storage::manifest::{Manifest, ManifestError};
 use alluvium_storage::object::{ObjectStore, RetryPolicy};
+use alluvium_storage::page::pending_frees::PendingFree;
 use alluvium_storage::page::{EntryBytes, OverflowRef, Page, PageDamage};
-use alluvium_storage::pending_frees::PendingFree;
+use alluvium_storage::record::redo::redo;
 use alluvium_storage::record::{EntryRun, PageRun, Record, RedoOp, put_entry};
-use alluvium_storage::redo::redo;
 use alluvium_storage::{BranchId, Epoch, Generation, Lsn, PageNo, ShardId, TreeId};
 use bytes::Bytes;
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use alluvium_logstore::archive::{ARCHIVE_CONSUMER, ARCHIVE_KEY, ArchiveConfig, give_up};
 use alluvium_logstore::client::{LogClient, LogError};
-use alluvium_logstore::identity::node_id;
-use alluvium_logstore::step_driver::StepDriver;
+use alluvium_logstore::cluster::identity::node_id;
+use alluvium_logstore::node::step_driver::StepDriver;
 use alluvium_storage::{BranchId, Lsn};
 use futures::StreamExt;
 

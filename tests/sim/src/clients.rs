@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use alluvium_logstore::client::{Asker, BranchStatus, LogError, MetadataValue};
-use alluvium_logstore::command::Command;
 use alluvium_logstore::state_machine::Outcome;
+use alluvium_logstore::state_machine::command::Command;
 use alluvium_storage::{BranchId, Epoch, Lsn};
 use bytes::Bytes;
 

@@ -5,7 +5,7 @@
 //! catches up by itself. All checkers of a seed hold besides: nothing that was acknowledged is lost, nothing refused appears,
 //! pages are what replay gives.
 
-use alluvium_logstore::identity::node_id;
+use alluvium_logstore::cluster::identity::node_id;
 use alluvium_storage::Lsn;
 
 use crate::archive::Archive;

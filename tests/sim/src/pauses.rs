@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use alluvium_logstore::identity::node_id;
+use alluvium_logstore::cluster::identity::node_id;
 
 use crate::pages::Plane;
 use crate::simulation::Sim;

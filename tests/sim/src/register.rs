@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use alluvium_logstore::client::LogError;
-use alluvium_logstore::command::Command;
 use alluvium_logstore::state_machine::Outcome;
+use alluvium_logstore::state_machine::command::Command;
 use bytes::Bytes;
 
 use crate::clients::{Ask, Asked, Reply, Request};

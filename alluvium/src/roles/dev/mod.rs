@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use alluvium_backup::Stores;
-use alluvium_cluster::events::{self, Event};
+use alluvium_cluster::health::events::{self, Event};
 use alluvium_cluster::{Computes, Node, NodeState, Storage};
 use alluvium_compute::ComputeConfig;
 use alluvium_control::admin::{Access, Admin};

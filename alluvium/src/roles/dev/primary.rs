@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_cluster::agent::PRIMARY;
+use alluvium_cluster::instances::agent::PRIMARY;
 use alluvium_compute::{Compute, ComputeConfig};
 use alluvium_failover::{Branch, FrontEnd, Host, start_local_primary};
 use alluvium_pageserver::cluster::agent::MAIN_NAME;

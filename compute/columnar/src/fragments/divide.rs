@@ -13,7 +13,7 @@ use futures::future::join_all;
 use tokio::time::timeout;
 
 use super::{Divided, Peer, Request, Snapshot, divisible, ranges};
-use crate::part::wait;
+use crate::execution::part::wait;
 use crate::translate::{Source, Translator, has_one_value};
 
 /// A compute gets so many segments at least, a million rows: with less to do, it is done before the others have begun.

@@ -18,7 +18,8 @@ use alluvium_catalog::{Catalog, Relation, Table};
 use alluvium_executor::{read_tagged, write_tagged};
 use alluvium_planner::plan::{AggregateCall, Expr, JoinKind, Node, OutputColumn, Plan, ScanOutput, SortKey};
 use alluvium_storage::Lsn;
-use alluvium_types::functions::{Builtin, FunctionRef, Volatility, registry};
+use alluvium_types::functions::framework::registry;
+use alluvium_types::functions::{Builtin, FunctionRef, Volatility};
 use alluvium_types::{BaseType, DataType, Datum};
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
@@ -29,8 +30,8 @@ use bytes::Bytes;
 use datafusion_common::{DataFusionError, exec_err};
 
 use super::Snapshot;
-use crate::copy::refused;
-use crate::segment::Range;
+use crate::copies::copy::refused;
+use crate::copies::segment::Range;
 
 /// Computes of other versions are not understood.
 const VERSION: &str = env!("CARGO_PKG_VERSION");

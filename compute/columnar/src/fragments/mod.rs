@@ -36,7 +36,7 @@ use futures::stream::BoxStream;
 pub(crate) use gather::GatherExec;
 pub(crate) use serve::serve;
 
-use crate::segment::Range;
+use crate::copies::segment::Range;
 
 /// The groups of a fragment, as they come; an error is for people.
 pub type Fragment = BoxStream<'static, Result<Bytes, String>>;

@@ -7,11 +7,11 @@ use alluvium_storage::Lsn;
 
 use super::{Request, encode_batch};
 use crate::Columnar;
-use crate::copy::refused;
-use crate::join_filters::push_down;
-use crate::part::Batches;
+use crate::copies::copy::refused;
+use crate::execution::part::Batches;
+use crate::execution::yielding::with_yields;
+use crate::operators::join_filters::push_down;
 use crate::translate::{Source, Translator};
-use crate::yielding::with_yields;
 
 /// Begins with what is asked for. Fails at once where a table's columns are not in memory: they will be there for a later query.
 pub(crate) fn serve(

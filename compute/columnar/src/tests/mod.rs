@@ -2,6 +2,8 @@
 
 mod operators;
 mod types;
+#[cfg(test)]
+mod writes;
 
 use std::path::Path;
 

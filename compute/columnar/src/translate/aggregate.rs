@@ -25,10 +25,10 @@ use super::expression::{is_not_null, only_if};
 use super::forms::{Operand, type_of};
 use super::partial_groups::partial_groups;
 use super::{FEW_ROWS, Output, Physical, Piece, Translator, column, columns_of, gathered, projected, untranslated};
-use crate::aggregates::Primitive;
+use crate::execution::supervised::counted_key;
 use crate::fragments::GatherExec;
-use crate::streaming::StreamingExec;
-use crate::supervised::counted_key;
+use crate::operators::aggregates::Primitive;
+use crate::operators::streaming::StreamingExec;
 
 /// An aggregate computes and copies all keys of a batch in one step, during which its memory is not examined.
 const MOST_KEYS: usize = 128;
@@ -126,7 +126,7 @@ impl Translator<'_> {
         wanted: &BTreeSet<usize>,
     ) -> Result<Groups> {
         if keys.len() > MOST_KEYS {
-            return Err(crate::copy::refused("too many grouping keys"));
+            return Err(crate::copies::copy::refused("too many grouping keys"));
         }
         let schema = piece.operator.schema();
         let values = self.operands(keys, &piece.outputs, &schema)?;

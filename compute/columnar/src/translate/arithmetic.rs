@@ -13,10 +13,10 @@ use datafusion_physical_expr::expressions::BinaryExpr;
 use super::expression::exprs_of;
 use super::forms::{Operand, cast_to, decimal, digits};
 use super::{Output, Physical, Translator, is_text};
-use crate::copy::refused;
-use crate::decimal::DecimalArithmetic;
-use crate::function::{float, number};
-use crate::values::BYTES;
+use crate::columns::values::BYTES;
+use crate::copies::copy::refused;
+use crate::expressions::decimal::DecimalArithmetic;
+use crate::expressions::function::{float, number};
 
 /// Numbers with more fractional digits are not held as decimals: too few would be left before the point.
 const MOST_SCALE: i32 = 20;

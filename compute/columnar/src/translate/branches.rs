@@ -25,10 +25,10 @@ use datafusion_physical_plan::empty::EmptyExec;
 use super::by_rows::result_form;
 use super::forms::{Keep, Operand, alike};
 use super::{Output, Physical, Piece, Source, Translator, column, projected};
-use crate::append::AppendExec;
-use crate::function::Function;
-use crate::streaming::unordered;
-use crate::values::BYTES;
+use crate::columns::values::BYTES;
+use crate::expressions::function::Function;
+use crate::operators::append::AppendExec;
+use crate::operators::streaming::unordered;
 
 /// The rows of an operator. Each is in exactly one branch. Rows that have an order are never divided.
 pub(super) struct Branches {

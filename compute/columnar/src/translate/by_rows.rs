@@ -11,10 +11,10 @@ use arrow::datatypes::{DataType, SchemaRef};
 
 use super::paths::path_column;
 use super::{Output, Physical, Translator, column, expr_depth, has_one_value};
-use crate::copy::refused;
-use crate::row_function::RowFunction;
-use crate::scan::is_by_rows;
-use crate::values::{BYTES, arrow_type, comes_back};
+use crate::columns::values::{BYTES, arrow_type, comes_back};
+use crate::copies::copy::refused;
+use crate::expressions::row_function::RowFunction;
+use crate::operators::scan::is_by_rows;
 
 /// Deeper operands are not tried over arrays again: each level would double the attempts.
 const DEEPEST_BUCKET: usize = 5;
@@ -32,7 +32,7 @@ pub(super) fn result_form(of: alluvium_types::DataType) -> Result<DataType> {
     }
 }
 
-/// Whether an expression maps many values to few. What is computed of these is worth remembering: see [`crate::memo`].
+/// Whether an expression maps many values to few. What is computed of these is worth remembering: see [`crate::expressions::memo`].
 fn is_bucket(expr: &Expr) -> bool {
     use Intrinsic::{DateBin, DatePart, DateTruncate, Extract, Floor};
     let is_bucket = match expr {

@@ -17,11 +17,11 @@ use super::expression::{is_not_null, joined, only_if};
 use super::forms::{Operand, cast_to, literal, type_of};
 use super::sort::options;
 use super::{Output, Physical, Translator, column, has_one_value, is_same, untranslated};
-use crate::aggregates::Primitive;
-use crate::aggregates::finish::{self, Replay};
-use crate::copy::refused;
-use crate::function::{float, number};
-use crate::values::{BYTES, comes_back};
+use crate::columns::values::{BYTES, comes_back};
+use crate::copies::copy::refused;
+use crate::expressions::function::{float, number};
+use crate::operators::aggregates::Primitive;
+use crate::operators::aggregates::finish::{self, Replay};
 
 /// A call of a primitive aggregate.
 #[derive(PartialEq)]

@@ -9,7 +9,7 @@ use alluvium_base::error::Result;
 use alluvium_executor::{ExecContext, Execution, Prepared};
 use alluvium_planner::plan::Plan;
 use alluvium_types::Row;
-use alluvium_types::hash::row_bytes;
+use alluvium_types::value::hash::row_bytes;
 use arrow::array::{RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{Field, Schema};
 use datafusion_physical_plan::empty::EmptyExec;
@@ -17,11 +17,11 @@ use futures::{StreamExt, stream};
 
 use super::by_rows::result_form;
 use super::{Output, Piece, Source, Translator, reads_outer_cte, untranslated};
-use crate::copy::refused;
-use crate::forms::narrowed;
-use crate::part::withheld;
-use crate::streaming::StreamingExec;
-use crate::values::{BYTES, Builder};
+use crate::columns::forms::narrowed;
+use crate::columns::values::{BYTES, Builder};
+use crate::copies::copy::refused;
+use crate::execution::part::withheld;
+use crate::operators::streaming::StreamingExec;
 
 /// With more rows, or larger ones, the part runs in the row engine.
 const MOST_ROWS: usize = 1 << 16;

@@ -15,11 +15,11 @@ use datafusion_physical_expr::expressions::{BinaryExpr, CaseExpr, IsNotNullExpr,
 use super::forms::{Keep, Operand, alike, literal, literal_as};
 use super::paths::path_column;
 use super::{Output, Physical, Translator, column, columns_of, has_one_value, is_constant, is_text, untranslated};
-use crate::copy::refused;
-use crate::function::{coalesce, number, text};
-use crate::scan::is_by_rows;
-use crate::stoppable::stoppable;
-use crate::values::{BYTES, null, scalar};
+use crate::columns::values::{BYTES, null, scalar};
+use crate::copies::copy::refused;
+use crate::expressions::function::{coalesce, number, text};
+use crate::expressions::stoppable::stoppable;
+use crate::operators::scan::is_by_rows;
 
 /// Longer lists of conditions become a tree of chains, because a chain is evaluated by recursion.
 const LONGEST_CHAIN: usize = 16;

@@ -11,9 +11,9 @@ use datafusion_common::ScalarValue;
 use datafusion_physical_expr::expressions::{CastExpr, Literal};
 
 use super::untranslated;
-use crate::copy::refused;
-use crate::function::{Function, Physical, no_result, number, time};
-use crate::values::{BYTES, comes_back, convert};
+use crate::columns::values::{BYTES, comes_back, convert};
+use crate::copies::copy::refused;
+use crate::expressions::function::{Function, Physical, no_result, number, time};
 
 /// A translated expression with its types.
 #[derive(Clone)]
@@ -148,12 +148,12 @@ impl Operand {
 
     /// Whether Arrow's equality and order of the values are SQL's.
     pub(super) fn is_own_key(&self) -> bool {
-        crate::keys::is_own_key(&self.form)
+        crate::columns::keys::is_own_key(&self.form)
     }
 
     /// Values whose equality and order in Arrow are those of these in SQL.
     pub(super) fn key(&self, schema: &SchemaRef) -> Result<Physical> {
-        let key = crate::keys::key(self.expr.clone(), self.of, schema)?;
+        let key = crate::columns::keys::key(self.expr.clone(), self.of, schema)?;
         Ok(if self.constant().is_some() && !self.is_own_key() { folded(key) } else { key })
     }
 }

@@ -20,9 +20,9 @@ use super::expression::comparable;
 use super::forms::type_of;
 use super::sort::sorted;
 use super::{FEW_ROWS, Output, Physical, Piece, Translator, columns_of, extended, gathered, untranslated};
-use crate::copy::refused;
-use crate::stoppable::{stoppable, stoppable_key};
-use crate::streaming::in_small_batches;
+use crate::copies::copy::refused;
+use crate::expressions::stoppable::{stoppable, stoppable_key};
+use crate::operators::streaming::in_small_batches;
 
 /// The build side is read once for each branch of the probe side, if it costs at most this share of that side.
 const MOST_REPEATED_SHARE: f64 = 0.25;

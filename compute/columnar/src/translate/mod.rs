@@ -39,15 +39,15 @@ use datafusion_physical_plan::filter::FilterExec;
 use datafusion_physical_plan::projection::{ProjectionExec, ProjectionExpr};
 use datafusion_physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 
-use crate::column_id::ColumnId;
-use crate::copy::refused;
+use crate::columns::id::ColumnId;
+use crate::columns::values::{BYTES, comes_back};
+use crate::copies::copy::refused;
+use crate::copies::segment::Range;
+use crate::copies::tables::Tables;
+use crate::execution::part::{Workers, withheld};
+use crate::expressions::function::Physical;
 use crate::fragments::{Divided, divisible};
-use crate::function::Physical;
-use crate::part::{Workers, withheld};
-use crate::segment::Range;
-use crate::tables::Tables;
-use crate::values::{BYTES, comes_back};
-use crate::window::ranks::Rank;
+use crate::operators::window::ranks::Rank;
 
 /// Deeper plans are refused: DataFusion recurses without checking the stack, and derives types anew at each level.
 const MOST_DEPTH: usize = 128;

@@ -10,12 +10,12 @@ use datafusion_physical_plan::projection::{ProjectionExec, ProjectionExpr};
 use super::aggregate::Groups;
 use super::forms::Operand;
 use super::{column, untranslated};
-use crate::aggregates::Primitive;
-use crate::aggregates::finish::listed_number_keys;
-use crate::append::AppendExec;
-use crate::copy::refused;
-use crate::streaming::unordered;
-use crate::values::{BYTES, comes_back};
+use crate::columns::values::{BYTES, comes_back};
+use crate::copies::copy::refused;
+use crate::operators::aggregates::Primitive;
+use crate::operators::aggregates::finish::listed_number_keys;
+use crate::operators::append::AppendExec;
+use crate::operators::streaming::unordered;
 
 /// The partial groups of both, with the columns of `odd`. Fails if a state cannot be converted.
 pub(super) fn partial_groups(ordinary: &Groups, odd: &Groups, partitions: usize) -> Result<Arc<dyn ExecutionPlan>> {

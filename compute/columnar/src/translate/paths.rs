@@ -213,7 +213,7 @@ impl PhysicalExpr for Paths {
     }
 
     fn evaluate(&self, batch: &RecordBatch) -> datafusion_common::Result<ColumnarValue> {
-        let arrays = crate::function::arrays_of(&self.operands, batch)?;
+        let arrays = crate::expressions::function::arrays_of(&self.operands, batch)?;
         Ok(ColumnarValue::Array(match self.taken {
             None => Arc::new(StructArray::try_new(self.fields.clone(), arrays, None)?),
             // An outer join makes the struct NULL, and may leave its fields as they are.

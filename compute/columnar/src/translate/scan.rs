@@ -14,13 +14,13 @@ use datafusion_physical_plan::projection::{ProjectionExec, ProjectionExpr};
 use super::branches::Branches;
 use super::paths::{document, path_field, path_of};
 use super::{Output, Physical, Piece, Source, Translator, column, conjuncts, untranslated};
-use crate::bounds::are_of_nulls;
-use crate::column_id::ColumnId;
-use crate::copy::{TableCopy, refused};
-use crate::forms::{common_form, usual_form};
-use crate::scan::{Input, ScanExec, is_by_rows};
-use crate::segment::Range;
-use crate::values::{BYTES, has_odd_times};
+use crate::columns::bounds::are_of_nulls;
+use crate::columns::forms::{common_form, usual_form};
+use crate::columns::id::ColumnId;
+use crate::columns::values::{BYTES, has_odd_times};
+use crate::copies::copy::{TableCopy, refused};
+use crate::copies::segment::Range;
+use crate::operators::scan::{Input, ScanExec, is_by_rows};
 
 /// The columns that a scan reads.
 struct Columns<'p> {

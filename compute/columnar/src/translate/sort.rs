@@ -22,10 +22,10 @@ use super::forms::literal;
 use super::{
     FEW_ROWS, Physical, Piece, Translator, column, columns_of, extended, has_one_value, is_same, untranslated,
 };
-use crate::copy::refused;
-use crate::streaming::in_small_batches;
-use crate::window::ranks::Rank;
-use crate::window::{Call, Window};
+use crate::copies::copy::refused;
+use crate::operators::streaming::in_small_batches;
+use crate::operators::window::ranks::Rank;
+use crate::operators::window::{Call, Window};
 
 /// More first rows than these are found by a sort, which can spill, and not in a heap.
 const MOST_IN_HEAP: usize = 100_000;

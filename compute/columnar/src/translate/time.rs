@@ -16,8 +16,8 @@ use datafusion_physical_expr::expressions::CaseExpr;
 use super::expression::{exprs_of, joined};
 use super::forms::Operand;
 use super::{Output, Physical, Translator, untranslated};
-use crate::function::number;
-use crate::function::time::{self, DayCache, EPOCH_US, Shift, TIMESTAMP, in_range};
+use crate::expressions::function::number;
+use crate::expressions::function::time::{self, DayCache, EPOCH_US, Shift, TIMESTAMP, in_range};
 
 /// Units whose fields and truncations depend only on the day.
 const DAY_UNITS: [&str; 8] = ["day", "week", "month", "quarter", "year", "decade", "century", "millennium"];

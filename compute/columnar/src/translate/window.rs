@@ -20,10 +20,10 @@ use super::{
     FEW_ROWS, Output, Physical, Piece, Translator, column, columns_of, conjuncts, gathered, has_one_value, is_same,
     projected, untranslated,
 };
-use crate::copy::refused;
-use crate::window::frame::{Bound, Frame};
-use crate::window::ranks::Rank;
-use crate::window::{Call, Window};
+use crate::copies::copy::refused;
+use crate::operators::window::frame::{Bound, Frame};
+use crate::operators::window::ranks::Rank;
+use crate::operators::window::{Call, Window};
 
 /// The calls of an operator as they gather.
 struct Columns {

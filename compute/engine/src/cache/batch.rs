@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use super::fetch::Route;
 use super::{CacheError, Frame, PageCache, SnapshotReader, statistics};
-use crate::reclamation;
+use crate::cache::reclamation;
 
 /// Pages of one load at most: 8 MiB.
 const MAX_BATCH_PAGES: usize = 1024;

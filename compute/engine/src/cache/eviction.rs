@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::pool::{Frame, frames_of};
 use super::{PageCache, Replaced};
-use crate::reclamation;
+use crate::cache::reclamation;
 use crate::threads::{self, Thread};
 
 /// How often the thread runs when it is not woken.

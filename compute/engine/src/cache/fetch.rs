@@ -18,7 +18,8 @@ use tokio::time::Instant;
 use super::pool::Frame;
 use super::{CacheError, PageCache, PinnedPage, statistics};
 use crate::blocking::{INTERRUPT_POLL, block_on, blocking};
-use crate::{reclamation, threads};
+use crate::cache::reclamation;
+use crate::threads;
 
 /// How long a page server may be away, or make no progress through the log, before a statement fails.
 const FETCH_DEADLINE: Duration = Duration::from_secs(30);

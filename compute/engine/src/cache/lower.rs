@@ -13,7 +13,7 @@ use alluvium_storage::page::Page;
 use alluvium_storage::{BranchId, Lsn, PageNo};
 use bytes::Bytes;
 
-use crate::positions::Positions;
+use crate::log::positions::Positions;
 
 /// See the module.
 pub(crate) struct LowerTiers {

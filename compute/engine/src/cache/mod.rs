@@ -19,16 +19,19 @@
 mod batch;
 mod directory;
 mod disk;
+pub(crate) mod earlier_changes;
 mod error;
 mod eviction;
 mod fetch;
 mod lower;
 mod pool;
 mod reader;
+pub(crate) mod reclamation;
 mod region;
 mod statistics;
 #[cfg(test)]
 mod tests;
+pub(crate) mod tiers;
 mod warm_up;
 mod working_set;
 
@@ -55,10 +58,10 @@ pub(crate) use statistics::thread_reads;
 use tokio::runtime::Handle;
 use working_set::WorkingSet;
 
-use crate::positions::Positions;
-use crate::reclamation::{self, Guard};
-use crate::snapshot::{Snapshot, Snapshots};
-use crate::tiers::{MemoryScale, TierConfig};
+use crate::cache::reclamation::{self, Guard};
+use crate::cache::tiers::{MemoryScale, TierConfig};
+use crate::log::positions::Positions;
+use crate::transaction::snapshot::{Snapshot, Snapshots};
 
 /// See the module.
 pub(crate) struct PageCache {

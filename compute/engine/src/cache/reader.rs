@@ -9,7 +9,7 @@ use alluvium_storage::{Lsn, PageNo};
 
 use super::pool::{Frame, FramePool};
 use super::{CacheError, PageCache};
-use crate::reclamation::{self, Guard};
+use crate::cache::reclamation::{self, Guard};
 
 /// A version held by a pin: for cursors, and across waits.
 pub(crate) struct PinnedPage {

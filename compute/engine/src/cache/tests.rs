@@ -10,10 +10,10 @@ use tokio::runtime::Runtime;
 use super::eviction::Collector;
 use super::pool::FramePool;
 use super::{CacheConfig, CacheError, PageCache};
-use crate::positions::Positions;
-use crate::reclamation;
-use crate::snapshot::Snapshots;
+use crate::cache::reclamation;
+use crate::log::positions::Positions;
 use crate::testing::{MemoryLog, ReplayPages};
+use crate::transaction::snapshot::Snapshots;
 
 const PAGE: PageNo = PageNo(5);
 

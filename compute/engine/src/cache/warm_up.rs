@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use super::pool::Frame;
 use super::{MAX_PAGES, PageCache};
-use crate::reclamation;
+use crate::cache::reclamation;
 
 /// Pages of one request. There is one request at a time, so that statements keep most of the page servers' capacity.
 const BATCH_PAGES: usize = 64;

@@ -45,7 +45,7 @@ impl Sequencer {
                 inner.writes_catalog = self.writes_catalog(batch.commit);
                 self.batch(&mut inner, Some(batch.commit), &mut [], |writer| {
                     // Leaves that are freed go there.
-                    writer.latest(alluvium_storage::meta::META_PAGE)?;
+                    writer.latest(alluvium_storage::page::meta::META_PAGE)?;
                     let mut needs = vec![ReplacementNeeds::default(); batch.rebuilt.len()];
                     for (number, tree) in batch.rebuilt.iter().enumerate() {
                         for (position, leaf) in tree.iter() {
@@ -69,7 +69,7 @@ impl Sequencer {
                         .iter()
                         .map(|tree| btree::prepare(writer, tree.tree, tree.pairs()).map_err(refused))
                         .collect::<Result<Vec<_>, _>>()?;
-                    let freed = batch.unused.len() / alluvium_storage::meta::META_CAPACITY + 1;
+                    let freed = batch.unused.len() / alluvium_storage::page::meta::META_CAPACITY + 1;
                     let rebuilt: usize = needs.iter().map(ReplacementNeeds::pages_bound).sum();
                     self.check_room_with(&prepared, true, rebuilt + freed)?;
                     for tree in batch.rebuilt {
@@ -80,7 +80,7 @@ impl Sequencer {
                     for (tree, prepared) in batch.direct.iter().zip(&prepared) {
                         btree::apply_sorted_afresh(writer, prepared, tree.pairs())?;
                     }
-                    alluvium_storage::meta::free(writer, batch.unused)
+                    alluvium_storage::page::meta::free(writer, batch.unused)
                 })
             });
             std::mem::swap(&mut replaced, &mut inner.replaced);

@@ -15,10 +15,10 @@ use smallvec::SmallVec;
 use super::writer::{BatchWriter, NewestReader};
 use super::{Inner, Sequencer, SequencerError};
 use crate::blocking::{INTERRUPT_POLL, blocking};
-use crate::cache::{CacheError, CopiedPage, GuardedReader, PinnedPage, SnapshotReader};
+use crate::cache::{CacheError, CopiedPage, GuardedReader, PinnedPage, SnapshotReader, reclamation};
 use crate::serializable::Validation;
+use crate::threads;
 use crate::transaction::{TreeWrites, Writes};
-use crate::{reclamation, threads};
 
 /// The largest step back of the wall clock that commit times do not follow, in microseconds.
 const SMOOTHED_STEP_US: u64 = 1_000_000;

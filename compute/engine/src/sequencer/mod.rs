@@ -40,9 +40,9 @@ pub(crate) use trees::PageRun;
 
 use crate::cache::{CacheError, Change, PageCache, ReplacedVersion};
 use crate::changed_keys::{ChangedKeys, Watcher};
-use crate::positions::Positions;
+use crate::log::positions::Positions;
+use crate::log::shipper::{CANNOT_WRITE, Group, Shipper};
 use crate::serializable::WriteHistory;
-use crate::shipper::{CANNOT_WRITE, Group, Shipper};
 
 /// Log bytes between two appends' cuts. The log takes twice as much in one append.
 pub(crate) const PART_LIMIT_BYTES: usize = alluvium_storage::batch::DEFAULT_PART_BYTES;
@@ -200,8 +200,8 @@ impl Sequencer {
             waiting: Mutex::new(()),
             sealed: Condvar::new(),
             catalog_version: AtomicU64::new(end.0),
-            catalog_tree: alluvium_storage::meta::CATALOG_TREE,
-            pending_frees_tree: alluvium_storage::meta::PENDING_FREES_TREE,
+            catalog_tree: alluvium_storage::page::meta::CATALOG_TREE,
+            pending_frees_tree: alluvium_storage::page::meta::PENDING_FREES_TREE,
             commits: AtomicU64::new(0),
             attached: Mutex::new(HashMap::new()),
             last_attached: AtomicU64::new(end.0),

@@ -5,10 +5,10 @@ use std::sync::atomic::Ordering;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_storage::Lsn;
 use alluvium_storage::batch::Batch;
-use alluvium_storage::redo::redo;
+use alluvium_storage::record::redo::redo;
 
 use super::{Inner, Sequencer};
-use crate::reclamation;
+use crate::cache::reclamation;
 
 impl Sequencer {
     /// Applies a batch to the pages that are in memory, and notes of the others that they have changed. Readers see

@@ -6,9 +6,10 @@
 use alluvium_base::error::Result;
 use alluvium_storage::btree::{self, PageWriter, Prepared, Reclaimed};
 use alluvium_storage::bulk::BulkTree;
-use alluvium_storage::pending_frees::PendingFree;
+use alluvium_storage::page::meta;
+use alluvium_storage::page::pending_frees::PendingFree;
 use alluvium_storage::record::{Record, RedoOp};
-use alluvium_storage::{Lsn, PageNo, TreeId, meta};
+use alluvium_storage::{Lsn, PageNo, TreeId};
 
 use super::commit::refused;
 use super::writer::BatchWriter;

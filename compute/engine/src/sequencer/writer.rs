@@ -9,8 +9,8 @@ use alluvium_storage::page::Page;
 use alluvium_storage::record::RedoOp;
 
 use super::SequencerError;
+use crate::cache::reclamation::Guard;
 use crate::cache::{Change, CopiedPage, PageCache};
-use crate::reclamation::Guard;
 
 /// Exists only while its maker holds the sequencer.
 pub(super) struct BatchWriter<'a> {
@@ -73,7 +73,7 @@ impl PageWriter for BatchWriter<'_> {
                 "page {page} was not in memory, or no memory was left, while a commit was applied"
             ))));
         };
-        alluvium_storage::redo::redo(target, op)
+        alluvium_storage::record::redo::redo(target, op)
             .map_err(|error| SequencerError::Broken(TreeError::Damaged { tree: target.tree(), page, reason: error.0 }))
     }
 }

@@ -13,7 +13,7 @@ use alluvium_base::store::PageProblem;
 use alluvium_pageserver::client::PageError;
 use alluvium_storage::btree::{self, Cursor, PageReader, SpaceCheck, TreeError, TreeVisitor};
 use alluvium_storage::page::Page;
-use alluvium_storage::pending_frees::PendingFree;
+use alluvium_storage::page::pending_frees::PendingFree;
 use alluvium_storage::{Lsn, PageNo, TreeId};
 
 use crate::cache::{CacheError, PageCache};

@@ -18,8 +18,8 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::Interrupt;
 use alluvium_storage::btree::{self, Depth, LeafFinder, PageReader};
 use alluvium_storage::bulk::LeafRebuilder;
+use alluvium_storage::page::pending_frees::PendingFree;
 use alluvium_storage::page::{FLAG_OVERFLOW, MAX_INLINE_VALUE_BYTES, PAGE_SIZE_BYTES};
-use alluvium_storage::pending_frees::PendingFree;
 use alluvium_storage::{PageNo, TreeId};
 
 use super::sink::{LoadError, PageSink};

@@ -17,6 +17,7 @@ mod own_trees;
 mod read;
 mod runs;
 mod sink;
+pub(crate) mod snapshot;
 mod spilling;
 mod statements;
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! [`Trees`]: the trees that a transaction has created and dropped, which no other transaction sees before it commits.
 
-use alluvium_storage::pending_frees::PendingFree;
+use alluvium_storage::page::pending_frees::PendingFree;
 use alluvium_storage::{Lsn, TreeId};
 
 use crate::sequencer::PageRun;

@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use alluvium_storage::spill::{FreeBytes, SpillSpace};
 
+use crate::cache::tiers::MemoryScale;
 use crate::config::{ComputeConfig, SpillBound};
-use crate::tiers::MemoryScale;
 
 /// Memory is claimed in pieces of this at most, so that the common account is not touched with every write.
 const PIECE_BYTES: usize = 64 << 10;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use alluvium_cluster::agent::Agent;
+use alluvium_cluster::instances::agent::Agent;
 use alluvium_cluster::{NodeState, Role};
 use tokio::time::{Instant, sleep, timeout};
 

@@ -37,7 +37,7 @@ pub async fn until(what: &str, condition: impl AsyncFn() -> bool) {
 
 /// Commits a row, and returns the end of the log once it is durable.
 pub async fn commit(primary: &Compute) -> Lsn {
-    let commit = BareCommit::new([(alluvium_storage::meta::CATALOG_TREE, b"key".to_vec(), "value".into())]);
+    let commit = BareCommit::new([(alluvium_storage::page::meta::CATALOG_TREE, b"key".to_vec(), "value".into())]);
     let lsn = tokio::task::block_in_place(|| commit.run(primary)).expect("it commits");
     until("a durable commit", async || primary.positions().2 >= lsn).await;
     lsn

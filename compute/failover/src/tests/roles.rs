@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use alluvium_cluster::agent::{Agent, PRIMARY};
+use alluvium_cluster::instances::agent::{Agent, PRIMARY};
 use alluvium_cluster::{Instance, InstanceType, NodeState, Request, RoleKind, Verb};
 use alluvium_compute::Compute;
 use alluvium_pageserver::cluster::agent::{MAIN_BRANCH, MAIN_NAME};

@@ -23,7 +23,7 @@ use alluvium_base::store::{Interrupt, InterruptReason};
 use alluvium_session::{ActivityState, Fetched, Request, SchedulingClass, Session, Severity, TransactionStatus};
 use alluvium_syntax::ast::ParsedStatement;
 use alluvium_types::MAX_ROW_BYTES;
-use alluvium_types::encoding::Encoding;
+use alluvium_types::text::encoding::Encoding;
 use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::sync::Notify;

@@ -1,6 +1,6 @@
 //! The admin API: instances and operations on them, over HTTP with JSON, in the shape that AlloyDB's users know.
 //!
-//! Each change is an operation that the cluster remembers (see [`alluvium_cluster::operation`]), so that any process that serves this
+//! Each change is an operation that the cluster remembers (see [`alluvium_cluster::instances::operation`]), so that any process that serves this
 //! API can tell its state, and none has to stay alive for it.
 
 mod access;

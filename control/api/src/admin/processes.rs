@@ -1,6 +1,6 @@
 //! The running processes over HTTP.
 
-use alluvium_cluster::events::Event;
+use alluvium_cluster::health::events::Event;
 use axum::extract::{Path, RawQuery, State};
 use axum::http::HeaderMap;
 use serde::Serialize;
@@ -36,7 +36,7 @@ pub(super) struct RunningProcesses {
 pub(super) async fn list_processes(State(admin): Shared, Path(cluster): Path<String>, headers: HeaderMap) -> Answer {
     admin.check(&headers, Scope::Read, &cluster)?;
     let shown = |found| {
-        let alluvium_cluster::processes::Process { tier, name, version, protocol, tokens } = found;
+        let alluvium_cluster::health::processes::Process { tier, name, version, protocol, tokens } = found;
         RunningProcess { tier, name, version, protocol, tokens }
     };
     Ok(json(&RunningProcesses { processes: admin.storage.processes().await?.into_iter().map(shown).collect() }))

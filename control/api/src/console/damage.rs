@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use alluvium_cluster::damage::{Affected, DamagedObject};
 use alluvium_cluster::health::Problem;
+use alluvium_cluster::health::damage::{Affected, DamagedObject};
 use alluvium_storage::object::finding::Outcome;
 use axum::extract::{Path, RawQuery, State};
 use axum::http::HeaderMap;

@@ -1,6 +1,6 @@
 //! Events over HTTP.
 
-use alluvium_cluster::events::{MAX_EVENTS, Severity};
+use alluvium_cluster::health::events::{MAX_EVENTS, Severity};
 use axum::extract::{Path, RawQuery, State};
 use axum::http::HeaderMap;
 use serde::Serialize;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use alluvium_cluster::events::Severity;
+use alluvium_cluster::health::events::Severity;
 use alluvium_cluster::health::{self, MISSING, Tier};
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};

@@ -26,7 +26,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_cluster::health::Health;
-use alluvium_cluster::monitor::Monitor;
+use alluvium_cluster::health::monitor::Monitor;
 use alluvium_cluster::{Computes, Storage, TierClient};
 pub(crate) use assets::router as assets;
 use async_trait::async_trait;

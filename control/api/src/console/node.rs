@@ -29,7 +29,7 @@ pub enum Question {
     Signal { branch: String, session: Signal, terminate: bool },
     /// Answered with [`super::Tables`], or null if the branch is not served there.
     Tables { branch: String, database: String },
-    /// Answered with the [`alluvium_cluster::damage::Affected`] relations of some ranges of pages, or null if the branch is not served there.
+    /// Answered with the [`alluvium_cluster::health::damage::Affected`] relations of some ranges of pages, or null if the branch is not served there.
     Affected { branch: String, pages: Vec<(u64, u64)> },
     /// Answered with the first intervals that end after this time (seconds since 1970); an empty list if there are none.
     History { after: u64 },

@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_cluster::damage::record_reports;
+use alluvium_cluster::health::damage::record_reports;
 use alluvium_logstore::archive::{
     ARCHIVE_KEY, ArchiveId, Lineage, PointNote, RANGE_PREFIX, RECOVERY_OBJECT, RecoveryError, RecoveryObject,
     archived_ranges, check_piece, identity_key, parse_piece_key, piece_key, request_check,

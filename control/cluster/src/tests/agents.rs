@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use crate::agent::{Agent, PRIMARY};
+use crate::instances::agent::{Agent, PRIMARY};
 use crate::*;
 
 struct World {

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::plan::{Snapshot, Step};
-use crate::record::{Instance, InstanceType, Node, NodeState, invalid_id};
+use crate::instances::plan::{Snapshot, Step};
+use crate::instances::record::{Instance, InstanceType, Node, NodeState, invalid_id};
 
 const ANY: &[InstanceType] = &[InstanceType::Primary, InstanceType::ReadPool];
 

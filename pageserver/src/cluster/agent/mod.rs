@@ -25,8 +25,8 @@ use super::store_identity::other_log;
 use super::zones::Zoning;
 use crate::host::PageHost;
 use crate::metrics as names;
-use crate::owner::OwnerError;
 use crate::server::StartError;
+use crate::shard::owner::OwnerError;
 
 /// How often a server tells that it lives, and looks at the others.
 pub const BEAT: Duration = Duration::from_millis(500);

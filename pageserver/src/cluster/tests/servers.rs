@@ -110,7 +110,7 @@ impl PageClient for Reached {
         self.host()?.commit_at(branch, moment).await
     }
 
-    async fn usage(&self, branch: BranchId, shard: ShardId) -> Result<crate::usage::ShardUsage, PageError> {
+    async fn usage(&self, branch: BranchId, shard: ShardId) -> Result<crate::shard::usage::ShardUsage, PageError> {
         self.host()?.usage(branch, shard).await
     }
 
@@ -278,7 +278,7 @@ async fn siblings_hold_the_log_of_a_branch_that_begins_later() {
     // The parent's log is let go by the flush of its last batch.
     let config = PageServerConfig { buffer_age: Duration::from_millis(100), ..config() };
     let host = PageHost::new(config, fixture.store.clone(), fixture.log.clone());
-    let parent = crate::branch_history::BranchHistory::root(BRANCH);
+    let parent = crate::shard::branch_history::BranchHistory::root(BRANCH);
     for shard in layout.ids() {
         host.attach(&parent, shard, layout).await.expect("free");
     }
@@ -302,7 +302,7 @@ async fn siblings_hold_the_log() {
     let mut fixture = Fixture::new(402, 40);
     let layout = ShardLayout::new(3, 1).expect("within the limits");
     let host = PageHost::new(config(), fixture.store.clone(), fixture.log.clone());
-    let branch_history = crate::branch_history::BranchHistory::root(BRANCH);
+    let branch_history = crate::shard::branch_history::BranchHistory::root(BRANCH);
     host.attach(&branch_history, ShardId(1), layout).await.expect("free");
     fixture.workload.run(&fixture.log, 200);
     eventually("the shard reports", async || fixture.log.consumers(BRANCH).len() == 3).await;

@@ -11,9 +11,9 @@ use alluvium_storage::{BranchId, Lsn, ShardId};
 use uuid::Uuid;
 
 use super::servers::{Cluster, wait_until_served};
-use crate::branch_history::BranchHistory;
 use crate::cluster::branches::{BranchPoint, Branches, NewBranch};
-use crate::owner::ManifestOwner;
+use crate::shard::branch_history::BranchHistory;
+use crate::shard::owner::ManifestOwner;
 use crate::tests::workload::{BRANCH, Workload};
 use crate::tests::{check_pages, eventually};
 

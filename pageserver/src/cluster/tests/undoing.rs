@@ -14,7 +14,6 @@ use futures::stream::BoxStream;
 use parking_lot::Mutex;
 
 use super::servers::{Cluster, Metadata, wait_until_served};
-use crate::branch_history::BranchHistory;
 use crate::cluster::branches::{BranchPoint, Branches, NewBranch};
 use crate::cluster::descendants::{Descendants, Kept, RegisteredDescendants};
 use crate::cluster::directory::Directory;
@@ -22,6 +21,7 @@ use crate::cluster::record::{BranchRecord, HorizonRecord};
 use crate::compaction::{Retention, plan_garbage};
 use crate::config::PageServerConfig;
 use crate::host::PageHost;
+use crate::shard::branch_history::BranchHistory;
 use crate::tests::workload::BRANCH;
 use crate::tests::{Fixture, config, eventually};
 

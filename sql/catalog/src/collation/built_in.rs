@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use alluvium_types::collation::{VERSION, locale};
-use alluvium_types::functions::information::BOOTSTRAP_ROLE_OID;
+use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 
 use super::{C, Collation, DEFAULT, Provider};
 use crate::{Oid, PG_CATALOG_OID};

@@ -6,7 +6,7 @@ mod built_in;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_types::collation::{Collator, VERSION, case, locale};
-use alluvium_types::functions::collation::is_collatable;
+use alluvium_types::functions::strings::collation::is_collatable;
 use alluvium_types::text::quote_identifier;
 use alluvium_types::{BaseType, DataType};
 use serde::{Deserialize, Serialize};
@@ -246,7 +246,7 @@ impl super::View {
     }
 }
 
-impl super::object::Object {
+impl super::persistence::object::Object {
     /// Its OID, if it gives values of the database another collation than the byte order of C.UTF-8.
     pub(crate) fn with_collation(&self, database: Oid) -> Option<Oid> {
         let (oid, has_one) = match self {

@@ -135,7 +135,7 @@ pub const EXTENSION_SCHEMA: &str = "#extension";
 
 /// Whether `citext` has a function or an aggregate of this name.
 pub fn has_citext_variant(name: &str) -> bool {
-    matches!(name, "min" | "max") || alluvium_types::functions::citext::has_function(name)
+    matches!(name, "min" | "max") || alluvium_types::functions::extensions::citext::has_function(name)
 }
 
 /// The schema that marks an operator of an extension.

@@ -36,7 +36,7 @@ use alluvium_syntax::ast::{
     self, ColumnRef, Expr, ExprKind, FunctionName, Literal, Query, RelationRef, Step, TypeName,
 };
 use alluvium_syntax::{Print, Visitor, Walk};
-use alluvium_types::custom::element_of_array;
+use alluvium_types::data_type::custom::element_of_array;
 use alluvium_types::functions::extensions::{extension_of_function, extension_of_type};
 pub use condition::{Condition, condition_query, has_subquery};
 pub use deparse::Deparser;

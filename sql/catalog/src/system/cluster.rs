@@ -7,7 +7,7 @@ use alluvium_types::{Datum, Inet, Interval, Numeric};
 
 use super::SystemContext;
 use super::rows::{Rows, acl_items, oid_array, regtype_array, row, system_views, text_array_or_null};
-use crate::acl::Securable;
+use crate::security::acl::Securable;
 use crate::{READ_ALL_STATS_OID, Relation, Role};
 
 system_views! { "pg_catalog"

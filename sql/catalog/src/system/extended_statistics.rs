@@ -8,7 +8,9 @@ use alluvium_types::{Array, DataType, Datum, text};
 use super::SystemContext;
 use super::listings::{amend_statistics, schema};
 use super::rows::{Rows, char_array, int2_vector, name_array, row, system_views, text_array_or_null};
-use crate::extended_statistics::{ExtendedStatistics, KeySet, StatisticsObject, TableStatisticsObject, keys_in};
+use crate::relations::extended_statistics::{
+    ExtendedStatistics, KeySet, StatisticsObject, TableStatisticsObject, keys_in,
+};
 
 system_views! { "pg_catalog"
     3381 pg_statistic_ext = pg_statistic_ext {

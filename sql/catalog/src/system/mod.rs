@@ -4,9 +4,7 @@
 //! types, and a function from a [`SystemContext`] to rows.
 
 mod cluster;
-mod composites;
 mod depend;
-mod domains;
 mod empty;
 mod extended_statistics;
 mod extensions;
@@ -17,24 +15,18 @@ mod operator_classes;
 mod policies;
 mod privileges;
 mod relations;
-mod routine_usage;
 mod routines;
 mod rows;
-mod standard_empty;
-pub(crate) mod standard_functions;
-mod standard_objects;
-mod standard_routines;
 mod statistics;
 pub(crate) mod text_search;
 mod triggers;
 mod types;
-mod user_routines;
 mod wanted;
 
 use alluvium_base::error::Result;
 use alluvium_base::store::Store;
 use alluvium_types::functions::EvalContext;
-use alluvium_types::functions::information::SystemInformation;
+use alluvium_types::functions::system::information::SystemInformation;
 use alluvium_types::{DataType, Row};
 pub(super) use cluster::{DEFAULT_TABLESPACE, TABLESPACES};
 pub use relations::SEQUENCE_COLUMNS;
@@ -154,12 +146,12 @@ static VIEWS: &[&[SystemView]] = &[
     empty::VIEWS,
     extensions::VIEWS,
     information_schema::VIEWS,
-    standard_routines::VIEWS,
-    routine_usage::VIEWS,
-    standard_objects::VIEWS,
-    composites::VIEWS,
-    domains::VIEWS,
-    standard_empty::VIEWS,
+    information_schema::standard_routines::VIEWS,
+    information_schema::routine_usage::VIEWS,
+    information_schema::standard_objects::VIEWS,
+    information_schema::composites::VIEWS,
+    information_schema::domains::VIEWS,
+    information_schema::standard_empty::VIEWS,
 ];
 
 /// All system views.

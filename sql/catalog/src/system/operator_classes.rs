@@ -1,7 +1,7 @@
 //! Access methods and operator classes: `pg_am`, `pg_opclass`, `pg_opfamily`, `pg_amop`.
 
 use alluvium_base::error::Result;
-use alluvium_types::functions::oids::operator_oids;
+use alluvium_types::functions::framework::oids::operator_oids;
 use alluvium_types::{BaseType, DataType, TYPES};
 
 use super::SystemContext;

@@ -6,7 +6,7 @@ use super::SystemContext;
 use super::listings::schema;
 use super::rows::{Rows, name_array, oid_array, row, system_views};
 use crate::PolicyCommand;
-use crate::acl::PUBLIC_ROLE;
+use crate::security::acl::PUBLIC_ROLE;
 use crate::stored::Definition;
 
 system_views! { "pg_catalog"

@@ -4,7 +4,7 @@ use alluvium_base::error::Result;
 
 use super::SystemContext;
 use super::rows::{Rows, acl_items, row, system_views};
-use crate::acl::Securable;
+use crate::security::acl::Securable;
 
 system_views! { "pg_catalog"
     826 pg_default_acl = pg_default_acl {

@@ -9,7 +9,7 @@ use super::operator_classes::{GIST, operator_class};
 use super::rows::{
     Rows, ToDatum, acl_items, int2_array, int2_vector, oid_vector, row, system_views, text_array_or_null,
 };
-use crate::acl::Securable;
+use crate::security::acl::Securable;
 use crate::{
     Catalog, Column, Composite, CustomType, Deferral, INFORMATION_SCHEMA_OID, IndexMethod, Oid, PG_CATALOG_OID,
     PUBLIC_SCHEMA_OID, Relation, Table, TableIndex, class,
@@ -416,7 +416,7 @@ fn exclusion_operators(index: &TableIndex) -> alluvium_types::Datum {
         let data_type = index.attribute(column).1;
         let resolved = alluvium_types::functions::Overloads::builtin(symbol).operator(Some(data_type), data_type).ok();
         resolved
-            .and_then(|found| alluvium_types::functions::oids::operator_oids(symbol, found.function.args()))
+            .and_then(|found| alluvium_types::functions::framework::oids::operator_oids(symbol, found.function.args()))
             .map_or(0, |found| found.oid)
     }))
 }

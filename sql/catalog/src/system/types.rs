@@ -2,15 +2,15 @@
 
 use alluvium_base::error::Result;
 use alluvium_types::cast::{CastContext, cast_context};
-use alluvium_types::functions::oids::{TypeFunctions, function_oid, type_functions};
+use alluvium_types::functions::framework::oids::{TypeFunctions, function_oid, type_functions};
 use alluvium_types::{BaseType, DataType, Datum, TYPES, row_array_oid, row_type_oid};
 
 use super::SystemContext;
 use super::operator_classes::operator_class;
 use super::relations::{by_value, type_layout};
 use super::rows::{Rows, ToDatum, acl_items, row, system_views};
-use crate::acl::Securable;
 use crate::collation::Provider;
+use crate::security::acl::Securable;
 use crate::{CustomTypeKind, Domain, Oid, PG_CATALOG_OID};
 
 system_views! { "pg_catalog"
@@ -284,7 +284,7 @@ pub(super) fn cast_function(from: DataType, to: DataType) -> Option<u32> {
 }
 
 fn pg_cast(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    super::user_routines::add_casts(context, rows);
+    super::routines::user_routines::add_casts(context, rows);
     for ((from, to), oid) in casts().zip(FIRST_CAST_OID..) {
         if [from, to].iter().any(|side| !context.catalog.has_builtin_type(None, *side)) {
             continue;

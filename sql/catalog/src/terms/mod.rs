@@ -11,7 +11,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::KeyRange;
 use alluvium_storage::key::{KeyOrder, KeyReader, MalformedKey, put_bytes};
 use alluvium_types::codec::encode_key;
-use alluvium_types::functions::trigram::{self, Trigram};
+use alluvium_types::functions::extensions::trigram::{self, Trigram};
 use alluvium_types::text_search::{Query, Vector};
 use alluvium_types::{DataType, Datum};
 pub use search::TermSearch;

@@ -1,10 +1,11 @@
 //! Translation of an operator and a value into the terms that a row must have.
 
 use alluvium_base::error::Result;
-use alluvium_types::functions::trigram::{self, Measure};
+use alluvium_types::functions::extensions::trigram::{self, Measure};
 use alluvium_types::functions::{Comparison, EvalContext, Intrinsic as I};
+use alluvium_types::scalars::ltree;
 use alluvium_types::text_search::{Node, Operator, Query};
-use alluvium_types::{BaseType, Category, DataType, Datum, ltree};
+use alluvium_types::{BaseType, Category, DataType, Datum};
 
 use super::interval::{EMPTY, Interval};
 use super::{KEPT_BYTES, Term, TermClass, distinct, key_term, limited, of_trigram, stored_bytes};
@@ -136,7 +137,7 @@ impl TermClass {
             ),
             (Self::Trigrams, I::RegexMatch | I::RegexIMatch, expression) => TermSearch::all(
                 trigram::of_regular_expression(
-                    alluvium_types::functions::collation::unmarked(expression).as_str().unwrap_or_default(),
+                    alluvium_types::functions::strings::collation::unmarked(expression).as_str().unwrap_or_default(),
                 )
                 .iter()
                 .map(of_trigram)

@@ -1,7 +1,7 @@
 //! The rows of the catalog tree: round trips and damage.
 
-use alluvium_catalog::extended_statistics::{Combination, ExtendedStatistics, FunctionalDependency};
-use alluvium_catalog::object::{Object, ObjectKey, ObjectKind, decode_row};
+use alluvium_catalog::persistence::object::{Object, ObjectKey, ObjectKind, decode_row};
+use alluvium_catalog::relations::extended_statistics::{Combination, ExtendedStatistics, FunctionalDependency};
 use alluvium_types::DataType;
 
 use super::*;

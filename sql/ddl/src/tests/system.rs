@@ -191,7 +191,7 @@ fn definitions() {
     let session = sample();
     let catalog = session.catalog();
     let eval = EvalContext::detached();
-    let call = |function: F, args: &[Datum]| match information_functions::call(
+    let call = |function: F, args: &[Datum]| match alluvium_catalog::functions::information_functions::call(
         function,
         args,
         &catalog,

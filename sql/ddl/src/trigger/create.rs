@@ -10,11 +10,11 @@ use alluvium_catalog::{
 };
 use alluvium_syntax::ast::{self, CreateTrigger};
 use alluvium_types::DataType;
-use alluvium_types::functions::oids::function_oid;
+use alluvium_types::functions::framework::oids::function_oid;
 
 use super::{duplicate, find};
-use crate::alter_table::position;
-use crate::constraint::find_constraint;
+use crate::constraints::constraint::find_constraint;
+use crate::tables::alter_table::position;
 use crate::transaction::{DdlTransaction, qualified, system_relation, undefined_relation};
 
 /// CREATE TRIGGER.

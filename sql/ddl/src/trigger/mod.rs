@@ -4,7 +4,7 @@ mod create;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
-use alluvium_catalog::object::Object;
+use alluvium_catalog::persistence::object::Object;
 use alluvium_catalog::{Firing, Oid, Relation, Table, Trigger, TriggerEvent, TriggerTiming, View, class};
 use alluvium_executor::TriggerCall;
 use alluvium_syntax::ast::{AlterObject, FiringMode, ObjectAction, ObjectAddress, TriggerSelection};

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError};
 use alluvium_catalog::Catalog;
 use alluvium_planner::plan::{Expr, Node, Plan, Subquery, SubqueryKind};
-use alluvium_types::functions::{Builtin, FunctionRef, Intrinsic, Volatility, operand};
+use alluvium_types::functions::framework::operand;
+use alluvium_types::functions::{Builtin, FunctionRef, Intrinsic, Volatility};
 use alluvium_types::{BaseType, DataType, Datum};
 
 use super::{Compiler, Scope};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use alluvium_base::error::Result;
 use alluvium_planner::plan::{self, Expr, IndexRange, Plan, Subquery, SubqueryKind};
 use alluvium_types::Datum;
-use alluvium_types::functions::operand;
+use alluvium_types::functions::framework::operand;
 
 use super::Compiler;
 use crate::CompiledExpr;

@@ -501,7 +501,7 @@ impl Compiler {
 /// The operand of a sort key.
 fn keyed(expr: &Expr) -> Option<&Expr> {
     match expr {
-        Expr::Call { function, args, .. } if function.is(&alluvium_types::functions::collation::SORT_KEY) => {
+        Expr::Call { function, args, .. } if function.is(&alluvium_types::functions::strings::collation::SORT_KEY) => {
             args.first()
         }
         _ => None,

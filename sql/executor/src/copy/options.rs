@@ -2,7 +2,7 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_syntax::ast::{OptionValue, UtilityOption};
-use alluvium_types::encoding::Encoding;
+use alluvium_types::text::encoding::Encoding;
 
 /// How rows are written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

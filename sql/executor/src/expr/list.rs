@@ -2,7 +2,7 @@
 
 use alluvium_base::error::Result;
 use alluvium_types::Datum;
-use alluvium_types::hash::{RowSet, row_bytes};
+use alluvium_types::value::hash::{RowSet, row_bytes};
 
 use super::CompiledExpr;
 use crate::Context;

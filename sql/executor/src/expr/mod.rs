@@ -9,6 +9,8 @@ mod eval;
 mod in_set;
 mod integer;
 mod list;
+pub(crate) mod row_program;
+pub(crate) mod simple_expr;
 mod subquery;
 
 use std::sync::Arc;
@@ -76,7 +78,7 @@ pub(crate) enum CompiledExpr {
         branches: Box<[(CompiledExpr, CompiledExpr)]>,
         otherwise: Option<Box<CompiledExpr>>,
     },
-    /// See [`alluvium_types::functions::operand`].
+    /// See [`alluvium_types::functions::framework::operand`].
     WithOperand {
         slot: usize,
         value: Box<CompiledExpr>,

@@ -6,7 +6,7 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_types::functions::FunctionRef;
-use alluvium_types::hash::{RowSet, hash_row, row_bytes};
+use alluvium_types::value::hash::{RowSet, hash_row, row_bytes};
 use alluvium_types::{DataType, Datum, Row};
 
 use super::CompiledExpr;

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use alluvium_base::error::Result;
 use alluvium_types::Row;
 
-use super::index_scan::Searched;
-use super::scan::RowOutput;
+use super::scans::index_scan::Searched;
+use super::scans::scan::RowOutput;
 use super::{Factory, Node, Operator};
 use crate::Context;
 use crate::read_ahead::RowsAhead;

@@ -6,7 +6,7 @@ use alluvium_base::error::Result;
 use alluvium_types::functions::TableFunctionRef;
 use alluvium_types::{Datum, Record, Row, RowType};
 
-use super::function_scan::{FunctionRows, start};
+use super::scans::function_scan::{FunctionRows, start};
 use super::{Factory, Node, Operator};
 use crate::{CompiledExpr, Context};
 

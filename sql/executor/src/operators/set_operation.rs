@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::Result;
 use alluvium_planner::plan::SetOperation;
-use alluvium_types::hash::{RowSet, hash_row};
+use alluvium_types::value::hash::{RowSet, hash_row};
 use alluvium_types::{Datum, Row};
 
 use super::{Factory, Node, Operator};

@@ -10,7 +10,7 @@ use alluvium_base::store::RowLockMode;
 use alluvium_catalog::{Oid, Table, TriggerEvent};
 use alluvium_planner::plan::PolicyCheck;
 use alluvium_types::functions::{member_locator_of, split_member_locator};
-use alluvium_types::hash::row_bytes;
+use alluvium_types::value::hash::row_bytes;
 use alluvium_types::{Datum, Row};
 use hashbrown::HashMap;
 

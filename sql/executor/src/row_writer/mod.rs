@@ -14,6 +14,8 @@
 
 mod members;
 mod read_ahead;
+pub(crate) mod references;
+pub(crate) mod uniqueness;
 
 use std::sync::Arc;
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::Result;
 use alluvium_storage::spill::BlockFile;
-use alluvium_types::hash::{RowSet, hash_row};
+use alluvium_types::value::hash::{RowSet, hash_row};
 use alluvium_types::{Datum, Row};
 use foldhash::quality::FixedState;
 

@@ -10,7 +10,7 @@ use alluvium_base::error::{Result, SqlError};
 use alluvium_storage::key::KeyOrder;
 use alluvium_storage::spill::{Merge, Run, RunWriter, SpillSpace};
 use alluvium_types::Datum;
-use alluvium_types::hash::{RowSet, hash_row};
+use alluvium_types::value::hash::{RowSet, hash_row};
 use sha2::{Digest, Sha256};
 
 use super::sort_key::put_key;

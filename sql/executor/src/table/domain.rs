@@ -4,8 +4,9 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::{Catalog, Check, CustomType, Domain, Oid};
 use alluvium_planner::binder::{ScalarColumns, bind_scalar};
 use alluvium_planner::stored::detached_context;
+use alluvium_types::data_type::custom;
 use alluvium_types::functions::EvalContext;
-use alluvium_types::{DataType, Datum, custom};
+use alluvium_types::{DataType, Datum};
 
 use crate::RowProgram;
 

@@ -3,10 +3,10 @@
 //! Each occurrence of a relation is opened with the ids of its columns; references to columns note their ids. Accesses
 //! inside a view are kept separately, because they are checked against the view's owner.
 
-use alluvium_catalog::acl::Privileges;
+use alluvium_catalog::security::acl::Privileges;
 use alluvium_catalog::{Access, Oid, Privilege, View};
 
-use super::scalar::{ColumnId, Scalar};
+use crate::logical::scalar::{ColumnId, Scalar};
 
 /// An occurrence of a relation.
 #[derive(Clone, Debug)]

@@ -6,62 +6,15 @@
 //! reference is just a column of another level.
 
 mod access;
-mod builtin_form;
-mod call;
-mod coerce;
+pub(crate) mod calls;
 mod collation;
-mod comparison;
-mod composite;
-mod conflict;
-pub(crate) mod constant;
-mod data_types;
 mod definition;
-mod derived_locks;
-mod dml;
-mod expr;
-mod from;
-mod group;
-mod hypothetical;
-mod insert;
-pub mod logical;
-mod merge;
-mod named_args;
+pub(crate) mod expressions;
 mod names;
-mod notation;
-mod operand;
-mod order;
-mod output_names;
-mod overloads;
-mod part;
-mod query;
-mod record_function;
-mod recursion;
-mod resolve;
-mod returning;
-mod routine_call;
-mod routine_choice;
-mod routine_inline;
-mod row;
+pub(crate) mod queries;
 mod row_security;
-mod rows_from;
-mod same;
-pub mod scalar;
-mod scalar_entry;
-mod search_cycle;
-mod select;
-mod sequence;
-mod set_operation;
-mod special;
-mod sql_json;
-mod subquery;
-mod table_sample;
-mod trigger;
-mod user_cast;
-mod value_list;
 mod variables;
-mod window;
-mod with;
-mod write_target;
+pub(crate) mod writes;
 
 use std::sync::Arc;
 
@@ -70,24 +23,24 @@ use alluvium_base::store::TableLockMode;
 use alluvium_catalog::{Access, Oid, Table};
 use alluvium_syntax::ast::{Dml, Pos};
 use alluvium_types::{DataType, RowType};
-pub(crate) use coerce::fold_cast;
+pub(crate) use calls::resolve::{add_int8, equal_operator, unnest};
+pub use calls::routine_call::{procedure_query, scalar_function};
 pub use collation::OutputCollation;
 pub(crate) use collation::is_key_of;
-pub(crate) use comparison::same_type_operator;
-pub use conflict::deferrable_arbiter;
-pub use data_types::{built_in_type, data_type_of, existing_built_in_type};
 pub use definition::Definer;
+pub(crate) use expressions::coerce::fold_cast;
+pub(crate) use expressions::comparison::same_type_operator;
+pub use expressions::data_types::{built_in_type, data_type_of, existing_built_in_type};
+pub(crate) use expressions::scalar_entry::bind_over_row;
+pub use expressions::scalar_entry::{ScalarColumns, bind_scalar, collation_over_row};
 use hashbrown::HashMap;
-use logical::Rel;
 pub use names::CURSOR_LOCATOR;
-pub(crate) use resolve::{add_int8, equal_operator, unnest};
-pub use routine_call::{procedure_query, scalar_function};
-use scalar::{ColumnId, Scalar};
-pub(crate) use scalar_entry::bind_over_row;
-pub use scalar_entry::{ScalarColumns, bind_scalar, collation_over_row};
-pub(crate) use trigger::bind_trigger_condition;
 pub use variables::{Variable, VariableConflict, VariableScope, VariableValues, Variables};
+pub use writes::conflict::deferrable_arbiter;
+pub(crate) use writes::trigger::bind_trigger_condition;
 
+use crate::logical::rel::Rel;
+use crate::logical::scalar::{ColumnId, Scalar};
 use crate::{PlanContext, StatementKind};
 
 #[derive(Clone, Debug)]
@@ -234,12 +187,12 @@ pub struct Binder<'c> {
     relations: Vec<Oid>,
     accesses: access::Accesses,
     policies: row_security::Policies,
-    inlining: routine_inline::Inlining,
+    inlining: calls::routine_inline::Inlining,
     writes: bool,
     /// See [`Bound::needs_values`].
     needs_values: bool,
     /// CTEs in scope, innermost last.
-    ctes: Vec<with::CteEntry>,
+    ctes: Vec<queries::with::CteEntry>,
     next_cte: usize,
     /// The next free slot for a shared operand.
     next_operand: i32,
@@ -274,7 +227,7 @@ impl<'c> Binder<'c> {
             relations: Vec::new(),
             accesses: access::Accesses::default(),
             policies: row_security::Policies::default(),
-            inlining: routine_inline::Inlining::default(),
+            inlining: calls::routine_inline::Inlining::default(),
             writes: false,
             needs_values: false,
             ctes: Vec::new(),
@@ -302,7 +255,7 @@ impl<'c> Binder<'c> {
             Dml::Merge(_) => StatementKind::Merge,
         };
         self.at_top_level = true;
-        self.inlining.calls_left = routine_inline::MAX_INLINED_CALLS;
+        self.inlining.calls_left = calls::routine_inline::MAX_INLINED_CALLS;
         let query = self.dml(statement, None)?;
         self.finish(query, kind)
     }

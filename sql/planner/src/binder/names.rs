@@ -8,8 +8,8 @@ use alluvium_syntax::ast::Window;
 use alluvium_types::functions::{FunctionRef, MEMBER_POSITION, MEMBER_TABLE, ROW_POSITION};
 use alluvium_types::{DataType, Datum};
 
-use super::logical::{Scan, SetCall, WindowCall};
-use super::scalar::{Aggregate, ColumnId, Scalar};
+use crate::logical::rel::{Scan, SetCall, WindowCall};
+use crate::logical::scalar::{Aggregate, ColumnId, Scalar};
 use crate::plan::RowNames;
 
 /// The transaction id of PostgreSQL that is older than all others.
@@ -366,7 +366,7 @@ impl Scope<'_> {
         let mut scope = Some(self);
         while let Some(level) = scope {
             if let Some(item) = level.namespace.item(None, name) {
-                return Ok(Some(Found::Row(super::row::row_of(item))));
+                return Ok(Some(Found::Row(super::expressions::row::row_of(item))));
             }
             scope = level.parent;
         }

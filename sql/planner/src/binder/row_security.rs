@@ -10,9 +10,9 @@ use alluvium_syntax::ast::Expr;
 use alluvium_types::{DataType, Datum};
 
 use super::Binder;
-use super::logical::{Merge, MergeAction, Rel, Scan};
 use super::names::{Clause, Item, ItemColumns, Level, Namespace, Scope};
-use super::scalar::{ColumnId, Scalar};
+use crate::logical::rel::{Merge, MergeAction, Rel, Scan};
+use crate::logical::scalar::{ColumnId, Scalar};
 use crate::plan::{PolicyCheck, RowCheck};
 
 /// The binder's state for row-level security.

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::Oid;
 use alluvium_syntax::ast::{ColumnRef, Ident};
-use alluvium_types::functions::collation::is_collatable;
+use alluvium_types::functions::strings::collation::is_collatable;
 use alluvium_types::{DataType, Datum, RowType};
 
 use super::Binder;
 use super::names::Scope;
-use super::scalar::Scalar;
+use crate::logical::scalar::Scalar;
 
 /// The meaning of a name that is both a variable and a column.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -178,7 +178,7 @@ fn is_column(column: &ColumnRef, scope: &Scope<'_>) -> Result<bool> {
                 .is_err_and(|error| error.state() == SqlState::UNDEFINED_COLUMN)
     };
     Ok(match column.parts.as_slice() {
-        parts if column.star => super::row::starred_item(parts, scope).is_ok(),
+        parts if column.star => super::expressions::row::starred_item(parts, scope).is_ok(),
         [name] => scope.unqualified(&name.name)?.is_some(),
         [relation, name] => qualified(None, relation, name),
         [.., schema, relation, name] => qualified(Some(schema), relation, name),

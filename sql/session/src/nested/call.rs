@@ -8,8 +8,8 @@ use alluvium_types::functions::{Routine, RoutineBody};
 use alluvium_types::{Datum, Row};
 
 use super::{Nested, NestedRows, NestedStatement};
-use crate::prepared::CachedPlan;
 use crate::routines::Invocation;
+use crate::statements::prepared::CachedPlan;
 
 impl CachedPlan {
     /// The procedure whose arguments the plan evaluates.

@@ -10,9 +10,9 @@ use alluvium_types::Datum;
 use super::utility::command_name;
 use super::{Nested, NestedRows, NestedStatement, Rows, Snapshot, not_volatile};
 use crate::SessionContext;
-use crate::cursor::{CursorOptions, CursorQuery, Fetching};
-use crate::open_cursors::Cursor;
-use crate::prepared::is_plannable;
+use crate::cursors::cursor::{CursorOptions, CursorQuery, Fetching};
+use crate::cursors::open_cursors::Cursor;
+use crate::statements::prepared::is_plannable;
 
 /// Keeps a cursor open for a loop, and closes it when dropped.
 pub(super) struct Pin {

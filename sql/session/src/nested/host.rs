@@ -15,8 +15,8 @@ use alluvium_types::{DataType, Datum, Row};
 
 use super::{Nested, NestedRows, NestedStatement};
 use crate::Severity;
-use crate::cursor::Fetching;
-use crate::prepared::CachedPlan;
+use crate::cursors::cursor::Fetching;
+use crate::statements::prepared::CachedPlan;
 
 fn statement_of(handle: &Handle) -> &NestedStatement {
     handle.downcast_ref().expect("the handle is one of a statement")

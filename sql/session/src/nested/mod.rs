@@ -27,10 +27,10 @@ use parking_lot::Mutex;
 
 pub(crate) use self::call::procedure_columns;
 pub(crate) use self::procedural::{Instances, in_source};
-use super::cursor::{CursorQuery, Fetching};
-use super::plan_dependencies::PlanEnvironment;
-use super::prepared::{CachedPlan, is_plannable};
+use super::cursors::cursor::{CursorQuery, Fetching};
 use super::runner::{Runner, Savepoint, Source};
+use super::statements::plan_dependencies::PlanEnvironment;
+use super::statements::prepared::{CachedPlan, is_plannable};
 use super::{Prepared, RowSink, Session};
 
 /// The data that nested statements see.

@@ -13,9 +13,9 @@ use hashbrown::HashMap;
 use parking_lot::Mutex;
 
 use super::{Nested, Snapshot};
-use crate::plan_dependencies::PlanEnvironment;
 use crate::routines::Invocation;
 use crate::runner::Runner;
+use crate::statements::plan_dependencies::PlanEnvironment;
 
 /// Routines whose plans a session keeps.
 const MAX_ROUTINES: usize = 4096;

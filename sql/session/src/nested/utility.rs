@@ -10,11 +10,11 @@ use alluvium_types::{Datum, Row};
 
 use super::{Nested, NestedRows, NestedStatement, Parameters, Rows, Snapshot, not_volatile};
 use crate::Fetched;
-use crate::constraint_update::constraint_update;
-use crate::current_of::current_of;
-use crate::cursor::Fetching;
-use crate::portal::State;
-use crate::prepared::NamedStatement;
+use crate::cursors::current_of::current_of;
+use crate::cursors::cursor::Fetching;
+use crate::statements::portal::State;
+use crate::statements::prepared::NamedStatement;
+use crate::utility::constraint_update::constraint_update;
 use crate::utility::{Utility, changes_transaction, explained_execute, result_columns};
 
 impl Nested<'_> {
@@ -36,14 +36,14 @@ impl Nested<'_> {
         let runner = self.runner.clone();
         let context = &runner.context;
         if context.frames.is_confined() && !is_allowed_when_restricted(&parsed.ast) {
-            return Err(crate::identity::restricted(&format!("execute {}", command_name(parsed))));
+            return Err(crate::security::identity::restricted(&format!("execute {}", command_name(parsed))));
         }
         match &parsed.ast {
             Statement::Transaction(_) => {
                 return Err(SqlError::unsupported(format!("{} as a statement of a routine", command_name(parsed))));
             }
             Statement::Do(code) => {
-                let _frame = context.enter(crate::frames::FrameKind::Routine(None));
+                let _frame = context.enter(crate::security::frames::FrameKind::Routine(None));
                 self.inner(true).run_do(code, &parsed.source)?;
             }
             Statement::Call(_) => return self.call(statement, values.clone()).map(|(_, rows)| rows),
@@ -82,7 +82,7 @@ impl Nested<'_> {
             Statement::Set(Set { action: SetAction::Transaction(modes), .. }) => {
                 let switch = |on: bool| if on { "on" } else { "off" };
                 let settings = [
-                    ("transaction_isolation", modes.isolation.map(crate::block::isolation_name)),
+                    ("transaction_isolation", modes.isolation.map(crate::transactions::block::isolation_name)),
                     ("transaction_read_only", modes.read_only.map(switch)),
                     ("transaction_deferrable", modes.deferrable.map(switch)),
                 ];

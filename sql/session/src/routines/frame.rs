@@ -5,7 +5,7 @@ use alluvium_catalog::Function;
 use alluvium_settings::Scope;
 
 use crate::SessionContext;
-use crate::frames::{FrameGuard, FrameKind, FrameRole};
+use crate::security::frames::{FrameGuard, FrameKind, FrameRole};
 
 impl SessionContext {
     /// Runs the body of a routine with its role and settings. 54001 when calls nest too deeply.

@@ -22,8 +22,8 @@ use alluvium_types::functions::EvalContext;
 use alluvium_types::{Datum, Row};
 
 use super::SessionContext;
-use super::deferred::DeferredMark;
-use super::prepared::CachedPlan;
+use super::statements::prepared::CachedPlan;
+use super::transactions::deferred::DeferredMark;
 
 /// See the module. All state is in the session's context.
 #[derive(Clone)]

@@ -10,12 +10,12 @@ use alluvium_catalog::{BuiltinTrigger, Oid};
 use alluvium_executor::{AfterTriggers, TransitionTables, TriggerCall};
 use alluvium_types::Row;
 use alluvium_types::functions::FunctionRows;
-use alluvium_types::functions::information::TransitionTable;
+use alluvium_types::functions::system::information::TransitionTable;
 pub(crate) use deferred::{DeferredTriggers, TriggerMark};
 
 use crate::SessionContext;
-use crate::frames::FrameKind;
 use crate::runner::Runner;
+use crate::security::frames::FrameKind;
 
 /// A trigger that is running.
 pub(crate) struct RunningTrigger {

@@ -1,29 +1,21 @@
 //! The grammar, by recursive descent: each production is a method of `Parser`.
 
-mod call;
 mod copy;
 mod cursor;
 mod ddl;
 mod dml;
 mod expr;
 mod from;
-mod json;
 mod name;
-mod operand;
 mod option;
 mod plpgsql;
-mod policy;
 mod query;
-mod routine;
 mod setting;
-mod special;
 mod statement;
 mod transaction;
-mod trigger;
 mod type_name;
 mod unsupported;
 mod utility;
-mod window;
 
 use alluvium_base::error::Result;
 pub use plpgsql::parse_plpgsql;

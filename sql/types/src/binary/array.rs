@@ -43,7 +43,7 @@ pub(super) fn decode(bytes: &[u8], data_type: DataType, context: &EvalContext) -
     if total > (rest.len() / 4) as u64 {
         return Err(malformed(data_type));
     }
-    let _reserved = crate::value_limit::reserve_elements(total as usize)?;
+    let _reserved = crate::value::limit::reserve_elements(total as usize)?;
     let mut elements = Vec::with_capacity(total as usize);
     for _ in 0..total {
         alluvium_base::supervision::poll()?;

@@ -52,13 +52,13 @@ fn decode_bare(bytes: &[u8], data_type: DataType, context: &EvalContext) -> Resu
         },
         Bpchar => Datum::Bpchar(utf8(bytes)?.into()),
         Citext => Datum::Citext(utf8(bytes)?.into()),
-        Hstore => Datum::Jsonb(Arc::new(super::hstore::decode(bytes).ok_or_else(|| malformed(data_type))?)),
+        Hstore => Datum::Jsonb(Arc::new(super::scalars::hstore::decode(bytes).ok_or_else(|| malformed(data_type))?)),
         Bool => Datum::Bool(fixed::<1>(bytes, data_type)?[0] != 0),
         Float4 => Datum::Float4(f32::from_be_bytes(fixed(bytes, data_type)?)),
         Float8 => Datum::Float8(f64::from_be_bytes(fixed(bytes, data_type)?)),
         Numeric => Datum::Numeric(numeric::decode(bytes)?),
         Bytea => Datum::Bytea(Bytes::copy_from_slice(bytes)),
-        Tid => Datum::Bytea(super::tid::decode(bytes, context)?.ok_or_else(|| malformed(data_type))?),
+        Tid => Datum::Bytea(super::scalars::tid::decode(bytes, context)?.ok_or_else(|| malformed(data_type))?),
         Date => match i32::from_be_bytes(fixed(bytes, data_type)?) {
             days @ (i32::MIN | i32::MAX | MIN_DATE_DAYS..=MAX_DATE_DAYS) => Datum::Date(days),
             _ => return Err(SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, "date out of range")),
@@ -116,7 +116,7 @@ fn decode_bare(bytes: &[u8], data_type: DataType, context: &EvalContext) -> Resu
             }
             Datum::Bits(Arc::new(BitString::new(length, bits.to_vec())))
         }
-        Enum => super::custom::parse_label(utf8(bytes)?, data_type, context)?,
+        Enum => super::data_type::custom::parse_label(utf8(bytes)?, data_type, context)?,
         base if let Some(of) = base.extension() => of.datum((of.receive)(bytes).ok_or_else(|| malformed(data_type))?),
         Record if data_type.custom != 0 => array::decode_record(bytes, data_type, context)?,
         base if base.range_subtype().is_some() || base.is_custom_range() => range::decode(bytes, data_type, context)?,
@@ -195,7 +195,7 @@ pub fn encode(value: &Datum, data_type: DataType, context: &EvalContext, out: &m
         Datum::Float4(value) => out.extend_from_slice(&value.to_be_bytes()),
         Datum::Float8(value) => out.extend_from_slice(&value.to_be_bytes()),
         Datum::Numeric(value) => numeric::encode(value, out),
-        Datum::Bytea(tid) if data_type.base == BaseType::Tid => super::tid::encode(tid, context, out),
+        Datum::Bytea(tid) if data_type.base == BaseType::Tid => super::scalars::tid::encode(tid, context, out),
         Datum::Bytea(bytes) => put(bytes, out)?,
         Datum::Interval(value) => {
             out.extend_from_slice(&value.microseconds.to_be_bytes());
@@ -203,7 +203,7 @@ pub fn encode(value: &Datum, data_type: DataType, context: &EvalContext, out: &m
             out.extend_from_slice(&value.months.to_be_bytes());
         }
         Datum::Uuid(value) => out.extend_from_slice(value.as_slice()),
-        Datum::Jsonb(value) if data_type.base == BaseType::Hstore => super::hstore::encode(value, out),
+        Datum::Jsonb(value) if data_type.base == BaseType::Hstore => super::scalars::hstore::encode(value, out),
         Datum::Jsonb(document) => {
             let mut text = String::new();
             json::format(document, &mut text)?;
@@ -225,7 +225,7 @@ pub fn encode(value: &Datum, data_type: DataType, context: &EvalContext, out: &m
             out.extend_from_slice(value.bytes());
         }
         Datum::Enum(position) => {
-            out.extend_from_slice(super::custom::label(*position, data_type.base_oid(), context).as_bytes());
+            out.extend_from_slice(super::data_type::custom::label(*position, data_type.base_oid(), context).as_bytes());
         }
         Datum::Range(ranges) => range::encode(ranges, data_type, context, out)?,
         Datum::Array(array) => array::encode(array, data_type.element().unwrap_or(array.element), context, out)?,

@@ -7,6 +7,7 @@ mod arithmetic;
 mod calendar;
 mod format;
 mod interval;
+pub(crate) mod interval_fields;
 mod interval_format;
 mod parse;
 mod tokens;

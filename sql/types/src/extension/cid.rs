@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use super::{ExtensionType, Order};
-use crate::functions::define::scalar;
+use crate::functions::framework::define::scalar;
 use crate::{BaseType, Category, DataType, Datum, TypeInfo};
 
 /// `cid`. Its only operator is `=`.

@@ -1,10 +1,10 @@
-//! The types of the extension `ltree`. See [`crate::ltree`]. Their binary format is a version number and the text.
+//! The types of the extension `ltree`. See [`crate::scalars::ltree`]. Their binary format is a version number and the text.
 
 use alluvium_base::error::Result;
 
 use super::{ExtensionType, Order};
 use crate::functions::comparisons;
-use crate::ltree::{self, functions, pattern, word_query};
+use crate::scalars::ltree::{self, functions, pattern, word_query};
 use crate::{BaseType, DataType, TypeInfo};
 
 const VERSION: u8 = 1;

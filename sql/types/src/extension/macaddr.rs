@@ -7,7 +7,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use super::{Cast, ExtensionType, Order};
 use crate::cast::CastContext;
 use crate::functions::comparisons;
-use crate::functions::define::scalar;
+use crate::functions::framework::define::scalar;
 use crate::text::invalid_input;
 use crate::{BaseType, Category, DataType, Datum, TypeInfo};
 

@@ -8,7 +8,7 @@ use alluvium_base::error::Result;
 
 use super::{Cast, ExtensionType, Order};
 use crate::cast::CastContext;
-use crate::functions::define::{scalar, session, unexpected};
+use crate::functions::framework::define::{scalar, session, unexpected};
 use crate::functions::{EvalContext, FunctionRows, SessionFunction as F, TableFunction, comparisons};
 use crate::text::invalid_input;
 use crate::{BaseType, Category, DataType as T, Datum, TypeInfo};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::Result;
 
-use super::define::typed;
+use super::framework::define::typed;
 use super::{EvalContext, ScalarFunction};
 use crate::{Array, BaseType, DataType as T, Datum};
 

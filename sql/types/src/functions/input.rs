@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 
-use super::define::{boolean, scalar, string};
+use super::framework::define::{boolean, scalar, string};
 use super::{EvalContext, ScalarFunction, TableFunction};
 use crate::{Array, BaseType, DataType as T, Datum, text};
 
@@ -63,7 +63,7 @@ fn modifier(context: &EvalContext, numbers: &Datum, base: BaseType) -> Result<Da
     let Datum::Array(numbers) = numbers else { return Err(SqlError::internal("an array is expected")) };
     let number = |written: &Datum| match written {
         Datum::Null => Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "typmod array must not contain nulls")),
-        written => super::define::int4(&text::parse(string(written)?, T::INT4, context)?),
+        written => super::framework::define::int4(&text::parse(string(written)?, T::INT4, context)?),
     };
     T::new(base).modifier_of(&numbers.elements.iter().map(number).collect::<Result<Vec<_>>>()?).map(Datum::Int4)
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{SqlError, SqlState};
 
-use super::define::{scalar, typed};
+use super::framework::define::{scalar, typed};
 use super::{FunctionRef, ScalarFunction};
 use crate::{BaseType, DataType as T, Datum, Record};
 
@@ -13,7 +13,7 @@ const ANY: T = T::new(BaseType::Any);
 /// `(row).column`: the row, and the column's position.
 static FIELD: ScalarFunction = scalar("column of", &[T::RECORD, T::INT4], ANY, |_, args| match args {
     [Datum::Record(record), Datum::Int4(at)] => record.values.get(*at as usize).cloned().ok_or_else(stale_row),
-    _ => Err(super::define::unexpected(&args[0])),
+    _ => Err(super::framework::define::unexpected(&args[0])),
 });
 
 /// The internal function for `(row).column`; not callable by name.
@@ -72,7 +72,7 @@ pub fn row_null_test(negated: bool) -> FunctionRef {
 fn same_image(args: &[Datum]) -> alluvium_base::error::Result<bool> {
     match args {
         [Datum::Record(left), Datum::Record(right)] => Ok(crate::rows_identical(&left.values, &right.values)),
-        _ => Err(super::define::unexpected(&args[0])),
+        _ => Err(super::framework::define::unexpected(&args[0])),
     }
 }
 
@@ -82,7 +82,7 @@ static WITH_FIELD: ScalarFunction = typed("with field", &[T::RECORD, T::INT4, AN
         Datum::Record(record) => Record::clone(record),
         _ => Record::of_nulls(context.row_type(types[0])?),
     };
-    let at = super::define::int4(&args[1])? as usize;
+    let at = super::framework::define::int4(&args[1])? as usize;
     if at >= record.values.len() {
         return Err(stale_row());
     }

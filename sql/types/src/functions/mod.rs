@@ -1,110 +1,60 @@
 //! Functions, operators and aggregates: signatures, resolution of calls, and implementations.
 //!
-//! Built-in functions are entries of static tables, one for each topic ([`registry`]). Others are [`Routine`]s. A call is resolved
+//! Built-in functions are entries of static tables, one for each topic ([`framework::registry`]). Others are [`Routine`]s. A call is resolved
 //! among the [`Overloads`] that the catalog finds for its name, and bound trees and plans hold the result as a [`FunctionRef`].
 
-mod administration;
-mod advisory;
 pub mod aggregates;
-pub mod array;
-mod array_order;
-pub mod assign;
-mod binary_string;
-mod bits;
-mod byte_string;
-mod check;
-pub mod citext;
-pub mod collation;
-mod crypt;
+pub mod containers;
 mod datetime;
-pub mod define;
-mod detached;
-mod distance;
-mod document_path;
+pub mod documents;
 mod enumeration;
 pub mod extensions;
-mod format_datetime;
-mod format_number;
-mod format_settings;
+pub mod framework;
 #[cfg(test)]
 mod golden_tests;
 mod hash;
-mod hierarchy;
-mod hstore;
-pub mod information;
 mod input;
-mod intrinsic;
-mod json;
-mod json_build;
-mod json_member;
-mod json_nulls;
-mod json_path;
-mod jsonpath;
-mod math;
 mod misc;
-mod money;
 mod network;
-pub mod oids;
-pub mod operand;
+pub(crate) mod numbers;
 mod operators;
-mod overloads;
-mod parse_datetime;
-pub mod pattern;
-mod polymorphic;
-mod privileges;
-mod random;
-mod range;
-mod reference;
-mod regexp;
-pub mod registry;
-mod resolve;
-mod routine;
-mod series;
-mod session;
-mod session_function;
-pub mod sql_json;
-pub(crate) mod string;
-mod string_format;
-mod trigger;
-pub mod trigram;
-pub(crate) mod unaccent;
-mod unicode;
+pub mod strings;
+pub mod system;
 mod uuids;
-pub mod variadic;
 
 use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 
-pub use administration::{NAME_CHARACTER, ROW_POSITION};
 use alluvium_base::error::Result;
+pub use containers::range::construct_range;
 pub use datetime::extract::unit_name;
-pub use document_path::DocumentPath;
-pub use format_settings::{FormatSettings, Formats};
+pub use documents::document_path::DocumentPath;
+pub use documents::json_build::to_jsonb;
+pub use documents::json_member::member_function;
+pub use documents::jsonpath::path_pattern;
+pub use framework::format_settings::{FormatSettings, Formats};
+pub use framework::intrinsic::{Comparison, Intrinsic};
+pub use framework::overloads::Overloads;
+pub use framework::polymorphic::Polymorphic;
+pub use framework::reference::{AggregateRef, Builtin, FunctionKind, FunctionRef, Signature, TableFunctionRef};
+pub use framework::resolve::{Resolved, common_type};
+pub use framework::routine::{AggregateSteps, Routine, RoutineBody};
 pub use hash::{has_partition_hash, partition_hash};
-pub use hierarchy::{
-    MEMBER_LOCATOR, MEMBER_POSITION, MEMBER_TABLE, member_locator, member_locator_of, split_member_locator,
-};
-pub use intrinsic::{Comparison, Intrinsic};
-pub use json_build::to_jsonb;
-pub use json_member::member_function;
-pub use jsonpath::path_pattern;
 pub use misc::{defined_field_function, domain_function, field_assignment, field_function, row_null_test};
+pub use numbers::random::Generator;
 pub use operators::comparison::comparisons;
 pub use operators::datetime::{add_intervals, date_to_timestamp, divide_interval, scale_interval};
 pub use operators::other::{concatenate_arrays, with_element};
 pub use operators::text::like;
-pub use overloads::Overloads;
-pub use polymorphic::Polymorphic;
-pub use random::Generator;
-pub use range::construct_range;
-pub use reference::{AggregateRef, Builtin, FunctionKind, FunctionRef, Signature, TableFunctionRef};
-pub use resolve::{Resolved, common_type};
-pub use routine::{AggregateSteps, Routine, RoutineBody};
-pub use session::IDENTITY_NEXT;
-pub use session_function::SessionFunction;
+pub use system::administration::{NAME_CHARACTER, ROW_POSITION};
+pub use system::hierarchy::{
+    MEMBER_LOCATOR, MEMBER_POSITION, MEMBER_TABLE, member_locator, member_locator_of, split_member_locator,
+};
+pub use system::session::IDENTITY_NEXT;
+pub use system::session_function::SessionFunction;
 
 use crate::datetime::DateStyle;
-use crate::encoding::Encoding;
+use crate::text::encoding::Encoding;
 use crate::{BaseType, DataType, Datum, Row, TypeLookup};
 
 /// The context in which functions are evaluated. The session fills it once a statement.
@@ -255,8 +205,8 @@ pub trait SessionFunctions: Send + Sync {
         Err(alluvium_base::error::SqlError::unsupported("alluvium_check without a session"))
     }
     /// Data for system views that is not in the catalog.
-    fn system_information(&self) -> &dyn information::SystemInformation {
-        &information::NoSystemInformation
+    fn system_information(&self) -> &dyn system::information::SystemInformation {
+        &system::information::NoSystemInformation
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 
 use super::ScalarFunction;
-use super::define::{int4, int8, scalar, unexpected};
+use super::framework::define::{int4, int8, scalar, unexpected};
 use crate::{DataType as T, Datum, Inet};
 
 fn inet(value: &Datum) -> Result<&Inet> {

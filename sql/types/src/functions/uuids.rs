@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use alluvium_base::error::{Result, SqlError, SqlState};
 
 use super::datetime::UNIX_EPOCH_SHIFT_US;
-use super::define::{interval, scalar, unexpected};
+use super::framework::define::{interval, scalar, unexpected};
 use super::{EvalContext, ScalarFunction};
 use crate::datetime::{SECOND_US, add_interval_in_zone};
 use crate::{DataType as T, Datum};

@@ -2,6 +2,7 @@
 
 mod array;
 mod bytea;
+pub mod encoding;
 pub mod keywords;
 mod names;
 mod numbers;
@@ -20,8 +21,10 @@ pub use bytea::{format_hex, parse_bytea};
 pub use names::{format_type_oid, quote_identifier, split_qualified_name, type_by_name, type_of_oid};
 pub use numbers::{format_float4, format_float8, parse_float4, parse_float8, parse_integer};
 
+use super::data_type::custom;
 use super::numeric::Numeric;
-use super::{BaseType, BitString, DataType, Datum, Inet, custom, datetime, json, money};
+use super::scalars::money;
+use super::{BaseType, BitString, DataType, Datum, Inet, datetime, json};
 use crate::functions::EvalContext;
 
 /// Longest name, in bytes.
@@ -70,7 +73,7 @@ fn parse_bare(text: &str, data_type: DataType, context: &EvalContext) -> Result<
         Text | Varchar | Unknown | PgNodeTree | Refcursor | Cstring => Datum::Text(checked(text)?.into()),
         Bpchar => Datum::Bpchar(checked(text)?.into()),
         Citext => Datum::Citext(checked(text)?.into()),
-        Hstore => Datum::Jsonb(Arc::new(super::hstore::parse(checked(text)?)?)),
+        Hstore => Datum::Jsonb(Arc::new(super::scalars::hstore::parse(checked(text)?)?)),
         Name => Datum::Text(truncate_name(checked(text)?).into()),
         InternalChar => Datum::Text(single_character(checked(text)?).into()),
         Bool => Datum::Bool(parse_bool(text)?),
@@ -78,7 +81,7 @@ fn parse_bare(text: &str, data_type: DataType, context: &EvalContext) -> Result<
         Float8 => Datum::Float8(parse_float8(text)?),
         Float4 => Datum::Float4(parse_float4(text)?),
         Bytea => Datum::Bytea(parse_bytea(text)?),
-        Tid => Datum::Bytea(super::tid::parse(text, context)?),
+        Tid => Datum::Bytea(super::scalars::tid::parse(text, context)?),
         Date => Datum::Date(datetime::parse_date(text, context)?),
         Time => Datum::Time(datetime::parse_time(text, context)?),
         Timestamp => Datum::Timestamp(datetime::parse_timestamp(text, context)?),
@@ -214,7 +217,7 @@ pub fn format(value: &Datum, data_type: DataType, context: &EvalContext, out: &m
         Datum::Numeric(value) => {
             let _ = write!(out, "{value}");
         }
-        Datum::Bytea(key) if data_type.base == BaseType::Tid => super::tid::format(key, out),
+        Datum::Bytea(key) if data_type.base == BaseType::Tid => super::scalars::tid::format(key, out),
         Datum::Bytea(bytes) if context.formats.now().escapes_bytea => {
             format_escape(bytes, |byte| matches!(byte, b' '..=b'~'), out)?
         }
@@ -228,7 +231,7 @@ pub fn format(value: &Datum, data_type: DataType, context: &EvalContext, out: &m
             let mut buffer = uuid::Uuid::encode_buffer();
             out.push_str(uuid::Uuid::from_bytes(**value).hyphenated().encode_lower(&mut buffer));
         }
-        Datum::Jsonb(value) if data_type.base == BaseType::Hstore => super::hstore::format(value, out)?,
+        Datum::Jsonb(value) if data_type.base == BaseType::Hstore => super::scalars::hstore::format(value, out)?,
         Datum::Jsonb(value) => json::format(value, out)?,
         Datum::Oid(oid) => names::format_object(*oid, data_type.base, context, out),
         Datum::PgLsn(lsn) => {

@@ -171,7 +171,7 @@ pub fn format_type_oid(oid: u32, modifier: i32, context: &EvalContext) -> String
     match type_of_oid(oid, context) {
         Some(data_type) => data_type.with_modifier(modifier).full_name(context),
         None if oid == 0 => "-".into(),
-        None => crate::custom::UNKNOWN_TYPE.into(),
+        None => crate::data_type::custom::UNKNOWN_TYPE.into(),
     }
 }
 

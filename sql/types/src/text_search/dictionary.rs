@@ -8,8 +8,8 @@ use rust_stemmers::{Algorithm, Stemmer};
 use serde::{Deserialize, Serialize};
 
 use super::invalid_parameter;
-use crate::functions::string::lower;
-use crate::functions::unaccent::unaccent;
+use crate::functions::extensions::unaccent::unaccent;
+use crate::functions::strings::string::lower;
 
 /// The languages that have a stemmer, with the OIDs of their configurations. That of the dictionary is one less.
 pub(super) const LANGUAGES: &[(&str, Algorithm, u32)] = &[

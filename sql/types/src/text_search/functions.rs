@@ -16,7 +16,7 @@ use super::rank::{self, DEFAULT_WEIGHTS, Weights};
 use super::vector::{MAX_POSITIONS, Position, WEIGHTS, build, weight_of};
 use super::{Operator, Query, Vector, invalid_parameter, json, query, rewrite, statistics};
 use crate::extension::text_search::{TSQUERY, TSVECTOR};
-use crate::functions::define::{array, float8, int4, jsonb, oid, scalar, string};
+use crate::functions::framework::define::{array, float8, int4, jsonb, oid, scalar, string};
 use crate::functions::{EvalContext, FunctionRows, ScalarFunction, TableFunction};
 use crate::text::split_qualified_name;
 use crate::{Array, BaseType, DataType as T, Datum, Row};

@@ -15,7 +15,7 @@ use super::parser::TokenType as T;
 use super::vector::Position;
 use super::{Operand, Query, invalid_parameter};
 use crate::functions::EvalContext;
-use crate::functions::define::int4;
+use crate::functions::framework::define::int4;
 use crate::{DataType, text};
 
 /// The last argument of `ts_headline`.

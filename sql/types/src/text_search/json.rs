@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::analyzer::{Analyzer, vector_of};
 use super::invalid_parameter;
-use crate::functions::define::string;
+use crate::functions::framework::define::string;
 use crate::{Datum, json};
 
 /// The kinds of scalars in a document.

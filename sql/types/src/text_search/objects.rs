@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::dictionary::{Dictionary, LANGUAGES, Template, stop_words};
 use super::parser::{TOKEN_TYPES, TokenType as T};
 use crate::functions::EvalContext;
-use crate::functions::information::BOOTSTRAP_ROLE_OID;
+use crate::functions::system::information::BOOTSTRAP_ROLE_OID;
 use crate::text::{quote_identifier, split_qualified_name};
 
 /// `pg_ts_parser.oid` of `default`, the only parser.

@@ -6,7 +6,7 @@ use super::lexeme_counts::LexemeCounts;
 use super::vector::weight_of;
 use super::{Query, Vector, invalid_parameter, rewrite};
 use crate::extension::text_search::{TSQUERY, TSVECTOR};
-use crate::functions::define::string;
+use crate::functions::framework::define::string;
 use crate::functions::{EvalContext, FunctionRows};
 use crate::{BaseType, DataType, Datum};
 

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use alluvium_pageserver::client::{GetPage, PageClient, PageError, Priority};
 use alluvium_storage::batch::{BatchEncoder, MIN_PART_BYTES};
 use alluvium_storage::btree::{Cursor, PageWriter, Reclaimed, TreeError, reclaim_step, write_sorted};
-use alluvium_storage::meta::{self, CATALOG_TREE};
 use alluvium_storage::page::Page;
+use alluvium_storage::page::meta::{self, CATALOG_TREE};
 use alluvium_storage::record::RedoOp;
-use alluvium_storage::redo::redo;
+use alluvium_storage::record::redo::redo;
 use alluvium_storage::{BranchId, Lsn, PageNo, TreeId};
 use bytes::Bytes;
 

@@ -4,14 +4,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use alluvium_logstore::client::filter::{Filtering, Pieces, StreamFilter, filtered, unfiltered};
 use alluvium_logstore::client::{
     Asker, BranchStatus, EpochGrant, LogChunk, LogClient, LogError, MetadataClient, MetadataSnapshot, MetadataValue,
     SwapOutcome,
 };
-use alluvium_logstore::command::Command;
-use alluvium_logstore::filter::{Filtering, Pieces, StreamFilter, filtered, unfiltered};
 use alluvium_logstore::state_machine::Outcome;
-use alluvium_pageserver::stream_filter::PageFiltering;
+use alluvium_logstore::state_machine::command::Command;
+use alluvium_pageserver::ingest::stream_filter::PageFiltering;
 use alluvium_storage::{BranchId, Epoch, Lsn};
 use async_trait::async_trait;
 use bytes::Bytes;

@@ -1,4 +1,4 @@
-//! The oracle: every page at every LSN, from replaying the log with `alluvium_storage::redo`. Page servers are compared with
+//! The oracle: every page at every LSN, from replaying the log with `alluvium_storage::record::redo`. Page servers are compared with
 //! this.
 
 use std::collections::BTreeMap;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use alluvium_storage::batch::BatchDecoder;
 use alluvium_storage::page::Page;
-use alluvium_storage::redo::redo;
+use alluvium_storage::record::redo::redo;
 use alluvium_storage::{BranchId, Epoch, Lsn, PageNo};
 use bytes::Bytes;
 

@@ -10,10 +10,10 @@ use std::sync::Arc;
 
 use alluvium_storage::batch::{BatchEncoder, MIN_PART_BYTES};
 use alluvium_storage::btree::{Cursor, PageReader, PageWriter, TreeError, check_space, check_tree, get, write_sorted};
-use alluvium_storage::meta::{self, CATALOG_TREE, PENDING_FREES_TREE};
 use alluvium_storage::page::Page;
+use alluvium_storage::page::meta::{self, CATALOG_TREE, PENDING_FREES_TREE};
 use alluvium_storage::record::RedoOp;
-use alluvium_storage::redo::redo;
+use alluvium_storage::record::redo::redo;
 use alluvium_storage::{Lsn, PageNo};
 use bytes::Bytes;
 

@@ -94,7 +94,7 @@ impl StoreWatch {
                 self.manifest(branch, shard, manifest);
             }
             Key::Layer(.., name) => {
-                if name.sequence >= alluvium_pageserver::owner::FIRST_PART {
+                if name.sequence >= alluvium_pageserver::shard::owner::FIRST_PART {
                     self.parts.insert(key.to_owned(), bytes.clone());
                 }
                 assert!(before.is_none_or(|before| before == crc), "{key}: written twice, with other bytes");

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use alluvium_storage::batch::{BatchEncoder, MIN_PART_BYTES};
 use alluvium_storage::page::{EntryBytes, Page};
 use alluvium_storage::record::RedoOp;
-use alluvium_storage::redo::redo;
+use alluvium_storage::record::redo::redo;
 use alluvium_storage::{Lsn, PageNo, TreeId};
 use bytes::Bytes;
 

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use alluvium_logstore::command::Command;
-use alluvium_logstore::identity::node_id;
-use alluvium_logstore::members::Member;
+use alluvium_logstore::cluster::identity::node_id;
+use alluvium_logstore::cluster::members::Member;
+use alluvium_logstore::state_machine::command::Command;
 use alluvium_storage::BranchId;
 
 use super::{Event, MOST_NODES, World};

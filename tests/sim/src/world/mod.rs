@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use alluvium_logstore::client::{LogChunk, LogError};
-use alluvium_logstore::cluster_join::{Admission, Entrance, PeerAnswer, admit, enter};
-use alluvium_logstore::command::Command;
-use alluvium_logstore::identity::node_id;
-use alluvium_logstore::members::Member;
+use alluvium_logstore::cluster::identity::node_id;
+use alluvium_logstore::cluster::join::{Admission, Entrance, PeerAnswer, admit, enter};
+use alluvium_logstore::cluster::members::Member;
 use alluvium_logstore::node::ClusterView;
+use alluvium_logstore::state_machine::command::Command;
 use alluvium_storage::{BranchId, Lsn};
 use protobuf::Message as _;
 use raft::eraftpb::Message;

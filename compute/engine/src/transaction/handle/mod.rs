@@ -14,7 +14,7 @@ use alluvium_base::store::{
     AdvisoryKey, BulkLoader, CursorMark, Interrupt, IsolationLevel, RowLockMode, SavepointId, TableLockMode,
     Transaction, TransactionOptions, WaitPolicy,
 };
-use alluvium_storage::pending_frees::PendingFree;
+use alluvium_storage::page::pending_frees::PendingFree;
 use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -28,12 +28,12 @@ use super::statements::OpenStatements;
 use super::writes::{TreeWrites, Write, Writes};
 use super::{large, read};
 use crate::engine::Engine;
-use crate::group_commit::LastWrite;
 use crate::lock::{Acquired, LockModes, LockName, OwnerId};
+use crate::log::group_commit::LastWrite;
 use crate::sequencer::{Commit, CommitTree, PageRun};
 use crate::serializable::ReadSet;
-use crate::snapshot::Snapshot;
 use crate::standby::GatePass;
+use crate::transaction::snapshot::Snapshot;
 
 /// See the module.
 pub(crate) struct EngineTransaction {

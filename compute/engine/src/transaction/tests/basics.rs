@@ -430,7 +430,8 @@ fn what_aborts_and_drops_leave_over_is_given_back() {
         }
         let engine = world.compute.engine();
         engine.block_durable(engine.positions.applied()).expect("durable");
-        let meta = world.pages.page_at(alluvium_storage::meta::META_PAGE, engine.positions.durable()).expect("meta");
+        let meta =
+            world.pages.page_at(alluvium_storage::page::meta::META_PAGE, engine.positions.durable()).expect("meta");
         (meta.next_page().0, meta.free_total())
     };
     let (size, free) = settle(&world);

@@ -6,7 +6,7 @@ use std::thread;
 
 use alluvium_base::store::{IsolationLevel, RowLockMode, WaitPolicy};
 use alluvium_storage::page::Page;
-use alluvium_storage::redo::redo;
+use alluvium_storage::record::redo::redo;
 use alluvium_storage::testing::{decode_log, replay};
 use alluvium_storage::{BranchId, Lsn, PageNo, TreeId, btree};
 use bytes::Bytes;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use alluvium_base::error::Result;
 use alluvium_storage::key::KeyOrder;
 use alluvium_types::functions::{AggregateRef, AggregateState};
-use alluvium_types::hash::{RowSet, hash_row};
+use alluvium_types::value::hash::{RowSet, hash_row};
 use alluvium_types::{DataType, Datum, Row};
 
 use crate::memory::hashed_bytes;

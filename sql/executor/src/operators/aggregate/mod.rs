@@ -5,7 +5,7 @@ mod call;
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
-use alluvium_types::hash::{RowSet, hash_row};
+use alluvium_types::value::hash::{RowSet, hash_row};
 use alluvium_types::{Datum, Row};
 pub(crate) use call::AggregateFunctionCode;
 use call::{CallInput, CallOutput, CallState, GroupedRow};

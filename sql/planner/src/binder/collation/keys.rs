@@ -2,9 +2,9 @@
 
 use alluvium_types::Datum;
 use alluvium_types::collation::{Collator, Rule};
-use alluvium_types::functions::collation::{KEY_VALUE, SORT_KEY};
+use alluvium_types::functions::strings::collation::{KEY_VALUE, SORT_KEY};
 
-use crate::binder::scalar::Scalar;
+use crate::logical::scalar::Scalar;
 
 impl Scalar {
     /// The operand and the collator, if it is the sort key of a text or of an array of texts.

@@ -13,17 +13,17 @@ mod scalars;
 use alluvium_base::error::{Result, SqlError};
 use alluvium_catalog::{Catalog, Oid, PG_CATALOG_OID, collation};
 use alluvium_syntax::ast::{CollationName, Expr};
-use alluvium_types::functions::collation::{is_collatable, not_collatable};
-use alluvium_types::functions::define::scalar;
+use alluvium_types::functions::framework::define::scalar;
+use alluvium_types::functions::strings::collation::{is_collatable, not_collatable};
 use alluvium_types::functions::{FunctionRef, ScalarFunction};
 use alluvium_types::{BaseType, DataType, Datum};
 use derivation::Derivation;
 pub(crate) use keys::is_key_of;
 
 use super::names::Scope;
-use super::scalar::{ColumnId, Scalar};
 use super::{Binder, Query};
 use crate::PlanContext;
+use crate::logical::scalar::{ColumnId, Scalar};
 
 /// A value with a collation: the value, the collation's OID, and whether it is explicit.
 static MARKER: ScalarFunction =

@@ -11,8 +11,8 @@ use alluvium_types::functions::Intrinsic;
 use super::derivation::{Derivation, Strength};
 use super::may_hold_text;
 use super::scalars::{Need, Pass, key_value};
-use crate::binder::logical::{Cte, Rel, WindowFunction};
-use crate::binder::scalar::{Aggregate, ColumnId, Order, Scalar};
+use crate::logical::rel::{Cte, Rel, WindowFunction};
+use crate::logical::scalar::{Aggregate, ColumnId, Order, Scalar};
 use crate::plan::SetOperation;
 
 /// Computed columns with their expressions.

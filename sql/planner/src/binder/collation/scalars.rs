@@ -6,10 +6,10 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::collation::{self, Rules};
 use alluvium_catalog::{Catalog, Oid};
 use alluvium_types::collation::{Rule, case, key_type};
-use alluvium_types::functions::collation::{
+use alluvium_types::functions::framework::operand::{OPERAND, WITH_OPERAND};
+use alluvium_types::functions::strings::collation::{
     ASCII_PATTERN, CollationUse, INDETERMINATE, KEY_VALUE, LOWER, NONDETERMINISTIC, SORT_KEY, is_collatable,
 };
-use alluvium_types::functions::operand::{OPERAND, WITH_OPERAND};
 use alluvium_types::functions::{Builtin, FunctionRef, Intrinsic, Overloads, Routine, ScalarFunction, field_function};
 use alluvium_types::{BaseType, DataType, Datum};
 use hashbrown::{HashMap, HashSet};
@@ -17,8 +17,9 @@ use hashbrown::{HashMap, HashSet};
 use super::derivation::{Derivation, Strength};
 use super::{MARKER, OutputCollation, catalog_of, may_hold_text};
 use crate::PlanContext;
-use crate::binder::scalar::{ColumnId, Scalar, Subquery, SubqueryKind};
-use crate::binder::{Columns, constant, fold_cast};
+use crate::binder::expressions::constant;
+use crate::binder::{Columns, fold_cast};
+use crate::logical::scalar::{ColumnId, Scalar, Subquery, SubqueryKind};
 
 /// The comparisons that are made between values.
 #[derive(Clone, Copy, PartialEq)]
@@ -413,7 +414,7 @@ impl<'a> Pass<'a> {
                 keys.push((*id, read));
             }
         }
-        *query = std::mem::replace(query, crate::binder::logical::Rel::unit()).mapped(keys);
+        *query = std::mem::replace(query, crate::logical::rel::Rel::unit()).mapped(keys);
         Derivation::None
     }
 }

@@ -11,9 +11,10 @@ use alluvium_types::functions::FunctionKind;
 use alluvium_types::{BaseType, DataType};
 
 use super::number;
-use crate::binder::overloads::Operator;
-use crate::binder::scalar::Scalar;
-use crate::binder::{Binder, resolve};
+use crate::binder::Binder;
+use crate::binder::calls::overloads::Operator;
+use crate::binder::calls::resolve;
+use crate::logical::scalar::Scalar;
 
 /// Operands with the types that they are converted to.
 type Casts<'e> = Vec<(&'e Expr, DataType)>;
@@ -177,7 +178,7 @@ impl Binder<'_> {
                     other => other,
                 };
                 let Scalar::Subquery(subquery) = subquery else { return None };
-                let crate::binder::scalar::SubqueryKind::Quantified { operators, .. } = &subquery.kind else {
+                let crate::logical::scalar::SubqueryKind::Quantified { operators, .. } = &subquery.kind else {
                     return None;
                 };
                 if let ExprKind::Row { fields, .. } = &left.kind {

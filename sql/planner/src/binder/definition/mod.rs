@@ -20,11 +20,11 @@ use alluvium_syntax::{Print, VisitorMut, Walk};
 use alluvium_types::DataType;
 pub(super) use recorder::{EntryId, Recorder};
 
-use super::logical::Scan;
 use super::names::{Clause, Level, Namespace, Scope};
-use super::scalar::Scalar;
 use super::{Binder, ScalarColumns};
 use crate::PlanContext;
+use crate::logical::rel::Scan;
+use crate::logical::scalar::Scalar;
 
 /// The circumstances in which a definition is bound.
 #[derive(Clone, Copy, Debug)]

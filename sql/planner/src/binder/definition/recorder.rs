@@ -17,11 +17,12 @@ use alluvium_types::{BaseType, DataType, Datum};
 use hashbrown::{HashMap, HashSet};
 
 use super::{Definer, entry_number, number};
-use crate::binder::logical::Rel;
+use crate::binder::Binder;
 use crate::binder::names::{Found, Item, ItemColumns, Namespace, Scope};
-use crate::binder::output_names::output_name;
-use crate::binder::scalar::{ColumnId, Scalar};
-use crate::binder::{Binder, select};
+use crate::binder::queries::output_names::output_name;
+use crate::binder::queries::select;
+use crate::logical::rel::Rel;
+use crate::logical::scalar::{ColumnId, Scalar};
 
 /// The mark of an entry of FROM in a definition.
 #[derive(Clone, Copy, Debug)]
@@ -470,7 +471,7 @@ impl Binder<'_> {
         scope: &Scope<'_>,
     ) -> Result<()> {
         let (Some(recorder), Some(number)) = (&mut self.recorder, number(pos)) else { return Ok(()) };
-        let entry = |parts: &[Ident]| crate::binder::row::starred_item(parts, scope).ok();
+        let entry = |parts: &[Ident]| crate::binder::expressions::row::starred_item(parts, scope).ok();
         let stored = match (recorder.syntax_of(scalar), written.parts.as_slice()) {
             (Some(stored), _) => stored,
             (None, parts) if written.star => recorder.whole_row(entry(parts), scalar)?,
@@ -526,7 +527,8 @@ impl Binder<'_> {
             if only.is_none() && fields.iter().any(|(earlier, _)| earlier == name) {
                 // The names do not tell the fields apart, but the columns that they were made of do.
                 let values = row_type.columns.iter().enumerate().map(|(at, (name, data_type))| {
-                    let value = recorder.syntax_of(&crate::binder::row::field_at(row.clone(), at, *data_type));
+                    let value =
+                        recorder.syntax_of(&crate::binder::expressions::row::field_at(row.clone(), at, *data_type));
                     Ok((name.clone(), value.ok_or_else(|| unstorable("expanding this row with repeated field names"))?))
                 });
                 let columns = values.collect::<Result<_>>()?;

@@ -13,7 +13,7 @@ use alluvium_types::{BaseType, DataType, text};
 use super::recorder::{Recorder, Star, unstorable, written_name};
 use super::{entry_number, number};
 use crate::PlanContext;
-use crate::binder::output_names::output_name;
+use crate::binder::queries::output_names::output_name;
 use crate::binder::{built_in_type, data_type_of};
 
 const CITEXT: &str = "citext";

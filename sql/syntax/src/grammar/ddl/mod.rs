@@ -8,11 +8,14 @@ mod grant;
 mod maintenance;
 mod object;
 mod operator;
+pub(crate) mod policy;
 mod relation;
 mod role;
+pub(crate) mod routine;
 mod statistics;
 mod table;
 mod text_search;
+pub(crate) mod trigger;
 
 use alluvium_base::error::{Result, SqlError};
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 
-use super::super::money::out_of_range;
+use super::super::numbers::money::out_of_range;
 use super::super::operators::datetime::{add_intervals, divide_interval};
 use super::super::operators::mistyped;
 use super::super::{AggregateFunction, AggregateState, EvalContext};

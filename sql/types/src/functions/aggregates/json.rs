@@ -9,7 +9,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use serde_json::Value;
 
-use super::super::json_build::{key, to_jsonb, write_json};
+use super::super::documents::json_build::{key, to_jsonb, write_json};
 use super::super::{AggregateFunction, AggregateState, EvalContext};
 use super::{MAX_RESULT_BYTES, aggregate, check_size};
 use crate::{BaseType, DataType, Datum, json};
@@ -180,7 +180,7 @@ impl AggregateState for Checked {
     fn update(&mut self, context: &EvalContext, args: &[Datum]) -> Result<()> {
         self.has_rows = true;
         if let Some(keys) = &mut self.keys {
-            super::super::sql_json::note_key(keys, &name(context, &args[0], self.key_type)?)?;
+            super::super::documents::sql_json::note_key(keys, &name(context, &args[0], self.key_type)?)?;
         }
         if self.skips_nulls && args.last().is_some_and(Datum::is_null) {
             Ok(())

@@ -2,7 +2,7 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 
-use super::super::define::{scalar, string, unexpected};
+use super::super::framework::define::{scalar, string, unexpected};
 use super::super::{EvalContext, ScalarFunction};
 use super::UNIX_EPOCH_SHIFT_US;
 use crate::datetime::{

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 
-use super::super::define::{float8, int4, scalar, string};
+use super::super::framework::define::{float8, int4, scalar, string};
 use super::super::{EvalContext, ScalarFunction};
 use crate::datetime::{
     DAY_US, HOUR_US, MINUTE_US, When, check_date, check_timestamp, days_from_civil, days_in_month,

@@ -1,13 +1,15 @@
 //! Date and time functions.
 
 pub(super) mod extract;
+pub(crate) mod format_datetime;
 pub(super) mod make;
+pub(crate) mod parse_datetime;
 pub(super) mod periods;
 pub(super) mod truncate;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 
-use super::define::{float8, int4, interval, scalar, string, unexpected};
+use super::framework::define::{float8, int4, interval, scalar, string, unexpected};
 use super::{EvalContext, ScalarFunction};
 use crate::datetime::{
     self, DAY_US, SECOND_US, When, add_interval_in_zone, check_timestamp, civil_from_timestamp, days_in_month,

@@ -7,7 +7,7 @@ use crate::cast::cast;
 use crate::datetime::{
     DAY_US, add_interval, add_interval_in_zone, calendar_zone, check_timestamp, timestamp_from_parts,
 };
-use crate::functions::define::{interval, scalar, string, unexpected};
+use crate::functions::framework::define::{interval, scalar, string, unexpected};
 use crate::functions::{EvalContext, ScalarFunction};
 use crate::{DataType as T, Datum, Interval};
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use jiff::tz::TimeZone;
 
-use super::super::define::{interval, scalar, string};
+use super::super::framework::define::{interval, scalar, string};
 use super::super::{EvalContext, ScalarFunction};
 use super::extract::unit_name;
 use super::moment;

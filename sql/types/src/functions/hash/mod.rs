@@ -6,7 +6,7 @@ mod partition;
 pub use partition::{has_partition_hash, partition_hash};
 
 use super::ScalarFunction;
-use super::define::{int8, scalar};
+use super::framework::define::{int8, scalar};
 use crate::{DataType as T, Datum};
 
 type State = [u32; 3];

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::supervision::Polled;
 
-use super::super::array::{append, prepend};
-use super::super::define::typed;
+use super::super::containers::array::{append, prepend};
+use super::super::framework::define::typed;
 use super::super::{EvalContext, ScalarFunction, Volatility};
 use super::{mistyped, operator};
 use crate::{Array, BaseType, DataType, Datum};

@@ -2,9 +2,9 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 
-use super::super::define::bytea;
-use super::super::pattern::{Options, Pattern};
-use super::super::string::lower;
+use super::super::framework::define::bytea;
+use super::super::strings::pattern::{Options, Pattern};
+use super::super::strings::string::lower;
 use super::super::{EvalContext, ScalarFunction};
 use super::{mistyped, operator};
 use crate::{DataType, Datum};

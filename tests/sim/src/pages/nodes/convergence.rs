@@ -1,6 +1,6 @@
 //! Liveness of failover after the faults: one primary, one role for each node, and a promotion when the primary dies.
 
-use alluvium_cluster::agent::PRIMARY;
+use alluvium_cluster::instances::agent::PRIMARY;
 use alluvium_cluster::{InstanceStatus, InstanceType, NodeState};
 
 use super::operator::resize_primary;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use alluvium_cluster::agent::PRIMARY;
+use alluvium_cluster::instances::agent::PRIMARY;
 use alluvium_cluster::{Instance, InstanceType, Operation, Refusal, RefusalKind, Request, Verb};
 use alluvium_pageserver::cluster::agent::MAIN_NAME;
 

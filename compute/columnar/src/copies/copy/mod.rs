@@ -1,0 +1,199 @@
+//! A table's copy by column, as of one snapshot.
+//!
+//! ```text
+//!   segments   [ a … f ][ g … m ][ n … z ]     the table when they were built; changed rows are masked
+//!   patches    [ b h k x ][ c k ]              changed rows as they were read later; masked again when they change again
+//! ```
+//!
+//! Every row of the table is live in exactly one segment or patch. Patching costs as much as has changed, and a scan reads patches like
+//! any segment. Small patches are merged like the runs of an LSM tree, and compaction merges them into the segments.
+
+#[cfg(test)]
+mod tests;
+
+use std::ops::Bound;
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::Statement;
+use alluvium_catalog::Table;
+use bytes::Bytes;
+
+use crate::columns::id::{ColumnId, ColumnType};
+use crate::copies::cache::ColumnCache;
+use crate::copies::masked::{Masked, merge};
+use crate::copies::segment::{Range, SEGMENT_BYTES, SEGMENT_ROWS, Segment, SegmentWriter};
+
+/// A segment with more changed rows than one in so many is rebuilt.
+const REBUILT_FROM: usize = 32;
+
+/// Which columns a copy has, and where they are kept. Copies that derive from one reading of a table share it.
+pub(crate) struct Layout {
+    /// Ascending.
+    pub(crate) columns: Vec<ColumnId>,
+    pub(crate) types: Vec<ColumnType>,
+    pub(crate) cache: Arc<ColumnCache>,
+}
+
+/// See the module. A clone shares all values.
+#[derive(Clone)]
+pub(crate) struct TableCopy {
+    pub(crate) layout: Arc<Layout>,
+    /// In key order, without overlap.
+    pub(crate) segments: Vec<Masked>,
+    /// Oldest first. Each has live rows.
+    pub(crate) patches: Vec<Masked>,
+}
+
+/// An error that keeps a statement with the row engine.
+pub(crate) fn refused(reason: impl Into<String>) -> SqlError {
+    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, reason)
+}
+
+impl Layout {
+    /// An error if a column has been dropped, or its type has no columnar form.
+    pub(crate) fn new(table: &Table, columns: Vec<ColumnId>, cache: &Arc<ColumnCache>) -> Result<Layout> {
+        let types: Option<Vec<ColumnType>> = columns.iter().map(|column| column.type_in(table)).collect();
+        let types = types.ok_or_else(|| refused("a column's type has no columnar representation"))?;
+        Ok(Layout { columns, types, cache: cache.clone() })
+    }
+
+    /// The place of a column among its own. Panics if it has no such column.
+    pub(crate) fn place(&self, column: &ColumnId) -> usize {
+        self.columns.binary_search(column).expect("the copy was chosen for this column")
+    }
+
+    /// Whether it has these columns, and all of its columns have the types that the table has.
+    pub(crate) fn has(&self, table: &Table, columns: &[ColumnId]) -> bool {
+        columns.iter().all(|column| self.columns.contains(column))
+            && self.columns.iter().zip(&self.types).all(|(column, of)| column.type_in(table).as_ref() == Some(of))
+    }
+}
+
+impl TableCopy {
+    pub(crate) fn new(layout: impl Into<Arc<Layout>>, segments: Vec<Arc<Segment>>) -> TableCopy {
+        let segments = segments.into_iter().map(Masked::whole).collect();
+        TableCopy { layout: layout.into(), segments, patches: Vec::new() }
+    }
+
+    /// Reads the columns of all rows at a transaction's snapshot.
+    pub(crate) fn read(source: (&Statement, &Table), layout: Layout, limit_bytes: usize) -> Result<TableCopy> {
+        let mut writer = SegmentWriter::new(source, &layout, limit_bytes);
+        writer.read(&(Bound::Unbounded, Bound::Unbounded))?;
+        let segments = writer.finish()?;
+        Ok(TableCopy::new(layout, segments))
+    }
+
+    /// Segments and patches.
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Masked> {
+        self.segments.iter().chain(&self.patches)
+    }
+
+    pub(crate) fn rows(&self) -> usize {
+        self.all().map(|masked| masked.live_rows).sum()
+    }
+
+    /// Its size when all of it is in memory.
+    pub(crate) fn bytes(&self) -> usize {
+        self.all().map(|masked| masked.segment.bytes).sum()
+    }
+
+    /// The size of the column at a position of the table, with that of its paths.
+    pub(crate) fn column_bytes(&self, position: usize) -> usize {
+        let columns = self.all().flat_map(|masked| self.layout.columns.iter().zip(&masked.segment.columns));
+        columns.filter(|(id, _)| id.position == position).map(|(_, column)| column.bytes).sum()
+    }
+
+    /// Rows in patches or rows masked in segments, whichever are more.
+    pub(crate) fn changed_rows(&self) -> usize {
+        changed_rows(&self.segments, &self.patches)
+    }
+
+    /// The keys of rows in patches and of rows masked in segments. A key may come twice.
+    pub(crate) fn changed_keys(&self) -> Result<Vec<Bytes>> {
+        let masked = self.segments.iter().filter(|masked| masked.dead_rows() > 0).map(|masked| (masked, false));
+        let mut changed = Vec::new();
+        for (masked, is_live) in masked.chain(self.patches.iter().map(|patch| (patch, true))) {
+            let keys = masked.segment.keys()?;
+            let rows = (0..masked.segment.rows).filter(|row| masked.is_live(*row) == is_live);
+            changed.extend(rows.map(|row| Bytes::copy_from_slice(keys.value(row))));
+        }
+        Ok(changed)
+    }
+
+    /// The copy with the rows of `ranges` as the transaction sees them. The ranges ascend and do not overlap.
+    pub(crate) fn patched(self: &Arc<Self>, source: (&Statement, &Table), ranges: &[Range]) -> Result<Arc<TableCopy>> {
+        if ranges.is_empty() {
+            return Ok(self.clone());
+        }
+        // The cache's limits bound patches.
+        let mut writer = SegmentWriter::new(source, &self.layout, usize::MAX);
+        ranges.iter().try_for_each(|range| writer.read(range))?;
+        self.replaced(ranges, writer.finish()?).map(Arc::new)
+    }
+
+    /// The copy with `rows` instead of those in `ranges`.
+    fn replaced(&self, ranges: &[Range], rows: Vec<Arc<Segment>>) -> Result<TableCopy> {
+        let mut copy = self.clone();
+        copy.segments.iter_mut().try_for_each(|masked| masked.remove(ranges))?;
+        copy.remove_from_patches(ranges)?;
+        copy.patches.extend(rows.into_iter().map(Masked::whole));
+        while let [.., older, newer] = &copy.patches[..]
+            && older.live_rows <= 2 * newer.live_rows
+            && older.live_rows + newer.live_rows <= SEGMENT_ROWS
+            && older.segment.bytes + newer.segment.bytes <= SEGMENT_BYTES
+        {
+            let both = copy.patches.split_off(copy.patches.len() - 2);
+            copy.patches.extend(merge(&both, &self.layout)?.into_iter().map(Masked::whole));
+        }
+        Ok(copy)
+    }
+
+    fn remove_from_patches(&mut self, ranges: &[Range]) -> Result<()> {
+        self.patches.iter_mut().try_for_each(|patch| patch.remove(ranges))?;
+        self.patches.retain(|patch| patch.live_rows > 0);
+        Ok(())
+    }
+
+    /// The same rows, with those segments rebuilt in which much has changed.
+    pub(crate) fn compacted(&self) -> Result<TableCopy> {
+        self.rebuilt(|rows| rows / REBUILT_FROM)
+    }
+
+    /// The same rows, in segments that hold no others.
+    pub(crate) fn without_dead_rows(&self) -> Result<TableCopy> {
+        self.rebuilt(|_| 0)
+    }
+
+    /// Rebuilds the segments with more changed rows than `tolerated` says for their size.
+    fn rebuilt(&self, tolerated: impl Fn(usize) -> usize) -> Result<TableCopy> {
+        let mut copy = TableCopy { layout: self.layout.clone(), segments: Vec::new(), patches: self.patches.clone() };
+        let mut rebuilt = Vec::new();
+        // A segment owns the keys up to the next one; the first one also those before it. An empty table has one such range, too.
+        let begin = |at: usize| self.segments.get(at).filter(|_| at > 0).map(|masked| masked.segment.first_key.clone());
+        for at in 0..self.segments.len().max(1) {
+            let own = self.segments.get(at..=at).unwrap_or_default();
+            let range = [(
+                begin(at).map_or(Bound::Unbounded, Bound::Included),
+                begin(at + 1).map_or(Bound::Unbounded, Bound::Excluded),
+            )];
+            let patches = self.patches.iter().filter_map(|patch| patch.within(&range).transpose());
+            let patches = patches.collect::<Result<Vec<_>>>()?;
+            if changed_rows(own, &patches) > own.first().map_or(0, |own| tolerated(own.segment.rows)) {
+                copy.segments.extend(merge(&[own, &patches].concat(), &self.layout)?.into_iter().map(Masked::whole));
+                rebuilt.extend(range);
+            } else {
+                copy.segments.extend_from_slice(own);
+            }
+        }
+        copy.remove_from_patches(&rebuilt)?;
+        // A few live rows must not keep a large patch.
+        let sparse: Vec<Masked> = copy.patches.extract_if(.., |patch| patch.dead_rows() > patch.live_rows).collect();
+        copy.patches.extend(merge(&sparse, &self.layout)?.into_iter().map(Masked::whole));
+        Ok(copy)
+    }
+}
+
+fn changed_rows(segments: &[Masked], patches: &[Masked]) -> usize {
+    segments.iter().map(Masked::dead_rows).sum::<usize>().max(patches.iter().map(|patch| patch.live_rows).sum())
+}

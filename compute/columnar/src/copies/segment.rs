@@ -1,0 +1,247 @@
+//! Rows of a table in key order, by column.
+
+use std::ops::Bound;
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError};
+use alluvium_base::store::{Direction, KeyRange, Statement};
+use alluvium_base::supervision::supervise;
+use alluvium_catalog::Table;
+use alluvium_executor::table::RowCodec;
+use alluvium_types::Row;
+use arrow::array::{Array, ArrayBuilder, ArrayRef, AsArray, BinaryArray, BinaryBuilder};
+use arrow::datatypes::DataType;
+use bytes::Bytes;
+
+use crate::columns::bounds::bounds;
+use crate::columns::forms::ColumnBuilder;
+use crate::columns::packed::Column;
+use crate::copies::cache::{CachedColumn, ColumnCache};
+use crate::copies::copy::{Layout, refused};
+
+/// Most rows of a segment. Tests would have to make long tables for several.
+pub(crate) const SEGMENT_ROWS: usize = if cfg!(test) { 4_096 } else { 65_536 };
+/// A segment ends early when its keys and values of varying length reach this size, because it is built in memory.
+pub(crate) const SEGMENT_BYTES: usize = 16 << 20;
+
+/// Ends of a range of keys.
+pub(crate) type Range = (Bound<Bytes>, Bound<Bytes>);
+
+/// See the module. It is never empty and never changes.
+pub(crate) struct Segment {
+    pub(crate) rows: usize,
+    pub(crate) first_key: Bytes,
+    pub(crate) last_key: Bytes,
+    /// Scans do not read the keys, so they are the first to be evicted.
+    keys: Arc<CachedColumn>,
+    /// In the order of the copy's columns.
+    pub(crate) columns: Vec<Arc<CachedColumn>>,
+    /// The [bounds] of each column. They have the type of its array in this segment.
+    pub(crate) bounds: Vec<ArrayRef>,
+    /// Its size when all of it is in memory.
+    pub(crate) bytes: usize,
+}
+
+impl Segment {
+    /// A segment of packed columns. `keys`: ascending.
+    pub(crate) fn new(
+        cache: &Arc<ColumnCache>,
+        mut keys: BinaryArray,
+        columns: Vec<Column>,
+        bounds: Vec<ArrayRef>,
+    ) -> Result<Arc<Segment>> {
+        let rows = keys.len();
+        let [first_key, last_key] = [0, rows - 1].map(|row| Bytes::copy_from_slice(keys.value(row)));
+        keys.shrink_to_fit();
+        let keys = cache.insert(Column::Plain(Arc::new(keys)), DataType::Binary)?;
+        let columns = columns.into_iter().zip(&bounds).map(|(column, of)| cache.insert(column, of.data_type().clone()));
+        let columns = columns.collect::<Result<Vec<_>>>()?;
+        let bytes = keys.bytes + columns.iter().map(|column| column.bytes).sum::<usize>();
+        Ok(Arc::new(Segment { rows, first_key, last_key, keys, columns, bounds, bytes }))
+    }
+
+    /// Packs arrays, one at a time.
+    pub(crate) fn pack(
+        cache: &Arc<ColumnCache>,
+        keys: BinaryArray,
+        arrays: impl Iterator<Item = Result<ArrayRef>>,
+    ) -> Result<Arc<Segment>> {
+        let packed = arrays.map(|array| {
+            let array = array?;
+            let mut bounds = bounds(&array).map_err(|error| {
+                SqlError::internal(format!("cannot compute the minimum and maximum of a column: {error}"))
+            })?;
+            bounds.shrink_to_fit();
+            Ok((Column::new(array), bounds))
+        });
+        let (columns, bounds) = packed.collect::<Result<_>>()?;
+        Segment::new(cache, keys, columns, bounds)
+    }
+
+    /// The rows' keys, ascending.
+    pub(crate) fn keys(&self) -> Result<BinaryArray> {
+        match &*self.keys.get()? {
+            Column::Plain(keys) => Ok(keys.as_binary().clone()),
+            _ => unreachable!("keys are not packed"),
+        }
+    }
+
+    /// Memory that it takes now.
+    pub(crate) fn resident_bytes(&self) -> usize {
+        self.columns.iter().chain([&self.keys]).map(|column| column.resident_bytes()).sum()
+    }
+
+    /// The rows whose keys are in `ranges`, which ascend and do not overlap. No answer is empty.
+    pub(crate) fn rows_within(&self, ranges: &[Range]) -> Result<Vec<std::ops::Range<usize>>> {
+        let ranges = &ranges[ranges.partition_point(|range| is_above(&self.first_key, range))..];
+        let ranges = &ranges[..ranges.partition_point(|range| !is_below(&self.last_key, range))];
+        match ranges {
+            [] => return Ok(Vec::new()),
+            [range] if !is_below(&self.first_key, range) && !is_above(&self.last_key, range) => {
+                return Ok(std::iter::once(0..self.rows).collect());
+            }
+            _ => {}
+        }
+        let (keys, mut end) = (self.keys()?, 0);
+        let rows = ranges.iter().map(|range| {
+            let begin = gallop(&keys, end, |key| is_below(key, range));
+            end = gallop(&keys, begin, |key| !is_above(key, range));
+            begin..end
+        });
+        Ok(rows.filter(|rows| !rows.is_empty()).collect())
+    }
+}
+
+fn is_below(key: &[u8], (lower, _): &Range) -> bool {
+    match lower {
+        Bound::Included(lower) => key < &lower[..],
+        Bound::Excluded(lower) => key <= &lower[..],
+        Bound::Unbounded => false,
+    }
+}
+
+fn is_above(key: &[u8], (_, upper): &Range) -> bool {
+    match upper {
+        Bound::Included(upper) => key > &upper[..],
+        Bound::Excluded(upper) => key >= &upper[..],
+        Bound::Unbounded => false,
+    }
+}
+
+/// The first row from `low` on whose key is not `skipped`. Exponential search, as that row is usually near.
+fn gallop(keys: &BinaryArray, mut low: usize, skipped: impl Fn(&[u8]) -> bool) -> usize {
+    let (mut high, mut step) = (low, 1);
+    while high < keys.len() && skipped(keys.value(high)) {
+        (low, high, step) = (high + 1, keys.len().min(high + step), 2 * step);
+    }
+    while low < high {
+        let middle = low.midpoint(high);
+        if skipped(keys.value(middle)) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    low
+}
+
+/// Turns rows into segments, in key order.
+pub(crate) struct SegmentWriter<'t> {
+    statement: &'t Statement,
+    table: &'t Table,
+    layout: &'t Layout,
+    codec: RowCodec,
+    /// The columns of the table that are read, each once.
+    positions: Vec<usize>,
+    row: Row,
+    filling: Filling,
+    segments: Vec<Arc<Segment>>,
+    room_bytes: usize,
+}
+
+#[derive(Default)]
+struct Filling {
+    keys: BinaryBuilder,
+    builders: Vec<ColumnBuilder>,
+    /// Of keys and values of varying length.
+    bytes: usize,
+}
+
+impl<'t> SegmentWriter<'t> {
+    /// Reads at the snapshot of `transaction`. The segments may take `room_bytes` together.
+    pub(crate) fn new(
+        (statement, table): (&'t Statement, &'t Table),
+        layout: &'t Layout,
+        room_bytes: usize,
+    ) -> SegmentWriter<'t> {
+        let (codec, filling) = (RowCodec::new(table), Filling::default());
+        let mut positions: Vec<usize> = layout.columns.iter().map(|column| column.position).collect();
+        positions.dedup();
+        Self { statement, table, layout, codec, positions, row: Row::new(), filling, segments: Vec::new(), room_bytes }
+    }
+
+    /// Adds the table's rows of a range of keys, which lies above those added before.
+    pub(crate) fn read(&mut self, range: &Range) -> Result<()> {
+        self.statement.interrupt().check()?;
+        if let (Bound::Included(key), Bound::Included(last)) = range
+            && key == last
+        {
+            return self.statement.get(self.table.tree, key)?.map_or(Ok(()), |value| self.push(key, &value));
+        }
+        let (lower, upper) = range.clone();
+        let mut cursor = self.statement.scan(self.table.tree, KeyRange { lower, upper }, Direction::Forward)?;
+        while cursor.advance()? {
+            self.push(cursor.key(), cursor.value())?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn finish(mut self) -> Result<Vec<Arc<Segment>>> {
+        self.end_segment()?;
+        Ok(self.segments)
+    }
+
+    fn push(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
+        let (Layout { columns, types, .. }, filling) = (self.layout, &mut self.filling);
+        self.row.clear();
+        self.codec.decode(value, &self.positions, self.statement, &mut self.row)?;
+        if filling.keys.is_empty() {
+            filling.builders = types.iter().map(|of| ColumnBuilder::new(of.data_type)).collect();
+        }
+        let (mut at, mut path_bytes) = (0, 0);
+        for (builder, column) in filling.builders.iter_mut().zip(columns) {
+            at += usize::from(self.positions[at] != column.position);
+            filling.bytes += match &column.path {
+                None => builder.push(&self.row[at])?,
+                Some(path) => {
+                    // Copies are also built in the background, and any number of paths may lead to one long value.
+                    if path_bytes > SEGMENT_BYTES {
+                        return Err(refused("the values extracted from a row's JSON paths are too large"));
+                    }
+                    let found = supervise(self.statement.interrupt(), || path.value_in(&self.row[at]))?;
+                    builder.push(&found).inspect(|bytes| path_bytes += bytes)?
+                }
+            };
+        }
+        filling.keys.append_value(key);
+        filling.bytes += key.len();
+        if filling.keys.len() == SEGMENT_ROWS || filling.bytes >= SEGMENT_BYTES {
+            self.end_segment()?;
+        }
+        Ok(())
+    }
+
+    fn end_segment(&mut self) -> Result<()> {
+        if self.filling.keys.is_empty() {
+            return Ok(());
+        }
+        let Filling { mut keys, builders, .. } = std::mem::take(&mut self.filling);
+        let arrays = builders.into_iter().map(|builder| Ok(builder.finish()));
+        let segment = Segment::pack(&self.layout.cache, keys.finish(), arrays)?;
+        self.room_bytes = self.room_bytes.checked_sub(segment.bytes).ok_or_else(|| {
+            refused(format!("the columnar copy of table {} exceeds --columnar-disk", self.table.name))
+        })?;
+        self.segments.push(segment);
+        Ok(())
+    }
+}

@@ -1,0 +1,430 @@
+//! Copies of tables in the object store, so that after a start or a failover, and on a new replica, queries need not wait until the rows
+//! have been read again.
+//!
+//! ```text
+//!   branches/<branch>/columns/manifest           names each table's newest state; changes by compare-and-swap
+//!   branches/<branch>/columns/<writer>-<number>  a state: names segments, and has what changed since they were read · or a segment
+//! ```
+//!
+//! A state shows the table as of one LSN and lists its leaves at that LSN. A compute that loads it reads from the log which pages have
+//! changed since, and then the rows of those leaves. One compute stores a table at a time: another takes over when the state is
+//! [`ABANDONED_BYTES`] behind the log. Objects that are missing or damaged cost time only, as the rows can be read again.
+
+mod format;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, HashSet};
+use std::hash::{BuildHasher, RandomState};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use alluvium_base::error::SqlError;
+use alluvium_base::store::Leaf;
+use alluvium_storage::object::{ObjectError, ObjectStore, SwapError, Versioned};
+use alluvium_storage::stored_columns::{MANIFEST, discarded, is_damaged};
+use alluvium_storage::{Lsn, TreeId};
+use bytes::Bytes;
+use format::{FormatError, Reader, Writer};
+pub(crate) use format::{decode_column, encode_column, unshared};
+use futures::{StreamExt, TryStreamExt, stream};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
+
+use crate::columns::id::{ColumnId, ColumnType};
+use crate::copies::copy::{Layout, TableCopy};
+use crate::copies::segment::Segment;
+
+/// A state that is so far behind the log is stored anew. The log keeps several times as much.
+pub(crate) const STORE_EVERY_BYTES: u64 = 64 << 20;
+/// A state of another compute that is so far behind is not kept new any more.
+const ABANDONED_BYTES: u64 = 3 * STORE_EVERY_BYTES;
+/// Objects that are written or read at a time.
+const TOGETHER: usize = 4;
+/// So many writers may be at work.
+const LIVE_WRITERS: u64 = 4;
+/// A load that waits longer for one object is given up: the row engine answers, and the rows are read again.
+const LOADED_WITHIN: Duration = Duration::from_secs(30);
+/// How often a change of the manifest is tried beside those of others.
+const SWAPS: usize = 5;
+
+/// See the module.
+pub(crate) struct StoredCopies {
+    objects: ObjectStore,
+    prefix: String,
+    /// Room that the copies may take, once loaded: the oldest ones go when there are more.
+    limit_bytes: usize,
+    /// The random number after which this writer counts its objects. Writers' numbers repeat after the loss of a manifest, and a
+    /// repeated name would replace one table's segment with another's, under a valid checksum.
+    base_number: u64,
+    known: Mutex<Known>,
+}
+
+#[derive(Default)]
+struct Known {
+    manifest: Manifest,
+    /// Names that this process gives to objects: its number as a writer, and the next number.
+    names: Option<(u64, u64)>,
+    /// States that could not be loaded.
+    unusable: HashSet<String>,
+}
+
+impl Known {
+    /// A table's state, if it may be loaded.
+    fn usable(&self, tree: TreeId) -> Option<&Entry> {
+        self.manifest.tables.get(&tree.0.0).filter(|entry| !self.unusable.contains(&entry.name))
+    }
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+struct Manifest {
+    /// Counts changes, so that no two manifests are the same.
+    changes: u64,
+    /// The last writer's number.
+    writer: u64,
+    /// By the root page of the table's tree.
+    tables: BTreeMap<u64, Entry>,
+}
+
+/// A table's state.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Entry {
+    name: String,
+    /// As of which LSN. Page servers read it, too: [`alluvium_storage::stored_columns::newest_lsn`].
+    at: u64,
+    /// The LSN of the first state that it shares segments with. It holds no row that was gone by then. Page servers delete the
+    /// state when that LSN has left the history: [`alluvium_storage::stored_columns::expire`].
+    since: u64,
+    /// Ascending.
+    columns: Vec<ColumnId>,
+    /// Memory of the copy.
+    bytes: usize,
+}
+
+impl Entry {
+    fn has(&self, columns: &[ColumnId]) -> bool {
+        columns.iter().all(|column| self.columns.contains(column))
+    }
+}
+
+/// A state's header.
+#[derive(Debug, Serialize, Deserialize)]
+struct State {
+    /// The names of the segments in key order.
+    segments: Vec<String>,
+    /// Those of the columns. A table's may have changed since without a change of its rows.
+    types: Vec<ColumnType>,
+}
+
+/// The version of a table that this process has stored or loaded.
+#[derive(Clone, Debug)]
+pub(crate) struct StoredAs {
+    /// The state's name; empty: another compute stores the table.
+    name: String,
+    pub(crate) at: Lsn,
+    pub(crate) columns: Vec<ColumnId>,
+    /// Those in the state, with their names.
+    segments: Vec<(Weak<Segment>, String)>,
+}
+
+/// A copy that was loaded.
+pub(crate) struct Loaded {
+    pub(crate) copy: TableCopy,
+    /// The LSN of the copy and of the changed rows below.
+    pub(crate) at: Lsn,
+    pub(crate) leaves: Vec<Leaf>,
+    /// Keys of rows that had changed since their segment was read.
+    pub(crate) changed: Vec<Bytes>,
+    pub(crate) stored: StoredAs,
+    /// Bytes that were read.
+    pub(crate) read_bytes: usize,
+}
+
+/// Why copies cannot be stored or loaded.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum StoredError {
+    #[error(transparent)]
+    Object(#[from] ObjectError),
+    #[error(transparent)]
+    Swap(#[from] SwapError),
+    #[error("object {key}: {error}")]
+    Format { key: String, error: FormatError },
+    #[error(transparent)]
+    Columns(#[from] SqlError),
+    #[error("it exceeds --columnar-disk")]
+    TooLarge,
+    #[error("the column types have changed")]
+    OtherTypes,
+    #[error("the object store timed out")]
+    Slow,
+    #[error("the server is shutting down")]
+    Stopped,
+}
+
+type Result<T> = std::result::Result<T, StoredError>;
+
+impl StoredCopies {
+    pub(crate) fn new(objects: ObjectStore, prefix: String, limit_bytes: usize) -> StoredCopies {
+        let base_number = RandomState::new().hash_one(()) >> 1;
+        StoredCopies { objects, prefix, limit_bytes, base_number, known: Mutex::default() }
+    }
+
+    fn key(&self, name: &str) -> String {
+        format!("{}/{name}", self.prefix)
+    }
+
+    /// Whether there is a copy with these columns, as far as is known.
+    pub(crate) fn has(&self, tree: TreeId, columns: &[ColumnId]) -> bool {
+        let known = self.known.lock();
+        known.usable(tree).is_some_and(|entry| entry.has(columns))
+    }
+
+    /// Reads the manifest again.
+    pub(crate) async fn refresh(&self) -> Result<()> {
+        self.manifest().await.map(drop)
+    }
+
+    async fn manifest(&self) -> Result<(Option<Versioned>, Manifest)> {
+        let key = self.key(MANIFEST);
+        let found = self.objects.read_versioned(&key).await?;
+        let manifest = match &found {
+            None => Manifest::default(),
+            Some(found) => match Reader::open(&key, found.bytes.clone()) {
+                Ok((manifest, _)) => manifest,
+                // Its tables are stored anew.
+                Err(error) => {
+                    tracing::warn!(key, %error, "cannot read the list of stored columnar copies");
+                    Manifest::default()
+                }
+            },
+        };
+        self.known.lock().manifest = manifest.clone();
+        Ok((found, manifest))
+    }
+
+    /// Changes the manifest. Answers the one before and the one after.
+    async fn change(&self, change: impl Fn(&mut Manifest)) -> Result<(Manifest, Manifest)> {
+        let key = self.key(MANIFEST);
+        let mut trials = 0;
+        loop {
+            let (found, before) = self.manifest().await?;
+            let mut after = before.clone();
+            change(&mut after);
+            after.changes += 1;
+            let bytes =
+                Writer::new(&after).map_err(|error| StoredError::Format { key: key.clone(), error })?.finish(&key);
+            trials += 1;
+            match self.objects.swap(&key, found.as_ref(), bytes).await {
+                Ok(_) => {
+                    if found.is_some_and(|found| is_damaged(&key, &found.bytes)) {
+                        self.objects.report(discarded(&key));
+                    }
+                    self.known.lock().manifest = after.clone();
+                    return Ok((before, after));
+                }
+                Err(SwapError::Conflict { .. }) if trials < SWAPS => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+    }
+
+    /// A name that no object has had.
+    async fn name(&self) -> Result<String> {
+        let next = |known: &mut Known| {
+            let (writer, number) = known.names.as_mut()?;
+            *number += 1;
+            Some(format!("{writer}-{number}"))
+        };
+        if let Some(name) = next(&mut self.known.lock()) {
+            return Ok(name);
+        }
+        let (_, manifest) = self.change(|manifest| manifest.writer += 1).await?;
+        if let Err(error) = self.sweep(&manifest).await {
+            tracing::debug!(%error, "cannot delete orphaned objects of columnar copies");
+        }
+        let mut known = self.known.lock();
+        known.names.get_or_insert((manifest.writer, self.base_number));
+        Ok(next(&mut known).expect("there are names now"))
+    }
+
+    /// Deletes what writers of long ago have left that no state names: they ended before it was complete.
+    async fn sweep(&self, manifest: &Manifest) -> Result<()> {
+        let mut named = HashSet::new();
+        for entry in manifest.tables.values() {
+            named.extend(self.state(entry).await?.0.segments);
+            named.insert(entry.name.clone());
+        }
+        for key in self.objects.list(&self.prefix).await? {
+            let name = key.rsplit('/').next().unwrap_or_default();
+            let writer = name.split_once('-').and_then(|(writer, _)| writer.parse::<u64>().ok());
+            if writer.is_some_and(|writer| writer + LIVE_WRITERS < manifest.writer) && !named.contains(name) {
+                self.objects.delete(&key).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Stores a copy, unless another compute does. `copy` and `leaves` are as of `at`, which is durable. `before`: what this process has stored
+    /// or loaded of the table. A first state holds no dead rows: the copy that was rebuilt for it is returned, and should replace `copy`.
+    pub(crate) async fn save(
+        &self,
+        tree: TreeId,
+        (copy, at, leaves): (&TableCopy, Lsn, &[Leaf]),
+        before: Option<&StoredAs>,
+    ) -> Result<(StoredAs, Option<TableCopy>)> {
+        let (_, manifest) = self.manifest().await?;
+        let (entry, columns) = (manifest.tables.get(&tree.0.0), copy.layout.columns.clone());
+        let own = before.filter(|before| entry.is_some_and(|entry| entry.name == before.name));
+        if let Some(entry) = entry.filter(|_| own.is_none()) {
+            let is_kept = at.0 < entry.at + ABANDONED_BYTES && self.known.lock().usable(tree).is_some();
+            if is_kept && entry.has(&columns) {
+                return Ok((StoredAs { name: String::new(), at, columns, segments: Vec::new() }, None));
+            }
+        }
+        let since = entry.filter(|_| own.is_some()).map_or(at.0, |entry| entry.since);
+        let rebuilt = own.is_none().then(|| copy.without_dead_rows()).transpose()?;
+        let copy = rebuilt.as_ref().unwrap_or(copy);
+        let name = self.name().await?;
+        let known = own.map_or(&[][..], |own| &own.segments);
+        let segments: Vec<_> = stream::iter(copy.segments.iter().map(|masked| masked.segment.clone()))
+            .map(|segment| async move {
+                let known = known.iter().find(|(known, _)| std::ptr::eq(known.as_ptr(), Arc::as_ptr(&segment)));
+                let name = match known {
+                    Some((_, name)) => name.clone(),
+                    None => self.save_segment(&segment).await?,
+                };
+                Ok::<_, StoredError>((Arc::downgrade(&segment), name))
+            })
+            .buffered(TOGETHER)
+            .try_collect()
+            .await?;
+        let key = self.key(&name);
+        let state = State {
+            segments: segments.iter().map(|(_, name)| name.clone()).collect(),
+            types: copy.layout.types.clone(),
+        };
+        let written = Writer::new(&state).and_then(|mut writer| {
+            format::write_changes(&mut writer, leaves, copy.changed_keys()?.iter().map(|key| &**key))?;
+            Ok(writer.finish(&key))
+        });
+        self.objects.put(&key, written.map_err(|error| StoredError::Format { key: key.clone(), error })?).await?;
+        let entry = Entry { name: name.clone(), at: at.0, since, columns: columns.clone(), bytes: copy.bytes() };
+        let limit_bytes = self.limit_bytes;
+        let change = move |manifest: &mut Manifest| {
+            manifest.tables.insert(tree.0.0, entry.clone());
+            manifest.evict(limit_bytes);
+        };
+        let (before, after) = self.change(change).await?;
+        for (_, gone) in before.tables.iter().filter(|(tree, entry)| after.tables.get(tree) != Some(entry)) {
+            if let Err(error) = self.delete(gone, &state.segments).await {
+                tracing::debug!(%error, "cannot delete an old version of a columnar copy");
+            }
+        }
+        Ok((StoredAs { name, at, columns, segments }, rebuilt))
+    }
+
+    async fn save_segment(&self, segment: &Segment) -> Result<String> {
+        let name = self.name().await?;
+        let key = self.key(&name);
+        let written = Writer::new(&()).and_then(|mut writer| {
+            format::write_segment(&mut writer, segment)?;
+            Ok(writer.finish(&key))
+        });
+        self.objects.put(&key, written.map_err(|error| StoredError::Format { key: key.clone(), error })?).await?;
+        Ok(name)
+    }
+
+    /// Deletes a state, and its segments but for `kept`.
+    async fn delete(&self, entry: &Entry, kept: &[String]) -> Result<()> {
+        let (state, ..) = self.state(entry).await?;
+        let kept: HashSet<&String> = kept.iter().collect();
+        for name in state.segments.iter().filter(|name| !kept.contains(name)) {
+            self.objects.delete(&self.key(name)).await?;
+        }
+        Ok(self.objects.delete(&self.key(&entry.name)).await?)
+    }
+
+    /// A state: its header, the rest, and the length of the object.
+    async fn state(&self, entry: &Entry) -> Result<(State, Reader, usize)> {
+        let key = self.key(&entry.name);
+        let bytes = get(&self.objects, &key).await?;
+        let length = bytes.len();
+        let opened = Reader::open(&key, bytes).map_err(|error| StoredError::Format { key, error })?;
+        Ok((opened.0, opened.1, length))
+    }
+
+    /// Loads the copy of a table. `layout` is given its columns.
+    pub(crate) async fn load(
+        &self,
+        tree: TreeId,
+        layout: impl FnOnce(Vec<ColumnId>) -> alluvium_base::error::Result<Layout>,
+    ) -> Result<Option<Loaded>> {
+        let Some(entry) = self.known.lock().usable(tree).cloned() else { return Ok(None) };
+        if entry.bytes > self.limit_bytes {
+            return Err(StoredError::TooLarge);
+        }
+        let loaded = self.load_state(&entry, layout(entry.columns.clone())?).await;
+        if let Err(StoredError::Format { key, error: FormatError::Damaged }) = &loaded {
+            self.objects.report(discarded(key));
+        }
+        loaded.map(Some)
+    }
+
+    /// Marks a table's stored copy as unusable, so that the next query does not wait for it again and it is stored anew.
+    pub(crate) fn give_up(&self, tree: TreeId) {
+        let Known { manifest, unusable, .. } = &mut *self.known.lock();
+        unusable.extend(manifest.tables.get(&tree.0.0).map(|entry| entry.name.clone()));
+    }
+
+    async fn load_state(&self, entry: &Entry, layout: Layout) -> Result<Loaded> {
+        let (at, (state, mut reader, state_bytes)) = (Lsn(entry.at), self.state(entry).await?);
+        if state.types != layout.types {
+            return Err(StoredError::OtherTypes);
+        }
+        let changes = format::read_changes(&mut reader, at);
+        let (leaves, changed) = changes.map_err(|error| StoredError::Format { key: self.key(&entry.name), error })?;
+        let layout = Arc::new(layout);
+        let segments: Vec<(Arc<Segment>, String, usize)> = stream::iter(state.segments)
+            .map(|name| {
+                let (objects, key, layout) = (self.objects.clone(), self.key(&name), layout.clone());
+                // A task of its own: unpacking takes longer than reading.
+                let task = tokio::spawn(async move {
+                    let bytes = get(&objects, &key).await?;
+                    let length = bytes.len();
+                    let read = Reader::open::<()>(&key, bytes);
+                    let segment = read.and_then(|((), mut reader)| format::read_segment(&mut reader, &layout));
+                    let segment = segment.map_err(|error| StoredError::Format { key, error })?;
+                    Ok::<_, StoredError>((segment, name, length))
+                });
+                async move { task.await.unwrap_or(Err(StoredError::Stopped)) }
+            })
+            .buffered(TOGETHER)
+            .try_collect()
+            .await?;
+        let read_bytes = state_bytes + segments.iter().map(|(.., length)| length).sum::<usize>();
+        let stored = StoredAs {
+            name: entry.name.clone(),
+            at,
+            columns: entry.columns.clone(),
+            segments: segments.iter().map(|(segment, name, _)| (Arc::downgrade(segment), name.clone())).collect(),
+        };
+        let segments = segments.into_iter().map(|(segment, ..)| segment).collect();
+        let copy = TableCopy::new(layout, segments);
+        Ok(Loaded { copy, at, leaves, changed, stored, read_bytes })
+    }
+}
+
+async fn get(objects: &ObjectStore, key: &str) -> Result<Bytes> {
+    Ok(timeout(LOADED_WITHIN, objects.get(key)).await.map_err(|_| StoredError::Slow)??)
+}
+
+impl Manifest {
+    /// Lets the tables go that were stored longest ago, dropped ones among them, until the others fit.
+    fn evict(&mut self, limit_bytes: usize) {
+        while self.tables.len() > 1 && self.tables.values().map(|entry| entry.bytes).sum::<usize>() > limit_bytes {
+            let oldest = self.tables.iter().min_by_key(|(_, entry)| entry.at).map(|(tree, _)| *tree);
+            oldest.map(|tree| self.tables.remove(&tree));
+        }
+    }
+}

@@ -1,0 +1,504 @@
+//! The registry of columnar copies, and the columns that queries need.
+
+mod storing;
+mod upkeep;
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::priority::lower_priority;
+use alluvium_base::store::{
+    Interrupt, IsolationLevel, Statement, Store, TableLockMode, TransactionOptions, WaitPolicy,
+};
+use alluvium_catalog::Table;
+use alluvium_executor::ExecContext;
+use alluvium_storage::{Lsn, TreeId};
+use alluvium_types::BaseType;
+use alluvium_types::functions::system::information::EngineTable;
+use bytes::Bytes;
+use parking_lot::Mutex;
+pub(crate) use storing::Storing;
+use tokio::time::Instant;
+pub(crate) use upkeep::Schedule;
+
+use crate::columns::id::ColumnId;
+use crate::columns::values::{BYTES, arrow_type};
+use crate::copies::cache::ColumnCache;
+use crate::copies::changed::{Version, ranges_of};
+use crate::copies::copy::{Layout, TableCopy, refused};
+use crate::copies::stored::StoredAs;
+
+/// Columns that could not be read are tried again after this time: the rows or the room may have changed.
+const RETRY_AFTER: Duration = Duration::from_secs(300);
+/// Failures that are remembered for each table.
+const MOST_FAILURES: usize = 32;
+/// A query waits until a table of so many rows has been read: that takes less than to run it without.
+const QUICK_ROWS: f64 = 100_000.0;
+/// Characters of texts that are taken for small.
+const LONGEST_SMALL_TEXT: i32 = 10;
+/// Approximate size of a value in a small column.
+const SMALL_BYTES: usize = 4;
+/// Columns that are read ahead of any query may take this fraction of the room: 1 / `SPARE`.
+const SPARE: usize = 4;
+/// Paths into documents that a copy keeps beside those of the query at hand.
+const MOST_PATHS: usize = 64;
+
+/// See the module.
+pub(crate) struct Tables {
+    cache: Arc<ColumnCache>,
+    /// Size of all copies together, in memory or on disk.
+    limit_bytes: usize,
+    known: Mutex<Known>,
+    /// Without it, copies are lost when the process ends.
+    storing: Option<Storing>,
+    /// Held by the thread that reads a table in the background: one after another.
+    reading: Mutex<()>,
+}
+
+/// A table that a thread reads in the background. Others may read it again once this is dropped, also after a panic.
+struct Busy<'t>(&'t Tables, TreeId);
+
+impl Drop for Busy<'_> {
+    fn drop(&mut self) {
+        if let Some(known) = self.0.known.lock().tables.get_mut(&self.1) {
+            known.is_busy = false;
+        }
+    }
+}
+
+#[derive(Default)]
+struct Known {
+    tables: HashMap<TreeId, KnownTable>,
+    /// Counts uses, to tell which table was used last.
+    uses: u64,
+    /// Rounds to pass before the next upkeep of any table.
+    rest_rounds: u32,
+}
+
+#[derive(Default)]
+struct KnownTable {
+    newest: Option<Version>,
+    /// The version read by the last query at an older snapshot. The next statement of its transaction needs it again.
+    older: Option<Version>,
+    /// Columns that queries have asked for.
+    wanted: BTreeSet<ColumnId>,
+    /// A thread reads it, or brings it up to date.
+    is_busy: bool,
+    /// Oldest first.
+    failures: Vec<Failure>,
+    /// Reading columns ahead has failed: only those that queries ask for are read.
+    lacks_room: bool,
+    used: u64,
+    /// The table as the last query knew it.
+    source: Option<TableSource>,
+    /// Rounds since the last upkeep.
+    waited_rounds: u32,
+    /// Rounds from that to the next one: none after a query, else twice as many as the last time.
+    pause_rounds: u32,
+    /// Its state in the object store.
+    stored: Option<StoredAs>,
+    /// Bytes that were read there instead of rows.
+    loaded_bytes: usize,
+}
+
+/// A failed attempt to read a table.
+struct Failure {
+    /// The columns that were to be added to the copy. Queries that need all of them are refused.
+    columns: BTreeSet<ColumnId>,
+    reason: String,
+    at: Instant,
+}
+
+impl Failure {
+    fn is_within(&self, columns: &[ColumnId]) -> bool {
+        self.columns.iter().all(|column| columns.contains(column))
+    }
+}
+
+/// A committed definition of a table, with the means to read it outside of any statement.
+#[derive(Clone)]
+struct TableSource {
+    store: Weak<dyn Store>,
+    table: Arc<Table>,
+    /// OID of its database.
+    database: u32,
+    /// The catalog that the table is from is that of all snapshots since.
+    catalog_version: u64,
+    lock_key: u64,
+}
+
+impl Tables {
+    pub(crate) fn new(cache: Arc<ColumnCache>, limit_bytes: usize, storing: Option<Storing>) -> Tables {
+        Tables { cache, limit_bytes, known: Mutex::default(), storing, reading: Mutex::default() }
+    }
+
+    /// A table's copy with these columns, as the statement sees it. It may come from the object store. An error when there is none: `waits`
+    /// reads the rows now, else they are read in the background.
+    pub(crate) fn get(
+        self: &Arc<Self>,
+        table: &Arc<Table>,
+        columns: &[ColumnId],
+        (context, waits): (&ExecContext, bool),
+    ) -> Result<Arc<TableCopy>> {
+        let statement = &context.statement;
+        statement.note_read_of_copy(table.tree);
+        let source = TableSource::new(table, context)?;
+        let too_much = || refused(format!("this transaction's writes to table {} do not fit in memory", table.name));
+        let written = ranges_of(statement.written_keys(table.tree)?.ok_or_else(too_much)?);
+        let at_snapshot = |known: Version| {
+            let version = known.moved((statement, table), &*context.store)?;
+            // Other transactions must never see uncommitted rows.
+            if written.is_empty() {
+                self.keep(table.tree, &known, &version);
+            }
+            version.copy.patched((statement, table), &written)
+        };
+        let known = match self.look(&source, columns, waits)? {
+            None => self.load(&source, columns, statement.interrupt())?,
+            known => known,
+        };
+        let reason = match known {
+            // In these cases reading the table again would not mend a failure.
+            Some(known) if statement.snapshot_lsn()? < known.at || !written.is_empty() => {
+                return at_snapshot(self.older(table.tree, &known, statement.snapshot_lsn()?).unwrap_or(known));
+            }
+            Some(known) => match at_snapshot(known) {
+                Ok(copy) => return Ok(copy),
+                Err(error) => error,
+            },
+            None => refused(format!("the columnar copy of table {} is being built", table.name)),
+        };
+        statement.interrupt().check()?;
+        self.forget_dropped(context);
+        if waits || statement.estimated_rows(table.tree)?.is_some_and(|rows| rows <= QUICK_ROWS) {
+            return at_snapshot(self.read(&source, columns, statement.interrupt().clone())?);
+        }
+        self.read_in_background(source, false);
+        Err(reason)
+    }
+
+    /// Begins to read a table in the background, if there is no copy with these columns.
+    pub(crate) fn want(self: &Arc<Self>, table: &Arc<Table>, columns: &[ColumnId], context: &ExecContext) {
+        let Ok(source) = TableSource::new(table, context) else { return };
+        if matches!(self.look(&source, columns, false), Ok(None)) && !self.is_stored(table.tree, columns) {
+            self.read_in_background(source, false);
+        }
+    }
+
+    /// Whether a copy with these columns is in memory. If not, it is loaded or read in the background.
+    pub(crate) fn prepare(
+        self: &Arc<Self>,
+        table: &Arc<Table>,
+        columns: &[ColumnId],
+        context: &ExecContext,
+    ) -> Result<bool> {
+        let source = TableSource::new(table, context)?;
+        let is_there = self.look(&source, columns, false)?.is_some();
+        if !is_there {
+            self.read_in_background(source, true);
+        }
+        Ok(is_there)
+    }
+
+    /// The copy, if it has the columns; notes that they are wanted.
+    fn look(&self, source: &TableSource, columns: &[ColumnId], waits: bool) -> Result<Option<Version>> {
+        let mut known = self.known.lock();
+        known.uses += 1;
+        let used = known.uses;
+        let known = known.tables.entry(source.table.tree).or_default();
+        (known.used, known.pause_rounds, known.source) = (used, 0, Some(source.clone()));
+        let found = known.newest.clone().filter(|newest| newest.copy.layout.has(&source.table, columns));
+        known.failures.retain(|failure| failure.at.elapsed() < RETRY_AFTER);
+        if found.is_none()
+            && !waits
+            && let Some(failure) = known.failures.iter().find(|failure| failure.is_within(columns))
+        {
+            return Err(refused(failure.reason.clone()));
+        }
+        known.want(columns);
+        Ok(found)
+    }
+
+    /// Keeps a version that a query has derived from another one, so that no change is looked up twice.
+    fn keep(&self, tree: TreeId, from: &Version, version: &Version) {
+        let mut known = self.known.lock();
+        let Some(KnownTable { newest: Some(newest), older, .. }) = known.tables.get_mut(&tree) else { return };
+        if version.at < newest.at {
+            *older = Some(version.clone());
+        } else if Arc::ptr_eq(&newest.copy, &from.copy) {
+            *newest = version.clone();
+        }
+    }
+
+    /// The version at an older snapshot, if it was kept and has the columns of `newest`.
+    fn older(&self, tree: TreeId, newest: &Version, at: Lsn) -> Option<Version> {
+        let older = self.known.lock().tables.get(&tree)?.older.clone()?;
+        (older.at == at && Arc::ptr_eq(&older.copy.layout, &newest.copy.layout)).then_some(older)
+    }
+
+    fn newest(&self, tree: TreeId) -> Option<Version> {
+        self.known.lock().tables.get(&tree)?.newest.clone()
+    }
+
+    /// Drops the copies of tables that have been dropped, truncated or rewritten according to a statement's catalog.
+    fn forget_dropped(&self, ExecContext { catalog, .. }: &ExecContext) {
+        let is_dropped = |source: &TableSource| {
+            source.database == catalog.database_oid()
+                && source.catalog_version < catalog.version()
+                && !catalog.has_uncommitted_definition(source.table.oid)
+                && catalog.table(source.table.oid).is_none_or(|table| table.tree != source.table.tree)
+        };
+        self.known.lock().tables.retain(|_, known| !known.source.as_ref().is_some_and(is_dropped));
+    }
+
+    /// Whether there is a copy with these columns, here or in the object store.
+    pub(crate) fn has(&self, table: &Table, columns: &[ColumnId]) -> bool {
+        self.newest(table.tree).is_some_and(|newest| newest.copy.layout.has(table, columns))
+            || self.is_stored(table.tree, columns)
+    }
+
+    /// Segments of a table's copy.
+    pub(crate) fn segments(&self, tree: TreeId) -> usize {
+        self.newest(tree).map_or(0, |newest| newest.copy.segments.len())
+    }
+
+    /// Keys that divide a table's copy into so many parts, of as many segments each.
+    pub(crate) fn keys_between(&self, tree: TreeId, parts: usize) -> Vec<Bytes> {
+        let newest = self.newest(tree);
+        let segments = newest.as_ref().map_or(&[][..], |newest| &newest.copy.segments);
+        let first = |part: usize| Some(segments.get(part * segments.len() / parts)?.segment.first_key.clone());
+        (1..parts).filter_map(first).collect()
+    }
+
+    pub(crate) fn list(&self) -> Vec<EngineTable> {
+        let known = self.known.lock();
+        let tables = known.tables.values().filter_map(|known| {
+            let table = &known.source.as_ref()?.table;
+            let copy = known.newest.as_ref().map(|newest| &*newest.copy);
+            let columns = known.wanted.iter().chain(copy.iter().flat_map(|copy| &copy.layout.columns));
+            let columns: BTreeSet<usize> = columns.map(|column| column.position).collect();
+            let sized = |column: usize| (column, copy.map_or(0, |copy| copy.column_bytes(column)));
+            let segments = || copy.into_iter().flat_map(TableCopy::all);
+            Some(EngineTable {
+                oid: table.oid,
+                name: table.name.clone(),
+                columns: columns.into_iter().map(sized).collect(),
+                segments: segments().map(|masked| (masked.live_rows, masked.segment.bytes)).collect(),
+                rows: copy.map_or(0, TableCopy::rows),
+                bytes: copy.map_or(0, TableCopy::bytes),
+                memory_bytes: segments().map(|masked| masked.segment.resident_bytes()).sum(),
+                lsn: known.newest.as_ref().map(|newest| newest.at),
+                changed_rows: copy.map_or(0, TableCopy::changed_rows),
+                stored_lsn: known.stored.as_ref().map(|stored| stored.at),
+                loaded_bytes: known.loaded_bytes,
+                refusal: known.failures.last().map(|failure| failure.reason.clone()),
+            })
+        });
+        tables.collect()
+    }
+
+    /// Columns that queries have asked for.
+    fn wanted(&self, tree: TreeId) -> BTreeSet<ColumnId> {
+        self.known.lock().tables.get(&tree).map_or_else(BTreeSet::new, |known| known.wanted.clone())
+    }
+
+    /// Reads the columns that are `needed` or wanted, of the newest rows, and those that take little: the next queries will ask for some of
+    /// them, and each time the rows would have to be read again.
+    fn read(&self, source: &TableSource, needed: &[ColumnId], interrupt: Arc<Interrupt>) -> Result<Version> {
+        let (table, began) = (&source.table, Instant::now());
+        let (wanted, lacks_room) = {
+            let mut known = self.known.lock();
+            let known = known.tables.entry(table.tree).or_default();
+            known.want(needed);
+            known.wanted.retain(|column| column.type_in(table).is_some());
+            (known.wanted.clone(), known.lacks_room)
+        };
+        let read = |with_small: bool| {
+            source.at_newest(interrupt.clone(), |statement, store| {
+                let mut columns = wanted.clone();
+                let small = (0..table.columns.len()).filter(|column| is_small(&table.columns[*column]));
+                let small: Vec<ColumnId> = small.map(ColumnId::from).collect();
+                let rows = statement.estimated_rows(table.tree)?.unwrap_or(0.0);
+                if with_small && rows * (SMALL_BYTES * small.len()) as f64 <= (self.limit_bytes / SPARE) as f64 {
+                    columns.extend(small);
+                }
+                let layout = Layout::new(table, columns.into_iter().collect(), &self.cache)?;
+                let copy = Arc::new(TableCopy::read((statement, table), layout, self.limit_bytes)?);
+                let leaves = store.changed_keys().is_none().then(|| statement.leaves(table.tree)).transpose()?;
+                Ok(Version { copy, at: statement.snapshot_lsn()?, leaves: leaves.map(Arc::new) })
+            })
+        };
+        let mut outcome = read(!lacks_room);
+        // A column that was read ahead may need too much room.
+        if !lacks_room && outcome.as_ref().is_err_and(is_lasting) {
+            self.known.lock().tables.entry(table.tree).or_default().lacks_room = true;
+            outcome = read(false);
+        }
+        match &outcome {
+            Ok(version) => {
+                let (rows, bytes, ms) = (version.copy.rows(), version.copy.bytes(), began.elapsed().as_millis() as u64);
+                tracing::info!(table = table.name, rows, bytes, ms, "built a columnar copy");
+                self.install(source, version.clone(), None);
+            }
+            Err(error) if is_lasting(error) => {
+                self.known.lock().tables.entry(table.tree).or_default().note_failure(wanted, error);
+            }
+            Err(_) => {}
+        }
+        outcome
+    }
+
+    /// Puts a version in the place of the one before, which running queries may still read. With `derived_from`, only if the table has not
+    /// been read again since that version.
+    fn install(&self, source: &TableSource, version: Version, derived_from: Option<&Version>) {
+        let mut known = self.known.lock();
+        let place = known.tables.entry(source.table.tree).or_default();
+        match (derived_from, &place.newest) {
+            (None, _) => {
+                place.failures.retain(|failure| !failure.is_within(&version.copy.layout.columns));
+                (place.older, place.source) = (None, Some(source.clone()));
+            }
+            (Some(from), Some(newest)) if Arc::ptr_eq(&from.copy.layout, &newest.copy.layout) => {}
+            (Some(_), _) => return,
+        }
+        place.newest = Some(version);
+        let gone = known.evict(self.limit_bytes, source.table.tree);
+        drop(known);
+        if let Some(store) = source.store.upgrade()
+            && let Some(changed_keys) = store.changed_keys()
+        {
+            gone.into_iter().for_each(|tree| changed_keys.unwatch(tree));
+        }
+    }
+
+    /// `loads`: there is no copy yet, and the object store may have one.
+    fn read_in_background(self: &Arc<Self>, source: TableSource, loads: bool) {
+        if self.begin_work(source.table.tree) {
+            let tables = self.clone();
+            std::thread::spawn(move || {
+                lower_priority();
+                let _busy = Busy(&tables, source.table.tree);
+                let _reading = tables.reading.lock();
+                let is_loaded = loads && {
+                    let wanted: Vec<ColumnId> = tables.wanted(source.table.tree).into_iter().collect();
+                    matches!(tables.load(&source, &wanted, &Arc::default()), Ok(Some(_)))
+                };
+                if !is_loaded && let Err(error) = tables.read(&source, &[], Arc::default()) {
+                    tracing::info!(table = source.table.name, %error, "cannot build a columnar copy");
+                }
+            });
+        }
+    }
+
+    /// False when another thread is at work on the table.
+    fn begin_work(&self, tree: TreeId) -> bool {
+        let mut known = self.known.lock();
+        !std::mem::replace(&mut known.tables.entry(tree).or_default().is_busy, true)
+    }
+}
+
+/// Whether reading the same columns again at once would fail, too.
+fn is_lasting(error: &SqlError) -> bool {
+    [SqlState::FEATURE_NOT_SUPPORTED, SqlState::DISK_FULL].contains(&error.state())
+}
+
+impl KnownTable {
+    /// Notes that a query asks for columns. Applications may make up any number of paths: beyond a limit, the earlier ones are forgotten.
+    fn want(&mut self, columns: &[ColumnId]) {
+        self.wanted.extend(columns.iter().cloned());
+        if self.wanted.iter().filter(|column| column.path.is_some()).count() > MOST_PATHS {
+            self.wanted.retain(|column| column.path.is_none() || columns.contains(column));
+        }
+    }
+
+    /// Stops wanting the columns that could not be added to the copy, so that queries of other columns are not affected.
+    fn note_failure(&mut self, tried: BTreeSet<ColumnId>, error: &SqlError) {
+        let present = self.newest.iter().flat_map(|newest| &newest.copy.layout.columns).cloned().collect();
+        let mut columns = &tried - &present;
+        // The copy's own columns cannot be read any more.
+        if columns.is_empty() {
+            (columns, self.newest) = (tried, None);
+        }
+        self.wanted = &self.wanted - &columns;
+        if self.failures.len() == MOST_FAILURES {
+            self.failures.remove(0);
+        }
+        self.failures.push(Failure { columns, reason: error.to_string(), at: Instant::now() });
+    }
+}
+
+impl TableSource {
+    /// An error if the definition is not committed: copies outlive the transaction.
+    fn new(table: &Arc<Table>, context: &ExecContext) -> Result<TableSource> {
+        if context.catalog.has_uncommitted_definition(table.oid) || context.statement.is_own_tree(table.tree) {
+            return Err(refused(format!("this transaction has created or altered table {}", table.name)));
+        }
+        let (database, catalog_version) = (context.catalog.database_oid(), context.catalog.version());
+        Ok(TableSource {
+            store: Arc::downgrade(&context.store),
+            table: table.clone(),
+            database,
+            catalog_version,
+            lock_key: context.catalog.lock_key(table.oid),
+        })
+    }
+
+    /// Calls `read` with a statement that sees the newest rows. The keys that commits write from then on are noted, if the store can.
+    fn at_newest<T>(
+        &self,
+        interrupt: Arc<Interrupt>,
+        read: impl FnOnce(&Statement, &dyn Store) -> Result<T>,
+    ) -> Result<T> {
+        let busy = |reason: String| SqlError::new(SqlState::LOCK_NOT_AVAILABLE, reason);
+        let store = self.store.upgrade().ok_or_else(|| busy("the server is shutting down".to_owned()))?;
+        if let Some(changed_keys) = store.changed_keys() {
+            changed_keys.watch(self.table.tree)?;
+        }
+        let options = TransactionOptions { isolation: IsolationLevel::RepeatableRead, read_only: true };
+        let transaction = store.begin(options, interrupt)?;
+        let in_transaction = || {
+            let is_locked = transaction.lock_table(self.lock_key, TableLockMode::AccessShare, WaitPolicy::Skip)?;
+            let statement = transaction.begin_statement_at_newest()?;
+            // A replica has no locks of the primary: its snapshot tells.
+            if !is_locked || store.catalog_version() > self.catalog_version {
+                return Err(busy(format!("table {} may have a concurrent schema change", self.table.name)));
+            }
+            read(&statement, &*store)
+        };
+        let outcome = in_transaction();
+        transaction.rollback();
+        outcome
+    }
+}
+
+impl Known {
+    /// Lets the tables go that were used longest ago, until the others fit beside `kept`.
+    fn evict(&mut self, limit_bytes: usize, kept: TreeId) -> Vec<TreeId> {
+        let bytes = |known: &KnownTable| known.newest.as_ref().map_or(0, |newest| newest.copy.bytes());
+        let mut all: usize = self.tables.values().map(bytes).sum();
+        let mut gone = Vec::new();
+        while all > limit_bytes {
+            let others = self.tables.iter().filter(|(tree, known)| **tree != kept && known.newest.is_some());
+            let Some((&tree, known)) = others.min_by_key(|(_, known)| known.used) else { break };
+            all -= bytes(known);
+            self.tables.remove(&tree);
+            gone.push(tree);
+        }
+        gone
+    }
+}
+
+/// Whether a column takes some bytes a row at most.
+fn is_small(column: &alluvium_catalog::Column) -> bool {
+    let is_short = match column.data_type.base {
+        BaseType::Text | BaseType::Name | BaseType::Uuid => false,
+        BaseType::Numeric => !column.data_type.array,
+        BaseType::Varchar | BaseType::Bpchar => {
+            !column.data_type.array && (1..=LONGEST_SMALL_TEXT + 4).contains(&column.data_type.modifier)
+        }
+        _ => arrow_type(column.data_type).is_some_and(|form| form != BYTES),
+    };
+    !column.dropped && is_short
+}

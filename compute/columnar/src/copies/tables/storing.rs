@@ -1,0 +1,162 @@
+//! Saving columnar copies to the object store, and loading them on first use.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::Interrupt;
+use alluvium_storage::TreeId;
+use alluvium_storage::object::ObjectStore;
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+use tokio::time::{Instant, timeout};
+
+use super::{TableSource, Tables};
+use crate::columns::id::ColumnId;
+use crate::copies::changed::{Version, ranges_of};
+use crate::copies::copy::Layout;
+use crate::copies::stored::{Loaded, STORE_EVERY_BYTES, StoredAs, StoredCopies};
+use crate::execution::part::{INTERRUPT_POLL, wait};
+
+/// How long the store may take to say what it has.
+const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
+/// The store is not asked more often what it has.
+const ASK_EVERY: Duration = Duration::from_secs(10);
+
+/// The object store, and how it is reached from threads of queries.
+pub(crate) struct Storing {
+    copies: StoredCopies,
+    runtime: Handle,
+    asked: Mutex<Option<Instant>>,
+    /// Held while a copy is loaded: a second query finds it in memory afterwards.
+    loading: Mutex<()>,
+}
+
+impl Storing {
+    pub(crate) fn new(objects: ObjectStore, prefix: String, limit_bytes: usize, runtime: Handle) -> Storing {
+        let copies = StoredCopies::new(objects, prefix, limit_bytes);
+        Storing { copies, runtime, asked: Mutex::default(), loading: Mutex::default() }
+    }
+
+    /// Whether there is a copy with these columns.
+    fn has(&self, tree: TreeId, columns: &[ColumnId]) -> bool {
+        if self.copies.has(tree, columns) {
+            return true;
+        }
+        let is_due = {
+            let mut asked = self.asked.lock();
+            let is_due = asked.is_none_or(|asked| asked.elapsed() > ASK_EVERY);
+            if is_due {
+                *asked = Some(Instant::now());
+            }
+            is_due
+        };
+        if is_due {
+            match self.runtime.block_on(async { timeout(ANSWERS_WITHIN, self.copies.refresh()).await }) {
+                Ok(Ok(())) => {}
+                Ok(Err(error)) => tracing::warn!(%error, "cannot list the stored columnar copies"),
+                Err(_) => tracing::warn!("timed out listing the stored columnar copies"),
+            }
+        }
+        self.copies.has(tree, columns)
+    }
+}
+
+impl Tables {
+    /// Whether a copy with these columns could be loaded.
+    pub(super) fn is_stored(&self, tree: TreeId, columns: &[ColumnId]) -> bool {
+        self.storing.as_ref().is_some_and(|storing| storing.has(tree, columns))
+    }
+
+    /// Loads the copy of a table, if one with these columns is stored.
+    pub(super) fn load(
+        &self,
+        source: &TableSource,
+        columns: &[ColumnId],
+        interrupt: &Arc<Interrupt>,
+    ) -> Result<Option<Version>> {
+        let tree = source.table.tree;
+        let Some(storing) = self.storing.as_ref().filter(|storing| storing.has(tree, columns)) else { return Ok(None) };
+        let _loading = loop {
+            if let Some(loading) = storing.loading.try_lock_for(INTERRUPT_POLL) {
+                break loading;
+            }
+            interrupt.check()?;
+        };
+        if let Some(found) = self.look(source, columns, false)? {
+            return Ok(Some(found));
+        }
+        match self.load_now(storing, source, interrupt) {
+            Err(error) if interrupt.check().is_ok() => {
+                tracing::info!(table = source.table.name, %error, "cannot use a stored columnar copy");
+                storing.copies.give_up(tree);
+                Ok(None)
+            }
+            // The stored copy may have been replaced by one with other columns.
+            outcome => Ok(outcome?.filter(|version| version.copy.layout.has(&source.table, columns))),
+        }
+    }
+
+    fn load_now(&self, storing: &Storing, source: &TableSource, interrupt: &Arc<Interrupt>) -> Result<Option<Version>> {
+        let (table, began) = (&source.table, Instant::now());
+        let layout = |columns| Layout::new(table, columns, &self.cache);
+        let loaded = wait(&storing.runtime, interrupt, storing.copies.load(table.tree, layout))?;
+        let unusable = |error: &dyn std::fmt::Display| SqlError::new(SqlState::IO_ERROR, error.to_string());
+        let Some(loaded) = loaded.map_err(|error| unusable(&error))? else { return Ok(None) };
+        let Loaded { copy, at, leaves, changed, stored, read_bytes } = loaded;
+        let store = source.store.upgrade().ok_or_else(|| unusable(&"the server is shutting down"))?;
+        // A replica that is behind the stored state cannot tell which of its rows are from the future.
+        store.block_until_durable(at)?;
+        store.learn_changes(at)?;
+        let found = source.at_newest(interrupt.clone(), |statement, store| {
+            // A row that has not changed since is the same as at that time; `moved` reads the others again.
+            let copy = Arc::new(copy).patched((statement, table), &ranges_of(changed))?;
+            Version { copy, at, leaves: Some(Arc::new(leaves)) }.moved((statement, table), store)
+        })?;
+        tracing::info!(
+            table = table.name,
+            bytes = read_bytes,
+            segments = found.copy.segments.len(),
+            changed_rows = found.copy.changed_rows(),
+            ms = began.elapsed().as_millis() as u64,
+            "loaded a columnar copy from the object store"
+        );
+        self.install(source, found.clone(), None);
+        if let Some(known) = self.known.lock().tables.get_mut(&table.tree) {
+            (known.stored, known.loaded_bytes) = (Some(stored), read_bytes);
+        }
+        Ok(Some(found))
+    }
+
+    /// Stores a copy if what is stored of it is old. By the upkeep.
+    pub(super) fn store(&self, source: &TableSource) -> Result<()> {
+        let (Some(storing), Some(store)) = (&self.storing, source.store.upgrade()) else { return Ok(()) };
+        let (tree, durable) = (source.table.tree, store.durable_lsn());
+        let known =
+            self.known.lock().tables.get(&tree).and_then(|known| Some((known.newest.clone()?, known.stored.clone())));
+        let Some((newest, before)) = known.filter(|(newest, _)| newest.copy.layout.has(&source.table, &[])) else {
+            return Ok(());
+        };
+        let is_new = |stored: &StoredAs| {
+            stored.columns == newest.copy.layout.columns && durable.0 < stored.at.0 + STORE_EVERY_BYTES
+        };
+        if before.as_ref().is_some_and(is_new) {
+            return Ok(());
+        }
+        let (version, leaves) = source.at_newest(Arc::default(), |statement, store| {
+            Ok((newest.moved((statement, &source.table), store)?, statement.leaves(source.table.tree)?))
+        })?;
+        // What a lost end of the log could take back is not stored.
+        store.block_until_durable(version.at)?;
+        let saving = storing.copies.save(tree, (&version.copy, version.at, &leaves), before.as_ref());
+        let stored = storing.runtime.block_on(saving);
+        let (stored, rebuilt) = stored.map_err(|error| SqlError::new(SqlState::IO_ERROR, error.to_string()))?;
+        if let Some(rebuilt) = rebuilt {
+            self.install(source, Version { copy: Arc::new(rebuilt), ..version }, Some(&newest));
+        }
+        if let Some(known) = self.known.lock().tables.get_mut(&tree) {
+            known.stored = Some(stored);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,145 @@
+//! Background work on the copies that are in use: patching, compaction and storing.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use alluvium_base::error::Result;
+use tokio::time::Instant;
+
+use super::{Busy, TableSource, Tables};
+use crate::copies::changed::Version;
+
+/// How often copies are brought up to date while no query asks for them.
+const UPKEEP_EVERY: Duration = Duration::from_secs(1);
+/// Interval of patching on a replica. With a longer one, each query would first convert the rows loaded since.
+const FOLLOW_EVERY: Duration = Duration::from_millis(100);
+/// Longest pause of upkeep at which a replica still patches a copy: it is reached about 15 rounds after a query.
+const FOLLOWED_PAUSE_ROUNDS: u32 = 8;
+/// A copy that no query reads is brought up to date less and less often, and after a pause of so many rounds no more.
+const LONGEST_PAUSE_ROUNDS: u32 = 128;
+/// Bringing copies up to date takes one part of the time of one thread in so many.
+const REST: u32 = 10;
+/// Rounds of rest at most: storing a large table once must not stop the upkeep for minutes.
+const LONGEST_REST_ROUNDS: u64 = 30;
+
+/// The times at which the background work is due.
+pub(crate) struct Schedule {
+    upkeep: Instant,
+    follow: Instant,
+}
+
+impl Schedule {
+    pub(crate) fn new() -> Schedule {
+        let first = Instant::now() + UPKEEP_EVERY;
+        Schedule { upkeep: first, follow: first }
+    }
+
+    pub(crate) fn next(&self) -> Instant {
+        self.upkeep.min(self.follow)
+    }
+
+    /// Does the work that is due. Blocks.
+    pub(crate) fn run(mut self, tables: &Tables) -> Schedule {
+        if self.upkeep <= Instant::now() {
+            tables.upkeep();
+            self.upkeep = Instant::now() + UPKEEP_EVERY;
+        }
+        if self.follow <= Instant::now() {
+            let pause = tables.follow();
+            self.follow = Instant::now() + pause;
+        }
+        self
+    }
+}
+
+impl Tables {
+    /// Brings the copies up to date that queries have used of late. The keys of changed rows would else fill the memory that is meant
+    /// for them, and the next query would have to look all of them up.
+    fn upkeep(&self) {
+        if self.cache.take_loss() {
+            tracing::warn!("columnar data on local disk is unreadable; rebuilding all columnar copies");
+            self.known.lock().tables.values_mut().for_each(|known| (known.newest, known.older) = (None, None));
+        }
+        let Some(due) = self.due() else { return };
+        let began = Instant::now();
+        for source in due {
+            let tree = source.table.tree;
+            if !self.begin_work(tree) {
+                continue;
+            }
+            let _busy = Busy(self, tree);
+            // Where it cannot be found out what has changed, the whole table is read.
+            let renewed = self.renew(&source).or_else(|_| self.read(&source, &[], Arc::default()).map(drop));
+            if let Err(error) = renewed {
+                tracing::debug!(table = source.table.name, %error, "cannot refresh a columnar copy");
+            } else if let Err(error) = self.store(&source) {
+                tracing::warn!(table = source.table.name, %error, "cannot save a columnar copy to the object store");
+            }
+            if let Some(known) = self.known.lock().tables.get_mut(&tree) {
+                known.older.take_if(|_| known.pause_rounds > 1);
+                (known.waited_rounds, known.pause_rounds) = (0, (2 * known.pause_rounds).max(1));
+            }
+        }
+        self.known.lock().rest_rounds = (began.elapsed() * REST).as_secs().min(LONGEST_REST_ROUNDS) as u32;
+    }
+
+    /// Patches the copies that a replica's queries have just used. Returns the pause until the next call.
+    fn follow(&self) -> Duration {
+        let followed: Vec<(TableSource, Version)> = {
+            let known = self.known.lock();
+            let tables = known.tables.values().filter(|known| known.pause_rounds <= FOLLOWED_PAUSE_ROUNDS);
+            tables.filter_map(|known| known.source.clone().zip(known.newest.clone())).collect()
+        };
+        let mut pause = None;
+        for (source, before) in followed {
+            let (table, began) = (&source.table, Instant::now());
+            let is_replica = source.store.upgrade().is_some_and(|store| store.changed_keys().is_none());
+            if !is_replica || !before.copy.layout.has(table, &[]) {
+                continue;
+            }
+            let moved = source.at_newest(Arc::default(), |statement, store| before.moved((statement, table), store));
+            // A failure is dealt with by the next upkeep.
+            let Ok(moved) = moved else { continue };
+            self.keep(table.tree, &before, &moved);
+            // The comparison of leaves saves a query nothing, unlike the conversion of rows.
+            let rows = moved.copy.changed_rows().saturating_sub(before.copy.changed_rows());
+            let is_loaded = moved.leaves.is_some_and(|leaves| rows > leaves.len() / 8);
+            *pause.get_or_insert(Duration::ZERO) += began.elapsed() * if is_loaded { 1 } else { REST };
+        }
+        pause.map_or(UPKEEP_EVERY, |pause| pause.max(FOLLOW_EVERY))
+    }
+
+    /// The tables of this round; none in a round of rest.
+    fn due(&self) -> Option<Vec<TableSource>> {
+        let mut known = self.known.lock();
+        if known.rest_rounds > 0 {
+            known.rest_rounds -= 1;
+            return None;
+        }
+        let tables = known.tables.values_mut().filter(|known| known.newest.is_some() && !known.is_busy);
+        let due = tables.filter_map(|known| {
+            known.waited_rounds = known.waited_rounds.saturating_add(1);
+            let is_due = known.pause_rounds <= LONGEST_PAUSE_ROUNDS && known.waited_rounds >= known.pause_rounds;
+            known.source.clone().filter(|_| is_due)
+        });
+        Some(due.collect())
+    }
+
+    /// Brings a table's copy to the newest snapshot, and compacts it.
+    fn renew(&self, source: &TableSource) -> Result<()> {
+        let table = &source.table;
+        let Some(before) = self.newest(table.tree).filter(|newest| newest.copy.layout.has(table, &[])) else {
+            return Ok(());
+        };
+        let moved = source.at_newest(Arc::default(), |statement, store| before.moved((statement, table), store))?;
+        self.keep(table.tree, &before, &moved);
+        if moved.copy.changed_rows() > 0 {
+            self.install(source, Version { copy: Arc::new(moved.copy.compacted()?), ..moved }, Some(&before));
+        }
+        // Queries that begin now start from the new version, those that have just begun from the one before.
+        if let Some(changed_keys) = source.store.upgrade().as_ref().and_then(|store| store.changed_keys()) {
+            changed_keys.forget(table.tree, before.at);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,385 @@
+//! A subplan that the columnar engine runs, at the snapshot of each execution.
+
+use std::fmt;
+use std::panic::AssertUnwindSafe;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use std::task::{Context, Poll, Wake, Waker};
+use std::thread::Thread;
+use std::time::Duration;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::interrupt::InterruptReason;
+use alluvium_base::priority::lower_priority;
+use alluvium_base::store::Interrupt;
+use alluvium_catalog::Table;
+use alluvium_executor::engine::{Part, Rows};
+use alluvium_executor::{ExecContext, HashMemory};
+use alluvium_planner::plan::{PartOptions, Plan, PlannedPart};
+use alluvium_storage::spill::SpillSpace;
+use arrow::array::RecordBatch;
+use datafusion_common::DataFusionError;
+use datafusion_execution::TaskContext;
+use datafusion_execution::config::SessionConfig;
+use datafusion_execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
+use datafusion_physical_plan::{ExecutionPlan, execute_stream};
+use futures::{FutureExt, StreamExt};
+use metrics::counter;
+use parking_lot::Mutex;
+use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::sync::mpsc;
+use tokio::task::coop::unconstrained;
+use tokio::task::{AbortHandle, spawn_blocking};
+use tokio::time::sleep_until;
+
+use crate::columns::id::ColumnId;
+use crate::copies::tables::{Schedule, Tables};
+use crate::execution::admission::Admission;
+use crate::execution::operator_memory::OperatorMemory;
+use crate::execution::result::{PartResult, ResultLimits};
+use crate::execution::spill;
+use crate::execution::supervised::{supervise_spawned_tasks, supervised};
+use crate::execution::yielding::with_yields;
+use crate::fragments::Peers;
+use crate::operators::join_filters::push_down;
+use crate::operators::streaming::FRUGAL_BATCH_ROWS;
+use crate::operators::window;
+use crate::translate::{Source, Translator};
+use crate::{Columnar, Limits, Refusal};
+
+/// How often a query that waits for its next rows looks whether it is to end.
+pub(crate) const INTERRUPT_POLL: Duration = Duration::from_millis(20);
+/// Batches that are ready and not fetched yet.
+const READY_BATCHES: usize = 2;
+
+/// The threads that run operators.
+pub(crate) struct Workers {
+    /// Dropped in the background: whoever drops the engine may be on a runtime's thread.
+    runtime: Option<Runtime>,
+    /// The template of each part's environment, which has a memory pool and a disk manager of its own.
+    environment: Arc<RuntimeEnv>,
+    /// Bounds what the operators of all queries take together.
+    memory: Arc<HashMemory>,
+    admission: Admission,
+    /// Local disk that the result of one part may take.
+    disk_bytes: usize,
+    pub(crate) partitions: usize,
+    /// Computes that may run a fragment of a query.
+    pub(crate) peers: Option<Arc<dyn Peers>>,
+}
+
+impl Workers {
+    pub(crate) fn new(limits: &Limits, peers: Option<Arc<dyn Peers>>) -> std::io::Result<Workers> {
+        supervise_spawned_tasks();
+        let partitions = std::thread::available_parallelism().map_or(1, usize::from);
+        let runtime = Builder::new_multi_thread()
+            .worker_threads(partitions)
+            .thread_name("columnar")
+            .thread_stack_size(alluvium_base::stack::STACK_BYTES)
+            .enable_all()
+            .on_thread_start(lower_priority)
+            .build()?;
+        let environment = RuntimeEnvBuilder::new().build_arc().map_err(std::io::Error::other)?;
+        Ok(Workers {
+            runtime: Some(runtime),
+            environment,
+            memory: limits.hash_memory.clone(),
+            admission: Admission::new(partitions.max(2)),
+            disk_bytes: limits.disk_bytes,
+            partitions,
+            peers,
+        })
+    }
+
+    /// For work that waits for the object store.
+    pub(crate) fn handle(&self) -> Handle {
+        self.runtime().handle().clone()
+    }
+
+    fn runtime(&self) -> &Runtime {
+        self.runtime.as_ref().expect("there until it is dropped")
+    }
+
+    /// Brings the tables' copies up to date, for as long as there are any.
+    pub(crate) fn keep_up(&self, tables: Weak<Tables>) {
+        self.runtime().spawn(async move {
+            let mut schedule = Schedule::new();
+            loop {
+                sleep_until(schedule.next()).await;
+                let Some(tables) = tables.upgrade() else { return };
+                let Ok(next) = spawn_blocking(move || schedule.run(&tables)).await else {
+                    tracing::error!("the maintenance task for columnar copies has stopped");
+                    return;
+                };
+                schedule = next;
+            }
+        });
+    }
+
+    fn task(&self, is_frugal: bool, space: &Arc<SpillSpace>) -> datafusion_common::Result<Arc<TaskContext>> {
+        let memory = OperatorMemory::new(self.memory.clone(), is_frugal);
+        let config = SessionConfig::new()
+            .with_target_partitions(self.partitions)
+            .with_sort_spill_reservation_bytes(memory.floor_bytes() / 2);
+        let config = if is_frugal { config.with_batch_size(FRUGAL_BATCH_ROWS) } else { config };
+        let (scalar, higher, aggregate, window) = Default::default();
+        let (memory_pool, disk_manager) = (Arc::new(memory), spill::disk_manager(space)?);
+        let environment = Arc::new(RuntimeEnv { memory_pool, disk_manager, ..RuntimeEnv::clone(&self.environment) });
+        Ok(Arc::new(TaskContext::new(None, String::new(), config, scalar, higher, aggregate, window, environment)))
+    }
+}
+
+impl Drop for Workers {
+    fn drop(&mut self) {
+        if let Some(runtime) = self.runtime.take() {
+            runtime.shutdown_background();
+        }
+    }
+}
+
+/// An error in computing values, without its message. That may quote a row which the role must not see, and EXPLAIN would show it.
+pub(crate) fn withheld(state: SqlState) -> SqlError {
+    SqlError::new(state, "the columnar engine could not compute a value")
+}
+
+fn failed(error: DataFusionError) -> SqlError {
+    tracing::debug!(%error, "a columnar operator failed");
+    match error.find_root() {
+        DataFusionError::ResourcesExhausted(_) => {
+            SqlError::new(SqlState::OUT_OF_MEMORY, "its operators need more memory")
+        }
+        DataFusionError::ArrowError(..) | DataFusionError::Execution(_) => {
+            withheld(SqlState::NUMERIC_VALUE_OUT_OF_RANGE)
+        }
+        DataFusionError::External(error) => error.downcast_ref::<SqlError>().cloned().unwrap_or_else(internal),
+        DataFusionError::IoError(error) => {
+            spill::sql_error(error).unwrap_or_else(|| SqlError::new(SqlState::IO_ERROR, error.to_string()))
+        }
+        _ => {
+            tracing::error!(%error, "internal error in the columnar engine");
+            internal()
+        }
+    }
+}
+
+fn internal() -> SqlError {
+    SqlError::internal("internal error in the columnar engine")
+}
+
+/// Turns a panic into an error. A part only reads, so that the statement can go on without it.
+fn catching<T>(work: impl FnOnce() -> Result<T>) -> Result<T> {
+    std::panic::catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|_| {
+        tracing::error!("the columnar engine panicked; falling back to the row engine");
+        Err(internal())
+    })
+}
+
+/// See the module.
+#[derive(Clone)]
+pub(crate) struct ColumnarPart {
+    plan: Arc<Plan>,
+    /// The tables that it reads, with the columns.
+    reads: Vec<(Arc<Table>, Vec<ColumnId>)>,
+    cost_by_rows: f64,
+    engine: Columnar,
+    outcome: Outcome,
+}
+
+/// The ways in which a part is run, in the order in which they are tried. The row engine comes last.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Attempt {
+    First,
+    /// Without other computes.
+    Alone,
+    /// Alone, on one thread, and with operators that can spill.
+    Frugal,
+}
+
+/// A description of the last execution.
+type Outcome = Arc<Mutex<String>>;
+
+impl fmt::Debug for ColumnarPart {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "ColumnarPart({:?})", self.plan)
+    }
+}
+
+impl ColumnarPart {
+    /// Finds out whether everything in the plan means the same here, by translating it over empty tables.
+    pub(crate) fn new(plan: Arc<Plan>, engine: Columnar) -> Result<ColumnarPart, Refusal> {
+        let mut translator = Translator::new(Source::Nothing, engine.workers.partitions);
+        catching(|| translator.whole(&plan)).map_err(|error| error.fields().message.clone())?;
+        let (reads, cost_by_rows) = (translator.reads, translator.cost_by_rows);
+        Ok(ColumnarPart { plan, reads, cost_by_rows, engine, outcome: Arc::new(Mutex::new("not run yet".to_owned())) })
+    }
+
+    /// Runs the part to its end.
+    fn compute(&self, context: &ExecContext, options: PartOptions, attempt: Attempt) -> Result<PartResult> {
+        let PartOptions { waits, is_limited } = options;
+        let Columnar { tables, workers, .. } = &self.engine;
+        let with = (attempt == Attempt::First).then_some(&**workers);
+        let source = Source::Tables { tables, context, waits, workers: with };
+        let mut translator = Translator::new(source, if attempt == Attempt::Frugal { 1 } else { workers.partitions });
+        translator.is_frugal = attempt == Attempt::Frugal;
+        let translated = translator.whole(&self.plan);
+        if translated.is_err() && !waits {
+            // All that is missing is read now, not one table for each trial.
+            self.reads.iter().for_each(|(table, columns)| tables.want(table, columns, context));
+        }
+        let (operators, outputs) = translated?;
+        let operators = push_down(operators).and_then(with_yields).map_err(failed)?;
+        let interrupt = context.statement.interrupt();
+        // The turn ends before rows go out: neither a slow client nor the statement's next part may wait with it.
+        let turn = wait(&workers.handle(), interrupt, workers.admission.turn())?;
+        let mut batches = Batches::start(operators.clone(), &translator, workers, context);
+        let outputs = outputs.into_iter().zip(self.plan.columns.iter().map(|column| column.data_type)).collect();
+        let limits = ResultLimits::new(&context.spill_space, workers.disk_bytes, is_limited);
+        let result = PartResult::collect(|| batches.next(), outputs, &limits);
+        drop(turn);
+        let spilled = spilled_bytes(&operators) + result.as_ref().map_or(0, |result| result.spilled_bytes);
+        counter!("alluvium_columnar_spilled_bytes_total").increment(spilled as u64);
+        if let Err(error) = &result {
+            let needs_memory = error.state() == SqlState::OUT_OF_MEMORY
+                && translator.can_be_frugal
+                && !translator.is_frugal
+                && error.fields().message != window::TOO_LARGE;
+            if needs_memory || translator.divided.is_some() {
+                interrupt.check()?;
+                tracing::info!(%error, needs_memory, "retrying a distributed query locally");
+                drop((batches, operators, translator));
+                return self.compute(context, options, if needs_memory { Attempt::Frugal } else { Attempt::Alone });
+            }
+        }
+        let result = result?;
+        if translator.is_frugal {
+            translator.seen.push("run again with operators that spill".to_owned());
+        }
+        let counts = [
+            (translator.widened.load(Ordering::Relaxed), "values converted to bytes"),
+            (translator.computed_by_rows.load(Ordering::Relaxed), "values computed row by row"),
+            (spilled, "bytes spilled"),
+        ];
+        let counts = counts.into_iter().filter(|(count, _)| *count > 0);
+        translator.seen.extend(counts.map(|(count, unit)| format!("{count} {unit}")));
+        *self.outcome.lock() = translator.seen.join("; ");
+        Ok(result)
+    }
+}
+
+fn spilled_bytes(operator: &Arc<dyn ExecutionPlan>) -> usize {
+    let own = operator.metrics().and_then(|metrics| metrics.spilled_bytes());
+    own.unwrap_or(0) + operator.children().into_iter().map(spilled_bytes).sum::<usize>()
+}
+
+impl Part for ColumnarPart {
+    fn run(&self, context: &ExecContext, options: PartOptions) -> Result<Box<dyn Rows>> {
+        counter!("alluvium_columnar_parts_total").increment(1);
+        match catching(|| self.compute(context, options, Attempt::First)) {
+            Ok(result) => Ok(Box::new(result)),
+            Err(error) => {
+                counter!("alluvium_columnar_failed_parts_total").increment(1);
+                if error.state() == SqlState::OUT_OF_MEMORY {
+                    counter!("alluvium_columnar_out_of_memory_total").increment(1);
+                }
+                *self.outcome.lock() = format!("not used: {error}");
+                Err(error)
+            }
+        }
+    }
+}
+
+impl PlannedPart for ColumnarPart {
+    fn plan(&self) -> &Arc<Plan> {
+        &self.plan
+    }
+
+    fn cost_by_rows(&self) -> f64 {
+        self.cost_by_rows
+    }
+
+    fn is_ready(&self) -> bool {
+        self.reads.iter().all(|(table, columns)| self.engine.tables.has(table, columns))
+    }
+
+    fn outcome(&self) -> String {
+        self.outcome.lock().clone()
+    }
+}
+
+/// Operators at work.
+pub(crate) struct Batches {
+    workers: Arc<Workers>,
+    interrupt: Arc<Interrupt>,
+    batches: mpsc::Receiver<std::result::Result<RecordBatch, DataFusionError>>,
+    task: AbortHandle,
+    /// The interrupt of the operators; `interrupt` is that of the statement.
+    part: Arc<Interrupt>,
+}
+
+impl Drop for Batches {
+    fn drop(&mut self) {
+        self.task.abort();
+        self.part.raise(InterruptReason::UserCancel);
+    }
+}
+
+impl Batches {
+    pub(crate) fn start(
+        operators: Arc<dyn ExecutionPlan>,
+        translator: &Translator<'_>,
+        workers: &Arc<Workers>,
+        context: &ExecContext,
+    ) -> Batches {
+        let task_context = workers.task(translator.is_frugal, &context.spill_space);
+        let (sender, batches) = mpsc::channel(READY_BATCHES);
+        let part = Arc::new(Interrupt::default());
+        let task = workers.runtime().spawn(supervised(part.clone(), async move {
+            let run = async {
+                let mut stream = execute_stream(operators, task_context?)?;
+                while let Some(batch) = stream.next().await
+                    && sender.send(batch).await.is_ok()
+                {}
+                Ok(())
+            };
+            // After a panic the closed channel would pass for the end of the result.
+            let panicked = |_| Err(DataFusionError::Internal("an operator panicked".to_owned()));
+            if let Err(error) = AssertUnwindSafe(run).catch_unwind().await.unwrap_or_else(panicked) {
+                let _ = sender.send(Err(error)).await;
+            }
+        }));
+        Batches {
+            workers: workers.clone(),
+            interrupt: context.statement.interrupt().clone(),
+            batches,
+            task: task.abort_handle(),
+            part,
+        }
+    }
+
+    /// The next one; none at the end.
+    pub(crate) fn next(&mut self) -> Result<Option<RecordBatch>> {
+        let next = wait(&self.workers.handle(), &self.interrupt, self.batches.recv())?;
+        next.transpose().map_err(failed)
+    }
+}
+
+/// Waits for a future, until the statement is interrupted. The thread is parked rather than woken by the runtime's timers, which stand
+/// still while all of its threads are busy.
+pub(crate) fn wait<T>(runtime: &Handle, interrupt: &Interrupt, future: impl Future<Output = T>) -> Result<T> {
+    struct Unpark(Thread);
+    impl Wake for Unpark {
+        fn wake(self: Arc<Self>) {
+            self.0.unpark();
+        }
+    }
+    let _runtime = runtime.enter();
+    let waker = Waker::from(Arc::new(Unpark(std::thread::current())));
+    let mut future = std::pin::pin!(unconstrained(future));
+    loop {
+        interrupt.check()?;
+        if let Poll::Ready(done) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
+            return Ok(done);
+        }
+        std::thread::park_timeout(INTERRUPT_POLL);
+    }
+}

@@ -1,0 +1,180 @@
+//! Kernels for `numeric`, by the row engine's arithmetic.
+//!
+//! An operand is an array of integers, of decimals with one scale, or of [`BYTES`], in which each value has its own scale.
+
+use std::sync::Arc;
+
+use alluvium_types::Numeric;
+use alluvium_types::functions::{Comparison, Intrinsic};
+use arrow::array::{Array, ArrayRef, ArrowPrimitiveType, AsArray, BinaryViewArray, BooleanArray, PrimitiveArray};
+use arrow::buffer::{BooleanBuffer, NullBuffer};
+use arrow::datatypes::{DataType, Decimal128Type, Float64Type, Int16Type, Int32Type, Int64Type};
+use datafusion_common::{Result, internal_err};
+
+use super::{Function, Physical, no_result};
+use crate::columns::numeric_bytes::{ViewBuilder, number_at};
+use crate::columns::values::BYTES;
+
+/// A quotient has at least 16 significant digits. With a smaller dividend, in units of the divisor's last digit, rounding to them cannot
+/// reach an integer.
+const EXACT_DIVIDEND: u64 = 10u64.pow(16);
+
+/// An array of numerics in any form.
+pub(crate) enum Numbers<'a> {
+    Int16(&'a [i16]),
+    Int32(&'a [i32]),
+    Int64(&'a [i64]),
+    Decimal(&'a [i128], u16),
+    Bytes(&'a BinaryViewArray),
+}
+
+impl<'a> Numbers<'a> {
+    pub(crate) fn of(array: &'a dyn Array) -> Result<Numbers<'a>> {
+        Ok(match array.data_type() {
+            DataType::Int16 => Numbers::Int16(array.as_primitive::<Int16Type>().values()),
+            DataType::Int32 => Numbers::Int32(array.as_primitive::<Int32Type>().values()),
+            DataType::Int64 => Numbers::Int64(array.as_primitive::<Int64Type>().values()),
+            DataType::Decimal128(_, scale) => {
+                Numbers::Decimal(array.as_primitive::<Decimal128Type>().values(), scale.unsigned_abs().into())
+            }
+            DataType::BinaryView => Numbers::Bytes(array.as_binary_view()),
+            other => return internal_err!("unsupported numeric type {other}"),
+        })
+    }
+
+    /// The value in a row that is not NULL.
+    #[inline]
+    pub(crate) fn at(&self, row: usize) -> Numeric {
+        match self {
+            Numbers::Int16(values) => Numeric::new(values[row].into(), 0),
+            Numbers::Int32(values) => Numeric::new(values[row].into(), 0),
+            Numbers::Int64(values) => Numeric::new(values[row].into(), 0),
+            Numbers::Decimal(values, scale) => Numeric::new(values[row], *scale),
+            Numbers::Bytes(array) => number_at(array, row),
+        }
+    }
+}
+
+fn nulls_of(arrays: &[ArrayRef]) -> Option<NullBuffer> {
+    arrays.iter().fold(None, |found, array| NullBuffer::union(found.as_ref(), array.nulls()))
+}
+
+/// An array of `result` for each row in which no operand is NULL.
+fn each_number(arrays: &[ArrayRef], result: impl Fn(usize) -> Option<Numeric>) -> Result<ArrayRef> {
+    let (rows, nulls) = (arrays[0].len(), nulls_of(arrays));
+    let mut results = ViewBuilder::with_capacity(rows);
+    for row in 0..rows {
+        match nulls.as_ref().is_some_and(|nulls| nulls.is_null(row)) {
+            true => results.push_null(),
+            false => results.push_number(&result(row).ok_or_else(no_result)?),
+        }
+    }
+    Ok(results.finish())
+}
+
+/// The same for results of a primitive type.
+fn each<T: ArrowPrimitiveType>(
+    arrays: &[ArrayRef],
+    of: &DataType,
+    result: impl Fn(usize) -> Option<T::Native>,
+) -> Result<ArrayRef> {
+    let nulls = nulls_of(arrays);
+    let mut results = vec![T::Native::default(); arrays[0].len()];
+    for (row, place) in results.iter_mut().enumerate() {
+        if nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row)) {
+            *place = result(row).ok_or_else(no_result)?;
+        }
+    }
+    Ok(Arc::new(PrimitiveArray::<T>::new(results.into(), nulls).with_data_type(of.clone())))
+}
+
+/// A function of one number. `result` is [`BYTES`], or a decimal type with the scale of all results.
+pub(crate) fn unary(
+    name: String,
+    value: Physical,
+    result: DataType,
+    operation: impl Fn(Numeric) -> Option<Numeric> + Send + Sync + 'static,
+) -> Physical {
+    Function::total(name, vec![value], result.clone(), move |arrays| {
+        let numbers = Numbers::of(&arrays[0])?;
+        match result {
+            DataType::Decimal128(_, scale) => each::<Decimal128Type>(arrays, &result, |row| {
+                let (mantissa, found) = operation(numbers.at(row))?.small()?;
+                (i32::from(found) == i32::from(scale)).then_some(mantissa)
+            }),
+            _ => each_number(arrays, |row| operation(numbers.at(row))),
+        }
+    })
+}
+
+/// The same numbers as [`BYTES`].
+pub(crate) fn to_bytes(value: Physical) -> Physical {
+    unary("numeric to bytes".to_owned(), value, BYTES, Some)
+}
+
+/// The cast to `double precision`.
+pub(crate) fn to_float(value: Physical) -> Physical {
+    Function::total("numeric to float", vec![value], DataType::Float64, |arrays| {
+        let numbers = Numbers::of(&arrays[0])?;
+        each::<Float64Type>(arrays, &DataType::Float64, |row| {
+            let number = numbers.at(row);
+            let float = number.to_f64();
+            (float.is_normal() || number.is_zero() || !number.is_finite()).then_some(float)
+        })
+    })
+}
+
+/// The cast to `bigint`.
+pub(crate) fn to_integer(value: Physical) -> Physical {
+    Function::total("numeric to bigint", vec![value], DataType::Int64, |arrays| {
+        let numbers = Numbers::of(&arrays[0])?;
+        each::<Int64Type>(arrays, &DataType::Int64, |row| numbers.at(row).to_i64())
+    })
+}
+
+/// `+`, `-`, `*`, `/` or `%`, as [`BYTES`]; none for other operators.
+pub(crate) fn arithmetic(operator: Intrinsic, operands: Vec<Physical>) -> Option<Physical> {
+    let operation = match operator {
+        Intrinsic::Add => Numeric::add,
+        Intrinsic::Subtract => Numeric::sub,
+        Intrinsic::Multiply => Numeric::mul,
+        Intrinsic::Divide => Numeric::div,
+        Intrinsic::Modulo => Numeric::rem,
+        _ => return None,
+    };
+    Some(Function::total(format!("numeric {operator:?}"), operands, BYTES, move |arrays| {
+        let (left, right) = (Numbers::of(&arrays[0])?, Numbers::of(&arrays[1])?);
+        each_number(arrays, |row| operation(&left.at(row), &right.at(row)).ok())
+    }))
+}
+
+/// A comparison.
+pub(crate) fn compare(comparison: Comparison, operands: Vec<Physical>) -> Physical {
+    Function::total(format!("numeric {comparison:?}"), operands, DataType::Boolean, move |arrays| {
+        let (left, right, nulls) = (Numbers::of(&arrays[0])?, Numbers::of(&arrays[1])?, nulls_of(arrays));
+        let holds = BooleanBuffer::collect_bool(arrays[0].len(), |row| {
+            nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row)) && comparison.holds(left.at(row).cmp(&right.at(row)))
+        });
+        Ok(Arc::new(BooleanArray::new(holds, nulls)))
+    })
+}
+
+/// `floor(a / b)` of two decimal arrays, the usual way to make buckets. It needs no digits of the quotient.
+pub(crate) fn floor_of_quotient(operands: Vec<Physical>, result: DataType) -> Physical {
+    Function::total("floor of a quotient", operands, result.clone(), move |arrays| {
+        let (left, right) = (Numbers::of(&arrays[0])?, Numbers::of(&arrays[1])?);
+        let (Numbers::Decimal(dividends, left_scale), Numbers::Decimal(divisors, right_scale)) = (&left, &right) else {
+            return internal_err!("the operands of a division are not decimals");
+        };
+        let factor = |from: u16| 10i64.checked_pow((*left_scale.max(right_scale) - from).into());
+        let factors = factor(*left_scale).zip(factor(*right_scale));
+        let quickly = |row: usize| {
+            let dividend = i64::try_from(dividends[row]).ok()?.checked_mul(factors?.0)?;
+            let divisor = i64::try_from(divisors[row]).ok()?.checked_mul(factors?.1)?;
+            (divisor > 0 && dividend.unsigned_abs() < EXACT_DIVIDEND).then(|| dividend.div_euclid(divisor).into())
+        };
+        each::<Decimal128Type>(arrays, &result, |row| {
+            quickly(row).or_else(|| Some(left.at(row).div(&right.at(row)).ok()?.floor().small()?.0))
+        })
+    })
+}

@@ -1,0 +1,67 @@
+//! COPY TO into the object store.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::Interrupt;
+use alluvium_executor::engine::ExportFile;
+use alluvium_storage::object::{ObjectError, ObjectStore, Upload};
+use tokio::runtime::Handle;
+
+use crate::execution::part::wait;
+
+/// The prefix of the keys that COPY writes and reads.
+pub(crate) const DIRECTORY: &str = "exports/";
+
+/// An object under way. It exists only once it is finished.
+pub(crate) struct ExportedObject {
+    /// None once it is finished.
+    upload: Option<Upload>,
+    runtime: Handle,
+    interrupt: Arc<Interrupt>,
+}
+
+impl ExportedObject {
+    /// Begins `exports/<name>`. 42602 for a name that could lead out of there, or that stores would spell differently.
+    pub(crate) fn begin(objects: &ObjectStore, name: &str, runtime: Handle, interrupt: Arc<Interrupt>) -> Result<Self> {
+        let is_plain = |part: &str| {
+            part.bytes().next().is_some_and(|first| first != b'.')
+                && part.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-=".contains(&byte))
+        };
+        if !name.split('/').all(is_plain) {
+            return Err(SqlError::new(SqlState::INVALID_NAME, format!("invalid object name \"{name}\""))
+                .with_hint("Use letters, digits and . _ - = between slashes. No part may begin with a dot."));
+        }
+        Ok(ExportedObject { upload: Some(objects.upload(&format!("{DIRECTORY}{name}"))), runtime, interrupt })
+    }
+}
+
+/// 58030. The store's own message names its directory or address, so it goes to the log only.
+pub(crate) fn store_failed(message: &str, error: &ObjectError) -> SqlError {
+    tracing::warn!(%error, "COPY {message}");
+    SqlError::new(SqlState::IO_ERROR, message).with_hint("The server's log has the reason.")
+}
+
+fn failed(error: ObjectError) -> SqlError {
+    store_failed("could not write to the object store", &error)
+}
+
+impl ExportFile for ExportedObject {
+    fn write(&mut self, bytes: &[u8]) -> Result<()> {
+        let upload = self.upload.as_mut().expect("not finished yet");
+        wait(&self.runtime, &self.interrupt, upload.write(bytes))?.map_err(failed)
+    }
+
+    fn finish(&mut self) -> Result<()> {
+        let upload = self.upload.take().expect("not finished yet");
+        wait(&self.runtime, &self.interrupt, upload.finish())?.map_err(failed)
+    }
+}
+
+impl Drop for ExportedObject {
+    fn drop(&mut self) {
+        if let Some(upload) = self.upload.take() {
+            self.runtime.spawn(upload.abort());
+        }
+    }
+}

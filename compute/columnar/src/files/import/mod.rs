@@ -1,0 +1,189 @@
+//! COPY FROM the object store.
+//!
+//! ```text
+//! download ──▶ a thread for each open file ──▶ the engine's workers ──▶ the session's thread
+//!              splits lines, or decodes pages  make values              inserts rows
+//! ```
+//!
+//! Rows are inserted in the order of the files' names and of their rows, so that defaults, triggers and errors are those of a
+//! serial COPY. Memory does not depend on the size of a file or of a row group: [`OPEN_FILES`] are read at once, each a few
+//! windows (`download`) and a bounded queue of pieces ahead.
+
+mod convert;
+mod download;
+mod parquet_file;
+mod shape;
+#[cfg(test)]
+mod tests;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::priority::lower_priority;
+use alluvium_base::store::Interrupt;
+use alluvium_executor::copy::{BadRow, CopyFormat, CopyIn, LineBlock, LineParser};
+use alluvium_storage::object::{ForeignObject, ObjectError, ObjectStore};
+use bytes::Bytes;
+use download::{Download, Object, failed};
+use glob::{MatchOptions, Pattern};
+use parquet_file::DecodedRows;
+use tokio::runtime::Handle;
+use tokio::sync::{Semaphore, mpsc};
+use tokio::task::JoinHandle;
+
+use crate::execution::part::{Workers, wait};
+use crate::files::export::DIRECTORY;
+
+/// Most files of one statement.
+const MOST_FILES: usize = 100_000;
+/// Files that are read at the same time.
+const OPEN_FILES: usize = 4;
+/// Requests that one statement has in flight at most.
+const MOST_REQUESTS: usize = 16;
+/// Input that is converted at a time, about.
+const PIECE_BYTES: usize = 128 << 10;
+/// Bytes that one request reads of a file in the text, csv or binary format.
+const WINDOW_BYTES: u64 = 4 << 20;
+
+/// The next part of a file.
+enum Piece {
+    Lines(LineBlock),
+    Binary(Bytes),
+    Rows(DecodedRows),
+    Failed(BadRow),
+    /// A closed queue does not mean this: its thread may have panicked.
+    End,
+}
+
+/// The pieces of one file in order, each with the bytes of the file that it stands for.
+struct Queue {
+    sender: mpsc::Sender<(JoinHandle<Piece>, u64)>,
+    runtime: Handle,
+}
+
+impl Queue {
+    /// Has a worker make the next piece. Blocks while the queue is full. An error once the statement has ended.
+    fn push(&self, bytes: u64, make: impl FnOnce() -> Piece + Send + 'static) -> Result<()> {
+        let piece = self.runtime.spawn(async move { make() });
+        self.sender.blocking_send((piece, bytes)).map_err(|_| SqlError::internal("the COPY has ended"))
+    }
+}
+
+/// Feeds `copy` with the objects that match a pattern.
+pub(crate) fn run(
+    (store, workers): (&ObjectStore, &Workers),
+    pattern: &str,
+    copy: &mut CopyIn,
+    interrupt: &Interrupt,
+) -> Result<()> {
+    let runtime = workers.handle();
+    let found = wait(&runtime, interrupt, find(store, pattern))??;
+    let (progress, requests) = (copy.progress().clone(), Arc::new(Semaphore::new(MOST_REQUESTS)));
+    progress.bytes_total.add(found.iter().map(ForeignObject::bytes).sum());
+    let (mut found, mut open) = (found.into_iter(), VecDeque::new());
+    loop {
+        for object in found.by_ref().take(OPEN_FILES - open.len()) {
+            let (sender, pieces) = mpsc::channel((2 * workers.partitions).clamp(4, 16));
+            open.push_back((object.key()[DIRECTORY.len()..].to_owned(), object.bytes(), pieces));
+            let object = Object::new(store.clone(), object, runtime.clone(), requests.clone());
+            start_reader(object, copy, Queue { sender, runtime: runtime.clone() })?;
+        }
+        let Some((name, mut bytes_left, mut pieces)) = open.pop_front() else { return Ok(()) };
+        copy.begin_file(&name);
+        loop {
+            let next = wait(&runtime, interrupt, async {
+                let (piece, bytes) = pieces.recv().await?;
+                Some((piece.await.ok()?, bytes.min(bytes_left)))
+            })?;
+            let lost = || (Piece::Failed(SqlError::internal("internal error in decoding a file").into()), 0);
+            let (piece, bytes) = next.unwrap_or_else(lost);
+            progress.bytes_processed.add(bytes);
+            bytes_left -= bytes;
+            match piece {
+                Piece::Lines(block) => copy.push_lines(block)?,
+                Piece::Binary(bytes) => copy.push(&bytes)?,
+                Piece::Rows(rows) => rows.insert_into(copy)?,
+                Piece::Failed(bad) => return Err(copy.at_next_row(bad)),
+                Piece::End => break,
+            }
+        }
+        progress.bytes_processed.add(bytes_left);
+        copy.end_input()?;
+    }
+}
+
+/// The objects that match, ordered by name. 42602 for a bad pattern, 58P01 if there is none.
+async fn find(store: &ObjectStore, pattern: &str) -> Result<Vec<ForeignObject>> {
+    let invalid = |reason: &str| {
+        SqlError::new(SqlState::INVALID_NAME, format!("invalid object name \"{pattern}\"")).with_detail(reason)
+    };
+    if pattern.split('/').any(|part| part.is_empty() || part.starts_with('.') || part.contains(char::is_control)) {
+        return Err(invalid("No part between slashes may be empty, begin with a dot or contain a control character."));
+    }
+    let key = format!("{DIRECTORY}{pattern}");
+    let found = match key.find(['*', '?', '[']) {
+        None => store.find(&key).await.map(|object| vec![object]),
+        Some(wildcard) => {
+            let glob =
+                Pattern::new(&key).map_err(|error| invalid(&format!("The pattern is invalid: {}.", error.msg)))?;
+            let options = MatchOptions {
+                require_literal_separator: true,
+                require_literal_leading_dot: true,
+                case_sensitive: true,
+            };
+            let below = key[..wildcard].rsplit_once('/').map_or(DIRECTORY, |(below, _)| below);
+            store.find_all(below, &|key| glob.matches_with(key, options), MOST_FILES + 1).await
+        }
+    };
+    match found {
+        Ok(found) if found.len() > MOST_FILES => Err(SqlError::new(
+            SqlState::PROGRAM_LIMIT_EXCEEDED,
+            format!("more than {MOST_FILES} objects match \"{pattern}\""),
+        )),
+        Ok(found) if !found.is_empty() => Ok(found),
+        Ok(_) | Err(ObjectError::NotFound { .. }) => {
+            Err(SqlError::new(SqlState::UNDEFINED_FILE, format!("no object matches \"{pattern}\""))
+                .with_hint(format!("Names are relative to {DIRECTORY} in the server's object store.")))
+        }
+        Err(error) => Err(failed(error)),
+    }
+}
+
+/// Starts the thread that reads a file. It ends with the file, or when the queue's receiver is dropped.
+fn start_reader(object: Arc<Object>, copy: &CopyIn, queue: Queue) -> Result<()> {
+    let (parser, has_column_list) = (copy.parser().clone(), copy.has_column_list());
+    let read = move || {
+        lower_priority();
+        let outcome = match parser.format() {
+            CopyFormat::Parquet => parquet_file::read(&object, &parser, has_column_list, &queue),
+            _ => read_stream(&object, &parser, &queue).map_err(BadRow::from),
+        };
+        // This fails only after the statement has ended.
+        let _ = queue.push(0, || outcome.map_or_else(Piece::Failed, |()| Piece::End));
+    };
+    let thread = std::thread::Builder::new().name("import".to_owned()).stack_size(alluvium_base::stack::STACK_BYTES);
+    let started = thread.spawn(read).map(drop);
+    started.map_err(|error| SqlError::new(SqlState::OUT_OF_MEMORY, format!("could not start a thread: {error}")))
+}
+
+/// Reads a file in the text, csv or binary format.
+fn read_stream(object: &Arc<Object>, parser: &Arc<LineParser>, queue: &Queue) -> Result<()> {
+    let (mut download, mut splitter) = (Download::start(object, 0..object.bytes(), WINDOW_BYTES), parser.splitter());
+    let mut at = 0;
+    while at < object.bytes() {
+        let bytes = download.some(at, PIECE_BYTES)?;
+        let length = bytes.len() as u64;
+        at += length;
+        if parser.format() == CopyFormat::Binary {
+            queue.push(length, || Piece::Binary(bytes))?;
+            continue;
+        }
+        let (mut block, parser) = (splitter.split(&bytes, at == object.bytes()), parser.clone());
+        queue.push(length, move || {
+            parser.parse_ahead(&mut block);
+            Piece::Lines(block)
+        })?;
+    }
+    Ok(())
+}

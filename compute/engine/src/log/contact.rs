@@ -1,0 +1,224 @@
+//! [`Contact`]: the log's latest confirmation that this compute is still the primary.
+//!
+//! Reads are answered from memory, so a primary that is cut off from the log would not notice that another compute has
+//! taken over, and would answer with old rows for as long as it lives. So the log is asked for the branch's epoch all the
+//! time, and a statement begins only if the log has confirmed it within a limit. Otherwise it waits.
+//!
+//! Doubt is a pause: sessions stay open, and only a higher epoch ends them.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_logstore::client::{Asker, BranchStatus, LogClient, LogError};
+use alluvium_storage::{BranchId, Epoch, Lsn};
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use metrics::{counter, gauge, histogram};
+use tokio::sync::Notify;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, MissedTickBehavior, timeout};
+
+use crate::blocking::block_on;
+use crate::engine::Engine;
+use crate::log::load_window::LoadWindow;
+use crate::log::shipper::Shipper;
+
+/// How long a statement waits for the log before it fails.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// How often a waiting statement looks whether this compute has ended.
+const LOOK_EVERY: Duration = Duration::from_millis(50);
+/// Questions within the limit: one or two may get lost.
+const QUESTIONS: u32 = 4;
+
+/// Unanswered questions at a time.
+const MAX_OPEN_QUESTIONS: usize = 64;
+
+/// A primary's doubt whether it still is the primary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Doubt {
+    /// Time since the log last confirmed its epoch.
+    pub silence: Duration,
+    /// Statements have begun to give up waiting.
+    pub is_overdue: bool,
+}
+
+/// When the log last confirmed this compute's epoch.
+pub(crate) struct Contact {
+    /// `None`: the log cannot be separated from this compute.
+    limit: Option<Duration>,
+    began: Instant,
+    /// When the question was asked whose answer was the last, in microseconds after `began`.
+    confirmed_us: AtomicU64,
+    heard: Notify,
+    /// Keeps loads from delaying the confirmations.
+    pub(crate) load_window: LoadWindow,
+}
+
+impl Contact {
+    /// Of a compute that has just been granted its epoch.
+    pub(crate) fn new(limit: Option<Duration>) -> Self {
+        Self {
+            limit,
+            began: Instant::now(),
+            confirmed_us: AtomicU64::new(0),
+            heard: Notify::new(),
+            load_window: LoadWindow::new(limit.is_some()),
+        }
+    }
+
+    fn confirmed(&self) -> Instant {
+        self.began + Duration::from_micros(self.confirmed_us.load(Ordering::Acquire))
+    }
+
+    fn silence(&self) -> Duration {
+        self.confirmed().elapsed()
+    }
+
+    /// Records the answer to a question that was sent at `asked`.
+    fn confirm(&self, asked: Instant) {
+        let asked_us = asked.saturating_duration_since(self.began).as_micros();
+        self.confirmed_us.fetch_max(asked_us as u64, Ordering::AcqRel);
+        self.heard.notify_waiters();
+    }
+
+    /// `None` while statements begin without waiting.
+    pub(crate) fn doubt(&self) -> Option<Doubt> {
+        let (limit, silence) = (self.limit?, self.silence());
+        (silence > limit).then(|| Doubt { silence, is_overdue: silence > limit + PATIENCE })
+    }
+
+    /// Waits until the log has confirmed the epoch within the limit. 57P03 when it takes too long.
+    #[inline]
+    pub(crate) fn check(&self, shipper: &Shipper, runtime: &tokio::runtime::Handle) -> Result<()> {
+        match self.limit {
+            Some(limit) if self.silence() > limit => {
+                let _wait = crate::blocking::waiting(alluvium_base::interrupt::Wait::Log);
+                block_on(runtime, self.hear(limit, shipper))?
+            }
+            _ => Ok(()),
+        }
+    }
+
+    async fn hear(&self, limit: Duration, shipper: &Shipper) -> Result<()> {
+        let began = Instant::now();
+        // The limit counts from the statement's arrival: else a log whose every answer takes longer would let none begin.
+        while self.confirmed() + limit < began {
+            if let Some(failure) = shipper.failure() {
+                return Err(failure);
+            }
+            if began.elapsed() > PATIENCE {
+                let message = format!(
+                    "this primary is not accepting statements: it has not heard from the log service for {:.1} s",
+                    self.silence().as_secs_f64()
+                );
+                return Err(SqlError::new(SqlState::CANNOT_CONNECT_NOW, message)
+                    .with_detail("Another compute may have taken over, and rows may have changed.")
+                    .with_hint("Connect again, to the new primary if there is one."));
+            }
+            let _ = timeout(LOOK_EVERY, self.heard.notified()).await;
+        }
+        Ok(())
+    }
+}
+
+/// The task that asks the log; ends when dropped.
+pub(crate) struct Asking(Option<JoinHandle<()>>);
+
+impl Drop for Asking {
+    fn drop(&mut self) {
+        if let Some(task) = &self.0 {
+            task.abort();
+        }
+    }
+}
+
+impl Asking {
+    /// Asks until another compute has a higher epoch, or the log has gone back. Questions do not wait for earlier answers: they
+    /// are also the heartbeats that keep a standby from taking over.
+    pub(crate) fn start(engine: &Engine, log: Arc<dyn LogClient>, epoch: Epoch) -> Self {
+        let Some(limit) = engine.contact.limit else { return Self(None) };
+        let (contact, shipper) = (engine.contact.clone(), engine.shipper.clone());
+        let (positions, branch) = (engine.positions.clone(), engine.config.branch);
+        Self(Some(tokio::spawn(async move {
+            let (log, asker) = (&*log, &Asker::Writer(epoch));
+            let mut rounds = tokio::time::interval(limit / QUESTIONS);
+            rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            let (mut open, mut pauses) = (FuturesUnordered::new(), Pauses::default());
+            let mut written = positions.durable();
+            loop {
+                let answered: Option<(Instant, Lsn, Option<Result<BranchStatus, LogError>>)> = tokio::select! {
+                    biased;
+                    Some(answered) = open.next() => Some(answered),
+                    _ = rounds.tick() => None,
+                };
+                pauses.observe(&contact, limit);
+                let Some((asked, durable_lsn, answer)) = answered else {
+                    if open.len() < MAX_OPEN_QUESTIONS {
+                        let (asked, durable_lsn) = (Instant::now(), positions.durable());
+                        open.push(async move { (asked, durable_lsn, ask(log, branch, asker).await) });
+                    }
+                    continue;
+                };
+                let status = match answer {
+                    Some(Ok(status)) => status,
+                    Some(Err(error @ LogError::RolledBack { .. })) => {
+                        return shipper.fail(SqlError::new(SqlState::ADMIN_SHUTDOWN, error.to_string()));
+                    }
+                    // Any other failure shows as silence.
+                    _ => continue,
+                };
+                if status.epoch > epoch {
+                    return shipper.fenced();
+                }
+                if status.epoch < epoch || status.durable_lsn < durable_lsn {
+                    return shipper.fail(gone_back(&status, epoch, durable_lsn));
+                }
+                contact.confirm(asked);
+                let before = std::mem::replace(&mut written, positions.durable());
+                contact.load_window.adjust(asked.elapsed(), limit / QUESTIONS, written.since(before));
+                pauses.observe(&contact, limit);
+            }
+        })))
+    }
+}
+
+/// One question; `None` without an answer.
+async fn ask(log: &dyn LogClient, branch: BranchId, asker: &Asker) -> Option<Result<BranchStatus, LogError>> {
+    let asked = Instant::now();
+    let status = timeout(PATIENCE, log.status_for(branch, asker)).await.ok()?;
+    if status.is_ok() {
+        histogram!("alluvium_compute_log_confirmation_seconds").record(asked.elapsed().as_secs_f64());
+    }
+    Some(status)
+}
+
+fn gone_back(status: &BranchStatus, epoch: Epoch, durable_lsn: Lsn) -> SqlError {
+    let message = format!(
+        "the log is behind the database: it had confirmed {durable_lsn} in epoch {epoch}, and now ends at {} in epoch {}",
+        status.durable_lsn, status.epoch
+    );
+    SqlError::new(SqlState::ADMIN_SHUTDOWN, message)
+}
+
+/// Logs and counts the periods of doubt.
+#[derive(Default)]
+struct Pauses {
+    since: Option<Instant>,
+}
+
+impl Pauses {
+    fn observe(&mut self, contact: &Contact, limit: Duration) {
+        let silence = contact.silence();
+        gauge!("alluvium_compute_log_silence_seconds").set(silence.as_secs_f64());
+        let begins = silence > limit && self.since.is_none();
+        counter!("alluvium_compute_log_pauses_total").increment(u64::from(begins));
+        if begins {
+            self.since = Some(contact.confirmed() + limit);
+            tracing::warn!(?silence, "the log has not confirmed this primary: new statements wait");
+        } else if let Some(since) = self.since.take_if(|_| silence <= limit) {
+            tracing::warn!(pause = ?since.elapsed(), "the log has confirmed this primary again");
+        }
+    }
+}

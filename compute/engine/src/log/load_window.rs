@@ -1,0 +1,58 @@
+//! Congestion control for bulk loads: how much of their log may be unconfirmed at a time.
+//!
+//! Commits, Raft's heartbeats and the confirmations of [`crate::log::contact`] share the log nodes' threads and connections with a
+//! load, and queue behind all that it has sent. A window that keeps a fast log busy is more than a second of work for one that is
+//! short of CPU. So the window is halved when a confirmation is late, and grows while it is in use and they are prompt.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+/// Two batches of a load: one is built while the other is under way.
+const LEAST_BYTES: u64 = 1 << 20;
+const FIRST_BYTES: u64 = 4 << 20;
+const MOST_BYTES: u64 = 16 << 20;
+
+/// See the module. One task adjusts it.
+pub(crate) struct LoadWindow(AtomicU64);
+
+impl LoadWindow {
+    /// A window that is never adjusted is as large as can be.
+    pub(crate) fn new(is_adjusted: bool) -> Self {
+        Self(AtomicU64::new(if is_adjusted { FIRST_BYTES } else { MOST_BYTES }))
+    }
+
+    pub(crate) fn bytes(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    /// Takes a confirmation's `latency`, the `target` for it, and the log that became durable since the previous one.
+    pub(crate) fn adjust(&self, latency: Duration, target: Duration, written_bytes: u64) {
+        let bytes = self.bytes();
+        if latency > target {
+            self.0.store((bytes / 2).max(LEAST_BYTES), Ordering::Relaxed);
+        } else if written_bytes >= bytes / 2 {
+            self.0.store((bytes + bytes / 4).min(MOST_BYTES), Ordering::Relaxed);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_window_follows_the_speed_of_the_log() {
+        let (window, target) = (LoadWindow::new(true), Duration::from_millis(125));
+        window.adjust(Duration::ZERO, target, 0);
+        assert_eq!(window.bytes(), FIRST_BYTES, "an idle log shows nothing of its speed");
+        for (mib_per_second, expected) in
+            [(500, MOST_BYTES..=MOST_BYTES), (32, 2 << 20..=5 << 20), (1, LEAST_BYTES..=LEAST_BYTES)]
+        {
+            let rate: u64 = mib_per_second << 20;
+            for _ in 0..20 {
+                window.adjust(Duration::from_millis(window.bytes() * 1000 / rate), target, rate / 8);
+            }
+            assert!(expected.contains(&window.bytes()), "{mib_per_second} MiB/s: {}", window.bytes());
+        }
+    }
+}

@@ -1,0 +1,7 @@
+//! Branches: restores, retention, expiry and the space that they take.
+
+pub(crate) mod expiry;
+pub(crate) mod restore;
+pub(crate) mod restore_points;
+pub(crate) mod retention;
+pub mod usage;

@@ -1,0 +1,52 @@
+//! The space that branches take in the object store, as the owners of their shards tell it.
+
+use std::time::Duration;
+
+use alluvium_pageserver::cluster::record::{BranchRecord, Placement};
+use alluvium_pageserver::shard::usage::ShardUsage;
+use alluvium_storage::ShardId;
+use futures::{StreamExt, stream};
+use tokio::time::timeout;
+
+use crate::instances::operation::Refusal;
+use crate::storage::Storage;
+
+/// The longest wait for one shard.
+const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+/// Shards that are asked at a time.
+const SHARDS_AT_ONCE: usize = 64;
+
+/// One shard of a branch.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ShardState {
+    /// The name of its branch.
+    pub branch: String,
+    /// Its number.
+    pub shard: u64,
+    /// The page server that it is assigned to; empty: none.
+    pub owner: String,
+    /// The page server that it moves to; empty: none.
+    pub moving_to: String,
+    /// Its owner's answer, or the reason why there is none.
+    pub usage: Result<ShardUsage, String>,
+}
+
+impl Storage {
+    /// All shards of the branches that are served, in the order of their numbers.
+    pub async fn shard_states(&self) -> Result<Vec<ShardState>, Refusal> {
+        let (found, mut asked) = (self.directory.load().await?, Vec::new());
+        for record in found.branches.values().filter(|record| record.is_served()) {
+            asked.extend(record.shards().map(|(shard, placement)| self.shard_state(record, shard, placement)));
+        }
+        Ok(stream::iter(asked).buffered(SHARDS_AT_ONCE).collect().await)
+    }
+
+    async fn shard_state(&self, record: &BranchRecord, shard: ShardId, placement: &Placement) -> ShardState {
+        let usage = match timeout(ANSWER_WITHIN, self.pages.usage(record.branch, shard)).await {
+            Ok(answer) => answer.map_err(|error| error.to_string()),
+            Err(_) => Err(format!("no answer within {} s", ANSWER_WITHIN.as_secs())),
+        };
+        let Placement { owner, moving_to } = placement.clone();
+        ShardState { branch: record.name.clone(), shard: shard.0, owner, moving_to, usage }
+    }
+}

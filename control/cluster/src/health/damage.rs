@@ -1,0 +1,191 @@
+//! Damaged objects as operators see them: problems, events, and the order to repair.
+
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use alluvium_logstore::client::{LogError, MetadataClient};
+use alluvium_logstore::findings;
+use alluvium_pageserver::client::PageError;
+use alluvium_pageserver::damage::{Damage, ShardCheck};
+use alluvium_storage::object::finding::Outcome;
+use alluvium_storage::{BranchId, PageNo, ShardId};
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
+
+use crate::health::Problem;
+use crate::health::events::{self, Event, Severity};
+use crate::instances::operation::{Refusal, RefusalKind};
+use crate::storage::{FOLLOWED_WITHIN, Storage, live};
+
+/// The kind of the problem, and of the event of its beginning.
+pub const DAMAGED: &str = "storage.damaged";
+/// The kind of the event of a repair.
+const REPAIRED: &str = "storage.repaired";
+/// Between two requests to a shard that is being attached again.
+const RETRY_AFTER: Duration = Duration::from_millis(500);
+/// Relations that a message names.
+const MAX_NAMED: usize = 3;
+/// Bytes that a check on request reads in a second, for each shard.
+pub const SCRUB_BYTES_PER_SECOND: u64 = 256 << 20;
+
+/// A damaged object of a branch, with all that it affects there.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DamagedObject {
+    /// Name of the branch.
+    pub branch: String,
+    /// The findings of all shards and layers about the object, joined.
+    pub damage: Damage,
+}
+
+/// The tables and indexes that have pages in a damaged object.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Affected {
+    /// Those with a page that cannot be read now, such as `table postgres.public.orders`.
+    pub unreadable: Vec<String>,
+    /// The others.
+    pub readable: Vec<String>,
+    /// All relations were looked at.
+    pub is_complete: bool,
+}
+
+fn listed(names: &[String]) -> String {
+    match names.split_at_checked(MAX_NAMED) {
+        Some((first, rest)) if !rest.is_empty() => format!("{} and {} more", first.join(", "), rest.len()),
+        _ => names.join(", "),
+    }
+}
+
+impl DamagedObject {
+    /// Its identity in problems and events.
+    pub fn subject(&self) -> String {
+        format!("{}/{}", self.branch, self.damage.object)
+    }
+
+    /// The pages that may be affected.
+    pub fn pages(&self) -> &[RangeInclusive<PageNo>] {
+        &self.damage.pages
+    }
+
+    /// The problem of damage that lasts.
+    pub fn problem(&self, affected: &Affected) -> Problem {
+        let (branch, Damage { object, fault, pages, .. }) = (&self.branch, &self.damage);
+        let (severity, effect) = match affected {
+            _ if object.is_empty() => {
+                let message = format!("a page of branch {branch} is damaged: {fault}");
+                return Problem::new(Severity::Error, DAMAGED, &self.subject(), message);
+            }
+            _ if pages.is_empty() => (Severity::Warning, "no page is affected".to_owned()),
+            Affected { unreadable, .. } if !unreadable.is_empty() => {
+                (Severity::Error, format!("parts of {} cannot be read", listed(unreadable)))
+            }
+            Affected { is_complete: false, .. } => {
+                let (first, last) =
+                    (pages.iter().map(|pages| pages.start()).min(), pages.iter().map(|pages| pages.end()).max());
+                let [first, last] = [first, last].map(|page| page.map_or(0, |page| page.0));
+                (
+                    Severity::Error,
+                    format!("pages between {first} and {last} are affected, whose tables are not known yet"),
+                )
+            }
+            Affected { readable, .. } if !readable.is_empty() => (
+                Severity::Warning,
+                format!("{} can be read now, but perhaps not as of an earlier time", listed(readable)),
+            ),
+            _ => (Severity::Warning, "no table uses its pages now, so only history is affected".to_owned()),
+        };
+        let message = format!("object {object} of branch {branch} is damaged ({fault}): {effect}");
+        Problem::new(severity, DAMAGED, &self.subject(), message)
+    }
+
+    /// The event of its repair; none while the damage lasts.
+    pub fn repair_event(&self, affected: &Affected) -> Option<Event> {
+        let (branch, Damage { object, fault, remedy, .. }) = (&self.branch, &self.damage);
+        let remedy = remedy.as_ref().filter(|_| !object.is_empty())?;
+        let names = [&affected.unreadable[..], &affected.readable[..]].concat();
+        let content = if names.is_empty() { String::new() } else { format!(", with pages of {},", listed(&names)) };
+        let message =
+            format!("object {object} of branch {branch}{content} was damaged ({fault}) and is repaired: {remedy}");
+        Some(Event::warning(REPAIRED, &self.subject(), message))
+    }
+}
+
+/// One problem for each report of lasting damage.
+pub(crate) async fn reported_problems(metadata: &dyn MetadataClient) -> Result<Vec<Problem>, Refusal> {
+    let findings = findings::lasting(metadata).await?.into_iter().map(|report| report.finding);
+    Ok(findings.map(|finding| Problem::new(Severity::Warning, DAMAGED, &finding.object, finding.to_string())).collect())
+}
+
+/// Replaces the other reports by events. Of concurrent callers, the one that removes a report records its event.
+pub async fn record_reports(metadata: &dyn MetadataClient, now_us: u64) -> Result<(), LogError> {
+    for report in findings::reports(metadata).await? {
+        let kind = match report.finding.outcome {
+            Outcome::Lasting => continue,
+            Outcome::Repaired => REPAIRED,
+            Outcome::Unneeded => DAMAGED,
+        };
+        if report.remove(metadata).await? {
+            let event = Event::warning(kind, &report.finding.object, report.finding.to_string());
+            events::record(metadata, now_us, event).await;
+        }
+    }
+    Ok(())
+}
+
+/// Adds a finding to the entry of its object.
+fn add(objects: &mut Vec<DamagedObject>, branch: &str, damage: Damage) {
+    let is_same = |known: &&mut DamagedObject| {
+        known.branch == branch
+            && (&known.damage.object, known.damage.remedy.is_some()) == (&damage.object, damage.remedy.is_some())
+    };
+    match objects.iter_mut().find(is_same) {
+        // An object that is damaged and repaired again has another event.
+        Some(known) if damage.remedy.is_some() && damage.found_us > known.damage.found_us => {
+            known.damage = Damage { pages: [&known.damage.pages[..], &damage.pages].concat(), ..damage };
+        }
+        Some(known) => known.damage.pages.extend(damage.pages),
+        None => objects.push(DamagedObject { branch: branch.to_owned(), damage }),
+    }
+}
+
+impl Storage {
+    /// The damage that page servers have published: that which lasts, and that which was repaired in the last minutes.
+    pub async fn damage(&self) -> Result<Vec<DamagedObject>, Refusal> {
+        let (found, mut objects) = (self.directory.load().await?, Vec::new());
+        for ((branch, _), text) in &found.damage {
+            if let Some(record) = found.branches.get(branch).filter(|record| record.is_served()) {
+                ShardCheck::decode(text).damage.into_iter().for_each(|damage| add(&mut objects, &record.name, damage));
+            }
+        }
+        Ok(objects)
+    }
+
+    /// Has all shards of a branch repair their known damage, and returns what is left. With `scrubs` they read all their layers first.
+    pub async fn repair(&self, branch: &str, scrubs: bool) -> Result<Vec<DamagedObject>, Refusal> {
+        let found = self.directory.load().await?;
+        let record = live(&found, branch)?;
+        let repairs = record.layout.ids().map(|shard| self.repair_shard(record.branch, shard, scrubs));
+        let left: Result<Vec<_>, PageError> = futures::future::try_join_all(repairs).await;
+        let mut objects = Vec::new();
+        for damage in left.map_err(|error| Refusal::new(RefusalKind::Unavailable, error.to_string()))?.concat() {
+            add(&mut objects, &record.name, damage);
+        }
+        Ok(objects)
+    }
+
+    /// A shard that finds its manifest missing is repaired by being attached again, so a failed request is repeated for a while.
+    async fn repair_shard(&self, branch: BranchId, shard: ShardId, scrubs: bool) -> Result<Vec<Damage>, PageError> {
+        let deadline = Instant::now() + FOLLOWED_WITHIN;
+        loop {
+            let attempt = async {
+                if scrubs {
+                    self.pages.scrub(branch, shard, SCRUB_BYTES_PER_SECOND).await?;
+                }
+                self.pages.repair(branch, shard).await
+            };
+            match attempt.await {
+                Err(error) if error.is_transient() && Instant::now() < deadline => sleep(RETRY_AFTER).await,
+                outcome => return outcome,
+            }
+        }
+    }
+}

@@ -1,0 +1,270 @@
+//! Health of the cluster: its processes, and the problems that follow from their states. Pure functions; [`crate::health::monitor`] feeds them.
+
+pub(crate) mod advice;
+pub mod damage;
+pub mod events;
+pub mod monitor;
+pub(crate) mod probes;
+pub mod processes;
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use crate::health::events::Severity;
+use crate::instances::record::{InstanceType, NodeState};
+use crate::instances::view::{InstanceStatus, NodeStatus};
+use crate::storage::PageServerStatus;
+
+/// A replica that is further behind is a problem.
+const MAX_LAG_SECONDS: f64 = 10.0;
+/// The state of a process that is expected and does not show itself.
+pub const MISSING: &str = "MISSING";
+
+/// The tier of a process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[allow(missing_docs)]
+pub enum Tier {
+    Compute,
+    Cache,
+    Pages,
+    Compactor,
+    Log,
+}
+
+impl Tier {
+    /// All tiers, from the clients down.
+    pub const ALL: [Tier; 5] = [Tier::Compute, Tier::Cache, Tier::Pages, Tier::Compactor, Tier::Log];
+
+    /// Its name in the API and in metrics.
+    pub fn name(self) -> &'static str {
+        match self {
+            Tier::Compute => "compute",
+            Tier::Cache => "cache",
+            Tier::Pages => "pages",
+            Tier::Compactor => "compactor",
+            Tier::Log => "log",
+        }
+    }
+}
+
+/// One process.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Process {
+    pub tier: Tier,
+    /// Its name within the tier.
+    pub id: String,
+    /// Where it listens; empty if that is not known.
+    pub address: String,
+    /// A word in capitals: its role, or [`MISSING`].
+    pub state: String,
+    /// A remark for people, such as its instance or its lag.
+    pub detail: String,
+}
+
+/// Something that an operator should look at.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Problem {
+    /// `Error` if clients are not served, otherwise `Warning`.
+    pub severity: Severity,
+    /// Its class, such as `primary.missing`, `node.missing` or `archive.late`.
+    pub kind: String,
+    /// The thing that has it. A problem is identified by kind and subject, since its message may hold numbers that change.
+    pub subject: String,
+    /// One sentence.
+    pub message: String,
+}
+
+impl Problem {
+    /// A problem of this severity.
+    pub fn new(severity: Severity, kind: &str, subject: &str, message: String) -> Problem {
+        Problem { severity, kind: kind.to_owned(), subject: subject.to_owned(), message }
+    }
+
+    /// A reason of a process's status.
+    pub fn of_reason(severity: Severity, reason: String) -> Problem {
+        Problem::new(severity, "storage.problem", &subject_of(&reason), reason)
+    }
+
+    pub(crate) fn is_same(&self, other: &Problem) -> bool {
+        (&self.kind, &self.subject) == (&other.kind, &other.subject)
+    }
+}
+
+/// The identity of a reason in a process's status: its first clause, without the numbers.
+pub fn subject_of(reason: &str) -> String {
+    let is_number = |word: &&str| word.starts_with(|first: char| first.is_ascii_digit()) && !word.contains(':');
+    let clause = reason.split(": ").next().unwrap_or_default();
+    clause.split(' ').filter(|word| !is_number(word)).collect::<Vec<_>>().join(" ")
+}
+
+/// The result of one inspection. The cluster is healthy if there is no problem.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Health {
+    /// The problems, the most severe first.
+    pub problems: Vec<Problem>,
+    /// The processes, by tier and name.
+    pub processes: Vec<Process>,
+    /// The branch `main` has a primary that runs and is not suspended.
+    pub main_is_running: bool,
+}
+
+/// The processes that have run and have not been forgotten by an operator, by tier and name.
+///
+/// Log nodes are not in it, because Raft's membership lists them. Compactors are interchangeable and change their names, so one entry
+/// stands for all: at least one is expected.
+pub(crate) type Roster = BTreeSet<(Tier, String)>;
+
+/// The name of the entry that stands for all compactors.
+const ANY_COMPACTOR: &str = "compactors";
+
+impl Health {
+    /// Adds the computes, and the problems of their instances.
+    pub(crate) fn add_computes(&mut self, instances: &[InstanceStatus], unassigned: &[NodeStatus]) {
+        let writes =
+            |node: &NodeStatus| node.is_present && matches!(node.node.state, NodeState::Primary | NodeState::Suspended);
+        let is_primary = |found: &InstanceStatus| found.instance.instance_type == InstanceType::Primary;
+        let of_main = instances.iter().filter(|found| is_primary(found) && found.branch_name == "main");
+        let mut nodes = of_main.flat_map(|found| &found.nodes).chain(unassigned);
+        self.main_is_running = nodes.any(|node| node.is_present && node.node.state == NodeState::Primary);
+        let mut no_primary = Vec::new();
+        // A compute with a fixed role belongs to no instance.
+        if !instances.iter().any(|found| is_primary(found) && found.branch_name == "main")
+            && !unassigned.iter().any(writes)
+        {
+            no_primary.push("main");
+        }
+        for found in instances {
+            let (id, ready, wanted) = (&found.id, found.ready(), found.instance.wanted_nodes());
+            // A suspended instance that resumes has a starting node and is still marked as suspended.
+            let is_resuming = found.instance.is_suspended && found.nodes.iter().any(|node| node.is_present);
+            if is_primary(found) && !is_resuming && !found.nodes.iter().any(writes) {
+                no_primary.push(found.branch_name.as_str());
+            } else if ready < wanted && !is_resuming {
+                let message = format!("instance {id} has {ready} of {wanted} nodes ready");
+                self.problems.push(Problem::new(Severity::Warning, "instance.degraded", id, message));
+            }
+            found.nodes.iter().for_each(|node| self.add_compute(node, format!("instance {id}")));
+        }
+        unassigned.iter().for_each(|node| self.add_compute(node, String::new()));
+        for branch in no_primary {
+            let message = format!("branch {branch} has no primary");
+            self.problems.push(Problem::new(Severity::Error, "primary.missing", branch, message));
+        }
+    }
+
+    fn add_compute(&mut self, node: &NodeStatus, detail: String) {
+        let follows = node.is_present && matches!(node.node.state, NodeState::Standby | NodeState::Replica);
+        if let Some(lag) = node.lag_seconds.filter(|lag| follows && *lag > MAX_LAG_SECONDS) {
+            let message = format!("compute {} is {lag:.0} s behind the log", node.name);
+            self.problems.push(Problem::new(Severity::Warning, "replica.behind", &node.name, message));
+        }
+        let state = if node.is_present { format!("{:?}", node.node.state).to_uppercase() } else { MISSING.to_owned() };
+        let (id, address) = (node.name.clone(), node.node.address.clone());
+        self.processes.push(Process { tier: Tier::Compute, id, address, state, detail });
+    }
+
+    pub(crate) fn add_page_servers(&mut self, servers: Vec<PageServerStatus>) {
+        self.processes.extend(servers.into_iter().map(|server| Process {
+            tier: Tier::Pages,
+            id: server.id,
+            address: server.address,
+            state: if server.is_present { "READY" } else { MISSING }.to_owned(),
+            detail: format!("{} shard{}", server.shards, if server.shards == 1 { "" } else { "s" }),
+        }));
+    }
+
+    /// Adds compactors and cache nodes, which are known by their reports.
+    pub(crate) fn add_reported(&mut self, reports: Vec<crate::health::processes::Process>) {
+        for report in reports {
+            let tier = [Tier::Compactor, Tier::Cache].into_iter().find(|tier| tier.name() == report.tier);
+            self.processes.extend(tier.map(|tier| Process {
+                tier,
+                id: report.name,
+                address: String::new(),
+                state: "READY".to_owned(),
+                detail: format!("version {}", report.version),
+            }));
+        }
+    }
+
+    /// The entries of the roster that the running processes account for.
+    pub(crate) fn present(&self) -> Roster {
+        let running = self.processes.iter().filter(|process| process.state != MISSING && process.tier != Tier::Log);
+        let name = |process: &Process| match process.tier {
+            Tier::Compactor => ANY_COMPACTOR.to_owned(),
+            _ => process.id.clone(),
+        };
+        running.map(|process| (process.tier, name(process))).collect()
+    }
+
+    /// Adds a problem for each expected process that does not run. A process that has been forgotten is not shown, though its
+    /// record may remain.
+    pub(crate) fn add_missing(&mut self, expected: &Roster) {
+        let absent: Roster = expected.difference(&self.present()).cloned().collect();
+        self.processes.retain(|process| {
+            process.state != MISSING
+                || process.tier == Tier::Log
+                || absent.contains(&(process.tier, process.id.clone()))
+        });
+        for (tier, id) in absent {
+            let message = match tier {
+                Tier::Compactor => "no compactor is running".to_owned(),
+                Tier::Pages => format!("page server {id} is missing"),
+                Tier::Cache => format!("cache node {id} is missing"),
+                Tier::Compute | Tier::Log => format!("{} {id} is missing", tier.name()),
+            };
+            self.problems.push(Problem::new(
+                Severity::Warning,
+                "node.missing",
+                &format!("{}/{id}", tier.name()),
+                message,
+            ));
+            if !self.processes.iter().any(|process| (process.tier, &process.id) == (tier, &id)) {
+                let (address, detail) = (String::new(), String::new());
+                self.processes.push(Process { tier, id, address, state: MISSING.to_owned(), detail });
+            }
+        }
+    }
+
+    /// Puts the most severe problems first, and the processes in order.
+    pub fn sort(&mut self) {
+        self.problems.sort_by_key(|problem| std::cmp::Reverse(problem.severity));
+        self.processes.sort_by(|one, other| (one.tier, &one.id).cmp(&(other.tier, &other.id)));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn running(processes: &[(Tier, &str)]) -> Health {
+        let process = |(tier, id): &(Tier, &str)| Process {
+            tier: *tier,
+            id: (*id).to_owned(),
+            address: String::new(),
+            state: "READY".to_owned(),
+            detail: String::new(),
+        };
+        Health { processes: processes.iter().map(process).collect(), ..Health::default() }
+    }
+
+    #[test]
+    fn a_process_that_has_run_is_expected() {
+        let expected = running(&[(Tier::Pages, "a"), (Tier::Pages, "b"), (Tier::Compactor, "old")]).present();
+        let mut health = running(&[(Tier::Pages, "a"), (Tier::Compactor, "new")]);
+        health.add_missing(&expected);
+        let messages: Vec<&str> = health.problems.iter().map(|problem| problem.message.as_str()).collect();
+        assert_eq!(messages, ["page server b is missing"]);
+    }
+
+    #[test]
+    fn a_reason_keeps_its_identity_when_its_numbers_change() {
+        let of = |reason: &str| Problem::of_reason(Severity::Warning, reason.to_owned());
+        assert!(of("the page server is 300 bytes behind").is_same(&of("the page server is 4000 bytes behind")));
+        assert!(
+            !of("log node 10.0.0.1:6300 is not responding").is_same(&of("log node 10.0.0.2:6300 is not responding"))
+        );
+    }
+}

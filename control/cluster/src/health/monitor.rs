@@ -1,0 +1,269 @@
+//! [`Monitor`]: inspects the cluster, remembers which processes are expected, and turns changes into events.
+//!
+//! Its state is one value of the metadata map. Any number of monitors may run: the one whose compare-and-swap changes the state
+//! records the events of that change. While nothing changes, nothing is written.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use alluvium_logstore::client::{MetadataClient, SwapOutcome};
+use alluvium_pageserver::cluster::agent::MAIN_NAME;
+use alluvium_pageserver::config::WallClock;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, timeout};
+
+use crate::health::damage::{DAMAGED, record_reports, reported_problems};
+use crate::health::events::{self, Event, Severity};
+use crate::health::probes::ShardProbes;
+use crate::health::{Health, Problem, Roster, Tier};
+use crate::instances::operation::{Operation, Refusal, RefusalKind, Verb};
+use crate::metadata::{change, decode, encode};
+use crate::{Computes, NodeState, Storage};
+
+/// A restored cluster has other processes, so the state is not archived.
+const STATE: &str = "volatile/monitor";
+/// A problem begins or ends only if that has been observed for this long. A failover takes less.
+const SETTLES_AFTER: Duration = Duration::from_secs(3);
+/// The longest wait for the log service in one step.
+const LOG_TIMEOUT: Duration = Duration::from_secs(3);
+/// Bounds on the stored state.
+const MAX_EXPECTED: usize = 1000;
+const MAX_OPEN_PROBLEMS: usize = 100;
+
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+struct State {
+    expected: Roster,
+    /// The problems whose beginning has been recorded, and whose end has not.
+    open: Vec<Problem>,
+    /// End of the last operation that has been recorded, in microseconds since 1970 UTC.
+    operations_until_us: u64,
+}
+
+/// The state that one monitor keeps between its rounds.
+#[derive(Default)]
+struct Observations {
+    /// The problems that are observed and not open, or open and not observed, and since when.
+    changing: Vec<(Problem, Instant)>,
+    /// Wall clock when the log service stopped answering.
+    outage_since_us: Option<u64>,
+}
+
+/// See the module.
+pub struct Monitor {
+    metadata: Arc<dyn MetadataClient>,
+    computes: Arc<Computes>,
+    storage: Arc<Storage>,
+    clock: WallClock,
+    /// All tiers run in this process, so none can be missing.
+    is_one_process: bool,
+    observations: Mutex<Observations>,
+    probes: ShardProbes,
+}
+
+async fn in_time<T>(step: impl Future<Output = Result<T, Refusal>>) -> Result<T, Refusal> {
+    let late = || Refusal::new(RefusalKind::Unavailable, "the log service does not answer");
+    timeout(LOG_TIMEOUT, step).await.unwrap_or_else(|_| Err(late()))
+}
+
+impl Monitor {
+    /// The monitor of the cluster that these belong to.
+    pub fn new(
+        metadata: Arc<dyn MetadataClient>,
+        computes: Arc<Computes>,
+        storage: Arc<Storage>,
+        clock: WallClock,
+        is_one_process: bool,
+    ) -> Monitor {
+        Monitor {
+            metadata,
+            computes,
+            storage,
+            clock,
+            is_one_process,
+            observations: Mutex::default(),
+            probes: ShardProbes::default(),
+        }
+    }
+
+    /// The wall clock, in microseconds since 1970 UTC.
+    pub fn now_us(&self) -> u64 {
+        self.clock.now_us()
+    }
+
+    /// All events that are kept, the newest first.
+    pub async fn events(&self) -> Result<Vec<Event>, Refusal> {
+        events::list(&*self.metadata).await
+    }
+
+    /// Records an event, unless one of this time, kind and subject is there already.
+    pub async fn record_once(&self, time_us: u64, event: Event) {
+        let is_same =
+            |known: &Event| (known.time_us, &known.kind, &known.subject) == (time_us, &event.kind, &event.subject);
+        if !in_time(self.events()).await.is_ok_and(|known| known.iter().any(is_same)) {
+            events::record(&*self.metadata, time_us, event).await;
+        }
+    }
+
+    async fn state(&self) -> Result<(State, Option<u64>), Refusal> {
+        match self.metadata.get(STATE).await? {
+            Some(value) => Ok((decode(STATE, &value)?, Some(value.version))),
+            None => Ok((State::default(), None)),
+        }
+    }
+
+    /// Completes `health`, which holds the log nodes and the problems that the caller knows, with all other processes and those
+    /// that are missing. Changes nothing. A directory that cannot be read is a problem, too.
+    pub async fn inspect(&self, mut health: Health) -> Health {
+        let loaded = async {
+            let (computes, storage) = (&self.computes, &self.storage);
+            let damage = reported_problems(&*self.metadata);
+            tokio::try_join!(computes.instances(), storage.load(), storage.processes(), self.state(), damage)
+        };
+        let (loaded, of_shards) = tokio::join!(in_time(loaded), timeout(LOG_TIMEOUT, self.probes.round(&self.storage)));
+        match loaded {
+            Ok(((instances, mut unassigned), (branches, servers), reports, (state, _), damage)) => {
+                health.problems.extend(damage);
+                health.problems.extend(of_shards.into_iter().flatten().flatten());
+                // Only branches with an instance are asked, so that idle ones cause no requests.
+                let is_served =
+                    |name: &str| name == MAIN_NAME || instances.iter().any(|found| found.branch_name == name);
+                for branch in branches.iter().filter(|branch| !branch.deleting && is_served(&branch.name)) {
+                    health.problems.extend(self.storage.clock_problem(branch).await);
+                }
+                unassigned.retain(|node| !self.is_one_process || node.node.state != NodeState::Idle);
+                health.add_computes(&instances, &unassigned);
+                if !self.is_one_process {
+                    health.add_page_servers(servers);
+                    health.add_reported(reports);
+                    health.add_missing(&state.expected);
+                }
+            }
+            Err(refusal) => {
+                let problem = Problem::of_reason(Severity::Error, refusal.message);
+                if !health.problems.iter().any(|known| known.is_same(&problem)) {
+                    health.problems.push(problem);
+                }
+            }
+        }
+        health.sort();
+        health
+    }
+
+    /// Stores what has changed since the last call, with its events. To be called every few seconds with a fresh inspection.
+    pub async fn note(&self, health: &Health) {
+        let begun_us = self.now_us();
+        let Ok(changes) = in_time(self.store(health)).await else {
+            self.observations.lock().outage_since_us.get_or_insert(begun_us);
+            return;
+        };
+        // Nothing can be recorded during an outage of the log.
+        let outage = self.observations.lock().outage_since_us.take().map(|since_us| {
+            let seconds = (begun_us.saturating_sub(since_us) / 1_000_000).max(1);
+            let message = format!("the log service did not answer for about {seconds} s");
+            (since_us, Event::error("log.outage", "log", message))
+        });
+        for (time_us, event) in outage.into_iter().chain(changes) {
+            events::record(&*self.metadata, time_us, event).await;
+        }
+        // Without a timeout, which could come between the removal of a report and its event. The log has just answered.
+        if let Err(error) = record_reports(&*self.metadata, begun_us).await {
+            tracing::debug!(%error, "cannot record damage reports; retrying in the next round");
+        }
+    }
+
+    /// Brings the stored state up to date, and returns the events of the change with their times.
+    async fn store(&self, health: &Health) -> Result<Vec<(u64, Event)>, Refusal> {
+        let ((before, version), operations) = tokio::try_join!(self.state(), self.computes.operations())?;
+        let (mut state, mut changes, now_us) = (before.clone(), Vec::new(), self.now_us());
+        if !self.is_one_process && state.expected.len() < MAX_EXPECTED {
+            state.expected.extend(health.present());
+        }
+        for problem in self.settled(&before.open, &health.problems) {
+            let Problem { severity, kind, subject, message } = &problem;
+            if let Some(at) = state.open.iter().position(|open| open.is_same(&problem)) {
+                state.open.remove(at);
+                changes
+                    .push((now_us, Event::info(&format!("{kind}.resolved"), subject, format!("resolved: {message}"))));
+            } else if state.open.len() < MAX_OPEN_PROBLEMS {
+                let event = Event::new(*severity, kind, subject, message);
+                state.open.push(Problem { message: event.message.clone(), ..problem.clone() });
+                changes.push((now_us, event));
+            }
+        }
+        for (operation, _) in &operations {
+            if let Some(ended_us) = operation.ended_us.filter(|ended_us| *ended_us > before.operations_until_us) {
+                state.operations_until_us = state.operations_until_us.max(ended_us);
+                changes.push((ended_us, event_of(operation)));
+            }
+        }
+        if state == before {
+            return Ok(Vec::new());
+        }
+        let swapped = self.metadata.compare_and_swap(STATE, version, Some(encode(&state))).await?;
+        Ok(if matches!(swapped, SwapOutcome::Swapped { .. }) { changes } else { Vec::new() })
+    }
+
+    /// The problems that have been in just one of the two lists for long enough.
+    fn settled(&self, open: &[Problem], observed: &[Problem]) -> Vec<Problem> {
+        let lacks = |list: &[Problem], problem: &Problem| !list.iter().any(|other| other.is_same(problem));
+        let ended = open.iter().filter(|problem| lacks(observed, problem));
+        let differing = observed.iter().filter(|problem| lacks(open, problem)).chain(ended);
+        let (mut observations, now) = (self.observations.lock(), Instant::now());
+        let (mut changing, mut settled) = (Vec::new(), Vec::new());
+        for problem in differing {
+            let known = observations.changing.iter().find(|(known, _)| known.is_same(problem));
+            let since = known.map_or(now, |(_, since)| *since);
+            // Damage is confirmed before it is reported.
+            let is_certain = problem.kind == DAMAGED && lacks(open, problem);
+            if now.duration_since(since) < SETTLES_AFTER && !is_certain {
+                changing.push((problem.clone(), since));
+            } else if lacks(&settled, problem) {
+                settled.push(problem.clone());
+            }
+        }
+        observations.changing = changing;
+        settled
+    }
+
+    /// Stops expecting a process that was removed on purpose. It is expected again if it comes back.
+    pub async fn forget(&self, tier: Tier, id: &str) -> Result<(), Refusal> {
+        let entry = (tier, id.to_owned());
+        let subject = format!("{}/{id}", tier.name());
+        if !self.state().await?.0.expected.contains(&entry) {
+            return Err(Refusal::new(RefusalKind::NotFound, format!("{subject} is not monitored")));
+        }
+        let without = |state: Option<State>| {
+            let mut state = state?;
+            state.expected.remove(&entry);
+            state.open.retain(|problem| problem.subject != subject);
+            Some(state)
+        };
+        change(&*self.metadata, STATE, without).await?;
+        let event = Event::info("node.forgotten", &subject, format!("{subject} is no longer monitored"));
+        events::record(&*self.metadata, self.now_us(), event).await;
+        Ok(())
+    }
+}
+
+fn event_of(operation: &Operation) -> Event {
+    let id = &operation.instance;
+    let (verb, action) = match operation.verb {
+        Verb::Create => ("create", "creation of"),
+        Verb::Update => ("update", "update of"),
+        Verb::Delete => ("delete", "deletion of"),
+        Verb::Switchover => ("switchover", "switchover of"),
+        Verb::Failover => ("failover", "requested failover of"),
+        Verb::Restart => ("restart", "restart of"),
+        Verb::InjectFault => ("inject_fault", "fault injection into"),
+    };
+    let kind = format!("instance.{verb}");
+    match (&operation.error, operation.nodes.filter(|_| operation.wanted.is_some())) {
+        (Some(error), _) => Event::error(&kind, id, format!("{action} instance {id} failed: {error}")),
+        (None, Some((ready, wanted))) => {
+            Event::info(&kind, id, format!("{action} instance {id} is done: {ready} of {wanted} nodes ready"))
+        }
+        (None, None) => Event::info(&kind, id, format!("{action} instance {id} is done")),
+    }
+}

@@ -1,0 +1,84 @@
+//! The running processes of a cluster, with their versions and the cluster tokens that they accept. Upgrades and the rotation of
+//! tokens are paced by this list.
+//!
+//! Each process reports to the log's leader, which keeps the reports in memory like the heartbeats of computes. They cost the log no
+//! writes, and vanish with their process.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use alluvium_logstore::client::{Asker, LogClient, ReplicaReport};
+use alluvium_storage::{BranchId, Lsn};
+use serde::{Deserialize, Serialize};
+use tokio::time::sleep;
+
+use crate::instances::operation::Refusal;
+use crate::instances::presence::{self, GONE_AFTER};
+use crate::memory::CACHE_HEARTBEAT;
+use crate::storage::Storage;
+
+/// Interval between two reports of a process.
+pub const REPORT_EVERY: Duration = Duration::from_millis(500);
+/// The stream under which reports are kept: no branch has this number.
+const REPORTS: BranchId = BranchId(u64::MAX);
+/// A report has 256 bytes at most, so longer names are cut.
+const MAX_NAME_BYTES: usize = 100;
+
+/// The tier of computes.
+pub const COMPUTE: &str = "compute";
+/// The tier of page servers.
+pub const PAGES: &str = "pages";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Process {
+    /// `log`, `pages`, `compactor`, `cache`, `compute` or `control`.
+    pub tier: String,
+    /// Its name within the tier.
+    pub name: String,
+    /// The version of its program; empty until its first report.
+    pub version: String,
+    /// The oldest and the newest version of the protocol between tiers that it speaks, such as `1-1`.
+    pub protocol: String,
+    /// Fingerprints of the cluster tokens that it accepts. It shows the first.
+    pub tokens: Vec<String>,
+}
+
+/// Reports what `describe` returns, without end.
+pub async fn report(log: &dyn LogClient, describe: impl Fn() -> Process) {
+    let mut last: Option<String> = None;
+    loop {
+        let mut process = describe();
+        process.name.truncate(process.name.floor_char_boundary(MAX_NAME_BYTES));
+        let name = serde_json::to_string(&process).expect("texts are JSON");
+        let report = ReplicaReport { name: name.clone(), applied_lsn: Lsn::ZERO, lag: Duration::ZERO };
+        // Other callers report an outage of the log service. A report that is not withdrawn expires.
+        let _ = log.status_for(REPORTS, &Asker::Replica(report)).await;
+        if let Some(outdated) = last.replace(name.clone()).filter(|last| *last != name) {
+            let _ = log.status_for(REPORTS, &Asker::ReplicaLeaving(outdated)).await;
+        }
+        sleep(REPORT_EVERY).await;
+    }
+}
+
+impl Storage {
+    /// The processes that have reported of late, by tier and name. Computes and owners of shards that have not reported yet are listed
+    /// without a version.
+    pub async fn processes(&self) -> Result<Vec<Process>, Refusal> {
+        let reports = self.log.status(REPORTS).await?.replicas.into_iter().filter(|found| found.silence < GONE_AFTER);
+        let mut found: BTreeSet<Process> =
+            reports.filter_map(|found| serde_json::from_str(&found.report.name).ok()).collect();
+        if !self.is_one_process {
+            let nodes = presence::present(&*self.log, &Asker::Other).await?.into_iter();
+            let computes = nodes.filter(|name| !name.starts_with(CACHE_HEARTBEAT)).map(|name| (COMPUTE, name));
+            let servers = self.load().await?.1.into_iter().filter(|server| server.shards > 0);
+            for (tier, mut name) in computes.chain(servers.map(|server| (PAGES, server.id))) {
+                name.truncate(name.floor_char_boundary(MAX_NAME_BYTES));
+                if !found.iter().any(|process| process.tier == tier && process.name == name) {
+                    found.insert(Process { tier: tier.to_owned(), name, ..Process::default() });
+                }
+            }
+        }
+        Ok(found.into_iter().collect())
+    }
+}

@@ -1,0 +1,98 @@
+//! In-process clients and the archiver for a [`Node`] that a simulator drives step by step, instead of the thread of a
+//! [`crate::LogStore`].
+
+use std::sync::Arc;
+
+use alluvium_storage::{BranchId, Lsn};
+use metrics::Histogram;
+
+use crate::archive::{ArchiveConfig, Archiver};
+use crate::client::local::LocalClient;
+use crate::client::{LogClient, LogError, MetadataClient};
+use crate::node::Node;
+use crate::state_machine::command::Command;
+use crate::store::{Inbox, Request};
+
+/// Requests of one node's own process: those wait here until the driver hands them over.
+pub struct StepDriver {
+    inbox: Arc<Inbox>,
+    client: Arc<LocalClient>,
+}
+
+impl StepDriver {
+    /// Of `node`. Clients wait while requests of more than `queue_bytes` do.
+    pub fn new(node: &Node, queue_bytes: usize) -> StepDriver {
+        let inbox = Arc::new(Inbox::new(queue_bytes));
+        let committed_tail = node.committed_tail().clone();
+        let client = Arc::new(LocalClient {
+            inbox: inbox.clone(),
+            segments: node.segments().clone(),
+            stopped: committed_tail.stopped(),
+            committed_tail,
+            append_seconds: Histogram::noop(),
+            archive: Arc::default(),
+            participants: Arc::default(),
+        });
+        StepDriver { inbox, client }
+    }
+
+    /// A client in the node's process. With an archiver it reads from the archive what is no longer in the log.
+    pub fn client(&self) -> Arc<dyn LogClient> {
+        self.client.clone()
+    }
+
+    /// The metadata map, in the node's process.
+    pub fn metadata(&self) -> Arc<dyn MetadataClient> {
+        self.client.clone()
+    }
+
+    /// Begins to archive the node's log, as [`Archiver::start`].
+    pub fn start_archiver(&self, config: ArchiveConfig) -> Archiver {
+        Archiver::start_with((*self.client).clone(), config)
+    }
+
+    /// The positions to archive up to: each branch's end at the start of the active segment.
+    pub fn sealed(&self) -> Result<Vec<(BranchId, Lsn)>, LogError> {
+        self.client.sealed()
+    }
+
+    /// Resolves when requests have come since the last time.
+    pub async fn arrived(&self) {
+        self.inbox.arrived().await;
+    }
+
+    /// Whether requests wait.
+    pub fn waits(&self) -> bool {
+        !self.inbox.is_empty()
+    }
+
+    /// Hands what waits to the node, to be followed by [`Node::run`]. `admits` is asked before each command; at the first that it
+    /// refuses, that and all others are dropped, as when the process ends there, and the answer is false.
+    pub fn serve(&self, node: &mut Node, mut admits: impl FnMut(&Command) -> bool) -> bool {
+        for request in self.inbox.take_all() {
+            match request {
+                Request::Propose { command, reply, _permit } => {
+                    if !admits(&command) {
+                        return false;
+                    }
+                    node.propose(&command, reply);
+                }
+                Request::Read(read) => node.read(read),
+                Request::TakeOver => node.take_over(),
+                _ => unreachable!("clients propose and read"),
+            }
+        }
+        true
+    }
+
+    /// The node is gone: calls fail with that.
+    pub fn close(&self) {
+        self.inbox.close();
+    }
+}
+
+impl Drop for StepDriver {
+    fn drop(&mut self) {
+        self.close();
+    }
+}

@@ -1,0 +1,47 @@
+//! Resources that the shards of one process share: caches of pages and layers, admission control, and time for compaction.
+
+use alluvium_storage::layer::{DiskCache, LayerCache};
+
+use crate::admission::Admission;
+use crate::compaction::ThrottleBudget;
+use crate::config::PageServerConfig;
+use crate::ingest::spill::SpillSpace;
+use crate::ingest::stream_lengths::SharedLengths;
+use crate::read::page_cache::PageCache;
+
+/// Caches, each below its own limit, and admission control. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Caches {
+    pub(crate) pages: PageCache,
+    pub(crate) layers: LayerCache,
+    pub(crate) disk: Option<DiskCache>,
+    pub(crate) spill: Option<SpillSpace>,
+    pub(crate) admission: Admission,
+    pub(crate) throttle_budget: ThrottleBudget,
+    pub(crate) stream_lengths: SharedLengths,
+}
+
+impl Caches {
+    /// With the limits of a configuration. A directory that cannot be used costs speed only.
+    pub fn new(config: &PageServerConfig) -> Caches {
+        let disk = config.cache_dir.as_ref().and_then(|directory| {
+            let opened = DiskCache::open(directory, config.cache_disk_bytes);
+            opened
+                .inspect_err(|error| {
+                    tracing::warn!(directory = %directory.display(), %error, "running without a disk cache for layers");
+                })
+                .ok()
+        });
+        // Indexes are small beside the blocks they lead to; without them every read costs one more request.
+        let layers = LayerCache::new(config.block_cache_bytes, (config.block_cache_bytes / 4).max(4 << 20));
+        Caches {
+            pages: PageCache::new(config.page_cache_bytes),
+            layers,
+            disk,
+            spill: SpillSpace::new(config),
+            admission: Admission::new(config.admission),
+            throttle_budget: ThrottleBudget::default(),
+            stream_lengths: SharedLengths::default(),
+        }
+    }
+}

@@ -1,0 +1,429 @@
+//! Answering page@LSN, one page or many at a time.
+//!
+//! Many pages are made together: each waits for the log once, and each block of a layer is looked at once however many of
+//! the pages lie in it. That is what makes scans cheap; a single page is a batch of one.
+
+pub mod caches;
+pub(crate) mod page_cache;
+pub mod replay;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Instant;
+
+use alluvium_storage::layer::{Hole, LayerDescriptor, LayerEntry, LayerError, LayerId, LayerKind, Wanted};
+use alluvium_storage::object::ObjectError;
+use alluvium_storage::{BranchId, Lsn, PageNo};
+use bytes::Bytes;
+use futures::StreamExt;
+use futures::future::try_join_all;
+use metrics::{Counter, Histogram};
+
+use crate::client::{GetPage, PageError, PageImage, Priority};
+use crate::ingest::buffer::RecordBuffer;
+use crate::ingest::spill::is_gone;
+use crate::metrics as names;
+use crate::read::page_cache::CachedPage;
+use crate::read::replay::{initializes_page, replay};
+use crate::shard::Shard;
+use crate::shard::version::ShardVersion;
+
+/// Layers may be replaced and deleted under a read; it then begins anew with the layers of that moment.
+const READ_TRIALS: usize = 4;
+/// Pages made together: as many as a stripe has. Their blocks are in memory at the same time.
+const PAGES_TOGETHER: usize = 64;
+
+type Answer = Result<PageImage, PageError>;
+
+/// Metrics of reads. Looked up once: a lookup costs as much as a page from the cache.
+pub(crate) struct ReadMeters {
+    seconds: Histogram,
+    layers: Histogram,
+    hits: Counter,
+    misses: Counter,
+}
+
+impl ReadMeters {
+    pub fn new() -> ReadMeters {
+        ReadMeters {
+            seconds: metrics::histogram!(names::GET_PAGE_SECONDS),
+            layers: metrics::histogram!(names::LAYERS_PER_READ),
+            hits: metrics::counter!(names::PAGE_CACHE_HITS),
+            misses: metrics::counter!(names::PAGE_CACHE_MISSES),
+        }
+    }
+}
+
+impl std::fmt::Debug for ReadMeters {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("ReadMeters")
+    }
+}
+
+/// A page on its way: what is at hand, and what its layers are asked for.
+struct Making {
+    /// Place of its answer.
+    number: usize,
+    page: PageNo,
+    at: Lsn,
+    /// The LSN up to which the reconstructed page is valid.
+    known_until: Lsn,
+    base: Option<(BranchId, Bytes)>,
+    /// LSN of `base` if it came from the cache of pages and is used as it is when nothing follows.
+    cached: Option<(Bytes, Lsn)>,
+    /// From buffers, those set aside included; all above those of layers.
+    records: Vec<(Lsn, Bytes)>,
+    /// From layers.
+    older: Vec<(Lsn, Bytes)>,
+    /// Records of layers at or below this are in the base already.
+    from: Option<Lsn>,
+    /// Where records that it may need are missing.
+    holes: Vec<Hole>,
+    layers: usize,
+}
+
+impl Shard {
+    /// Pages as of LSNs, sealed, each with its own status, in order.
+    pub async fn get_pages(&self, requests: &[GetPage]) -> Vec<Answer> {
+        // By page, so that neighbours share blocks; and the urgent do not wait with others.
+        let mut order: Vec<usize> = (0..requests.len()).collect();
+        order.sort_by_key(|&number| (requests[number].priority, requests[number].page, requests[number].at));
+        let same = |a: &usize, b: &usize| requests[*a].priority == requests[*b].priority;
+        let parts = order.chunk_by(same).flat_map(|same| same.chunks(PAGES_TOGETHER));
+        let parts: Vec<_> = parts.map(|part| self.admitted_part(requests, part)).collect();
+        let mut answers: Vec<Option<Answer>> = vec![None; requests.len()];
+        let mut done = futures::stream::iter(parts).buffer_unordered(self.config.read_concurrency.max(1));
+        while let Some(part) = done.next().await {
+            part.into_iter().for_each(|(number, answer)| answers[number] = Some(answer));
+        }
+        answers.into_iter().map(|answer| answer.expect("every request is of one part")).collect()
+    }
+
+    async fn admitted_part(&self, requests: &[GetPage], part: &[usize]) -> Vec<(usize, Answer)> {
+        #[expect(clippy::disallowed_methods, reason = "a duration for metrics")]
+        let started = Instant::now();
+        let priority = part.first().map_or(Priority::Foreground, |&number| requests[number].priority);
+        let answers = match self.admission.enter(priority) {
+            Ok(waiting) => {
+                self.wait_for_log(requests, part).await;
+                let _working = waiting.begin().await;
+                self.make_pages(requests, part).await
+            }
+            Err(refused) => {
+                let refused = PageError::Overloaded { reason: refused.to_string() };
+                part.iter().map(|&number| (number, Err(refused.clone()))).collect()
+            }
+        };
+        self.meters.seconds.record_many(started.elapsed().as_secs_f64(), part.len());
+        answers
+    }
+
+    /// A page for the server's own purposes: neither held up nor counted as requests are.
+    pub async fn own_page(&self, request: GetPage) -> Answer {
+        self.wait_for_log(&[request], &[0]).await;
+        self.make_pages(&[request], &[0]).await.pop().expect("one answer for one request").1
+    }
+
+    /// A page as it was before a buffer, or later, and how far what it holds is known. `None`: it cannot be made.
+    pub async fn page_before(&self, page: PageNo, buffer: &RecordBuffer) -> Option<(Bytes, Lsn)> {
+        let at = buffer.start_lsn();
+        let cached = self.pages.get(self.config.branch, page, buffer.end_lsn());
+        if let Some(cached) = cached.filter(|cached| cached.known_until >= at) {
+            return Some((cached.bytes, cached.known_until));
+        }
+        let before = GetPage { page, at, not_modified_since: at, priority: Priority::Background };
+        Some((self.own_page(before).await.ok()?.bytes, at))
+    }
+
+    /// Keeps a page that was made as of an LSN.
+    pub fn keep_page_at(&self, page: PageNo, at: Lsn, (bytes, page_lsn): (Bytes, Lsn)) {
+        self.pages.keep(self.config.branch, page, CachedPage { bytes, page_lsn, known_until: at });
+    }
+
+    /// Until the log is here that the requests need, but not beyond patience.
+    async fn wait_for_log(&self, requests: &[GetPage], part: &[usize]) {
+        let held = part.iter().map(|&number| &requests[number]).filter(|request| self.holds(request.page));
+        let Some(needed) = held.map(needed_log).max().filter(|needed| self.ingested() < *needed) else { return };
+        self.log_wanted.store(true, std::sync::atomic::Ordering::Relaxed);
+        let mut ingested = self.watch_ingested();
+        tokio::select! {
+            _ = tokio::time::timeout(self.config.wait_timeout, ingested.wait_for(|reached| *reached >= needed)) => {}
+            () = self.stopped() => {}
+        }
+    }
+
+    async fn make_pages(&self, requests: &[GetPage], part: &[usize]) -> Vec<(usize, Answer)> {
+        let mut trial = 1;
+        loop {
+            // Before the buffers are looked at: everything up to here is in them.
+            let ingested = self.ingested();
+            let view = self.view();
+            match self.make_with(&view, ingested, requests, part).await {
+                Ok(answers) => return answers,
+                Err(LayerError::Object(ObjectError::NotFound { .. })) if trial < READ_TRIALS => {
+                    self.manifest_due.notify_one();
+                    trial += 1;
+                }
+                // Whose layer it is shows when each is made by itself.
+                Err(_) if part.len() > 1 => {
+                    let mut answers = Vec::with_capacity(part.len());
+                    for number in part {
+                        let alone = Box::pin(self.make_pages(requests, std::slice::from_ref(number)));
+                        answers.append(&mut alone.await);
+                    }
+                    return answers;
+                }
+                Err(error) => {
+                    let answer = |&number: &usize| (number, Err(layer_failure(requests[number].page, &error)));
+                    return part.iter().map(answer).collect();
+                }
+            }
+        }
+    }
+
+    /// The answer to a request that no layer is needed for, or what there is and what is missing.
+    fn begin_page(
+        &self,
+        view: &ShardVersion,
+        ingested: Lsn,
+        number: usize,
+        request: &GetPage,
+    ) -> Result<Making, Answer> {
+        let GetPage { page, at, .. } = *request;
+        if !self.holds(page) {
+            let (branch, shard) = (self.config.branch, self.config.layout.shard_of(page));
+            return Err(Err(PageError::NotServed { branch, shard }));
+        }
+        if ingested < needed_log(request) {
+            if self.is_lost() {
+                let (branch, shard) = (self.config.branch, self.config.shard);
+                return Err(Err(PageError::NotServed { branch, shard }));
+            }
+            if self.is_stranded() {
+                let reason = format!("the log from {ingested} on has been trimmed, and no layer holds it");
+                return Err(Err(PageError::Damaged { page, reason }));
+            }
+            return Err(Err(PageError::Behind { page, at, reached: ingested }));
+        }
+        let horizon = view.layers().horizon();
+        if at < horizon {
+            return Err(Err(PageError::BelowHorizon { page, at, horizon }));
+        }
+        let cached = self.pages.get(self.config.branch, page, at);
+        if let Some(cached) = cached.as_ref().filter(|cached| at <= cached.known_until) {
+            self.meters.hits.increment(1);
+            return Err(Ok(PageImage { bytes: cached.bytes.clone(), page_lsn: cached.page_lsn }));
+        }
+        self.meters.misses.increment(1);
+        let known = cached.as_ref().map(|cached| cached.known_until);
+        let mut records = view.buffered(page, known, at);
+        let from_buffers = drop_before_initializing(&mut records);
+        let cached = cached.filter(|_| !from_buffers);
+        Ok(Making {
+            number,
+            page,
+            at,
+            known_until: at.min(ingested),
+            base: cached.as_ref().map(|cached| (self.config.branch, cached.bytes.clone())),
+            cached: cached.map(|cached| (cached.bytes, cached.page_lsn)),
+            records,
+            older: Vec::new(),
+            // Nothing below is needed when the buffers hold a record that sets the page up.
+            from: if from_buffers { Some(Lsn::MAX) } else { known },
+            holes: Vec::new(),
+            layers: 0,
+        })
+    }
+
+    /// An error concerns the layers of this view; answers stand beside it.
+    async fn make_with(
+        &self,
+        view: &ShardVersion,
+        ingested: Lsn,
+        requests: &[GetPage],
+        part: &[usize],
+    ) -> Result<Vec<(usize, Answer)>, LayerError> {
+        let mut answers = Vec::with_capacity(part.len());
+        let mut making = Vec::new();
+        for &number in part {
+            match self.begin_page(view, ingested, number, &requests[number]) {
+                Ok(page) => making.push(page),
+                Err(answer) => answers.push((number, answer)),
+            }
+        }
+        self.read_spilled(view, &mut making).await?;
+        self.read_layers(view, &mut making).await?;
+        for page in making {
+            self.meters.layers.record(page.layers as f64);
+            answers.push((page.number, self.finish_page(page)));
+        }
+        Ok(answers)
+    }
+
+    /// Asks buffers that were set aside, newest first: pages that one of them sets up need nothing older, which may be away.
+    async fn read_spilled(&self, view: &ShardVersion, making: &mut [Making]) -> Result<(), LayerError> {
+        let Some(spill) = &self.spill else { return Ok(()) };
+        let buffers = view.spilled().iter().rev();
+        let layers: Vec<_> =
+            buffers.flat_map(|buffer| buffer.layers().iter().map(move |layer| (buffer, layer))).collect();
+        for (buffer, layer) in layers {
+            let needs = |page: &Making| buffer.concerns(page.from, page.at) && layer.covers(page.page);
+            let asked: Vec<usize> = (0..making.len()).filter(|&page| needs(&making[page])).collect();
+            if asked.is_empty() {
+                continue;
+            }
+            let wanted: Vec<Wanted> = asked.iter().map(|&page| (making[page].page, making[page].at)).collect();
+            let found = spill.reader.pages(layer, &wanted, |entry| initializes_page(&entry.bytes)).await;
+            let found = found.map_err(|error| self.unreadable_spill(layer, error))?;
+            for (page, entries) in asked.into_iter().zip(found) {
+                making[page].take_spilled(entries);
+            }
+        }
+        Ok(())
+    }
+
+    fn unreadable_spill(&self, layer: &LayerDescriptor, error: LayerError) -> LayerError {
+        let reason = error.to_string();
+        if is_gone(&error.into()) {
+            self.lose_spill(&reason);
+        }
+        // The next owner reads the log again.
+        ObjectError::Transient { key: layer.key(), reason }.into()
+    }
+
+    /// Asks each layer once for all pages that need it.
+    async fn read_layers(&self, view: &ShardVersion, making: &mut [Making]) -> Result<(), LayerError> {
+        let mut asked: BTreeMap<LayerId, (Arc<LayerDescriptor>, Vec<usize>)> = BTreeMap::new();
+        for (index, page) in making.iter_mut().enumerate().filter(|(_, page)| page.from != Some(Lsn::MAX)) {
+            let plan = view.layers().plan(page.page, page.at, page.from);
+            page.layers += plan.deltas.len() + usize::from(plan.image.is_some());
+            if !plan.from_known {
+                (page.base, page.cached) = (None, None);
+                page.from = plan.image.as_ref().map(|image| image.end_lsn);
+            }
+            for layer in plan.image.into_iter().chain(plan.deltas) {
+                asked.entry(layer.id()).or_insert_with(|| (layer, Vec::new())).1.push(index);
+            }
+        }
+        let reads = asked.values().map(|(layer, pages)| {
+            let up_to = |page: &Making| if layer.kind == LayerKind::Image { Lsn::MAX } else { page.at };
+            let wanted: Vec<Wanted> = pages.iter().map(|&page| (making[page].page, up_to(&making[page]))).collect();
+            async move { self.read_layer(layer, &wanted).await }
+        });
+        let found = try_join_all(reads).await?;
+        for ((layer, pages), (found, holes)) in asked.values().zip(found) {
+            for (&page, entries) in pages.iter().zip(found) {
+                making[page].take(layer, entries, &holes);
+            }
+        }
+        Ok(())
+    }
+
+    async fn read_layer(
+        &self,
+        layer: &LayerDescriptor,
+        wanted: &[Wanted],
+    ) -> Result<(Vec<Vec<LayerEntry>>, Vec<Hole>), LayerError> {
+        let enough = |entry: &LayerEntry| initializes_page(&entry.bytes);
+        let found = self.reader.pages_and_holes(layer, wanted, enough).await;
+        if !matches!(found, Err(LayerError::Object(ObjectError::NotFound { .. }))) {
+            return found;
+        }
+        // Only the owner knows that a missing layer is lost, and was not replaced.
+        Box::pin(async {
+            if self.names(layer.id()).await && self.is_owner().await {
+                return self.reader.with_missing_as_lost().pages_and_holes(layer, wanted, enough).await;
+            }
+            found
+        })
+        .await
+    }
+
+    fn finish_page(&self, making: Making) -> Answer {
+        let Making { page, at, known_until, mut base, cached, mut records, mut older, holes, .. } = making;
+        // Layers come in no order, and merged ones may have records on both sides of another's.
+        older.sort_by_key(|(lsn, _)| *lsn);
+        older.append(&mut records);
+        records = older;
+        let initialized = drop_before_initializing(&mut records).then(|| records[0].0);
+        if initialized.is_some() {
+            base = None;
+        }
+        if let Some(hole) = holes.iter().find(|hole| initialized.is_none_or(|lsn| lsn <= hole.end_lsn)) {
+            let reason = format!("object {} has no intact copy of it; run `alluvium ctl repair`", hole.source.key());
+            return Err(PageError::Damaged { page, reason });
+        }
+        let own = self.config.branch;
+        // Bytes that nothing was applied to are checked by the receiver, and were when they were made.
+        let made = match cached {
+            Some(cached) if records.is_empty() => Ok(Some(cached)),
+            _ => {
+                let records = records.iter().map(|(lsn, bytes)| (*lsn, &bytes[..]));
+                replay(own, page, base.as_ref().map(|(sealed_by, bytes)| (*sealed_by, &bytes[..])), records)
+            }
+        };
+        match made {
+            Ok(Some((bytes, page_lsn))) => {
+                let known_until = known_until.max(page_lsn);
+                self.pages.keep(own, page, CachedPage { bytes: bytes.clone(), page_lsn, known_until });
+                Ok(PageImage { bytes, page_lsn })
+            }
+            Ok(None) => Err(PageError::NotFound { page, at }),
+            Err(error) => Err(PageError::Damaged { page, reason: error.reason }),
+        }
+    }
+}
+
+impl Making {
+    /// Takes what a buffer that was set aside has of it; all is older than what was taken before.
+    fn take_spilled(&mut self, entries: Vec<LayerEntry>) {
+        self.layers += 1;
+        let from = self.from;
+        let entries = entries.into_iter().filter(|entry| from.is_none_or(|from| entry.lsn > from));
+        let mut records: Vec<_> = entries.map(|entry| (entry.lsn, entry.bytes)).collect();
+        records.append(&mut self.records);
+        self.records = records;
+        if drop_before_initializing(&mut self.records) {
+            (self.base, self.cached, self.from) = (None, None, Some(Lsn::MAX));
+        }
+    }
+
+    /// Takes what a layer has of it.
+    fn take(&mut self, layer: &LayerDescriptor, entries: Vec<LayerEntry>, holes: &[Hole]) {
+        let is_in_base =
+            |hole: &Hole| layer.kind == LayerKind::Delta && self.from.is_some_and(|from| hole.end_lsn <= from);
+        let matters = |hole: &&Hole| hole.pages().contains(&self.page) && hole.start_lsn < self.at && !is_in_base(hole);
+        let holes: Vec<Hole> = holes.iter().filter(matters).cloned().collect();
+        self.holes.extend(holes);
+        match layer.kind {
+            LayerKind::Image => self.base = entries.into_iter().next_back().map(|entry| (layer.branch, entry.bytes)),
+            LayerKind::Times => unreachable!("the layer map has no time layers"),
+            LayerKind::Delta => {
+                let from = self.from;
+                let newer = entries.into_iter().filter(|entry| from.is_none_or(|from| entry.lsn > from));
+                self.older.extend(newer.map(|entry| (entry.lsn, entry.bytes)));
+            }
+        }
+    }
+}
+
+/// How far the log must have been read for a request.
+fn needed_log(request: &GetPage) -> Lsn {
+    request.not_modified_since.min(request.at)
+}
+
+fn layer_failure(page: PageNo, error: &LayerError) -> PageError {
+    match error {
+        LayerError::Object(error) => PageError::Unavailable { reason: error.to_string() },
+        error => PageError::Damaged { page, reason: error.to_string() },
+    }
+}
+
+/// Leaves out what the last record that sets a page up makes irrelevant; tells whether there was one.
+fn drop_before_initializing(records: &mut Vec<(Lsn, Bytes)>) -> bool {
+    let last = records.iter().rposition(|(_, bytes)| initializes_page(bytes));
+    if let Some(last) = last {
+        records.drain(..last);
+    }
+    last.is_some()
+}

@@ -1,0 +1,761 @@
+//! One shard being served: its view, its manifest, and what readers and background tasks share.
+
+pub mod branch_history;
+pub mod owner;
+pub(crate) mod secondary;
+pub mod usage;
+pub(crate) mod version;
+
+use std::collections::{HashMap, HashSet, VecDeque};
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
+
+use alluvium_logstore::client::LogClient;
+use alluvium_storage::batch::BatchError;
+use alluvium_storage::layer::{DiskCache, LayerDescriptor, LayerId, LayerName, LayerReader, shard_prefix};
+use alluvium_storage::manifest::{KEPT_VERSIONS, Manifest};
+use alluvium_storage::object::ObjectStore;
+use alluvium_storage::{Generation, Lsn, PageNo};
+use parking_lot::{Mutex, RwLock};
+use tokio::sync::{Notify, watch};
+use uuid::Uuid;
+
+use crate::admission::Admission;
+use crate::compaction::{Demand, Job, JobContext, Throttle, ThrottleBudget};
+use crate::compactors::{Assignment, LeaseId, NAMES_OF_LEASE};
+use crate::config::PageServerConfig;
+use crate::damage::Findings;
+use crate::ingest::decode::LogDecoder;
+use crate::ingest::spill::{Spill, SpilledBuffer};
+use crate::metrics as names;
+use crate::read::ReadMeters;
+use crate::read::caches::Caches;
+use crate::read::page_cache::PageCache;
+use crate::shard::owner::{ManifestOwner, OwnerError};
+use crate::shard::usage::{ShardUsage, size_for_split};
+use crate::shard::version::ShardVersion;
+
+/// Shared by readers, the ingester, the flusher and the compactors.
+#[derive(Debug)]
+pub(crate) struct Shard {
+    pub config: PageServerConfig,
+    pub store: ObjectStore,
+    pub reader: LayerReader,
+    pub pages: PageCache,
+    /// The cache of layers on local disk, shared by all shards.
+    pub disk: Option<DiskCache>,
+    /// Where buffers are set aside while the object store does not take layers.
+    pub spill: Option<Spill>,
+    /// A buffer may have to be set aside.
+    pub spill_due: Notify,
+    /// The object store did not take what was last given to it.
+    store_fails: AtomicBool,
+    /// It was told that there is no room to set buffers aside.
+    spill_is_full: AtomicBool,
+    /// Layers that the manifest named and local disk had no copy of, when that was last seen to.
+    layers_not_local: AtomicUsize,
+    /// The last flush found merges unfinished.
+    merges_lag: AtomicBool,
+    throttle_budget: ThrottleBudget,
+    pub admission: Admission,
+    pub stream_lengths: crate::ingest::stream_lengths::SharedLengths,
+    pub meters: ReadMeters,
+    prefix: String,
+    labels: Vec<metrics::Label>,
+    /// The log knows this shard and its siblings as consumers, and the ancestors' logs have been let go.
+    pub registered: AtomicBool,
+    /// A request needs log that may not have been read: a silent stream is to be checked soon.
+    pub log_wanted: AtomicBool,
+    /// The log no longer has what comes after the layers.
+    stranded: AtomicBool,
+    role: Role,
+    /// A layer or a stretch of log was missing: a secondary must read the manifest again.
+    pub manifest_due: Notify,
+    /// Held only to take or replace the `Arc`.
+    view: RwLock<Arc<ShardVersion>>,
+    ingested: watch::Sender<Lsn>,
+    /// The end of the log that has been decoded. It lies beyond `ingested` within a batch.
+    pub received: AtomicU64,
+    /// Of the layers that this owner writes.
+    next_sequence: AtomicU64,
+    generation: Generation,
+    /// A buffer was frozen.
+    pub frozen: Notify,
+    /// Counts changes of the layers, and merges that ended.
+    changes: watch::Sender<u64>,
+    /// Layers that running jobs read.
+    in_use: Arc<Mutex<InUse>>,
+    /// Another page server owns the shard: nothing is written any more.
+    lost: AtomicBool,
+    stop: watch::Sender<bool>,
+    /// The directory has been told of the horizon by this owner.
+    horizon_told: AtomicBool,
+    /// The LSN to which the expiry wants the horizon to advance.
+    cutoff: AtomicU64,
+    /// See [`size_for_split`]; as last measured.
+    split_size_bytes: AtomicU64,
+    /// Names that were given away for jobs whose results are not wanted any more.
+    strays: Mutex<Strays>,
+    pub findings: Arc<Findings>,
+}
+
+/// The source of a shard's manifest.
+#[derive(Debug)]
+enum Role {
+    Owner(Box<ManifestOwner>),
+    /// The owner's manifest as last read.
+    Secondary(Box<Mutex<Manifest>>),
+}
+
+impl Shard {
+    /// Takes the shard over and reads what it consists of.
+    pub async fn attach(
+        config: PageServerConfig,
+        caches: &Caches,
+        store: ObjectStore,
+        log: &dyn LogClient,
+        writer: Uuid,
+    ) -> Result<Shard, OwnerError> {
+        let (shard, writer) = ((config.shard, config.layout), (writer, config.first_generation));
+        let owner = ManifestOwner::attach(&store, Some(log), &config.branch_history, shard, writer).await?;
+        let manifest = owner.manifest().await;
+        Ok(Shard::new(config, caches, store, &manifest, Role::Owner(Box::new(owner))))
+    }
+
+    /// A secondary of a shard that has this manifest.
+    pub fn follow(config: PageServerConfig, caches: &Caches, store: ObjectStore, manifest: Manifest) -> Shard {
+        Shard::new(config, caches, store, &manifest, Role::Secondary(Box::new(Mutex::new(manifest.clone()))))
+    }
+
+    fn new(config: PageServerConfig, caches: &Caches, store: ObjectStore, manifest: &Manifest, role: Role) -> Shard {
+        let findings = Arc::new(Findings::new(store.clone(), config.copies.clone()));
+        let mut reader = LayerReader::new(store.clone(), caches.layers.clone()).with_recovery(findings.clone());
+        if let Some(disk) = &caches.disk {
+            reader = reader.with_disk_cache(disk.clone());
+        }
+        let mut labels = vec![
+            metrics::Label::new("branch", config.branch.to_string()),
+            metrics::Label::new("shard", config.shard.to_string()),
+        ];
+        if let Role::Secondary(_) = role {
+            labels.push(metrics::Label::new("role", "secondary"));
+        }
+        Shard {
+            pages: caches.pages.clone(),
+            disk: caches.disk.clone(),
+            spill: caches.spill.clone().map(|space| Spill::new(space, caches.layers.clone())),
+            spill_due: Notify::new(),
+            store_fails: AtomicBool::new(false),
+            spill_is_full: AtomicBool::new(false),
+            // Until it is known better.
+            layers_not_local: AtomicUsize::new(manifest.layers.len()),
+            merges_lag: AtomicBool::new(false),
+            throttle_budget: caches.throttle_budget.clone(),
+            admission: caches.admission.clone(),
+            stream_lengths: caches.stream_lengths.clone(),
+            meters: ReadMeters::new(),
+            prefix: shard_prefix(config.branch, config.shard),
+            config,
+            store,
+            reader,
+            labels,
+            registered: AtomicBool::new(false),
+            log_wanted: AtomicBool::new(false),
+            stranded: AtomicBool::new(false),
+            role,
+            manifest_due: Notify::new(),
+            view: RwLock::new(Arc::new(ShardVersion::new(manifest))),
+            ingested: watch::Sender::new(manifest.durable_lsn),
+            received: AtomicU64::new(0),
+            next_sequence: AtomicU64::new(0),
+            generation: manifest.generation,
+            frozen: Notify::new(),
+            changes: watch::Sender::new(0),
+            in_use: Arc::default(),
+            lost: AtomicBool::new(false),
+            stop: watch::Sender::new(false),
+            horizon_told: AtomicBool::new(false),
+            cutoff: AtomicU64::new(0),
+            split_size_bytes: AtomicU64::new(0),
+            strays: Mutex::new(Strays { sweeps_due: SWEEPS, names: VecDeque::new() }),
+            findings,
+        }
+    }
+
+    /// Shows a secondary's readers a newer manifest, which ends within its buffers.
+    pub fn adopt(&self, manifest: Manifest) {
+        {
+            let layers = self.view().layers().updated(&manifest);
+            let mut view = self.view.write();
+            *view = Arc::new(view.with_owners_manifest(&manifest, layers));
+        }
+        self.note_owners_manifest(manifest);
+    }
+
+    /// Continues a secondary from a manifest that ends past its buffers. The log must not be read meanwhile.
+    pub fn skip_to(&self, manifest: Manifest) {
+        *self.view.write() = Arc::new(ShardVersion::new(&manifest));
+        self.announce_log();
+        self.note_owners_manifest(manifest);
+    }
+
+    fn note_owners_manifest(&self, manifest: Manifest) {
+        let Role::Secondary(known) = &self.role else { unreachable!("an owner's manifest changes by its own updates") };
+        *known.lock() = manifest;
+        self.announce_change();
+    }
+
+    /// Ends a secondary whose shard no longer exists.
+    pub fn give_up(&self) {
+        self.lost.store(true, Ordering::Release);
+        self.stop();
+    }
+
+    /// Buffers and layers at this moment.
+    pub fn view(&self) -> Arc<ShardVersion> {
+        self.view.read().clone()
+    }
+
+    /// Takes the decoder's next batches up to an LSN into the open buffer. Answers whether there may be more, and the buffer's size.
+    /// Readers are to be told with [`Shard::announce_log`].
+    pub fn insert_next(&self, decoder: &mut LogDecoder, until: Option<Lsn>) -> Result<(bool, usize), BatchError> {
+        // Held meanwhile: a buffer frozen between its being looked up and being filled could be written as a layer
+        // without the batches.
+        let view = self.view.read();
+        let more = view.open().insert(|take| decoder.next_batches(|page| self.holds(page), until, take))?;
+        Ok((more, view.open().bytes()))
+    }
+
+    /// Tells readers what has been taken into the open buffer.
+    pub fn announce_log(&self) {
+        let reached = self.view.read().open().end_lsn();
+        self.ingested.send_if_modified(|ingested| {
+            let more = reached > *ingested;
+            *ingested = reached.max(*ingested);
+            more
+        });
+    }
+
+    /// Nothing more comes at or below `lsn`.
+    pub fn advance(&self, lsn: Lsn) {
+        let view = self.view.read();
+        if view.open().end_lsn() < lsn {
+            view.open().advance(lsn);
+            self.ingested.send_replace(lsn);
+        }
+    }
+
+    /// Whether a page is this shard's.
+    pub fn holds(&self, page: PageNo) -> bool {
+        self.config.layout.shard_of(page) == self.config.shard
+    }
+
+    /// Whether the directory has been told of the horizon since the shard was taken over.
+    pub fn horizon_told(&self) -> bool {
+        self.horizon_told.load(Ordering::Relaxed)
+    }
+
+    /// Notes that it has been.
+    pub fn set_horizon_told(&self) {
+        self.horizon_told.store(true, Ordering::Relaxed);
+    }
+
+    /// The LSN to which the expiry wants the horizon to advance.
+    pub fn cutoff(&self) -> Lsn {
+        Lsn(self.cutoff.load(Ordering::Relaxed))
+    }
+
+    /// Asks garbage collection to advance the horizon to `cutoff`, if leases allow it.
+    pub fn set_cutoff(&self, cutoff: Lsn) {
+        if self.cutoff.swap(cutoff.0, Ordering::Relaxed) != cutoff.0 {
+            self.announce_change();
+        }
+    }
+
+    /// Of this owner.
+    pub fn generation(&self) -> Generation {
+        self.generation
+    }
+
+    /// Whether the manifest as last written has a layer.
+    pub async fn names(&self, layer: LayerId) -> bool {
+        self.manifest().await.layers.iter().any(|named| named.id() == layer)
+    }
+
+    /// Labels of the shard's metrics.
+    pub fn labels(&self) -> Vec<metrics::Label> {
+        self.labels.clone()
+    }
+
+    /// Tells the shard's gauges where it stands.
+    pub fn publish(&self) {
+        let view = self.view();
+        let held_bytes = view.open().bytes() + view.frozen_bytes();
+        self.set_gauges(held_bytes as f64, view.layers().all().len() as f64, |lsn| lsn.0 as f64);
+        self.set_spill_gauges(&view);
+    }
+
+    /// Measures the space that the shard takes, and tells its gauges. Looks at all layers.
+    pub async fn measure(&self) -> ShardUsage {
+        let manifest = self.manifest().await;
+        let map = self.view().layers().updated(&manifest);
+        self.split_size_bytes.store(size_for_split(&map), Ordering::Relaxed);
+        let usage = ShardUsage::of(&manifest, &map);
+        self.set_usage_gauges(usage, |bytes| bytes as f64);
+        usage
+    }
+
+    /// Whether the shard had outgrown [`PageServerConfig::split_bytes`] when it was last measured.
+    pub fn is_too_large(&self) -> bool {
+        self.split_size_bytes.load(Ordering::Relaxed) > self.config.split_bytes
+    }
+
+    fn set_usage_gauges(&self, usage: ShardUsage, shown: impl Fn(u64) -> f64) {
+        for (kind, bytes) in
+            [("present", usage.present_bytes), ("history", usage.history_bytes), ("own", usage.own_bytes)]
+        {
+            let labels = [self.labels(), vec![metrics::Label::new("kind", kind)]].concat();
+            metrics::gauge!(names::STORED_BYTES, labels).set(shown(bytes));
+        }
+    }
+
+    fn set_spill_gauges(&self, view: &ShardVersion) {
+        let spilled_bytes: u64 = view.spilled().iter().map(|buffer| buffer.bytes()).sum();
+        metrics::gauge!(names::SPILLED_BUFFERS, self.labels()).set(view.spilled().len() as f64);
+        metrics::gauge!(names::SPILLED_BYTES, self.labels()).set(spilled_bytes as f64);
+    }
+
+    /// Whether the object store did not take what was last given to it.
+    pub fn store_fails(&self) -> bool {
+        self.store_fails.load(Ordering::Acquire)
+    }
+
+    /// Notes that the object store does not take what it is given, or not in time.
+    pub fn note_store_failure(&self) {
+        self.store_fails.store(true, Ordering::Release);
+        self.spill_due.notify_one();
+    }
+
+    /// `work` with the object store, which fails when it takes longer than a page request may wait.
+    pub async fn in_time<T>(&self, work: impl Future<Output = T>) -> T {
+        let mut work = std::pin::pin!(work);
+        tokio::select! {
+            outcome = &mut work => return outcome,
+            () = tokio::time::sleep(SLOW_STORE) => self.note_store_failure(),
+        }
+        work.await
+    }
+
+    /// Notes of how many layers local disk has no copy.
+    pub fn set_layers_not_local(&self, layers: usize) {
+        self.layers_not_local.store(layers, Ordering::Relaxed);
+        metrics::gauge!(names::LAYERS_NOT_LOCAL, self.labels()).set(layers as f64);
+    }
+
+    /// Of how many layers there is no copy on local disk, as far as known.
+    pub fn layers_not_local(&self) -> usize {
+        self.layers_not_local.load(Ordering::Relaxed)
+    }
+
+    /// Shows readers a buffer that has been set aside, and lets it go from memory.
+    pub fn show_spilled(&self, buffer: SpilledBuffer) {
+        let begins = {
+            let mut view = self.view.write();
+            // Otherwise it has become a layer meanwhile.
+            let Some(next) = view.with_spilled(buffer) else { return };
+            let begins = view.spilled().is_empty();
+            *view = Arc::new(next);
+            begins
+        };
+        if begins {
+            let (branch, shard) = (self.config.branch, self.config.shard);
+            tracing::warn!(%branch, %shard, "cannot upload layers to the object store; spilling buffers to local disk");
+        }
+        self.set_spill_gauges(&self.view());
+        self.announce_change();
+    }
+
+    /// Says, once, that nothing more can be set aside.
+    pub fn note_full_spill(&self) {
+        if !self.spill_is_full.swap(true, Ordering::Relaxed) {
+            let (branch, shard) = (self.config.branch, self.config.shard);
+            tracing::warn!(%branch, %shard, "no disk space left to spill buffers; pausing log replay");
+        }
+    }
+
+    /// Handles an unreadable spilled buffer. Only the log has it now: the shard is given up, to be taken over anew.
+    pub fn lose_spill(&self, error: &(dyn std::fmt::Display + Sync)) {
+        let (branch, shard) = (self.config.branch, self.config.shard);
+        tracing::error!(%branch, %shard, %error, "a spilled buffer is damaged; detaching the shard to replay the log");
+        self.lost.store(true, Ordering::Release);
+        self.spill_due.notify_one();
+        self.announce_change();
+    }
+
+    fn set_gauges(&self, held_bytes: f64, layers: f64, shown: impl Fn(Lsn) -> f64) {
+        metrics::gauge!(names::BUFFER_BYTES, self.labels()).set(held_bytes);
+        metrics::gauge!(names::LAYERS, self.labels()).set(layers);
+        metrics::gauge!(names::DURABLE_LSN, self.labels()).set(shown(self.view().layers().durable_lsn()));
+        metrics::gauge!(names::INGESTED_LSN, self.labels()).set(shown(self.ingested()));
+    }
+
+    /// Compares the stored manifest with the one in memory, and writes it again if it is damaged. Must not be cancelled.
+    pub async fn verify_manifest(&self) -> Result<(), OwnerError> {
+        let Role::Owner(owner) = &self.role else { return Ok(()) };
+        for _ in 0..KEPT_VERSIONS {
+            if !owner.verify().await? {
+                break;
+            }
+            self.update_manifest(|_| {}).await?;
+        }
+        self.note_manifest_repair();
+        Ok(())
+    }
+
+    /// Makes a finding of damage that the manifest's owner has repaired.
+    pub fn note_manifest_repair(&self) {
+        let Role::Owner(owner) = &self.role else { return };
+        for finding in owner.take_repaired() {
+            self.findings.note_repaired(finding, self.config.clock.now_us());
+        }
+    }
+
+    /// Whether it is a read-only copy of another server's shard.
+    pub fn is_secondary(&self) -> bool {
+        matches!(self.role, Role::Secondary(_))
+    }
+
+    /// Whether the stored manifest is still this server's. False if that is not known.
+    pub async fn is_owner(&self) -> bool {
+        let Role::Owner(owner) = &self.role else { return false };
+        owner.is_current().await.unwrap_or(false)
+    }
+
+    /// The log no longer has what comes after what was read. Either the shard has another owner, who holds it in layers,
+    /// or it is lost for good. An error: not known yet.
+    pub async fn set_stranded(&self) -> Result<(), OwnerError> {
+        let Role::Owner(owner) = &self.role else {
+            self.manifest_due.notify_one();
+            return Ok(());
+        };
+        let is_ours = owner.is_current().await?;
+        let fate = if is_ours { &self.stranded } else { &self.lost };
+        fate.store(true, Ordering::Release);
+        Ok(())
+    }
+
+    /// Whether the log no longer has what comes after the layers.
+    pub fn is_stranded(&self) -> bool {
+        self.stranded.load(Ordering::Acquire)
+    }
+
+    /// Freezes the open buffer if it holds anything.
+    pub fn freeze(&self) {
+        {
+            let mut view = self.view.write();
+            if view.open().end_lsn() == view.open().start_lsn() {
+                return;
+            }
+            *view = Arc::new(view.frozen_open());
+        }
+        self.frozen.notify_one();
+        self.spill_due.notify_one();
+    }
+
+    /// Log taken into memory.
+    pub fn ingested(&self) -> Lsn {
+        *self.ingested.borrow()
+    }
+
+    /// Follows the log taken into memory.
+    pub fn watch_ingested(&self) -> watch::Receiver<Lsn> {
+        self.ingested.subscribe()
+    }
+
+    /// Whether the server stops.
+    pub fn stopping(&self) -> bool {
+        *self.stop.borrow()
+    }
+
+    /// Makes all tasks end.
+    pub fn stop(&self) {
+        self.stop.send_replace(true);
+    }
+
+    /// Resolves when the server stops.
+    pub async fn stopped(&self) {
+        // The sender lives in `self`.
+        let _ = self.stop.subscribe().wait_for(|stop| *stop).await;
+    }
+
+    /// Follows changes of the layers. To miss none, look at this first and at the manifest afterwards.
+    pub fn watch_changes(&self) -> watch::Receiver<u64> {
+        self.changes.subscribe()
+    }
+
+    /// Wakes the waits for a change of the layers.
+    pub fn announce_change(&self) {
+        self.changes.send_modify(|changes| *changes += 1);
+    }
+
+    /// Marks layers that a job reads, until what is given is dropped: they are not deleted meanwhile, nor, if it is a merge,
+    /// merged otherwise.
+    pub fn use_layers(&self, layers: impl Iterator<Item = LayerId>, merge: bool) -> LayersInUse {
+        let layers: Vec<_> = layers.collect();
+        self.in_use.lock().add(&layers, merge);
+        LayersInUse { in_use: self.in_use.clone(), layers, merge }
+    }
+
+    /// Marks the layers of the merge that `plan` chooses, given the layers that are being merged.
+    pub fn use_for_merge(&self, plan: impl FnOnce(&HashSet<LayerId>) -> Option<Job>) -> Option<(Job, LayersInUse)> {
+        let mut in_use = self.in_use.lock();
+        let job = plan(&in_use.merging)?;
+        let layers: Vec<_> = job.reads().collect();
+        in_use.add(&layers, true);
+        Some((job, LayersInUse { in_use: self.in_use.clone(), layers, merge: true }))
+    }
+
+    /// Whether a running job reads a layer, or a repair may still need it.
+    pub fn is_in_use(&self, layer: LayerId) -> bool {
+        let is_read = self.in_use.lock().readers.contains_key(&layer);
+        is_read
+            || self.findings.is_source(&alluvium_storage::layer::layer_key(&shard_prefix(layer.0, layer.1), layer.2))
+    }
+
+    /// Whether a running merge will replace a layer.
+    pub fn is_being_merged(&self, layer: LayerId) -> bool {
+        self.in_use.lock().merging.contains(&layer)
+    }
+
+    /// Whether another owner was seen.
+    pub fn is_lost(&self) -> bool {
+        self.lost.load(Ordering::Acquire)
+    }
+
+    /// Waits, but not beyond the server's stop.
+    pub async fn pause(&self, wait: Duration) {
+        tokio::select! {
+            () = tokio::time::sleep(wait) => {}
+            () = self.stopped() => {}
+        }
+    }
+
+    /// The manifest as last written.
+    pub async fn manifest(&self) -> Manifest {
+        match &self.role {
+            Role::Owner(owner) => owner.manifest().await,
+            Role::Secondary(known) => known.lock().clone(),
+        }
+    }
+
+    /// Changes the manifest, then shows the change to readers. An error means that the shard is lost.
+    pub async fn update_manifest(&self, change: impl FnOnce(&mut Manifest)) -> Result<Manifest, OwnerError> {
+        let Role::Owner(owner) = &self.role else { unreachable!("a secondary runs no task that writes") };
+        let pause = |reason: String| async move {
+            tracing::warn!(branch = %self.config.branch, %reason, "cannot write the manifest");
+            metrics::counter!(crate::metrics::BACKGROUND_FAILURES, "work" => "manifest").increment(1);
+            self.note_store_failure();
+            self.pause(self.config.retry_pause).await;
+            !self.stopping()
+        };
+        let mut ends = false;
+        let show = |manifest: &Manifest| {
+            // Before the lock is taken: after new images this takes time.
+            let layers = self.view().layers().updated(manifest);
+            let mut view = self.view.write();
+            let next = view.with_manifest(manifest, layers);
+            ends = next.spilled().is_empty() && !view.spilled().is_empty();
+            *view = Arc::new(next);
+        };
+        let outcome = self.in_time(owner.update(change, pause, show)).await;
+        self.note_manifest_repair();
+        match &outcome {
+            Ok(_) => {
+                self.store_fails.store(false, Ordering::Release);
+                self.spill_is_full.store(false, Ordering::Relaxed);
+                if ends {
+                    let (branch, shard) = (self.config.branch, self.config.shard);
+                    tracing::info!(%branch, %shard, "uploaded all spilled buffers to the object store");
+                }
+                self.publish();
+                self.announce_change();
+            }
+            Err(error) => {
+                let (branch, shard) = (self.config.branch, self.config.shard);
+                tracing::warn!(%branch, %shard, %error, "no longer the owner of the shard");
+                self.lost.store(true, Ordering::Release);
+            }
+        }
+        outcome
+    }
+
+    pub fn job_context<'a>(
+        &'a self,
+        (reader, store): (&'a LayerReader, &'a ObjectStore),
+        next_name: &'a (dyn Fn() -> LayerName + Send + Sync),
+        stopped: &'a (dyn Fn() -> bool + Send + Sync),
+    ) -> JobContext<'a> {
+        JobContext {
+            store,
+            // Buffers that are set aside are on local disk anyway.
+            disk: self.disk.as_ref().filter(|_| std::ptr::eq(store, &self.store)),
+            reader,
+            branch: self.config.branch,
+            shard: self.config.shard,
+            layer_target_bytes: self.config.compaction.layer_target_bytes,
+            next_name,
+            stopped,
+            throttle: None,
+        }
+    }
+
+    /// A throttle for one rewrite.
+    pub fn throttle(self: &Arc<Self>) -> Throttle {
+        let shard = self.clone();
+        let demand =
+            move || Demand { ingested: shard.ingested(), merges_lag: shard.merges_lag.load(Ordering::Relaxed) };
+        Throttle::new(self.throttle_budget.clone(), demand)
+    }
+
+    /// Notes the runs that a flush finds. More than their places means that merges lag behind flushes.
+    pub fn note_depth(&self, depth: usize) {
+        self.merges_lag.store(depth > self.config.compaction.run_places, Ordering::Relaxed);
+    }
+
+    /// A layer's name that was never used before.
+    pub fn next_name(&self) -> LayerName {
+        LayerName { generation: self.generation, sequence: self.next_sequence.fetch_add(1, Ordering::Relaxed) }
+    }
+
+    /// A job for a compactor, with names of its own.
+    pub fn assignment(&self, job: &Job) -> Assignment {
+        let sequence = self.next_sequence.fetch_add(NAMES_OF_LEASE, Ordering::Relaxed);
+        let first_name = LayerName { generation: self.generation, sequence };
+        Assignment {
+            lease: LeaseId { branch: self.config.branch, shard: self.config.shard, first_name },
+            job: job.clone(),
+            layer_target_bytes: self.config.compaction.layer_target_bytes,
+            names: NAMES_OF_LEASE,
+        }
+    }
+
+    /// Layers of these names will never be part of the shard.
+    pub fn note_stray_names(&self, assignment: &Assignment) {
+        let first = assignment.lease.first_name.sequence;
+        let mut strays = self.strays.lock();
+        if strays.names.len() == MOST_STRAY_RANGES {
+            // The next owner finds them.
+            strays.names.pop_front();
+        }
+        strays.names.push_back(first..first.saturating_add(assignment.names));
+        strays.sweeps_due = SWEEPS;
+    }
+
+    /// Whether there may be strays that were not looked for; counts as having looked.
+    pub fn begin_sweep(&self) -> bool {
+        let mut strays = self.strays.lock();
+        let due = strays.sweeps_due > 0;
+        strays.sweeps_due = strays.sweeps_due.saturating_sub(1);
+        due
+    }
+
+    /// Looks for strays again, some time.
+    pub fn sweep_again(&self) {
+        let mut strays = self.strays.lock();
+        strays.sweeps_due = strays.sweeps_due.max(1);
+    }
+
+    /// Object key of a layer.
+    pub fn layer_key(&self, name: LayerName) -> String {
+        alluvium_storage::layer::layer_key(&self.prefix, name)
+    }
+
+    /// Prefix of all layers' keys.
+    pub fn layers_prefix(&self) -> String {
+        format!("{}/layers", self.prefix)
+    }
+
+    /// Whether a layer that the manifest does not name never will be named: it is an earlier owner's, or of a job whose
+    /// result is not wanted any more.
+    pub fn is_stray(&self, name: LayerName) -> bool {
+        let lost = || self.strays.lock().names.iter().any(|names| names.contains(&name.sequence));
+        name.generation < self.generation || (name.generation == self.generation && lost())
+    }
+}
+
+/// An upload slower than this counts as failed once buffers are waiting: clients wait 30 s for a page.
+const SLOW_STORE: Duration = Duration::from_secs(10);
+/// Strays are looked for twice: a worker that was slow or paused may write after the first time.
+const SWEEPS: u32 = 2;
+/// Jobs whose names are remembered for that.
+const MOST_STRAY_RANGES: usize = 1024;
+
+#[derive(Debug)]
+struct Strays {
+    /// Of the generation, oldest first.
+    names: VecDeque<Range<u64>>,
+    sweeps_due: u32,
+}
+
+impl Drop for Shard {
+    /// A shard that is served elsewhere must not look as if it stood still here. Where it is served here again, its gauges
+    /// are set anew within half a second.
+    fn drop(&mut self) {
+        // NaN ends a series.
+        self.set_gauges(f64::NAN, f64::NAN, |_| f64::NAN);
+        self.set_usage_gauges(ShardUsage::default(), |_| f64::NAN);
+        for name in [names::SPILLED_BUFFERS, names::SPILLED_BYTES, names::LAYERS_NOT_LOCAL] {
+            metrics::gauge!(name, self.labels()).set(f64::NAN);
+        }
+    }
+}
+
+/// Layers that jobs read.
+#[derive(Debug, Default)]
+struct InUse {
+    readers: HashMap<LayerId, usize>,
+    /// Of merges.
+    merging: HashSet<LayerId>,
+}
+
+impl InUse {
+    fn add(&mut self, layers: &[LayerId], merge: bool) {
+        for layer in layers {
+            *self.readers.entry(*layer).or_default() += 1;
+        }
+        if merge {
+            self.merging.extend(layers);
+        }
+    }
+}
+
+/// A job's layers, marked for as long as this lives.
+#[derive(Debug)]
+pub(crate) struct LayersInUse {
+    in_use: Arc<Mutex<InUse>>,
+    layers: Vec<LayerId>,
+    merge: bool,
+}
+
+impl Drop for LayersInUse {
+    fn drop(&mut self) {
+        let mut in_use = self.in_use.lock();
+        for layer in &self.layers {
+            if let Some(readers) = in_use.readers.get_mut(layer) {
+                *readers -= 1;
+                if *readers == 0 {
+                    in_use.readers.remove(layer);
+                }
+            }
+            if self.merge {
+                in_use.merging.remove(layer);
+            }
+        }
+    }
+}
+
+pub(crate) fn layer_bytes(layers: &[LayerDescriptor]) -> u64 {
+    layers.iter().map(|layer| layer.size_bytes).sum()
+}

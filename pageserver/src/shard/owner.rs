@@ -1,0 +1,395 @@
+//! Ownership of a shard: taking it over, and changing its manifest for as long as no other server has taken it.
+
+use std::future::Future;
+
+use alluvium_logstore::client::{LogClient, LogError};
+use alluvium_storage::layer::{LayerName, shard_prefix};
+use alluvium_storage::layout::ShardLayout;
+use alluvium_storage::manifest::{Found, Head, Manifest, ManifestError, ReadError, StoredManifest};
+use alluvium_storage::object::finding::{ALTERED, MISSING};
+use alluvium_storage::object::{Finding, ObjectError, ObjectStore, SwapError, Versioned};
+use alluvium_storage::{BranchId, Generation, Lsn, ShardId};
+use bytes::Bytes;
+use tokio::sync::Mutex;
+use uuid::Uuid;
+
+use crate::shard::branch_history::{self, BranchHistory};
+
+/// Why a manifest was not changed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum OwnerError {
+    /// Stop: another page server owns the shard now.
+    #[error("shard was taken over by generation {generation} of writer {writer}")]
+    Lost { generation: Generation, writer: Uuid },
+    /// Stop: the manifest was deleted, perhaps with its branch. Otherwise the shard is attached again.
+    #[error(
+        "object {key} is missing: the shard is being attached again, from the newest kept version of that manifest"
+    )]
+    Missing { key: String },
+    /// Stop: the database was restored, and this server belongs to the cluster from before.
+    #[error("the shard belongs to timeline {timeline}: the database was restored, and this cluster is fenced")]
+    Fenced { timeline: u32 },
+    /// The server stops, and it is not known whether the change was made.
+    #[error("the manifest update was cancelled")]
+    Abandoned,
+    /// Tell the operator: what is stored cannot be used.
+    #[error(transparent)]
+    Manifest(#[from] ManifestError),
+    /// The manifest belongs to another shard.
+    #[error("the manifest found belongs to shard {shard} of branch {branch}")]
+    Misplaced { branch: BranchId, shard: ShardId },
+    /// The branch point lies before what its parent keeps.
+    #[error("the branch begins at {branch_lsn}, but history before {horizon} is no longer kept")]
+    BelowHorizon { branch_lsn: Lsn, horizon: Lsn },
+    /// Pages would be looked for where they are not: tell the operator.
+    #[error("the shard has {found:?}, {expected:?} was expected")]
+    Layout { found: ShardLayout, expected: ShardLayout },
+    /// The log could not be compared with the layers, or lacks some of their commands: retry or stop, as it says.
+    #[error(transparent)]
+    Log(#[from] LogError),
+    /// The object store failed while the shard was being taken over. Retry.
+    #[error(transparent)]
+    Object(#[from] ObjectError),
+}
+
+impl From<ReadError> for OwnerError {
+    fn from(error: ReadError) -> OwnerError {
+        match error {
+            ReadError::Object(error) => error.into(),
+            ReadError::Manifest(error) => error.into(),
+        }
+    }
+}
+
+/// Generations that an owner skips when it begins with a kept version. The unreadable manifest may be of a later attempt to attach.
+const SKIPPED_GENERATIONS: u64 = 16;
+/// The sequence of an owner's first part. Its layers never reach it.
+pub const FIRST_PART: u64 = 1 << 63;
+/// Repairs that wait to be reported. Further ones are only made.
+pub(crate) const MAX_UNREPORTED: usize = 16;
+const REWRITTEN: &str = "its page server has rewritten it";
+
+/// The right to change one shard's manifest.
+#[derive(Debug)]
+pub struct ManifestOwner {
+    store: ObjectStore,
+    /// For reads, which do not wait for a change.
+    reader: StoredManifest,
+    generation: Generation,
+    writer: Uuid,
+    current: Mutex<Current>,
+    /// Damage that was repaired and not reported yet.
+    repaired: parking_lot::Mutex<Vec<Finding>>,
+}
+
+#[derive(Debug)]
+struct Current {
+    manifest: Manifest,
+    object: Versioned,
+    stored: StoredManifest,
+    next_part: u64,
+}
+
+fn transient(error: SwapError) -> OwnerError {
+    match error {
+        SwapError::Doubtful { key, reason } => ObjectError::Transient { key, reason }.into(),
+        SwapError::Conflict { key, .. } => ObjectError::Transient { key, reason: "it has changed".to_owned() }.into(),
+        SwapError::Object(error) => error.into(),
+    }
+}
+
+impl ManifestOwner {
+    /// Takes a shard over from its previous owner; `layout` is what the branch is known to have, and `first` the lowest generation
+    /// of the writer's timeline. Nothing is written if `log` lacks commands of the layers.
+    pub async fn attach(
+        store: &ObjectStore,
+        log: Option<&dyn LogClient>,
+        branch_history: &BranchHistory,
+        (shard, layout): (ShardId, ShardLayout),
+        (writer, first): (Uuid, Generation),
+    ) -> Result<ManifestOwner, OwnerError> {
+        let branch = branch_history.branch();
+        let mut stored = StoredManifest::new(store, branch, shard);
+        let checked = |manifest: Manifest| async move {
+            match log {
+                Some(log) => check_log_position(log, &manifest).await.map(|()| manifest),
+                None => Ok(manifest),
+            }
+        };
+        loop {
+            let found = stored.read_or_recover().await?;
+            if found.is_none() && has_layers(store, (branch, shard), first).await? {
+                // Unless another server has attached it meanwhile. Beginning empty would have these layers deleted as strays.
+                if stored.read_or_recover().await?.is_some() {
+                    continue;
+                }
+                let reason = "it and its kept versions are missing, though the shard has layers: put it back, or restore a backup";
+                return Err(ManifestError::Damaged(reason.to_owned()).into());
+            }
+            let has_damaged_part = found.as_ref().is_some_and(|found| found.has_damaged_part);
+            let (object, damage) =
+                found.as_ref().map_or((None, None), |found| (found.object.clone(), found.damage.clone()));
+            let mut manifest = match of_timeline(found, first)? {
+                Some(found) => split_in_place(store, checked(found).await?, layout).await?,
+                None => match branch_history::origin((store, first), branch, shard, layout).await? {
+                    Some(origin) => {
+                        let origin = checked(origin).await?;
+                        let heirs = layout.heirs(shard).into_iter().filter(|heir| *heir != shard);
+                        split_off(store, &origin, heirs, layout).await?;
+                        origin.split(shard, layout)
+                    }
+                    None => checked(branch_history.initial_manifest((store, first), shard, layout).await?).await?,
+                },
+            };
+            if (manifest.branch, manifest.shard) != (branch, shard) {
+                return Err(OwnerError::Misplaced { branch: manifest.branch, shard: manifest.shard });
+            }
+            if manifest.layout != layout {
+                return Err(OwnerError::Layout { found: manifest.layout, expected: layout });
+            }
+            manifest.generation = manifest.generation.max(first);
+            if damage.is_some() {
+                manifest.generation.0 += SKIPPED_GENERATIONS;
+                manifest.change += SKIPPED_GENERATIONS;
+            }
+            // A trial of ours whose answer was lost may have taken effect: taking over from oneself is harmless.
+            let manifest = manifest.taken_over(writer);
+            let object = match store.swap(stored.key(), object.as_ref(), manifest.encode_head()).await {
+                Ok(object) => object,
+                // Another server was faster; each round has a winner, so this ends.
+                Err(SwapError::Conflict { .. }) => continue,
+                Err(error) => return Err(transient(error)),
+            };
+            let replaced = stored.keep_version(&manifest, &object.bytes).await.map_err(transient)?;
+            let owner = ManifestOwner {
+                store: store.clone(),
+                reader: StoredManifest::new(store, branch, shard),
+                generation: manifest.generation,
+                writer,
+                current: Mutex::new(Current { manifest, object, stored, next_part: FIRST_PART }),
+                repaired: parking_lot::Mutex::default(),
+            };
+            owner.note_repaired(owner.rewritten(damage).into_iter().chain(replaced));
+            if has_damaged_part {
+                owner.repair_parts(&owner.manifest().await).await?;
+            }
+            return Ok(owner);
+        }
+    }
+
+    /// The manifest as last written.
+    pub async fn manifest(&self) -> Manifest {
+        self.current.lock().await.manifest.clone()
+    }
+
+    /// Key of the manifest's object.
+    pub fn key(&self) -> &str {
+        self.reader.key()
+    }
+
+    /// The objects of the manifest that were repaired since the last call.
+    pub fn take_repaired(&self) -> Vec<Finding> {
+        std::mem::take(&mut self.repaired.lock())
+    }
+
+    pub(crate) fn note_repaired(&self, findings: impl IntoIterator<Item = Finding>) {
+        let mut repaired = self.repaired.lock();
+        repaired.extend(findings);
+        repaired.truncate(MAX_UNREPORTED);
+    }
+
+    /// The finding of a damaged head that is written again.
+    fn rewritten(&self, damage: Option<ManifestError>) -> Option<Finding> {
+        damage.map(|damage| Finding::repaired(self.key(), &damage.to_string(), REWRITTEN))
+    }
+
+    /// The manifest in `object` without its parts, or the newest kept version if it is damaged; and that damage.
+    async fn head_of(&self, object: &Versioned) -> Result<(Manifest, Option<ManifestError>), OwnerError> {
+        match Head::decode(&object.bytes) {
+            Err(damage @ ManifestError::Damaged(_)) => {
+                Ok((self.reader.newest_version().await?.ok_or_else(|| damage.clone())?.manifest, Some(damage)))
+            }
+            head => Ok((head?.manifest, None)),
+        }
+    }
+
+    fn is_ours(&self, found: &Manifest) -> bool {
+        (found.generation, found.writer) == (self.generation, self.writer)
+    }
+
+    /// Whether the shard is still ours, according to what is stored now.
+    pub async fn is_current(&self) -> Result<bool, OwnerError> {
+        let Some(object) = self.store.read_versioned(self.key()).await? else { return Ok(false) };
+        Ok(self.is_ours(&self.head_of(&object).await?.0))
+    }
+
+    /// Compares the stored manifest with the one in memory, and rewrites the parts that differ. Returns whether the head or a
+    /// kept version is damaged, which the next calls of [`ManifestOwner::update`] repair. If the head is missing, that loses the shard,
+    /// whose branch may have been deleted. The next owner begins with the kept version.
+    pub async fn verify(&self) -> Result<bool, OwnerError> {
+        let mut current = self.current.lock().await;
+        let Some(object) = self.store.read_versioned(self.key()).await? else { return Ok(true) };
+        let (found, damage) = self.head_of(&object).await?;
+        if !self.is_ours(&found) {
+            return Ok(false);
+        }
+        self.repair_parts(&current.manifest).await?;
+        Ok(current.stored.has_damaged_version().await? || damage.is_some())
+    }
+
+    /// Rewrites the objects of parts that differ from `manifest`, which must not change meanwhile.
+    async fn repair_parts(&self, manifest: &Manifest) -> Result<(), ObjectError> {
+        let parts: Vec<_> = manifest.encode_parts(|_| true).collect();
+        for (key, bytes) in parts {
+            let fault = match self.store.get(&key).await {
+                Ok(stored) if stored == bytes => continue,
+                Ok(_) => ALTERED,
+                Err(ObjectError::NotFound { .. }) => MISSING,
+                Err(error) => return Err(error),
+            };
+            self.store.put(&key, bytes).await?;
+            self.note_repaired([Finding::repaired(&key, fault, REWRITTEN)]);
+        }
+        Ok(())
+    }
+
+    /// Changes the manifest. Returns only once the change is in or the shard is lost: as long as the outcome of a write
+    /// is in doubt, no other change may be based on the old manifest. `pause` is called with the reason before each
+    /// further trial.
+    pub async fn update<P: Future<Output = bool>>(
+        &self,
+        change: impl FnOnce(&mut Manifest),
+        mut pause: impl FnMut(String) -> P,
+        show: impl FnOnce(&Manifest),
+    ) -> Result<Manifest, OwnerError> {
+        let mut guard = self.current.lock().await;
+        let current = &mut *guard;
+        let mut next = current.manifest.successor();
+        change(&mut next);
+        let next_name = || {
+            current.next_part += 1;
+            LayerName { generation: self.generation, sequence: current.next_part }
+        };
+        let mut parts = next.repack(&current.manifest, next_name);
+        let head = next.encode_head();
+        loop {
+            match self.write(current, (&next, &head), &mut parts).await {
+                Ok(()) => break,
+                // Giving up leaves `current` behind what may be stored. That happens only when the server stops; the next
+                // one reads what is stored.
+                Err(OwnerError::Object(error)) if !pause(error.to_string()).await => return Err(OwnerError::Abandoned),
+                Err(OwnerError::Object(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        show(&next);
+        current.manifest = next.clone();
+        Ok(next)
+    }
+
+    /// Stores new parts, the head and its kept version. After a failure of the store, another call goes on where this one stopped.
+    async fn write(
+        &self,
+        current: &mut Current,
+        (next, head): (&Manifest, &Bytes),
+        parts: &mut Vec<(String, Bytes)>,
+    ) -> Result<(), OwnerError> {
+        while let Some((key, bytes)) = parts.last() {
+            self.store.put(key, bytes.clone()).await?;
+            parts.pop();
+        }
+        while current.object.bytes != *head {
+            current.object = match self.store.swap(self.key(), Some(&current.object), head.clone()).await {
+                Ok(object) => object,
+                Err(SwapError::Conflict { current: None, key }) => return Err(OwnerError::Missing { key }),
+                Err(SwapError::Conflict { current: Some(object), .. }) => {
+                    let (found, damage) = self.head_of(&object).await?;
+                    // A later owner has stored a version of its own before doing anything else.
+                    if !self.is_ours(&found) {
+                        return Err(OwnerError::Lost { generation: found.generation, writer: found.writer });
+                    }
+                    self.note_repaired(self.rewritten(damage));
+                    object
+                }
+                Err(error) => return Err(transient(error)),
+            };
+        }
+        self.note_repaired(current.stored.keep_version(next, head).await.map_err(transient)?);
+        Ok(())
+    }
+}
+
+/// Fails if the log lacks commands that a manifest's layers were made of. A log in the same process has no positions.
+pub(crate) async fn check_log_position(log: &dyn LogClient, manifest: &Manifest) -> Result<(), LogError> {
+    match log.position().and(manifest.log_position) {
+        Some(position) => log.check_position(position).await,
+        None => Ok(()),
+    }
+}
+
+/// Whether an owner of the timeline that begins with the generation `first` has written layers of a shard.
+async fn has_layers(
+    store: &ObjectStore,
+    (branch, shard): (BranchId, ShardId),
+    first: Generation,
+) -> Result<bool, ObjectError> {
+    let keys = store.list(&format!("{}/layers", shard_prefix(branch, shard))).await?;
+    let mut names = keys.iter().filter_map(|key| LayerName::parse(key.rsplit('/').next()?));
+    Ok(names.any(|name| name.generation.timeline() >= first.timeline()))
+}
+
+/// A stored manifest for a server of the timeline that begins with the generation `first`.
+///
+/// A restore gives every shard a manifest of its timeline. One of an earlier timeline was written by a fenced server afterwards, for
+/// a shard that did not exist, and counts as absent.
+pub(crate) fn of_timeline(found: Option<Found>, first: Generation) -> Result<Option<Manifest>, OwnerError> {
+    let Some(Found { manifest, object, damage, .. }) = found else { return Ok(None) };
+    match (manifest.generation.timeline(), damage) {
+        (timeline, _) if timeline > first.timeline() => Err(OwnerError::Fenced { timeline }),
+        (timeline, _) if timeline == first.timeline() => Ok(Some(manifest)),
+        // A version of an earlier timeline tells nothing about the damaged object.
+        (_, Some(damage)) if object.is_some() => Err(damage.into()),
+        _ => Ok(None),
+    }
+}
+
+/// A manifest from before a split as that of the shard that keeps its number.
+async fn split_in_place(store: &ObjectStore, manifest: Manifest, layout: ShardLayout) -> Result<Manifest, OwnerError> {
+    if !layout.is_split_of(manifest.layout) {
+        return Ok(manifest);
+    }
+    let from_here = |shard: &ShardId| layout.origins(*shard).contains(&(manifest.shard, manifest.layout));
+    split_off(store, &manifest, layout.ids().filter(from_here), layout).await?;
+    Ok(manifest.with_layout(layout))
+}
+
+/// Gives shards that come from one that is about to take a new layout their manifests, before it has its own, and the last of them
+/// first, as some may come from others: so a manifest with a layout means that all shards exist that come from this one under it.
+async fn split_off(
+    store: &ObjectStore,
+    manifest: &Manifest,
+    shards: impl DoubleEndedIterator<Item = ShardId>,
+    layout: ShardLayout,
+) -> Result<(), OwnerError> {
+    for shard in shards.rev() {
+        let stored = StoredManifest::new(store, manifest.branch, shard);
+        let first = Generation::first_of(manifest.generation.timeline(), 0);
+        let bytes = Manifest { generation: first, ..manifest.split(shard, layout) }.encode();
+        let mut expected = None;
+        loop {
+            match store.swap(stored.key(), expected.as_ref(), bytes.clone()).await {
+                Ok(_) => break,
+                // It has one already, perhaps with changes since.
+                Err(SwapError::Conflict { .. }) => {
+                    let found = stored.read(None).await?;
+                    expected = found.as_ref().and_then(|found| found.object.clone());
+                    if found.is_none() || of_timeline(found, first)?.is_some() {
+                        break;
+                    }
+                }
+                Err(error) => return Err(transient(error)),
+            }
+        }
+    }
+    Ok(())
+}

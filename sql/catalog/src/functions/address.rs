@@ -1,0 +1,217 @@
+//! `pg_describe_object` and `pg_identify_object`: the object that a row of `pg_depend` refers to, in words.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError};
+use alluvium_types::functions::EvalContext;
+use alluvium_types::text::{quote_identifier, type_of_oid};
+use alluvium_types::text_search::dictionary::Template;
+use alluvium_types::{Array, DataType, Datum};
+
+use crate::system::{defined_relations, derived_oid};
+use crate::{Catalog, Oid, OperatorClass, Relation, class};
+
+/// The catalog table, OID and column number of an object.
+pub(crate) struct Address<'a> {
+    pub catalog: &'a Catalog,
+    pub eval: &'a EvalContext,
+    pub class: Oid,
+    pub oid: Oid,
+    pub column: i32,
+}
+
+/// An object that exists.
+struct Found {
+    kind: &'static str,
+    schema: Option<Oid>,
+    /// Its name, where that and the schema identify it.
+    name: Option<String>,
+    /// Its name as the search path shows it.
+    shown: String,
+    /// The relation that it is a part of.
+    within: Option<Relation>,
+}
+
+impl Found {
+    fn named(kind: &'static str, schema: Option<Oid>, name: &str) -> Self {
+        Self { kind, schema, name: Some(quote_identifier(name)), shown: name.to_owned(), within: None }
+    }
+
+    /// An object that has no name of its own within a schema.
+    fn unnamed(kind: &'static str, schema: Option<Oid>, shown: String) -> Self {
+        Self { kind, schema, name: None, shown, within: None }
+    }
+
+    fn part(kind: &'static str, name: &str, of: Relation) -> Self {
+        Self { kind, schema: Some(of.schema()), name: None, shown: name.to_owned(), within: Some(of) }
+    }
+}
+
+impl Address<'_> {
+    fn find(&self, path: &[String]) -> Result<Option<Found>> {
+        let Self { catalog, oid, .. } = *self;
+        let part_of_table = |kind, name: &dyn Fn(&crate::Table) -> Option<String>| {
+            catalog
+                .tables()
+                .find_map(|table| Some(Found::part(kind, &name(table)?, Relation::Table(Arc::clone(table)))))
+        };
+        Ok(match self.class {
+            class::RELATION if self.column != 0 => catalog.relation_by_oid(oid).and_then(|relation| {
+                let name = catalog.attribute_name(oid, usize::try_from(self.column - 1).ok()?)?;
+                Some(Found { name: Some(quote_identifier(relation.name())), ..Found::part("column", name, relation) })
+            }),
+            class::RELATION => catalog.relation_by_oid(oid).and_then(|relation| {
+                let named = Found::named(relation.kind_name(), Some(relation.schema()), relation.name());
+                Some(Found { shown: catalog.relation_name(oid, path)?, ..named })
+            }),
+            class::TYPE => type_of_oid(oid, self.eval).map(|found| {
+                let schema = catalog.type_address(found.custom).map_or(crate::PG_CATALOG_OID, |(schema, _)| schema);
+                let own = catalog
+                    .custom_type_name(found.custom, path)
+                    .map(|name| if found.array { name + "[]" } else { name });
+                let shown = own.unwrap_or_else(|| found.name(self.eval));
+                Found { shown, ..Found::named("type", Some(schema), &found.internal_name(self.eval)) }
+            }),
+            class::FUNCTION => catalog.function_signature(oid, path).map(|shown| {
+                let own = catalog.function(oid);
+                let schema = own.map_or(crate::PG_CATALOG_OID, |function| function.schema);
+                let shown = if own.is_none() && path.is_empty() { format!("pg_catalog.{shown}") } else { shown };
+                Found {
+                    kind: own.map_or("function", |function| function.kind.noun()),
+                    schema: Some(schema),
+                    name: None,
+                    shown,
+                    within: None,
+                }
+            }),
+            class::CONSTRAINT => part_of_table("constraint", &|table| {
+                let key = table.primary_key.iter().map(|key| (key.constraint_oid, &key.name));
+                let indexes = table
+                    .indexes
+                    .iter()
+                    .filter(|index| index.constraint)
+                    .map(|index| (index.constraint_oid, &index.name));
+                let checks = table.checks.iter().map(|check| (check.oid, &check.name));
+                let mut all =
+                    key.chain(indexes).chain(checks).chain(table.foreign_keys.iter().map(|key| (key.oid, &key.name)));
+                all.find(|(own, _)| *own == oid).map(|(_, name)| name.clone())
+            })
+            .or_else(|| {
+                catalog.custom_types().find_map(|custom| {
+                    let check = custom.domain()?.checks.iter().find(|check| check.oid == oid)?;
+                    Some(Found::unnamed("constraint", Some(custom.schema), check.name.clone()))
+                })
+            }),
+            class::REWRITE => defined_relations(catalog)
+                .find(|view| derived_oid(view.oid(), 0) == oid)
+                .map(|view| Found::part("rule", "_RETURN", view)),
+            class::DEFAULT => {
+                let tables = catalog.tables().map(|table| (table.oid, table.columns.len()));
+                let views = catalog.views().flat_map(|view| view.defaults.iter().map(|(at, _)| (view.oid, at + 1)));
+                let mut columns = tables.chain(views).flat_map(|(of, count)| (0..count).map(move |at| (of, at)));
+                let column = columns.find(|(of, at)| derived_oid(*of, *at as u32) == oid);
+                let column =
+                    column.map(|(oid, at)| Address { class: class::RELATION, oid, column: at as i32 + 1, ..*self });
+                let shown = column.map(|column| column.description(path)).transpose()?.flatten();
+                shown.map(|column| Found::unnamed("default value", None, format!("for {column}")))
+            }
+            class::CAST if let Some(cast) = catalog.cast(oid) => {
+                let shown = format!("from {} to {}", cast.source.name(self.eval), cast.target.name(self.eval));
+                Some(Found::unnamed("cast", None, shown))
+            }
+            class::TRIGGER => catalog.triggered_relations().find_map(|relation| {
+                let name = relation.triggers().iter().find(|trigger| trigger.oid == oid)?.name.clone();
+                Some(Found::part("trigger", &name, relation))
+            }),
+            class::POLICY => part_of_table("policy", &|table| {
+                table.row_security.policies.iter().find(|policy| policy.oid == oid).map(|policy| policy.name.clone())
+            }),
+            class::TEXT_SEARCH_CONFIGURATION | class::TEXT_SEARCH_DICTIONARY => {
+                let found = catalog.any_text_search_object(oid);
+                found.filter(|object| crate::text_search_class(object.kind()) == self.class).map(|object| Found {
+                    shown: catalog.text_search_name(object, path),
+                    ..Found::named(object.kind().noun(), Some(object.schema), &object.name)
+                })
+            }
+            class::COLLATION => catalog.collation(oid).map(|found| Found {
+                shown: catalog.collation_name(oid, path).unwrap_or_default(),
+                ..Found::named("collation", Some(found.schema), &found.name)
+            }),
+            class::STATISTICS => catalog.statistics_object(oid).map(|(_, found)| Found {
+                shown: catalog.statistics_object_name(found, path),
+                ..Found::named("statistics object", Some(found.schema), &found.name)
+            }),
+            class::TEXT_SEARCH_TEMPLATE => {
+                Template::ALL.into_iter().find(|template| *template as Oid == oid).and_then(|template| {
+                    Some(Found::named(
+                        "text search template",
+                        Some(catalog.template_schema(template)?),
+                        template.name(),
+                    ))
+                })
+            }
+            class::OPERATOR_CLASS | class::OPERATOR_FAMILY
+                if let Some(found) =
+                    OperatorClass::all().iter().find(|found| [found.oid, found.family].contains(&oid)) =>
+            {
+                let kind = if self.class == class::OPERATOR_CLASS { "operator class" } else { "operator family" };
+                let shown = format!("{} for access method {}", found.name, found.method.name());
+                catalog
+                    .schema_of_builtin(found.extension)
+                    .map(|schema| Found { shown, ..Found::named(kind, Some(schema), &found.name) })
+            }
+            class::OPERATOR => catalog.operator_name(oid, true, path).map(|shown| {
+                let builtin = crate::system::builtin_operator(oid).map(alluvium_types::functions::FunctionRef::builtin);
+                let own = catalog.operator(oid).map(|operator| operator.schema);
+                let schema = own.or_else(|| catalog.schema_of_builtin(builtin?.extension()));
+                Found { kind: "operator", schema, name: None, shown, within: None }
+            }),
+            class::SCHEMA => catalog.schema_name(oid).map(|name| Found::named("schema", None, name)),
+            class::ROLE => catalog.role(oid).map(|role| Found::named("role", None, &role.name)),
+            class::DATABASE => catalog.database(oid).map(|database| Found::named("database", None, &database.name)),
+            class::EXTENSION => {
+                catalog.extension(oid).map(|extension| Found::named("extension", None, &extension.name))
+            }
+            other => {
+                let table = catalog.relation_name(other, path).unwrap_or_else(|| other.to_string());
+                return Err(SqlError::unsupported(format!("describing an object of the catalog {table}")));
+            }
+        })
+    }
+
+    /// `pg_describe_object`.
+    pub fn description(&self, path: &[String]) -> Result<Option<String>> {
+        Ok(self.find(path)?.map(|found| {
+            let own =
+                format!("{} {}", if self.class == class::FUNCTION { "function" } else { found.kind }, found.shown);
+            let Some(relation) = found.within else { return own };
+            let name = self.catalog.relation_name(relation.oid(), path).unwrap_or_default();
+            format!("{own} {} {} {name}", if found.kind == "column" { "of" } else { "on" }, relation.kind_name())
+        }))
+    }
+
+    /// The four columns of `pg_identify_object`, as an array.
+    pub fn identity(&self) -> Result<Datum> {
+        let Some(found) = self.find(&[])? else { return Ok(Datum::Null) };
+        let (kind, identity) = match &found.within {
+            None if found.schema.is_none() && found.name.is_some() => {
+                (found.kind.to_owned(), quote_identifier(&found.shown))
+            }
+            None => (found.kind.to_owned(), found.shown),
+            Some(relation) => {
+                let (whole, own) =
+                    (self.catalog.qualified_name(relation.schema(), relation.name()), quote_identifier(&found.shown));
+                let kind = match found.kind {
+                    "column" | "constraint" => format!("{} {}", relation.kind_name(), found.kind),
+                    kind => kind.to_owned(),
+                };
+                (kind, if found.kind == "column" { format!("{whole}.{own}") } else { format!("{own} on {whole}") })
+            }
+        };
+        let schema = found.schema.filter(|_| !matches!(self.class, class::TRIGGER | class::POLICY | class::REWRITE));
+        let schema = schema.and_then(|schema| self.catalog.schema_name(schema)).map(quote_identifier);
+        let fields =
+            [Some(kind), schema, found.name, Some(identity)].map(|field| field.map_or(Datum::Null, Datum::text));
+        Ok(Datum::Array(Arc::new(Array::one_dimensional(DataType::TEXT, fields.into()))))
+    }
+}

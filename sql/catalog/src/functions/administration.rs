@@ -1,0 +1,137 @@
+//! Catalog functions for pg_dump and administration tools: default access control lists, sizes of relations.
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_types::functions::system::information::SystemInformation;
+use alluvium_types::functions::{EvalContext, SessionFunction as F};
+use alluvium_types::text::quote_identifier;
+use alluvium_types::{Array, DataType, Datum};
+
+use super::privilege_functions::{listed_oid, named_database};
+use crate::system::{DEFAULT_TABLESPACE, TABLESPACES};
+use crate::{Catalog, Oid, Privilege, READ_ALL_STATS_OID, Relation, Table, denied};
+
+const PAGE_BYTES: f64 = 8192.0;
+
+/// Calls such a function; 0A000 when it is none of them.
+pub fn call(function: F, args: &[Datum], catalog: &Catalog, context: &EvalContext) -> Result<Datum> {
+    let information = context.session.system_information();
+    let size = |size: Option<f64>| Ok(size.map_or(Datum::Null, |bytes| Datum::Int8(bytes as i64)));
+    match (function, args) {
+        (F::Acldefault, [Datum::Text(kind), Datum::Oid(owner)]) => default_acl(kind, *owner, catalog),
+        // Deleted rows leave nothing behind.
+        (F::PgStatGetDeadTuples, [_]) => Ok(Datum::Int8(0)),
+        (F::PgStatGetLiveTuples, [Datum::Oid(oid)]) => {
+            let rows = catalog.table(*oid).and_then(|table| {
+                information.tree_rows(table.tree).or(table.statistics.as_ref().map(|statistics| statistics.rows))
+            });
+            Ok(Datum::Int8(rows.map_or(0, |rows| rows as i64)))
+        }
+        // A relation is no file.
+        (F::PgRelationFilepath, [_]) => Ok(Datum::Null),
+        (F::PgRelationFilenode, [Datum::Oid(oid)]) => Ok(match catalog.relation_by_oid(*oid) {
+            Some(Relation::Table(_) | Relation::Index(_) | Relation::Sequence(_)) => Datum::Oid(*oid),
+            _ => Datum::Null,
+        }),
+        (F::PgGetFunctionArgDefault, _) => Ok(Datum::Null),
+        (F::PgRelationSize, [Datum::Oid(oid), Datum::Text(fork)]) if &**fork != "main" => match &**fork {
+            // Trees have no other forks.
+            "fsm" | "vm" | "init" => size(catalog.relation_by_oid(*oid).map(|_| 0.0)),
+            _ => Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, "invalid fork name")),
+        },
+        (F::PgRelationSize | F::PgTableSize, [Datum::Oid(oid), ..]) => {
+            size(catalog.relation_by_oid(*oid).map(|found| relation_bytes(&found, information)))
+        }
+        (F::PgIndexesSize | F::PgTotalRelationSize, [Datum::Oid(oid)]) => {
+            size(catalog.relation_by_oid(*oid).map(|found| {
+                let own = if function == F::PgIndexesSize { 0.0 } else { relation_bytes(&found, information) };
+                own + catalog.table(*oid).map_or(0.0, |table| index_bytes(table, information))
+            }))
+        }
+        (F::PgDatabaseSize, [database]) => {
+            let Some(database) = named_database(catalog, database)? else { return Ok(Datum::Null) };
+            let role = information.current_role();
+            if !catalog.has_database_privilege(role, database, Privilege::Connect)
+                && !catalog.acts_as(role, READ_ALL_STATS_OID)
+            {
+                return Err(denied("database", &database.name));
+            }
+            size(Some(database_bytes(database.oid, catalog, information)?))
+        }
+        (F::PgTablespaceSize, [tablespace]) => match listed_oid("tablespace", &TABLESPACES, tablespace)? {
+            Some(DEFAULT_TABLESPACE) => {
+                let sizes = catalog.databases().map(|database| database_bytes(database.oid, catalog, information));
+                size(Some(sizes.sum::<Result<f64>>()?))
+            }
+            other => size(other.map(|_| 0.0)),
+        },
+        _ => Err(SqlError::unsupported(format!("function {function}() with {} arguments", args.len()))),
+    }
+}
+
+/// The size of the tables and indexes of any database. `own` is the catalog of the session's.
+fn database_bytes(database: Oid, own: &Catalog, information: &dyn SystemInformation) -> Result<f64> {
+    let other = (database != own.database_oid()).then(|| information.catalog_of(database)).transpose()?;
+    let tables = other.as_deref().and_then(Catalog::behind).unwrap_or(own).tables();
+    Ok(tables.map(|table| table_bytes(table, information) + index_bytes(table, information)).sum())
+}
+
+fn tree_bytes(information: &dyn SystemInformation, tree: alluvium_storage::TreeId) -> Option<f64> {
+    information.tree_pages(tree).map(|pages| pages * PAGE_BYTES)
+}
+
+/// Views take no room, and sequences a row among others.
+fn relation_bytes(relation: &Relation, information: &dyn SystemInformation) -> f64 {
+    match relation {
+        Relation::Index(index) if index.table.is_partitioned() => 0.0,
+        Relation::Table(table) => table_bytes(table, information),
+        // The rows of a table are its primary key's index.
+        Relation::Index(index) => {
+            index.index.as_ref().and_then(|index| tree_bytes(information, index.tree())).unwrap_or(0.0)
+        }
+        _ => 0.0,
+    }
+}
+
+/// By the pages of its rows and long values, or else as ANALYZE found it.
+fn table_bytes(table: &Table, information: &dyn SystemInformation) -> f64 {
+    if table.is_partitioned() {
+        return 0.0;
+    }
+    let analysed = || table.statistics.as_ref().map_or(0.0, |found| found.rows * found.row_bytes);
+    let long_values = table.long_values.and_then(|tree| tree_bytes(information, tree)).unwrap_or(0.0);
+    tree_bytes(information, table.tree).unwrap_or_else(analysed) + long_values
+}
+
+fn index_bytes(table: &Table, information: &dyn SystemInformation) -> f64 {
+    table
+        .indexes
+        .iter()
+        .filter(|_| !table.is_partitioned())
+        .filter_map(|index| tree_bytes(information, index.tree()))
+        .sum()
+}
+
+/// The privileges that an object of a kind begins with: the owner's, and what everyone may do.
+fn default_acl(kind: &str, owner: Oid, catalog: &Catalog) -> Result<Datum> {
+    let (public, own) = match kind {
+        "c" => ("", ""),
+        "r" => ("", "arwdDxt"),
+        "s" => ("", "rwU"),
+        "d" => ("Tc", "CTc"),
+        "f" => ("X", "X"),
+        "l" | "T" => ("U", "U"),
+        "L" => ("", "rw"),
+        "n" => ("", "UC"),
+        "p" => ("", "sA"),
+        "t" => ("", "C"),
+        "F" | "S" => ("", "U"),
+        _ => {
+            let message = format!("unrecognized object type abbreviation: {kind}");
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+        }
+    };
+    let owner = catalog.role(owner).map_or_else(|| owner.to_string(), |role| quote_identifier(&role.name));
+    let lists = [("", public), (owner.as_str(), own)].into_iter().filter(|(_, letters)| !letters.is_empty());
+    let items = lists.map(|(grantee, letters)| Datum::text(format!("{grantee}={letters}/{owner}")));
+    Ok(Datum::Array(Array::one_dimensional(DataType::TEXT, items.collect()).into()))
+}

@@ -1,0 +1,349 @@
+//! Session functions that are answered from the catalog: `pg_get_indexdef`, `pg_table_is_visible`,
+//! `has_table_privilege` and others.
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_types::Datum;
+use alluvium_types::functions::{EvalContext, SessionFunction as F};
+use alluvium_types::text::encoding;
+
+use crate::stored::Deparser;
+use crate::{Catalog, Oid, Privilege, TEMPORARY_SCHEMA_PREFIX, TriggerEvent, class};
+
+/// Calls such a function with arguments of its signature; 0A000 when it is none of them.
+pub fn call(
+    function: F,
+    args: &[Datum],
+    catalog: &Catalog,
+    search_path: &[String],
+    context: &EvalContext,
+) -> Result<Datum> {
+    if args.iter().any(Datum::is_null) && function != F::PgGetExpr {
+        return Ok(Datum::Null);
+    }
+    let caller = context.session.system_information().current_role();
+    let call = Call { catalog, search_path, caller };
+    let deparser = Deparser { catalog, search_path, eval: context };
+    let text = |text: Option<String>| Ok(text.map_or(Datum::Null, Datum::text));
+    match (function, args) {
+        (F::PgGetUserbyid, [Datum::Oid(oid)]) => {
+            let name = catalog.role(*oid).map(|role| role.name.clone());
+            text(Some(name.unwrap_or_else(|| format!("unknown (OID={oid})"))))
+        }
+        (F::PgGetExpr, [Datum::Text(expression), Datum::Oid(_), Datum::Bool(true)]) => {
+            text(Some(without_parentheses(expression)))
+        }
+        (F::PgGetExpr, [expression, Datum::Oid(_), ..]) => Ok(expression.clone()),
+        (F::PgGetExpr, _) => Ok(Datum::Null),
+        (F::PgGetIndexdef, [Datum::Oid(oid), rest @ ..]) => {
+            let column = match rest {
+                [Datum::Int4(column), ..] => usize::try_from(*column).unwrap_or(0),
+                _ => 0,
+            };
+            let pretty = matches!(rest, [_, Datum::Bool(true)]);
+            let shown = catalog.index_by_oid(*oid).map(|index| match column {
+                0 => deparser.index_definition(&index, pretty),
+                column => deparser.index_column_definition(&index, column, pretty),
+            });
+            text(shown.transpose()?)
+        }
+        (F::PgGetConstraintdef, [Datum::Oid(oid), rest @ ..]) => {
+            let pretty = matches!(rest, [Datum::Bool(true)]);
+            text(catalog.constraint(*oid).map(|found| deparser.constraint_definition(&found, pretty)).transpose()?)
+        }
+        (F::PgGetTriggerdef, [Datum::Oid(oid), rest @ ..]) => {
+            text(deparser.trigger_definition(*oid, matches!(rest, [Datum::Bool(true)]))?)
+        }
+        (F::PgTriggerDepth, []) => Ok(Datum::Int4(context.session.system_information().trigger_depth())),
+        (F::PgGetViewdef, [view, rest @ ..]) => {
+            let oid = match view {
+                Datum::Text(name) => call.relation(name)?,
+                Datum::Oid(oid) => *oid,
+                _ => return Ok(Datum::Null),
+            };
+            // A width to wrap lines at implies the pretty form.
+            text(deparser.view_definition(oid, matches!(rest, [Datum::Bool(true) | Datum::Int4(_)]))?)
+        }
+        (F::PgGetPartkeydef, [Datum::Oid(oid)]) => {
+            text(catalog.table(*oid).map_or(Ok(None), |table| deparser.partition_key(table))?)
+        }
+        (F::PgGetPartitionConstraintdef, [Datum::Oid(oid)]) => {
+            text(catalog.table(*oid).map_or(Ok(None), |table| deparser.partition_constraint(table))?)
+        }
+        (F::PgGetSerialSequence, [Datum::Text(table), Datum::Text(column)]) => {
+            text(call.serial_sequence(table, column)?)
+        }
+        (
+            F::PgGetFunctiondef
+            | F::PgGetFunctionSqlbody
+            | F::PgGetFunctionResult
+            | F::PgGetFunctionArguments
+            | F::PgGetFunctionIdentityArguments,
+            [Datum::Oid(oid)],
+        ) if let Some(found) = catalog.function(*oid) => text(deparser.show_function(function, found)?),
+        (F::PgFunctionIsVisible, [Datum::Oid(oid)]) if let Some(found) = catalog.function(*oid) => {
+            Ok(Datum::Bool(catalog.is_function_visible(found, search_path)))
+        }
+        (F::PgOperatorIsVisible, [Datum::Oid(oid)]) if let Some(found) = catalog.operator(*oid) => {
+            Ok(Datum::Bool(catalog.is_operator_visible(found, search_path)))
+        }
+        (F::PgGetFunctiondef, [Datum::Oid(oid)]) if crate::system::function_signature(*oid).is_some() => {
+            Err(SqlError::unsupported("the definition of a built-in function"))
+        }
+        (F::PgGetRuledef | F::PgGetFunctiondef | F::PgGetFunctionSqlbody, [_, ..]) => Ok(Datum::Null),
+        (F::PgGetFunctionResult, [Datum::Oid(oid)]) => text(crate::system::function_result(*oid)),
+        (F::PgGetFunctionArguments, [Datum::Oid(oid)]) => text(crate::system::function_arguments(*oid, true)),
+        (F::PgGetFunctionIdentityArguments, [Datum::Oid(oid)]) => text(crate::system::function_arguments(*oid, false)),
+        (F::PgTableIsVisible, [Datum::Oid(oid)]) => {
+            let known = catalog.relation_by_oid(*oid).is_some() || catalog.composite_of_relation(*oid).is_some();
+            Ok(if known { Datum::Bool(catalog.is_visible(*oid, search_path)) } else { Datum::Null })
+        }
+        (F::PgTypeIsVisible, [Datum::Oid(oid)]) if !super::privilege_functions::is_type(*oid, context) => {
+            Ok(Datum::Null)
+        }
+        (F::PgFunctionIsVisible, [Datum::Oid(oid)]) if crate::system::function_signature(*oid).is_none() => {
+            Ok(Datum::Null)
+        }
+        (F::PgTypeIsVisible, [Datum::Oid(oid)]) => Ok(Datum::Bool(catalog.is_type_visible(*oid, search_path))),
+        (F::PgCollationIsVisible, [Datum::Oid(oid)]) => {
+            let found = catalog.collation(*oid);
+            Ok(found.map_or(Datum::Null, |found| Datum::Bool(catalog.is_collation_visible(found, search_path))))
+        }
+        (F::PgCollationActualVersion, [Datum::Oid(oid)]) => {
+            text(catalog.collation(*oid).and_then(|found| found.actual_version()).map(str::to_owned))
+        }
+        (F::PgDatabaseCollationActualVersion, [Datum::Oid(oid)]) => {
+            text(catalog.database(*oid).and_then(|found| found.locale.version()).map(str::to_owned))
+        }
+        (
+            F::PgFunctionIsVisible | F::PgOperatorIsVisible | F::PgOpclassIsVisible | F::PgOpfamilyIsVisible,
+            [Datum::Oid(_)],
+        ) => Ok(Datum::Bool(true)),
+        (
+            F::PgTsConfigIsVisible | F::PgTsDictIsVisible | F::PgTsParserIsVisible | F::PgTsTemplateIsVisible,
+            [Datum::Oid(oid)],
+        ) => Ok(catalog.text_search_visibility(function, *oid, search_path).map_or(Datum::Null, Datum::Bool)),
+        (F::PgGetStatisticsobjdef, [Datum::Oid(oid)]) => {
+            text(catalog.statistics_object(*oid).map(|found| deparser.statistics_definition(found)).transpose()?)
+        }
+        (F::PgGetStatisticsobjdefColumns, [Datum::Oid(oid)]) => {
+            text(catalog.statistics_object(*oid).map(|found| deparser.statistics_keys(found)).transpose()?)
+        }
+        (F::PgGetStatisticsobjdefExpressions, [Datum::Oid(oid)]) => {
+            let shown = catalog.statistics_object(*oid).map(|found| deparser.statistics_expressions(found));
+            Ok(crate::system::text_array_or_null(&shown.transpose()?.unwrap_or_default()))
+        }
+        (F::PgStatisticsObjIsVisible, [Datum::Oid(oid)]) => {
+            let found = catalog.statistics_object(*oid);
+            Ok(found
+                .map_or(Datum::Null, |(_, own)| Datum::Bool(catalog.is_statistics_object_visible(own, search_path))))
+        }
+        // There are no such objects.
+        (F::PgConversionIsVisible, _) => Ok(Datum::Null),
+        (F::PgRelationIsPublishable, [Datum::Oid(oid)]) => {
+            let table =
+                catalog.table(*oid).filter(|table| table.materialized.is_none() && !catalog.is_temporary(table.schema));
+            Ok(catalog.relation_by_oid(*oid).map_or(Datum::Null, |_| Datum::Bool(table.is_some())))
+        }
+        (F::RowSecurityActive, [table]) => {
+            let oid = match table {
+                Datum::Text(name) => call.relation(name)?,
+                Datum::Oid(oid) => *oid,
+                _ => return Ok(Datum::Null),
+            };
+            Ok(Datum::Bool(catalog.table(oid).is_some_and(|table| catalog.is_subject_to_policies(caller, table))))
+        }
+        (F::PgRelationIsUpdatable, [Datum::Oid(oid), with_triggers]) => {
+            let writable = call.updatable_columns(*oid);
+            // Bits of the commands: UPDATE 4, INSERT 8, DELETE 16.
+            let with_columns = |columns: Vec<bool>| if columns.contains(&true) { 28 } else { 16 };
+            let view = catalog.view(*oid).filter(|_| matches!(with_triggers, Datum::Bool(true)));
+            let events = [(TriggerEvent::Update, 4), (TriggerEvent::Insert, 8), (TriggerEvent::Delete, 16)].into_iter();
+            let instead = events.filter(|(event, _)| view.is_some_and(|view| view.has_instead_of(*event)));
+            Ok(Datum::Int4(instead.fold(writable.map_or(0, with_columns), |bits, (_, bit)| bits | bit)))
+        }
+        (F::PgColumnIsUpdatable, [Datum::Oid(oid), Datum::Int2(number), _]) => {
+            let at = usize::try_from(*number).ok().and_then(|number| number.checked_sub(1));
+            let columns = call.updatable_columns(*oid).unwrap_or_default();
+            Ok(Datum::Bool(at.and_then(|at| columns.get(at)).is_some_and(|updatable| *updatable)))
+        }
+        (F::PgIsOtherTempSchema, [Datum::Oid(oid)]) => {
+            Ok(Datum::Bool(catalog.is_temporary(*oid) && call.temporary_schema() != Some(*oid)))
+        }
+        (F::PgMyTempSchema, []) => Ok(Datum::Oid(call.temporary_schema().unwrap_or(0))),
+        (F::ObjDescription, [Datum::Oid(oid @ ..crate::FIRST_USER_OID), Datum::Text(class)])
+            if class.starts_with("pg_ts_") =>
+        {
+            let mut built_in = crate::system::text_search::descriptions();
+            text(built_in.find(|found| (Some(found.0), found.1) == (comment_class(class), *oid)).map(|found| found.2))
+        }
+        (F::ObjDescription, [Datum::Oid(oid), Datum::Text(class)]) => {
+            text(comment_class(class).and_then(|class| catalog.comment(class, *oid, 0)).map(str::to_owned))
+        }
+        (F::ObjDescription, [Datum::Oid(oid)]) => {
+            let found = catalog.comments().find(|(_, object, sub, _)| object == oid && *sub == 0);
+            text(found.map(|(.., comment)| comment.to_owned()))
+        }
+        (F::ShobjDescription, [Datum::Oid(oid), Datum::Text(class)]) => {
+            text(comment_class(class).and_then(|class| catalog.comment(class, *oid, 0)).map(str::to_owned))
+        }
+        (F::ColDescription, [Datum::Oid(oid), Datum::Int4(column)]) => {
+            text(catalog.comment(class::RELATION, *oid, *column).map(str::to_owned))
+        }
+        (F::PgTablespaceLocation, [Datum::Oid(_)]) => Ok(Datum::text("")),
+        (F::PgSequenceLastValue, [Datum::Oid(oid)]) => {
+            if let Some(other) = catalog.relation_by_oid(*oid).filter(|_| catalog.sequence(*oid).is_none()) {
+                return Err(SqlError::new(
+                    SqlState::WRONG_OBJECT_TYPE,
+                    format!("\"{}\" is not a sequence", other.name()),
+                ));
+            }
+            catalog.require_one_of(caller, *oid, &[Privilege::Select, Privilege::Usage])?;
+            let information = context.session.system_information();
+            let position = catalog.sequence(*oid).and_then(|sequence| information.sequence_position(sequence.oid));
+            let last = position.filter(|position| position.is_called).map(|position| position.last_value);
+            Ok(last.map_or(Datum::Null, Datum::Int8))
+        }
+        (F::ToRegclass, [Datum::Text(name)]) => {
+            catalog.require_usage_of_name(caller, name)?;
+            Ok(catalog.relation_by_text(name, search_path).map_or(Datum::Null, |relation| Datum::Oid(relation.oid())))
+        }
+        (F::ToRegtype, [Datum::Text(name)]) => {
+            let found = alluvium_types::text::type_by_name(name, context);
+            Ok(found.map_or(Datum::Null, |data_type| Datum::Oid(data_type.declared_oid())))
+        }
+        (F::ToRegnamespace, [Datum::Text(name)]) => {
+            Ok(catalog.schema_oid(&unquoted(name)).map_or(Datum::Null, Datum::Oid))
+        }
+        (F::ToRegrole, [Datum::Text(name)]) => {
+            Ok(catalog.role_by_name(&unquoted(name)).map_or(Datum::Null, |role| Datum::Oid(role.oid)))
+        }
+        (F::PgDescribeObject | F::PgIdentifyObject, [Datum::Oid(class), Datum::Oid(oid), Datum::Int4(column)]) => {
+            let address = super::address::Address { catalog, eval: context, class: *class, oid: *oid, column: *column };
+            if function == F::PgDescribeObject { text(address.description(search_path)?) } else { address.identity() }
+        }
+        (F::ToRegproc, [Datum::Text(name)]) => {
+            Ok(catalog.only_function(name, search_path).map_or(Datum::Null, Datum::Oid))
+        }
+        (F::PgEncodingToChar, [Datum::Int4(number)]) => Ok(Datum::text(encoding::name_of(*number).unwrap_or_default())),
+        (F::PgCharToEncoding, [Datum::Text(name)]) => Ok(Datum::Int4(encoding::number_of(name).unwrap_or(-1))),
+        (F::Getdatabaseencoding, []) => Ok(Datum::text("UTF8")),
+        (F::HasFunctionPrivilege | F::HasTypePrivilege | F::HasTablespacePrivilege | F::HasLanguagePrivilege, _) => {
+            call.has_fixed_privilege(function, args, context)
+        }
+        (F::PgHasRole, _) => call.has_role(args),
+        (F::HasParameterPrivilege, [role @ .., _, Datum::Text(privileges)]) => {
+            call.has_parameter_privilege(role.first(), privileges)
+        }
+        _ if let Some(answer) = crate::system::information_schema::standard_functions::call(function, args)? => {
+            Ok(answer)
+        }
+        _ => match call.has_privilege(function, args)? {
+            Some(answer) => Ok(answer),
+            None => super::administration::call(function, args, catalog, context),
+        },
+    }
+}
+
+/// The pretty form of what a column of type `pg_node_tree` holds: a list of deparsed expressions.
+fn without_parentheses(expressions: &str) -> String {
+    match alluvium_syntax::parse_expression(&format!("ARRAY[{expressions}]")).map(|list| list.kind) {
+        Ok(alluvium_syntax::ast::ExprKind::Array(list)) => {
+            let mut out = alluvium_syntax::Printer::new(alluvium_syntax::Style {
+                indents: true,
+                ..alluvium_syntax::Style::default()
+            });
+            out.list(&list);
+            out.finish()
+        }
+        _ => expressions.to_owned(),
+    }
+}
+
+/// The catalog that `obj_description`'s second argument names.
+fn comment_class(name: &str) -> Option<Oid> {
+    match name {
+        "pg_class" => Some(class::RELATION),
+        "pg_namespace" => Some(class::SCHEMA),
+        "pg_constraint" => Some(class::CONSTRAINT),
+        "pg_policy" => Some(class::POLICY),
+        "pg_statistic_ext" => Some(class::STATISTICS),
+        "pg_trigger" => Some(class::TRIGGER),
+        "pg_ts_config" => Some(class::TEXT_SEARCH_CONFIGURATION),
+        "pg_ts_dict" => Some(class::TEXT_SEARCH_DICTIONARY),
+        "pg_ts_parser" => Some(class::TEXT_SEARCH_PARSER),
+        "pg_ts_template" => Some(class::TEXT_SEARCH_TEMPLATE),
+        "pg_extension" => Some(class::EXTENSION),
+        "pg_type" => Some(class::TYPE),
+        "pg_proc" => Some(class::FUNCTION),
+        "pg_operator" => Some(class::OPERATOR),
+        "pg_cast" => Some(class::CAST),
+        "pg_collation" => Some(class::COLLATION),
+        "pg_database" => Some(class::DATABASE),
+        "pg_authid" => Some(class::ROLE),
+        _ => None,
+    }
+}
+
+pub(crate) struct Call<'a> {
+    pub catalog: &'a Catalog,
+    search_path: &'a [String],
+    pub caller: Oid,
+}
+
+impl Call<'_> {
+    /// The session's own, if there is one.
+    fn temporary_schema(&self) -> Option<Oid> {
+        let name = self.search_path.iter().find(|name| name.starts_with(TEMPORARY_SCHEMA_PREFIX))?;
+        self.catalog.schema_oid(name)
+    }
+
+    pub fn relation(&self, name: &str) -> Result<Oid> {
+        self.catalog.require_usage_of_name(self.caller, name)?;
+        let found = self.catalog.relation_by_text(name, self.search_path);
+        found
+            .map(|relation| relation.oid())
+            .ok_or_else(|| SqlError::new(SqlState::UNDEFINED_TABLE, format!("relation \"{name}\" does not exist")))
+    }
+
+    fn updatable_columns(&self, relation: Oid) -> Option<Vec<bool>> {
+        let relation = self.catalog.relation_by_oid(relation)?;
+        crate::relations::updatable::updatable_columns(self.catalog, self.search_path, &relation)
+    }
+
+    fn serial_sequence(&self, table: &str, column: &str) -> Result<Option<String>> {
+        let oid = self.relation(table)?;
+        if let Some(view) = self.catalog.view(oid)
+            && view.columns.iter().any(|(name, _)| name == column)
+        {
+            return Ok(None);
+        }
+        let position = self.catalog.table(oid).and_then(|table| table.column(column)).ok_or_else(|| {
+            let message = format!("column \"{column}\" of relation \"{table}\" does not exist");
+            SqlError::new(SqlState::UNDEFINED_COLUMN, message)
+        })?;
+        let owned = self.catalog.owned_sequences(oid).find(|sequence| sequence.owned_by == Some((oid, position)));
+        Ok(owned.map(|sequence| self.catalog.qualified_name(sequence.schema, &sequence.name)))
+    }
+
+    /// A role given by name or OID; `public` is 0.
+    pub fn role(&self, role: &Datum) -> Result<Oid> {
+        match role {
+            Datum::Oid(oid) => Ok(*oid),
+            Datum::Text(name) if &**name == "public" => Ok(0),
+            Datum::Text(name) => self
+                .catalog
+                .role_by_name(name)
+                .map(|role| role.oid)
+                .ok_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, format!("role \"{name}\" does not exist"))),
+            other => Err(SqlError::internal(format!("{other:?} is not a role"))),
+        }
+    }
+}
+
+/// A name as it would be read in a statement: in lower case, or as it is between quotes.
+fn unquoted(name: &str) -> String {
+    match name.strip_prefix('"').and_then(|name| name.strip_suffix('"')) {
+        Some(quoted) => quoted.replace("\"\"", "\""),
+        None => name.to_lowercase(),
+    }
+}

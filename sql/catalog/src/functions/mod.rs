@@ -1,0 +1,7 @@
+//! System functions that are answered from the catalog.
+
+pub(crate) mod address;
+pub(crate) mod administration;
+pub(crate) mod definition;
+pub mod information_functions;
+pub(crate) mod privilege_functions;

@@ -1,0 +1,297 @@
+//! `has_table_privilege` and similar functions. They use the same rules that statements are checked by.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
+use alluvium_types::functions::{EvalContext, SessionFunction as F};
+use alluvium_types::{DataType, Datum, text};
+
+use super::information_functions::Call;
+use crate::security::acl::{Acl, Privileges, Securable};
+use crate::system::{LANGUAGES, PSEUDO_TYPES, SEQUENCE_COLUMNS, TABLESPACES, function_name};
+use crate::{Catalog, Database, Grant, Oid, Privilege, Relation};
+
+/// Built-in functions that PUBLIC may not execute.
+const RESTRICTED_FUNCTIONS: &[&str] = &["pg_reload_conf", "pg_stat_statements_reset"];
+
+/// One privilege of a list such as `SELECT, INSERT WITH GRANT OPTION`.
+struct Asked {
+    privilege: Privilege,
+    with_option: bool,
+}
+
+impl Call<'_> {
+    /// `has_…_privilege([role,] object, [column,] privileges)`; `None` when the function is none of them.
+    pub(crate) fn has_privilege(&self, function: F, args: &[Datum]) -> Result<Option<Datum>> {
+        let kind = match function {
+            F::HasTablePrivilege => Securable::Relation,
+            F::HasColumnPrivilege | F::HasAnyColumnPrivilege => Securable::Column,
+            F::HasSequencePrivilege => Securable::Sequence,
+            F::HasSchemaPrivilege => Securable::Schema,
+            F::HasDatabasePrivilege => Securable::Database,
+            _ => return Ok(None),
+        };
+        let own = if function == F::HasColumnPrivilege { 3 } else { 2 };
+        let (role, args) = match args.len().checked_sub(own) {
+            Some(0) => (self.caller, args),
+            Some(1) => (self.role(&args[0])?, &args[1..]),
+            _ => return Err(SqlError::unsupported(format!("{function}() with these arguments"))),
+        };
+        let (Some(object), Some(Datum::Text(privileges))) = (args.first(), args.last()) else {
+            return Err(SqlError::unsupported(format!("{function}() with these arguments")));
+        };
+        let answer = match kind {
+            Securable::Schema => self.on_schema(role, object, &asked(kind, privileges)?)?,
+            Securable::Database => self.on_database(role, object, &asked(kind, privileges)?)?,
+            _ => {
+                let Some(relation) = self.named_relation(object)? else { return Ok(Some(Datum::Null)) };
+                if kind == Securable::Sequence && !matches!(relation, Relation::Sequence(_)) {
+                    let message = format!("\"{}\" is not a sequence", relation.name());
+                    return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+                }
+                let asked = asked(kind, privileges)?;
+                if function == F::HasColumnPrivilege {
+                    let Some(column) = column_position(&relation, &args[1])? else { return Ok(Some(Datum::Null)) };
+                    Some(self.catalog.has_on_relation(role, &relation, &asked, column))
+                } else if function == F::HasAnyColumnPrivilege {
+                    let mut columns = relation.column_positions();
+                    let whole = self.catalog.has_on_relation(role, &relation, &asked, None);
+                    Some(whole || columns.any(|at| self.catalog.has_on_relation(role, &relation, &asked, Some(at))))
+                } else {
+                    Some(self.catalog.has_on_relation(role, &relation, &asked, None))
+                }
+            }
+        };
+        Ok(Some(answer.map_or(Datum::Null, Datum::Bool)))
+    }
+
+    /// The same for functions, types, languages and tablespaces. Only user-defined ones can lose their default privileges.
+    pub(crate) fn has_fixed_privilege(&self, function: F, args: &[Datum], context: &EvalContext) -> Result<Datum> {
+        let (role, object, privileges) = match args {
+            [object, Datum::Text(privileges)] => (self.caller, object, privileges),
+            [role, object, Datum::Text(privileges)] => (self.role(role)?, object, privileges),
+            _ => return Err(SqlError::unsupported(format!("{function}() with these arguments"))),
+        };
+        let oid_as = |data_type: DataType| -> Result<Oid> {
+            let object =
+                if let Datum::Text(name) = object { text::parse(name, data_type, context)? } else { object.clone() };
+            if let Datum::Oid(oid) = object {
+                Ok(oid)
+            } else {
+                Err(SqlError::internal(format!("{object:?} is not an OID")))
+            }
+        };
+        // The object's one privilege, and whether PUBLIC has it; `None` if there is no such object.
+        let (privilege, is_public) = match function {
+            F::HasFunctionPrivilege => {
+                let oid = oid_as(DataType::REGPROCEDURE)?;
+                if let Some(found) = self.catalog.function(oid) {
+                    let (catalog, kind) = (self.catalog, Securable::Function);
+                    let has = |asked: &Asked| match asked.with_option {
+                        true => catalog.has_option(role, kind, found.owner, &found.privileges, asked),
+                        false => catalog.may_execute(role, found),
+                    };
+                    return Ok(Datum::Bool(asked(kind, privileges)?.iter().any(has)));
+                }
+                let name = function_name(oid);
+                ("EXECUTE", name.map(|name| !RESTRICTED_FUNCTIONS.iter().any(|known| name.ends_with(known))))
+            }
+            F::HasTypePrivilege => {
+                let oid = oid_as(DataType::REGTYPE)?;
+                if let Some(found) =
+                    text::type_of_oid(oid, context).and_then(|found| self.catalog.custom_type(found.custom))
+                {
+                    let (catalog, kind) = (self.catalog, Securable::Type);
+                    let has = |asked: &Asked| match asked.with_option {
+                        true => catalog.has_option(role, kind, found.owner, &found.privileges, asked),
+                        false => catalog.may_use_type(role, found),
+                    };
+                    return Ok(Datum::Bool(asked(kind, privileges)?.iter().any(has)));
+                }
+                ("USAGE", is_type(oid, context).then_some(true))
+            }
+            F::HasLanguagePrivilege => {
+                ("USAGE", listed_oid("language", &LANGUAGES.map(|(oid, name, ..)| (oid, name)), object)?.map(|_| true))
+            }
+            _ => ("CREATE", listed_oid("tablespace", &TABLESPACES, object)?.map(|_| false)),
+        };
+        let mut needs_option = true;
+        for (word, with_option) in privileges.split(',').map(split_option) {
+            if word != privilege {
+                return Err(unrecognized(&word));
+            }
+            needs_option &= with_option;
+        }
+        Ok(is_public.map_or(Datum::Null, |is_public| {
+            Datum::Bool(is_public && !needs_option || self.catalog.acts_as(role, BOOTSTRAP_ROLE_OID))
+        }))
+    }
+
+    /// `has_parameter_privilege`. No privilege on a parameter can be granted, so only superusers have any.
+    pub(crate) fn has_parameter_privilege(&self, role: Option<&Datum>, privileges: &str) -> Result<Datum> {
+        if let Some((word, _)) =
+            privileges.split(',').map(split_option).find(|(word, _)| word != "SET" && word != "ALTER SYSTEM")
+        {
+            return Err(unrecognized(&word));
+        }
+        Ok(Datum::Bool(self.catalog.is_superuser(role.map_or(Ok(self.caller), |role| self.role(role))?)))
+    }
+
+    fn named_relation(&self, object: &Datum) -> Result<Option<Relation>> {
+        match object {
+            Datum::Oid(oid) => Ok(self.catalog.relation_by_oid(*oid)),
+            Datum::Text(name) => Ok(self.catalog.relation_by_oid(self.relation(name)?)),
+            other => Err(SqlError::internal(format!("{other:?} is not a relation"))),
+        }
+    }
+
+    fn on_schema(&self, role: Oid, schema: &Datum, asked: &[Asked]) -> Result<Option<bool>> {
+        let oid = match schema {
+            Datum::Text(name) => self.catalog.schema_oid(name).ok_or_else(|| {
+                SqlError::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist"))
+            })?,
+            Datum::Oid(oid) if self.catalog.schema_name(*oid).is_none() => return Ok(None),
+            Datum::Oid(oid) => *oid,
+            other => return Err(SqlError::internal(format!("{other:?} is not a schema"))),
+        };
+        let has = |asked: &Asked| match self.catalog.schema(oid).filter(|_| asked.with_option) {
+            Some(schema) => self.catalog.has_option(role, Securable::Schema, schema.owner, &schema.privileges, asked),
+            None if asked.with_option => self.catalog.acts_as(role, BOOTSTRAP_ROLE_OID),
+            None => self.catalog.has_schema_privilege(role, oid, asked.privilege),
+        };
+        Ok(Some(asked.iter().any(has)))
+    }
+
+    fn on_database(&self, role: Oid, database: &Datum, asked: &[Asked]) -> Result<Option<bool>> {
+        let Some(found) = named_database(self.catalog, database)? else { return Ok(None) };
+        let has = |asked: &Asked| match asked.with_option {
+            true => self.catalog.has_option(role, Securable::Database, found.owner, &found.privileges, asked),
+            false => self.catalog.has_database_privilege(role, found, asked.privilege),
+        };
+        Ok(Some(asked.iter().any(has)))
+    }
+
+    /// `pg_has_role([role,] role, privileges)`: MEMBER is any membership, USAGE one whose rights are inherited.
+    pub(crate) fn has_role(&self, args: &[Datum]) -> Result<Datum> {
+        let (member, role, privileges) = match args {
+            [role, Datum::Text(privileges)] => (self.caller, self.role(role)?, privileges),
+            [member, role, Datum::Text(privileges)] => (self.role(member)?, self.role(role)?, privileges),
+            _ => return Err(SqlError::unsupported("pg_has_role() with these arguments")),
+        };
+        let catalog = self.catalog;
+        for word in privileges.split(',') {
+            let (word, with_option) = split_option(word);
+            let has = match word.as_str() {
+                "USAGE" | "MEMBER" if with_option => catalog.is_admin_of(member, role),
+                "USAGE" => catalog.acts_as(member, role),
+                "MEMBER" => catalog.is_superuser(member) || catalog.is_member(member, role),
+                _ => return Err(unrecognized(&word)),
+            };
+            if has {
+                return Ok(Datum::Bool(true));
+            }
+        }
+        Ok(Datum::Bool(false))
+    }
+}
+
+impl Catalog {
+    fn has_on_relation(&self, role: Oid, relation: &Relation, asked: &[Asked], column: Option<usize>) -> bool {
+        asked.iter().any(|asked| match (asked.with_option, column) {
+            (false, None) => self.has_privilege(role, relation.oid(), asked.privilege),
+            (false, Some(column)) => self.has_column_privilege(role, relation.oid(), column, asked.privilege),
+            (true, _) => {
+                let stored = relation.privileges();
+                self.has_option(role, relation.securable(), relation.owner(), stored, asked)
+                    || column.is_some_and(|column| {
+                        let acl = Acl::of(Securable::Column, relation.owner(), stored, Some(column));
+                        let options = acl.rights_of(role, &|role, other| self.acts_as(role, other)).1;
+                        options.contains(Privileges::of(&[asked.privilege]))
+                    })
+            }
+        })
+    }
+
+    /// Whether a role may grant a privilege on.
+    fn has_option(&self, role: Oid, kind: Securable, owner: Oid, stored: &[Grant], asked: &Asked) -> bool {
+        let acl = Acl::of(kind, owner, stored, None);
+        self.acts_as(role, owner)
+            || acl
+                .rights_of(role, &|role, other| self.acts_as(role, other))
+                .1
+                .contains(Privileges::of(&[asked.privilege]))
+    }
+}
+
+/// The OID of a built-in object given by name or OID: 42704 for an unknown name, `None` for an unknown OID.
+pub(crate) fn listed_oid(kind: &str, list: &[(Oid, &str)], object: &Datum) -> Result<Option<Oid>> {
+    match object {
+        Datum::Text(name) => match list.iter().find(|(_, known)| **known == **name) {
+            Some((oid, _)) => Ok(Some(*oid)),
+            None => Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("{kind} \"{name}\" does not exist"))),
+        },
+        _ => Ok(list.iter().map(|(oid, _)| *oid).find(|oid| *object == Datum::Oid(*oid))),
+    }
+}
+
+/// A database given by name or OID: 3D000 for an unknown name, `None` for an unknown OID.
+pub(crate) fn named_database<'c>(catalog: &'c Catalog, database: &Datum) -> Result<Option<&'c Arc<Database>>> {
+    match database {
+        Datum::Text(name) => catalog.database_by_name(name).map(Some).ok_or_else(|| {
+            SqlError::new(SqlState::INVALID_CATALOG_NAME, format!("database \"{name}\" does not exist"))
+        }),
+        Datum::Oid(oid) => Ok(catalog.database(*oid)),
+        other => Err(SqlError::internal(format!("{other:?} is not a database"))),
+    }
+}
+
+/// Whether `pg_type` has a row with this OID.
+pub(crate) fn is_type(oid: Oid, context: &EvalContext) -> bool {
+    text::type_of_oid(oid, context).is_some() || PSEUDO_TYPES.iter().any(|(known, ..)| *known == oid)
+}
+
+/// A column given by name or number; `None` for an unknown number. A built-in column has no grants of its own, and no position.
+fn column_position(relation: &Relation, column: &Datum) -> Result<Option<Option<usize>>> {
+    let built_in = match relation {
+        Relation::System(view) => view.columns,
+        Relation::Sequence(_) => SEQUENCE_COLUMNS,
+        _ => &[],
+    };
+    let is_stored = !matches!(relation, Relation::View(_));
+    match column {
+        Datum::Text(name) if built_in.iter().any(|(known, _)| **known == **name) => Ok(Some(None)),
+        Datum::Text(name) if is_stored && matches!(&**name, "ctid" | "tableoid") => Ok(Some(None)),
+        Datum::Text(name) => relation.column_position(name).map(|at| Some(Some(at))).ok_or_else(|| {
+            let message = format!("column \"{name}\" of relation \"{}\" does not exist", relation.name());
+            SqlError::new(SqlState::UNDEFINED_COLUMN, message)
+        }),
+        Datum::Int2(-6..=-1) if is_stored => Ok(Some(None)),
+        Datum::Int2(number) => Ok(match usize::try_from(*number).ok().and_then(|number| number.checked_sub(1)) {
+            Some(position) if position < built_in.len() => Some(None),
+            position => position.filter(|position| relation.column_positions().any(|at| at == *position)).map(Some),
+        }),
+        other => Err(SqlError::internal(format!("{other:?} is not a column"))),
+    }
+}
+
+fn split_option(word: &str) -> (String, bool) {
+    let word = word.trim().to_uppercase();
+    match word.strip_suffix("WITH GRANT OPTION").or_else(|| word.strip_suffix("WITH ADMIN OPTION")) {
+        Some(plain) => (plain.trim().to_owned(), true),
+        None => (word, false),
+    }
+}
+
+fn asked(kind: Securable, privileges: &str) -> Result<Vec<Asked>> {
+    let one = |word: &str| {
+        let (word, with_option) = split_option(word);
+        let known = Privilege::from_word(&word).filter(|known| kind.all().contains(Privileges::of(&[*known])));
+        known.map(|privilege| Asked { privilege, with_option }).ok_or_else(|| unrecognized(&word))
+    };
+    privileges.split(',').map(one).collect()
+}
+
+fn unrecognized(word: &str) -> SqlError {
+    SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("unrecognized privilege type: \"{word}\""))
+}

@@ -1,0 +1,6 @@
+//! Rows of the catalog tree, and the counters stored in it.
+
+pub(crate) mod counter;
+pub(crate) mod datum_codec;
+pub mod object;
+pub(crate) mod transaction_number;

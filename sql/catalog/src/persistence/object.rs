@@ -1,0 +1,452 @@
+//! Rows of the catalog tree: keys and values.
+//!
+//! Key: kind (1 byte), database OID (4, big-endian; 0 for objects of the whole cluster), OID (4) and, for
+//! comments, the object's OID (4) and sub-object number (4). Value: a format version byte, the length of the
+//! body (4, big-endian), the body as JSON. Pages carry the checksum.
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_storage::{PageNo, TreeId};
+use alluvium_types::DataType;
+use alluvium_types::codec::Shape;
+use alluvium_types::text_search::objects::TextSearchObject;
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::datum_codec::{decode_datum, encode_datum};
+use crate::relations::extended_statistics::{StatisticsObject, StoredExtendedStatistics};
+use crate::stored::Definition;
+use crate::{
+    Check, Column, ColumnStatistics, CustomType, Database, Extension, ForeignKey, Grant, Identity, Index, Materialized,
+    Oid, PrimaryKey, Role, Schema, Sequence, Table, TableStatistics, View,
+};
+
+/// Version of the rows' format.
+const FORMAT_VERSION: u8 = 2;
+
+/// A body longer than this is refused, when written and when read.
+const MAX_BODY_BYTES: usize = 64 << 20;
+
+/// Kinds of rows. The numbers are part of the format.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[repr(u8)]
+#[allow(missing_docs)]
+pub enum ObjectKind {
+    Counters = 1,
+    Database = 2,
+    Role = 3,
+    Schema = 4,
+    /// Before tables, which pick theirs up.
+    Statistics = 5,
+    Table = 6,
+    View = 7,
+    Sequence = 8,
+    Comment = 9,
+    Extension = 10,
+    Type = 11,
+    Function = 20,
+    Operator = 21,
+    Cast = 22,
+    TextSearch = 40,
+    Collation = 45,
+}
+
+impl ObjectKind {
+    const ALL: [ObjectKind; 16] = {
+        use ObjectKind::*;
+        [
+            Counters, Database, Role, Schema, Statistics, Table, View, Sequence, Comment, Extension, Type, Function,
+            Operator, Cast, TextSearch, Collation,
+        ]
+    };
+}
+
+/// The key of a row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ObjectKey {
+    pub kind: ObjectKind,
+    /// 0: the whole cluster's.
+    pub database: Oid,
+    /// The object's OID; of a comment the catalog's.
+    pub oid: Oid,
+    /// Comments: the object.
+    pub object: Oid,
+    /// Comments: the attribute number.
+    pub sub: i32,
+}
+
+impl ObjectKey {
+    /// The key of anything but a comment.
+    pub fn new(kind: ObjectKind, database: Oid, oid: Oid) -> Self {
+        Self { kind, database, oid, object: 0, sub: 0 }
+    }
+
+    pub fn encode(&self) -> Bytes {
+        let mut bytes = Vec::with_capacity(17);
+        bytes.push(self.kind as u8);
+        bytes.extend(self.database.to_be_bytes());
+        bytes.extend(self.oid.to_be_bytes());
+        if self.kind == ObjectKind::Comment {
+            bytes.extend(self.object.to_be_bytes());
+            bytes.extend(self.sub.to_be_bytes());
+        }
+        Bytes::from(bytes)
+    }
+
+    pub fn decode(bytes: &[u8]) -> Result<Self> {
+        let kind = ObjectKind::ALL.into_iter().find(|kind| Some(&(*kind as u8)) == bytes.first());
+        let Some(kind) = kind else { return Err(corrupt(format!("kind of catalog key {bytes:02x?}"))) };
+        let expected = if kind == ObjectKind::Comment { 17 } else { 9 };
+        if bytes.len() != expected {
+            return Err(corrupt(format!("length {} of catalog key {bytes:02x?}", bytes.len())));
+        }
+        let word = |at: usize| u32::from_be_bytes(bytes[at..at + 4].try_into().expect("the length was checked"));
+        let (object, sub) = if kind == ObjectKind::Comment { (word(9), word(13).cast_signed()) } else { (0, 0) };
+        Ok(Self { kind, database: word(1), oid: word(5), object, sub })
+    }
+}
+
+/// The content of a catalog row.
+#[derive(Clone, Debug)]
+#[expect(clippy::large_enum_variant, reason = "objects are decoded and moved one at a time")]
+pub enum Object {
+    /// The tree of counters.
+    Counters(TreeId),
+    Database(Database),
+    Role(Role),
+    Schema(Schema),
+    Statistics(Oid, TableStatistics),
+    Table(Table),
+    View(View),
+    Sequence(Sequence),
+    Comment {
+        class: Oid,
+        object: Oid,
+        sub: i32,
+        text: String,
+    },
+    Extension(Extension),
+    TextSearch(TextSearchObject),
+    Collation(crate::collation::Collation),
+    Type(CustomType),
+    Function(crate::Function),
+    Operator(crate::Operator),
+    Cast(crate::Cast),
+}
+
+impl Object {
+    /// Its key in `database`.
+    pub fn key(&self, database: Oid) -> ObjectKey {
+        match self {
+            Object::Counters(_) => ObjectKey::new(ObjectKind::Counters, 0, 0),
+            Object::Database(object) => ObjectKey::new(ObjectKind::Database, 0, object.oid),
+            Object::Role(object) => ObjectKey::new(ObjectKind::Role, 0, object.oid),
+            Object::Schema(object) => ObjectKey::new(ObjectKind::Schema, database, object.oid),
+            Object::Statistics(table, _) => ObjectKey::new(ObjectKind::Statistics, database, *table),
+            Object::Table(object) => ObjectKey::new(ObjectKind::Table, database, object.oid),
+            Object::View(object) => ObjectKey::new(ObjectKind::View, database, object.oid),
+            Object::Sequence(object) => ObjectKey::new(ObjectKind::Sequence, database, object.oid),
+            Object::Comment { class, object, sub, .. } => comment_key(database, *class, *object, *sub),
+            Object::Collation(object) => ObjectKey::new(ObjectKind::Collation, database, object.oid),
+            Object::TextSearch(object) => ObjectKey::new(ObjectKind::TextSearch, database, object.oid),
+            Object::Extension(object) => ObjectKey::new(ObjectKind::Extension, database, object.oid),
+            Object::Type(object) => ObjectKey::new(ObjectKind::Type, database, object.oid),
+            Object::Function(object) => ObjectKey::new(ObjectKind::Function, database, object.oid),
+            Object::Operator(object) => ObjectKey::new(ObjectKind::Operator, database, object.oid),
+            Object::Cast(object) => ObjectKey::new(ObjectKind::Cast, database, object.oid),
+        }
+    }
+
+    /// Its value.
+    pub fn encode(&self) -> Result<Bytes> {
+        let body = match self {
+            Object::Counters(tree) => serde_json::to_vec(&tree.0.0),
+            Object::Database(object) => serde_json::to_vec(object),
+            Object::Role(object) => serde_json::to_vec(object),
+            Object::Schema(object) => serde_json::to_vec(object),
+            Object::Statistics(_, statistics) => serde_json::to_vec(&StoredStatistics::new(statistics)),
+            Object::Table(table) => serde_json::to_vec(&StoredTable::new(table)),
+            Object::View(object) => serde_json::to_vec(object),
+            Object::Sequence(object) => serde_json::to_vec(object),
+            Object::Comment { text, .. } => serde_json::to_vec(text),
+            Object::Collation(object) => serde_json::to_vec(object),
+            Object::TextSearch(object) => serde_json::to_vec(object),
+            Object::Extension(object) => serde_json::to_vec(object),
+            Object::Type(object) => serde_json::to_vec(object),
+            Object::Function(object) => serde_json::to_vec(object),
+            Object::Operator(object) => serde_json::to_vec(object),
+            Object::Cast(object) => serde_json::to_vec(object),
+        };
+        let body = body.map_err(|error| SqlError::internal(format!("catalog row cannot be encoded: {error}")))?;
+        if body.len() > MAX_BODY_BYTES {
+            let message = format!("catalog entry of {} bytes exceeds the limit of {MAX_BODY_BYTES}", body.len());
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+        }
+        let mut bytes = Vec::with_capacity(body.len() + 5);
+        bytes.push(FORMAT_VERSION);
+        bytes.extend((body.len() as u32).to_be_bytes());
+        bytes.extend(body);
+        Ok(Bytes::from(bytes))
+    }
+}
+
+/// Comments on global objects (databases, roles) have no database of their own.
+pub fn comment_key(database: Oid, class: Oid, object: Oid, sub: i32) -> ObjectKey {
+    let shared = [crate::class::DATABASE, crate::class::ROLE].contains(&class);
+    ObjectKey { kind: ObjectKind::Comment, database: if shared { 0 } else { database }, oid: class, object, sub }
+}
+
+/// Reads a row.
+pub fn decode_row(key: ObjectKey, bytes: &[u8]) -> Result<Object> {
+    let Some((&[version, a, b, c, d], body)) = bytes.split_first_chunk::<5>() else {
+        return Err(corrupt(format!("{} bytes for {key:?}", bytes.len())));
+    };
+    if (1..FORMAT_VERSION).contains(&version) {
+        let message = format!("the catalog has format {version}: dump it with the release that wrote it, and restore");
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    }
+    if version != FORMAT_VERSION {
+        return Err(corrupt(format!("format version {version} of {key:?}, this program reads {FORMAT_VERSION}")));
+    }
+    let length = u32::from_be_bytes([a, b, c, d]) as usize;
+    if length != body.len() || length > MAX_BODY_BYTES {
+        return Err(corrupt(format!("{key:?} states {length} bytes and has {}", body.len())));
+    }
+    Ok(match key.kind {
+        ObjectKind::Counters => Object::Counters(TreeId(PageNo(parse(key, body)?))),
+        ObjectKind::Database => Object::Database(parse(key, body)?),
+        ObjectKind::Role => Object::Role(parse(key, body)?),
+        ObjectKind::Schema => Object::Schema(parse(key, body)?),
+        ObjectKind::Statistics => Object::Statistics(key.oid, parse::<StoredStatistics>(key, body)?.restore()?),
+        ObjectKind::Table => Object::Table(parse::<StoredTable>(key, body)?.restore()?),
+        ObjectKind::View => Object::View(parse(key, body)?),
+        ObjectKind::Sequence => Object::Sequence(parse(key, body)?),
+        ObjectKind::Comment => {
+            Object::Comment { class: key.oid, object: key.object, sub: key.sub, text: parse(key, body)? }
+        }
+        ObjectKind::Collation => Object::Collation(parse(key, body)?),
+        ObjectKind::TextSearch => Object::TextSearch(parse(key, body)?),
+        ObjectKind::Extension => Object::Extension(parse(key, body)?),
+        ObjectKind::Type => Object::Type(parse(key, body)?),
+        ObjectKind::Function => Object::Function(parse(key, body)?),
+        ObjectKind::Operator => Object::Operator(parse(key, body)?),
+        ObjectKind::Cast => Object::Cast(parse(key, body)?),
+    })
+}
+
+fn parse<T: for<'a> Deserialize<'a>>(key: ObjectKey, body: &[u8]) -> Result<T> {
+    serde_json::from_slice(body).map_err(|error| corrupt(format!("{key:?}: {error}")))
+}
+
+fn corrupt(what: String) -> SqlError {
+    SqlError::new(SqlState::DATA_CORRUPTED, format!("catalog row is damaged: {what}"))
+}
+
+/// [`Table`] as stored: statistics apart, values encoded.
+#[derive(Serialize, Deserialize)]
+struct StoredTable {
+    oid: Oid,
+    schema: Oid,
+    name: String,
+    owner: Oid,
+    tree: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    long_values: Option<u64>,
+    columns: Vec<StoredColumn>,
+    primary_key: Option<PrimaryKey>,
+    indexes: Vec<Index>,
+    checks: Vec<Check>,
+    foreign_keys: Vec<ForeignKey>,
+    #[serde(default, skip_serializing_if = "crate::descriptor::is_default")]
+    row_security: crate::RowSecurity,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    triggers: Vec<crate::Trigger>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    disabled_keys: Vec<Oid>,
+    #[serde(default, skip_serializing_if = "crate::descriptor::is_default")]
+    inheritance: crate::Inheritance,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    statistics_objects: Vec<StatisticsObject>,
+    options: Vec<String>,
+    privileges: Vec<Grant>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    materialized: Option<Materialized>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    of_type: Option<Oid>,
+    #[serde(default, skip_serializing_if = "crate::descriptor::is_default")]
+    truncations: u64,
+    #[serde(default, skip_serializing_if = "crate::descriptor::is_default")]
+    marks: crate::TableMarks,
+    #[serde(default, skip_serializing_if = "crate::descriptor::is_default")]
+    rewrites: u64,
+}
+
+/// [`Column`] as stored.
+#[derive(Serialize, Deserialize)]
+struct StoredColumn {
+    name: String,
+    data_type: DataType,
+    not_null: bool,
+    default: Option<Definition>,
+    identity: Option<Identity>,
+    missing: Option<String>,
+    dropped: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    generated: Option<Definition>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    collation: Option<Oid>,
+    #[serde(default, skip_serializing_if = "crate::descriptor::is_default")]
+    tuning: crate::ColumnTuning,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    shape: Option<Shape>,
+}
+
+impl StoredTable {
+    fn new(table: &Table) -> Self {
+        let column = |column: &Column| StoredColumn {
+            name: column.name.clone(),
+            data_type: column.data_type,
+            not_null: column.not_null,
+            default: column.default.clone(),
+            identity: column.identity,
+            missing: encode_datum(&column.missing, column.shape.as_deref()),
+            shape: column.shape.as_deref().cloned(),
+            dropped: column.dropped,
+            generated: column.generated.clone(),
+            collation: column.collation,
+            tuning: column.tuning.clone(),
+        };
+        Self {
+            oid: table.oid,
+            schema: table.schema,
+            name: table.name.clone(),
+            owner: table.owner,
+            tree: table.tree.0.0,
+            long_values: table.long_values.map(|tree| tree.0.0),
+            columns: table.columns.iter().map(column).collect(),
+            primary_key: table.primary_key.clone(),
+            indexes: table.indexes.iter().map(|index| Index::clone(index)).collect(),
+            checks: table.checks.clone(),
+            foreign_keys: table.foreign_keys.clone(),
+            row_security: table.row_security.clone(),
+            triggers: table.triggers.clone(),
+            disabled_keys: table.disabled_keys.clone(),
+            inheritance: table.inheritance.clone(),
+            statistics_objects: table.statistics_objects.clone(),
+            options: table.options.clone(),
+            privileges: table.privileges.clone(),
+            materialized: table.materialized.clone(),
+            of_type: table.of_type,
+            truncations: table.truncations,
+            marks: table.marks.clone(),
+            rewrites: table.rewrites,
+        }
+    }
+
+    fn restore(self) -> Result<Table> {
+        let column = |column: StoredColumn| {
+            Ok(Column {
+                missing: decode_datum(column.missing.as_deref(), column.data_type, column.shape.as_ref())?,
+                shape: column.shape.map(Into::into),
+                name: column.name,
+                data_type: column.data_type,
+                not_null: column.not_null,
+                default: column.default,
+                generated: column.generated,
+                identity: column.identity,
+                collation: column.collation,
+                tuning: column.tuning,
+                dropped: column.dropped,
+            })
+        };
+        Ok(Table {
+            oid: self.oid,
+            schema: self.schema,
+            name: self.name,
+            owner: self.owner,
+            columns: self.columns.into_iter().map(column).collect::<Result<_>>()?,
+            tree: TreeId(PageNo(self.tree)),
+            long_values: self.long_values.map(|tree| TreeId(PageNo(tree))),
+            primary_key: self.primary_key,
+            indexes: self.indexes.into_iter().map(Into::into).collect(),
+            checks: self.checks,
+            foreign_keys: self.foreign_keys,
+            row_security: self.row_security,
+            triggers: self.triggers,
+            disabled_keys: self.disabled_keys,
+            inheritance: self.inheritance,
+            statistics: None,
+            statistics_objects: self.statistics_objects,
+            options: self.options,
+            privileges: self.privileges,
+            materialized: self.materialized,
+            of_type: self.of_type,
+            truncations: self.truncations,
+            marks: self.marks,
+            rewrites: self.rewrites,
+            adapted_from: None,
+        })
+    }
+}
+
+/// [`TableStatistics`] as stored. Each column's values carry the type they were sampled as.
+#[derive(Serialize, Deserialize)]
+struct StoredStatistics {
+    rows: f64,
+    row_bytes: f64,
+    columns: Vec<StoredColumnStatistics>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    extended: Vec<StoredExtendedStatistics>,
+}
+
+/// [`ColumnStatistics`] as stored.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct StoredColumnStatistics {
+    data_type: DataType,
+    null_fraction: f64,
+    distinct: f64,
+    common: Vec<(Option<String>, f64)>,
+    histogram: Vec<Option<String>>,
+}
+
+impl StoredStatistics {
+    fn new(statistics: &TableStatistics) -> Self {
+        Self {
+            rows: statistics.rows,
+            row_bytes: statistics.row_bytes,
+            columns: statistics.columns.iter().map(StoredColumnStatistics::new).collect(),
+            extended: statistics.extended.iter().map(StoredExtendedStatistics::new).collect(),
+        }
+    }
+
+    fn restore(self) -> Result<TableStatistics> {
+        Ok(TableStatistics {
+            rows: self.rows,
+            row_bytes: self.row_bytes,
+            columns: self.columns.into_iter().map(StoredColumnStatistics::restore).collect::<Result<_>>()?,
+            extended: self.extended.into_iter().map(StoredExtendedStatistics::restore).collect::<Result<_>>()?,
+        })
+    }
+}
+
+impl StoredColumnStatistics {
+    pub fn new(column: &ColumnStatistics) -> Self {
+        Self {
+            data_type: column.data_type,
+            null_fraction: column.null_fraction,
+            distinct: column.distinct,
+            common: column.common.iter().map(|(datum, share)| (encode_datum(datum, None), *share)).collect(),
+            histogram: column.histogram.iter().map(|datum| encode_datum(datum, None)).collect(),
+        }
+    }
+
+    pub fn restore(self) -> Result<ColumnStatistics> {
+        let datum = |text: Option<String>| decode_datum(text.as_deref(), self.data_type, None);
+        Ok(ColumnStatistics {
+            data_type: self.data_type,
+            null_fraction: self.null_fraction,
+            distinct: self.distinct,
+            common: self.common.into_iter().map(|(text, share)| Ok((datum(text)?, share))).collect::<Result<_>>()?,
+            histogram: self.histogram.into_iter().map(datum).collect::<Result<_>>()?,
+        })
+    }
+}

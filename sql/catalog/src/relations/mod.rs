@@ -1,0 +1,13 @@
+//! Relations, and the objects and properties that belong to them.
+
+pub mod extended_statistics;
+pub(crate) mod inheritance;
+pub(crate) mod long_value;
+pub(crate) mod operator_class;
+pub mod progress;
+pub(crate) mod relation;
+pub mod sequence;
+pub(crate) mod temporary;
+pub(crate) mod trigger;
+pub(crate) mod tuning;
+pub mod updatable;

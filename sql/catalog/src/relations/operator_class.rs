@@ -1,0 +1,189 @@
+//! Operator classes of GIN and GiST. Both methods store an inverted index, and a class names the [`TermClass`] of a column.
+
+use std::sync::LazyLock;
+
+use alluvium_types::{BaseType, Category, DataType};
+
+use crate::terms::TermClass;
+use crate::{Index, IndexMethod, Oid, Table};
+
+/// The types that a class accepts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Input {
+    /// This type, and those that have its representation.
+    Base(BaseType),
+    ArrayOf(BaseType),
+    AnyArray,
+    AnyRange,
+    AnyMultirange,
+}
+
+/// A row of `pg_opclass` for GIN or GiST.
+#[derive(Debug)]
+#[allow(missing_docs)]
+pub struct OperatorClass {
+    pub oid: Oid,
+    /// OID of its family, which has the same name.
+    pub family: Oid,
+    pub name: String,
+    pub method: IndexMethod,
+    input: Input,
+    pub is_default: bool,
+    /// The extension that it belongs to.
+    pub extension: Option<&'static str>,
+    pub terms: TermClass,
+}
+
+/// The types of `btree_gin` and `btree_gist`.
+const SCALARS: &[BaseType] = {
+    use BaseType::*;
+    &[
+        Int2,
+        Int4,
+        Int8,
+        Float4,
+        Float8,
+        Numeric,
+        Money,
+        Oid,
+        Bool,
+        Text,
+        Bpchar,
+        Bytea,
+        Date,
+        Time,
+        Timetz,
+        Timestamp,
+        Timestamptz,
+        Interval,
+        Uuid,
+        Enum,
+        Inet,
+        Cidr,
+        Macaddr,
+        Macaddr8,
+        Bit,
+        Varbit,
+    ]
+};
+
+/// The classes of extensions are numbered from here, each followed by its family.
+const FIRST_EXTENSION_OID: Oid = 10_700;
+
+static CLASSES: LazyLock<Vec<OperatorClass>> = LazyLock::new(|| {
+    use BaseType as B;
+    use IndexMethod::{Gin, Gist};
+    use Input::*;
+    use TermClass as T;
+    let built_in = [
+        (10_064, 2745, Gin, "array_ops", AnyArray, true, T::Array),
+        (10_090, 4036, Gin, "jsonb_ops", Base(B::Jsonb), true, T::Jsonb),
+        (10_091, 4037, Gin, "jsonb_path_ops", Base(B::Jsonb), false, T::JsonbPath),
+        (10_073, 3659, Gin, "tsvector_ops", Base(B::Tsvector), true, T::Lexemes),
+        (10_072, 3655, Gist, "tsvector_ops", Base(B::Tsvector), true, T::Lexemes),
+        (10_075, 3702, Gist, "tsquery_ops", Base(B::Tsquery), true, T::Operands),
+        (10_078, 3919, Gist, "range_ops", AnyRange, true, T::Range),
+        (10_082, 6158, Gist, "multirange_ops", AnyMultirange, true, T::Range),
+        (10_017, 3550, Gist, "inet_ops", Base(B::Inet), false, T::Network),
+    ];
+    let mut all = Vec::from(built_in.map(|(oid, family, method, name, input, is_default, terms)| OperatorClass {
+        oid,
+        family,
+        name: name.to_owned(),
+        method,
+        input,
+        is_default,
+        extension: None,
+        terms,
+    }));
+    let mut add = |extension, method, name: &str, input, terms| {
+        let (oid, is_default) = (FIRST_EXTENSION_OID + 2 * all.len() as Oid, terms != T::Trigrams);
+        let (name, extension) = (name.to_owned(), Some(extension));
+        all.push(OperatorClass { oid, family: oid + 1, name, method, input, is_default, extension, terms });
+    };
+    add("pg_trgm", Gin, "gin_trgm_ops", Base(B::Text), T::Trigrams);
+    add("pg_trgm", Gist, "gist_trgm_ops", Base(B::Text), T::Trigrams);
+    add("hstore", Gin, "gin_hstore_ops", Base(B::Hstore), T::Jsonb);
+    add("hstore", Gist, "gist_hstore_ops", Base(B::Hstore), T::Jsonb);
+    add("ltree", Gist, "gist_ltree_ops", Base(B::Ltree), T::Path);
+    add("ltree", Gist, "gist__ltree_ops", ArrayOf(B::Ltree), T::Path);
+    for base in SCALARS.iter().chain(&[B::Varchar, B::Name, B::InternalChar]) {
+        add("btree_gin", Gin, &format!("{}_ops", base.info().name), Base(*base), T::Scalar);
+    }
+    for base in SCALARS {
+        let name = match base {
+            B::Money => "cash",
+            B::Varbit => "vbit",
+            other => other.info().name,
+        };
+        add("btree_gist", Gist, &format!("gist_{name}_ops"), Base(*base), T::Scalar);
+    }
+    all
+});
+
+impl OperatorClass {
+    /// All classes.
+    pub fn all() -> &'static [Self] {
+        &CLASSES
+    }
+
+    /// The class of a name.
+    pub fn named(method: IndexMethod, name: &str) -> Option<&'static Self> {
+        CLASSES.iter().find(|class| class.method == method && class.name == name)
+    }
+
+    /// The default class of a type.
+    pub fn default_for(method: IndexMethod, data_type: DataType) -> Option<&'static Self> {
+        let fitting =
+            CLASSES.iter().filter(|class| class.method == method && class.is_default && class.accepts(data_type));
+        fitting.min_by_key(|class| class.input != Input::Base(data_type.base))
+    }
+
+    /// The class of a column of an index; `None` unless the index is inverted.
+    pub fn of_column(index: &Index, table: &Table, at: usize) -> Option<&'static Self> {
+        match index.classes.iter().find(|(of, _)| *of == at) {
+            _ if index.is_by_value() => None,
+            Some((_, name)) => Self::named(index.method, name),
+            None => Self::default_for(index.method, index.data_type(table, &index.columns[at])),
+        }
+    }
+
+    /// Whether it can index a type.
+    pub fn accepts(&self, data_type: DataType) -> bool {
+        use BaseType::{Cidr, Citext, Inet, Text, Varchar};
+        let DataType { base, array, .. } = data_type;
+        let is_multirange = base.info().name.ends_with("multirange");
+        match self.input {
+            Input::Base(own) => {
+                !array && (own == base || matches!((own, base), (Text, Varchar | Citext) | (Inet, Cidr)))
+            }
+            Input::ArrayOf(own) => array && own == base,
+            Input::AnyArray => array,
+            Input::AnyRange => data_type.category() == Category::Range && !is_multirange,
+            Input::AnyMultirange => data_type.category() == Category::Range && is_multirange,
+        }
+    }
+
+    /// `pg_opclass.opcintype`
+    pub fn input_oid(&self) -> Oid {
+        match self.input {
+            Input::Base(BaseType::Enum) => BaseType::AnyEnum as Oid,
+            Input::Base(base) => base as Oid,
+            Input::ArrayOf(base) => base.info().array_oid,
+            Input::AnyArray => BaseType::AnyArray as Oid,
+            Input::AnyRange => 3831,
+            Input::AnyMultirange => 4537,
+        }
+    }
+
+    /// The commutative operators of its family, which an exclusion constraint may use.
+    pub fn exclusion_operators(&self) -> &'static [&'static str] {
+        match self.terms {
+            TermClass::Range => &["&&", "=", "-|-"],
+            TermClass::Network => &["&&", "=", "<>"],
+            TermClass::Scalar => &["=", "<>"],
+            TermClass::Path | TermClass::Trigrams => &["="],
+            _ => &[],
+        }
+    }
+}

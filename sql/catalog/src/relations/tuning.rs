@@ -1,0 +1,92 @@
+//! Properties of tables, columns and databases that the catalogs show and dumps carry. Only `n_distinct` has an effect.
+
+use serde::{Deserialize, Serialize};
+
+use crate::Oid;
+
+/// The settings of ALTER COLUMN that change no value.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ColumnTuning {
+    /// `attstattarget`, where it is set.
+    pub statistics_target: Option<i32>,
+    /// `attstorage`, where it is not the type's.
+    pub storage: Option<char>,
+    /// `attcompression`, where it is set.
+    pub compression: Option<char>,
+    /// `attoptions`: `name=value`.
+    pub options: Vec<String>,
+    /// The name that the NOT NULL constraint was given.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub not_null_name: Option<String>,
+}
+
+impl ColumnTuning {
+    /// The number of distinct values that `n_distinct` gives for a table of so many rows.
+    pub fn distinct(&self, rows: f64) -> Option<f64> {
+        let given: f64 =
+            self.options.iter().find_map(|option| option.strip_prefix("n_distinct="))?.trim().parse().ok()?;
+        (given != 0.0).then(|| if given < 0.0 { -given * rows } else { given }.max(1.0))
+    }
+}
+
+/// The indexes that a table has marked. A mark that names a dropped index means none.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TableMarks {
+    /// REPLICA IDENTITY.
+    pub replica_identity: ReplicaIdentity,
+    /// CLUSTER ON.
+    pub clustered: Option<Oid>,
+    /// The names of NOT ENFORCED constraints, of which nothing else is kept.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unenforced: Vec<String>,
+}
+
+/// The columns that identify a row for logical replication.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[allow(missing_docs)]
+pub enum ReplicaIdentity {
+    #[default]
+    Default,
+    Full,
+    Nothing,
+    Index(Oid),
+}
+
+impl ReplicaIdentity {
+    /// `relreplident`
+    pub fn letter(self) -> &'static str {
+        match self {
+            Self::Default => "d",
+            Self::Full => "f",
+            Self::Nothing => "n",
+            Self::Index(_) => "i",
+        }
+    }
+}
+
+/// `datcollate`, `datctype` and `daticulocale`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[allow(missing_docs)]
+pub struct Locale {
+    pub collate: String,
+    pub ctype: String,
+    /// Set where the provider is ICU.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub icu: Option<String>,
+}
+
+impl Locale {
+    /// The locale of `template1`. Some programs refuse any name but `C`. It behaves as the default does, because the case of letters
+    /// never comes from the C library: PostgreSQL 17 reports the same names for its built-in locale `C.UTF-8` after `initdb --locale=C`.
+    pub(crate) fn of_template() -> Self {
+        Self { collate: "C".to_owned(), ctype: "C".to_owned(), icu: None }
+    }
+}
+
+impl Default for Locale {
+    fn default() -> Self {
+        Self { collate: "C.UTF-8".to_owned(), ctype: "C.UTF-8".to_owned(), icu: None }
+    }
+}

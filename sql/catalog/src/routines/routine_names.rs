@@ -1,0 +1,114 @@
+//! The names of functions and operators as text: in messages, and as values of `regproc` and its kin.
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_types::text::{quote_identifier, split_qualified_name};
+use alluvium_types::{DataType, TypeLookup};
+
+use crate::stored::Dependency;
+use crate::{Catalog, Function, Oid, Operator, system};
+
+impl Catalog {
+    /// A type of a signature as `format_type` shows it.
+    pub fn signature_type(&self, data_type: DataType, search_path: &[String]) -> String {
+        if data_type.custom != 0 {
+            let name = self.qualified_type_name(data_type.custom, search_path).unwrap_or_default();
+            return if data_type.array && !data_type.is_domain() { name + "[]" } else { name };
+        }
+        let extension = Dependency::of_type_name(data_type.base.info().name);
+        let extension = self.extensions().find(|found| Some(Dependency::Extension(found.name.clone())) == extension);
+        match extension.and_then(|extension| self.schema_name(extension.schema)) {
+            Some(schema) if schema != "pg_catalog" && !search_path.iter().any(|searched| searched == schema) => {
+                format!("{}.{}", quote_identifier(schema), data_type.builtin_name())
+            }
+            _ => data_type.builtin_name(),
+        }
+    }
+
+    /// Whether its unqualified name and its argument types find a function along the path.
+    pub fn is_function_visible(&self, function: &Function, search_path: &[String]) -> bool {
+        let found = self.function_with_arguments(None, &function.name, &function.argument_types(), search_path);
+        found.is_some_and(|found| found.oid == function.oid)
+    }
+
+    /// Whether the path finds a user-defined function before a built-in one with the same name and arguments.
+    pub(crate) fn hides_builtin(&self, name: &str, search_path: &[String]) -> bool {
+        let visible = self.visible_functions(None, name, search_path);
+        let mut earlier = visible.functions.iter().take(visible.builtins_at.unwrap_or(0));
+        earlier.any(|function| {
+            alluvium_types::functions::framework::oids::function_oid(name, &function.argument_types()).is_some()
+        })
+    }
+
+    /// Whether its unqualified symbol and its operands find an operator along the path.
+    pub fn is_operator_visible(&self, operator: &Operator, search_path: &[String]) -> bool {
+        let operands = operator.operands();
+        let found = self.operator_with_operands(None, &operator.name, &operands, search_path);
+        found.is_some_and(|found| found.oid == operator.oid)
+            && alluvium_types::functions::framework::oids::operator_oids(&operator.name, &operands).is_none()
+    }
+
+    /// The name of a user-defined function, qualified if the path does not find it.
+    pub fn function_name(&self, oid: Oid, search_path: &[String]) -> Option<String> {
+        let function = self.function(oid)?;
+        Some(match self.is_function_visible(function, search_path) {
+            true => quote_identifier(&function.name),
+            false => self.qualified_name(function.schema, &function.name),
+        })
+    }
+
+    /// The name and the argument types of any function, as `regprocedure` shows them.
+    pub fn function_signature(&self, oid: Oid, search_path: &[String]) -> Option<String> {
+        let Some(function) = self.function(oid) else { return system::function_signature(oid) };
+        let types: Vec<_> = function.inputs().map(|input| self.signature_type(input.data_type, search_path)).collect();
+        Some(format!("{}({})", self.function_name(oid, search_path)?, types.join(",")))
+    }
+
+    /// The name of any function as `regproc` shows it: qualified unless the name alone means it.
+    pub fn unique_function_name(&self, oid: Oid, search_path: &[String]) -> Option<String> {
+        let Some(function) = self.function(oid) else { return system::function_name(oid) };
+        let name = quote_identifier(&function.name);
+        let is_unique = self.only_function(&name, search_path).is_ok_and(|found| found == oid);
+        Some(if is_unique { name } else { self.qualified_name(function.schema, &function.name) })
+    }
+
+    /// The only function of a name, as `regproc` reads it. 42883, 42725.
+    pub fn only_function(&self, text: &str, search_path: &[String]) -> Result<Oid> {
+        let visible = match split_qualified_name(text)?.as_slice() {
+            [.., schema, name] => self.visible_functions(Some(schema), name, search_path),
+            [name] => self.visible_functions(None, name, search_path),
+            [] => Default::default(),
+        };
+        let builtin = system::function_by_name(text);
+        let Some((first, others)) = visible.functions.split_first() else { return builtin };
+        let has_builtin = !builtin.is_err_and(|error| error.state() == SqlState::UNDEFINED_FUNCTION);
+        if has_builtin || others.iter().any(|other| !other.takes(&first.argument_types())) {
+            let message = format!("more than one function named \"{text}\"");
+            return Err(SqlError::new(SqlState::AMBIGUOUS_FUNCTION, message));
+        }
+        Ok(first.oid)
+    }
+
+    /// The symbol of any operator as `regoper` shows it, or with its operands as `regoperator` does.
+    pub fn operator_name(&self, oid: Oid, with_operands: bool, search_path: &[String]) -> Option<String> {
+        let (symbol, operands, schema, is_visible) = match self.operator(oid) {
+            Some(found) => {
+                let schema = self.schema_name(found.schema)?;
+                (found.name.as_str(), found.operands(), schema, self.is_operator_visible(found, search_path))
+            }
+            None => system::builtin_operator(oid).map(|found| (found.name, found.args.to_vec(), "pg_catalog", true))?,
+        };
+        let has_namesake = alluvium_types::functions::framework::registry::operators(symbol).len()
+            > usize::from(schema == "pg_catalog")
+            || self.operators().any(|other| other.name == symbol && other.oid != oid);
+        let name = match is_visible && (with_operands || !has_namesake) {
+            true => symbol.to_owned(),
+            false => format!("{}.{symbol}", quote_identifier(schema)),
+        };
+        let types: Vec<_> = operands.iter().map(|operand| self.signature_type(*operand, search_path)).collect();
+        Some(match (with_operands, types.len()) {
+            (false, _) => name,
+            (true, 1) => format!("{name}(NONE,{})", types[0]),
+            (true, _) => format!("{name}({})", types.join(",")),
+        })
+    }
+}

@@ -1,0 +1,343 @@
+//! Access control lists: the privileges of roles on one object, as GRANT and REVOKE change them.
+//!
+//! Descriptors keep a list of [`Grant`]s. An empty one means the defaults of the object's kind; [`Acl`] writes them out,
+//! so that the rules below need no exceptions:
+//!
+//! - Each entry has a grantee and the role that granted it. Two grantors make two entries.
+//! - The owner has every grant option, whatever the list says. Its other rights can be revoked.
+//! - When a role loses a grant option, what it has passed on goes too (CASCADE), or the REVOKE fails (RESTRICT).
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use serde::{Deserialize, Serialize};
+
+use crate::{Grant, Oid, Privilege};
+
+/// PUBLIC as a grantee.
+pub const PUBLIC_ROLE: Oid = 0;
+
+/// A set of privileges, one bit each.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Privileges(u16);
+
+impl Privileges {
+    /// No privilege.
+    pub const NONE: Privileges = Privileges(0);
+
+    /// The set of these.
+    pub const fn of(privileges: &[Privilege]) -> Self {
+        let (mut bits, mut at) = (0, 0);
+        while at < privileges.len() {
+            bits |= 1 << privileges[at] as u16;
+            at += 1;
+        }
+        Self(bits)
+    }
+
+    /// Those in either set.
+    pub const fn union(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+
+    /// Those in both sets.
+    pub const fn intersection(self, other: Self) -> Self {
+        Self(self.0 & other.0)
+    }
+
+    /// Those that `other` does not have.
+    pub const fn minus(self, other: Self) -> Self {
+        Self(self.0 & !other.0)
+    }
+
+    /// Whether all of `other` are among them.
+    pub const fn contains(self, other: Self) -> bool {
+        self.0 & other.0 == other.0
+    }
+
+    /// Whether there are none.
+    pub const fn is_empty(self) -> bool {
+        self.0 == 0
+    }
+
+    /// How many there are.
+    pub const fn len(self) -> u32 {
+        self.0.count_ones()
+    }
+
+    /// Each of them, in the order in which an `aclitem` shows them.
+    pub fn iter(self) -> impl Iterator<Item = Privilege> {
+        Privilege::ALL.into_iter().filter(move |privilege| self.contains(Self::of(&[*privilege])))
+    }
+}
+
+impl FromIterator<Privilege> for Privileges {
+    fn from_iter<I: IntoIterator<Item = Privilege>>(privileges: I) -> Self {
+        privileges.into_iter().fold(Self::NONE, |set, privilege| set.union(Self::of(&[privilege])))
+    }
+}
+
+/// Kinds of objects that privileges are granted on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[allow(missing_docs)]
+pub enum Securable {
+    /// Tables and views.
+    Relation,
+    Column,
+    Sequence,
+    Schema,
+    Database,
+    /// Functions, procedures and aggregates.
+    Function,
+    /// Types and domains.
+    Type,
+}
+
+impl Securable {
+    /// All privileges that apply to this kind of object.
+    pub const fn all(self) -> Privileges {
+        use Privilege::*;
+        match self {
+            Self::Relation => Privileges::of(&[Select, Insert, Update, Delete, Truncate, References, Trigger]),
+            Self::Column => Privileges::of(&[Select, Insert, Update, References]),
+            Self::Sequence => Privileges::of(&[Select, Update, Usage]),
+            Self::Schema => Privileges::of(&[Usage, Create]),
+            Self::Database => Privileges::of(&[Create, Connect, Temporary]),
+            Self::Function => Privileges::of(&[Execute]),
+            Self::Type => Privileges::of(&[Usage]),
+        }
+    }
+
+    /// The default privileges of PUBLIC.
+    const fn of_public(self) -> Privileges {
+        match self {
+            Self::Database => Privileges::of(&[Privilege::Connect, Privilege::Temporary]),
+            Self::Function => Privileges::of(&[Privilege::Execute]),
+            Self::Type => Privileges::of(&[Privilege::Usage]),
+            _ => Privileges::NONE,
+        }
+    }
+
+    /// Its name in messages.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Relation => "table",
+            Self::Column => "column",
+            Self::Sequence => "sequence",
+            Self::Schema => "schema",
+            Self::Database => "database",
+            Self::Function => "function",
+            Self::Type => "type",
+        }
+    }
+}
+
+/// One entry of a list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AclEntry {
+    /// To whom; [`PUBLIC_ROLE`] is everyone.
+    pub grantee: Oid,
+    /// By whom.
+    pub grantor: Oid,
+    pub held: Privileges,
+    /// Privileges held WITH GRANT OPTION.
+    pub options: Privileges,
+}
+
+impl AclEntry {
+    /// Whether the grantee may pass a privilege on, as the owner always may.
+    pub fn may_grant(&self, privilege: Privilege, owner: Oid) -> bool {
+        self.grantee == owner || self.options.contains(Privileges::of(&[privilege]))
+    }
+}
+
+/// The list of one object, or of one column.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Acl {
+    owner: Oid,
+    entries: Vec<AclEntry>,
+}
+
+/// A change by GRANT or REVOKE for one grantee.
+#[derive(Clone, Copy, Debug)]
+pub struct AclChange {
+    /// To or from whom.
+    pub grantee: Oid,
+    /// In whose name.
+    pub grantor: Oid,
+    pub held: Privileges,
+    /// Which grant options.
+    pub options: Privileges,
+}
+
+/// Tells whether the first role has the rights of the second.
+pub type ActsAs<'a> = &'a dyn Fn(Oid, Oid) -> bool;
+
+impl Acl {
+    /// The list that a descriptor keeps for `column`, or for the whole object; written out where it is the default.
+    pub fn of(kind: Securable, owner: Oid, stored: &[Grant], column: Option<usize>) -> Self {
+        let entry = |grant: &Grant| AclEntry {
+            grantee: grant.grantee,
+            grantor: grant.grantor,
+            held: grant.privileges.iter().map(|(privilege, _)| *privilege).collect(),
+            options: grant.privileges.iter().filter(|(_, option)| *option).map(|(privilege, _)| *privilege).collect(),
+        };
+        let mut entries: Vec<_> = stored.iter().filter(|grant| grant.column == column).map(entry).collect();
+        let own = AclEntry { grantee: owner, grantor: owner, held: kind.all(), options: Privileges::NONE };
+        if kind != Securable::Column && !entries.iter().any(|entry| entry.grantee == owner) {
+            if entries.is_empty() && !kind.of_public().is_empty() {
+                entries.push(AclEntry { grantee: PUBLIC_ROLE, held: kind.of_public(), ..own });
+            }
+            let at = usize::from(entries.first().is_some_and(|entry| entry.grantee == PUBLIC_ROLE));
+            entries.insert(at, own);
+        }
+        Self { owner, entries }
+    }
+
+    /// As a descriptor keeps it. The owner's entry stays even when it is empty: without one the owner would have all.
+    pub fn grants(&self, column: Option<usize>) -> Vec<Grant> {
+        let mut grants: Vec<_> = self
+            .entries
+            .iter()
+            .map(|entry| Grant {
+                grantee: entry.grantee,
+                grantor: entry.grantor,
+                privileges: entry
+                    .held
+                    .iter()
+                    .map(|privilege| (privilege, entry.options.contains(Privileges::of(&[privilege]))))
+                    .collect(),
+                column,
+            })
+            .collect();
+        if column.is_none() && !self.entries.iter().any(|entry| entry.grantee == self.owner) {
+            grants.push(Grant { grantee: self.owner, grantor: self.owner, privileges: Vec::new(), column });
+        }
+        grants
+    }
+
+    /// The entries that say something.
+    pub fn entries(&self) -> impl Iterator<Item = &AclEntry> {
+        self.entries.iter().filter(|entry| !entry.held.is_empty())
+    }
+
+    /// A role's privileges and grant options: its own, PUBLIC's and inherited ones.
+    pub fn rights_of(&self, role: Oid, acts_as: ActsAs<'_>) -> (Privileges, Privileges) {
+        let (mut held, mut options) = (Privileges::NONE, Privileges::NONE);
+        for entry in &self.entries {
+            if entry.grantee == PUBLIC_ROLE || entry.grantee == role || acts_as(role, entry.grantee) {
+                held = held.union(entry.held);
+                options = options.union(entry.options);
+            }
+        }
+        (held, options)
+    }
+
+    /// A role's grant options, without inherited ones.
+    pub fn own_options(&self, role: Oid) -> Privileges {
+        let own = self.entries.iter().filter(|entry| entry.grantee == role);
+        own.fold(Privileges::NONE, |options, entry| options.union(entry.options))
+    }
+
+    /// Adds privileges.
+    pub fn grant(&mut self, change: AclChange, acts_as: ActsAs<'_>) -> Result<()> {
+        self.refuse_circle(change, acts_as)?;
+        let known = |entry: &&mut AclEntry| entry.grantee == change.grantee && entry.grantor == change.grantor;
+        match self.entries.iter_mut().find(known) {
+            Some(entry) => {
+                entry.held = entry.held.union(change.held);
+                entry.options = entry.options.union(change.options);
+            }
+            None => self.entries.push(AclEntry {
+                grantee: change.grantee,
+                grantor: change.grantor,
+                held: change.held,
+                options: change.options,
+            }),
+        }
+        Ok(())
+    }
+
+    /// A grant option must not come back to the role that it came from: neither could be revoked any more.
+    fn refuse_circle(&self, change: AclChange, acts_as: ActsAs<'_>) -> Result<()> {
+        if change.options.is_empty() || change.grantor == self.owner {
+            return Ok(());
+        }
+        let mut without = self.clone();
+        while let Some(entry) =
+            without.entries.iter().find(|entry| entry.grantee == change.grantee && !entry.options.is_empty()).copied()
+        {
+            let AclEntry { grantee, grantor, options, .. } = entry;
+            without.revoke(AclChange { grantee, grantor, held: Privileges::NONE, options }, true, acts_as)?;
+        }
+        let left = without.rights_of(change.grantor, acts_as).1;
+        if left.contains(change.options) || acts_as(change.grantor, self.owner) {
+            return Ok(());
+        }
+        let message = "grant options cannot be granted back to your own grantor";
+        Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, message))
+    }
+
+    /// Takes privileges and grant options away, and what has been passed on by them; without `cascade` the latter is
+    /// an error (2BP01).
+    pub fn revoke(&mut self, change: AclChange, cascade: bool, acts_as: ActsAs<'_>) -> Result<()> {
+        let known = |entry: &AclEntry| entry.grantee == change.grantee && entry.grantor == change.grantor;
+        let Some(at) = self.entries.iter().position(known) else { return Ok(()) };
+        let entry = &mut self.entries[at];
+        let lost = entry.options.intersection(change.options.union(change.held));
+        entry.held = entry.held.minus(change.held);
+        entry.options = entry.options.minus(lost);
+        if entry.held.is_empty() && entry.options.is_empty() {
+            self.entries.remove(at);
+        }
+        if lost.is_empty() || change.grantee == self.owner {
+            return Ok(());
+        }
+        // It may still have the option from another grantor, or as a member of another role.
+        let still = self.rights_of(change.grantee, acts_as).1;
+        let lost = if acts_as(change.grantee, self.owner) { Privileges::NONE } else { lost.minus(still) };
+        while let Some(passed_on) = self
+            .entries
+            .iter()
+            .find(|entry| entry.grantor == change.grantee && !entry.held.intersection(lost).is_empty())
+        {
+            if !cascade {
+                return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, "dependent privileges exist")
+                    .with_hint("Use CASCADE to revoke them too."));
+            }
+            let next = AclChange { grantee: passed_on.grantee, grantor: change.grantee, held: lost, options: lost };
+            self.revoke(next, cascade, acts_as)?;
+        }
+        Ok(())
+    }
+
+    /// The list after the object has got another owner: what was the old owner's is the new one's.
+    pub fn change_owner(&mut self, to: Oid) {
+        let from = std::mem::replace(&mut self.owner, to);
+        let renamed = |role: Oid| if role == from { to } else { role };
+        let mut merged: Vec<AclEntry> = Vec::with_capacity(self.entries.len());
+        for entry in &self.entries {
+            let entry = AclEntry { grantee: renamed(entry.grantee), grantor: renamed(entry.grantor), ..*entry };
+            match merged.iter_mut().find(|known| known.grantee == entry.grantee && known.grantor == entry.grantor) {
+                Some(known) => {
+                    known.held = known.held.union(entry.held);
+                    known.options = known.options.union(entry.options);
+                }
+                None => merged.push(entry),
+            }
+        }
+        self.entries = merged;
+    }
+}
+
+/// A list that is not the default, after its object has got another owner.
+pub fn grants_of_new_owner(kind: Securable, stored: &[Grant], from: Oid, to: Oid) -> Vec<Grant> {
+    let mut columns: Vec<Option<usize>> = stored.iter().map(|grant| grant.column).collect();
+    columns.sort_unstable();
+    columns.dedup();
+    let changed = |column: Option<usize>| {
+        let kind = if column.is_some() { Securable::Column } else { kind };
+        let mut acl = Acl::of(kind, from, stored, column);
+        acl.change_owner(to);
+        acl.grants(column)
+    };
+    columns.into_iter().flat_map(changed).collect()
+}

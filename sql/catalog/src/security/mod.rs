@@ -1,0 +1,7 @@
+//! Roles, privileges and row-level security.
+
+pub mod acl;
+pub(crate) mod policy;
+pub(crate) mod predefined;
+pub(crate) mod rights;
+pub(crate) mod role;

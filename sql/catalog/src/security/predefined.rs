@@ -1,0 +1,67 @@
+//! The roles and the extension that every database has, with PostgreSQL's names and OIDs. They are not stored; only memberships in them are.
+
+use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
+
+use crate::{Extension, Membership, Oid, PG_CATALOG_OID, Role};
+
+/// `pg_database_owner`: its one member is the owner of the database, without a grant.
+pub const DATABASE_OWNER_OID: Oid = 6171;
+/// `pg_read_all_data`
+pub const READ_ALL_DATA_OID: Oid = 6181;
+/// `pg_write_all_data`
+pub const WRITE_ALL_DATA_OID: Oid = 6182;
+/// `pg_signal_backend`
+pub const SIGNAL_BACKEND_OID: Oid = 4200;
+/// `pg_read_all_stats`
+pub const READ_ALL_STATS_OID: Oid = 3375;
+/// `pg_write_server_files`
+pub const WRITE_SERVER_FILES_OID: Oid = 4570;
+/// `pg_read_server_files`: may COPY from the object store.
+pub const READ_SERVER_FILES_OID: Oid = 4569;
+/// `pg_checkpoint`
+pub const CHECKPOINT_OID: Oid = 4544;
+/// `pg_read_history`, which PostgreSQL does not have: its members may set `alluvium.as_of`.
+pub const READ_HISTORY_OID: Oid = 9900;
+
+const MONITOR_OID: Oid = 3373;
+const READ_ALL_SETTINGS_OID: Oid = 3374;
+const STAT_SCAN_TABLES_OID: Oid = 3377;
+
+const ROLES: &[(Oid, &str)] = &[
+    (MONITOR_OID, "pg_monitor"),
+    (READ_ALL_SETTINGS_OID, "pg_read_all_settings"),
+    (READ_ALL_STATS_OID, "pg_read_all_stats"),
+    (STAT_SCAN_TABLES_OID, "pg_stat_scan_tables"),
+    (SIGNAL_BACKEND_OID, "pg_signal_backend"),
+    (CHECKPOINT_OID, "pg_checkpoint"),
+    (READ_SERVER_FILES_OID, "pg_read_server_files"),
+    (WRITE_SERVER_FILES_OID, "pg_write_server_files"),
+    (4571, "pg_execute_server_program"),
+    (DATABASE_OWNER_OID, "pg_database_owner"),
+    (READ_ALL_DATA_OID, "pg_read_all_data"),
+    (WRITE_ALL_DATA_OID, "pg_write_all_data"),
+    (READ_HISTORY_OID, "pg_read_history"),
+];
+
+/// Whether a role is one of them: it can be neither altered nor dropped.
+pub fn is_predefined(role: Oid) -> bool {
+    ROLES.iter().any(|(oid, _)| *oid == role)
+}
+
+/// All of them.
+pub fn roles() -> impl Iterator<Item = Role> {
+    ROLES.iter().map(|(oid, name)| {
+        let of = |role| Membership { role, admin_option: false, grantor: BOOTSTRAP_ROLE_OID };
+        let member_of = match *oid {
+            MONITOR_OID => vec![of(READ_ALL_SETTINGS_OID), of(READ_ALL_STATS_OID), of(STAT_SCAN_TABLES_OID)],
+            _ => Vec::new(),
+        };
+        Role { member_of, ..Role::plain(*oid, *name) }
+    })
+}
+
+/// The extension `plpgsql`. Its OID is below those of users' objects, so pg_dump leaves it out.
+pub fn plpgsql() -> Extension {
+    let (name, version) = ("plpgsql".to_owned(), "1.0".to_owned());
+    Extension { oid: 13_990, name, owner: BOOTSTRAP_ROLE_OID, schema: PG_CATALOG_OID, version }
+}

@@ -1,0 +1,361 @@
+//! Privilege checks: role membership, the privileges of a role on an object, and those that a statement requires
+//! ([`Access`]).
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
+
+use super::acl::{Acl, PUBLIC_ROLE, Privileges, Securable};
+use super::predefined::{DATABASE_OWNER_OID, READ_ALL_DATA_OID, WRITE_ALL_DATA_OID};
+use crate::{Catalog, Database, Grant, INFORMATION_SCHEMA_OID, Oid, PG_CATALOG_OID, Privilege, Relation, Role, Schema};
+
+/// A statement's access to one relation or schema, and the role whose privileges apply. The binder collects them while
+/// it resolves names.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Access {
+    /// Looks into a schema that it names.
+    Schema(Oid),
+    /// Reads or changes a relation.
+    Relation {
+        /// Which.
+        relation: Oid,
+        /// The owner of the view that it stands in; `None`: the role that runs the statement.
+        role: Option<Oid>,
+        privileges: Privileges,
+        /// Positions of the columns that it reads.
+        read: Vec<usize>,
+        /// Positions of the columns that INSERT gives values for.
+        inserted: Vec<usize>,
+        /// Positions of the columns that UPDATE changes.
+        updated: Vec<usize>,
+    },
+}
+
+/// Membership.
+impl Catalog {
+    /// Whether `member` is `role`, or a member of it directly or through others.
+    pub fn is_member(&self, member: Oid, role: Oid) -> bool {
+        member == role || self.reaches(member, role, false)
+    }
+
+    /// Whether a role has the rights of another: as a superuser, as that role, or as a member that inherits.
+    pub fn acts_as(&self, role: Oid, other: Oid) -> bool {
+        role == other || self.is_superuser(role) || self.reaches(role, other, true)
+    }
+
+    /// Whether the role exists and is a superuser.
+    pub fn is_superuser(&self, role: Oid) -> bool {
+        self.role(role).is_some_and(|role| role.superuser)
+    }
+
+    /// The role and all whose rights it has as a member.
+    pub fn inherited_roles(&self, role: Oid) -> Vec<Oid> {
+        let mut seen = vec![role];
+        let mut at = 0;
+        while let Some(next) = seen.get(at).copied() {
+            at += 1;
+            let inherits = self.role(next).is_some_and(|role| role.inherit);
+            let of = self.memberships(next).filter(|_| inherits).collect::<Vec<_>>();
+            of.into_iter().for_each(|role| {
+                if !seen.contains(&role) {
+                    seen.push(role)
+                }
+            });
+        }
+        seen
+    }
+
+    /// Whether a role may grant membership in another.
+    pub fn is_admin_of(&self, role: Oid, of: Oid) -> bool {
+        self.is_superuser(role)
+            || self.roles().any(|member| {
+                let admin = |membership: &crate::Membership| membership.role == of && membership.admin_option;
+                self.is_member(role, member.oid) && member.member_of.iter().any(admin)
+            })
+    }
+
+    /// Roles that it is a member of directly. The owner of the database is a member of `pg_database_owner`.
+    fn memberships(&self, role: Oid) -> impl Iterator<Item = Oid> + '_ {
+        let owns_database = self.database(self.database_oid()).is_some_and(|database| database.owner == role);
+        let granted = self.role(role).into_iter().flat_map(|role| &role.member_of).map(|membership| membership.role);
+        granted.chain(owns_database.then_some(DATABASE_OWNER_OID))
+    }
+
+    fn reaches(&self, from: Oid, to: Oid, by_inheritance: bool) -> bool {
+        let mut seen = Vec::new();
+        let mut open = vec![from];
+        while let Some(next) = open.pop() {
+            if by_inheritance && !self.role(next).is_some_and(|role| role.inherit) {
+                continue;
+            }
+            for role in self.memberships(next) {
+                if role == to {
+                    return true;
+                }
+                if !seen.contains(&role) {
+                    seen.push(role);
+                    open.push(role);
+                }
+            }
+        }
+        false
+    }
+}
+
+/// Privilege checks.
+impl Catalog {
+    /// Whether a list gives a privilege to a role.
+    fn allows(&self, role: Oid, kind: Securable, owner: Oid, stored: &[Grant], privilege: Privilege) -> bool {
+        if self.is_superuser(role) {
+            return true;
+        }
+        // The usual case, decided without writing the list out.
+        if role == owner && !stored.iter().any(|grant| grant.grantee == owner) {
+            return kind != Securable::Column && kind.all().contains(Privileges::of(&[privilege]));
+        }
+        let acl = Acl::of(kind, owner, stored, None);
+        acl.rights_of(role, &|role, other| self.acts_as(role, other)).0.contains(Privileges::of(&[privilege]))
+    }
+
+    /// Whether `role` may do this with a whole table, view or sequence.
+    pub fn has_privilege(&self, role: Oid, relation: Oid, privilege: Privilege) -> bool {
+        let Some(relation) = self.relation_by_oid(relation) else { return self.is_superuser(role) };
+        self.has_relation_privilege(role, &relation, privilege)
+    }
+
+    fn has_relation_privilege(&self, role: Oid, relation: &Relation, privilege: Privilege) -> bool {
+        if let Relation::System(view) = relation {
+            let owns = self.acts_as(role, BOOTSTRAP_ROLE_OID);
+            return owns || privilege == Privilege::Select && view.readable_by_all();
+        }
+        self.allows(role, relation.securable(), relation.owner(), relation.privileges(), privilege)
+            || self.has_by_role(role, privilege)
+    }
+
+    /// Whether `pg_read_all_data` or `pg_write_all_data` gives the privilege.
+    fn has_by_role(&self, role: Oid, privilege: Privilege) -> bool {
+        match privilege {
+            Privilege::Select => self.acts_as(role, READ_ALL_DATA_OID),
+            Privilege::Insert | Privilege::Update | Privilege::Delete => self.acts_as(role, WRITE_ALL_DATA_OID),
+            _ => false,
+        }
+    }
+
+    /// Whether `role` may do this with one column, by a grant on the column alone.
+    fn has_column_grant(&self, role: Oid, relation: &Relation, column: usize, privilege: Privilege) -> bool {
+        let stored = relation.privileges();
+        if !stored.iter().any(|grant| grant.column == Some(column)) {
+            return false;
+        }
+        let acl = Acl::of(Securable::Column, relation.owner(), stored, Some(column));
+        acl.rights_of(role, &|role, other| self.acts_as(role, other)).0.contains(Privileges::of(&[privilege]))
+    }
+
+    /// Whether `role` may do this with one column: by a grant on the table or on the column.
+    pub fn has_column_privilege(&self, role: Oid, relation: Oid, column: usize, privilege: Privilege) -> bool {
+        self.relation_by_oid(relation).is_some_and(|relation| {
+            self.has_relation_privilege(role, &relation, privilege)
+                || self.has_column_grant(role, &relation, column, privilege)
+        })
+    }
+
+    /// Whether `role` may do this with any column.
+    pub fn has_any_column_privilege(&self, role: Oid, relation: Oid, privilege: Privilege) -> bool {
+        self.relation_by_oid(relation).is_some_and(|relation| {
+            self.has_relation_privilege(role, &relation, privilege)
+                || relation.column_positions().any(|column| self.has_column_grant(role, &relation, column, privilege))
+        })
+    }
+
+    /// Whether `role` may do this in a schema.
+    pub fn has_schema_privilege(&self, role: Oid, schema: Oid, privilege: Privilege) -> bool {
+        match self.schema(schema) {
+            Some(schema) => {
+                self.allows(role, Securable::Schema, schema.owner, &schema.privileges, privilege)
+                    || privilege == Privilege::Usage
+                        && (self.acts_as(role, READ_ALL_DATA_OID) || self.acts_as(role, WRITE_ALL_DATA_OID))
+            }
+            None if [PG_CATALOG_OID, INFORMATION_SCHEMA_OID].contains(&schema) => {
+                privilege == Privilege::Usage || self.is_superuser(role)
+            }
+            None => false,
+        }
+    }
+
+    /// Whether `role` may use a type in the definition of an object.
+    pub fn may_use_type(&self, role: Oid, found: &crate::CustomType) -> bool {
+        found.privileges.is_empty()
+            || self.allows(role, Securable::Type, found.owner, &found.privileges, Privilege::Usage)
+    }
+
+    /// Whether `role` may call a routine.
+    pub fn may_execute(&self, role: Oid, function: &crate::Function) -> bool {
+        function.privileges.is_empty()
+            || self.allows(role, Securable::Function, function.owner, &function.privileges, Privilege::Execute)
+    }
+
+    /// 42501 unless [`Catalog::may_execute`].
+    pub fn require_execute(&self, role: Oid, function: &crate::Function) -> Result<()> {
+        if self.may_execute(role, function) { Ok(()) } else { Err(denied(function.kind.noun(), &function.name)) }
+    }
+
+    /// Whether `role` may do this with a database.
+    pub fn has_database_privilege(&self, role: Oid, database: &Database, privilege: Privilege) -> bool {
+        self.allows(role, Securable::Database, database.owner, &database.privileges, privilege)
+    }
+
+    /// 42501 unless [`Catalog::has_privilege`].
+    pub fn require_privilege(&self, role: Oid, relation: Oid, privilege: Privilege) -> Result<()> {
+        if self.has_privilege(role, relation, privilege) {
+            return Ok(());
+        }
+        Err(self.denied_relation(relation))
+    }
+
+    /// 42501 unless the role has one of these privileges on the relation.
+    pub fn require_one_of(&self, role: Oid, relation: Oid, privileges: &[Privilege]) -> Result<()> {
+        if privileges.iter().any(|privilege| self.has_privilege(role, relation, *privilege)) {
+            return Ok(());
+        }
+        Err(self.denied_relation(relation))
+    }
+
+    /// 42501 unless [`Catalog::has_schema_privilege`].
+    pub fn require_schema_privilege(&self, role: Oid, schema: Oid, privilege: Privilege) -> Result<()> {
+        if self.has_schema_privilege(role, schema, privilege) {
+            return Ok(());
+        }
+        Err(denied("schema", self.schema_name(schema).unwrap_or_default()))
+    }
+
+    /// The schema that qualifies a name given as text, if it exists.
+    pub fn schema_of_name(&self, name: &str) -> Option<Oid> {
+        match alluvium_types::text::split_qualified_name(name).ok()?.as_slice() {
+            [.., schema, _] => self.schema_oid(schema),
+            _ => None,
+        }
+    }
+
+    /// 42501 if a name given as text is qualified by a schema that the role may not use.
+    pub fn require_usage_of_name(&self, role: Oid, name: &str) -> Result<()> {
+        self.schema_of_name(name).map_or(Ok(()), |schema| self.require_schema_privilege(role, schema, Privilege::Usage))
+    }
+
+    fn denied_relation(&self, relation: Oid) -> SqlError {
+        let found = self.relation_by_oid(relation);
+        let (kind, name) = found.as_ref().map_or(("relation", ""), |found| {
+            let kind =
+                if matches!(found, Relation::System(view) if view.is_table()) { "table" } else { found.kind_name() };
+            (kind, found.name())
+        });
+        denied(kind, name)
+    }
+
+    /// 42501 unless `caller` may do all that a statement needs. What stands in a view is done with its owner's rights.
+    pub fn require_access(&self, caller: Oid, needed: &[Access]) -> Result<()> {
+        let superuser = self.is_superuser(caller);
+        for access in needed {
+            match access {
+                Access::Schema(_) if superuser => {}
+                Access::Schema(schema) => self.require_schema_privilege(caller, *schema, Privilege::Usage)?,
+                Access::Relation { role: None, .. } if superuser => {}
+                Access::Relation { relation, role, .. } => {
+                    if !self.admits(role.unwrap_or(caller), access) {
+                        return Err(self.denied_relation(*relation));
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn admits(&self, role: Oid, access: &Access) -> bool {
+        let Access::Relation { relation, privileges, read, inserted, updated, .. } = access else { return true };
+        let Some(found) = self.relation_by_oid(*relation) else { return false };
+        privileges.iter().all(|privilege| {
+            if self.has_relation_privilege(role, &found, privilege) {
+                return true;
+            }
+            let columns = match privilege {
+                Privilege::Select => read,
+                Privilege::Insert => inserted,
+                Privilege::Update => updated,
+                _ => return false,
+            };
+            let has = |column: usize| self.has_column_grant(role, &found, column, privilege);
+            // `count(*)` reads no column in particular: any one will do.
+            if columns.is_empty() { found.column_positions().any(has) } else { columns.iter().copied().all(has) }
+        })
+    }
+}
+
+impl Relation {
+    /// The kind of object that determines its privileges.
+    pub fn securable(&self) -> Securable {
+        if matches!(self, Relation::Sequence(_)) { Securable::Sequence } else { Securable::Relation }
+    }
+
+    /// Privileges on it and on its columns; an index has its table's.
+    pub fn privileges(&self) -> &[Grant] {
+        match self {
+            Relation::Table(table) => &table.privileges,
+            Relation::View(view) => &view.privileges,
+            Relation::Sequence(sequence) => &sequence.privileges,
+            Relation::Index(index) => &index.table.privileges,
+            Relation::System(_) => &[],
+        }
+    }
+
+    /// Positions of its columns, dropped ones left out.
+    pub fn column_positions(&self) -> Box<dyn Iterator<Item = usize> + '_> {
+        match self {
+            Relation::Table(table) => Box::new(table.live_columns().map(|(position, _)| position)),
+            Relation::View(view) => Box::new(0..view.columns.len()),
+            _ => Box::new(0..0),
+        }
+    }
+
+    /// Position of a column by its name.
+    pub fn column_position(&self, name: &str) -> Option<usize> {
+        match self {
+            Relation::Table(table) => table.column(name),
+            Relation::View(view) => view.columns.iter().position(|(column, _)| column == name),
+            _ => None,
+        }
+    }
+}
+
+impl Schema {
+    /// A session's schema for temporary objects. Whatever role the session takes on may use it; other sessions cannot
+    /// create there.
+    pub fn temporary(oid: Oid, name: &str) -> Self {
+        let privileges = vec![(Privilege::Usage, false), (Privilege::Create, false)];
+        let everyone = Grant { grantee: PUBLIC_ROLE, grantor: BOOTSTRAP_ROLE_OID, privileges, column: None };
+        Self { oid, name: name.to_owned(), owner: BOOTSTRAP_ROLE_OID, privileges: vec![everyone] }
+    }
+
+    /// `public` of a new database, as PostgreSQL 15 makes it: everyone may use it, its database's owner creates in it.
+    pub fn public() -> Self {
+        let owner = DATABASE_OWNER_OID;
+        let grant = |grantee, privileges: &[Privilege]| Grant {
+            grantee,
+            grantor: owner,
+            privileges: privileges.iter().map(|privilege| (*privilege, false)).collect(),
+            column: None,
+        };
+        let privileges =
+            vec![grant(owner, &[Privilege::Usage, Privilege::Create]), grant(PUBLIC_ROLE, &[Privilege::Usage])];
+        Self { oid: crate::PUBLIC_SCHEMA_OID, name: "public".to_owned(), owner, privileges }
+    }
+}
+
+impl Role {
+    /// 42501 with this message unless the role is a superuser.
+    pub fn require_superuser(&self, message: &str) -> Result<()> {
+        if self.superuser { Ok(()) } else { Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)) }
+    }
+}
+
+/// 42501.
+pub fn denied(kind: &str, name: &str) -> SqlError {
+    SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("permission denied for {kind} {name}"))
+}

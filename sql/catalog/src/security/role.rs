@@ -1,0 +1,90 @@
+//! Descriptors of roles, their memberships and their default privileges.
+
+use serde::{Deserialize, Serialize};
+
+use crate::{Grant, Oid};
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[allow(missing_docs)]
+pub struct Role {
+    pub oid: Oid,
+    pub name: String,
+    pub superuser: bool,
+    pub login: bool,
+    pub create_db: bool,
+    pub create_role: bool,
+    pub inherit: bool,
+    pub replication: bool,
+    pub bypass_rls: bool,
+    /// -1 is no limit.
+    pub connection_limit: i32,
+    /// `SCRAM-SHA-256$…` verifier as in `pg_authid.rolpassword`.
+    pub password: Option<String>,
+    /// VALID UNTIL, microseconds since 2000-01-01 UTC.
+    pub valid_until_us: Option<i64>,
+    /// Roles that it is a member of.
+    pub member_of: Vec<Membership>,
+    /// ALTER ROLE … SET.
+    pub settings: Vec<(String, String)>,
+    /// Default privileges of the objects that it creates.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub default_privileges: Vec<DefaultPrivileges>,
+}
+
+/// ALTER DEFAULT PRIVILEGES of one role for one kind of object.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DefaultPrivileges {
+    /// In which database.
+    pub database: Oid,
+    /// In which schema: added to what holds everywhere. 0: everywhere, in place of the built-in defaults.
+    pub schema: Oid,
+    /// Kind of object.
+    pub kind: super::acl::Securable,
+    /// The initial privileges of a new object.
+    pub privileges: Vec<Grant>,
+}
+
+/// GRANT role TO role.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[allow(missing_docs)]
+pub struct Membership {
+    pub role: Oid,
+    pub admin_option: bool,
+    pub grantor: Oid,
+}
+
+impl Role {
+    /// A role that may do everything and log in.
+    pub fn superuser(oid: Oid, name: impl Into<String>) -> Self {
+        Self {
+            oid,
+            name: name.into(),
+            superuser: true,
+            login: true,
+            create_db: true,
+            create_role: true,
+            inherit: true,
+            replication: true,
+            bypass_rls: true,
+            connection_limit: -1,
+            password: None,
+            valid_until_us: None,
+            member_of: Vec::new(),
+            settings: Vec::new(),
+            default_privileges: Vec::new(),
+        }
+    }
+
+    /// A role without attributes that cannot log in.
+    pub fn plain(oid: Oid, name: impl Into<String>) -> Self {
+        Self {
+            superuser: false,
+            login: false,
+            create_db: false,
+            create_role: false,
+            replication: false,
+            bypass_rls: false,
+            ..Self::superuser(oid, name)
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! The catalog of a REPEATABLE READ transaction on a read replica.
+//!
+//! No lock keeps the primary from changing tables that the transaction reads again, so definitions are those of its snapshot.
+//! Roles, owners and privileges are the newest ones: a revoked right ends at once, as on the primary.
+
+use std::sync::Arc;
+
+use crate::persistence::object::{Object, ObjectKey, ObjectKind};
+use crate::{Catalog, Database, Grant, Role, Schema, Sequence, Table, View};
+
+/// See the module.
+pub(crate) struct PinnedCatalog {
+    catalog: Arc<Catalog>,
+    /// Version of the catalog whose rights it has.
+    rights_version: u64,
+}
+
+impl PinnedCatalog {
+    pub(crate) fn new(catalog: Arc<Catalog>) -> Self {
+        Self { rights_version: catalog.version(), catalog }
+    }
+
+    /// The catalog, with the rights of `newest`. The same `Arc` comes back as long as nothing has changed.
+    pub(crate) fn with_rights_of(&mut self, newest: &Catalog) -> Arc<Catalog> {
+        if self.rights_version < newest.version() {
+            let mut catalog = Catalog::clone(&self.catalog);
+            update_cluster(&mut catalog, &self.catalog, newest);
+            update_privileges(&mut catalog, &self.catalog, newest);
+            *self = Self { catalog: Arc::new(catalog), rights_version: newest.version() };
+        }
+        self.catalog.clone()
+    }
+}
+
+pub(crate) fn update_cluster(catalog: &mut Catalog, old: &Catalog, newest: &Catalog) {
+    for role in old.roles().filter(|role| newest.role(role.oid).is_none()) {
+        // A dropped role may own objects of the snapshot: only its name stays.
+        catalog.insert(Object::Role(Role { superuser: false, member_of: Vec::new(), ..Role::clone(role) }));
+    }
+    newest.roles().for_each(|role| catalog.insert(Object::Role(Role::clone(role))));
+    old.databases().for_each(|database| catalog.remove(ObjectKey::new(ObjectKind::Database, 0, database.oid)));
+    newest.databases().for_each(|database| catalog.insert(Object::Database(Database::clone(database))));
+}
+
+pub(crate) fn update_privileges(catalog: &mut Catalog, old: &Catalog, newest: &Catalog) {
+    for (old, new) in old.schemas().filter_map(|old| Some((old, newest.schema(old.oid)?))) {
+        catalog.insert(Object::Schema(Schema { name: old.name.clone(), ..Schema::clone(new) }));
+    }
+    for (old, new) in old.sequences().filter_map(|old| Some((old, newest.sequence(old.oid)?))) {
+        let (owner, privileges) = (new.owner, new.privileges.clone());
+        catalog.insert(Object::Sequence(Sequence { owner, privileges, ..Sequence::clone(old) }));
+    }
+    for (old, new) in old.tables().filter_map(|old| Some((old, newest.table(old.oid)?))) {
+        let (owner, privileges) = (new.owner, on_first_columns(&new.privileges, old.columns.len()));
+        if (owner, &privileges) != (old.owner, &old.privileges) {
+            catalog.insert(Object::Table(Table { owner, privileges, ..Table::clone(old) }));
+        }
+    }
+    for (old, new) in old.views().filter_map(|old| Some((old, newest.view(old.oid)?))) {
+        // The owner stays: the old query must not run with the rights of a role that has never owned it.
+        let privileges = on_first_columns(&new.privileges, old.columns.len());
+        if privileges != old.privileges {
+            catalog.insert(Object::View(View { privileges, ..View::clone(old) }));
+        }
+    }
+}
+
+/// The grants without those on columns that were added later.
+fn on_first_columns(grants: &[Grant], columns: usize) -> Vec<Grant> {
+    grants.iter().filter(|grant| grant.column.is_none_or(|column| column < columns)).cloned().collect()
+}

@@ -1,0 +1,59 @@
+//! Relation versions, by which a cached plan detects that a definition has changed.
+
+use std::hash::BuildHasher;
+
+use foldhash::quality::FixedState;
+
+use crate::persistence::object::{ObjectKey, ObjectKind};
+use crate::{Catalog, Oid};
+
+/// Digest of an object's row in the catalog tree: equal rows are the same version. Two of 64 bits, so that two versions
+/// are never taken for one.
+pub(crate) type RowVersion = [u64; 2];
+
+/// All that planning reads of a relation. Equal versions plan alike.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RelationVersion {
+    object: Option<RowVersion>,
+    statistics: Option<RowVersion>,
+    schema: Option<Box<str>>,
+    /// Tables with foreign keys to it: what is deleted here is looked for there.
+    referencing: Vec<(Oid, Option<RowVersion>)>,
+    /// Its descendants and ancestors.
+    hierarchy: Option<u64>,
+}
+
+/// The version of a row; `None` for kinds that no plan holds.
+pub(crate) fn of_row(key: ObjectKey, value: &[u8]) -> Option<RowVersion> {
+    let planned =
+        matches!(
+            key.kind,
+            ObjectKind::Table | ObjectKind::View | ObjectKind::Statistics | ObjectKind::TextSearch | ObjectKind::Type
+        ) || matches!(key.kind, ObjectKind::Function | ObjectKind::Operator | ObjectKind::Cast | ObjectKind::Collation);
+    planned.then(|| [1, 2].map(|seed| FixedState::with_seed(seed).hash_one(value)))
+}
+
+impl Catalog {
+    /// Whether the transaction that reads this catalog has created, altered or dropped a table. Data derived from such a definition
+    /// must not be shared, because a rollback leaves no trace in [`Catalog::version`].
+    pub fn has_uncommitted_definition(&self, table: Oid) -> bool {
+        let version = |catalog: &Catalog| catalog.row_version(ObjectKind::Table, table);
+        self.committed.as_deref().is_some_and(|committed| version(committed) != version(self))
+    }
+
+    /// The version of a relation; that of one which does not exist equals no other's.
+    pub fn relation_version(&self, oid: Oid) -> RelationVersion {
+        let row = |kind, oid| self.row_version(kind, oid);
+        let schema = self.relation_by_oid(oid).and_then(|relation| self.schema_name(relation.schema()));
+        let mut referencing: Vec<_> =
+            self.referencing_tables(oid).iter().map(|child| (*child, row(ObjectKind::Table, *child))).collect();
+        referencing.sort_unstable();
+        RelationVersion {
+            object: row(ObjectKind::Table, oid).or_else(|| row(ObjectKind::View, oid)),
+            statistics: row(ObjectKind::Statistics, oid),
+            schema: schema.map(Box::from),
+            hierarchy: self.hierarchy_version(oid),
+            referencing,
+        }
+    }
+}

@@ -1,0 +1,64 @@
+//! Views of `information_schema` about composite types.
+
+use alluvium_base::error::Result;
+
+use super::{schema, shown_collation, sizes, type_name};
+use crate::system::SystemContext;
+use crate::system::rows::{Rows, row, system_views};
+
+system_views! { "information_schema"
+    13245 attributes = attributes {
+        udt_catalog: NAME, udt_schema: NAME, udt_name: NAME, attribute_name: NAME, ordinal_position: INT4,
+        attribute_default: VARCHAR, is_nullable: VARCHAR, data_type: VARCHAR, character_maximum_length: INT4,
+        character_octet_length: INT4, character_set_catalog: NAME, character_set_schema: NAME,
+        character_set_name: NAME, collation_catalog: NAME, collation_schema: NAME, collation_name: NAME,
+        numeric_precision: INT4, numeric_precision_radix: INT4, numeric_scale: INT4, datetime_precision: INT4,
+        interval_type: VARCHAR, interval_precision: INT4, attribute_udt_catalog: NAME, attribute_udt_schema: NAME,
+        attribute_udt_name: NAME, scope_catalog: NAME, scope_schema: NAME, scope_name: NAME,
+        maximum_cardinality: INT4, dtd_identifier: NAME, is_derived_reference_attribute: VARCHAR
+    }
+    13463 user_defined_types = user_defined_types {
+        user_defined_type_catalog: NAME, user_defined_type_schema: NAME, user_defined_type_name: NAME,
+        user_defined_type_category: VARCHAR, is_instantiable: VARCHAR, is_final: VARCHAR, ordering_form: VARCHAR,
+        ordering_category: VARCHAR, ordering_routine_catalog: NAME, ordering_routine_schema: NAME,
+        ordering_routine_name: NAME, reference_type: VARCHAR, data_type: VARCHAR, character_maximum_length: INT4,
+        character_octet_length: INT4, character_set_catalog: NAME, character_set_schema: NAME,
+        character_set_name: NAME, collation_catalog: NAME, collation_schema: NAME, collation_name: NAME,
+        numeric_precision: INT4, numeric_precision_radix: INT4, numeric_scale: INT4, datetime_precision: INT4,
+        interval_type: VARCHAR, interval_precision: INT4, source_dtd_identifier: NAME, ref_dtd_identifier: NAME
+    }
+}
+
+fn attributes(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    let database = context.database_name();
+    for found in context.catalog.custom_types() {
+        for (at, attribute) in found.composite().into_iter().flat_map(|composite| composite.live_attributes()) {
+            let data_type = attribute.data_type;
+            let (sizes, collation) = (sizes(data_type), shown_collation(context, attribute.collation, data_type));
+            let home =
+                context.catalog.type_address(data_type.custom).map_or("pg_catalog", |(oid, _)| schema(context, oid));
+            let kind = if data_type.is_domain() { "USER-DEFINED".to_owned() } else { type_name(data_type) };
+            row!(rows,
+                udt_catalog: database, udt_schema: schema(context, found.schema), udt_name: &found.name,
+                attribute_name: &attribute.name, ordinal_position: at as i32 + 1, is_nullable: "YES", data_type: kind,
+                character_maximum_length: sizes.characters, character_octet_length: sizes.octets,
+                collation_catalog: collation.is_some().then_some(database),
+                collation_schema: collation.map(|found| schema(context, found.schema)),
+                collation_name: collation.map(|found| &found.name),
+                numeric_precision: sizes.precision, numeric_precision_radix: sizes.radix, numeric_scale: sizes.scale,
+                datetime_precision: sizes.digits, attribute_udt_catalog: database, attribute_udt_schema: home,
+                attribute_udt_name: data_type.internal_name(context.eval), dtd_identifier: (at + 1).to_string(),
+                is_derived_reference_attribute: "NO");
+        }
+    }
+    Ok(())
+}
+
+fn user_defined_types(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for found in context.catalog.custom_types().filter(|found| found.composite().is_some()) {
+        row!(rows,
+            user_defined_type_catalog: context.database_name(), user_defined_type_schema: schema(context, found.schema),
+            user_defined_type_name: &found.name, user_defined_type_category: "STRUCTURED", is_instantiable: "YES");
+    }
+    Ok(())
+}

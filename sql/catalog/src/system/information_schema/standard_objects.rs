@@ -1,0 +1,179 @@
+//! `information_schema` beyond tables and columns: element types of arrays, privileges, roles, collations.
+
+use alluvium_base::error::Result;
+
+use super::{schema, type_name, type_schema, visible_tables, yes_or_no};
+use crate::Privilege;
+use crate::security::acl::{Acl, Privileges, Securable};
+use crate::system::SystemContext;
+use crate::system::relations::indexes_of;
+use crate::system::rows::{Rows, row, system_views};
+
+system_views! { "information_schema"
+    13241 administrable_role_authorizations = administrable_roles {
+        grantee: NAME, role_name: NAME, is_grantable: VARCHAR
+    }
+    13236 applicable_roles = applicable_roles {
+        grantee: NAME, role_name: NAME, is_grantable: VARCHAR
+    }
+    13250 character_sets = character_sets {
+        character_set_catalog: NAME, character_set_schema: NAME, character_set_name: NAME, character_repertoire: NAME,
+        form_of_use: NAME, default_collate_catalog: NAME, default_collate_schema: NAME, default_collate_name: NAME
+    }
+    13265 collations = collations {
+        collation_catalog: NAME, collation_schema: NAME, collation_name: NAME, pad_attribute: VARCHAR
+    }
+    13285 column_privileges = column_privileges {
+        grantor: NAME, grantee: NAME, table_catalog: NAME, table_schema: NAME, table_name: NAME, column_name: NAME,
+        privilege_type: VARCHAR, is_grantable: VARCHAR
+    }
+    13305 constraint_table_usage = constraint_table_usage {
+        table_catalog: NAME, table_schema: NAME, table_name: NAME, constraint_catalog: NAME, constraint_schema: NAME,
+        constraint_name: NAME
+    }
+    13488 data_type_privileges = data_type_privileges {
+        object_catalog: NAME, object_schema: NAME, object_name: NAME, object_type: VARCHAR, dtd_identifier: NAME
+    }
+    13493 element_types = element_types {
+        object_catalog: NAME, object_schema: NAME, object_name: NAME, object_type: VARCHAR,
+        collection_type_identifier: NAME, data_type: VARCHAR, character_maximum_length: INT4,
+        character_octet_length: INT4, character_set_catalog: NAME, character_set_schema: NAME,
+        character_set_name: NAME, collation_catalog: NAME, collation_schema: NAME, collation_name: NAME,
+        numeric_precision: INT4, numeric_precision_radix: INT4, numeric_scale: INT4, datetime_precision: INT4,
+        interval_type: VARCHAR, interval_precision: INT4, domain_default: VARCHAR, udt_catalog: NAME,
+        udt_schema: NAME, udt_name: NAME, scope_catalog: NAME, scope_schema: NAME, scope_name: NAME,
+        maximum_cardinality: INT4, dtd_identifier: NAME
+    }
+    13344 role_column_grants = column_privileges {
+        grantor: NAME, grantee: NAME, table_catalog: NAME, table_schema: NAME, table_name: NAME, column_name: NAME,
+        privilege_type: VARCHAR, is_grantable: VARCHAR
+    }
+    13459 role_usage_grants = usage_privileges {
+        grantor: NAME, grantee: NAME, object_catalog: NAME, object_schema: NAME, object_name: NAME,
+        object_type: VARCHAR, privilege_type: VARCHAR, is_grantable: VARCHAR
+    }
+    13454 usage_privileges = usage_privileges {
+        grantor: NAME, grantee: NAME, object_catalog: NAME, object_schema: NAME, object_name: NAME,
+        object_type: VARCHAR, privilege_type: VARCHAR, is_grantable: VARCHAR
+    }
+}
+
+/// Columns that are arrays, with the type of their elements. The last column names it as `dtd_identifier` of `columns` does.
+fn element_types(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    let database = context.database_name();
+    for table in visible_tables(context) {
+        for (at, column) in table.live_columns() {
+            let Some(element) = column.data_type.element() else { continue };
+            row!(rows,
+                object_catalog: database, object_schema: schema(context, table.schema), object_name: &table.name,
+                object_type: "TABLE", collection_type_identifier: (at + 1).to_string(),
+                data_type: type_name(element.bare()),
+                udt_catalog: database, udt_schema: type_schema(context, element), udt_name: element.internal_name(context.eval),
+                dtd_identifier: format!("a{}", at + 1));
+        }
+    }
+    Ok(())
+}
+
+fn data_type_privileges(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for table in visible_tables(context) {
+        for (at, _) in table.live_columns() {
+            row!(rows,
+                object_catalog: context.database_name(), object_schema: schema(context, table.schema),
+                object_name: &table.name, object_type: "TABLE", dtd_identifier: (at + 1).to_string());
+        }
+    }
+    Ok(())
+}
+
+fn constraint_table_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for table in visible_tables(context) {
+        let keys = indexes_of(table).filter(|index| index.constraint_oid().is_some() && !index.is_exclusion());
+        let keys = keys.map(|index| (index.name().to_owned(), table.schema));
+        // A foreign key uses the table that it refers to.
+        let foreign = context.catalog.references_to(table.oid);
+        let foreign = foreign.into_iter().map(|(child, key)| (key.name.clone(), child.schema));
+        for (name, constraint_schema) in keys.chain(foreign) {
+            row!(rows,
+                table_catalog: context.database_name(), table_schema: schema(context, table.schema),
+                table_name: &table.name, constraint_catalog: context.database_name(),
+                constraint_schema: schema(context, constraint_schema), constraint_name: name);
+        }
+    }
+    Ok(())
+}
+
+fn column_privileges(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for table in visible_tables(context) {
+        let whole = Acl::of(Securable::Relation, table.owner, &table.privileges, None);
+        for (position, column) in table.live_columns() {
+            let own = Acl::of(Securable::Column, table.owner, &table.privileges, Some(position));
+            for entry in whole.entries().chain(own.entries()) {
+                let grantee = if entry.grantee == 0 { "PUBLIC".to_owned() } else { context.role_name(entry.grantee) };
+                for privilege in entry.held.intersection(Securable::Column.all()).iter() {
+                    row!(rows,
+                        grantor: context.role_name(entry.grantor), grantee: &grantee,
+                        table_catalog: context.database_name(), table_schema: schema(context, table.schema),
+                        table_name: &table.name, column_name: &column.name, privilege_type: privilege.word(),
+                        is_grantable: yes_or_no(entry.may_grant(privilege, table.owner)));
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Of what can be used without being a table: sequences.
+fn usage_privileges(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for sequence in context.catalog.sequences() {
+        let acl = Acl::of(Securable::Sequence, sequence.owner, &sequence.privileges, None);
+        for entry in acl.entries().filter(|entry| entry.held.contains(Privileges::of(&[Privilege::Usage]))) {
+            let grantee = if entry.grantee == 0 { "PUBLIC".to_owned() } else { context.role_name(entry.grantee) };
+            row!(rows,
+                grantor: context.role_name(entry.grantor), grantee: &grantee,
+                object_catalog: context.database_name(), object_schema: schema(context, sequence.schema),
+                object_name: &sequence.name, object_type: "SEQUENCE", privilege_type: "USAGE",
+                is_grantable: yes_or_no(entry.may_grant(Privilege::Usage, sequence.owner)));
+        }
+    }
+    Ok(())
+}
+
+/// Memberships of the roles that the reader is a member of, or only those that may be passed on.
+fn add_roles(context: &SystemContext<'_>, rows: &mut Rows, only_grantable: bool) {
+    let reader = context.information().current_role();
+    for member in context.catalog.roles().filter(|role| context.catalog.is_member(reader, role.oid)) {
+        for membership in member.member_of.iter().filter(|found| found.admin_option || !only_grantable) {
+            row!(rows,
+                grantee: &member.name, role_name: context.role_name(membership.role),
+                is_grantable: yes_or_no(membership.admin_option));
+        }
+    }
+}
+
+fn applicable_roles(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    add_roles(context, rows, false);
+    Ok(())
+}
+
+fn administrable_roles(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    add_roles(context, rows, true);
+    Ok(())
+}
+
+fn character_sets(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    row!(rows,
+        character_set_name: "UTF8", character_repertoire: "UCS", form_of_use: "UTF8",
+        default_collate_catalog: context.database_name(), default_collate_schema: "pg_catalog",
+        default_collate_name: "C");
+    Ok(())
+}
+
+fn collations(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for collation in context.catalog.all_collations() {
+        row!(rows,
+            collation_catalog: context.database_name(), collation_schema: context.catalog.schema_name(collation.schema),
+            collation_name: &collation.name, pad_attribute: "NO PAD");
+    }
+    Ok(())
+}

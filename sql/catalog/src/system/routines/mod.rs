@@ -1,0 +1,408 @@
+//! Functions, operators and aggregates: `pg_proc`, `pg_operator`, `pg_aggregate`, from the function registry.
+//!
+//! Their OIDs are PostgreSQL's own, see [`alluvium_types::functions::framework::oids`]. The functions behind operators and types are listed
+//! too, since the other catalogs refer to them.
+
+pub(crate) mod user_routines;
+
+use std::borrow::Cow;
+use std::sync::LazyLock;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_types::functions::extensions::extension_of_routine;
+use alluvium_types::functions::framework::oids::{self, OperatorOids, function_oid, operator_oids};
+use alluvium_types::functions::framework::registry::{all_aggregates, all_scalars, all_table_functions};
+use alluvium_types::functions::{FunctionRef, ScalarFunction, Volatility};
+use alluvium_types::text::quote_identifier;
+use alluvium_types::{BaseType, DataType, Datum, TYPES};
+use hashbrown::HashMap;
+
+use super::SystemContext;
+use super::rows::{Rows, char_array, oid_array, oid_vector, row, system_views, text_array};
+use super::types::{self, ANY_ARRAY, CSTRING, CSTRING_ARRAY, INDEX_HANDLER, INTERNAL, TABLE_HANDLER, type_name};
+
+system_views! { "pg_catalog"
+    1255 pg_proc = pg_proc {
+        oid: OID, proname: NAME, pronamespace: OID, proowner: OID, prolang: OID, procost: FLOAT4, prorows: FLOAT4,
+        provariadic: OID, prosupport: REGPROC, prokind: INTERNAL_CHAR, prosecdef: BOOL, proleakproof: BOOL,
+        proisstrict: BOOL, proretset: BOOL, provolatile: INTERNAL_CHAR, proparallel: INTERNAL_CHAR, pronargs: INT2,
+        pronargdefaults: INT2, prorettype: OID, proargtypes: OID_VECTOR, proallargtypes: OID_ARRAY,
+        proargmodes: CHAR_ARRAY, proargnames: TEXT_ARRAY, proargdefaults: NODE_TREE, protrftypes: OID_ARRAY,
+        prosrc: TEXT, probin: TEXT, prosqlbody: NODE_TREE, proconfig: TEXT_ARRAY, proacl: TEXT_ARRAY
+    }
+    2617 pg_operator = pg_operator {
+        oid: OID, oprname: NAME, oprnamespace: OID, oprowner: OID, oprkind: INTERNAL_CHAR, oprcanmerge: BOOL,
+        oprcanhash: BOOL, oprleft: OID, oprright: OID, oprresult: OID, oprcom: OID, oprnegate: OID,
+        oprcode: REGPROC, oprrest: REGPROC, oprjoin: REGPROC
+    }
+    2600 pg_aggregate = pg_aggregate {
+        aggfnoid: REGPROC, aggkind: INTERNAL_CHAR, aggnumdirectargs: INT2, aggtransfn: REGPROC, aggfinalfn: REGPROC,
+        aggcombinefn: REGPROC, aggserialfn: REGPROC, aggdeserialfn: REGPROC, aggmtransfn: REGPROC,
+        aggminvtransfn: REGPROC, aggmfinalfn: REGPROC, aggfinalextra: BOOL, aggmfinalextra: BOOL,
+        aggfinalmodify: INTERNAL_CHAR, aggmfinalmodify: INTERNAL_CHAR, aggsortop: OID, aggtranstype: OID,
+        aggtransspace: INT4, aggmtranstype: OID, aggmtransspace: INT4, agginitval: TEXT, aggminitval: TEXT
+    }
+}
+
+/// `pg_language.oid` of `internal`.
+const INTERNAL_LANGUAGE: u32 = 12;
+
+/// The functions that RESTRICT of CREATE OPERATOR can name.
+pub const RESTRICTION_ESTIMATORS: &[(u32, &str)] = &[
+    (101, "eqsel"),
+    (102, "neqsel"),
+    (103, "scalarltsel"),
+    (104, "scalargtsel"),
+    (336, "scalarlesel"),
+    (337, "scalargesel"),
+    (139, "areasel"),
+    (1300, "positionsel"),
+    (1302, "contsel"),
+    (5040, "matchingsel"),
+];
+
+/// The functions that JOIN of CREATE OPERATOR can name.
+pub const JOIN_ESTIMATORS: &[(u32, &str)] = &[
+    (105, "eqjoinsel"),
+    (106, "neqjoinsel"),
+    (107, "scalarltjoinsel"),
+    (108, "scalargtjoinsel"),
+    (386, "scalarlejoinsel"),
+    (398, "scalargejoinsel"),
+    (140, "areajoinsel"),
+    (1301, "positionjoinsel"),
+    (1303, "contjoinsel"),
+    (5041, "matchingjoinsel"),
+];
+
+/// An entry of `pg_proc`. Types are OIDs, as some of these functions take types that no value here has.
+pub(super) struct Routine {
+    pub oid: u32,
+    pub name: Cow<'static, str>,
+    /// `pg_proc.prokind`: function, aggregate, window function.
+    pub kind: &'static str,
+    pub args: Vec<u32>,
+    pub result: u32,
+    variadic: bool,
+    pub strict: bool,
+    set: bool,
+    pub volatility: Volatility,
+    /// Of a function that returns rows of several columns.
+    pub columns: &'static [(&'static str, DataType)],
+}
+
+impl Routine {
+    /// An immutable, strict function.
+    fn new(oid: u32, name: impl Into<Cow<'static, str>>, args: Vec<u32>, result: u32) -> Self {
+        let (kind, volatility) = ("f", Volatility::Immutable);
+        let name = name.into();
+        Self { oid, name, kind, args, result, variadic: false, strict: true, set: false, volatility, columns: &[] }
+    }
+}
+
+fn type_oids(args: &[DataType]) -> Vec<u32> {
+    args.iter().map(|data_type| data_type.oid()).collect()
+}
+
+/// Window functions that are no aggregates.
+fn window_functions() -> impl Iterator<Item = (&'static str, Vec<DataType>, DataType)> {
+    const ELEMENT: DataType = DataType::new(BaseType::AnyElement);
+    const COMPATIBLE: DataType = DataType::new(BaseType::AnyCompatible);
+    let counts = ["row_number", "rank", "dense_rank"].map(|name| (name, Vec::new(), DataType::INT8));
+    let shares = ["percent_rank", "cume_dist"].map(|name| (name, Vec::new(), DataType::FLOAT8));
+    let neighbours = ["lag", "lead"].into_iter().flat_map(|name| {
+        let with_default = vec![COMPATIBLE, DataType::INT4, COMPATIBLE];
+        [
+            (name, vec![ELEMENT], ELEMENT),
+            (name, vec![ELEMENT, DataType::INT4], ELEMENT),
+            (name, with_default, COMPATIBLE),
+        ]
+    });
+    let values = ["first_value", "last_value"].map(|name| (name, vec![ELEMENT], ELEMENT));
+    let others =
+        [("ntile", vec![DataType::INT4], DataType::INT4), ("nth_value", vec![ELEMENT, DataType::INT4], ELEMENT)];
+    counts.into_iter().chain(shares).chain(neighbours).chain(values).chain(others)
+}
+
+/// The functions that read and write values of a type, and its modifiers.
+fn functions_of_type(name: &str, functions: oids::TypeFunctions) -> Vec<Routine> {
+    // All enums are read and written by the same, and so are all ranges and all multiranges.
+    let type_name = match functions.stem {
+        "enum_" => "anyenum",
+        "range_" => "anyrange",
+        "multirange_" => "anymultirange",
+        _ => name,
+    };
+    let pseudo = types::PSEUDO_TYPES.iter().map(|(oid, name, _)| (*oid, *name)).chain([(ANY_ARRAY, "array")]);
+    let mut known = TYPES.iter().map(|info| (info.base as u32, info.name)).chain(pseudo);
+    let Some((data_type, _)) = known.find(|(_, known)| *known == type_name) else { return Vec::new() };
+    let stem = functions.stem;
+    // Types with a modifier, and those made of other types, are told their own type and modifier.
+    let told = functions.modifier_input != 0 || matches!(type_name, "record" | "array" | "anyrange" | "anymultirange");
+    let reader = |source: u32| match name {
+        "enum" => vec![source, 26],
+        _ if told => vec![source, 26, 23],
+        _ => vec![source],
+    };
+    let all = [
+        (functions.input, format!("{stem}in"), reader(CSTRING), data_type),
+        (functions.output, format!("{stem}out"), vec![data_type], CSTRING),
+        (functions.receive, format!("{stem}recv"), reader(INTERNAL), data_type),
+        (functions.send, format!("{stem}send"), vec![data_type], DataType::BYTEA.oid()),
+        (functions.modifier_input, format!("{name}typmodin"), vec![CSTRING_ARRAY], DataType::INT4.oid()),
+        (functions.modifier_output, format!("{name}typmodout"), vec![DataType::INT4.oid()], CSTRING),
+    ];
+    let exists = |(oid, ..): &(u32, String, Vec<u32>, u32)| *oid != 0;
+    all.into_iter().filter(exists).map(|(oid, name, args, result)| Routine::new(oid, name, args, result)).collect()
+}
+
+/// All routines, each OID once: operators share functions among them and with functions of another name.
+static ROUTINES: LazyLock<Vec<Routine>> = LazyLock::new(|| {
+    let mut all = Vec::new();
+    for function in all_scalars().filter(|function| !function.operator) {
+        let Some(oid) = FunctionRef::builtin(function).oid() else { continue };
+        let routine = Routine::new(oid, function.name, type_oids(function.args), function.result.oid());
+        let (variadic, strict, volatility) = (function.variadic, function.strict, function.volatility);
+        all.push(Routine { variadic, strict, volatility, ..routine });
+    }
+    for function in all_aggregates() {
+        let Some(oid) = FunctionRef::builtin(function).oid() else { continue };
+        let routine = Routine::new(oid, function.name, type_oids(function.args), function.result.oid());
+        all.push(Routine { kind: "a", strict: false, ..routine });
+    }
+    for (name, args, result) in window_functions() {
+        let Some(oid) = function_oid(name, &args) else { continue };
+        all.push(Routine { kind: "w", ..Routine::new(oid, name, type_oids(&args), result.oid()) });
+    }
+    for function in all_table_functions() {
+        let Some(oid) = FunctionRef::builtin(function).oid() else { continue };
+        let (result, columns) = match function.columns {
+            [(_, data_type)] => (data_type.oid(), &[][..]),
+            columns => (DataType::RECORD.oid(), columns),
+        };
+        all.push(Routine { set: true, columns, ..Routine::new(oid, function.name, type_oids(function.args), result) });
+    }
+    for (function, found) in operators() {
+        let routine =
+            Routine::new(found.function, found.function_name, type_oids(function.args), function.result.oid());
+        all.push(Routine { volatility: function.volatility, ..routine });
+    }
+    all.extend(functions_of_type("array", oids::type_functions("_")));
+    all.extend(oids::all_type_functions().flat_map(|(name, functions)| functions_of_type(name, functions)));
+    for (from, to) in types::casts() {
+        if let Some(oid) = types::cast_function(from, to) {
+            all.push(Routine::new(oid, to.builtin_internal_name(), vec![from.oid()], to.oid()));
+        }
+    }
+    for (oid, name) in super::text_search::SUPPORT_FUNCTIONS {
+        all.push(Routine::new(*oid, *name, vec![INTERNAL], INTERNAL));
+    }
+    all.push(Routine::new(3, "heap_tableam_handler", vec![INTERNAL], TABLE_HANDLER));
+    for (oid, method) in [(330, "bt"), (331, "hash"), (332, "gist"), (333, "gin"), (335, "brin")] {
+        all.push(Routine::new(oid, format!("{method}handler"), vec![INTERNAL], INDEX_HANDLER));
+    }
+    for (oid, language) in [(2246, "internal"), (2247, "c"), (2248, "sql")] {
+        let name = format!("fmgr_{language}_validator");
+        all.push(Routine::new(oid, name, vec![DataType::OID.oid()], DataType::VOID.oid()));
+    }
+    all.extend(
+        RESTRICTION_ESTIMATORS
+            .iter()
+            .map(|(oid, name)| Routine::new(*oid, *name, vec![INTERNAL, 26, INTERNAL, 23], DataType::FLOAT8.oid())),
+    );
+    all.extend(JOIN_ESTIMATORS.iter().map(|(oid, name)| {
+        Routine::new(*oid, *name, vec![INTERNAL, 26, INTERNAL, 21, INTERNAL], DataType::FLOAT8.oid())
+    }));
+    all.push(Routine::new(6179, "array_subscript_handler", vec![INTERNAL], INTERNAL));
+    all.push(Routine::new(2597, "domain_in", vec![CSTRING, 26, 23], DataType::new(BaseType::Any).oid()));
+    all.push(Routine::new(2598, "domain_recv", vec![INTERNAL, 26, 23], DataType::new(BaseType::Any).oid()));
+    let mut seen = hashbrown::HashSet::new();
+    all.retain(|routine| seen.insert(routine.oid));
+    all
+});
+
+/// Every function that there is.
+pub(super) fn routines() -> impl Iterator<Item = &'static Routine> {
+    ROUTINES.iter()
+}
+
+/// Every function, with the name of its extension if it has one.
+pub(super) fn with_extensions() -> impl Iterator<Item = (&'static Routine, Option<&'static str>)> {
+    static EXTENSIONS: LazyLock<Vec<Option<&str>>> = LazyLock::new(|| {
+        let types = |routine: &'static Routine| {
+            routine.args.iter().copied().chain([routine.result]).filter_map(DataType::from_oid)
+        };
+        ROUTINES.iter().map(|routine| extension_of_routine(&routine.name, types(routine))).collect()
+    });
+    ROUTINES.iter().zip(EXTENSIONS.iter().copied())
+}
+
+fn routine(oid: u32) -> Option<&'static Routine> {
+    static BY_OID: LazyLock<HashMap<u32, &'static Routine>> =
+        LazyLock::new(|| ROUTINES.iter().map(|routine| (routine.oid, routine)).collect());
+    BY_OID.get(&oid).copied()
+}
+
+/// Operators that PostgreSQL has too, with their numbers.
+pub(super) fn operators() -> impl Iterator<Item = (&'static ScalarFunction, OperatorOids)> {
+    let operators = all_scalars().filter(|function| function.operator);
+    operators.filter_map(|function| Some((function, operator_oids(function.name, function.args)?)))
+}
+
+fn pg_proc(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for (routine, extension) in with_extensions() {
+        let Some(schema) = context.catalog.schema_of_builtin(extension) else { continue };
+        let volatility = match routine.volatility {
+            Volatility::Immutable => "i",
+            Volatility::Stable => "s",
+            Volatility::Volatile => "v",
+        };
+        let last = routine.args.last().filter(|_| routine.variadic).copied().unwrap_or(0);
+        // With output columns the modes and names of all arguments are listed.
+        let (mut types, mut modes, mut names) = (Datum::Null, Datum::Null, Datum::Null);
+        if !routine.columns.is_empty() {
+            let outputs = routine.columns.iter().map(|(_, data_type)| data_type.oid());
+            types = oid_array(routine.args.iter().copied().chain(outputs));
+            modes = char_array(routine.args.iter().map(|_| "i").chain(routine.columns.iter().map(|_| "o")));
+            names = text_array(routine.args.iter().map(|_| "").chain(routine.columns.iter().map(|(name, _)| *name)));
+        }
+        row!(rows,
+            oid: routine.oid, proname: &*routine.name, pronamespace: schema, proowner: 10u32,
+            prolang: INTERNAL_LANGUAGE, procost: 1.0f32, prorows: if routine.set { 1000.0f32 } else { 0.0 },
+            provariadic: last, prokind: routine.kind, proisstrict: routine.strict, proretset: routine.set,
+            provolatile: volatility, proparallel: "s", pronargs: routine.args.len() as i16,
+            prorettype: routine.result, proargtypes: oid_vector(routine.args.iter().copied()), proallargtypes: types,
+            proargmodes: modes, proargnames: names, prosrc: &*routine.name);
+    }
+    super::routines::user_routines::add_functions(context, rows)
+}
+
+/// The operator that answers the same with its operands exchanged.
+fn commutator(symbol: &str) -> Option<&'static str> {
+    let symmetric = ["=", "<>", "+", "*", "&", "|", "#", "&&"].map(|symbol| (symbol, symbol));
+    let mut pairs = symmetric.into_iter().chain([("<", ">"), ("<=", ">="), ("@>", "<@")]);
+    pairs.find_map(|(one, other)| match symbol {
+        _ if symbol == one => Some(other),
+        _ if symbol == other => Some(one),
+        _ => None,
+    })
+}
+
+/// The operator that answers the contrary.
+fn negator(symbol: &str) -> Option<&'static str> {
+    let pairs = [("=", "<>"), ("<", ">="), (">", "<="), ("~~", "!~~"), ("~~*", "!~~*"), ("~", "!~"), ("~*", "!~*")];
+    pairs.into_iter().find_map(|(one, other)| match symbol {
+        _ if symbol == one => Some(other),
+        _ if symbol == other => Some(one),
+        _ => None,
+    })
+}
+
+/// The built-in operator of an OID.
+pub(crate) fn builtin_operator(oid: u32) -> Option<&'static ScalarFunction> {
+    operators().find(|(_, found)| found.oid == oid).map(|(function, _)| function)
+}
+
+fn pg_operator(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    super::routines::user_routines::add_operators(context, rows);
+    for (function, found) in operators() {
+        let Some(schema) = context.catalog.schema_of_builtin(FunctionRef::builtin(function).extension()) else {
+            continue;
+        };
+        let (kind, left, right) = match function.args {
+            [right] => ("l", None, right),
+            [left, right] => ("b", Some(left), right),
+            _ => continue,
+        };
+        let related = |symbol: Option<&str>, operands: &[DataType]| {
+            symbol
+                .filter(|_| left.is_some())
+                .and_then(|symbol| operator_oids(symbol, operands))
+                .map_or(0, |found| found.oid)
+        };
+        let exchanged: Vec<DataType> = function.args.iter().rev().copied().collect();
+        let equality = function.name == "=";
+        row!(rows,
+            oid: found.oid, oprname: function.name, oprnamespace: schema, oprowner: 10u32, oprkind: kind,
+            oprcanmerge: equality, oprcanhash: equality, oprleft: left.map_or(0, |left| left.oid()),
+            oprright: right.oid(), oprresult: function.result.oid(),
+            oprcom: related(commutator(function.name), &exchanged),
+            oprnegate: related(negator(function.name), function.args), oprcode: found.function);
+    }
+    Ok(())
+}
+
+fn pg_aggregate(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    super::routines::user_routines::add_aggregates(context, rows);
+    let existing = with_extensions().filter(|(_, extension)| context.catalog.schema_of_builtin(*extension).is_some());
+    for (routine, _) in existing.filter(|(routine, _)| routine.kind == "a") {
+        let (kind, direct) = match &*routine.name {
+            "percentile_cont" | "percentile_disc" => ("o", 1i16),
+            "mode" => ("o", 0),
+            _ => ("n", 0),
+        };
+        row!(rows,
+            aggfnoid: routine.oid, aggkind: kind, aggnumdirectargs: direct, aggfinalmodify: "r",
+            aggmfinalmodify: "r");
+    }
+    Ok(())
+}
+
+/// `pg_get_function_result`
+pub(crate) fn function_result(oid: u32) -> Option<String> {
+    let routine = routine(oid)?;
+    let name = type_name(routine.result);
+    Some(if routine.set { format!("SETOF {name}") } else { name })
+}
+
+/// `pg_get_function_arguments`; without output columns `pg_get_function_identity_arguments`.
+pub(crate) fn function_arguments(oid: u32, with_output: bool) -> Option<String> {
+    let routine = routine(oid)?;
+    let last = routine.args.len().saturating_sub(1);
+    let inputs = routine.args.iter().enumerate().map(|(at, data_type)| {
+        let name = type_name(*data_type);
+        if routine.variadic && at == last { format!("VARIADIC {name}") } else { name }
+    });
+    let outputs = routine.columns.iter().filter(|_| with_output);
+    let outputs =
+        outputs.map(|(name, data_type)| format!("OUT {} {}", quote_identifier(name), data_type.builtin_name()));
+    Some(inputs.chain(outputs).collect::<Vec<_>>().join(", "))
+}
+
+/// A function's name as `regproc` shows it: qualified where the name alone would not tell which is meant.
+pub fn function_name(oid: u32) -> Option<String> {
+    let routine = routine(oid)?;
+    let name = quote_identifier(&routine.name);
+    let alone = ROUTINES.iter().filter(|other| other.name == routine.name).count() == 1;
+    Some(if alone { name } else { format!("pg_catalog.{name}") })
+}
+
+/// A function's name and arguments as `regprocedure` shows them.
+pub fn function_signature(oid: u32) -> Option<String> {
+    let routine = routine(oid)?;
+    let args: Vec<_> = routine.args.iter().map(|data_type| type_name(*data_type)).collect();
+    Some(format!("{}({})", quote_identifier(&routine.name), args.join(",")))
+}
+
+/// The only function of a name, in `pg_catalog` or without a schema, as `regproc` reads it. 42883, 42725.
+pub fn function_by_name(text: &str) -> Result<u32> {
+    let parts = alluvium_types::text::split_qualified_name(text)?;
+    let name = match parts.as_slice() {
+        [name] => Some(name),
+        [schema, name] if schema == "pg_catalog" => Some(name),
+        _ => None,
+    };
+    let mut found = ROUTINES.iter().filter(|routine| Some(&*routine.name) == name.map(String::as_str));
+    match (found.next(), found.next()) {
+        (Some(routine), None) => Ok(routine.oid),
+        (None, _) => Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("function \"{text}\" does not exist"))),
+        (Some(_), Some(_)) => {
+            Err(SqlError::new(SqlState::AMBIGUOUS_FUNCTION, format!("more than one function named \"{text}\"")))
+        }
+    }
+}
+
+/// The function of a name with these arguments: OIDs of types. For `regprocedure`.
+pub fn function_by_signature(name: &str, args: &[u32]) -> Option<u32> {
+    ROUTINES.iter().find(|routine| routine.name == name && routine.args == args).map(|routine| routine.oid)
+}

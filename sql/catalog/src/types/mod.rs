@@ -1,0 +1,5 @@
+//! User-defined types and row types.
+
+pub mod custom_type;
+pub(crate) mod lookup;
+pub(crate) mod row_type;

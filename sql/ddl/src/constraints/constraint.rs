@@ -1,0 +1,331 @@
+//! PRIMARY KEY, UNIQUE and CHECK: from syntax to descriptors. FOREIGN KEY goes on in `foreign_key`.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::{Check, Deferral, Index, IndexColumn, Oid, PrimaryKey, Table};
+use alluvium_syntax::ast::{self, ConstraintAttributes, Expr, Ident};
+use alluvium_types::functions::EvalContext;
+
+use super::foreign_key::NewForeignKey;
+use crate::tables::options::require_default_tablespace;
+use crate::transaction::DdlTransaction;
+
+/// Most columns of a key, as Postgres' `INDEX_MAX_KEYS`.
+pub(crate) const MAX_KEY_COLUMNS: usize = 32;
+
+/// A constraint as written.
+#[derive(Clone, Debug)]
+pub(crate) struct NewConstraint {
+    pub name: Option<String>,
+    pub kind: ConstraintKind,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum ConstraintKind {
+    PrimaryKey(NewKey),
+    Unique(NewKey),
+    Exclusion(Box<ast::Exclusion>, Deferral),
+    Check(Box<Expr>),
+    /// `NOT NULL column`.
+    NotNull(String),
+    /// CHECK with NO INHERIT.
+    PrivateCheck(Box<Expr>),
+    ForeignKey(NewForeignKey),
+    /// A check or a foreign key that is NOT ENFORCED.
+    Unenforced,
+}
+
+/// A PRIMARY KEY or UNIQUE constraint as written.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct NewKey {
+    pub columns: Vec<String>,
+    pub include: Vec<String>,
+    pub deferral: Deferral,
+    pub nulls_not_distinct: bool,
+}
+
+impl NewConstraint {
+    /// A table constraint or, with `column`, a key, check or reference behind a column.
+    pub fn new(constraint: &ast::Constraint, column: Option<&str>) -> Result<Self> {
+        let name = constraint.name.as_ref().map(|name| name.name.clone());
+        if constraint.attributes.enforced == Some(false) {
+            return Ok(Self { name, kind: ConstraintKind::Unenforced });
+        }
+        let is_private = constraint.attributes.no_inherit;
+        if !matches!(constraint.kind, ast::ConstraintKind::Check(_) | ast::ConstraintKind::NotNull(_)) {
+            refuse_unsupported_attributes(&constraint.attributes)?;
+        }
+        let deferral = deferral(&constraint.attributes);
+        let kind = match &constraint.kind {
+            ast::ConstraintKind::Key(key) => {
+                if key.without_overlaps {
+                    return Err(SqlError::unsupported("a key WITHOUT OVERLAPS"));
+                }
+                if !key.index.options.is_empty() {
+                    return Err(SqlError::unsupported("a storage parameter of a constraint's index"));
+                }
+                require_default_tablespace(key.index.tablespace.as_ref())?;
+                let columns = column.map_or_else(|| names(&key.columns), |column| vec![column.to_owned()]);
+                let (include, nulls_not_distinct) = (names(&key.index.include), key.nulls_not_distinct);
+                let new = NewKey { columns, include, deferral, nulls_not_distinct };
+                if key.primary { ConstraintKind::PrimaryKey(new) } else { ConstraintKind::Unique(new) }
+            }
+            ast::ConstraintKind::Check(condition) if is_private => {
+                ConstraintKind::PrivateCheck(Box::new(condition.clone()))
+            }
+            ast::ConstraintKind::Check(condition) => ConstraintKind::Check(Box::new(condition.clone())),
+            ast::ConstraintKind::ForeignKey(key) => {
+                ConstraintKind::ForeignKey(NewForeignKey::new(key, column, deferral)?)
+            }
+            ast::ConstraintKind::Exclusion(written) => ConstraintKind::Exclusion(Box::new(written.clone()), deferral),
+            ast::ConstraintKind::NotNull(written)
+                if let Some(column) = written.as_ref().map(|own| own.name.as_str()).or(column) =>
+            {
+                let (operand, test) = (Box::new(Expr::column(Ident::new(column))), ast::Test::Null);
+                let condition = Box::new(ast::ExprKind::Is { operand, test, negated: true }.into());
+                // Only a check can hold for one table of a hierarchy, or for new rows alone.
+                match (is_private, constraint.attributes.not_valid) {
+                    (true, _) => ConstraintKind::PrivateCheck(condition),
+                    (false, true) => ConstraintKind::Check(condition),
+                    (false, false) => ConstraintKind::NotNull(column.to_owned()),
+                }
+            }
+            ast::ConstraintKind::UsingIndex { .. } => {
+                let message = "cannot use an existing index in CREATE TABLE";
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+            }
+            other => return Err(SqlError::internal(format!("{other:?} belongs to the definition of a column"))),
+        };
+        Ok(Self { name, kind })
+    }
+}
+
+/// The names of identifiers.
+pub(crate) fn names(idents: &[Ident]) -> Vec<String> {
+    idents.iter().map(|ident| ident.name.clone()).collect()
+}
+
+/// Merges each UNIQUE constraint of a new table into an earlier key that is the same. An unnamed key takes its name.
+pub(crate) fn without_repeated_keys(constraints: Vec<NewConstraint>) -> Vec<NewConstraint> {
+    let mut kept: Vec<NewConstraint> = Vec::new();
+    for constraint in constraints {
+        let repeats = |earlier: &ConstraintKind| match (earlier, &constraint.kind) {
+            (ConstraintKind::PrimaryKey(earlier) | ConstraintKind::Unique(earlier), ConstraintKind::Unique(key)) => {
+                earlier == key
+            }
+            _ => false,
+        };
+        match kept.iter_mut().find(|earlier| repeats(&earlier.kind)) {
+            Some(earlier) => earlier.name = earlier.name.take().or(constraint.name),
+            None => kept.push(constraint),
+        }
+    }
+    kept
+}
+
+/// The time at which a constraint with these attributes is checked.
+pub(crate) fn deferral(attributes: &ConstraintAttributes) -> Deferral {
+    match (attributes.deferrable, attributes.initially_deferred) {
+        (_, Some(true)) => Deferral::Deferred,
+        (Some(true), _) => Deferral::Immediate,
+        _ => Deferral::Never,
+    }
+}
+
+/// 0A000 for NO INHERIT and NOT ENFORCED.
+pub(crate) fn refuse_unsupported_attributes(attributes: &ConstraintAttributes) -> Result<()> {
+    match attributes {
+        ConstraintAttributes { no_inherit: true, .. } => {
+            Err(SqlError::unsupported("NO INHERIT for this kind of constraint"))
+        }
+        ConstraintAttributes { enforced: Some(false), .. } => Err(SqlError::unsupported("a NOT ENFORCED constraint")),
+        _ => Ok(()),
+    }
+}
+
+/// Positions of a key's columns, and of those that it only includes.
+fn keys_and_included(table: &Table, key: &NewKey, eval: &EvalContext) -> Result<(Vec<usize>, Vec<usize>)> {
+    let columns = positions(table, &key.columns, eval)?;
+    let position = |name: &String| {
+        let missing = || format!("column \"{name}\" named in key does not exist");
+        table.column(name).ok_or_else(|| SqlError::new(SqlState::UNDEFINED_COLUMN, missing()))
+    };
+    Ok((columns, key.include.iter().map(position).collect::<Result<_>>()?))
+}
+
+/// Positions of a key's columns.
+fn positions(table: &Table, columns: &[String], eval: &EvalContext) -> Result<Vec<usize>> {
+    if columns.len() > MAX_KEY_COLUMNS {
+        let message = format!("cannot use more than {MAX_KEY_COLUMNS} columns in an index");
+        return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, message));
+    }
+    let mut found = Vec::with_capacity(columns.len());
+    for name in columns {
+        let position = table.column(name).ok_or_else(|| {
+            let message = format!("column \"{name}\" named in key does not exist");
+            SqlError::new(SqlState::UNDEFINED_COLUMN, message)
+        })?;
+        if found.contains(&position) {
+            let message = format!("column \"{name}\" appears twice in key");
+            return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
+        }
+        crate::indexes::index::require_indexable(table.columns[position].data_type, eval)?;
+        found.push(position);
+    }
+    Ok(found)
+}
+
+impl DdlTransaction<'_> {
+    /// Puts a constraint into the descriptor of a table whose rows obey it, with new trees for its index.
+    pub fn attach_constraint(&mut self, table: &mut Table, constraint: NewConstraint) -> Result<()> {
+        match constraint.kind {
+            ConstraintKind::NotNull(column) => {
+                let at = crate::tables::alter_table::position(table, &column)?;
+                table.columns[at].not_null = true;
+                table.columns[at].tuning.not_null_name = constraint.name;
+            }
+            ConstraintKind::Unenforced => {
+                self.warning(format!("a NOT ENFORCED constraint of table \"{}\" is not kept", table.name));
+                table.marks.unenforced.extend(constraint.name);
+            }
+            ConstraintKind::PrimaryKey(key) => {
+                let deferral = key.deferral;
+                if table.has_primary_key() {
+                    let message = format!("multiple primary keys for table \"{}\" are not allowed", table.name);
+                    return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+                }
+                let (columns, include) = keys_and_included(table, &key, self.context.eval)?;
+                let name = self.index_name(table, constraint.name, &[], "pkey")?;
+                columns.iter().for_each(|column| table.columns[*column].not_null = true);
+                // Rows are stored only by a key that always holds, and that no new version of a collator changes.
+                if deferral.is_deferrable() || columns.iter().any(|at| self.is_nondeterministic(&table.columns[*at])) {
+                    let (index, unique) = (self.constraint_index(table, name, &columns)?, !deferral.is_deferrable());
+                    table.indexes.push(Arc::new(Index { primary: true, unique, deferral, include, ..index }));
+                    return Ok(());
+                }
+                let (oid, constraint_oid) = (self.allocate_oid()?, self.allocate_oid()?);
+                table.primary_key = Some(PrimaryKey { oid, constraint_oid, name, columns, include });
+            }
+            ConstraintKind::Unique(key) => {
+                let (columns, include) = keys_and_included(table, &key, self.context.eval)?;
+                let name = self.index_name(table, constraint.name, &[key.columns, key.include].concat(), "key")?;
+                let NewKey { deferral, nulls_not_distinct, .. } = key;
+                let index = self.constraint_index(table, name, &columns)?;
+                let unique = !deferral.is_deferrable();
+                table.indexes.push(Arc::new(Index { unique, deferral, nulls_not_distinct, include, ..index }));
+            }
+            ConstraintKind::Check(expr) => {
+                let expression = self.define_over(&expr, table, None)?;
+                // A condition that reads exactly one column is named after it.
+                let column = match expression.columns().collect::<Vec<_>>()[..] {
+                    [only] => Some(table.columns[only].name.clone()),
+                    _ => None,
+                };
+                self.check_condition(&expression, table)?;
+                let name = self.check_name(table, constraint.name, column)?;
+                table.checks.push(Check { oid: self.allocate_oid()?, name, expression, not_valid: false });
+            }
+            ConstraintKind::Exclusion(written, deferral) => {
+                self.attach_exclusion(table, constraint.name, &written, deferral)?
+            }
+            ConstraintKind::PrivateCheck(expr) => {
+                self.attach_constraint(
+                    table,
+                    NewConstraint { name: constraint.name, kind: ConstraintKind::Check(expr) },
+                )?;
+                table.inheritance.private_checks.extend(table.checks.last().map(|check| check.oid));
+            }
+            ConstraintKind::ForeignKey(new) => self.attach_foreign_key(table, constraint.name, new)?,
+        }
+        Ok(())
+    }
+
+    /// The index of a new constraint, with a new tree.
+    pub fn constraint_index(&self, table: &Table, name: String, columns: &[usize]) -> Result<Index> {
+        let ascending = |column: &usize| IndexColumn { column: *column, descending: false, nulls_first: false };
+        let mut index = Index {
+            oid: self.allocate_oid()?,
+            constraint_oid: self.allocate_oid()?,
+            name,
+            table: table.oid,
+            columns: columns.iter().map(ascending).collect(),
+            constraint: true,
+            tree: self.context.transaction.create_tree()?.0.0,
+            valid: true,
+            ..Index::default()
+        };
+        self.collate_index(table, &mut index)?;
+        Ok(index)
+    }
+
+    /// The given name of an index, if it is free, or a generated one. The name is locked.
+    pub fn index_name(
+        &mut self,
+        table: &Table,
+        given: Option<String>,
+        columns: &[String],
+        suffix: &str,
+    ) -> Result<String> {
+        let own: Vec<String> = names_of(table);
+        let name = match given {
+            Some(name) => name,
+            None => self.free_name(table.schema, &table.name, &columns.join("_"), suffix, &own),
+        };
+        self.lock_name(table.schema, &name)?;
+        if own.contains(&name) || self.catalog.relation_in(table.schema, &name).is_some() {
+            return Err(crate::transaction::duplicate_relation(&name));
+        }
+        self.require_free_constraint(table, &name)?;
+        Ok(name)
+    }
+
+    fn check_name(&self, table: &Table, given: Option<String>, column: Option<String>) -> Result<String> {
+        if let Some(name) = given {
+            self.require_free_constraint(table, &name)?;
+            return Ok(name);
+        }
+        let taken: Vec<String> = table.checks.iter().map(|check| check.name.clone()).collect();
+        Ok(self.free_name(table.schema, &table.name, &column.unwrap_or_default(), "check", &taken))
+    }
+
+    /// 42710 when the table has a constraint of this name.
+    pub fn require_free_constraint(&self, table: &Table, name: &str) -> Result<()> {
+        if find_constraint(table, name).is_none() && table.constraint_trigger(name).is_none() {
+            return Ok(());
+        }
+        let message = format!("constraint \"{name}\" for relation \"{}\" already exists", table.name);
+        Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message))
+    }
+}
+
+/// Names that a table not yet in the catalog takes.
+fn names_of(table: &Table) -> Vec<String> {
+    let indexes = table.indexes.iter().map(|index| index.name.clone());
+    indexes.chain(table.primary_key.iter().map(|key| key.name.clone())).chain([table.name.clone()]).collect()
+}
+
+/// A constraint of a table, by name.
+pub(crate) enum FoundConstraint {
+    PrimaryKey,
+    /// OID of the index.
+    Unique(Oid),
+    /// Position among the checks.
+    Check(usize),
+    /// Position among the foreign keys.
+    ForeignKey(usize),
+}
+
+/// Finds a constraint by name.
+pub(crate) fn find_constraint(table: &Table, name: &str) -> Option<FoundConstraint> {
+    if table.primary_key.as_ref().is_some_and(|key| key.name == name) {
+        return Some(FoundConstraint::PrimaryKey);
+    }
+    if let Some(index) = table.indexes.iter().find(|index| index.constraint && index.name == name) {
+        return Some(FoundConstraint::Unique(index.oid));
+    }
+    if let Some(at) = table.foreign_keys.iter().position(|key| key.name == name) {
+        return Some(FoundConstraint::ForeignKey(at));
+    }
+    table.checks.iter().position(|check| check.name == name).map(FoundConstraint::Check)
+}

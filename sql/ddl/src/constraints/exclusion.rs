@@ -1,0 +1,91 @@
+//! EXCLUDE constraints, from syntax to the descriptor of their index.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::{Deferral, Index, IndexMethod, OperatorClass, Table};
+use alluvium_syntax::ast::{Exclusion, OperatorName};
+use alluvium_types::functions::Overloads;
+
+use crate::indexes::index::index_method;
+use crate::tables::options::{self, OptionTarget};
+use crate::transaction::DdlTransaction;
+
+impl DdlTransaction<'_> {
+    /// Adds the constraint's index, with a new tree, to the descriptor of a table.
+    pub fn attach_exclusion(
+        &mut self,
+        table: &mut Table,
+        name: Option<String>,
+        written: &Exclusion,
+        deferral: Deferral,
+    ) -> Result<()> {
+        let method = index_method(written.method.as_ref())?;
+        let refused = match method {
+            IndexMethod::Gin | IndexMethod::Brin => Some("exclusion constraints"),
+            IndexMethod::Hash if written.elements.len() > 1 => Some("multicolumn indexes"),
+            _ => None,
+        };
+        if let Some(feature) = refused {
+            let message = format!("access method \"{}\" does not support {feature}", method.name());
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+        options::require_default_tablespace(written.index.tablespace.as_ref())?;
+        let options = options::checked(OptionTarget::Index(method), options::written(&written.index.options))?;
+        let mut index =
+            Index { table: table.oid, constraint: true, valid: true, method, options, deferral, ..Index::default() };
+        for (element, OperatorName(operator)) in &written.elements {
+            self.require_named_schema(operator)?;
+            self.add_index_column(table, element, &mut index)?;
+            let operands = [index.data_type(table, &index.columns[index.columns.len() - 1]); 2];
+            let path = self.context.search_path;
+            if self.catalog.operator_with_operands(operator.schema(), &operator.name, &operands, path).is_some() {
+                return Err(SqlError::unsupported("a user-defined operator in an exclusion constraint"));
+            }
+            index.exclusion.push(operator.name.clone());
+        }
+        self.check_exclusion_operators(table, &index)?;
+        index.include = written
+            .index
+            .include
+            .iter()
+            .map(|name| crate::indexes::index::position(table, name))
+            .collect::<Result<_>>()?;
+        self.finish_index(table, written.predicate.as_ref(), &mut index)?;
+        let names: Vec<_> = index.columns.iter().map(|column| index.attribute_name(table, column)).collect();
+        index.name = self.index_name(table, name, &names, "excl")?;
+        (index.oid, index.constraint_oid) = (self.allocate_oid()?, self.allocate_oid()?);
+        index.tree = self.context.transaction.create_tree()?.0.0;
+        table.indexes.push(Arc::new(index));
+        Ok(())
+    }
+
+    /// 42809 unless each operator of a constraint is commutative and belongs to the operator class of its column.
+    pub fn check_exclusion_operators(&self, table: &Table, index: &Index) -> Result<()> {
+        let eval = self.context.eval;
+        for (at, symbol) in index.exclusion.iter().enumerate() {
+            let data_type = index.data_type(table, &index.columns[at]);
+            Overloads::builtin(symbol).naming(eval).operator(Some(data_type), data_type)?;
+            let class = OperatorClass::of_column(index, table, at);
+            if class.map_or(symbol == "=", |class| class.exclusion_operators().contains(&symbol.as_str())) {
+                continue;
+            }
+            let (problem, detail) = match symbol.as_str() {
+                "=" | "<>" | "&&" | "-|-" | "%" => {
+                    let own = || format!("{}_ops", data_type.builtin_internal_name());
+                    let family = class.map_or_else(own, |class| class.name.clone());
+                    let detail =
+                        "The exclusion operator must be related to the index operator class for the constraint.";
+                    (format!("is not a member of operator family \"{family}\""), detail)
+                }
+                _ => (
+                    "is not commutative".to_owned(),
+                    "Only commutative operators can be used in exclusion constraints.",
+                ),
+            };
+            let message = format!("operator {symbol}({0},{0}) {problem}", data_type.name(eval));
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).with_detail(detail));
+        }
+        Ok(())
+    }
+}

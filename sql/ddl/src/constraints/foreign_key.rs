@@ -1,0 +1,363 @@
+//! FOREIGN KEY: building its descriptor, validating existing rows, and the dependents of a referenced key.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{KeyBatch, TableLockMode};
+use alluvium_catalog::{Deferral, ForeignKey, ForeignKeyAction, Index, Oid, Privilege, Relation, Table, class, denied};
+use alluvium_executor::Window;
+use alluvium_executor::table::{ForeignKeyAccess, Wanted};
+use alluvium_syntax::ast::{self, ReferentialAction};
+use alluvium_types::cast::{CastContext, can_cast};
+use alluvium_types::functions::EvalContext;
+use alluvium_types::{BaseType, DataType, Row};
+
+use super::constraint::{MAX_KEY_COLUMNS, names};
+use crate::transaction::{DdlTransaction, qualified, system_relation, undefined_relation};
+
+/// A FOREIGN KEY as written.
+#[derive(Clone, Debug)]
+pub(crate) struct NewForeignKey {
+    columns: Vec<String>,
+    parent: ast::QualifiedName,
+    /// Empty: the primary key.
+    parent_columns: Vec<String>,
+    match_full: bool,
+    on_delete: ForeignKeyAction,
+    set_columns: Vec<String>,
+    on_update: ForeignKeyAction,
+    deferral: Deferral,
+}
+
+impl NewForeignKey {
+    /// From a table constraint, or, with `column`, from a column's REFERENCES.
+    pub fn new(key: &ast::ForeignKey, column: Option<&str>, deferral: Deferral) -> Result<Self> {
+        if key.columns.period.is_some() || key.parent_columns.period.is_some() {
+            return Err(SqlError::unsupported("a foreign key with PERIOD"));
+        }
+        Ok(Self {
+            columns: column.map_or_else(|| names(&key.columns.names), |column| vec![column.to_owned()]),
+            parent: key.parent.clone(),
+            parent_columns: names(&key.parent_columns.names),
+            match_full: key.match_full,
+            on_delete: action(key.on_delete),
+            set_columns: names(&key.set_columns),
+            on_update: action(key.on_update),
+            deferral,
+        })
+    }
+}
+
+fn action(written: ReferentialAction) -> ForeignKeyAction {
+    match written {
+        ReferentialAction::NoAction => ForeignKeyAction::NoAction,
+        ReferentialAction::Restrict => ForeignKeyAction::Restrict,
+        ReferentialAction::Cascade => ForeignKeyAction::Cascade,
+        ReferentialAction::SetNull => ForeignKeyAction::SetNull,
+        ReferentialAction::SetDefault => ForeignKeyAction::SetDefault,
+    }
+}
+
+fn invalid(message: impl Into<String>) -> SqlError {
+    SqlError::new(SqlState::INVALID_FOREIGN_KEY, message)
+}
+
+/// Positions of named columns.
+fn positions(table: &Table, names: &[String]) -> Result<Vec<usize>> {
+    if names.len() > MAX_KEY_COLUMNS {
+        let message = format!("cannot have more than {MAX_KEY_COLUMNS} keys in a foreign key");
+        return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, message));
+    }
+    let position = |name: &String| {
+        table.column(name).ok_or_else(|| {
+            let message = format!("column \"{name}\" referenced in foreign key constraint does not exist");
+            SqlError::new(SqlState::UNDEFINED_COLUMN, message)
+        })
+    };
+    names.iter().map(position).collect()
+}
+
+/// The index that makes the columns a key.
+fn key_index(parent: &Table, columns: &[usize]) -> Result<Oid> {
+    let same = |key: &mut dyn Iterator<Item = usize>| {
+        let key: Vec<usize> = key.collect();
+        key.len() == columns.len() && key.iter().all(|column| columns.contains(column))
+    };
+    if (1..columns.len()).any(|at| columns[..at].contains(&columns[at])) {
+        return Err(invalid("foreign key referenced-columns list must not contain duplicates"));
+    }
+    if let Some(key) = parent.primary_key.as_ref().filter(|key| same(&mut key.columns.iter().copied())) {
+        return Ok(key.oid);
+    }
+    let deferrable = |index: &&Arc<Index>| {
+        index.deferral.is_deferrable()
+            && !index.is_exclusion()
+            && same(&mut index.columns.iter().map(|column| column.column))
+    };
+    if parent.indexes.iter().any(|index| deferrable(&index)) {
+        let kind = if parent.indexes.iter().any(|index| index.primary) { "primary key" } else { "unique constraint" };
+        let message = format!("cannot use a deferrable {kind} for referenced table \"{}\"", parent.name);
+        return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+    }
+    let unique = parent
+        .indexes
+        .iter()
+        .find(|index| index.is_key() && same(&mut index.columns.iter().map(|column| column.column)));
+    unique.map(|index| index.oid).ok_or_else(|| no_key(parent))
+}
+
+fn no_key(parent: &Table) -> SqlError {
+    invalid(format!("there is no unique constraint matching given keys for referenced table \"{}\"", parent.name))
+}
+
+/// Whether a value of the referencing column can be looked for in the referenced one without loss.
+fn comparable(child: DataType, parent: DataType) -> bool {
+    let integer = |data_type: DataType| {
+        !data_type.array && matches!(data_type.base, BaseType::Int2 | BaseType::Int4 | BaseType::Int8)
+    };
+    child.same_type(parent) || (integer(child) && integer(parent)) || can_cast(child, parent, CastContext::Implicit)
+}
+
+/// 42804 where columns of a foreign key and what they refer to are of types that do not compare.
+fn require_comparable(
+    name: &str,
+    child: (&Table, &[usize]),
+    parent: (&Table, &[usize]),
+    eval: &EvalContext,
+) -> Result<()> {
+    for (child_at, parent_at) in child.1.iter().zip(parent.1) {
+        let (child, parent) = (&child.0.columns[*child_at], &parent.0.columns[*parent_at]);
+        if comparable(child.data_type, parent.data_type) {
+            continue;
+        }
+        let detail = format!(
+            "Key columns \"{}\" and \"{}\" are of incompatible types: {} and {}.",
+            child.name,
+            parent.name,
+            child.data_type.with_modifier(-1).name(eval),
+            parent.data_type.with_modifier(-1).name(eval)
+        );
+        let message = format!("foreign key constraint \"{name}\" cannot be implemented");
+        return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).with_detail(detail));
+    }
+    Ok(())
+}
+
+impl DdlTransaction<'_> {
+    /// Whether a foreign key can be kept once `changed` is what it will be: 42804 if not.
+    pub fn require_comparable(&self, changed: &Table, child: Oid, key: Oid) -> Result<()> {
+        let now =
+            |oid: Oid| if oid == changed.oid { Some(changed) } else { self.catalog.table(oid).map(|table| &**table) };
+        let Some(child) = now(child) else { return Ok(()) };
+        let Some(key) = child.foreign_keys.iter().find(|known| known.oid == key) else { return Ok(()) };
+        let Some(parent) = now(key.parent) else { return Ok(()) };
+        require_comparable(&key.name, (child, &key.columns), (parent, &key.parent_columns), self.context.eval)
+    }
+
+    /// Puts a FOREIGN KEY into the descriptor of a table, whose rows are not looked at.
+    pub fn attach_foreign_key(&mut self, table: &mut Table, name: Option<String>, new: NewForeignKey) -> Result<()> {
+        let parent_name = qualified(&new.parent, self)?;
+        // The table may refer to itself before the catalog has it.
+        let own_schema = self.catalog.schema_name(table.schema);
+        let own = parent_name.name == table.name
+            && parent_name.schema.as_deref().is_none_or(|schema| Some(schema) == own_schema)
+            && self.find(&parent_name)?.is_none_or(|found| found.oid() == table.oid);
+        let parent = if own {
+            Arc::new(table.clone())
+        } else {
+            match self.lock_relation(&parent_name, TableLockMode::ShareRowExclusive)? {
+                Some(Relation::Table(parent)) if parent.materialized.is_none() => parent,
+                Some(Relation::System(view)) => return Err(system_relation(view.name)),
+                Some(other) => {
+                    let message = format!("referenced relation \"{}\" is not a table", other.name());
+                    return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+                }
+                None => return Err(undefined_relation(&parent_name)),
+            }
+        };
+        if !own {
+            self.require_same_persistence(table, &parent)?;
+        }
+        let columns = positions(table, &new.columns)?;
+        let parent_columns = if new.parent_columns.is_empty() {
+            let deferrable = parent.indexes.iter().find(|index| index.primary);
+            let deferrable = deferrable.map(|key| key.columns.iter().map(|column| column.column).collect());
+            parent.primary_key.as_ref().map(|key| key.columns.clone()).or(deferrable).ok_or_else(|| {
+                let message = format!("there is no primary key for referenced table \"{}\"", parent.name);
+                SqlError::new(SqlState::UNDEFINED_OBJECT, message)
+            })?
+        } else {
+            positions(&parent, &new.parent_columns)?
+        };
+        let may_refer = |column: &usize| {
+            self.catalog.has_column_privilege(self.context.role, parent.oid, *column, Privilege::References)
+        };
+        if !own && !parent_columns.iter().all(may_refer) {
+            return Err(denied("table", &parent.name));
+        }
+        if columns.len() != parent_columns.len() {
+            return Err(invalid("number of referencing and referenced columns for foreign key disagree"));
+        }
+        let mut set_columns = Vec::new();
+        for (at, name) in positions(table, &new.set_columns)?.into_iter().zip(&new.set_columns) {
+            if !columns.contains(&at) {
+                let message =
+                    format!("column \"{name}\" referenced in ON DELETE SET action must be part of foreign key");
+                return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message));
+            }
+            if !set_columns.contains(&at) {
+                set_columns.push(at);
+            }
+        }
+        let parent_index = key_index(&parent, &parent_columns)?;
+        if parent.is_partitioned() {
+            self.lock_descendants(parent.oid, TableLockMode::ShareRowExclusive)?;
+            if !self.catalog.is_index_complete(&parent, parent_index) {
+                return Err(no_key(&parent));
+            }
+        }
+        let taken: Vec<String> = table.foreign_keys.iter().map(|key| key.name.clone()).collect();
+        let name = match name {
+            Some(name) => {
+                self.require_free_constraint(table, &name)?;
+                name
+            }
+            None => self.free_name(table.schema, &table.name, &new.columns.join("_"), "fkey", &taken),
+        };
+        require_comparable(&name, (table, &columns), (&parent, &parent_columns), self.context.eval)?;
+        table.foreign_keys.push(ForeignKey {
+            oid: self.allocate_oid()?,
+            name,
+            columns,
+            parent: parent.oid,
+            parent_columns,
+            parent_index,
+            match_full: new.match_full,
+            on_delete: new.on_delete,
+            set_columns,
+            on_update: new.on_update,
+            deferral: new.deferral,
+            not_valid: false,
+        });
+        Ok(())
+    }
+
+    /// 23503 when a row refers to what is not there. The step is at the newest snapshot, and the referenced
+    /// table is locked against writers.
+    pub fn validate_foreign_key(&self, table: &Arc<Table>, constraint: &ForeignKey) -> Result<()> {
+        for partition in self.catalog.children(table.oid) {
+            let part = partition.foreign_keys.iter().find(|key| partition.attached_to(key.oid) == Some(constraint.oid));
+            part.map_or(Ok(()), |part| self.validate_foreign_key(partition, part))?;
+        }
+        let parent = if constraint.parent == table.oid { Some(table) } else { self.catalog.table(constraint.parent) };
+        let parent = parent.ok_or_else(|| SqlError::internal("a locked table no longer exists"))?;
+        let access = ForeignKeyAccess::new(constraint, table, parent, self.context.eval)?;
+        // Both tables are read at one snapshot, which shows the keys that this statement has built.
+        self.next_step_at_newest()?;
+        // Neighbouring rows often refer to the same key.
+        let (mut last, statement) = (Wanted::Nothing, self.statement());
+        let (eval, store) = (self.context.eval, &**self.context.manager.store());
+        let check = |references: &mut Vec<(Wanted, Row)>| {
+            let mut places = Vec::with_capacity(references.len());
+            for (wanted, row) in references.iter() {
+                let values = || access.referenced_values(row, eval);
+                places.push(match wanted {
+                    Wanted::Key(key) => Some(access.place(key, values, |_| Ok(self.catalog.clone()), eval)?),
+                    Wanted::Nothing | Wanted::Mixed | Wanted::Impossible => None,
+                });
+            }
+            if places.len() > 1 {
+                let mut keys = KeyBatch::default();
+                places.iter().flatten().for_each(|place| place.add_to(&mut keys));
+                statement.load(&keys)?;
+            }
+            for (place, (wanted, row)) in places.into_iter().zip(references.iter()) {
+                if !place.map_or(Ok(false), |place| place.exists_at(&statement))? {
+                    return Err(access.missing(row, *wanted == Wanted::Mixed, eval));
+                }
+            }
+            references.clear();
+            Ok(())
+        };
+        let (mut window, mut batch, mut references) = (Window::new(false), 1, Vec::new());
+        self.for_each_row(table, &constraint.columns, |_, row| {
+            let wanted = access.wanted(row, eval)?;
+            if wanted == Wanted::Nothing || wanted == last {
+                return Ok(());
+            }
+            if references.is_empty() {
+                batch = window.advance(store).unwrap_or(1);
+            }
+            last = wanted.clone();
+            references.push((wanted, row.to_vec()));
+            if references.len() < batch { Ok(()) } else { check(&mut references) }
+        })?;
+        check(&mut references)
+    }
+
+    /// The foreign keys that depend on an index.
+    fn references_by_index(&self, index: Oid) -> Vec<(Oid, Oid)> {
+        let tables = self.catalog.tables();
+        let keys = tables.flat_map(|table| table.foreign_keys.iter().map(move |key| (table.oid, key)));
+        let is_part =
+            |table: Oid, key: Oid| self.catalog.table(table).is_some_and(|table| table.attached_to(key).is_some());
+        keys.filter(|(table, key)| key.parent_index == index && !is_part(*table, key.oid))
+            .map(|(table, key)| (table, key.oid))
+            .collect()
+    }
+
+    /// Before the index of a key goes: foreign keys that need it stop that (2BP01) or, with CASCADE, go too.
+    pub fn release_index(&mut self, index: Oid, what: &str, cascade: bool) -> Result<()> {
+        let found = self.references_by_index(index);
+        let name = self.catalog.relation_by_oid(index).map_or(String::new(), |index| index.name().to_owned());
+        self.release(&found, what, &format!("index {name}"), cascade)
+    }
+
+    /// Foreign keys of other tables that refer to a column, by table and constraint.
+    pub fn references_to_column(&self, table: &Table, column: usize) -> Vec<(Oid, Oid)> {
+        let keys = self.catalog.references_to(table.oid).into_iter();
+        let goes_with_column = |child: Oid, own: &[usize]| child == table.oid && own.contains(&column);
+        keys.filter(|(child, key)| key.parent_columns.contains(&column) && !goes_with_column(child.oid, &key.columns))
+            .map(|(child, key)| (child.oid, key.oid))
+            .collect()
+    }
+
+    fn release(&mut self, found: &[(Oid, Oid)], what: &str, needed: &str, cascade: bool) -> Result<()> {
+        if found.is_empty() {
+            return Ok(());
+        }
+        if !cascade {
+            let lines = found.iter().map(|key| format!("{} depends on {needed}", self.describe_foreign_key(*key)));
+            let detail = lines.collect::<Vec<_>>().join("\n");
+            let message = format!("cannot drop {what} because other objects depend on it");
+            return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                .with_detail(detail)
+                .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
+        }
+        let lines = found.iter().map(|key| format!("drop cascades to {}", self.describe_foreign_key(*key)));
+        self.cascade_notice(&lines.collect::<Vec<_>>());
+        found.iter().try_for_each(|key| self.drop_foreign_key(key.0, key.1))
+    }
+
+    /// `constraint c_a_fkey on table c`.
+    pub fn describe_foreign_key(&self, (table, key): (Oid, Oid)) -> String {
+        let found =
+            self.catalog.table(table).and_then(|table| table.foreign_keys.iter().find(|known| known.oid == key));
+        let name = found.map_or("", |key| &key.name);
+        format!("constraint {name} on table {}", self.shown_name(table))
+    }
+
+    /// Takes a foreign key out of its table.
+    pub fn drop_foreign_key(&mut self, table: Oid, key: Oid) -> Result<()> {
+        self.lock(table, TableLockMode::AccessExclusive)?;
+        self.refresh()?;
+        self.lock_parts(table, key)?
+            .into_iter()
+            .try_for_each(|(partition, part)| self.drop_foreign_key(partition, part))?;
+        let Some(found) = self.catalog.table(table) else { return Ok(()) };
+        let mut table = Table::clone(found);
+        table.foreign_keys.retain(|known| known.oid != key);
+        self.delete_comments(class::CONSTRAINT, key)?;
+        self.put_table(table)
+    }
+}

@@ -1,0 +1,7 @@
+//! DDL of constraints.
+
+pub(crate) mod constraint;
+pub(crate) mod exclusion;
+pub(crate) mod foreign_key;
+pub(crate) mod invalidate;
+pub(crate) mod using_index;

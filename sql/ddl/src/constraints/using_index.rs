@@ -1,0 +1,81 @@
+//! `ADD CONSTRAINT … USING INDEX`: turns an index into a constraint.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::{Index, Relation, Table, class};
+use alluvium_syntax::ast::Constraint;
+
+use super::constraint::{ConstraintKind, NewConstraint, NewKey, deferral};
+use crate::transaction::{DdlTransaction, QualifiedName};
+
+/// `ADD [ CONSTRAINT name ] { UNIQUE | PRIMARY KEY } USING INDEX index`, on a locked table.
+pub(crate) fn add(
+    work: &mut DdlTransaction<'_>,
+    old: Arc<Table>,
+    written: &Constraint,
+    primary: bool,
+    index_name: &str,
+) -> Result<()> {
+    let schema = work.catalog.schema_name(old.schema).map(str::to_owned);
+    let found = work.find(&QualifiedName { schema, name: index_name.to_owned() })?;
+    let index = match found {
+        Some(Relation::Index(found)) if found.table.oid == old.oid => found.index,
+        Some(Relation::Index(found)) => {
+            let message = format!("index \"{}\" does not belong to table \"{}\"", found.name(), old.name);
+            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+        }
+        _ => None,
+    };
+    let Some(index) = index else {
+        let message = format!("index \"{index_name}\" does not exist");
+        return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
+    };
+    let refused = match () {
+        () if index.constraint => Some("is already associated with a constraint"),
+        () if !index.unique => Some("is not a unique index"),
+        () if !index.expressions.is_empty() => Some("contains expressions"),
+        () if index.predicate.is_some() => Some("is a partial index"),
+        () => None,
+    };
+    if let Some(reason) = refused {
+        let message = format!("index \"{}\" {reason}", index.name);
+        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+    }
+    let constraint = written.name.as_ref().map_or(&index.name, |name| &name.name).clone();
+    if constraint != index.name {
+        let message = format!(
+            "ALTER TABLE / ADD CONSTRAINT USING INDEX will rename index \"{}\" to \"{constraint}\"",
+            index.name
+        );
+        work.notice(SqlState::SUCCESSFUL_COMPLETION, message);
+    }
+    let mut table = Table::clone(&old);
+    let deferral = deferral(&written.attributes);
+    if primary || deferral.is_deferrable() {
+        // The index cannot serve: rows are stored by their primary key, and the entries of a deferrable key have another form.
+        let name = |at: &usize| old.columns[*at].name.clone();
+        let columns = index.columns.iter().map(|column| name(&column.column)).collect();
+        let key = NewKey {
+            columns,
+            include: index.include.iter().map(name).collect(),
+            deferral,
+            nulls_not_distinct: index.nulls_not_distinct && !primary,
+        };
+        work.context.transaction.drop_tree(index.tree())?;
+        work.delete_comments(class::RELATION, index.oid)?;
+        table.indexes.retain(|other| other.oid != index.oid);
+        work.put_table(table.clone())?;
+        let kind = if primary { ConstraintKind::PrimaryKey(key) } else { ConstraintKind::Unique(key) };
+        let constraint = NewConstraint { name: Some(constraint), kind };
+        return work.add_constraint(&Arc::new(table), constraint, false);
+    }
+    if constraint != index.name {
+        work.index_name(&old, Some(constraint.clone()), &[], "")?;
+    }
+    let constraint_oid = work.allocate_oid()?;
+    for found in table.indexes.iter_mut().filter(|found| found.oid == index.oid) {
+        *found = Arc::new(Index { name: constraint.clone(), constraint: true, constraint_oid, ..Index::clone(found) });
+    }
+    work.put_table(table)
+}

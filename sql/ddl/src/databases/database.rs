@@ -1,0 +1,314 @@
+//! Databases: CREATE, ALTER and DROP DATABASE.
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::persistence::object::{Object, ObjectKind};
+use alluvium_catalog::{Database, Locale, Schema, class};
+use alluvium_syntax::ast::{
+    AlterDatabase, CreateDatabase, DatabaseAction, DatabaseOption, DropDatabase, Literal, ObjectAction,
+};
+use alluvium_types::collation::locale;
+
+use crate::drop::missing;
+use crate::security::role::{connection_limit, note_option};
+use crate::transaction::DdlTransaction;
+
+/// Applies the options of CREATE or ALTER DATABASE. TEMPLATE is left to the caller.
+fn options(work: &DdlTransaction<'_>, options: &[DatabaseOption], database: &mut Database) -> Result<()> {
+    const ALTERABLE: &[&str] = &["allow_connections", "connection_limit", "is_template"];
+    const AT_CREATION: &[&str] = &[
+        "owner",
+        "template",
+        "encoding",
+        "locale",
+        "lc_collate",
+        "lc_ctype",
+        "locale_provider",
+        "icu_locale",
+        "builtin_locale",
+        "tablespace",
+        "strategy",
+        "collation_version",
+        "oid",
+    ];
+    let is_new = work.catalog.database(database.oid).is_none();
+    let text = |name: &str| {
+        options.iter().find(|option| option.name.name == name)?.value.as_ref().map(crate::tables::options::literal_text)
+    };
+    let uses_icu =
+        text("locale_provider").map_or(database.locale.icu.is_some(), |name| name.eq_ignore_ascii_case("icu"));
+    let mut given = Vec::new();
+    for option in options {
+        let name = &option.name.name;
+        let mut known = ALTERABLE.iter().chain(AT_CREATION.iter().filter(|_| is_new)).copied();
+        let Some(word) = known.find(|word| *word == name) else {
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, format!("option \"{name}\" not recognized")));
+        };
+        note_option(&mut given, word)?;
+        let Some(value) = &option.value else {
+            match word {
+                "allow_connections" => database.allow_connections = true,
+                "connection_limit" => database.connection_limit = -1,
+                "is_template" => database.template = false,
+                _ => {}
+            }
+            continue;
+        };
+        if word == "connection_limit" {
+            let Literal::Integer(limit) = value else {
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, "connection_limit requires an integer value"));
+            };
+            database.connection_limit = connection_limit(*limit)?;
+            continue;
+        }
+        let value = crate::tables::options::literal_text(value);
+        let truth = || match value.to_lowercase().as_str() {
+            "true" | "on" | "yes" | "1" => Ok(true),
+            "false" | "off" | "no" | "0" => Ok(false),
+            _ => {
+                let message = format!("{word} requires a Boolean value");
+                Err(SqlError::new(SqlState::SYNTAX_ERROR, message))
+            }
+        };
+        let plain = value.to_lowercase().replace('-', "");
+        match word {
+            "owner" => database.owner = work.role_named(&value)?.oid,
+            "allow_connections" => database.allow_connections = truth()?,
+            "is_template" => database.template = truth()?,
+            "template" => {}
+            "encoding" if matches!(plain.as_str(), "utf8" | "unicode" | "6") => {}
+            "tablespace" if value == "pg_default" => {}
+            "tablespace" => return Err(crate::tables::options::undefined_tablespace(&value)),
+            "locale_provider" if matches!(plain.as_str(), "libc" | "builtin" | "icu") => {}
+            "icu_locale" => {}
+            // An index records the version of its own keys.
+            "collation_version" => {}
+            // Both strategies give the same database.
+            "strategy" if matches!(plain.as_str(), "wal_log" | "file_copy") => {}
+            // It names ICU's locale, which the C library need not have.
+            "locale" if uses_icu && !locale::is_libc_name(&value) && !locale::is_bytewise(&value) => {}
+            "locale" | "builtin_locale" | "lc_collate" | "lc_ctype" => {
+                let name = locale(work, word, value)?;
+                let is_given = |other: &str| other != word && options.iter().any(|option| option.name.name == other);
+                if word != "lc_ctype" && !is_given("lc_collate") {
+                    database.locale.collate.clone_from(&name);
+                }
+                if word != "lc_collate" && !is_given("lc_ctype") {
+                    database.locale.ctype = name;
+                }
+            }
+            _ => return Err(SqlError::unsupported(format!("{} \"{value}\"", word.replace('_', " ")))),
+        }
+    }
+    let icu = text("icu_locale").or_else(|| text("locale")).or_else(|| database.locale.icu.take());
+    database.locale.icu = match icu {
+        None if uses_icu => {
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, "ICU locale must be specified"));
+        }
+        _ if !uses_icu && text("icu_locale").is_some() => {
+            let message = "ICU locale cannot be specified unless locale provider is ICU";
+            return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
+        }
+        icu => icu.filter(|_| uses_icu),
+    };
+    database.locale.rules().map(|_| ())
+}
+
+/// The locale that a database gets for the one that is asked for. A WARNING tells of every difference; 42809 for no locale's name.
+fn locale(work: &DdlTransaction<'_>, option: &str, name: String) -> Result<String> {
+    let option = option.to_uppercase();
+    let warn = |difference: &str| {
+        work.warning_of(SqlState::FEATURE_NOT_SUPPORTED, format!("{option} \"{name}\" {difference}"))
+    };
+    match name.to_lowercase().replace('-', "").as_str() {
+        "c" | "posix" if option != "LC_COLLATE" => {
+            warn("orders by bytes, but case and character classes follow Unicode")
+        }
+        "c" | "posix" | "c.utf8" => {}
+        _ if locale::is_libc_name(&name) => {}
+        // Another encoding, as in `English_United States.1252` from Windows.
+        _ if name.contains(['_', '-']) || name.is_empty() => {
+            warn("is not supported: the database uses C.UTF-8 and orders text by bytes");
+            return Ok(Locale::default().collate);
+        }
+        _ => return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("invalid locale name: \"{name}\""))),
+    }
+    Ok(name)
+}
+
+/// The database that a new one is a copy of, locked; `None` for `template0`, which stands for an empty one.
+fn template(work: &mut DdlTransaction<'_>, options: &[DatabaseOption]) -> Result<Option<Database>> {
+    let named = options.iter().find(|option| option.name.name == "template").and_then(|option| option.value.as_ref());
+    let oid = match named.map(crate::tables::options::literal_text) {
+        // By name, because it may have been created again with another locale.
+        None => match work.catalog.database_by_name("template1") {
+            Some(found) => found.oid,
+            None => return Ok(None),
+        },
+        Some(name) => match work.catalog.database_by_name(&name) {
+            Some(found) => found.oid,
+            None if name == "template0" => return Ok(None),
+            None => {
+                let message = format!("template database \"{name}\" does not exist");
+                return Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, message));
+            }
+        },
+    };
+    work.lock(oid, TableLockMode::Share)?;
+    work.refresh()?;
+    let dropped = || SqlError::new(SqlState::INVALID_CATALOG_NAME, "the template database was concurrently dropped");
+    let found = work.catalog.database(oid).ok_or_else(dropped)?;
+    if !found.template && !work.catalog.acts_as(work.context.role, found.owner) {
+        let message = format!("permission denied to copy database \"{}\"", found.name);
+        return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+    }
+    Ok(Some(Database::clone(found)))
+}
+
+/// 55006 unless the sessions in a database end within a few seconds. `force` terminates them.
+pub(crate) fn require_unused(work: &DdlTransaction<'_>, database: &Database, force: bool) -> Result<()> {
+    let sessions = match work.context.eval.session.vacate_database(database.oid, force)? {
+        0 => return Ok(()),
+        1 => "is 1 other session".to_owned(),
+        others => format!("are {others} other sessions"),
+    };
+    let message = format!("database \"{}\" is being accessed by other users", database.name);
+    Err(SqlError::new(SqlState::OBJECT_IN_USE, message).with_detail(format!("There {sessions} using the database.")))
+}
+
+/// CREATE DATABASE.
+pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateDatabase) -> Result<()> {
+    let name = statement.name.name.clone();
+    work.require_superuser_or(|role| role.create_db, "permission denied to create database")?;
+    work.lock_name(0, &format!("database {name}"))?;
+    if work.catalog.database_by_name(&name).is_some() {
+        return Err(duplicate(&name));
+    }
+    let mut database = Database::new(work.allocate_oid()?, name, work.context.role);
+    let template = template(work, &statement.options)?;
+    if let Some(template) = &template {
+        database.locale = template.locale.clone();
+    }
+    options(work, &statement.options, &mut database)?;
+    work.require_new_owner(database.owner, 0)?;
+    if let Some(template) = &template {
+        require_template_locale(work, template, &database.locale)?;
+    }
+    match template {
+        Some(template) => database.shares_oids = super::template::copy(work, &template, database.oid)?,
+        None => work.put_in(database.oid, Object::Schema(Schema::public()))?,
+    }
+    work.put(Object::Database(database))
+}
+
+/// 22023 if a copy would compare text otherwise than the tables and types of its template were made for.
+fn require_template_locale(work: &DdlTransaction<'_>, template: &Database, new: &Locale) -> Result<()> {
+    let inside = work.context.manager.committed(template.oid)?;
+    if new.rules()? == template.locale.rules()?
+        || inside.tables().next().is_none() && inside.custom_types().next().is_none()
+    {
+        return Ok(());
+    }
+    let name = |locale: &Locale| locale.icu.clone().unwrap_or_else(|| locale.collate.clone());
+    let (new, old) = (name(new), name(&template.locale));
+    let message = format!("new collation ({new}) is incompatible with the collation of the template database ({old})");
+    Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
+        .with_hint("Use the same collation as in the template database, or use template0 as template."))
+}
+
+fn duplicate(name: &str) -> SqlError {
+    SqlError::new(SqlState::DUPLICATE_DATABASE, format!("database \"{name}\" already exists"))
+}
+
+fn lock(work: &mut DdlTransaction<'_>, name: &str) -> Result<Option<Database>> {
+    let Some(oid) = work.catalog.database_by_name(name).map(|database| database.oid) else { return Ok(None) };
+    work.lock(oid, TableLockMode::AccessExclusive)?;
+    work.refresh()?;
+    let found = work.catalog.database(oid).map(|database| Database::clone(database));
+    if let Some(database) = &found {
+        work.require_owner(database.owner, "database", name)?;
+    }
+    Ok(found)
+}
+
+fn undefined(name: &str) -> SqlError {
+    SqlError::new(SqlState::INVALID_CATALOG_NAME, format!("database \"{name}\" does not exist"))
+}
+
+/// ALTER DATABASE … RENAME TO and OWNER TO.
+pub(crate) fn alter_object(work: &mut DdlTransaction<'_>, name: &str, action: &ObjectAction) -> Result<()> {
+    let database = lock(work, name)?.ok_or_else(|| undefined(name))?;
+    match action {
+        ObjectAction::Rename(to) => {
+            work.require_superuser_or(|role| role.create_db, "permission denied to rename database")?;
+            if database.oid == work.context.database {
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "current database cannot be renamed"));
+            }
+            work.lock_name(0, &format!("database {}", to.name))?;
+            if work.catalog.database_by_name(&to.name).is_some() {
+                return Err(duplicate(&to.name));
+            }
+            require_unused(work, &database, false)?;
+            work.put(Object::Database(Database { name: to.name.clone(), ..database }))
+        }
+        ObjectAction::Owner(role) => {
+            let owner = work.role(role)?.oid;
+            work.require_new_owner(owner, 0)?;
+            work.require_superuser_or(|role| role.create_db, "permission denied to change owner of database")?;
+            work.give_database(&database, owner)
+        }
+        other => Err(SqlError::internal(format!("unexpected action for a database: {other:?}"))),
+    }
+}
+
+/// The other forms of ALTER DATABASE.
+pub(crate) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterDatabase) -> Result<()> {
+    let name = &statement.name.name;
+    let mut database = lock(work, name)?.ok_or_else(|| undefined(name))?;
+    match &statement.action {
+        DatabaseAction::SetTablespace(_) => return Err(SqlError::unsupported("ALTER DATABASE … SET TABLESPACE")),
+        DatabaseAction::Setting(clause) => super::stored_settings::change(work, &mut database.settings, clause)?,
+        DatabaseAction::RefreshCollationVersion => {
+            work.notice(SqlState::SUCCESSFUL_COMPLETION, "version has not changed")
+        }
+        DatabaseAction::Options(given) => {
+            options(work, given, &mut database)?;
+            if !database.allow_connections && database.oid == work.context.database {
+                let message = "cannot disallow connections for current database";
+                return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+            }
+        }
+    }
+    work.put(Object::Database(database))
+}
+
+/// DROP DATABASE with everything in it.
+pub(crate) fn drop(work: &mut DdlTransaction<'_>, statement: &DropDatabase) -> Result<()> {
+    let name = &statement.name.name;
+    let Some(database) = lock(work, name)? else {
+        return missing(work, statement.if_exists, SqlState::INVALID_CATALOG_NAME, "database", name);
+    };
+    if database.oid == work.context.database {
+        return Err(SqlError::new(SqlState::OBJECT_IN_USE, "cannot drop the currently open database"));
+    }
+    if database.template {
+        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, "cannot drop a template database"));
+    }
+    require_unused(work, &database, statement.force)?;
+    let inside = work.context.manager.committed(database.oid)?;
+    let transaction = work.context.transaction;
+    for table in inside.tables() {
+        table.trees().try_for_each(|tree| transaction.drop_tree(tree))?;
+    }
+    for sequence in inside.sequences() {
+        work.statement().delete(inside.counters(), &alluvium_catalog::relations::sequence::key(sequence))?;
+    }
+    work.forget_defaults_where(|defaults| defaults.database == database.oid)?;
+    work.next_step_at_newest()?;
+    for (key, _) in super::template::catalog_rows(work, database.oid)? {
+        work.delete_key(key)?;
+    }
+    work.delete_comments(class::DATABASE, database.oid)?;
+    work.delete(ObjectKind::Database, database.oid)?;
+    Ok(())
+}

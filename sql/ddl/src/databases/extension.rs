@@ -1,0 +1,121 @@
+//! CREATE, ALTER and DROP EXTENSION. The objects of an extension are compiled in, and its row in the catalog makes them exist.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::persistence::object::Object;
+use alluvium_catalog::{Extension, Oid, PG_CATALOG_OID, Privilege, class};
+use alluvium_syntax::ast::{AlterExtension, CreateExtension, ExtensionAction};
+use alluvium_types::functions::extensions::EXTENSIONS;
+use alluvium_types::text_search::objects::TextSearchObject;
+
+use crate::drop::Target;
+use crate::transaction::{DdlTransaction, QualifiedName};
+
+/// Name space of extensions for name locks: no schema has this OID.
+const EXTENSION_SPACE: Oid = 2;
+
+/// An extension by name, or 42704.
+pub(crate) fn find(work: &DdlTransaction<'_>, name: &str) -> Result<Arc<Extension>> {
+    let found = work.catalog.extension_named(name).cloned();
+    found.ok_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, format!("extension \"{name}\" does not exist")))
+}
+
+/// CREATE EXTENSION. No extension requires another, so CASCADE has nothing to add.
+pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateExtension) -> Result<()> {
+    let name = statement.name.name.clone();
+    work.lock_name(EXTENSION_SPACE, &name)?;
+    if find(work, &name).is_ok() {
+        let message = format!("extension \"{name}\" already exists");
+        if statement.if_not_exists {
+            work.notice(SqlState::DUPLICATE_OBJECT, message + ", skipping");
+            return Ok(());
+        }
+        return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
+    }
+    let Some(available) = EXTENSIONS.iter().find(|available| available.name == name) else {
+        let names: Vec<_> = EXTENSIONS.iter().map(|available| available.name).collect();
+        let message = format!("extension \"{name}\" is not available");
+        let hint = format!("The available extensions are {}; others cannot be added.", names.join(", "));
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_hint(hint));
+    };
+    if let Some(version) = statement.version.as_deref().filter(|version| *version != available.version) {
+        let message =
+            format!("extension \"{name}\" has no installation script nor update path for version \"{version}\"");
+        return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+    }
+    let database = work.catalog.database(work.context.database);
+    let may_create =
+        database.is_some_and(|found| work.catalog.has_database_privilege(work.context.role, found, Privilege::Create));
+    let refusal = format!("permission denied to create extension \"{name}\"");
+    work.require_superuser_or(|_| may_create && available.is_trusted(), &refusal)?;
+    let schema = match &statement.schema {
+        Some(schema) => work.schema(&schema.name)?,
+        None if name == "plpgsql" => PG_CATALOG_OID,
+        None => work.creation_schema(&QualifiedName { schema: None, name: name.clone() })?,
+    };
+    let (oid, owner, version) = (work.allocate_oid()?, work.context.role, available.version.to_owned());
+    let extension = Extension { oid, name, owner, schema, version };
+    if extension.name == "unaccent" {
+        crate::text_search::create_unaccent(work, &extension)?;
+    }
+    work.put(Object::Comment { class: class::EXTENSION, object: oid, sub: 0, text: available.comment.to_owned() })?;
+    work.put(Object::Extension(extension))
+}
+
+/// An extension of the current role, locked.
+fn lock_own(work: &mut DdlTransaction<'_>, name: &str) -> Result<Arc<Extension>> {
+    work.lock_name(EXTENSION_SPACE, name)?;
+    let found = find(work, name)?;
+    work.require_owner(found.owner, "extension", name)?;
+    Ok(found)
+}
+
+/// ALTER EXTENSION … UPDATE. Each extension has one version.
+pub(crate) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterExtension) -> Result<()> {
+    let ExtensionAction::Update(wanted) = &statement.action else {
+        return Err(SqlError::unsupported("changing the members of an extension"));
+    };
+    let found = lock_own(work, &statement.name.name)?;
+    let Extension { name, version, .. } = &*found;
+    if let Some(wanted) = wanted.as_ref().filter(|wanted| *wanted != version) {
+        let message =
+            format!("extension \"{name}\" has no update path from version \"{version}\" to version \"{wanted}\"");
+        return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+    }
+    work.notice(
+        SqlState::SUCCESSFUL_COMPLETION,
+        format!("version \"{version}\" of extension \"{name}\" is already installed"),
+    );
+    Ok(())
+}
+
+/// ALTER EXTENSION … SET SCHEMA.
+pub(crate) fn set_schema(work: &mut DdlTransaction<'_>, name: &str, schema: &str) -> Result<()> {
+    let found = lock_own(work, name)?;
+    if name == "plpgsql" {
+        return Err(SqlError::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            "extension \"plpgsql\" does not support SET SCHEMA",
+        ));
+    }
+    let schema = work.creation_schema(&QualifiedName { schema: Some(schema.to_owned()), name: name.to_owned() })?;
+    let moves = |object: &&Arc<TextSearchObject>| object.extension == Some(found.oid) && object.schema != schema;
+    for member in work.catalog.text_search_objects().filter(moves).cloned().collect::<Vec<_>>() {
+        work.put_under_new_name(TextSearchObject { schema, ..TextSearchObject::clone(&member) })?;
+    }
+    work.put(Object::Extension(Extension { schema, ..Extension::clone(&found) }))
+}
+
+/// The extension that DROP EXTENSION names, locked.
+pub(crate) fn find_root(work: &mut DdlTransaction<'_>, name: &str, if_exists: bool) -> Result<Option<Target>> {
+    work.lock_name(EXTENSION_SPACE, name)?;
+    let Ok(found) = find(work, name) else {
+        return crate::drop::missing(work, if_exists, SqlState::UNDEFINED_OBJECT, "extension", name).map(|()| None);
+    };
+    if name == "plpgsql" {
+        return Err(SqlError::unsupported("dropping the built-in extension \"plpgsql\""));
+    }
+    work.require_owner(found.owner, "extension", name)?;
+    Ok(Some(Target::Extension(found.oid)))
+}

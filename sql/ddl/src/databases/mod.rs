@@ -1,0 +1,7 @@
+//! DDL of databases, schemas and extensions.
+
+pub(crate) mod database;
+pub(crate) mod extension;
+pub(crate) mod schema;
+pub(crate) mod stored_settings;
+pub(crate) mod template;

@@ -1,0 +1,60 @@
+//! The SET and RESET clauses of ALTER ROLE and ALTER DATABASE: defaults of new sessions.
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_settings::{AS_OF, Definition, Scope, Settings, assignment};
+use alluvium_syntax::ast::{OptionValue, SettingClause, SettingValue};
+
+use crate::transaction::DdlTransaction;
+
+/// Most bytes of the names and values of one list. Each new session copies those of its role and database.
+const MAX_BYTES: usize = 256 << 10;
+/// Most settings of one list.
+const MAX_ENTRIES: usize = 500;
+
+/// Applies the clause to a stored list. Names, values and privileges are checked as SET checks them.
+pub(crate) fn change(
+    work: &DdlTransaction<'_>,
+    stored: &mut Vec<(String, String)>,
+    clause: &SettingClause,
+) -> Result<()> {
+    alluvium_base::supervision::poll()?;
+    let is_superuser = work.current_role()?.superuser;
+    let (name, value) = match clause.clone() {
+        SettingClause::ResetAll => {
+            // A role must not shed the logging that a superuser has imposed on it.
+            stored.retain(|(name, _)| assignment::require_privilege(name, is_superuser).is_err());
+            return Ok(());
+        }
+        SettingClause::Reset(name) | SettingClause::Set { name, value: SettingValue::Default } => (name, None),
+        SettingClause::Set { name, value: SettingValue::Current } => {
+            let value = work.context.eval.session.system_information().setting(&name)?;
+            (name, Some(value))
+        }
+        SettingClause::Set { name, value: SettingValue::List(values) } => {
+            let value = assignment::join_arguments(&name, &values.iter().map(OptionValue::text).collect::<Vec<_>>())?;
+            (name, Some(value))
+        }
+    };
+    assignment::require_privilege(&name, is_superuser)?;
+    let Some(value) = value else {
+        stored.retain(|(known, _)| !known.eq_ignore_ascii_case(&name));
+        return Ok(());
+    };
+    // It would make the sessions of other roles, and their dumps, read the past without having asked for it.
+    if name.eq_ignore_ascii_case(AS_OF) {
+        return Err(SqlError::unsupported(format!("storing {AS_OF} with a database, role or function")));
+    }
+    Settings::default().set(&name, &value, Scope::Startup)?;
+    let name = Definition::find(&name).map_or(name, |definition| definition.name.to_owned());
+    match stored.iter_mut().find(|(known, _)| known.eq_ignore_ascii_case(&name)) {
+        Some(entry) => *entry = (name, value),
+        None => stored.push((name, value)),
+    }
+    if stored.len() > MAX_ENTRIES
+        || stored.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>() > MAX_BYTES
+    {
+        let message = format!("stored settings exceed the limit of {MAX_ENTRIES} entries or {MAX_BYTES} bytes");
+        return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+    }
+    Ok(())
+}

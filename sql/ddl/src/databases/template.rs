@@ -1,0 +1,108 @@
+//! Copying a template database. Objects keep their OIDs, as in PostgreSQL; tables get new trees, and sequences a new state.
+//!
+//! Catalog rows and trees are read at one snapshot, so the template's sessions may go on writing.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError};
+use alluvium_base::store::{BulkPush, Direction, KeyRange};
+use alluvium_catalog::persistence::object::{Object, ObjectKey, decode_row};
+use alluvium_catalog::{Database, DefaultPrivileges, FIRST_USER_OID, Oid, Role, Sequence, Table};
+use alluvium_storage::TreeId;
+
+use crate::transaction::DdlTransaction;
+
+/// The catalog rows of a database at the current step.
+pub(crate) fn catalog_rows(work: &DdlTransaction<'_>, database: Oid) -> Result<Vec<(ObjectKey, Vec<u8>)>> {
+    let (statement, mut rows) = (work.statement(), Vec::new());
+    // A key begins with the kind of its row, and then the database.
+    for kind in 0..=u8::MAX {
+        let range = KeyRange::prefix([&[kind][..], &database.to_be_bytes()].concat().into());
+        let mut cursor = statement.scan(work.context.manager.store().catalog_tree(), range, Direction::Forward)?;
+        while cursor.advance()? {
+            statement.interrupt().check()?;
+            rows.push((ObjectKey::decode(cursor.key())?, cursor.value().to_vec()));
+        }
+    }
+    Ok(rows)
+}
+
+/// Copies all objects of a template into a new database. Returns whether any has an OID of the user's range.
+pub(crate) fn copy(work: &mut DdlTransaction<'_>, template: &Database, database: Oid) -> Result<bool> {
+    let has_temporary = |work: &DdlTransaction<'_>| {
+        let catalog = work.context.manager.committed(template.oid)?;
+        Ok::<_, SqlError>(catalog.schemas().any(|schema| catalog.is_temporary(schema.oid)))
+    };
+    if has_temporary(work)? {
+        super::database::require_unused(work, template, false)?;
+        if has_temporary(work)? {
+            return Err(SqlError::unsupported("copying a database in which this session has temporary objects"));
+        }
+    }
+    work.next_step_at_newest()?;
+    let rows = catalog_rows(work, template.oid)?;
+    for (key, value) in &rows {
+        let mut object = decode_row(*key, value)?;
+        match &mut object {
+            Object::Table(table) => copy_trees(work, table)?,
+            Object::Sequence(sequence) => copy_position(work, sequence)?,
+            _ => {}
+        }
+        work.put_in(database, object)?;
+    }
+    let is_of_template = |defaults: &&DefaultPrivileges| defaults.database == template.oid;
+    let roles =
+        work.catalog.roles().filter(|role| role.default_privileges.iter().any(|defaults| is_of_template(&defaults)));
+    for oid in roles.map(|role| role.oid).collect::<Vec<_>>() {
+        work.lock(oid, alluvium_base::store::TableLockMode::AccessExclusive)?;
+        work.refresh()?;
+        let Some(role) = work.catalog.role(oid).cloned() else { continue };
+        let mut changed = Role::clone(&role);
+        let copies = role.default_privileges.iter().filter(is_of_template);
+        changed.default_privileges.extend(copies.map(|defaults| DefaultPrivileges { database, ..defaults.clone() }));
+        work.put(Object::Role(changed))?;
+    }
+    Ok(rows.iter().any(|(key, _)| key.oid >= FIRST_USER_OID))
+}
+
+fn copy_trees(work: &DdlTransaction<'_>, table: &mut Table) -> Result<()> {
+    table.tree = copy_tree(work, table.tree, table.primary_key.is_none())?;
+    table.long_values = table.long_values.map(|tree| copy_tree(work, tree, true)).transpose()?;
+    for index in &mut table.indexes {
+        Arc::make_mut(index).tree = copy_tree(work, index.tree(), false)?.0.0;
+    }
+    Ok(())
+}
+
+/// A new tree with the same entries. `is_numbered`: its keys are row ids, which go on after the last.
+fn copy_tree(work: &DdlTransaction<'_>, from: TreeId, is_numbered: bool) -> Result<TreeId> {
+    let (statement, tree) = (work.statement(), work.context.transaction.create_tree()?);
+    let mut cursor = statement.scan(from, KeyRange::ALL, Direction::Forward)?;
+    if !cursor.advance()? {
+        return Ok(tree);
+    }
+    let mut loader = work.context.transaction.bulk_load(tree)?;
+    let last_id = loop {
+        statement.interrupt().check()?;
+        if loader.push(cursor.key(), cursor.value())? == BulkPush::OutOfOrder {
+            return Err(SqlError::internal("the keys of a template's tree are out of order"));
+        }
+        let id = cursor.key().try_into().map(u64::from_be_bytes).ok();
+        if !cursor.advance()? {
+            break id;
+        }
+    };
+    loader.finish()?;
+    if let Some(last_id) = last_id.filter(|_| is_numbered) {
+        work.context.row_ids.raise(&**work.context.manager.store(), tree, last_id + 1);
+    }
+    Ok(tree)
+}
+
+fn copy_position(work: &DdlTransaction<'_>, sequence: &mut Sequence) -> Result<()> {
+    let (store, sequences, counters) =
+        (&**work.context.manager.store(), work.context.manager.sequences(), work.catalog.counters());
+    let position = sequences.position(store, counters, sequence)?;
+    sequence.state = u64::from(work.allocate_oid()?);
+    sequences.prepare(store, counters, sequence, position)
+}

@@ -1,0 +1,293 @@
+//! Index builds and table rewrites: filling new trees from a table's rows.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{BulkPush, Direction, KeyRange, Statement};
+use alluvium_catalog::relations::progress::Phase;
+use alluvium_catalog::{Index, Table};
+use alluvium_executor::entry_sorter::EntrySorter;
+use alluvium_executor::table::{
+    ColumnDecoder, IndexAccess, LoadingLongValues, LongValueLoader, LongValues, RowCodec, RunContext, TableAccess,
+    UniqueKey, WriteContext,
+};
+use alluvium_planner::stored::index_reads;
+use alluvium_storage::TreeId;
+use alluvium_storage::row::RowEncoder;
+use alluvium_types::{Datum, Row};
+
+use crate::transaction::DdlTransaction;
+
+/// Takes a row's key, its columns and, where it is to stay so, how it is stored.
+pub type EachRow<'a> = &'a mut dyn FnMut(&[u8], &Row, Option<&[u8]>) -> Result<()>;
+
+impl DdlTransaction<'_> {
+    pub fn write_context<'a>(&'a self, statement: &'a Statement) -> WriteContext<'a> {
+        WriteContext {
+            statement,
+            store: &**self.context.manager.store(),
+            row_ids: self.context.row_ids,
+            eval: self.context.eval,
+        }
+    }
+
+    /// Every row of a table with its key. Only the columns at `columns` are read, the others are NULL. The step
+    /// must be at the newest snapshot.
+    pub fn for_each_row(
+        &self,
+        table: &Table,
+        columns: &[usize],
+        mut visit: impl FnMut(&[u8], &Row) -> Result<()>,
+    ) -> Result<()> {
+        let decoders = RowCodec::new(table).decoders(columns, &[]);
+        self.for_each_decoded(table, &decoders, &mut |key, row, _| visit(key, row))
+    }
+
+    /// Every row of a table: its key, the columns that `decoders` read, and as it is stored.
+    pub fn for_each_decoded(&self, table: &Table, decoders: &[ColumnDecoder], visit: EachRow<'_>) -> Result<()> {
+        let statement = self.statement();
+        let codec = RowCodec::new(table);
+        let mut cursor = statement.scan(table.tree, KeyRange::ALL, Direction::Forward)?;
+        let mut row: Row = vec![Datum::Null; table.columns.len()];
+        while cursor.advance()? {
+            statement.interrupt().check()?;
+            let reader = codec.reader(cursor.value())?;
+            for decoder in decoders {
+                row[decoder.column] = decoder.read(&reader, &statement)?;
+            }
+            visit(cursor.key(), &row, Some(cursor.value()))?;
+        }
+        Ok(())
+    }
+
+    fn run_context<'a>(&'a self, statement: &'a Statement, table: &'a Table) -> RunContext<'a> {
+        RunContext {
+            statement,
+            table,
+            work_mem_bytes: self.context.work_mem_bytes,
+            spill_space: &self.context.spill_space,
+            eval: self.context.eval,
+            on_entry: &|| Ok(()),
+        }
+    }
+
+    fn sorter(&self) -> EntrySorter {
+        EntrySorter::new(self.context.work_mem_bytes, &self.context.spill_space)
+    }
+
+    /// Runs something that evaluates an index. Its user-defined functions get the rights of the table's owner, and not those
+    /// of the role that maintains the table.
+    pub fn for_index(&self, table: &Table, index: &Index, run: &mut dyn FnMut() -> Result<()>) -> Result<()> {
+        // Any expression may reach one, through the check of a domain for example.
+        if index.definitions().next().is_some() { self.context.eval.session.as_owner(table.owner, run) } else { run() }
+    }
+
+    /// Fills an index's tree, which this transaction has made, from the rows of the present step.
+    pub fn build_index(&self, table: &Arc<Table>, index: &Arc<Index>) -> Result<()> {
+        self.for_index(table, index, &mut || self.fill_index(table, index))
+    }
+
+    fn fill_index(&self, table: &Arc<Table>, index: &Arc<Index>) -> Result<()> {
+        let mut builder = IndexBuilder::new(self, table, index);
+        let columns: Vec<usize> =
+            (0..table.columns.len()).filter(|column| index_reads(index, table, *column, self.context.eval)).collect();
+        let mut done = 0;
+        self.report_phase(Phase::Scanning);
+        self.for_each_row(table, &columns, |key, row| {
+            self.report_row(&mut done);
+            builder.add(key, row)
+        })?;
+        self.report_phase(Phase::Loading);
+        builder.finish(self, table)
+    }
+
+    /// Builds an index of a table whose writers are locked out, and returns it with its new tree.
+    pub fn build_locked(&self, table: &Arc<Table>, index: Index) -> Result<Arc<Index>> {
+        let index = Arc::new(Index { tree: self.context.transaction.create_tree()?.0.0, ..index });
+        self.next_step_at_newest()?;
+        self.build_index(table, &index)?;
+        Ok(index)
+    }
+
+    /// [`DdlTransaction::build_index`] for a constraint. That of a deferrable one takes any rows: they are looked at afterwards.
+    pub fn build_constraint_index(&self, table: &Arc<Table>, index: &Arc<Index>) -> Result<()> {
+        self.build_index(table, index)?;
+        self.validate_deferrable(table, index)
+    }
+
+    /// 55006 while a deferred UNIQUE or PRIMARY KEY constraint is violated: its pending checks name keys as they are stored now.
+    pub fn refuse_pending_duplicates(&self, table: &Table) -> Result<()> {
+        for index in table.indexes.iter().filter(|index| index.deferral.is_deferrable()) {
+            if self.first_violation(table, index)?.is_some() {
+                let message = format!("cannot ALTER TABLE \"{}\" because it has pending trigger events", table.name);
+                return Err(SqlError::new(SqlState::OBJECT_IN_USE, message));
+            }
+        }
+        Ok(())
+    }
+
+    /// 23505 or 23P01 if the rows violate the constraint of a new index that accepts any rows.
+    pub fn validate_deferrable(&self, table: &Table, index: &Arc<Index>) -> Result<()> {
+        if !index.is_checked_later() {
+            return Ok(());
+        }
+        self.next_step_at_newest()?;
+        self.first_violation(table, index)?.map_or(Ok(()), Err)
+    }
+
+    fn first_violation(&self, table: &Table, index: &Arc<Index>) -> Result<Option<SqlError>> {
+        let mut violation = None;
+        self.for_index(table, index, &mut || self.find_violation(table, index).map(|found| violation = found))?;
+        Ok(violation)
+    }
+
+    fn find_violation(&self, table: &Table, index: &Arc<Index>) -> Result<Option<SqlError>> {
+        let (statement, eval) = (self.statement(), self.context.eval);
+        let context = self.run_context(&statement, table);
+        if index.is_exclusion() {
+            return alluvium_executor::table::Exclusion::new(table, index, eval)?.first_violation(&context, eval);
+        }
+        let access = IndexAccess::new(table, index, eval);
+        let values = access.find_duplicate(&context, KeyRange::ALL)?;
+        Ok(values.map(|values| self.not_unique(access.violation(table, &values, eval), &index.name)))
+    }
+
+    /// Writes rows of `old` into the trees of `new`, which this transaction has made and which are empty.
+    /// `source` gives every row of `old`, with its old key and its new values, in the order of the old keys, and as it is
+    /// stored if it may stay so: then long values need not be read. Gives up at the first duplicate key.
+    pub fn rewrite(&self, old: &Table, new: &Arc<Table>, source: impl FnOnce(EachRow<'_>) -> Result<()>) -> Result<()> {
+        let access = TableAccess::new(new, self.context.eval);
+        let mut indexes: Vec<_> = new.indexes.iter().map(|index| IndexBuilder::new(self, new, index)).collect();
+        // Rows come by their old key. They go by row id, or by a primary key in whatever order that has.
+        let sorted = old.primary_key.is_none() && new.primary_key.is_none();
+        let mut sorter = self.sorter();
+        let mut loader = if sorted { Some(self.context.transaction.bulk_load(new.tree)?) } else { None };
+        let (mut encoder, mut key, mut value) = (RowEncoder::new(), Vec::new(), Vec::new());
+        // The greatest row id used.
+        let mut last_id = 0u64;
+        let mut long_values = LongValueLoader::default();
+        source(&mut |old_key, row, stored| {
+            alluvium_executor::table::check_not_null(new, row, self.context.eval)?;
+            key.clear();
+            value.clear();
+            if !access.primary_key(row, &mut key)? {
+                last_id = match old_key.try_into() {
+                    Ok(id) if sorted => u64::from_be_bytes(id),
+                    _ => last_id + 1,
+                };
+                key.extend_from_slice(&last_id.to_be_bytes());
+            }
+            match stored {
+                Some(stored) => value.extend_from_slice(stored),
+                None => {
+                    let statement = self.statement();
+                    let mut sink =
+                        LoadingLongValues { loader: &mut long_values, context: self.write_context(&statement) };
+                    access.codec().encode(row, &LongValues::default(), &mut sink, &mut encoder, &mut value)?;
+                }
+            }
+            match &mut loader {
+                Some(loader) => _ = loader.push(&key, &value)?,
+                None => sorter.push(&key, &value)?,
+            }
+            let mut each = indexes.iter_mut().zip(&new.indexes);
+            each.try_for_each(|(builder, index)| self.for_index(new, index, &mut || builder.add(&key, row)))
+        })?;
+        long_values.finish()?;
+        if new.primary_key.is_none() {
+            self.context.row_ids.raise(&**self.context.manager.store(), new.tree, last_id + 1);
+        }
+        match loader {
+            Some(loader) => loader.finish()?,
+            None => {
+                let key_of = |value: &[u8]| {
+                    let primary = new.primary_key.as_ref().expect("only a primary key can have duplicates");
+                    let mut row = Row::new();
+                    access.codec().decode_all(value, &self.statement(), &mut row)?;
+                    let violation = access.duplicate(UniqueKey::Primary, &row, self.context.eval);
+                    Ok(self.not_unique(violation, &primary.name))
+                };
+                self.load(new.tree, sorter, |_, value| key_of(value))?;
+            }
+        }
+        indexes.into_iter().try_for_each(|index| index.finish_from_rows(self, new))
+    }
+
+    /// Loads sorted entries into a tree; `duplicate` makes the error for two equal keys.
+    fn load(
+        &self,
+        tree: TreeId,
+        sorter: EntrySorter,
+        duplicate: impl Fn(&[u8], &[u8]) -> Result<SqlError>,
+    ) -> Result<()> {
+        let mut loader = self.context.transaction.bulk_load(tree)?;
+        let mut done = 0;
+        sorter.finish(|key, value| {
+            self.report_row(&mut done);
+            self.context.transaction.interrupt().check()?;
+            match loader.push(key, value)? {
+                BulkPush::Added => Ok(()),
+                BulkPush::OutOfOrder => Err(duplicate(key, value)?),
+            }
+        })?;
+        loader.finish()
+    }
+
+    /// 23505 of an index that cannot be built, from the one of a row that would be inserted.
+    pub fn not_unique(&self, violation: SqlError, index: &str) -> SqlError {
+        let fields = violation.fields();
+        let detail = fields.detail.clone().unwrap_or_default().replace(" already exists.", " is duplicated.");
+        let message = format!("could not create unique index \"{index}\"");
+        let error = SqlError::new(SqlState::UNIQUE_VIOLATION, message).with_detail(detail).with_constraint(index);
+        match (fields.schema_oid, &fields.table) {
+            (Some(schema), Some(table)) => error.of_table(schema, table),
+            _ => error,
+        }
+    }
+}
+
+/// Entries of an index being built.
+struct IndexBuilder {
+    eval: Arc<alluvium_types::functions::EvalContext>,
+    access: IndexAccess,
+    sorter: EntrySorter,
+    entry: Vec<u8>,
+}
+
+impl IndexBuilder {
+    fn new(work: &DdlTransaction<'_>, table: &Table, index: &Arc<Index>) -> Self {
+        let eval = Arc::clone(work.context.eval);
+        Self { access: IndexAccess::new(table, index, &eval), eval, sorter: work.sorter(), entry: Vec::new() }
+    }
+
+    fn add(&mut self, key: &[u8], row: &Row) -> Result<()> {
+        let sorter = &mut self.sorter;
+        self.access.for_each_entry(&self.eval, row, key, &mut self.entry, &mut |stands, entry| {
+            sorter.push(entry, if stands.holds_row_key() { key } else { &[] })
+        })
+    }
+
+    /// Of a table whose rows are where the snapshot has them.
+    fn finish(self, work: &DdlTransaction<'_>, table: &Arc<Table>) -> Result<()> {
+        let (access, codec) = (self.access, RowCodec::new(table));
+        work.load(access.tree(), self.sorter, |_, row_key| {
+            let mut row = Row::new();
+            match work.statement().get(table.tree, row_key)? {
+                Some(value) => codec.decode_all(&value, &work.statement(), &mut row)?,
+                None => return Err(SqlError::internal("an indexed row no longer exists")),
+            }
+            let values = access.values(work.context.eval, &row)?.unwrap_or_default();
+            Ok(work.not_unique(access.violation(table, &values, work.context.eval), &access.index().name))
+        })
+    }
+
+    /// Of a table just rewritten, whose rows this statement cannot read back: the message goes without values.
+    fn finish_from_rows(self, work: &DdlTransaction<'_>, table: &Arc<Table>) -> Result<()> {
+        let name = self.access.index().name.clone();
+        work.load(self.access.tree(), self.sorter, |_, _| {
+            Ok(SqlError::new(SqlState::UNIQUE_VIOLATION, format!("could not create unique index \"{name}\""))
+                .of_table(table.schema, &table.name)
+                .with_constraint(name.clone()))
+        })
+    }
+}

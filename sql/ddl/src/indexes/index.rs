@@ -1,0 +1,298 @@
+//! CREATE INDEX and ALTER INDEX.
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::stored::Definition;
+use alluvium_catalog::{Index, IndexColumn, IndexExpression, IndexMethod, OperatorClass, Privilege, Table};
+use alluvium_executor::table::require_immutable;
+use alluvium_syntax::ast::{CreateIndex, ExprKind, Ident, IndexElement};
+use alluvium_types::functions::EvalContext;
+use alluvium_types::{BaseType, DataType};
+
+use crate::constraints::constraint::MAX_KEY_COLUMNS;
+use crate::tables::options::{self, OptionTarget};
+use crate::transaction::{DdlTransaction, duplicate_relation, qualified};
+
+/// 42704 for types without an order.
+pub(crate) fn require_indexable(data_type: DataType, eval: &EvalContext) -> Result<()> {
+    if !matches!(
+        data_type.base,
+        BaseType::Cid | BaseType::Json | BaseType::Lquery | BaseType::Ltxtquery | BaseType::Jsonpath
+    ) && !data_type.is_pseudo_record()
+    {
+        return Ok(());
+    }
+    let message =
+        format!("data type {} has no default operator class for access method \"btree\"", data_type.name(eval));
+    Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message).with_hint(NO_CLASS_HINT))
+}
+
+const NO_CLASS_HINT: &str =
+    "You must specify an operator class for the index or define a default operator class for the data type.";
+
+/// CREATE INDEX. Readers go on; without CONCURRENTLY, writers wait until the transaction ends.
+pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateIndex) -> Result<()> {
+    let method = index_method(statement.method.as_ref())?;
+    require_btree(method, statement.unique, "unique indexes")?;
+    require_btree(method, !statement.include.is_empty() && method != IndexMethod::Gist, "included columns")?;
+    require_btree(method, method == IndexMethod::Hash && statement.keys.len() > 1, "multicolumn indexes")?;
+    let options = options::checked(OptionTarget::Index(method), options::written(&statement.options))?;
+    options::require_default_tablespace(statement.tablespace.as_ref())?;
+    let table_name = qualified(&statement.table.name, work)?;
+    // Both conflict with themselves: two builds on a table would both rewrite its descriptor.
+    let mode =
+        if statement.concurrently { TableLockMode::ShareUpdateExclusive } else { TableLockMode::ShareRowExclusive };
+    let table = work.lock_stored(&table_name, mode)?;
+    if statement.concurrently && table.is_partitioned() {
+        let message = format!("cannot create index on partitioned table \"{}\" concurrently", table.name);
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    }
+    work.require_unused(&table, "CREATE INDEX")?;
+    work.catalog.require_schema_privilege(work.context.role, table.schema, Privilege::Create)?;
+    let mut index = Index {
+        table: table.oid,
+        unique: statement.unique,
+        nulls_not_distinct: statement.nulls_not_distinct,
+        valid: true,
+        method,
+        options,
+        ..Index::default()
+    };
+    for column in &statement.keys {
+        work.add_index_column(&table, column, &mut index)?;
+    }
+    index.include = statement.include.iter().map(|element| included_column(&table, element)).collect::<Result<_>>()?;
+    work.finish_index(&table, statement.predicate.as_ref(), &mut index)?;
+    let name = match &statement.name {
+        Some(name) => {
+            let name = name.name.clone();
+            work.lock_name(table.schema, &name)?;
+            if work.catalog.relation_in(table.schema, &name).is_some() {
+                if statement.if_not_exists {
+                    let message = format!("relation \"{name}\" already exists, skipping");
+                    work.notice(SqlState::DUPLICATE_TABLE, message);
+                    return Ok(());
+                }
+                return Err(duplicate_relation(&name));
+            }
+            name
+        }
+        None => {
+            let names: Vec<_> = index.columns.iter().map(|column| index.attribute_name(&table, column)).collect();
+            work.index_name(&table, None, &names, "idx")?
+        }
+    };
+    index.name = name;
+    index.oid = work.allocate_oid()?;
+    let oid = index.oid;
+    let command = if statement.concurrently { "CREATE INDEX CONCURRENTLY" } else { "CREATE INDEX" };
+    let _progress = work.report_build(command, &table, index.oid)?;
+    let mut changed = Table::clone(&table);
+    if statement.concurrently {
+        changed.indexes.extend(work.build_online(&table, &[index], TableLockMode::ShareRowExclusive)?);
+    } else {
+        changed.indexes.push(work.build_locked(&table, index)?);
+    }
+    work.put_table(changed)?;
+    if statement.table.only { Ok(()) } else { work.pass_to_partitions(table.oid, oid) }
+}
+
+/// 0A000 if a feature of B-trees is `used` with another method.
+fn require_btree(method: IndexMethod, used: bool, feature: &str) -> Result<()> {
+    if !used || method == IndexMethod::BTree {
+        return Ok(());
+    }
+    let message = format!("access method \"{}\" does not support {feature}", method.name());
+    Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
+}
+
+pub(crate) fn index_method(name: Option<&Ident>) -> Result<IndexMethod> {
+    match name.map_or("btree", |name| &name.name) {
+        "btree" => Ok(IndexMethod::BTree),
+        "hash" => Ok(IndexMethod::Hash),
+        "brin" => Ok(IndexMethod::Brin),
+        "gin" => Ok(IndexMethod::Gin),
+        "gist" => Ok(IndexMethod::Gist),
+        other => Err(SqlError::unsupported(format!("index method \"{other}\""))),
+    }
+}
+
+/// The position of a column after INCLUDE, where only its name may stand.
+fn included_column(table: &Table, element: &IndexElement) -> Result<usize> {
+    let Some(name) = element.expr.as_name() else {
+        return Err(SqlError::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            "expressions are not supported in included columns",
+        ));
+    };
+    let refused = match element {
+        IndexElement { collation: Some(_), .. } => "a collation",
+        IndexElement { class: Some(_), .. } => "an operator class",
+        IndexElement { descending: Some(_), .. } => "ASC/DESC options",
+        IndexElement { nulls_first: Some(_), .. } => "NULLS FIRST/LAST options",
+        _ => return position(table, name),
+    };
+    Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, format!("including column does not support {refused}")))
+}
+
+pub(crate) fn position(table: &Table, column: &Ident) -> Result<usize> {
+    let name = &column.name;
+    let missing = || SqlError::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"));
+    table.column(name).ok_or_else(missing)
+}
+
+/// The only option of an operator class is `siglen`, the size of a GiST signature. It means nothing for an inverted index.
+fn check_class_options(method: IndexMethod, given: &[alluvium_syntax::ast::Definition]) -> Result<()> {
+    for (at, option) in options::written(given).iter().enumerate() {
+        let message = match option.split_once('=').unwrap_or((option, "")) {
+            _ if method != IndexMethod::Gist => return Err(SqlError::unsupported("an option of an operator class")),
+            ("siglen", _) if at > 0 => "parameter \"siglen\" specified more than once".to_owned(),
+            ("siglen", value) if matches!(value.parse(), Ok(1..=2024)) => continue,
+            ("siglen", value) => format!("value {value} out of bounds for option \"siglen\""),
+            (name, _) => format!("unrecognized parameter \"{name}\""),
+        };
+        return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+    }
+    Ok(())
+}
+
+/// The operator class of a column of a B-tree, if it is not the default one. Those for patterns order text by its bytes.
+pub(crate) fn operator_class(class: &str, data_type: DataType, eval: &EvalContext) -> Result<Option<String>> {
+    let own = format!("{}_ops", data_type.internal_name(eval));
+    let text = !data_type.array && matches!(data_type.base, BaseType::Text | BaseType::Varchar);
+    match class {
+        _ if class == own => Ok(None),
+        "text_ops" | "varchar_ops" if text => Ok(None),
+        "text_pattern_ops" | "varchar_pattern_ops" if text => Ok(Some(class.to_owned())),
+        "bpchar_pattern_ops" if data_type.base == BaseType::Bpchar => Ok(Some(class.to_owned())),
+        "citext_pattern_ops" if data_type.base == BaseType::Citext => Ok(Some(class.to_owned())),
+        "range_ops" if data_type.category() == alluvium_types::Category::Range => Ok(None),
+        "array_ops" if data_type.array => Ok(None),
+        "enum_ops" if data_type.is_enum() => Ok(None),
+        _ => {
+            let message = format!("operator class \"{class}\" does not exist for access method \"btree\"");
+            Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message))
+        }
+    }
+}
+
+impl DdlTransaction<'_> {
+    /// An index after a change of a column's type: its expressions have new types, which its operator classes must accept.
+    pub fn retyped_index(&mut self, table: &Table, index: &Index) -> Result<Index> {
+        let mut index = index.clone();
+        for expression in &mut index.expressions {
+            expression.data_type = self.indexed_type(&expression.definition, table)?;
+            // The implicit casts that it shows depend on the types of the columns.
+            expression.definition = self.define_over(&expression.definition.expression(Some(table))?, table, None)?;
+        }
+        if let Some(predicate) = &index.predicate {
+            require_immutable(&self.bind_condition(predicate, table, "WHERE")?, "index predicate")?;
+        }
+        for (at, column) in index.columns.iter().enumerate() {
+            let data_type = index.data_type(table, column);
+            if !index.is_by_value() {
+                let class = index.classes.iter().find(|(of, _)| *of == at);
+                self.inverted_class(index.method, class.map(|(_, class)| class.as_str()), data_type)?;
+            } else {
+                require_indexable(data_type, self.context.eval)?;
+            }
+        }
+        self.check_exclusion_operators(table, &index)?;
+        let types: Vec<DataType> = index.columns.iter().map(|column| index.data_type(table, column)).collect();
+        index.collations.retain(|(at, _)| alluvium_types::functions::strings::collation::is_collatable(types[*at]));
+        self.collate_index(table, &mut index)?;
+        Ok(index)
+    }
+
+    /// Checks the number of columns of a new index, and adds its condition and its collators.
+    pub fn finish_index(
+        &mut self,
+        table: &Table,
+        predicate: Option<&alluvium_syntax::ast::Expr>,
+        index: &mut Index,
+    ) -> Result<()> {
+        if index.columns.len() + index.include.len() > MAX_KEY_COLUMNS {
+            let message = format!("cannot use more than {MAX_KEY_COLUMNS} columns in an index");
+            return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, message));
+        }
+        if let Some(predicate) = predicate {
+            let condition = self.define_over(predicate, table, None)?;
+            require_immutable(&self.bind_condition(&condition, table, "WHERE")?, "index predicate")?;
+            index.predicate = Some(condition);
+        }
+        self.collate_index(table, index)
+    }
+
+    /// The operator class of a column of an inverted index, if it is not the default one of its type.
+    fn inverted_class(&self, method: IndexMethod, name: Option<&str>, data_type: DataType) -> Result<Option<String>> {
+        let exists =
+            |class: &&OperatorClass| class.extension.is_none_or(|name| self.catalog.extension_schema(name).is_some());
+        let (default, eval) = (OperatorClass::default_for(method, data_type).filter(exists), self.context.eval);
+        let Some(name) = name else {
+            let message = format!(
+                "data type {} has no default operator class for access method \"{}\"",
+                data_type.name(eval),
+                method.name()
+            );
+            return default
+                .map(|_| None)
+                .ok_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, message).with_hint(NO_CLASS_HINT));
+        };
+        let Some(class) = OperatorClass::named(method, name).filter(exists) else {
+            let message = format!("operator class \"{name}\" does not exist for access method \"{}\"", method.name());
+            return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
+        };
+        if !class.accepts(data_type) {
+            let message = format!("operator class \"{name}\" does not accept data type {}", data_type.name(eval));
+            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
+        }
+        Ok(default.is_none_or(|default| default.oid != class.oid).then(|| name.to_owned()))
+    }
+
+    /// The type of an index expression, which must be immutable.
+    fn indexed_type(&self, definition: &Definition, table: &Table) -> Result<DataType> {
+        let bound = self.bind_stored(definition, table, None)?;
+        require_immutable(&bound, "index expression")?;
+        Ok(if bound.data_type().is_unknown() { DataType::TEXT } else { bound.data_type() })
+    }
+
+    /// Adds a column or an expression. NULLs stand last, or first in a descending column, unless said otherwise.
+    pub fn add_index_column(&mut self, table: &Table, key: &IndexElement, index: &mut Index) -> Result<()> {
+        check_class_options(index.method, &key.class_options)?;
+        let (expr, collation) = match &key.expr.kind {
+            ExprKind::Collate { operand, collation } => (&**operand, key.collation.as_ref().or(Some(collation))),
+            _ => (&key.expr, key.collation.as_ref()),
+        };
+        let descending = key.descending == Some(true);
+        let nulls_first = key.nulls_first.unwrap_or(descending);
+        let added = match expr.as_name() {
+            Some(name) => IndexColumn { column: position(table, name)?, descending, nulls_first },
+            None => {
+                let definition = self.define_over(expr, table, None)?;
+                let data_type = self.indexed_type(&definition, table)?;
+                index.expressions.push(IndexExpression { definition, data_type });
+                IndexColumn::of_expression(index.expressions.len() - 1, descending, nulls_first)
+            }
+        };
+        let data_type = index.data_type(table, &added);
+        require_btree(index.method, key.descending.is_some(), "ASC/DESC options")?;
+        require_btree(index.method, key.nulls_first.is_some(), "NULLS FIRST/LAST options")?;
+        key.class.iter().try_for_each(|class| self.require_named_schema(class))?;
+        let class = key.class.as_ref().map(|class| class.name.as_str());
+        let class = if !index.is_by_value() {
+            self.inverted_class(index.method, class, data_type)?
+        } else {
+            require_indexable(data_type, self.context.eval)?;
+            class.map(|class| operator_class(class, data_type, self.context.eval)).transpose()?.flatten()
+        };
+        index.classes.extend(class.map(|class| (index.columns.len(), class)));
+        if let Some(name) = collation {
+            let given = self.named_collation(name, data_type)?;
+            if self.own_key_collation(table, index, &added).ok() != Some(Some(given)) {
+                index.collations.push((index.columns.len(), given));
+            }
+        }
+        index.columns.push(added);
+        Ok(())
+    }
+}

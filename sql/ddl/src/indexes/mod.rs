@@ -1,0 +1,6 @@
+//! DDL of indexes, and index builds.
+
+pub(crate) mod build;
+pub(crate) mod index;
+pub(crate) mod online_index;
+pub(crate) mod progress;

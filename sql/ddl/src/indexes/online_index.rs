@@ -1,0 +1,272 @@
+//! CREATE INDEX CONCURRENTLY and REINDEX CONCURRENTLY: index builds beside writers.
+//!
+//! ```text
+//!   build      load a tree from the rows at a snapshot, and commit it as a provisional tree that no descriptor names
+//!   catch up   apply the rows that differ between that snapshot and a newer one, and commit; repeat until few are left
+//!   switch     lock out writers, catch up with the keys that commits have written since, and let the statement's own transaction
+//!              enter the index in the catalog
+//! ```
+//!
+//! The table is locked in SHARE UPDATE EXCLUSIVE mode throughout, so its definition stays. Unlike in PostgreSQL, a build that fails or
+//! is lost in a crash leaves no invalid index: a provisional tree is freed unless it is adopted.
+
+use std::collections::BTreeSet;
+use std::ops::Bound;
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError};
+use alluvium_base::store::{
+    ChangedKeys, Cursor, Direction, KeyRange, Leaf, OpenStatement, Statement, TableLockMode, TransactionOptions,
+    changed_ranges, snapshot_reader,
+};
+use alluvium_catalog::relations::progress::Phase;
+use alluvium_catalog::{CatalogChanges, Index, Oid, Table};
+use alluvium_executor::entry_sorter::EntrySorter;
+use alluvium_executor::table::{ColumnDecoder, IndexAccess, RowCodec};
+use alluvium_planner::stored::index_reads;
+use alluvium_storage::{Lsn, TreeId};
+use alluvium_types::{Datum, Row};
+use parking_lot::Mutex;
+
+use crate::DdlContext;
+use crate::transaction::DdlTransaction;
+
+/// Changed rows in a round of catching up below which the next round is short enough to run under the lock.
+const FEW_ROWS: u64 = 200;
+/// Rounds before each attempt to lock, in case writers change rows as fast as they are indexed.
+const MAX_ROUNDS: u32 = 30;
+/// The time for which a request for the final lock holds up later requests, in milliseconds.
+const PATIENCE_MS: u64 = 40;
+/// Attempts with that patience. It then doubles with each attempt, so that overlapping long transactions do not starve the statement.
+const BRIEF_ATTEMPTS: u32 = 10;
+/// Attempts after which the request waits like any other.
+const MAX_ATTEMPTS: u32 = 20;
+
+/// A provisional index, with the snapshot that it is exact for.
+struct Build {
+    eval: Arc<alluvium_types::functions::EvalContext>,
+    index: Arc<Index>,
+    access: IndexAccess,
+    codec: RowCodec,
+    decoders: Vec<ColumnDecoder>,
+    snapshot: OpenStatement,
+    /// The leaves of the table at that snapshot.
+    leaves: Vec<Leaf>,
+}
+
+/// The store's record of the keys that commits write to a table. It ends when this is dropped.
+struct WrittenKeys<'a>(&'a dyn ChangedKeys, TreeId);
+
+impl WrittenKeys<'_> {
+    /// One range for each key that was written between two snapshots; `None` if they are not known.
+    fn between(&self, after: Lsn, until: Lsn) -> Option<Vec<KeyRange>> {
+        let mut keys = BTreeSet::new();
+        let is_known = self.0.between(self.1, after, until, &mut |key| _ = keys.insert(key.to_vec()));
+        let point =
+            |key: Vec<u8>| KeyRange { lower: Bound::Included(key.clone().into()), upper: Bound::Included(key.into()) };
+        is_known.then(|| keys.into_iter().map(point).collect())
+    }
+}
+
+impl Drop for WrittenKeys<'_> {
+    fn drop(&mut self) {
+        self.0.unfollow(self.1);
+    }
+}
+
+/// The keys of a row's entries, ascending, each with whether its value is the row's key.
+type Entries = Vec<(Vec<u8>, bool)>;
+
+impl DdlTransaction<'_> {
+    /// Runs DDL in a transaction of its own, which is committed. It shares the session's locks, and does not see this one's changes.
+    pub fn autonomous<T>(&self, run: impl FnOnce(&mut DdlTransaction<'_>) -> Result<T>) -> Result<T> {
+        let (outer, store) = (self.context, self.context.manager.store());
+        let transaction = store.begin(TransactionOptions::default(), outer.transaction.interrupt().clone())?;
+        let (changes, spill_space) = (Mutex::new(CatalogChanges::default()), outer.spill_space.clone());
+        let context = DdlContext { transaction: &transaction, changes: &changes, spill_space, ..*outer };
+        let result = crate::in_statement(&context, run)?;
+        transaction.commit()?;
+        Ok(result)
+    }
+
+    /// Takes a table lock without holding up other sessions for long: waits for its present holders outside the queue, runs `prepare`,
+    /// and then queues briefly.
+    pub fn lock_yielding(
+        &self,
+        table: Oid,
+        mode: TableLockMode,
+        mut prepare: impl FnMut() -> Result<()>,
+    ) -> Result<()> {
+        let (transaction, key) = (self.context.transaction, self.catalog.lock_key(table));
+        for attempt in 0..MAX_ATTEMPTS {
+            self.report_phase(Phase::WaitingForWriters);
+            transaction.wait_for_lockers(key, mode)?;
+            prepare()?;
+            let patience_ms = PATIENCE_MS << attempt.saturating_sub(BRIEF_ATTEMPTS);
+            if transaction.lock_table_within(key, mode, patience_ms)? {
+                return Ok(());
+            }
+        }
+        self.lock(table, mode)
+    }
+
+    /// Builds indexes of a table that is locked in SHARE UPDATE EXCLUSIVE mode, and returns them with their new trees. The table is then
+    /// locked in `mode`, which must exclude writers.
+    pub fn build_online(&self, table: &Arc<Table>, indexes: &[Index], mode: TableLockMode) -> Result<Vec<Arc<Index>>> {
+        let mut builds = Vec::new();
+        for index in indexes {
+            let build = self.autonomous(|work| Build::load(work, table, index))?;
+            self.context.transaction.adopt_tree(build.index.tree())?;
+            builds.push(build);
+        }
+        let store = self.context.manager.store();
+        let written = store.changed_keys().map(|keys| keys.follow(table.tree).map(|()| WrittenKeys(keys, table.tree)));
+        let written = written.transpose()?;
+        let mut catch_up = |written: Option<&WrittenKeys<'_>>| {
+            self.report_phase(Phase::CatchingUp);
+            self.autonomous(|work| {
+                let mut rows = 0;
+                for build in &mut builds {
+                    let index = Arc::clone(&build.index);
+                    work.for_index(table, &index, &mut || {
+                        build.catch_up(work, table, written).map(|more| rows += more)
+                    })?;
+                }
+                Ok(rows)
+            })
+        };
+        self.lock_yielding(table.oid, mode, || {
+            for _ in 0..MAX_ROUNDS {
+                if catch_up(None)? <= FEW_ROWS {
+                    break;
+                }
+            }
+            Ok(())
+        })?;
+        catch_up(written.as_ref())?;
+        Ok(builds.into_iter().map(|build| build.index).collect())
+    }
+
+    /// A reader of the present step's snapshot that outlives the transaction.
+    fn lasting_snapshot(&self) -> Result<OpenStatement> {
+        snapshot_reader(&**self.context.manager.store(), self.statement().snapshot_lsn()?)
+    }
+}
+
+impl Build {
+    fn load(work: &DdlTransaction<'_>, table: &Arc<Table>, index: &Index) -> Result<Self> {
+        let (transaction, eval) = (work.context.transaction, work.context.eval);
+        let index = Arc::new(Index { tree: transaction.create_tree()?.0.0, ..index.clone() });
+        transaction.make_provisional(index.tree());
+        work.next_step_at_newest()?;
+        let snapshot = work.lasting_snapshot()?;
+        let leaves = snapshot.leaves(table.tree)?;
+        work.build_index(table, &index)?;
+        let columns: Vec<usize> = (0..table.columns.len()).filter(|at| index_reads(&index, table, *at, eval)).collect();
+        let (access, codec) = (IndexAccess::new(table, &index, eval), RowCodec::new(table));
+        Ok(Self {
+            eval: Arc::clone(eval),
+            index,
+            access,
+            decoders: codec.decoders(&columns, &[]),
+            codec,
+            snapshot,
+            leaves,
+        })
+    }
+
+    /// Makes the index exact for the newest snapshot, and returns the number of rows that differed. The last round has `written`, which
+    /// spares it a list of all leaves.
+    fn catch_up(&mut self, work: &DdlTransaction<'_>, table: &Table, written: Option<&WrittenKeys<'_>>) -> Result<u64> {
+        work.next_step_at_newest()?;
+        let snapshot = work.lasting_snapshot()?;
+        let (since, now) = (self.snapshot.snapshot_lsn()?, snapshot.snapshot_lsn()?);
+        let ranges = match written.and_then(|written| written.between(since, now)) {
+            Some(ranges) => ranges,
+            None => {
+                let before = std::mem::replace(&mut self.leaves, snapshot.leaves(table.tree)?);
+                changed_ranges(&before, &self.leaves, since)
+            }
+        };
+        let (statement, tree) = (work.statement(), self.index.tree());
+        // A unique key may pass from one row to another, so all old entries are removed before the first new one is added.
+        let mut added = EntrySorter::new(work.context.work_mem_bytes, &work.context.spill_space);
+        let mut rows = 0;
+        for range in ranges {
+            let before = self.snapshot.scan(table.tree, range.clone(), Direction::Forward)?;
+            let after = snapshot.scan(table.tree, range, Direction::Forward)?;
+            for_each_difference(&statement, before, after, |key, old, new| {
+                rows += 1;
+                let (old, new) =
+                    (self.entries(table, &self.snapshot, key, old)?, self.entries(table, &snapshot, key, new)?);
+                for (entry, _) in old.iter().filter(|entry| new.binary_search(entry).is_err()) {
+                    statement.delete(tree, entry)?;
+                }
+                let mut missing = new.iter().filter(|entry| old.binary_search(entry).is_err());
+                missing.try_for_each(|(entry, holds_row_key)| added.push(entry, if *holds_row_key { key } else { &[] }))
+            })?;
+        }
+        added.finish(|entry, row_key| {
+            statement.interrupt().check()?;
+            if self.index.unique && statement.get_latest(tree, entry)?.is_some() {
+                let stored = snapshot
+                    .get(table.tree, row_key)?
+                    .ok_or_else(|| SqlError::internal("an indexed row no longer exists"))?;
+                let values =
+                    self.access.values(&self.eval, &self.decode(table, &snapshot, &stored)?)?.unwrap_or_default();
+                return Err(work.not_unique(self.access.violation(table, &values, work.context.eval), &self.index.name));
+            }
+            statement.put(tree, entry, row_key.to_vec().into())
+        })?;
+        self.snapshot = snapshot;
+        Ok(rows)
+    }
+
+    fn decode(&self, table: &Table, snapshot: &Statement, stored: &[u8]) -> Result<Row> {
+        let (reader, mut row) = (self.codec.reader(stored)?, vec![Datum::Null; table.columns.len()]);
+        for decoder in &self.decoders {
+            row[decoder.column] = decoder.read(&reader, snapshot)?;
+        }
+        Ok(row)
+    }
+
+    /// The entries of a version of a row; none where the row does not exist.
+    fn entries(&self, table: &Table, snapshot: &Statement, key: &[u8], stored: Option<&[u8]>) -> Result<Entries> {
+        let mut entries = Entries::new();
+        if let Some(stored) = stored {
+            let row = self.decode(table, snapshot, stored)?;
+            self.access.for_each_entry(&self.eval, &row, key, &mut Vec::new(), &mut |kind, entry| {
+                entries.push((entry.to_vec(), kind.holds_row_key()));
+                Ok(())
+            })?;
+        }
+        entries.sort_unstable();
+        Ok(entries)
+    }
+}
+
+/// Merges two scans of one range, and calls `differs` with each key and its values before and after where these are not the same.
+fn for_each_difference(
+    statement: &Statement,
+    mut before: Box<dyn Cursor>,
+    mut after: Box<dyn Cursor>,
+    mut differs: impl FnMut(&[u8], Option<&[u8]>, Option<&[u8]>) -> Result<()>,
+) -> Result<()> {
+    let (mut has_old, mut has_new) = (before.advance()?, after.advance()?);
+    while has_old || has_new {
+        statement.interrupt().check()?;
+        let takes_old = has_old && (!has_new || before.key() <= after.key());
+        let takes_new = has_new && (!has_old || after.key() <= before.key());
+        let (old, new) = (takes_old.then(|| before.value()), takes_new.then(|| after.value()));
+        if old != new {
+            differs(if takes_old { before.key() } else { after.key() }, old, new)?;
+        }
+        if takes_old {
+            has_old = before.advance()?;
+        }
+        if takes_new {
+            has_new = after.advance()?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,173 @@
+//! ANALYZE for the objects of CREATE STATISTICS: distinct combinations, functional dependencies and common combinations.
+
+use std::hash::{BuildHasher, Hash, Hasher};
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError};
+use alluvium_catalog::relations::extended_statistics::{
+    Combination, ExtendedStatistics, FunctionalDependency, KeySet, StatisticsKind, StatisticsObject, keys_in,
+};
+use alluvium_catalog::{Column, Table};
+use alluvium_executor::{Evaluator, SimpleExpr};
+use alluvium_planner::stored::statistics_expressions;
+use alluvium_types::{BaseType, DataType, Datum};
+use foldhash::quality::FixedState;
+use hashbrown::HashMap;
+
+use super::analyze::{MAX_KEPT_BYTES, Sample, TARGET, column_statistics, distinct, is_unread};
+use crate::transaction::DdlTransaction;
+
+/// The statistics of an object from the sample of a table with so many rows. `None` if it is turned off or nothing was sampled.
+pub(crate) fn gather(
+    work: &DdlTransaction<'_>,
+    table: &Table,
+    object: &StatisticsObject,
+    sample: &Sample,
+    rows: f64,
+) -> Result<Option<ExtendedStatistics>> {
+    if object.target == Some(0) || !work.can_gather(object, table)? {
+        return Ok(None);
+    }
+    let (types, sample) = key_values(work, table, object, sample)?;
+    if sample.rows.is_empty() {
+        return Ok(None);
+    }
+    let columns = types.iter().map(|data_type| Column::new("", *data_type)).collect();
+    let of_keys = Table::new(0, 0, "", columns, table.tree);
+    let mut found = ExtendedStatistics { object: object.oid, ..ExtendedStatistics::default() };
+    for (key, data_type) in types.iter().enumerate().skip(object.columns.len()) {
+        let mut own = column_statistics(&of_keys, key, &sample, rows);
+        if needs_shape(*data_type) {
+            (own.common, own.histogram) = Default::default();
+        }
+        found.expressions.push(own);
+    }
+    let codes: Vec<Vec<u32>> = (0..types.len()).map(|key| encode(&sample, key)).collect();
+    let has = |kind| object.kinds.contains(&kind);
+    for set in key_sets(types.len()) {
+        work.statement().interrupt().check()?;
+        let groups = groups(&codes, set);
+        if has(StatisticsKind::Distinct) && set.count_ones() > 1 {
+            found.distinct.push((set, distinct_groups(&sample, &groups, rows)));
+        }
+        if has(StatisticsKind::Dependencies) {
+            let others = codes.iter().enumerate().filter(|(key, _)| set & (1 << key) == 0);
+            let dependencies = others.map(|(dependent, values)| FunctionalDependency {
+                determinant: set,
+                dependent,
+                degree: degree(&groups, values),
+            });
+            found.dependencies.extend(dependencies.filter(|dependency| dependency.degree > 0.0));
+        }
+        let is_whole = set.count_ones() as usize == types.len();
+        if has(StatisticsKind::CommonValues) && is_whole && !types.iter().copied().any(needs_shape) {
+            let most = object.target.map_or(TARGET, |target| target as usize);
+            found.common = common_combinations(&sample, &codes, &groups, most, rows);
+        }
+    }
+    Ok(Some(ExtendedStatistics { types, ..found }))
+}
+
+/// Whether stored values of a type cannot be read without a column's descriptor.
+fn needs_shape(data_type: DataType) -> bool {
+    data_type.base == BaseType::Record || data_type.base.is_custom_range()
+}
+
+/// The types of an object's keys, and their values in the sample. Rows are left out where a key needs a long value.
+fn key_values(
+    work: &DdlTransaction<'_>,
+    table: &Table,
+    object: &StatisticsObject,
+    sample: &Sample,
+) -> Result<(Vec<DataType>, Sample)> {
+    // Without a session, not even the check of a domain can call a routine.
+    let eval = &Arc::new(work.context.eval.without_session());
+    let mut types: Vec<DataType> = object.columns.iter().map(|at| table.columns[*at].data_type).collect();
+    let mut expressions = Vec::new();
+    for (_, expr) in statistics_expressions(object, table, eval)?.iter() {
+        types.push(if expr.data_type().is_unknown() { DataType::TEXT } else { expr.data_type() });
+        let simple = SimpleExpr::new(expr, eval)?;
+        expressions
+            .push(simple.ok_or_else(|| SqlError::internal("an immutable expression requires a statement context"))?);
+    }
+    let read: Vec<usize> = (0..table.columns.len()).filter(|at| object.reads(*at)).collect();
+    let (evaluator, statement, mut rows) = (Evaluator::new(eval), work.statement(), Vec::new());
+    for (leaf, row) in &sample.rows {
+        statement.interrupt().check()?;
+        if !read.iter().any(|at| is_unread(&table.columns[*at], &row[*at])) {
+            let columns = object.columns.iter().map(|at| Ok(row[*at].clone()));
+            let computed = expressions.iter().map(|expr| evaluator.evaluate(expr, row));
+            rows.push((*leaf, columns.chain(computed).collect::<Result<_>>()?));
+        }
+    }
+    Ok((types, Sample { rows, share: sample.share }))
+}
+
+/// For each row, a number that equal values of a key share.
+fn encode(sample: &Sample, key: usize) -> Vec<u32> {
+    let mut codes: HashMap<&Datum, u32> = HashMap::new();
+    (0..).zip(&sample.rows).map(|(number, (_, row))| *codes.entry(&row[key]).or_insert(number)).collect()
+}
+
+/// All sets of so many keys but the empty one: the smaller first, and those of one size in the order of their keys.
+fn key_sets(keys: usize) -> Vec<KeySet> {
+    let mut sets: Vec<KeySet> = (1..=KeySet::MAX >> (KeySet::BITS as usize - keys)).collect();
+    sets.sort_by_key(|set| (set.count_ones(), std::cmp::Reverse(set.reverse_bits())));
+    sets
+}
+
+/// For each row, the number of the first row that has the same values in a set of keys.
+fn groups(codes: &[Vec<u32>], set: KeySet) -> Vec<usize> {
+    let mut firsts: HashMap<u64, usize> = HashMap::new();
+    let first_of = |row: usize| {
+        let mut hasher = FixedState::with_seed(1).build_hasher();
+        keys_in(set).for_each(|key| codes[key][row].hash(&mut hasher));
+        *firsts.entry(hasher.finish()).or_insert(row)
+    };
+    (0..codes[0].len()).map(first_of).collect()
+}
+
+fn counts<K: Hash + Eq + Copy>(values: &[K]) -> HashMap<K, usize> {
+    let mut counts = HashMap::new();
+    values.iter().for_each(|value| *counts.entry(*value).or_default() += 1);
+    counts
+}
+
+/// The estimated number of groups in the whole table.
+fn distinct_groups(sample: &Sample, groups: &[usize], rows: f64) -> f64 {
+    let counts = counts(groups);
+    let (more_distinct, more_once) = sample.clustering(|row| groups[row], &counts);
+    let once = counts.values().filter(|count| **count == 1).count() as f64;
+    distinct(groups.len() as f64, counts.len() as f64 + more_distinct, once + more_once, rows).round()
+}
+
+/// The share of the rows in groups that have only one of the values.
+fn degree(groups: &[usize], values: &[u32]) -> f64 {
+    let mut is_mixed = vec![false; groups.len()];
+    groups.iter().zip(values).for_each(|(first, value)| is_mixed[*first] |= values[*first] != *value);
+    groups.iter().filter(|first| !is_mixed[**first]).count() as f64 / groups.len() as f64
+}
+
+/// The `most` largest groups. One that a partial sample has only once tells nothing of its frequency.
+fn common_combinations(
+    sample: &Sample,
+    codes: &[Vec<u32>],
+    groups: &[usize],
+    most: usize,
+    rows: f64,
+) -> Vec<Combination> {
+    let (total, values_of) = (groups.len() as f64, |row: usize| &sample.rows[row].1);
+    let is_kept = |(first, count): &(usize, usize)| {
+        (*count > 1 || total >= rows)
+            && values_of(*first).iter().map(Datum::heap_bytes).sum::<usize>() <= MAX_KEPT_BYTES
+    };
+    let mut common: Vec<(usize, usize)> = counts(groups).into_iter().filter(is_kept).collect();
+    common.sort_by(|a, b| b.1.cmp(&a.1).then_with(|| values_of(a.0).cmp(values_of(b.0))));
+    let by_key: Vec<_> = codes.iter().map(|values| (values, counts(values))).collect();
+    let combination = |(first, count): (usize, usize)| Combination {
+        values: values_of(first).clone(),
+        frequency: count as f64 / total,
+        base_frequency: by_key.iter().map(|(values, counts)| counts[&values[first]] as f64 / total).product(),
+    };
+    common.into_iter().take(most).map(combination).collect()
+}

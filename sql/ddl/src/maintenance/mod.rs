@@ -1,0 +1,292 @@
+//! VACUUM, ANALYZE and REINDEX: their options, the relations that they name, and the rebuilding of indexes.
+
+pub(crate) mod analyze;
+pub(crate) mod analyze_extended;
+pub(crate) mod statistics;
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{TableLockMode, WaitPolicy};
+use alluvium_catalog::{Index, Oid, Relation, Table};
+use alluvium_syntax::ast::{
+    Ddl, DetachMode, Ident, Reindex, ReindexScope, RelationRef, TableAction, UtilityOption, Vacuum,
+};
+
+use super::Notice;
+use super::transaction::{DdlTransaction, QualifiedName, qualified, undefined_relation};
+
+const ANALYZE_OPTIONS: &[&str] = &["verbose", "skip_locked", "buffer_usage_limit"];
+const VACUUM_OPTIONS: &[&str] = &[
+    "analyze",
+    "verbose",
+    "skip_locked",
+    "full",
+    "freeze",
+    "disable_page_skipping",
+    "index_cleanup",
+    "process_toast",
+    "truncate",
+    "parallel",
+    "buffer_usage_limit",
+    "process_main",
+    "skip_database_stats",
+    "only_database_stats",
+];
+const REINDEX_OPTIONS: &[&str] = &["concurrently", "tablespace", "verbose"];
+
+/// The options of a command that are switched on.
+struct Options(Vec<&'static str>);
+
+impl Options {
+    /// Checks the options of a command.
+    fn new(options: &[UtilityOption], command: &str, known: &[&'static str]) -> Result<Self> {
+        let syntax = |message: String| SqlError::new(SqlState::SYNTAX_ERROR, message);
+        let mut enabled = Vec::new();
+        for option in options {
+            let Some(name) = known.iter().copied().find(|known| *known == option.name.name) else {
+                return Err(syntax(format!("unrecognized {command} option \"{}\"", option.name.name)));
+            };
+            match name {
+                "tablespace" => super::tables::options::require_default_tablespace(Some(&Ident::new(option.text()?)))?,
+                "index_cleanup" if option.text().is_ok_and(|value| value.eq_ignore_ascii_case("auto")) => {}
+                "parallel" if option.text().is_ok_and(|workers| matches!(workers.parse(), Ok(0..=1024_u16))) => {}
+                "parallel" => return Err(syntax("parallel workers for vacuum must be between 0 and 1024".into())),
+                "buffer_usage_limit" | "process_main" | "skip_database_stats" | "only_database_stats" => {
+                    return Err(SqlError::unsupported(format!("{command} option \"{name}\"")));
+                }
+                _ if option.boolean()? => enabled.push(name),
+                _ => enabled.retain(|other| *other != name),
+            }
+        }
+        Ok(Self(enabled))
+    }
+
+    fn of_vacuum(statement: &Vacuum) -> Result<Self> {
+        match statement.analyze_only {
+            true => Self::new(&statement.options, "ANALYZE", ANALYZE_OPTIONS),
+            false => Self::new(&statement.options, "VACUUM", VACUUM_OPTIONS),
+        }
+    }
+
+    fn of_reindex(statement: &Reindex) -> Result<Self> {
+        Self::new(&statement.options, "REINDEX", REINDEX_OPTIONS)
+    }
+
+    fn has(&self, name: &str) -> bool {
+        self.0.contains(&name)
+    }
+}
+
+/// The name of a statement that cannot run inside a transaction block.
+pub fn forbidden_in_block(statement: &Ddl) -> Option<String> {
+    let concurrently = match statement {
+        Ddl::Vacuum(vacuum) if !vacuum.analyze_only => return Some(statement.tag()),
+        Ddl::CreateIndex(create) => create.concurrently,
+        Ddl::Drop(drop) => drop.concurrently,
+        Ddl::AlterTable(alter)
+            if matches!(
+                alter.actions[..],
+                [TableAction::DetachPartition { mode: Some(DetachMode::Concurrently), .. }]
+            ) =>
+        {
+            return Some("ALTER TABLE ... DETACH CONCURRENTLY".to_owned());
+        }
+        Ddl::Reindex(reindex) if Options::of_reindex(reindex).ok()?.has("concurrently") => true,
+        Ddl::Reindex(Reindex { scope: ReindexScope::Index | ReindexScope::Table, .. }) => false,
+        Ddl::Reindex(reindex) => return Some(format!("REINDEX {}", reindex.scope.sql())),
+        _ => false,
+    };
+    concurrently.then(|| statement.tag() + " CONCURRENTLY")
+}
+
+/// Whether a statement is a VACUUM without ANALYZE, which writes nothing.
+pub(super) fn is_plain_vacuum(statement: &Ddl) -> bool {
+    matches!(statement, Ddl::Vacuum(vacuum)
+        if !vacuum.analyze_only && Options::of_vacuum(vacuum).is_ok_and(|options| !options.has("analyze")))
+}
+
+/// VACUUM and ANALYZE. Only the latter has work to do.
+pub(super) fn vacuum(work: &mut DdlTransaction<'_>, statement: &Vacuum) -> Result<()> {
+    let options = Options::of_vacuum(statement)?;
+    let analyzes = statement.analyze_only || options.has("analyze");
+    let relations = listed_relations(work, &statement.relations, analyzes)?;
+    if !statement.analyze_only {
+        let message = "VACUUM has nothing to do: old row versions are never stored in tables";
+        let error = SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message)
+            .with_detail("Pages are versioned by LSN; history is dropped with the layers that hold it.");
+        work.context.notices.lock().push(Notice { warning: false, error });
+    }
+    if analyzes { analyze_relations(work, &relations, &options) } else { Ok(()) }
+}
+
+/// The tables of the database, without the temporary ones of other sessions.
+fn all_tables(work: &DdlTransaction<'_>) -> Vec<Arc<Table>> {
+    work.catalog.tables().filter(|table| work.can_access(table)).cloned().collect()
+}
+
+/// The relations that are listed; an empty list means all tables. The columns are only checked: one pass samples all.
+fn listed_relations(
+    work: &DdlTransaction<'_>,
+    listed: &[(RelationRef, Vec<Ident>)],
+    takes_columns: bool,
+) -> Result<Vec<Relation>> {
+    if listed.is_empty() {
+        return Ok(all_tables(work).into_iter().map(Relation::Table).collect());
+    }
+    let find = |(relation, columns): &(RelationRef, Vec<Ident>)| {
+        let name = qualified(&relation.name, work)?;
+        let found = work.find(&name)?.ok_or_else(|| undefined_relation(&name))?;
+        if !columns.is_empty() && !takes_columns {
+            let message = "ANALYZE option must be specified when a column list is provided";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+        if let Relation::Table(table) = &found {
+            columns
+                .iter()
+                .try_for_each(|column| super::tables::alter_table::position(table, &column.name).map(drop))?;
+        }
+        Ok(found)
+    };
+    let mut relations = Vec::new();
+    for entry in listed {
+        let found = find(entry)?;
+        let is_partitioned = matches!(&found, Relation::Table(table) if table.is_partitioned() && !entry.0.only);
+        let partitions = if is_partitioned { work.catalog.descendants(found.oid()) } else { Vec::new() };
+        relations.push(found);
+        relations.extend(partitions.into_iter().cloned().map(Relation::Table));
+    }
+    Ok(relations)
+}
+
+fn analyze_relations(work: &mut DdlTransaction<'_>, relations: &[Relation], options: &Options) -> Result<()> {
+    let wait = if options.has("skip_locked") { WaitPolicy::Skip } else { WaitPolicy::Block };
+    for relation in relations {
+        match relation {
+            Relation::Table(table) => super::maintenance::analyze::analyze(work, table, wait)?,
+            Relation::System(_) => {}
+            other => {
+                let name = other.name();
+                work.warning(format!("skipping \"{name}\" --- cannot analyze non-tables or special system tables"));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// REINDEX: builds secondary indexes again from the rows, without reading their old trees.
+pub(super) fn reindex(work: &mut DdlTransaction<'_>, statement: &Reindex) -> Result<()> {
+    let concurrently = Options::of_reindex(statement)?.has("concurrently");
+    if let (ReindexScope::Index | ReindexScope::Table, Some(name)) = (statement.scope, &statement.name) {
+        let name = qualified(name, work)?;
+        reindex_relation(work, &name, statement.scope, concurrently)?;
+    } else {
+        let tables = tables_within(work, statement.name.as_ref().map(|name| name.name.as_str()), statement.scope)?;
+        if tables.iter().any(|table| table.primary_key.is_some()) {
+            let message = "primary keys are not rebuilt: a primary key is the table's own storage";
+            work.notice(SqlState::SUCCESSFUL_COMPLETION, message.to_owned());
+        }
+        for table in tables.iter().filter(|table| !table.indexes.is_empty()) {
+            // No table stays locked while the next one is read.
+            work.autonomous(|work| {
+                work.lock(table.oid, rebuild_lock(concurrently))?;
+                work.refresh()?;
+                rebuild(work, table.oid, None, concurrently)
+            })?;
+        }
+        // Waits until those commits are durable.
+        work.next_step_at_newest()?;
+    }
+    Ok(())
+}
+
+fn reindex_relation(
+    work: &mut DdlTransaction<'_>,
+    name: &QualifiedName,
+    kind: ReindexScope,
+    concurrently: bool,
+) -> Result<()> {
+    let found = work.lock_own_relation(name, rebuild_lock(concurrently))?;
+    match (found.ok_or_else(|| undefined_relation(name))?, kind) {
+        (Relation::Table(table), ReindexScope::Table) if table.is_partitioned() => {
+            let partitions = work.lock_descendants(table.oid, rebuild_lock(concurrently))?;
+            partitions.into_iter().try_for_each(|partition| rebuild(work, partition, None, concurrently))
+        }
+        (Relation::Index(found), ReindexScope::Index) if found.table.is_partitioned() && found.index.is_some() => {
+            work.lock_descendants(found.table.oid, rebuild_lock(concurrently))?;
+            let parts = work.catalog.parts_of(found.table.oid, found.oid());
+            parts.into_iter().try_for_each(|(partition, part)| rebuild(work, partition, Some(part), concurrently))
+        }
+        (Relation::Table(table), ReindexScope::Table) => {
+            notice_primary_key(work, &table);
+            rebuild(work, table.oid, None, concurrently)
+        }
+        // System catalogs are computed when they are read, and have no indexes.
+        (found @ Relation::System(_), ReindexScope::Table) => work.require_owner(found.owner(), "table", found.name()),
+        (Relation::Index(found), ReindexScope::Index) if found.index.is_none() => {
+            notice_primary_key(work, &found.table);
+            Ok(())
+        }
+        (Relation::Index(found), ReindexScope::Index) => {
+            rebuild(work, found.table.oid, Some(found.oid()), concurrently)
+        }
+        (other, _) => {
+            let expected = if kind == ReindexScope::Index { "an index" } else { "a table or materialized view" };
+            Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{}\" is not {expected}", other.name())))
+        }
+    }
+}
+
+/// Tells the client that REINDEX skips a table's primary key, which has no other source to be rebuilt from.
+fn notice_primary_key(work: &DdlTransaction<'_>, table: &Table) {
+    if let Some(key) = &table.primary_key {
+        let message = format!("index \"{}\" is not rebuilt: a primary key is the table's own storage", key.name);
+        work.notice(SqlState::SUCCESSFUL_COMPLETION, message);
+    }
+}
+
+/// The tables of REINDEX SCHEMA, DATABASE or SYSTEM. The role must own the schema or database.
+fn tables_within(work: &DdlTransaction<'_>, name: Option<&str>, kind: ReindexScope) -> Result<Vec<Arc<Table>>> {
+    if let (ReindexScope::Schema, Some(name)) = (kind, name) {
+        let oid = work.schema(name)?;
+        if let Some(schema) = work.catalog.schema(oid) {
+            work.require_owner(schema.owner, "schema", name)?;
+        }
+        return Ok(all_tables(work).into_iter().filter(|table| table.schema == oid).collect());
+    }
+    let Some(database) =
+        work.catalog.database(work.context.database).filter(|open| name.is_none_or(|name| open.name == name))
+    else {
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "can only reindex the currently open database"));
+    };
+    work.require_owner(database.owner, "database", &database.name)?;
+    Ok(if kind == ReindexScope::System { Vec::new() } else { all_tables(work) })
+}
+
+fn rebuild_lock(concurrently: bool) -> TableLockMode {
+    if concurrently { TableLockMode::ShareUpdateExclusive } else { TableLockMode::AccessExclusive }
+}
+
+/// Gives all secondary indexes of a locked table, or `only` one, a new tree.
+fn rebuild(work: &mut DdlTransaction<'_>, table: Oid, only: Option<Oid>, concurrently: bool) -> Result<()> {
+    let Some(old) = work.catalog.table(table).filter(|table| !table.is_partitioned()).cloned() else { return Ok(()) };
+    work.require_unused(&old, "REINDEX TABLE")?;
+    let _progress =
+        work.report_build(if concurrently { "REINDEX CONCURRENTLY" } else { "REINDEX" }, &old, only.unwrap_or(0))?;
+    let is_chosen = |index: &Index| only.is_none_or(|oid| oid == index.oid);
+    let mut chosen = Vec::new();
+    for index in old.indexes.iter().filter(|index| is_chosen(index)) {
+        work.context.transaction.drop_tree(index.tree())?;
+        let mut index = Index::clone(index);
+        work.collate_index(&old, &mut index)?;
+        chosen.push(index);
+    }
+    let built = match concurrently {
+        // Readers are locked out, too: one that has planned with an old tree must not take its snapshot after the switch.
+        true => work.build_online(&old, &chosen, TableLockMode::AccessExclusive)?,
+        false => chosen.into_iter().map(|index| work.build_locked(&old, index)).collect::<Result<_>>()?,
+    };
+    let mut table = Table::clone(&old);
+    table.indexes.iter_mut().filter(|index| is_chosen(index)).zip(built).for_each(|(index, built)| *index = built);
+    work.put_table(table)
+}

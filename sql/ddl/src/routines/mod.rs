@@ -1,0 +1,9 @@
+//! DDL of routines, operators and casts.
+
+pub(crate) mod aggregate;
+pub(crate) mod attributes;
+pub(crate) mod cast;
+pub(crate) mod function;
+pub(crate) mod operator;
+pub(crate) mod routine;
+pub(crate) mod signature;

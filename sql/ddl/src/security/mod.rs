@@ -1,0 +1,8 @@
+//! DDL of roles, privileges, ownership and policies.
+
+pub(crate) mod default_privileges;
+pub(crate) mod membership;
+pub(crate) mod owned;
+pub(crate) mod policy;
+pub(crate) mod privilege;
+pub(crate) mod role;

@@ -1,0 +1,301 @@
+//! Ownership: changes of owner, REASSIGN OWNED, DROP OWNED, and the dependencies that prevent DROP ROLE.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::collation::Collation;
+use alluvium_catalog::persistence::object::Object;
+use alluvium_catalog::security::acl::{Privileges, Securable, grants_of_new_owner};
+use alluvium_catalog::{
+    Catalog, CustomType, DATABASE_OWNER_OID, Database, Extension, Function, Grant, Oid, Operator, Privilege, Relation,
+    Role, Schema, Sequence, Table, View, is_predefined,
+};
+use alluvium_syntax::ast::{DropOwned, ReassignOwned, RoleSpec};
+use alluvium_types::text_search::objects::TextSearchObject;
+
+use crate::drop::Target;
+use crate::transaction::DdlTransaction;
+
+/// `REASSIGN OWNED BY role, … TO role`: everything of theirs in this database, and their databases.
+pub(crate) fn reassign(work: &mut DdlTransaction<'_>, statement: &ReassignOwned) -> Result<()> {
+    let from = roles(work, &statement.roles, "reassign")?;
+    let to = work.role(&statement.to)?;
+    if !work.catalog.acts_as(work.context.role, to.oid) {
+        return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, "permission denied to reassign objects"));
+    }
+    for role in from {
+        if role == alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID || is_predefined(role) {
+            let name = work.catalog.role(role).map_or(String::new(), |role| role.name.clone());
+            let message = format!(
+                "cannot reassign ownership of objects owned by role {name} because they are required by the database \
+                 system"
+            );
+            return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
+        }
+        for relation in relations(&work.catalog).filter(|relation| relation.owner() == role).collect::<Vec<_>>() {
+            work.lock(relation.oid(), TableLockMode::AccessExclusive)?;
+            work.give_relation(relation, to.oid)?;
+        }
+        work.give_statistics_objects(role, to.oid)?;
+        for custom in work.catalog.custom_types().filter(|custom| custom.owner == role).cloned().collect::<Vec<_>>() {
+            let privileges = grants_of_new_owner(Securable::Type, &custom.privileges, role, to.oid);
+            work.put(Object::Type(CustomType { owner: to.oid, privileges, ..CustomType::clone(&custom) }))?;
+        }
+        for function in work.catalog.functions().filter(|found| found.owner == role).cloned().collect::<Vec<_>>() {
+            work.give_function(&function, to.oid)?;
+        }
+        for operator in work.catalog.operators().filter(|found| found.owner == role).cloned().collect::<Vec<_>>() {
+            work.put(Object::Operator(Operator { owner: to.oid, ..Operator::clone(&operator) }))?;
+        }
+        for found in work.catalog.user_collations().filter(|found| found.owner == role).cloned().collect::<Vec<_>>() {
+            work.put(Object::Collation(Collation { owner: to.oid, ..Collation::clone(&found) }))?;
+        }
+        for object in
+            work.catalog.text_search_objects().filter(|object| object.owner == role).cloned().collect::<Vec<_>>()
+        {
+            work.put(Object::TextSearch(TextSearchObject { owner: to.oid, ..TextSearchObject::clone(&object) }))?;
+        }
+        for extension in
+            work.catalog.extensions().filter(|extension| extension.owner == role).cloned().collect::<Vec<_>>()
+        {
+            work.put(Object::Extension(Extension { owner: to.oid, ..Extension::clone(&extension) }))?;
+        }
+        for schema in work.catalog.schemas().filter(|schema| schema.owner == role).cloned().collect::<Vec<_>>() {
+            work.give_schema(&schema, to.oid)?;
+        }
+        let databases = work.catalog.databases().filter(|database| database.owner == role);
+        for database in databases.cloned().collect::<Vec<_>>() {
+            work.give_database(&database, to.oid)?;
+        }
+    }
+    Ok(())
+}
+
+/// `DROP OWNED BY role, …`: their objects in this database, and what they have been granted there and on databases.
+pub(crate) fn drop(work: &mut DdlTransaction<'_>, statement: &DropOwned) -> Result<()> {
+    let roles = roles(work, &statement.roles, "drop")?;
+    let owned = |owner: Oid| roles.contains(&owner);
+    let mut targets: Vec<Target> =
+        work.catalog.schemas().filter(|schema| owned(schema.owner)).map(|schema| Target::Schema(schema.oid)).collect();
+    let relations_owned = relations(&work.catalog).filter(|relation| owned(relation.owner()));
+    targets.extend(relations_owned.filter_map(|relation| Target::of(&relation)));
+    targets.extend(work.catalog.custom_types().filter(|custom| owned(custom.owner)).map(|c| Target::Type(c.oid)));
+    targets
+        .extend(work.catalog.functions().filter(|found| owned(found.owner)).map(|found| Target::Function(found.oid)));
+    targets
+        .extend(work.catalog.operators().filter(|found| owned(found.owner)).map(|found| Target::Operator(found.oid)));
+    let extensions =
+        work.catalog.extensions().filter(|extension| owned(extension.owner) && extension.name != "plpgsql");
+    targets.extend(extensions.map(|extension| Target::Extension(extension.oid)));
+    targets.extend(work.catalog.user_collations().filter(|it| owned(it.owner)).map(|it| Target::Collation(it.oid)));
+    targets.extend(work.statistics_targets(|object| owned(object.owner)));
+    let searches = work.text_search_targets(|object| owned(object.owner) && object.extension.is_none());
+    targets.extend(searches.into_iter().map(|(target, _)| target));
+    work.drop_targets(targets, statement.cascade)?;
+    work.remove_from_policies(&roles)?;
+    let granted = |grants: &[Grant]| grants.iter().any(|grant| owned(grant.grantee));
+    let without = |grants: &[Grant]| {
+        let kept = grants.iter().filter(|grant| !owned(grant.grantee) && !owned(grant.grantor));
+        kept.cloned().collect::<Vec<_>>()
+    };
+    for relation in relations(&work.catalog).filter(|relation| granted(relation.privileges())).collect::<Vec<_>>() {
+        work.lock(relation.oid(), TableLockMode::AccessExclusive)?;
+        let privileges = without(relation.privileges());
+        work.put_with_privileges(relation, privileges)?;
+    }
+    for custom in work.catalog.custom_types().filter(|found| granted(&found.privileges)).cloned().collect::<Vec<_>>() {
+        work.put(Object::Type(CustomType { privileges: without(&custom.privileges), ..CustomType::clone(&custom) }))?;
+    }
+    for function in work.catalog.functions().filter(|found| granted(&found.privileges)).cloned().collect::<Vec<_>>() {
+        work.put(Object::Function(Function {
+            privileges: without(&function.privileges),
+            ..Function::clone(&function)
+        }))?;
+    }
+    for schema in work.catalog.schemas().filter(|schema| granted(&schema.privileges)).cloned().collect::<Vec<_>>() {
+        work.put(Object::Schema(Schema { privileges: without(&schema.privileges), ..Schema::clone(&schema) }))?;
+    }
+    let databases = work.catalog.databases().filter(|database| granted(&database.privileges));
+    for database in databases.cloned().collect::<Vec<_>>() {
+        let privileges = without(&database.privileges);
+        work.put(Object::Database(Database { privileges, ..Database::clone(&database) }))?;
+    }
+    let with_defaults = |role: &&Arc<Role>| {
+        role.default_privileges.iter().any(|defaults| owned(role.oid) || granted(&defaults.privileges))
+    };
+    for role in work.catalog.roles().filter(with_defaults).cloned().collect::<Vec<_>>() {
+        let mut changed = Role::clone(&role);
+        let here = work.context.database;
+        changed.default_privileges.retain(|defaults| defaults.database != here || !owned(role.oid));
+        for defaults in changed.default_privileges.iter_mut().filter(|defaults| defaults.database == here) {
+            defaults.privileges = without(&defaults.privileges);
+        }
+        super::default_privileges::forget_defaults(&mut changed);
+        work.put(Object::Role(changed))?;
+    }
+    Ok(())
+}
+
+/// The roles after BY, all of whose rights the current role must have.
+fn roles(work: &DdlTransaction<'_>, names: &[RoleSpec], verb: &str) -> Result<Vec<Oid>> {
+    let role = |name: &RoleSpec| {
+        let role = work.role(name)?.oid;
+        if work.catalog.acts_as(work.context.role, role) {
+            return Ok(role);
+        }
+        let message = format!("permission denied to {verb} objects");
+        Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message))
+    };
+    names.iter().map(role).collect()
+}
+
+/// Tables, views and sequences.
+fn relations(catalog: &Catalog) -> impl Iterator<Item = Relation> + '_ {
+    let tables = catalog.tables().cloned().map(Relation::Table);
+    let views = catalog.views().cloned().map(Relation::View);
+    tables.chain(views).chain(catalog.sequences().cloned().map(Relation::Sequence))
+}
+
+impl DdlTransaction<'_> {
+    /// 42501 unless the current role may make `owner` the owner of what stands in `schema` (0: of no schema).
+    pub fn require_new_owner(&self, owner: Oid, schema: Oid) -> Result<()> {
+        let role = self.context.role;
+        if self.catalog.is_superuser(role) {
+            return Ok(());
+        }
+        if !self.catalog.is_member(role, owner) {
+            let name = self.catalog.role(owner).map_or(String::new(), |role| role.name.clone());
+            let message = format!("must be member of role \"{name}\"");
+            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+        }
+        if schema == 0 { Ok(()) } else { self.catalog.require_schema_privilege(owner, schema, Privilege::Create) }
+    }
+
+    /// Changes the owner of a table, view or sequence, also in its access control list.
+    pub fn give_relation(&mut self, relation: Relation, owner: Oid) -> Result<()> {
+        let privileges = grants_of_new_owner(relation.securable(), relation.privileges(), relation.owner(), owner);
+        let given = match relation {
+            Relation::Table(table) => Relation::Table(Arc::new(Table { owner, ..Table::clone(&table) })),
+            Relation::View(view) => Relation::View(Arc::new(View { owner, ..View::clone(&view) })),
+            Relation::Sequence(sequence) => {
+                Relation::Sequence(Arc::new(Sequence { owner, ..Sequence::clone(&sequence) }))
+            }
+            Relation::Index(_) | Relation::System(_) => return Err(SqlError::internal("not a standalone relation")),
+        };
+        self.put_with_privileges(given, privileges)
+    }
+
+    /// The same for a schema.
+    pub fn give_schema(&mut self, schema: &Schema, owner: Oid) -> Result<()> {
+        let privileges = grants_of_new_owner(Securable::Schema, &schema.privileges, schema.owner, owner);
+        self.put(Object::Schema(Schema { owner, privileges, ..schema.clone() }))
+    }
+
+    /// The same for a database.
+    pub fn give_database(&mut self, database: &Database, owner: Oid) -> Result<()> {
+        let privileges = grants_of_new_owner(Securable::Database, &database.privileges, database.owner, owner);
+        self.put(Object::Database(Database { owner, privileges, ..database.clone() }))
+    }
+
+    /// Writes a table, view or sequence with other privileges.
+    pub fn put_with_privileges(&mut self, relation: Relation, privileges: Vec<Grant>) -> Result<()> {
+        match relation {
+            Relation::Table(table) => self.put_table(Table { privileges, ..Table::clone(&table) }),
+            Relation::View(view) => self.put(Object::View(View { privileges, ..View::clone(&view) })),
+            Relation::Sequence(sequence) => {
+                self.put(Object::Sequence(Sequence { privileges, ..Sequence::clone(&sequence) }))
+            }
+            Relation::Index(_) | Relation::System(_) => Err(SqlError::internal("this relation has no ACL")),
+        }
+    }
+
+    /// The objects that a role owns or has privileges on, in any database.
+    pub fn dependents_of_role(&self, role: Oid) -> Result<Vec<String>> {
+        let granted = |grants: &[Grant], column: bool| {
+            grants.iter().any(|grant| grant.grantee == role && grant.column.is_some() == column && !is_nothing(grant))
+        };
+        let mut found = Vec::new();
+        for database in self.catalog.databases() {
+            if database.owner == role {
+                found.push(format!("owner of database {}", database.name));
+            } else if granted(&database.privileges, false) {
+                found.push(format!("privileges for database {}", database.name));
+            }
+            let other;
+            let catalog = if database.oid == self.context.database {
+                &self.catalog
+            } else {
+                other = self.context.manager.committed(database.oid)?;
+                &other
+            };
+            for custom in catalog.custom_types().filter(|custom| custom.owner == role) {
+                let name = catalog.custom_type_name(custom.oid, self.context.search_path).unwrap_or_default();
+                found.push(format!("owner of type {name}"));
+            }
+            for custom in catalog.custom_types().filter(|it| it.owner != role && granted(&it.privileges, false)) {
+                found.push(format!("privileges for type {}", custom.name));
+            }
+            for function in catalog.functions().filter(|it| it.owner == role || granted(&it.privileges, false)) {
+                let what = if function.owner == role { "owner of" } else { "privileges for" };
+                let name = catalog.function_signature(function.oid, self.context.search_path).unwrap_or_default();
+                found.push(format!("{what} function {name}"));
+            }
+            for operator in catalog.operators().filter(|operator| operator.owner == role) {
+                let name = catalog.operator_name(operator.oid, true, self.context.search_path).unwrap_or_default();
+                found.push(format!("owner of operator {name}"));
+            }
+            for (_, object) in catalog.statistics_objects().filter(|(_, object)| object.owner == role) {
+                let name = catalog.statistics_object_name(object, self.context.search_path);
+                found.push(format!("owner of statistics object {name}"));
+            }
+            for collation in catalog.user_collations().filter(|collation| collation.owner == role) {
+                let name = catalog.collation_name(collation.oid, self.context.search_path).unwrap_or_default();
+                found.push(format!("owner of collation {name}"));
+            }
+            for object in
+                catalog.text_search_objects().filter(|object| object.owner == role && object.extension.is_none())
+            {
+                let name = catalog.text_search_name(object, self.context.search_path);
+                found.push(format!("owner of {} {name}", object.kind().noun()));
+            }
+            let extensions = catalog.extensions().filter(|extension| extension.owner == role);
+            found.extend(extensions.map(|extension| format!("owner of extension {}", extension.name)));
+            for schema in catalog.schemas() {
+                if schema.owner == role && role != DATABASE_OWNER_OID {
+                    found.push(format!("owner of schema {}", schema.name));
+                } else if granted(&schema.privileges, false) {
+                    found.push(format!("privileges for schema {}", schema.name));
+                }
+            }
+            for table in catalog.tables() {
+                let policies = table.row_security.policies.iter().filter(|policy| policy.roles.contains(&role));
+                found
+                    .extend(policies.map(|policy| format!("target of policy {} on table {}", policy.name, table.name)));
+            }
+            for relation in relations(catalog) {
+                let (kind, name) = (relation.kind_name(), relation.name());
+                if relation.owner() == role {
+                    found.push(format!("owner of {kind} {name}"));
+                } else if granted(relation.privileges(), false) || granted(relation.privileges(), true) {
+                    found.push(format!("privileges for {kind} {name}"));
+                }
+            }
+        }
+        let defaults = self.catalog.roles().flat_map(|owner| {
+            owner.default_privileges.iter().map(move |defaults| (owner, granted(&defaults.privileges, false)))
+        });
+        for (owner, granted) in defaults {
+            if owner.oid == role || granted {
+                let what = if owner.oid == role { "owner of" } else { "privileges for" };
+                found.push(format!("{what} default privileges on new objects belonging to role {}", owner.name));
+            }
+        }
+        Ok(found)
+    }
+}
+
+/// The entry of an owner without rights.
+fn is_nothing(grant: &Grant) -> bool {
+    grant.privileges.iter().map(|(privilege, _)| *privilege).collect::<Privileges>().is_empty()
+}

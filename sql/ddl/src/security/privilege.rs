@@ -1,0 +1,436 @@
+//! GRANT and REVOKE of privileges. Membership in roles is in `membership`, ALTER DEFAULT PRIVILEGES in
+//! `default_privileges`.
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::persistence::object::Object;
+use alluvium_catalog::security::acl::{Acl, AclChange, PUBLIC_ROLE, Privileges, Securable};
+use alluvium_catalog::{
+    Catalog, CustomType, Database, Function, Grant, Oid, Privilege, Relation, RoutineKind, Schema, denied,
+};
+use alluvium_syntax::ast::{self, GrantTarget, Ident, ObjectAddress, ObjectClass, ObjectKind, RoleSpec};
+
+use crate::constraints::constraint::names;
+use crate::name_of;
+use crate::routines::routine::{Found, signature_of};
+use crate::transaction::{DdlTransaction, QualifiedName, qualified, undefined_relation};
+
+/// GRANT and REVOKE.
+pub(crate) fn execute(work: &mut DdlTransaction<'_>, statement: &ast::Grant) -> Result<()> {
+    let targets = match &statement.target {
+        GrantTarget::Objects(kind, objects) => objects.iter().map(|object| target(work, *kind, object)).collect(),
+        GrantTarget::AllInSchemas(class, schemas) => all_in_schemas(work, *class, schemas, !statement.revoke),
+        GrantTarget::Future(_) => Err(SqlError::internal("only default privileges are granted on future objects")),
+    }?;
+    let change = Change::new(work, statement)?;
+    targets.into_iter().try_for_each(|target| change.apply(work, target))
+}
+
+enum Target {
+    Relation(QualifiedName, Securable),
+    Schema(String),
+    Database(String),
+    Function(Oid),
+    Type(Oid),
+}
+
+fn target(work: &mut DdlTransaction<'_>, kind: ObjectKind, object: &ObjectAddress) -> Result<Target> {
+    Ok(match kind {
+        ObjectKind::Table => Target::Relation(qualified(name_of(object)?, work)?, Securable::Relation),
+        ObjectKind::Sequence => Target::Relation(qualified(name_of(object)?, work)?, Securable::Sequence),
+        ObjectKind::Function | ObjectKind::Procedure | ObjectKind::Routine => {
+            match work.find_routine(kind, signature_of(object)?)? {
+                Found::Defined(function) => Target::Function(function.oid),
+                Found::Builtin(_) => return Err(SqlError::unsupported("a privilege on a built-in function")),
+            }
+        }
+        ObjectKind::Type | ObjectKind::Domain => {
+            let name = name_of(object)?;
+            let found = work.custom_type_of(&ast::TypeName::new(name.clone()));
+            let name = qualified(name, work)?;
+            work.require_usage(&name)?;
+            match work.find_type(&name) {
+                Some(custom) if kind == ObjectKind::Type || custom.domain().is_some() => Target::Type(custom.oid),
+                Some(_) => {
+                    return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{name}\" is not a domain")));
+                }
+                None if found.is_some() || alluvium_types::DataType::from_name(&name.name).is_ok() => {
+                    return Err(SqlError::unsupported(
+                        "a privilege on a built-in type, an array type or a table's row type",
+                    ));
+                }
+                None => return Err(crate::types::custom_type::undefined_type(&name)),
+            }
+        }
+        ObjectKind::Schema => Target::Schema(name_of(object)?.name.clone()),
+        ObjectKind::Database => Target::Database(name_of(object)?.name.clone()),
+        other => return Err(SqlError::unsupported(format!("a privilege on a {}", other.noun()))),
+    })
+}
+
+/// ON ALL TABLES IN SCHEMA and its kin.
+fn all_in_schemas(
+    work: &DdlTransaction<'_>,
+    class: ObjectClass,
+    schemas: &[Ident],
+    grant: bool,
+) -> Result<Vec<Target>> {
+    let mut found = Vec::new();
+    for Ident { name: schema, .. } in schemas {
+        let oid = work.schema(schema)?;
+        work.catalog.require_schema_privilege(work.context.role, oid, Privilege::Usage)?;
+        check_built_in(work, oid, &class.sql().to_lowercase(), grant)?;
+        let mut add = |of: Oid, name: &str, kind: Securable| {
+            if of == oid {
+                found.push(Target::Relation(
+                    QualifiedName { schema: Some(schema.clone()), name: name.to_owned() },
+                    kind,
+                ));
+            }
+        };
+        match class {
+            ObjectClass::Tables => {
+                work.catalog.tables().for_each(|table| add(table.schema, &table.name, Securable::Relation));
+                work.catalog.views().for_each(|view| add(view.schema, &view.name, Securable::Relation));
+            }
+            ObjectClass::Sequences => {
+                let sequences = work.catalog.sequences();
+                sequences.for_each(|sequence| add(sequence.schema, &sequence.name, Securable::Sequence));
+            }
+            _ => {
+                let is_meant = |function: &Function| match class {
+                    ObjectClass::Functions => function.kind != RoutineKind::Procedure,
+                    ObjectClass::Procedures => function.kind == RoutineKind::Procedure,
+                    _ => class == ObjectClass::Routines,
+                };
+                let functions =
+                    work.catalog.functions().filter(|function| function.schema == oid && is_meant(function));
+                found.extend(functions.map(|function| Target::Function(function.oid)));
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// Reports the built-in objects among ALL … IN SCHEMA: their privileges cannot be changed.
+fn check_built_in(work: &DdlTransaction<'_>, schema: Oid, kind: &str, grant: bool) -> Result<()> {
+    let is_system = work.catalog.schema(schema).is_none();
+    match (kind, grant) {
+        ("tables" | "functions" | "routines", false) if is_system => {
+            return Err(SqlError::unsupported(format!("REVOKE on the {kind} of a system schema")));
+        }
+        ("tables" | "functions" | "routines", true) if is_system => {
+            work.warning_of(SqlState::PRIVILEGE_NOT_GRANTED, format!("no privileges were granted for built-in {kind}"));
+        }
+        ("functions" | "routines", false) if work.catalog.extensions().any(|extension| extension.schema == schema) => {
+            let message = "no privileges could be revoked for the functions of extensions";
+            work.warning_of(SqlState::PRIVILEGE_NOT_REVOKED, message.to_owned());
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+/// One GRANT or REVOKE, apart from its objects.
+pub(crate) struct Change {
+    /// Privileges as written, each with its column list; `None` is ALL.
+    items: Vec<(Option<String>, Vec<String>)>,
+    grantees: Vec<Oid>,
+    grant: bool,
+    with_option: bool,
+    option_only: bool,
+    cascade: bool,
+}
+
+/// The object that a change is made to, for its messages.
+struct Subject<'a> {
+    kind: Securable,
+    owner: Oid,
+    /// Its kind in messages: `table`, `view`, ….
+    word: &'a str,
+    name: &'a str,
+}
+
+impl Change {
+    fn new(work: &DdlTransaction<'_>, statement: &ast::Grant) -> Result<Self> {
+        let role = |role: &RoleSpec| if *role == RoleSpec::Public { Ok(PUBLIC_ROLE) } else { Ok(work.role(role)?.oid) };
+        let grantees = statement.grantees.iter().map(role).collect::<Result<Vec<_>>>()?;
+        if let Some(grantor) = &statement.grantor
+            && work.role(grantor)?.oid != work.context.role
+        {
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "grantor must be current user"));
+        }
+        let grant = !statement.revoke;
+        let (with_option, option_only) = (grant && statement.grant_option, !grant && statement.grant_option);
+        if with_option && grantees.contains(&PUBLIC_ROLE) {
+            return Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, "grant options can only be granted to roles"));
+        }
+        let item = |given: &ast::Privilege| (given.name.as_ref().map(|name| name.name.clone()), names(&given.columns));
+        let mut items: Vec<_> = statement.privileges.iter().map(item).collect();
+        // Dumps of PostgreSQL 17 and later list it among the others.
+        let is_maintain = |(word, _): &(Option<String>, Vec<String>)| word.as_deref() == Some("maintain");
+        if grant && items.iter().any(is_maintain) {
+            let message = "MAINTAIN was not granted: only the owner of a table maintains it".to_owned();
+            work.warning_of(SqlState::PRIVILEGE_NOT_GRANTED, message);
+        }
+        items.retain(|item| !is_maintain(item));
+        Ok(Self { items, grantees, grant, with_option, option_only, cascade: statement.cascade })
+    }
+
+    /// The requested object privileges, and whether they were written as ALL.
+    fn wanted(&self, kind: Securable) -> Result<(Privileges, bool)> {
+        let (mut wanted, mut all) = (Privileges::NONE, false);
+        for (word, columns) in &self.items {
+            if !columns.is_empty() {
+                if kind != Securable::Relation {
+                    let message = "column privileges are only valid for relations";
+                    return Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, message));
+                }
+                continue;
+            }
+            all |= word.is_none();
+            wanted = wanted.union(self.privilege(word.as_deref(), kind)?);
+        }
+        Ok((wanted, all))
+    }
+
+    fn privilege(&self, word: Option<&str>, kind: Securable) -> Result<Privileges> {
+        let Some(word) = word else { return Ok(kind.all()) };
+        let privilege = Privilege::from_word(word)
+            .ok_or_else(|| SqlError::new(SqlState::SYNTAX_ERROR, format!("unrecognized privilege type \"{word}\"")))?;
+        let wanted = Privileges::of(&[privilege]);
+        if kind.all().contains(wanted) {
+            return Ok(wanted);
+        }
+        let usage_on_table = kind == Securable::Relation && privilege == Privilege::Usage;
+        let what = if kind == Securable::Relation && !usage_on_table { "relation" } else { kind.word() };
+        let message = format!("invalid privilege type {} for {what}", privilege.word());
+        Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, message))
+    }
+
+    fn apply(&self, work: &mut DdlTransaction<'_>, target: Target) -> Result<()> {
+        match target {
+            Target::Relation(name, kind) => self.on_relation(work, &name, kind),
+            Target::Schema(name) => {
+                let oid = work.schema(&name)?;
+                work.lock(oid, TableLockMode::ShareUpdateExclusive)?;
+                work.refresh()?;
+                let Some(schema) = work.catalog.schema(oid).cloned() else {
+                    return Err(crate::transaction::system_relation(&name));
+                };
+                let subject = Subject { kind: Securable::Schema, owner: schema.owner, word: "schema", name: &name };
+                let (wanted, all) = self.wanted(Securable::Schema)?;
+                let mut stored = schema.privileges.clone();
+                self.change(work, &subject, &mut stored, None, wanted, all)?;
+                work.put(Object::Schema(Schema { privileges: stored, ..Schema::clone(&schema) }))
+            }
+            Target::Type(oid) => {
+                work.lock(oid, TableLockMode::ShareUpdateExclusive)?;
+                work.refresh()?;
+                let Some(found) = work.catalog.custom_type(oid).cloned() else { return Ok(()) };
+                let subject = Subject { kind: Securable::Type, owner: found.owner, word: "type", name: &found.name };
+                let (wanted, all) = self.wanted(Securable::Type)?;
+                let mut stored = found.privileges.clone();
+                self.change(work, &subject, &mut stored, None, wanted, all)?;
+                work.put(Object::Type(CustomType { privileges: stored, ..CustomType::clone(&found) }))
+            }
+            Target::Function(oid) => {
+                work.lock(oid, TableLockMode::ShareUpdateExclusive)?;
+                work.refresh()?;
+                let Some(function) = work.catalog.function(oid).cloned() else { return Ok(()) };
+                let (kind, owner) = (Securable::Function, function.owner);
+                let subject = Subject { kind, owner, word: function.kind.noun(), name: &function.name };
+                let (wanted, all) = self.wanted(kind)?;
+                let mut stored = function.privileges.clone();
+                self.change(work, &subject, &mut stored, None, wanted, all)?;
+                work.put(Object::Function(Function { privileges: stored, ..Function::clone(&function) }))
+            }
+            Target::Database(name) => {
+                let oid = work.catalog.database_by_name(&name).map(|database| database.oid).ok_or_else(|| {
+                    SqlError::new(SqlState::INVALID_CATALOG_NAME, format!("database \"{name}\" does not exist"))
+                })?;
+                work.lock(oid, TableLockMode::ShareUpdateExclusive)?;
+                work.refresh()?;
+                let database = work.catalog.database(oid).cloned();
+                let database = database.ok_or_else(|| SqlError::internal("a locked database no longer exists"))?;
+                let subject =
+                    Subject { kind: Securable::Database, owner: database.owner, word: "database", name: &name };
+                let (wanted, all) = self.wanted(Securable::Database)?;
+                let mut stored = database.privileges.clone();
+                self.change(work, &subject, &mut stored, None, wanted, all)?;
+                work.put(Object::Database(Database { privileges: stored, ..Database::clone(&database) }))
+            }
+        }
+    }
+
+    fn on_relation(&self, work: &mut DdlTransaction<'_>, name: &QualifiedName, asked: Securable) -> Result<()> {
+        let found =
+            work.lock_relation(name, TableLockMode::ShareUpdateExclusive)?.ok_or_else(|| undefined_relation(name))?;
+        let kind = found.securable();
+        match &found {
+            Relation::System(view) => return Err(crate::transaction::system_relation(view.name)),
+            Relation::Index(index) => {
+                let message = format!("\"{}\" is an index", index.name());
+                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+            }
+            other if asked == Securable::Sequence && kind != asked => {
+                let message = format!("\"{}\" is not a sequence", other.name());
+                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+            }
+            _ => {}
+        }
+        let (wanted, all) = self.wanted(kind)?;
+        let subject = Subject { kind, owner: found.owner(), word: found.kind_name(), name: found.name() };
+        let mut stored = found.privileges().to_vec();
+        if !wanted.is_empty() {
+            self.change(work, &subject, &mut stored, None, wanted, all)?;
+        }
+        for (column, wanted, all) in self.columns(&found, wanted)? {
+            self.change(work, &subject, &mut stored, Some(column), wanted, all)?;
+        }
+        work.put_with_privileges(found, stored)
+    }
+
+    /// The requested column privileges. What is revoked on the whole relation is revoked on each column too.
+    fn columns(&self, found: &Relation, whole: Privileges) -> Result<Vec<(usize, Privileges, bool)>> {
+        let mut columns: Vec<(usize, Privileges, bool)> = Vec::new();
+        let mut add = |column: usize, wanted: Privileges, all: bool| match columns
+            .iter_mut()
+            .find(|(known, ..)| *known == column)
+        {
+            Some((_, known, _)) => *known = known.union(wanted),
+            None => columns.push((column, wanted, all)),
+        };
+        let of_columns = whole.intersection(Securable::Column.all());
+        if !self.grant && !of_columns.is_empty() {
+            for grant in found.privileges() {
+                grant.column.into_iter().for_each(|column| add(column, of_columns, true));
+            }
+        }
+        for (word, names) in &self.items {
+            for name in names {
+                let wanted = self.privilege(word.as_deref(), Securable::Column)?;
+                let column = found.column_position(name).ok_or_else(|| {
+                    let message = format!("column \"{name}\" of relation \"{}\" does not exist", found.name());
+                    SqlError::new(SqlState::UNDEFINED_COLUMN, message)
+                })?;
+                add(column, wanted, word.is_none());
+            }
+        }
+        Ok(columns)
+    }
+
+    /// Changes the list of an object or of one of its columns.
+    fn change(
+        &self,
+        work: &DdlTransaction<'_>,
+        subject: &Subject<'_>,
+        stored: &mut Vec<Grant>,
+        column: Option<usize>,
+        wanted: Privileges,
+        all: bool,
+    ) -> Result<()> {
+        let catalog = &work.catalog;
+        let kind = if column.is_some() { Securable::Column } else { subject.kind };
+        let mut acl = Acl::of(kind, subject.owner, stored, column);
+        let whole = Acl::of(subject.kind, subject.owner, stored, None);
+        let (grantor, options) = select_grantor(catalog, work.context.role, subject.owner, wanted, &[&acl, &whole]);
+        let acts_as = &|role, other| catalog.acts_as(role, other);
+        if options.is_empty() {
+            let any = acl.rights_of(grantor, acts_as).0.union(whole.rights_of(grantor, acts_as).0);
+            if any.is_empty() {
+                return Err(denied(subject.word, subject.name));
+            }
+        }
+        let possible = wanted.intersection(options);
+        if possible.is_empty() || !all && possible != wanted {
+            self.warn(work, subject.name, possible.is_empty());
+        }
+        for grantee in self.grantees.iter().copied() {
+            let held = if self.option_only { Privileges::NONE } else { possible };
+            let options = if self.with_option || !self.grant { possible } else { Privileges::NONE };
+            let change = AclChange { grantee, grantor, held, options };
+            match self.grant {
+                true => acl.grant(change, acts_as)?,
+                false => acl.revoke(change, self.cascade, acts_as)?,
+            }
+        }
+        stored.retain(|grant| grant.column != column);
+        stored.extend(acl.grants(column));
+        Ok(())
+    }
+
+    fn warn(&self, work: &DdlTransaction<'_>, name: &str, none: bool) {
+        let (state, done) = match self.grant {
+            true => (SqlState::PRIVILEGE_NOT_GRANTED, "were granted"),
+            false => (SqlState::PRIVILEGE_NOT_REVOKED, "could be revoked"),
+        };
+        let how_many = if none { "no" } else { "not all" };
+        work.warning_of(state, format!("{how_many} privileges {done} for \"{name}\""));
+    }
+
+    /// Changes what new objects of a kind begin with. `options` are those of the role that they will belong to.
+    pub(crate) fn change_defaults(
+        &self,
+        work: &DdlTransaction<'_>,
+        kind: Securable,
+        owner: Oid,
+        acl: &mut Acl,
+    ) -> Result<()> {
+        let (wanted, _) = self.wanted(kind)?;
+        let acts_as = &|role, other| work.catalog.acts_as(role, other);
+        for grantee in self.grantees.iter().copied() {
+            let held = if self.option_only { Privileges::NONE } else { wanted };
+            let options = if self.with_option || !self.grant { wanted } else { Privileges::NONE };
+            let change = AclChange { grantee, grantor: owner, held, options };
+            match self.grant {
+                true => acl.grant(change, acts_as)?,
+                false => acl.revoke(change, self.cascade, acts_as)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// The GRANT or REVOKE within ALTER DEFAULT PRIVILEGES, and the kind of object that it names.
+    pub(crate) fn of_defaults(work: &DdlTransaction<'_>, statement: &ast::Grant) -> Result<(Self, Securable)> {
+        if statement.privileges.iter().any(|privilege| !privilege.columns.is_empty()) {
+            let message = "default privileges cannot be set for columns";
+            return Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, message));
+        }
+        let kind = match &statement.target {
+            GrantTarget::Future(ObjectClass::Tables) => Securable::Relation,
+            GrantTarget::Future(ObjectClass::Sequences) => Securable::Sequence,
+            GrantTarget::Future(ObjectClass::Types) => Securable::Type,
+            GrantTarget::Future(ObjectClass::Schemas) => Securable::Schema,
+            GrantTarget::Future(ObjectClass::Functions | ObjectClass::Routines) => Securable::Function,
+            GrantTarget::Future(other) => {
+                return Err(SqlError::unsupported(format!(
+                    "ALTER DEFAULT PRIVILEGES on {}",
+                    other.sql().to_lowercase()
+                )));
+            }
+            _ => return Err(SqlError::internal("default privileges are granted on future objects")),
+        };
+        Ok((Self::new(work, statement)?, kind))
+    }
+}
+
+/// In whose name a role grants or revokes, and which of `wanted` it can: as the owner, if it has the owner's rights, else
+/// as the role among those whose rights it has that holds the most grant options.
+fn select_grantor(catalog: &Catalog, role: Oid, owner: Oid, wanted: Privileges, lists: &[&Acl]) -> (Oid, Privileges) {
+    if role == owner || catalog.is_superuser(role) {
+        return (owner, wanted);
+    }
+    let options = |role: Oid| {
+        let own = lists.iter().fold(Privileges::NONE, |all, list| all.union(list.own_options(role)));
+        if role == owner { wanted } else { own.intersection(wanted) }
+    };
+    let mut best = (role, options(role));
+    for other in catalog.inherited_roles(role) {
+        let options = options(other);
+        if options.len() > best.1.len() {
+            best = (other, options);
+        }
+    }
+    best
+}

@@ -1,0 +1,298 @@
+//! Roles: CREATE, ALTER and DROP ROLE (USER, GROUP), and membership.
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::scram;
+use alluvium_catalog::persistence::object::{Object, ObjectKind};
+use alluvium_catalog::{Oid, Role, class, is_predefined};
+use alluvium_syntax::ast::{
+    AlterRole, CreateRole, DropRole, Ident, RoleAction, RoleAttribute, RoleOption, RoleOptionKind, RoleSpec,
+};
+use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
+use alluvium_types::{DataType, Datum};
+
+use crate::drop::missing;
+use crate::transaction::DdlTransaction;
+
+/// CREATE ROLE, USER or GROUP.
+pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateRole) -> Result<()> {
+    let name = statement.name.name.clone();
+    work.require_superuser_or(|role| role.create_role, "permission denied to create role")?;
+    refuse_reserved(&name)?;
+    work.lock_name(0, &format!("role {name}"))?;
+    if work.catalog.role_by_name(&name).is_some() {
+        return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, format!("role \"{name}\" already exists")));
+    }
+    let plain = Role { login: statement.is_user, ..Role::plain(work.allocate_oid()?, name) };
+    let (role, members) = options(work, &statement.options, plain)?;
+    let creator = work.current_role()?;
+    for (wanted, what) in
+        [(role.superuser, "superusers"), (role.replication, "replication users"), (role.bypass_rls, "bypassrls users")]
+    {
+        if wanted {
+            creator.require_superuser(&format!("must be superuser to create {what}"))?;
+        }
+    }
+    let oid = role.oid;
+    work.put(Object::Role(role))?;
+    work.join(oid, &members)?;
+    Ok(())
+}
+
+fn refuse_reserved(name: &str) -> Result<()> {
+    if name.starts_with("pg_") {
+        return Err(SqlError::new(SqlState::RESERVED_NAME, format!("role name \"{name}\" is reserved"))
+            .with_detail("Role names starting with \"pg_\" are reserved."));
+    }
+    Ok(())
+}
+
+/// Notes an option of a statement; 42601 if it has been given before.
+pub(crate) fn note_option<'w>(given: &mut Vec<&'w str>, option: &'w str) -> Result<()> {
+    if given.contains(&option) {
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, "conflicting or redundant options"));
+    }
+    given.push(option);
+    Ok(())
+}
+
+/// The number after CONNECTION LIMIT; -1 is no limit.
+pub(crate) fn connection_limit(limit: i64) -> Result<i32> {
+    let valid = i32::try_from(limit).ok().filter(|limit| *limit >= -1);
+    valid.ok_or_else(|| SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("invalid connection limit: {limit}")))
+}
+
+/// Memberships that CREATE and ALTER ROLE make.
+#[derive(Default)]
+struct Memberships {
+    /// Roles that it becomes a member of.
+    of: Vec<Oid>,
+    /// Roles that become members of it, each with whether it gets the admin option.
+    members: Vec<(Oid, bool)>,
+}
+
+/// Applies role options.
+fn options(work: &DdlTransaction<'_>, options: &[RoleOption], mut role: Role) -> Result<(Role, Memberships)> {
+    let (mut memberships, mut given) = (Memberships::default(), Vec::new());
+    let oids = |roles: &[RoleSpec]| roles.iter().map(|role| Ok(work.role(role)?.oid)).collect::<Result<Vec<_>>>();
+    for option in options {
+        match &option.kind {
+            RoleOptionKind::Attribute(attribute, value) => {
+                note_option(&mut given, attribute.sql())?;
+                *match attribute {
+                    RoleAttribute::Superuser => &mut role.superuser,
+                    RoleAttribute::CreateDb => &mut role.create_db,
+                    RoleAttribute::CreateRole => &mut role.create_role,
+                    RoleAttribute::Inherit => &mut role.inherit,
+                    RoleAttribute::Login => &mut role.login,
+                    RoleAttribute::Replication => &mut role.replication,
+                    RoleAttribute::BypassRls => &mut role.bypass_rls,
+                } = *value;
+            }
+            RoleOptionKind::Password(text) => {
+                note_option(&mut given, "PASSWORD")?;
+                role.password = text.as_ref().map_or(Ok(None), |text| password(work, text))?;
+            }
+            RoleOptionKind::ConnectionLimit(limit) => {
+                note_option(&mut given, "CONNECTION LIMIT")?;
+                role.connection_limit = connection_limit((*limit).into())?;
+            }
+            RoleOptionKind::ValidUntil(text) => {
+                note_option(&mut given, "VALID UNTIL")?;
+                role.valid_until_us = match alluvium_types::text::parse(text, DataType::TIMESTAMPTZ, work.context.eval)?
+                {
+                    Datum::Timestamptz(microseconds) => Some(microseconds),
+                    other => return Err(SqlError::internal(format!("{other:?} is not a timestamptz"))),
+                };
+            }
+            RoleOptionKind::InRoles(roles) => {
+                note_option(&mut given, "IN ROLE")?;
+                memberships.of = oids(roles)?;
+            }
+            RoleOptionKind::Members(roles) | RoleOptionKind::Admins(roles) => {
+                let admin = matches!(option.kind, RoleOptionKind::Admins(_));
+                note_option(&mut given, if admin { "ADMIN" } else { "ROLE" })?;
+                memberships.members.extend(oids(roles)?.into_iter().map(|member| (member, admin)));
+            }
+            RoleOptionKind::SysId(_) => {
+                work.notice(SqlState::SUCCESSFUL_COMPLETION, "SYSID can no longer be specified")
+            }
+        }
+    }
+    Ok((role, memberships))
+}
+
+impl DdlTransaction<'_> {
+    /// Makes the memberships of a new or altered role.
+    fn join(&mut self, role: Oid, memberships: &Memberships) -> Result<()> {
+        for of in memberships.of.iter().copied() {
+            let found = self.catalog.role(of).cloned().ok_or_else(|| SqlError::internal("a role no longer exists"))?;
+            self.require_admin_of(&found)?;
+            self.add_member(of, role, false, self.context.role)?;
+        }
+        memberships
+            .members
+            .iter()
+            .try_for_each(|(member, admin)| self.add_member(role, *member, *admin, self.context.role))
+    }
+}
+
+/// The verifier of a password; the empty one has none.
+fn password(work: &DdlTransaction<'_>, text: &str) -> Result<Option<String>> {
+    if text.is_empty() {
+        work.notice(SqlState::SUCCESSFUL_COMPLETION, "empty string is not a valid password, clearing password");
+        return Ok(None);
+    }
+    if scram::is_verifier(text) {
+        return Ok(Some(text.to_owned()));
+    }
+    // Taken as plain text, the hash itself would become the password.
+    if text
+        .strip_prefix("md5")
+        .is_some_and(|hash| hash.len() == 32 && hash.bytes().all(|byte| byte.is_ascii_hexdigit()))
+    {
+        return Err(SqlError::unsupported("an MD5-encrypted password")
+            .with_hint("Give the password itself, or a SCRAM-SHA-256 verifier."));
+    }
+    let mut salt = [0; scram::SALT_BYTES];
+    (work.context.random)(&mut salt);
+    Ok(Some(scram::verifier(text, &salt)))
+}
+
+/// ALTER ROLE … RENAME TO.
+pub(crate) fn rename(work: &mut DdlTransaction<'_>, name: &str, to: &str) -> Result<()> {
+    let role = lock(work, &RoleSpec::Name(Ident::new(name)))?;
+    refuse_predefined(&role, "Cannot rename")?;
+    if role.superuser {
+        work.current_role()?.require_superuser("must be superuser to rename superusers")?;
+    }
+    work.require_superuser_or(|role| role.create_role, "permission denied to rename role")?;
+    if role.oid == work.context.session_role {
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "session user cannot be renamed"));
+    }
+    if role.oid == work.context.role {
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "current user cannot be renamed"));
+    }
+    refuse_reserved(to)?;
+    work.lock_name(0, &format!("role {to}"))?;
+    if work.catalog.role_by_name(to).is_some() {
+        return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, format!("role \"{to}\" already exists")));
+    }
+    work.put(Object::Role(Role { name: to.to_owned(), ..role }))
+}
+
+/// The other forms of ALTER ROLE, USER or GROUP.
+pub(crate) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterRole) -> Result<()> {
+    let Some(role) = &statement.role else { return Err(SqlError::unsupported("ALTER ROLE ALL")) };
+    let mut role = lock(work, role)?;
+    match &statement.action {
+        RoleAction::Members { remove, members } => {
+            work.require_admin_of(&role)?;
+            members.iter().try_for_each(|member| match (work.role(member)?.oid, remove) {
+                (member, true) => work.remove_member(role.oid, member, false),
+                (member, false) => work.add_member(role.oid, member, false, work.context.role),
+            })
+        }
+        RoleAction::Setting { database: Some(_), .. } => Err(SqlError::unsupported("ALTER ROLE … IN DATABASE")),
+        RoleAction::Setting { database: None, clause } => {
+            refuse_predefined(&role, "Cannot alter")?;
+            if role.superuser {
+                work.current_role()?.require_superuser("must be superuser to alter superusers")?;
+            } else if role.oid != work.context.role {
+                work.require_superuser_or(|role| role.create_role, "permission denied")?;
+            }
+            crate::databases::stored_settings::change(work, &mut role.settings, clause)?;
+            work.put(Object::Role(role))
+        }
+        RoleAction::Options(given) => alter_options(work, &role, given),
+    }
+}
+
+fn alter_options(work: &mut DdlTransaction<'_>, role: &Role, given: &[RoleOption]) -> Result<()> {
+    refuse_predefined(role, "Cannot alter")?;
+    let own = role.oid == work.context.role;
+    let (changed, memberships) = options(work, given, role.clone())?;
+    let by = work.current_role()?;
+    if role.superuser || changed.superuser {
+        by.require_superuser("must be superuser to alter superuser roles or change superuser attribute")?;
+    } else if role.replication || changed.replication {
+        by.require_superuser("must be superuser to alter replication roles or change replication attribute")?;
+    } else if role.bypass_rls != changed.bypass_rls {
+        by.require_superuser("must be superuser to change bypassrls attribute")?;
+    } else if !(own && only_password_differs(role, &changed) && memberships.members.is_empty()) {
+        work.require_superuser_or(|by| by.create_role, "permission denied")?;
+    }
+    let oid = changed.oid;
+    work.put(Object::Role(changed))?;
+    work.join(oid, &memberships)?;
+    Ok(())
+}
+
+/// Everyone may change the own password.
+fn only_password_differs(role: &Role, changed: &Role) -> bool {
+    let attributes = |role: &Role| {
+        let flags = [role.login, role.create_db, role.create_role, role.inherit];
+        (flags, role.connection_limit, role.valid_until_us)
+    };
+    role.password != changed.password && attributes(role) == attributes(changed)
+}
+
+fn refuse_predefined(role: &Role, what: &str) -> Result<()> {
+    if !is_predefined(role.oid) {
+        return Ok(());
+    }
+    Err(SqlError::new(SqlState::RESERVED_NAME, format!("role name \"{}\" is reserved", role.name))
+        .with_detail(format!("{what} reserved roles.")))
+}
+
+fn lock(work: &mut DdlTransaction<'_>, role: &RoleSpec) -> Result<Role> {
+    let oid = work.role(role)?.oid;
+    work.lock(oid, alluvium_base::store::TableLockMode::AccessExclusive)?;
+    work.refresh()?;
+    Ok(Role::clone(&*work.role(role)?))
+}
+
+/// DROP ROLE, USER or GROUP.
+pub(crate) fn drop(work: &mut DdlTransaction<'_>, statement: &DropRole) -> Result<()> {
+    work.require_superuser_or(|role| role.create_role, "permission denied to drop role")?;
+    for role in &statement.roles {
+        let RoleSpec::Name(Ident { name, .. }) = role else {
+            return Err(SqlError::new(
+                SqlState::INVALID_PARAMETER_VALUE,
+                "cannot use special role specifier in DROP ROLE",
+            ));
+        };
+        if work.catalog.role_by_name(name).is_none() {
+            missing(work, statement.if_exists, SqlState::UNDEFINED_OBJECT, "role", name)?;
+            continue;
+        }
+        let role = lock(work, role)?;
+        if role.oid == work.context.role {
+            return Err(SqlError::new(SqlState::OBJECT_IN_USE, "current user cannot be dropped"));
+        }
+        if role.oid == work.context.session_role {
+            return Err(SqlError::new(SqlState::OBJECT_IN_USE, "session user cannot be dropped"));
+        }
+        if role.superuser {
+            work.current_role()?.require_superuser("must be superuser to drop superusers")?;
+        }
+        if role.oid == BOOTSTRAP_ROLE_OID || is_predefined(role.oid) {
+            let message = format!("cannot drop role {name} because it is required by the database system");
+            return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
+        }
+        let owned = work.dependents_of_role(role.oid)?;
+        if !owned.is_empty() {
+            let message = format!("role \"{name}\" cannot be dropped because some objects depend on it");
+            return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message).with_detail(owned.join("\n")));
+        }
+        let members: Vec<_> = work
+            .catalog
+            .roles()
+            .filter(|other| other.member_of.iter().any(|member| member.role == role.oid))
+            .map(|other| other.oid)
+            .collect();
+        members.into_iter().try_for_each(|member| work.remove_member(role.oid, member, false))?;
+        work.delete_comments(class::ROLE, role.oid)?;
+        work.delete(ObjectKind::Role, role.oid)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,315 @@
+//! ALTER TABLE … ALTER COLUMN: defaults, NOT NULL, identity, generation, hints and the type.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::{Column, Identity, Index, Oid, Table};
+use alluvium_syntax::ast::{self, CollationName, ColumnAction, SequenceOption, TypeName};
+use alluvium_types::cast::{CastContext, can_cast};
+use alluvium_types::text::quote_identifier;
+use alluvium_types::{BaseType, DataType, Datum};
+
+use super::alter_table::{generated_from, reads_column, table_of};
+use super::create_table::column_type;
+use super::options::{self, OptionTarget};
+use super::relabel::{same_instants, same_values};
+use super::tuning;
+use crate::drop::Target;
+use crate::sequence::{Clauses, SequenceSpec};
+use crate::transaction::DdlTransaction;
+
+impl DdlTransaction<'_> {
+    /// Changes a column of a locked table. Statistics targets, storage modes and compression are recorded and have no effect:
+    /// every column is sampled alike, and all long values are stored alike.
+    pub(crate) fn alter_column(&mut self, old: &Arc<Table>, at: usize, action: &ColumnAction) -> Result<()> {
+        let (mut table, column) = (Table::clone(old), &old.columns[at]);
+        match action {
+            ColumnAction::SetNotNull(true) => {
+                self.next_step_at_newest()?;
+                self.validate_not_null(old, at)?;
+                table.columns[at].not_null = true;
+            }
+            ColumnAction::SetNotNull(false) => {
+                if old.primary_key.as_ref().is_some_and(|key| key.columns.contains(&at))
+                    || old.indexes.iter().any(|index| index.primary && index.columns.iter().any(|key| key.column == at))
+                {
+                    let message = format!("column \"{}\" is in a primary key", column.name);
+                    return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+                }
+                if column.identity.is_some() {
+                    return Err(SqlError::new(SqlState::SYNTAX_ERROR, column_is(old, at, "an identity column")));
+                }
+                table.columns[at].not_null = false;
+            }
+            ColumnAction::SetDefault(value) => {
+                refuse_identity(old, at)?;
+                table.columns[at].default = value
+                    .as_ref()
+                    .map_or(Ok(None), |value| self.define_default(value, &column.name, column.data_type))?;
+            }
+            ColumnAction::DropExpression { if_exists } => {
+                if table.columns[at].generated.take().is_none() {
+                    return self.skip_or_refuse(*if_exists, column_is(old, at, "not a stored generated column"));
+                }
+            }
+            ColumnAction::DropIdentity { if_exists } => {
+                let Some(identity) = table.columns[at].identity.take() else {
+                    return self.skip_or_refuse(*if_exists, column_is(old, at, "not an identity column"));
+                };
+                self.put_table(table)?;
+                return self.drop_targets(vec![Target::Sequence(identity.sequence)], true);
+            }
+            ColumnAction::AddIdentity { always, options } => {
+                return self.add_identity(old, at, *always, &SequenceSpec::of_identity(self, options)?);
+            }
+            ColumnAction::SetIdentity { always, options } => return self.alter_identity(table, at, *always, options),
+            ColumnAction::SetType { data_type, collation, using } => {
+                return self.alter_type(old, at, data_type, collation.as_ref(), using.as_ref());
+            }
+            ColumnAction::SetStatistics(Some(target @ ..-1)) => {
+                let message = format!("statistics target {target} is too low");
+                return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+            }
+            ColumnAction::SetStatistics(target) => {
+                table.columns[at].tuning.statistics_target =
+                    target.filter(|target| *target >= 0).map(|target| target.min(10_000));
+            }
+            ColumnAction::SetStorage(mode) => {
+                tuning::set_storage(&mut table.columns[at], &mode.name, self.context.eval)?
+            }
+            ColumnAction::SetCompression(method) => {
+                tuning::set_compression(&mut table.columns[at], &method.name, self.context.eval)?;
+            }
+            ColumnAction::Options { options, reset } => {
+                options::change(OptionTarget::Column, &mut table.columns[at].tuning.options, options, *reset)?;
+            }
+            ColumnAction::SetExpression(expr) => return self.set_expression(old, at, expr),
+            ColumnAction::ForeignOptions(_) => {
+                return Err(SqlError::unsupported("an option for a foreign-data wrapper"));
+            }
+        }
+        self.put_table(table)
+    }
+
+    /// SET EXPRESSION: computes a generated column anew, and validates the constraints that read it.
+    fn set_expression(&mut self, old: &Arc<Table>, at: usize, expr: &ast::Expr) -> Result<()> {
+        if old.columns[at].generated.is_none() {
+            return self.skip_or_refuse(false, column_is(old, at, "not a generated column"));
+        }
+        let is_referenced = self.catalog.references_to(old.oid).iter().any(|(_, key)| key.parent_columns.contains(&at));
+        if is_referenced || old.foreign_keys.iter().any(|key| key.columns.contains(&at)) {
+            return Err(SqlError::unsupported("SET EXPRESSION for a column of a foreign key"));
+        }
+        let mut table = Table::clone(old);
+        table.columns[at].generated = Some(alluvium_catalog::stored::Definition::pending(expr));
+        let computed = self.define_generated(&mut table, at)?.expect("it is generated");
+        self.rewrite_computed(old, table, vec![(at, computed)])?;
+        let new = super::alter_table::table_of(self, old.oid)?;
+        let mut checks = new.checks.iter().filter(|check| !check.not_valid && check.expression.reads(at));
+        checks.try_for_each(|check| self.validate_check(&new, &check.name, &check.expression))
+    }
+
+    /// 55000 or, with IF EXISTS, a notice.
+    fn skip_or_refuse(&self, if_exists: bool, message: String) -> Result<()> {
+        if !if_exists {
+            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+        }
+        self.notice(SqlState::SUCCESSFUL_COMPLETION, message + ", skipping");
+        Ok(())
+    }
+
+    /// SET GENERATED, and changes of an identity column's sequence.
+    fn alter_identity(
+        &mut self,
+        mut table: Table,
+        at: usize,
+        always: Option<bool>,
+        options: &[SequenceOption],
+    ) -> Result<()> {
+        let Some(identity) = &mut table.columns[at].identity else {
+            return self.skip_or_refuse(false, column_is(&table, at, "not an identity column"));
+        };
+        identity.always = always.unwrap_or(identity.always);
+        let sequence = self.catalog.sequence(identity.sequence).cloned();
+        let sequence = sequence.ok_or_else(|| SqlError::internal("an identity column has no sequence"))?;
+        let clauses = Clauses::of_sequence(options)?;
+        self.put_table(table)?;
+        self.redefine_sequence(&sequence, &clauses.spec, clauses.restart)
+    }
+
+    /// ADD GENERATED … AS IDENTITY.
+    fn add_identity(&mut self, old: &Arc<Table>, at: usize, always: bool, spec: &SequenceSpec) -> Result<()> {
+        let (mut table, column) = (Table::clone(old), &old.columns[at]);
+        let refuse = |what: &str| {
+            let message = format!("column \"{}\" of relation \"{}\" {what}", column.name, old.name);
+            Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message))
+        };
+        if column.identity.is_some() {
+            return refuse("is already an identity column");
+        }
+        if column.default.is_some() {
+            return refuse("already has a default value");
+        }
+        if !column.not_null {
+            return refuse("must be declared NOT NULL before identity can be added");
+        }
+        let identity: Identity = self.new_identity(old, (&column.name, at), column.data_type, always, spec)?;
+        table.columns[at].identity = Some(identity);
+        self.put_table(table)
+    }
+
+    fn alter_type(
+        &mut self,
+        old: &Arc<Table>,
+        at: usize,
+        name: &TypeName,
+        collation: Option<&CollationName>,
+        using: Option<&ast::Expr>,
+    ) -> Result<()> {
+        let column = &old.columns[at];
+        let target = column_type(self, name, &column.name)?;
+        if using.is_some() && column.generated.is_some() {
+            let message = "cannot specify USING when altering type of generated column";
+            return Err(SqlError::new(SqlState::INVALID_COLUMN_DEFINITION, message)
+                .with_detail(format!("Column \"{}\" is a generated column.", column.name)));
+        }
+        let collation = self.declared_collation(collation, target)?;
+        if let Some(reader) = self.column_readers(old, at).first() {
+            let (user, rule) = match reader {
+                crate::drop::Target::Policy(..) => ("in a policy definition", ""),
+                crate::drop::Target::Trigger(..) => ("in a trigger definition", ""),
+                _ => ("by a view or rule", "rule _RETURN on "),
+            };
+            let message = format!("cannot alter type of a column used {user}");
+            let detail = format!("{rule}{} depends on column \"{}\"", self.describe(*reader), column.name);
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail));
+        }
+        if let Some(generated) = generated_from(old, at).first() {
+            let message = "cannot alter type of a column used by a generated column";
+            let (used, by) = (&column.name, &old.columns[*generated].name);
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                .with_detail(format!("Column \"{used}\" is used by generated column \"{by}\".")));
+        }
+        if column.identity.is_some() && !matches!(target, DataType::INT2 | DataType::INT4 | DataType::INT8) {
+            let message = "identity column type must be smallint, integer, or bigint";
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+        }
+        if let Some(identity) = column.identity
+            && let Some(sequence) = self.catalog.sequence(identity.sequence).cloned()
+        {
+            let spec = SequenceSpec { data_type: Some(target), ..SequenceSpec::default() };
+            self.redefine_sequence(&sequence, &spec, None)?;
+        }
+        let mut table = Table::clone(old);
+        (table.columns[at].data_type, table.columns[at].collation) = (target, collation);
+        (table.columns[at].tuning.storage, table.columns[at].tuning.compression) = (None, None);
+        for position in 0..table.indexes.len() {
+            if reads_column(&table.indexes[position], at) {
+                table.indexes[position] = Arc::new(self.retyped_index(&table, &table.indexes[position])?);
+            }
+        }
+        self.retype_statistics_objects(&mut table, at)?;
+        if let Some(default) = &column.default {
+            self.check_default(default, &column.name, target).map_err(|_| {
+                let message = format!(
+                    "default for column \"{}\" cannot be cast automatically to type {}",
+                    column.name,
+                    target.name(self.context.eval)
+                );
+                SqlError::new(SqlState::DATATYPE_MISMATCH, message)
+            })?;
+        }
+        for check in &table.checks {
+            self.check_condition(&check.expression, &table)?;
+        }
+        let keeps_values = using.is_none_or(|expr| expr.as_name().is_some_and(|name| name.name == column.name));
+        let is_moved = self.separate_primary_key(&mut table)?;
+        let keeps_rows = keeps_values && same_values(column.data_type, target) && !is_moved;
+        let is_recollated = self.catalog.column_collation(column) != self.catalog.column_collation(&table.columns[at]);
+        let has_new_keys = |index: &Index| {
+            old.index(index.oid)
+                .is_some_and(|old| old.collators != index.collators || old.collator_version != index.collator_version)
+                || is_recollated && index.definitions().any(|definition| definition.reads(at))
+        };
+        if keeps_rows && !is_recollated && !table.indexes.iter().any(|index| has_new_keys(index)) {
+            return self.put_table(table);
+        }
+        // Both sides of a foreign key must still compare, and have the same values.
+        let own = old.foreign_keys.iter().filter(|key| key.columns.contains(&at)).map(|key| (old.oid, key.oid));
+        let referenced = self.catalog.references_to(old.oid).into_iter();
+        let referenced = referenced.filter(|(_, key)| key.parent_columns.contains(&at));
+        let mut keys: Vec<(Oid, Oid)> = own.chain(referenced.map(|(child, key)| (child.oid, key.oid))).collect();
+        keys.dedup();
+        for (child, key) in &keys {
+            self.lock(*child, TableLockMode::AccessExclusive)?;
+            self.require_comparable(&table, *child, *key)?;
+        }
+        let value = match using {
+            Some(expr) => expr.clone(),
+            None if can_cast(column.data_type, target, CastContext::Assignment) => {
+                ast::Expr::column(ast::Ident::new(&column.name))
+            }
+            None => {
+                let message = format!(
+                    "column \"{}\" cannot be cast automatically to type {}",
+                    column.name,
+                    target.name(self.context.eval)
+                );
+                let hint = format!(
+                    "You might need to specify \"USING {}::{}\".",
+                    quote_identifier(&column.name),
+                    target.name(self.context.eval)
+                );
+                return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).with_hint(hint));
+            }
+        };
+        let computed = self.bind(&value, Some(old), Some(target))?;
+        let is_computed = |index: &Arc<Index>| index.definitions().any(|definition| definition.reads(at));
+        if keeps_rows {
+            self.refuse_pending_duplicates(old)?;
+            self.rebuild_indexes(table, has_new_keys)?;
+        } else if keeps_values
+            && same_instants(column.data_type, target, self.context.eval)
+            && !old.indexes.iter().any(is_computed)
+        {
+            table.columns[at].missing = match (&column.missing, target.base) {
+                (Datum::Timestamp(value), BaseType::Timestamptz) => Datum::Timestamptz(*value),
+                (Datum::Timestamptz(value), BaseType::Timestamp) => Datum::Timestamp(*value),
+                _ => Datum::Null,
+            };
+            self.put_table(table)?;
+            self.next_step_at_newest()?;
+        } else {
+            table.columns[at].missing = Datum::Null;
+            self.rewrite_computed(old, table, vec![(at, computed)])?;
+            crate::maintenance::analyze::forget_values(self, old.oid, at)?;
+        }
+        let table = table_of(self, old.oid)?;
+        for check in table.checks.iter().filter(|check| !check.not_valid) {
+            if check.expression.reads(at) {
+                self.validate_check(&table, &check.name, &check.expression)?;
+            }
+        }
+        for (child, key) in keys {
+            let child = table_of(self, child)?;
+            let key = child.foreign_keys.iter().find(|found| found.oid == key && !found.not_valid);
+            key.map_or(Ok(()), |key| self.validate_foreign_key(&child, key))?;
+        }
+        Ok(())
+    }
+}
+
+fn column_is(table: &Table, at: usize, what: &str) -> String {
+    format!("column \"{}\" of relation \"{}\" is {what}", table.columns[at].name, table.name)
+}
+
+/// Identity and generated columns have no default to be set or dropped.
+fn refuse_identity(table: &Table, at: usize) -> Result<()> {
+    let what = match &table.columns[at] {
+        Column { generated: Some(_), .. } => "a generated column",
+        Column { identity: Some(_), .. } => "an identity column",
+        _ => return Ok(()),
+    };
+    Err(SqlError::new(SqlState::SYNTAX_ERROR, column_is(table, at, what)))
+}

@@ -1,0 +1,622 @@
+//! ALTER TABLE. Dropping a column and adding one with a constant default touch the catalog only; primary
+//! keys and most changes of type write the table anew, because its rows are stored by primary key.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::stored::{Definition, Dependency};
+use alluvium_catalog::{Check, Dependent, Index, Oid, PrimaryKey, Relation, ReplicaIdentity, Table, class};
+use alluvium_planner::plan::Expr;
+use alluvium_syntax::ast::{
+    self, AlterTable, ColumnAction, ColumnDefinition, ConstraintAttributes, ObjectKind, TableAction, TableSwitch,
+};
+use alluvium_types::{DataType, Datum};
+
+use super::alter_relation::{self, rename_index};
+use super::create_table::{NewColumn, add_column, refuse_system_column};
+use super::lock_level;
+use super::options::require_heap;
+use crate::constraints::constraint::{
+    FoundConstraint, NewConstraint, deferral, find_constraint, refuse_unsupported_attributes,
+};
+use crate::drop::{Target, missing};
+use crate::expression::evaluate::is_volatile;
+use crate::transaction::{DdlTransaction, QualifiedName, duplicate_relation, qualified};
+
+/// ALTER TABLE, which takes any relation, and ALTER of the other kinds of relations, which take their own kind only.
+pub(crate) fn alter(work: &mut DdlTransaction<'_>, statement: &AlterTable) -> Result<()> {
+    if statement.kind == ObjectKind::ForeignTable {
+        return Err(SqlError::unsupported("ALTER FOREIGN TABLE"));
+    }
+    let name = qualified(&statement.relation.name, work)?;
+    let Some(found) = work.find(&name)? else {
+        return missing(work, statement.if_exists, SqlState::UNDEFINED_TABLE, "relation", &name.to_string());
+    };
+    if statement.kind != ObjectKind::Table {
+        alter_relation::require_kind(&found, &statement.kind.noun())?;
+    }
+    if found.definition().is_some() || matches!(found, Relation::Index(_) | Relation::Sequence(_)) {
+        statement.actions.iter().try_for_each(|action| refuse_unless_table(&found, action))?;
+    }
+    let renames = |action: &TableAction| {
+        matches!(
+            action,
+            TableAction::Rename(_)
+                | TableAction::RenameColumn { .. }
+                | TableAction::RenameConstraint { .. }
+                | TableAction::SetSchema(_)
+        )
+    };
+    if let Relation::Table(table) = &found
+        && !statement.actions.iter().all(renames)
+    {
+        work.require_unused(table, "ALTER TABLE")?;
+    }
+    let mode = statement.actions.iter().map(|action| lock_level::of_action(&found, action)).max();
+    let mode = mode.unwrap_or(TableLockMode::AccessExclusive);
+    statement
+        .actions
+        .iter()
+        .try_for_each(|action| super::hierarchy::apply(work, &name, statement.relation.only, action, mode))
+}
+
+/// 42809 for what can be done with tables only.
+fn refuse_unless_table(found: &Relation, action: &TableAction) -> Result<()> {
+    use TableAction::*;
+    let action = match action {
+        AddColumn { .. } => "ADD COLUMN",
+        DropColumn { .. } => "DROP COLUMN",
+        AddConstraint(_) => "ADD CONSTRAINT",
+        DropConstraint { .. } => "DROP CONSTRAINT",
+        ValidateConstraint(_) => "VALIDATE CONSTRAINT",
+        AlterConstraint { .. } => "ALTER CONSTRAINT",
+        Triggers { mode: ast::FiringMode::Disabled, .. } => "DISABLE TRIGGER",
+        Triggers { .. } => "ENABLE TRIGGER",
+        Switch(TableSwitch::EnableRowSecurity) => "ENABLE ROW SECURITY",
+        Switch(TableSwitch::DisableRowSecurity) => "DISABLE ROW SECURITY",
+        Switch(TableSwitch::ForceRowSecurity) => "FORCE ROW SECURITY",
+        Switch(TableSwitch::NoForceRowSecurity) => "NO FORCE ROW SECURITY",
+        AlterColumn { action, .. } => match action {
+            ColumnAction::SetDefault(_) if matches!(found, Relation::View(_)) => return Ok(()),
+            ColumnAction::SetDefault(_) => "ALTER COLUMN ... SET DEFAULT",
+            ColumnAction::SetNotNull(true) => "ALTER COLUMN ... SET NOT NULL",
+            ColumnAction::SetNotNull(false) => "ALTER COLUMN ... DROP NOT NULL",
+            ColumnAction::SetType { .. } => "ALTER COLUMN ... SET DATA TYPE",
+            ColumnAction::AddIdentity { .. } => "ALTER COLUMN ... ADD IDENTITY",
+            _ => return Ok(()),
+        },
+        _ => return Ok(()),
+    };
+    let message = format!("ALTER action {action} cannot be performed on relation \"{}\"", found.name());
+    let kinds = if found.kind_name() == "index" { "indexes".to_owned() } else { format!("{}s", found.kind_name()) };
+    Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
+        .with_detail(format!("This operation is not supported for {kinds}.")))
+}
+
+/// A table that the statement has locked, as changed so far.
+pub(crate) fn table_of(work: &DdlTransaction<'_>, oid: Oid) -> Result<Arc<Table>> {
+    work.catalog.table(oid).cloned().ok_or_else(|| SqlError::internal("a locked table no longer exists"))
+}
+
+/// Position of a column, or 42703.
+pub(crate) fn position(table: &Table, name: &str) -> Result<usize> {
+    table.column(name).ok_or_else(|| {
+        let message = format!("column \"{name}\" of relation \"{}\" does not exist", table.name);
+        SqlError::new(SqlState::UNDEFINED_COLUMN, message)
+    })
+}
+
+/// Takes one action on one relation.
+pub(crate) fn apply(
+    work: &mut DdlTransaction<'_>,
+    relation: &QualifiedName,
+    action: &TableAction,
+    mode: TableLockMode,
+) -> Result<()> {
+    use TableAction::*;
+    let lock = |work: &mut DdlTransaction<'_>| work.lock_stored(relation, mode);
+    let unsupported = |feature: &str| Err(SqlError::unsupported(feature));
+    work.refuse_if_typed(relation, action)?;
+    match action {
+        Rename(to) => alter_relation::rename(work, relation, to.name.clone(), mode),
+        SetSchema(schema) => alter_relation::set_schema(work, relation, &schema.name),
+        Owner(role) => work.role(role).and_then(|role| alter_relation::set_owner(work, relation, role.oid)),
+        Options { options, reset } => alter_relation::set_options(work, relation, options, *reset, mode),
+        Switch(TableSwitch::SetLogged) => alter_relation::set_persistence(work, relation, false),
+        Switch(TableSwitch::SetUnlogged) => alter_relation::set_persistence(work, relation, true),
+        Sequence(options) => crate::sequence::alter(work, relation, options),
+        RenameColumn { from, to } if work.find(relation)?.is_some_and(|found| found.definition().is_some()) => {
+            alter_relation::rename_view_column(work, relation, &from.name, to.name.clone())
+        }
+        RenameColumn { from, to } => {
+            lock(work).and_then(|table| work.rename_column(&table, &from.name, to.name.clone()))
+        }
+        AddColumn { if_not_exists, column } => {
+            lock(work).and_then(|table| work.add_table_column(&table, column, *if_not_exists))
+        }
+        DropColumn { if_exists, name, cascade } => {
+            lock(work).and_then(|table| work.drop_column(&table, &name.name, *if_exists, *cascade))
+        }
+        AlterColumn { name, action: ColumnAction::SetDefault(value) }
+            if matches!(work.find(relation)?, Some(Relation::View(_))) =>
+        {
+            crate::views::view::set_default(work, relation, &name.name, value.as_ref())
+        }
+        AlterColumn { name, action } => {
+            lock(work).and_then(|table| work.alter_column(&table, position(&table, &name.name)?, action))
+        }
+        AddConstraint(constraint) => {
+            let table = lock(work)?;
+            if let ast::ConstraintKind::UsingIndex { primary, index } = &constraint.kind {
+                return crate::constraints::using_index::add(work, table, constraint, *primary, &index.name);
+            }
+            work.add_constraint(&table, NewConstraint::new(constraint, None)?, constraint.attributes.not_valid)
+        }
+        AlterConstraint { name, attributes } => {
+            lock(work).and_then(|table| work.alter_constraint(&table, &name.name, attributes))
+        }
+        RenameConstraint { from, to } => {
+            lock(work).and_then(|table| work.rename_constraint(&table, &from.name, to.name.clone()))
+        }
+        ValidateConstraint(name) => lock(work).and_then(|table| work.validate_constraint(&table, &name.name)),
+        DropConstraint { if_exists, name, cascade } => {
+            lock(work).and_then(|table| work.drop_constraint(&table, &name.name, *if_exists, *cascade))
+        }
+        // Every relation is in these states already.
+        Switch(TableSwitch::SetWithoutOids) => lock(work).map(drop),
+        SetAccessMethod(method) => lock(work).and_then(|_| require_heap(method.as_ref())),
+        SetTablespace(name) if name.name == "pg_default" => {
+            work.lock_own_relation(relation, TableLockMode::AccessExclusive).map(drop)
+        }
+        SetTablespace(_) => unsupported("a tablespace"),
+        AttachPartition { .. } | DetachPartition { .. } | Inherit { .. } => {
+            Err(SqlError::internal("the action takes two relations"))
+        }
+        InheritConstraint(_) => unsupported("ALTER CONSTRAINT INHERIT"),
+        OfType(name) => work.lock_table(relation, mode).and_then(|table| work.set_table_type(&table, Some(name))),
+        Switch(TableSwitch::NotOf) => {
+            work.lock_table(relation, mode).and_then(|table| work.set_table_type(&table, None))
+        }
+        ClusterOn(index) => lock(work).and_then(|table| work.set_clustered(&table, Some(index))),
+        Switch(TableSwitch::SetWithoutCluster) => lock(work).and_then(|table| work.set_clustered(&table, None)),
+        ReplicaIndex(index) => lock(work).and_then(|table| work.set_replica_index(&table, index)),
+        Switch(switch @ (TableSwitch::ReplicaDefault | TableSwitch::ReplicaFull | TableSwitch::ReplicaNothing)) => {
+            let identity = match switch {
+                TableSwitch::ReplicaFull => ReplicaIdentity::Full,
+                TableSwitch::ReplicaNothing => ReplicaIdentity::Nothing,
+                _ => ReplicaIdentity::Default,
+            };
+            lock(work).and_then(|table| work.set_replica_identity(&table, identity))
+        }
+        Switch(
+            switch @ (TableSwitch::EnableRowSecurity
+            | TableSwitch::DisableRowSecurity
+            | TableSwitch::ForceRowSecurity
+            | TableSwitch::NoForceRowSecurity),
+        ) => crate::security::policy::switch(work, relation, *switch),
+        Triggers { mode, which } => crate::trigger::set_firing(work, relation, *mode, which),
+        Rule { mode, .. } => unsupported(&format!("ALTER TABLE {} RULE", mode.sql())),
+        Depends { .. } => unsupported("DEPENDS ON EXTENSION"),
+        ExpressionStatistics { .. } => unsupported("a statistics target of an index"),
+        ForeignOptions(_) => unsupported("an option for a foreign-data wrapper"),
+    }
+}
+
+fn undefined_constraint(table: &Table, name: &str) -> SqlError {
+    let message = format!("constraint \"{name}\" of relation \"{}\" does not exist", table.name);
+    SqlError::new(SqlState::UNDEFINED_OBJECT, message)
+}
+
+impl DdlTransaction<'_> {
+    pub(crate) fn add_table_column(
+        &mut self,
+        old: &Arc<Table>,
+        definition: &ColumnDefinition,
+        if_not_exists: bool,
+    ) -> Result<()> {
+        let name = definition.name.name.clone();
+        if old.column(&name).is_some() {
+            let message = format!("column \"{name}\" of relation \"{}\" already exists", old.name);
+            if if_not_exists {
+                self.notice(SqlState::DUPLICATE_COLUMN, message + ", skipping");
+                return Ok(());
+            }
+            return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
+        }
+
+        let new = self.new_column(old, definition)?;
+        self.append_column(old, new)
+    }
+
+    /// Adds a column to a locked table, and gives it its values.
+    pub(crate) fn append_column(&mut self, old: &Arc<Table>, new: NewColumn) -> Result<()> {
+        let name = new.column.name.clone();
+        let (mut column, at) = (new.column, old.columns.len());
+        let default = match (&column.default, column.identity) {
+            (Some(default), _) => Some(self.check_default(default, &name, column.data_type)?),
+            (None, Some(identity)) => {
+                Some(self.check_default(&Definition::next_value(identity.sequence), &name, column.data_type)?)
+            }
+            (None, None) => None,
+        };
+        self.next_step_at_newest()?;
+        let empty = self.is_empty(old)?;
+        let default = match default {
+            None if column.data_type.is_domain() => Some(self.default_of_domain(column.data_type, &name)?),
+            default => default,
+        };
+        let mut table = Table::clone(old);
+        if column.generated.is_some() {
+            add_column(&mut table, column)?;
+            let computed = self.define_generated(&mut table, at)?.expect("it is generated");
+            self.rewrite_computed(old, table, vec![(at, computed)])?;
+            return new.constraints.into_iter().try_for_each(|constraint| {
+                let table = table_of(self, old.oid)?;
+                self.add_constraint(&table, constraint, false)
+            });
+        }
+        match default {
+            Some(expr) if is_volatile(&expr) => {
+                add_column(&mut table, column)?;
+                self.rewrite_computed(old, table, vec![(at, expr)])?;
+            }
+            default => {
+                if let Some(expr) = default {
+                    // An older snapshot may show rows of an empty table, but they do not make the statement fail.
+                    column.missing = self.evaluate(expr).or_else(|error| empty.then_some(Datum::Null).ok_or(error))?;
+                }
+                if column.not_null && column.missing.is_null() && !empty {
+                    let message = format!("column \"{name}\" of relation \"{}\" contains null values", table.name);
+                    return Err(SqlError::new(SqlState::NOT_NULL_VIOLATION, message)
+                        .of_table(table.schema, &table.name)
+                        .with_column(name));
+                }
+                add_column(&mut table, column)?;
+                self.put_table(table)?;
+            }
+        }
+        new.constraints.into_iter().try_for_each(|constraint| {
+            let table = table_of(self, old.oid)?;
+            self.add_constraint(&table, constraint, false)
+        })
+    }
+
+    /// Value of a new domain column in existing rows: the domain's default, or NULL where it allows that.
+    fn default_of_domain(&self, data_type: DataType, name: &str) -> Result<Expr> {
+        let domain = self.catalog.custom_type(data_type.custom).and_then(|found| found.domain());
+        match domain.and_then(|domain| domain.default.as_ref()) {
+            Some(default) => self.check_default(default, name, data_type),
+            None => self.bind(&ast::Literal::Null.into(), None, Some(data_type)),
+        }
+    }
+
+    /// Writes a table anew under a changed descriptor, with some columns computed from the old row.
+    pub(crate) fn rewrite_computed(
+        &mut self,
+        old: &Arc<Table>,
+        new: Table,
+        computed: Vec<(usize, Expr)>,
+    ) -> Result<()> {
+        self.next_step_at_newest()?;
+        self.refuse_pending_duplicates(old)?;
+        let new = Arc::new(Table { rewrites: old.rewrites + 1, ..self.with_new_trees(&new)? });
+        self.rewrite(old, &new, |visit| self.for_each_computed(old, computed, visit))?;
+        new.indexes.iter().try_for_each(|index| self.validate_deferrable(&new, index))?;
+        self.put_table(Table::clone(&new))?;
+        self.next_step_at_newest()
+    }
+
+    /// Writes a table anew under a descriptor with another primary key.
+    fn recluster(&mut self, old: &Arc<Table>, new: Table) -> Result<()> {
+        self.next_step_at_newest()?;
+        let new = Arc::new(self.with_new_row_trees(&new)?);
+        self.recluster_rows(old, &new)?;
+        self.put_table(Table::clone(&new))?;
+        self.next_step_at_newest()
+    }
+
+    /// VALIDATE CONSTRAINT: checks the rows of one snapshot, beside writers, which already obey the constraint.
+    fn validate_constraint(&mut self, old: &Arc<Table>, name: &str) -> Result<()> {
+        let mut table = Table::clone(old);
+        let found = find_constraint(old, name).ok_or_else(|| undefined_constraint(old, name))?;
+        self.next_step_at_newest()?;
+        match found {
+            FoundConstraint::Check(at) if old.checks[at].not_valid => {
+                self.validate_check(old, &old.checks[at].name, &old.checks[at].expression)?;
+                table.checks[at].not_valid = false;
+            }
+            FoundConstraint::ForeignKey(at) if old.foreign_keys[at].not_valid => {
+                self.lock(old.foreign_keys[at].parent, TableLockMode::RowShare)?;
+                self.refresh()?;
+                self.validate_foreign_key(old, &old.foreign_keys[at])?;
+                table.foreign_keys[at].not_valid = false;
+            }
+            FoundConstraint::Check(_) | FoundConstraint::ForeignKey(_) => return Ok(()),
+            FoundConstraint::PrimaryKey | FoundConstraint::Unique(_) => {
+                let message = format!(
+                    "constraint \"{name}\" of relation \"{}\" is not a foreign key or check constraint",
+                    old.name
+                );
+                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+            }
+        }
+        self.put_table(table)
+    }
+
+    /// Adds a constraint; with NOT VALID (of CHECK and FOREIGN KEY) without looking at the rows.
+    pub fn add_constraint(&mut self, old: &Arc<Table>, constraint: NewConstraint, not_valid: bool) -> Result<()> {
+        let mut table = Table::clone(old);
+        let not_valid =
+            not_valid && !matches!(constraint.kind, crate::constraints::constraint::ConstraintKind::Unenforced);
+        self.attach_constraint(&mut table, constraint)?;
+        self.next_step_at_newest()?;
+        for (at, column) in table.live_columns() {
+            if column.not_null && !old.columns[at].not_null {
+                self.validate_not_null(old, at)?;
+            }
+        }
+        if table.primary_key.is_some() && old.primary_key.is_none() && !not_valid {
+            return self.recluster(old, table);
+        }
+        if not_valid {
+            let marked = table.checks.get_mut(old.checks.len()).map(|check| check.not_valid = true);
+            let marked = marked.or(table.foreign_keys.get_mut(old.foreign_keys.len()).map(|key| key.not_valid = true));
+            return match marked {
+                Some(()) => self.put_table(table),
+                None => Err(SqlError::unsupported("NOT VALID for this kind of constraint")),
+            };
+        }
+        if table.checks.len() > old.checks.len() {
+            let check = &table.checks[old.checks.len()];
+            self.validate_check(old, &check.name, &check.expression)?;
+        }
+        if table.foreign_keys.len() > old.foreign_keys.len() {
+            self.validate_foreign_key(old, &table.foreign_keys[old.foreign_keys.len()])?;
+        }
+        if table.indexes.len() > old.indexes.len() {
+            self.build_constraint_index(old, &table.indexes[old.indexes.len()])?;
+        }
+        self.put_table(table)
+    }
+
+    /// ALTER CONSTRAINT: the time at which a foreign key is checked.
+    fn alter_constraint(&mut self, old: &Table, name: &str, attributes: &ConstraintAttributes) -> Result<()> {
+        refuse_unsupported_attributes(attributes)?;
+        let found = find_constraint(old, name).ok_or_else(|| undefined_constraint(old, name))?;
+        let FoundConstraint::ForeignKey(at) = found else {
+            let message = format!("constraint \"{name}\" of relation \"{}\" is not a foreign key constraint", old.name);
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+        };
+        let mut table = old.clone();
+        // ENFORCED alone says nothing about the time.
+        if attributes.enforced.is_none() || attributes.deferrable.is_some() || attributes.initially_deferred.is_some() {
+            table.foreign_keys[at].deferral = deferral(attributes);
+        }
+        self.put_table(table)
+    }
+
+    pub(crate) fn drop_constraint(
+        &mut self,
+        old: &Arc<Table>,
+        name: &str,
+        if_exists: bool,
+        cascade: bool,
+    ) -> Result<()> {
+        let found = find_constraint(old, name);
+        let index = match found {
+            Some(FoundConstraint::PrimaryKey) => old.primary_key.as_ref().map(|key| key.oid),
+            Some(FoundConstraint::Unique(oid)) => Some(oid),
+            _ => None,
+        };
+        if let Some(index) = index {
+            self.release_index(index, &format!("constraint {name} on table {}", old.name), cascade)?;
+        }
+        if index.is_some_and(|oid| old.index(oid).is_none_or(|index| index.primary)) {
+            self.release_grouped_views(old, name, cascade)?;
+        }
+        // A foreign key of the table to itself may have gone.
+        let old = &table_of(self, old.oid)?;
+        let mut table = Table::clone(old);
+        match found {
+            Some(FoundConstraint::ForeignKey(at)) => self.drop_foreign_key(old.oid, old.foreign_keys[at].oid),
+            Some(FoundConstraint::PrimaryKey) => {
+                let key = table.primary_key.take();
+                self.forget_key(key)?;
+                self.recluster(old, table)
+            }
+            Some(FoundConstraint::Unique(oid)) => {
+                self.remove_index(&mut table, oid)?;
+                self.put_table(table)
+            }
+            Some(FoundConstraint::Check(at)) => {
+                let check = table.checks.remove(at);
+                self.delete_comments(class::CONSTRAINT, check.oid)?;
+                self.put_table(table)
+            }
+            None if let Some(at) = old.marks.unenforced.iter().position(|own| own == name) => {
+                table.marks.unenforced.remove(at);
+                self.put_table(table)
+            }
+            None if old.constraint_trigger(name).is_some() => {
+                let trigger = format!("trigger {name} on table {}", old.name);
+                let message =
+                    format!("cannot drop constraint {name} on table {} because {trigger} requires it", old.name);
+                Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                    .with_hint(format!("You can drop {trigger} instead.")))
+            }
+            None if if_exists => {
+                let message = format!("constraint \"{name}\" of relation \"{}\" does not exist, skipping", old.name);
+                self.notice(SqlState::SUCCESSFUL_COMPLETION, message);
+                Ok(())
+            }
+            None => Err(undefined_constraint(old, name)),
+        }
+    }
+
+    fn forget_key(&mut self, key: Option<PrimaryKey>) -> Result<()> {
+        let Some(key) = key else { return Ok(()) };
+        self.delete_comments(class::RELATION, key.oid)?;
+        self.delete_comments(class::CONSTRAINT, key.constraint_oid)
+    }
+
+    pub(crate) fn remove_index(&mut self, table: &mut Table, oid: Oid) -> Result<()> {
+        if let Some(index) = table.index(oid).cloned() {
+            self.context.transaction.drop_tree(index.tree())?;
+            self.delete_comments(class::RELATION, oid)?;
+            self.delete_comments(class::CONSTRAINT, index.constraint_oid)?;
+            table.indexes.retain(|index| index.oid != oid);
+        }
+        Ok(())
+    }
+
+    /// The views, materialized views, policies and triggers that read a column of a table.
+    pub(crate) fn column_readers(&self, table: &Arc<Table>, column: usize) -> Vec<Target> {
+        let reader = |dependent| match dependent {
+            Dependent::Query(oid) => Target::of(&self.catalog.relation_by_oid(oid)?),
+            Dependent::Policy(table, policy) => Some(Target::Policy(table, policy)),
+            Dependent::Trigger(table, trigger) => Some(Target::Trigger(table, trigger)),
+            Dependent::Function(oid) => Some(Target::Function(oid)),
+            _ => None,
+        };
+        self.catalog.dependents_on(&Dependency::Column(table.oid, column)).into_iter().filter_map(reader).collect()
+    }
+
+    pub(crate) fn drop_column(&mut self, old: &Arc<Table>, name: &str, if_exists: bool, cascade: bool) -> Result<()> {
+        let Some(at) = old.column(name) else {
+            let message = format!("column \"{name}\" of relation \"{}\" does not exist", old.name);
+            if if_exists {
+                self.notice(SqlState::SUCCESSFUL_COMPLETION, message + ", skipping");
+                return Ok(());
+            }
+            return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message));
+        };
+        let views = self.column_readers(old, at);
+        let keys = self.references_to_column(old, at);
+        let generated = generated_from(old, at);
+        let mut dependents: Vec<(Oid, String)> = views.iter().map(|view| (view.oid(), self.describe(*view))).collect();
+        let shown = |column: &usize| (0, format!("column {} of table {}", old.columns[*column].name, old.name));
+        dependents.extend(generated.iter().map(shown));
+        dependents.extend(keys.iter().map(|key| (key.1, self.describe_foreign_key(*key))));
+        dependents.sort_by_key(|(oid, _)| *oid);
+        if !dependents.is_empty() && !cascade {
+            let lines: Vec<_> = dependents
+                .iter()
+                .map(|(_, dependent)| format!("{dependent} depends on column {name} of table {}", old.name))
+                .collect();
+            let message = format!("cannot drop column {name} of table {} because other objects depend on it", old.name);
+            return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                .with_detail(lines.join("\n"))
+                .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
+        }
+        let lines = dependents.iter().map(|(_, dependent)| format!("drop cascades to {dependent}"));
+        self.cascade_notice(&lines.collect::<Vec<_>>());
+        self.drop_targets(keys.into_iter().map(|(table, key)| Target::ForeignKey(table, key)).collect(), true)?;
+        for column in generated {
+            let table = table_of(self, old.oid)?;
+            self.drop_column(&table, &old.columns[column].name, true, true)?;
+        }
+        views
+            .iter()
+            .filter_map(|reader| reader.table())
+            .try_for_each(|oid| self.lock(oid, TableLockMode::AccessExclusive))?;
+        self.drop_targets(views, true)?;
+        let old = &table_of(self, old.oid)?;
+
+        let owned: Vec<_> = self
+            .catalog
+            .owned_sequences(old.oid)
+            .filter(|sequence| sequence.owned_by == Some((old.oid, at)))
+            .map(|sequence| Target::Sequence(sequence.oid))
+            .collect();
+        let mut table = Table::clone(old);
+        let column = &mut table.columns[at];
+        (column.dropped, column.not_null, column.default, column.identity) = (true, false, None, None);
+        column.generated = None;
+        let (gone, kept): (Vec<_>, Vec<Check>) = table.checks.into_iter().partition(|check| check.expression.reads(at));
+        table.checks = kept;
+        let gone_keys: Vec<Oid> = table
+            .foreign_keys
+            .iter()
+            .filter(|key| key.columns.contains(&at) || (key.parent == old.oid && key.parent_columns.contains(&at)))
+            .map(|key| key.oid)
+            .collect();
+        table.foreign_keys.retain(|key| !gone_keys.contains(&key.oid));
+        gone_keys.iter().try_for_each(|key| self.delete_comments(class::CONSTRAINT, *key))?;
+        gone.iter().try_for_each(|check| self.delete_comments(class::CONSTRAINT, check.oid))?;
+        self.remove_statistics_objects(&mut table, Some(at))?;
+        let over: Vec<Oid> =
+            table.indexes.iter().filter(|index| reads_column(index, at)).map(|index| index.oid).collect();
+        over.into_iter().try_for_each(|index| self.remove_index(&mut table, index))?;
+        self.delete_key(alluvium_catalog::persistence::object::comment_key(
+            self.context.database,
+            class::RELATION,
+            old.oid,
+            at as i32 + 1,
+        ))?;
+        if table.primary_key.as_ref().is_some_and(|key| key.columns.contains(&at) || key.include.contains(&at)) {
+            let key = table.primary_key.take();
+            self.forget_key(key)?;
+            self.recluster(old, table)?;
+        } else {
+            self.put_table(table)?;
+        }
+        self.drop_targets(owned, true)
+    }
+
+    pub(crate) fn rename_column(&mut self, old: &Arc<Table>, from: &str, to: String) -> Result<()> {
+        let at = position(old, from)?;
+        refuse_system_column(&to)?;
+        if old.column(&to).is_some() {
+            let message = format!("column \"{to}\" of relation \"{}\" already exists", old.name);
+            return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
+        }
+        let mut table = Table::clone(old);
+        table.columns[at].name = to;
+        self.put_table(table)
+    }
+
+    fn rename_constraint(&mut self, old: &Arc<Table>, from: &str, to: String) -> Result<()> {
+        let found = find_constraint(old, from).ok_or_else(|| {
+            let message = format!("constraint \"{from}\" for table \"{}\" does not exist", old.name);
+            SqlError::new(SqlState::UNDEFINED_OBJECT, message)
+        })?;
+        let mut table = Table::clone(old);
+        match found {
+            FoundConstraint::Check(_) | FoundConstraint::ForeignKey(_) => {
+                if find_constraint(old, &to).is_some() {
+                    let message = format!("constraint \"{to}\" for relation \"{}\" already exists", old.name);
+                    return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
+                }
+                match found {
+                    FoundConstraint::ForeignKey(at) => table.foreign_keys[at].name = to,
+                    FoundConstraint::Check(at) => table.checks[at].name = to,
+                    FoundConstraint::PrimaryKey | FoundConstraint::Unique(_) => {}
+                }
+            }
+            FoundConstraint::PrimaryKey | FoundConstraint::Unique(_) => {
+                self.lock_name(old.schema, &to)?;
+                if self.catalog.relation_in(old.schema, &to).is_some() {
+                    return Err(duplicate_relation(&to));
+                }
+                rename_index(&mut table, from, &to);
+            }
+        }
+        self.put_table(table)
+    }
+}
+
+/// Positions of the generated columns that follow from a column.
+pub(crate) fn generated_from(table: &Table, at: usize) -> Vec<usize> {
+    let readers = table
+        .live_columns()
+        .filter(|(_, column)| column.generated.as_ref().is_some_and(|generated| generated.reads(at)));
+    readers.map(|(position, _)| position).collect()
+}
+
+/// Whether an index has to go with a column.
+pub(crate) fn reads_column(index: &Index, at: usize) -> bool {
+    index.columns.iter().any(|indexed| indexed.column == at)
+        || index.include.contains(&at)
+        || index.definitions().any(|definition| definition.reads(at))
+}

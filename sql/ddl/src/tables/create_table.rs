@@ -1,0 +1,354 @@
+//! CREATE TABLE.
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::stored::Definition;
+use alluvium_catalog::{Column, Identity, Oid, Table};
+use alluvium_executor::table::require_immutable;
+use alluvium_planner::plan::Expr as BoundExpr;
+use alluvium_syntax::ast::{self, ColumnDefinition, CreateTable, Persistence, TableElement, TableOrigin, TypeName};
+use alluvium_types::{BaseType, DataType};
+
+use super::like::Likenesses;
+use super::options::table_options;
+use crate::constraints::constraint::{ConstraintKind, NewConstraint, refuse_unsupported_attributes};
+use crate::sequence::{SequenceSpec, define};
+use crate::transaction::{DdlTransaction, duplicate_relation, qualified};
+
+/// Most columns of a table, as in Postgres.
+pub(crate) const MAX_COLUMNS: usize = 1600;
+
+/// A column as written, with the constraints that stood behind it.
+pub(crate) struct NewColumn {
+    pub column: Column,
+    pub constraints: Vec<NewConstraint>,
+}
+
+/// CREATE TABLE.
+pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTable) -> Result<()> {
+    let of_table = statement.elements.iter().filter_map(|element| match element {
+        TableElement::Constraint(constraint) => Some(NewConstraint::new(constraint, None)),
+        _ => None,
+    });
+    let of_table = of_table.collect::<Result<Vec<_>>>()?;
+    let Some((schema, name)) =
+        work.claim_table_name(&statement.name, statement.persistence, statement.if_not_exists)?
+    else {
+        return Ok(());
+    };
+    let oid = work.allocate_oid()?;
+    let mut table = Table::new(oid, schema, name, Vec::new(), work.context.transaction.create_tree()?);
+    table.owner = work.context.role;
+    table.options = table_options(&statement.storage)?;
+    work.keep_on_commit(&table, statement.storage.on_commit)?;
+    let mut constraints = work.inherit_columns(&mut table, statement)?;
+    if let Some(TableOrigin::Type(name)) = &statement.origin {
+        constraints = work.add_typed_columns(&mut table, name, &statement.elements)?;
+    }
+    let mut likenesses = Likenesses::default();
+    for element in &statement.elements {
+        match element {
+            TableElement::Column(definition) => {
+                let new = work.new_column(&table, definition)?;
+                work.add_own_column(&mut table, new.column)?;
+                constraints.extend(new.constraints);
+            }
+            TableElement::Like(like) => likenesses.add_columns(work, &mut table, like.clone())?,
+            TableElement::Constraint(_) | TableElement::ColumnOptions(..) => {}
+        }
+    }
+    (0..table.columns.len()).try_for_each(|at| work.define_generated(&mut table, at).map(drop))?;
+    table.inheritance.key = statement.partition_by.as_ref().map(|by| work.partition_key(&table, by)).transpose()?;
+    constraints.extend(of_table);
+    // Keys first, so that a generated CHECK name never takes a key's.
+    constraints.sort_by_key(|constraint| match constraint.kind {
+        ConstraintKind::PrimaryKey(..) => 0,
+        ConstraintKind::Unique(..) | ConstraintKind::Exclusion(..) => 1,
+        ConstraintKind::Check(..) | ConstraintKind::NotNull(_) | ConstraintKind::PrivateCheck(..) => 2,
+        ConstraintKind::ForeignKey(_) | ConstraintKind::Unenforced => 3,
+    });
+    for constraint in crate::constraints::constraint::without_repeated_keys(constraints) {
+        work.attach_constraint(&mut table, constraint)?;
+    }
+    likenesses.finish(work, &mut table)?;
+    work.put_table(table)?;
+    work.finish_inheritance(oid)
+}
+
+/// 42701 for the name of a system column.
+pub(crate) fn refuse_system_column(name: &str) -> Result<()> {
+    if !matches!(name, "tableoid" | "ctid" | "xmin" | "xmax" | "cmin" | "cmax") {
+        return Ok(());
+    }
+    Err(SqlError::new(
+        SqlState::DUPLICATE_COLUMN,
+        format!("column name \"{name}\" conflicts with a system column name"),
+    ))
+}
+
+/// Appends a column, checking its name, its type and the limit.
+pub(crate) fn add_column(table: &mut Table, column: Column) -> Result<()> {
+    refuse_system_column(&column.name)?;
+    if column.data_type.base.is_signature_only()
+        || column.data_type.base == BaseType::Void
+        || column.data_type.is_pseudo_record()
+    {
+        let message = format!("column \"{}\" has pseudo-type {}", column.name, column.data_type.builtin_name());
+        return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+    }
+    if table.column(&column.name).is_some() {
+        let message = format!("column \"{}\" specified more than once", column.name);
+        return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
+    }
+    if table.columns.len() >= MAX_COLUMNS {
+        let message = format!("tables can have at most {MAX_COLUMNS} columns");
+        return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, message));
+    }
+    table.columns.push(column);
+    Ok(())
+}
+
+/// The integer type behind `serial` and its kin.
+fn serial_type(name: &TypeName) -> Option<DataType> {
+    if !name.name.qualifiers.is_empty() || !name.modifiers.is_empty() {
+        return None;
+    }
+    match name.name.name.as_str() {
+        "serial" | "serial4" => Some(DataType::INT4),
+        "bigserial" | "serial8" => Some(DataType::INT8),
+        "smallserial" | "serial2" => Some(DataType::INT2),
+        _ => None,
+    }
+}
+
+/// A type that a column may have.
+pub(crate) fn column_type(work: &mut DdlTransaction<'_>, name: &TypeName, column: &str) -> Result<DataType> {
+    let data_type = work.data_type(name)?;
+    match data_type.base {
+        BaseType::Record if data_type.custom != 0 => Ok(data_type),
+        BaseType::Unknown | BaseType::Record | BaseType::Void | BaseType::AnyArray | BaseType::PgNodeTree => {
+            let message = format!("column \"{column}\" has pseudo-type {}", data_type.builtin_name());
+            Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message))
+        }
+        _ => Ok(data_type),
+    }
+}
+
+impl DdlTransaction<'_> {
+    /// Locks the name of a new table or materialized view, and returns it with its schema. `None`: it is taken, and the
+    /// statement has IF NOT EXISTS.
+    pub fn claim_table_name(
+        &mut self,
+        name: &ast::QualifiedName,
+        persistence: Persistence,
+        if_not_exists: bool,
+    ) -> Result<Option<(Oid, String)>> {
+        let name = qualified(name, self)?;
+        let (schema, name) = (self.relation_schema(&name, persistence == Persistence::Temporary)?, name.name);
+        self.lock_name(schema, &name)?;
+        if self.catalog.relation_in(schema, &name).is_some() {
+            if !if_not_exists {
+                return Err(duplicate_relation(&name));
+            }
+            self.notice(SqlState::DUPLICATE_TABLE, format!("relation \"{name}\" already exists, skipping"));
+            return Ok(None);
+        }
+        self.require_free_type_name(schema, &name)?;
+        if persistence == Persistence::Unlogged {
+            let message = format!("table \"{name}\" is logged like any other: all tables are stored through the log");
+            self.notice(SqlState::SUCCESSFUL_COMPLETION, message);
+        }
+        Ok(Some((schema, name)))
+    }
+
+    /// A column of CREATE TABLE or ADD COLUMN. Sequences of serial and identity columns are created.
+    pub fn new_column(&mut self, table: &Table, definition: &ColumnDefinition) -> Result<NewColumn> {
+        let name = definition.name.name.clone();
+        let serial = serial_type(&definition.data_type);
+        let refused = [
+            (!definition.foreign_options.is_empty(), "an option for a foreign-data wrapper"),
+            (serial.is_some() && !definition.data_type.array_bounds.is_empty(), "an array of serial"),
+        ];
+        if let Some((_, feature)) = refused.into_iter().find(|(given, _)| *given) {
+            return Err(SqlError::unsupported(feature));
+        }
+        let data_type = match serial {
+            Some(data_type) => data_type,
+            None => column_type(self, &definition.data_type, &name)?,
+        };
+        let mut column = Column::new(&name, data_type);
+        if let Some(mode) = &definition.storage {
+            super::tuning::set_storage(&mut column, &mode.name, self.context.eval)?;
+        }
+        if let Some(method) = &definition.compression {
+            super::tuning::set_compression(&mut column, &method.name, self.context.eval)?;
+        }
+        column.collation = self.declared_collation(definition.qualifiers.collation.as_ref(), data_type)?;
+        let (mut constraints, mut nullable, mut identity) = (Vec::new(), None, None);
+        for constraint in &definition.qualifiers.constraints {
+            let (given, is_private) =
+                (constraint.name.as_ref().map(|given| given.name.clone()), constraint.attributes.no_inherit);
+            if !matches!(
+                constraint.kind,
+                ast::ConstraintKind::Check(_) | ast::ConstraintKind::NotNull(_) | ast::ConstraintKind::ForeignKey(_)
+            ) {
+                refuse_unsupported_attributes(&constraint.attributes)?;
+            }
+            match &constraint.kind {
+                ast::ConstraintKind::Null => set_nullable(&mut nullable, true, table, &name)?,
+                ast::ConstraintKind::NotNull(_) if is_private => {
+                    let own =
+                        given.unwrap_or_else(|| self.free_name(table.schema, &table.name, &name, "not_null", &[]));
+                    constraints.push(NewConstraint { name: Some(own), ..NewConstraint::new(constraint, Some(&name))? });
+                }
+                ast::ConstraintKind::NotNull(_) => {
+                    set_nullable(&mut nullable, false, table, &name)?;
+                    column.tuning.not_null_name = given;
+                }
+                ast::ConstraintKind::Default(expr) => {
+                    if column.default.is_some() {
+                        return Err(multiple("default values", table, &name));
+                    }
+                    column.default = self.define_default(expr, &name, data_type)?;
+                }
+                ast::ConstraintKind::Identity { always, options } => {
+                    if identity.is_some() {
+                        return Err(multiple("identity specifications", table, &name));
+                    }
+                    identity = Some((*always, SequenceSpec::of_identity(self, options)?));
+                }
+                ast::ConstraintKind::Generated { expr, stored } => {
+                    // The expression is immutable, so a stored column has the values of a virtual one.
+                    if !stored {
+                        self.notice(
+                            SqlState::SUCCESSFUL_COMPLETION,
+                            format!("virtual generated column \"{name}\" is stored"),
+                        );
+                    }
+                    if column.generated.is_some() {
+                        return Err(multiple("generation clauses", table, &name));
+                    }
+                    column.generated = Some(Definition::pending(expr));
+                }
+                kind => {
+                    if matches!(kind, ast::ConstraintKind::Key(key) if key.primary) {
+                        set_nullable(&mut nullable, false, table, &name)?;
+                    }
+                    constraints.push(NewConstraint::new(constraint, Some(&name))?);
+                }
+            }
+        }
+        let position = table.column(&name).unwrap_or(table.columns.len());
+        if serial.is_some() {
+            if column.default.is_some() {
+                return Err(multiple("default values", table, &name));
+            }
+            if nullable == Some(true) {
+                return Err(conflicting_null(table, &name));
+            }
+            let spec = SequenceSpec { data_type: Some(data_type), ..SequenceSpec::default() };
+            let sequence = self.column_sequence(table, (&name, position), &spec, false)?;
+            column.default = Some(Definition::next_value(sequence));
+        }
+        if let Some((always, spec)) = identity {
+            if column.default.is_some() {
+                let message =
+                    format!("both default and identity specified for column \"{name}\" of table \"{}\"", table.name);
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+            }
+            if nullable == Some(true) {
+                return Err(conflicting_null(table, &name));
+            }
+            column.identity = Some(self.new_identity(table, (&name, position), data_type, always, &spec)?);
+        }
+        if column.generated.is_some() {
+            let other = if column.identity.is_some() { "identity" } else { "default" };
+            if column.identity.is_some() || column.default.is_some() {
+                let message = format!(
+                    "both {other} and generation expression specified for column \"{name}\" of table \"{}\"",
+                    table.name
+                );
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+            }
+        }
+
+        column.not_null = nullable == Some(false) || serial.is_some() || column.identity.is_some();
+        Ok(NewColumn { column, constraints })
+    }
+
+    /// Binds the expression of a column if it is generated: it may read all columns but generated ones.
+    pub fn define_generated(&mut self, table: &mut Table, at: usize) -> Result<Option<BoundExpr>> {
+        let data_type = table.columns[at].data_type;
+        let Some(written) = &table.columns[at].generated else { return Ok(None) };
+        // The positions in this tree are those of the pending text, not of the statement.
+        let (written, source) = (written.expression(None)?, std::mem::take(&mut self.source));
+        let definition = self.define_over(&written, table, Some(data_type.beneath()));
+        self.source = source;
+        let definition = definition?;
+        for other in definition.columns().map(|at| &table.columns[at]) {
+            if other.generated.is_some() {
+                let message = format!("cannot use generated column \"{}\" in column generation expression", other.name);
+                return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message)
+                    .with_detail("A generated column cannot reference another generated column."));
+            }
+        }
+        // The rules of a domain need not be immutable.
+        let bound = self.bind_stored(&definition, table, Some(data_type.beneath()))?;
+        require_immutable(&bound, "").map_err(|error| match error.state() {
+            SqlState::INVALID_OBJECT_DEFINITION => {
+                SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, "generation expression is not immutable")
+            }
+            _ => SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot use subquery in column generation expression"),
+        })?;
+        let computed = self.bind_stored(&definition, table, Some(data_type))?;
+        table.columns[at].generated = Some(definition);
+        Ok(Some(computed))
+    }
+
+    /// Creates the sequence of an identity column.
+    pub fn new_identity(
+        &mut self,
+        table: &Table,
+        column: (&str, usize),
+        data_type: DataType,
+        always: bool,
+        spec: &SequenceSpec,
+    ) -> Result<Identity> {
+        if crate::sequence::sequence_type(data_type).is_err() {
+            return Err(SqlError::new(
+                SqlState::INVALID_PARAMETER_VALUE,
+                "identity column type must be smallint, integer, or bigint",
+            ));
+        }
+        let spec = SequenceSpec { data_type: Some(data_type), ..spec.clone() };
+        Ok(Identity { always, sequence: self.column_sequence(table, column, &spec, true)? })
+    }
+
+    fn column_sequence(
+        &mut self,
+        table: &Table,
+        column: (&str, usize),
+        spec: &SequenceSpec,
+        identity: bool,
+    ) -> Result<Oid> {
+        let sequence = define(None, spec)?;
+        self.create_column_sequence(table.schema, (&table.name, table.oid), column, sequence, identity)
+    }
+}
+
+fn set_nullable(nullable: &mut Option<bool>, value: bool, table: &Table, column: &str) -> Result<()> {
+    if nullable.is_some_and(|known| known != value) {
+        return Err(conflicting_null(table, column));
+    }
+    *nullable = Some(value);
+    Ok(())
+}
+
+fn conflicting_null(table: &Table, column: &str) -> SqlError {
+    let message = format!("conflicting NULL/NOT NULL declarations for column \"{column}\" of table \"{}\"", table.name);
+    SqlError::new(SqlState::SYNTAX_ERROR, message)
+}
+
+fn multiple(what: &str, table: &Table, column: &str) -> SqlError {
+    let message = format!("multiple {what} specified for column \"{column}\" of table \"{}\"", table.name);
+    SqlError::new(SqlState::SYNTAX_ERROR, message)
+}

@@ -1,0 +1,115 @@
+//! CREATE TABLE AS: a table of a query's rows, loaded bottom-up.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{StatementMode, TableLockMode};
+use alluvium_catalog::{Column, Oid, Table};
+use alluvium_planner::plan::Plan;
+use alluvium_planner::{PlanContext, PlannedStatement};
+use alluvium_syntax::ast::{CreateTableAs, Dml, Query, RowSource};
+use alluvium_types::{DataType, Row};
+
+use super::create_table::add_column;
+use super::options::table_options;
+use crate::transaction::DdlTransaction;
+
+/// The query of CREATE TABLE AS or CREATE MATERIALIZED VIEW.
+pub(crate) fn source_query(statement: &CreateTableAs) -> Result<&Query> {
+    match &statement.source {
+        RowSource::Query(query) => Ok(query),
+        RowSource::Execute(_) => Err(SqlError::unsupported("CREATE TABLE AS EXECUTE")),
+    }
+}
+
+/// 42601 if the statement names more columns than its query has.
+pub(crate) fn check_column_count(statement: &CreateTableAs, outputs: usize) -> Result<()> {
+    match statement.columns.len() > outputs {
+        true => Err(SqlError::new(SqlState::SYNTAX_ERROR, "too many column names were specified")),
+        false => Ok(()),
+    }
+}
+
+/// CREATE TABLE AS. Returns the number of rows, if the query was run.
+pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTableAs) -> Result<Option<u64>> {
+    let query = source_query(statement)?;
+    let Some((schema, name)) =
+        work.claim_table_name(&statement.name, statement.persistence, statement.if_not_exists)?
+    else {
+        return Ok(None);
+    };
+    let plan = work.snapshot_plan(query, work.context.role)?;
+    let mut table = Table::new(work.allocate_oid()?, schema, name, Vec::new(), work.context.transaction.create_tree()?);
+    table.owner = work.context.role;
+    table.options = table_options(&statement.storage)?;
+    work.keep_on_commit(&table, statement.storage.on_commit)?;
+    check_column_count(statement, plan.columns.len())?;
+    for (at, output) in plan.columns.iter().enumerate() {
+        let name = statement.columns.get(at).map_or(&output.name, |column| &column.name);
+        let data_type = if output.data_type.is_unknown() { DataType::TEXT } else { output.data_type };
+        add_column(&mut table, Column::new(name, data_type))?;
+    }
+    work.lock(table.oid, TableLockMode::AccessExclusive)?;
+    work.inherit_collations(&mut table, query)?;
+    work.prepare_storage(&mut table)?;
+    let table = Arc::new(table);
+    let rows = statement.with_data.then(|| work.fill(&table, plan)).transpose()?;
+    work.put_table(Table::clone(&table))?;
+    Ok(rows)
+}
+
+impl DdlTransaction<'_> {
+    /// The plan of a query that runs with a role's rights. What it reads is locked until the transaction ends, and the
+    /// step is at the newest snapshot.
+    fn locked_plan(&mut self, query: &Query, role: Oid) -> Result<Arc<Plan>> {
+        let statement = Dml::Query(Box::new(query.clone()));
+        let planned = self.plan_query(&statement)?;
+        self.catalog.require_access(role, &planned.access)?;
+        for (oid, mode) in &planned.tables {
+            self.lock(*oid, *mode)?;
+        }
+        self.refresh()?;
+        self.next_step_at_newest()?;
+        self.plan_to_run(|context| alluvium_planner::plan(&statement, &context))
+    }
+
+    /// Like `locked_plan`, but under REPEATABLE READ the step is at the transaction's snapshot.
+    pub fn snapshot_plan(&mut self, query: &Query, role: Oid) -> Result<Arc<Plan>> {
+        let plan = self.locked_plan(query, role)?;
+        let transaction = &**self.context.transaction;
+        if transaction.options().isolation.is_by_statement() {
+            return Ok(plan);
+        }
+        self.next_step(StatementMode::Write)?;
+        let statement = Dml::Query(Box::new(query.clone()));
+        let planned = self.plan_query(&statement)?;
+        let adapted =
+            planned.adapt_to_snapshot(self.context.manager, &self.catalog, transaction, self.context.changes)?;
+        let Some(adapted) = adapted else { return Ok(plan) };
+        self.plan_to_run(|context| alluvium_planner::plan_adapted(&statement, adapted, context))
+    }
+
+    /// Plans a query as the session would plan it on its own, for either engine.
+    fn plan_to_run(&self, plan: impl FnOnce(PlanContext<'_>) -> Result<PlannedStatement>) -> Result<Arc<Plan>> {
+        let planned = match self.context.runner {
+            Some(runner) => Arc::clone(runner).plan_as_query(self.plan_context(), Box::new(plan)),
+            None => plan(self.plan_context()),
+        };
+        Ok(planned?.plan)
+    }
+
+    /// Writes a plan's rows into a table whose trees this transaction has made; answers their number.
+    pub fn fill(&self, table: &Arc<Table>, plan: Arc<Plan>) -> Result<u64> {
+        let mut rows = 0u64;
+        self.rewrite(table, table, |visit| {
+            let (mut execution, mut row) = (self.execute(plan)?, Row::new());
+            while execution.next(&mut row)? {
+                rows += 1;
+                visit(&rows.to_be_bytes(), &row, None)?;
+            }
+            // The query may have a data change in its WITH.
+            execution.run_after_statement()
+        })?;
+        Ok(rows)
+    }
+}

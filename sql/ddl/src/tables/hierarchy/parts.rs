@@ -1,0 +1,317 @@
+//! Passing on to children: checks, and the parts that partitions have of indexes, foreign keys and row triggers.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::{Check, ForeignKey, IndexColumn, Oid, Relation, Table, TableIndex, Trigger, TriggerConstraint};
+use alluvium_syntax::ast;
+
+use super::{by_names, error};
+use crate::constraints::constraint::{ConstraintKind, NewConstraint, NewKey, find_constraint};
+use crate::transaction::{DdlTransaction, QualifiedName, qualified, undefined_relation};
+
+fn indexes(table: &Table) -> impl Iterator<Item = Oid> + '_ {
+    table.primary_key.iter().map(|key| key.oid).chain(table.indexes.iter().map(|index| index.oid))
+}
+
+/// The objects of a table that can be parts or have parts.
+pub(super) fn objects(table: &Table) -> impl Iterator<Item = Oid> + '_ {
+    let triggers = table.triggers.iter().filter(|trigger| trigger.for_each_row).map(|trigger| trigger.oid);
+    indexes(table).chain(table.foreign_keys.iter().map(|key| key.oid)).chain(triggers)
+}
+
+fn names(table: &Table, positions: &[usize]) -> Vec<String> {
+    positions.iter().map(|at| table.columns[*at].name.clone()).collect()
+}
+
+/// The positions in a partition of columns of its parent.
+fn translated(parent: &Table, positions: &[usize], partition: &Table) -> Result<Vec<usize>> {
+    names(parent, positions).iter().map(|name| crate::tables::alter_table::position(partition, name)).collect()
+}
+
+/// Everything of an index that its parts must share, by the names of its columns.
+fn shape(index: &TableIndex) -> Result<String> {
+    let (table, definition) = (&*index.table, index.index.as_deref());
+    let key = |(at, column): (usize, &IndexColumn)| {
+        let source = match definition.zip(column.expression()) {
+            Some((definition, number)) => format!("({})", by_names(&definition.expressions[number].definition, table)?),
+            None => table.columns[column.column].name.clone(),
+        };
+        Ok((source, index.class(at).map(str::to_owned), index.collation(at, 0)))
+    };
+    let keys = index.columns().iter().enumerate().map(key).collect::<Result<Vec<_>>>()?;
+    let predicate = definition
+        .and_then(|index| index.predicate.as_ref())
+        .map(|predicate| by_names(predicate, table))
+        .transpose()?;
+    let (method, nulls) = definition.map_or(("btree", false), |index| (index.method.name(), index.nulls_not_distinct));
+    Ok(format!(
+        "{:?}",
+        (keys, names(table, index.included()), predicate, method, nulls, index.unique(), index.deferral())
+    ))
+}
+
+/// Whether an index of the right shape enforces the same kind of constraint as the parent's.
+fn has_constraint_of(part: &TableIndex, whole: &TableIndex) -> bool {
+    whole.constraint_oid().is_none() || part.constraint_oid().is_some() && (part.is_primary() || !whole.is_primary())
+}
+
+/// 42P17 if a table's check cannot also be the one that it inherits.
+pub(super) fn require_mergeable(table: &Table, own: &Check, is_parents_not_valid: bool, noun: &str) -> Result<()> {
+    let conflict = match () {
+        () if table.inheritance.private_checks.contains(&own.oid) => "non-inherited",
+        () if own.not_valid && !is_parents_not_valid => "NOT VALID",
+        () => return Ok(()),
+    };
+    error(
+        SqlState::INVALID_OBJECT_DEFINITION,
+        format!("constraint \"{}\" conflicts with {conflict} constraint on {noun} \"{}\"", own.name, table.name),
+    )
+}
+
+impl DdlTransaction<'_> {
+    /// Gives a locked child, and its descendants, a check of its parent.
+    pub(super) fn inherit_check(&mut self, parent: &Table, check: &Check, child: Oid, not_valid: bool) -> Result<()> {
+        let (table, name) = (self.table(child)?, &check.name);
+        self.require_owner(table.owner, "table", &table.name)?;
+        if let Some(own) = table.checks.iter().find(|own| own.name == *name) {
+            if by_names(&own.expression, &table)? != by_names(&check.expression, parent)? {
+                return self.require_free_constraint(&table, name);
+            }
+            require_mergeable(&table, own, not_valid, "relation")?;
+            if !table.inheritance.inherited_checks.contains(&own.oid) {
+                self.notice(
+                    SqlState::SUCCESSFUL_COMPLETION,
+                    format!("merging constraint \"{name}\" with inherited definition"),
+                );
+                self.change_table(child, |changed| {
+                    changed.inheritance.inherited_checks.extend(table.is_partition().then_some(own.oid))
+                })?;
+            }
+            return Ok(());
+        }
+        let kind = ConstraintKind::Check(Box::new(check.expression.expression(Some(parent))?));
+        self.add_constraint(&table, NewConstraint { name: Some(name.clone()), kind }, not_valid)?;
+        self.change_table(child, |table| {
+            table.inheritance.inherited_checks.extend(table.checks.last().map(|added| added.oid))
+        })?;
+        self.children_of(child).into_iter().try_for_each(|below| self.inherit_check(parent, check, below, not_valid))
+    }
+
+    /// Validates a locked table that has just become a partition, and gives it its parts.
+    pub(super) fn adopt_partition(&mut self, parent: Oid, partition: Oid) -> Result<()> {
+        self.validate_partition(parent, partition)?;
+        let parent = self.table(parent)?;
+        objects(&parent).try_for_each(|object| self.add_part(&parent, object, partition))
+    }
+
+    /// Gives the partitions of a locked table, at all levels, their parts of an index, foreign key or row trigger.
+    pub fn pass_to_partitions(&mut self, table: Oid, object: Oid) -> Result<()> {
+        let parent = self.table(table)?;
+        for partition in self.children_of(table).into_iter().filter(|_| parent.is_partitioned()) {
+            self.lock(partition, TableLockMode::ShareRowExclusive)?;
+            self.refresh()?;
+            self.add_part(&parent, object, partition)?;
+        }
+        Ok(())
+    }
+
+    fn add_part(&mut self, parent: &Arc<Table>, object: Oid, partition: Oid) -> Result<()> {
+        let table = self.table(partition)?;
+        let part = if let Some(trigger) = parent.triggers.iter().find(|trigger| trigger.oid == object) {
+            self.trigger_part(parent, trigger, &table)?
+        } else if let Some(key) = parent.foreign_keys.iter().find(|key| key.oid == object) {
+            self.foreign_key_part(parent, key, &table)?
+        } else {
+            self.index_part(&TableIndex { table: parent.clone(), index: parent.index(object).cloned() }, &table)?
+        };
+        self.attach_part(partition, part, object)?;
+        self.pass_to_partitions(partition, part)
+    }
+
+    fn attach_part(&mut self, table: Oid, part: Oid, whole: Oid) -> Result<()> {
+        match self.table(table)?.attached_to(part) {
+            Some(_) => Ok(()),
+            None => self.change_table(table, |table| table.inheritance.attached.push((part, whole))),
+        }
+    }
+
+    /// The part of an index: the one that a partition has, an equivalent index of its own, or a new one.
+    fn index_part(&mut self, whole: &TableIndex, table: &Arc<Table>) -> Result<Oid> {
+        if let Some(part) = table.part_of(whole.oid()) {
+            return Ok(part);
+        }
+        for oid in indexes(table).filter(|oid| table.attached_to(*oid).is_none()) {
+            let own = TableIndex { table: table.clone(), index: table.index(oid).cloned() };
+            if has_constraint_of(&own, whole) && shape(&own)? == shape(whole)? {
+                return Ok(oid);
+            }
+        }
+        self.require_unused(table, "CREATE INDEX")?;
+        let parent = &*whole.table;
+        match &whole.index {
+            Some(index) => {
+                let mut changed = Table::clone(table);
+                let copied = self.copied_index(table, parent, index)?;
+                let built = self.build_locked(table, copied)?;
+                self.validate_deferrable(table, &built)?;
+                changed.indexes.push(built);
+                self.put_table(changed)?;
+            }
+            None => {
+                // The rows are stored by their primary key.
+                self.lock(table.oid, TableLockMode::AccessExclusive)?;
+                let columns: Vec<usize> = whole.columns().iter().map(|column| column.column).collect();
+                let key = NewKey {
+                    columns: names(parent, &columns),
+                    include: names(parent, whole.included()),
+                    ..NewKey::default()
+                };
+                self.add_constraint(table, NewConstraint { name: None, kind: ConstraintKind::PrimaryKey(key) }, false)?;
+            }
+        }
+        let added = indexes(&*self.table(table.oid)?).find(|oid| indexes(table).all(|known| known != *oid));
+        added.ok_or_else(|| SqlError::internal("a partition is missing its index"))
+    }
+
+    fn foreign_key_part(&mut self, parent: &Table, whole: &ForeignKey, table: &Arc<Table>) -> Result<Oid> {
+        let wanted = ForeignKey {
+            columns: translated(parent, &whole.columns, table)?,
+            set_columns: translated(parent, &whole.set_columns, table)?,
+            ..whole.clone()
+        };
+        let is_equivalent = |own: &&ForeignKey| {
+            table.attached_to(own.oid).is_none_or(|attached| attached == whole.oid)
+                && **own == ForeignKey { oid: own.oid, name: own.name.clone(), ..wanted.clone() }
+        };
+        if let Some(own) =
+            table.part_of(whole.oid).or_else(|| table.foreign_keys.iter().find(is_equivalent).map(|own| own.oid))
+        {
+            return Ok(own);
+        }
+        self.lock(whole.parent, TableLockMode::ShareRowExclusive)?;
+        self.refresh()?;
+        self.lock_descendants(whole.parent, TableLockMode::ShareRowExclusive)?;
+        let name = match find_constraint(table, &whole.name) {
+            None => whole.name.clone(),
+            Some(_) => {
+                let taken: Vec<String> = table.foreign_keys.iter().map(|key| key.name.clone()).collect();
+                self.free_name(table.schema, &table.name, &names(parent, &whole.columns).join("_"), "fkey", &taken)
+            }
+        };
+        let part = ForeignKey { oid: self.allocate_oid()?, name, ..wanted };
+        self.validate_foreign_key(table, &part)?;
+        let oid = part.oid;
+        self.change_table(table.oid, |table| table.foreign_keys.push(part)).map(|()| oid)
+    }
+
+    /// Creates the part of a trigger, or brings it up to date.
+    fn trigger_part(&mut self, parent: &Table, whole: &Trigger, table: &Arc<Table>) -> Result<Oid> {
+        let known = table.part_of(whole.oid).and_then(|part| table.triggers.iter().find(|own| own.oid == part));
+        if table.triggers.iter().any(|own| own.name == whole.name && known.is_none_or(|known| known.oid != own.oid)) {
+            return error(
+                SqlState::DUPLICATE_OBJECT,
+                format!("trigger \"{}\" for relation \"{}\" already exists", whole.name, table.name),
+            );
+        }
+        let mut part = Trigger { columns: translated(parent, &whole.columns, table)?, ..whole.clone() };
+        if let Some(known) = known {
+            (part.oid, part.constraint, part.firing) = (known.oid, known.constraint, known.firing);
+        } else {
+            part.oid = self.allocate_oid()?;
+            let own = |constraint| self.allocate_oid().map(|oid| TriggerConstraint { oid, ..constraint });
+            part.constraint = whole.constraint.map(own).transpose()?;
+        }
+        if let Some(condition) = &whole.condition {
+            let expr = condition.condition(&self.catalog)?.expr;
+            part.condition = Some(self.define(|definer, context| definer.trigger(&expr, &part, table, context))?);
+        }
+        let oid = part.oid;
+        self.put_trigger(&Relation::Table(table.clone()), part).map(|()| oid)
+    }
+
+    /// ALTER INDEX … ATTACH PARTITION.
+    pub(super) fn attach_index(&mut self, whole: &QualifiedName, part: &ast::QualifiedName) -> Result<()> {
+        let part = qualified(part, self)?;
+        let mut lock = |name: &QualifiedName| match self.lock_own_relation(name, TableLockMode::ShareRowExclusive)? {
+            Some(Relation::Index(index)) => Ok(index),
+            Some(other) => error(SqlState::INVALID_OBJECT_DEFINITION, format!("\"{}\" is not an index", other.name())),
+            None => Err(undefined_relation(name)),
+        };
+        let (whole, part) = (lock(whole)?, lock(&part)?);
+        let (name, whole_name, table, parent) = (part.name(), whole.name(), &part.table, &whole.table.name);
+        let unready = SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
+        let (state, detail) = match (table.attached_to(part.oid()), table.part_of(whole.oid())) {
+            _ if !whole.table.is_partitioned() => {
+                return super::wrong_kind(format!("\"{whole_name}\" is not a partitioned index"));
+            }
+            (Some(attached), _) if attached == whole.oid() => return Ok(()),
+            (_, Some(_)) => (unready, format!("Another index is already attached for partition \"{}\".", table.name)),
+            (Some(_), _) => (unready, format!("Index \"{name}\" is already attached to another index.")),
+            _ if table.partition_of() != Some(whole.table.oid) => {
+                (unready, format!("Index \"{name}\" is not an index on any partition of table \"{parent}\"."))
+            }
+            _ if shape(&part)? != shape(&whole)? => {
+                (SqlState::INVALID_OBJECT_DEFINITION, "The index definitions do not match.".to_owned())
+            }
+            _ if !has_constraint_of(&part, &whole) => (
+                SqlState::INVALID_OBJECT_DEFINITION,
+                format!(
+                    "The index \"{whole_name}\" belongs to a constraint in table \"{parent}\" but no constraint exists for index \"{name}\"."
+                ),
+            ),
+            _ => return self.attach_part(table.oid, part.oid(), whole.oid()),
+        };
+        Err(SqlError::new(state, format!("cannot attach index \"{name}\" as a partition of index \"{whole_name}\""))
+            .with_detail(detail))
+    }
+
+    /// Drops the parts of an index that has been dropped.
+    pub fn drop_index_parts(&mut self, table: Oid, index: Oid, cascade: bool) -> Result<()> {
+        if !self.table(table)?.is_partitioned() {
+            return Ok(());
+        }
+        self.lock_descendants(table, TableLockMode::AccessExclusive)?;
+        for (partition, part) in self.catalog.parts_of(table, index) {
+            let Some(found) = self.catalog.index_by_oid(part) else { continue };
+            if found.constraint_oid().is_some() {
+                self.drop_constraint(&found.table, found.name(), false, cascade)?;
+                continue;
+            }
+            self.release_index(part, &format!("index {}", found.name()), cascade)?;
+            let mut changed = Table::clone(&*self.table(partition)?);
+            self.remove_index(&mut changed, part)?;
+            self.put_table(changed)?;
+        }
+        Ok(())
+    }
+
+    /// Locks the partitions of a locked table, and returns their parts of a foreign key or trigger, one level down.
+    pub fn lock_parts(&mut self, table: Oid, object: Oid) -> Result<Vec<(Oid, Oid)>> {
+        if self.catalog.table(table).is_some_and(|table| table.is_partitioned()) {
+            self.lock_descendants(table, TableLockMode::AccessExclusive)?;
+        }
+        Ok(self
+            .catalog
+            .children(table)
+            .filter_map(|partition| Some((partition.oid, partition.part_of(object)?)))
+            .collect())
+    }
+
+    /// 2BP01 for an index or a trigger that is a part of its parent's. `describe` names an object of a table.
+    pub fn refuse_dropping_part(
+        &self,
+        table: &Table,
+        object: Oid,
+        describe: impl Fn(Oid, Oid) -> String,
+    ) -> Result<()> {
+        let Some((parent, whole)) = table.partition_of().zip(table.attached_to(object)) else { return Ok(()) };
+        let (part, whole) = (describe(table.oid, object), describe(parent, whole));
+        Err(SqlError::new(
+            SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
+            format!("cannot drop {part} because {whole} requires it"),
+        )
+        .with_hint(format!("You can drop {whole} instead.")))
+    }
+}

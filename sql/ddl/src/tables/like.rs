@@ -1,0 +1,170 @@
+//! `LIKE source INCLUDING …` in CREATE TABLE.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::persistence::object::Object;
+use alluvium_catalog::stored::Definition;
+use alluvium_catalog::{Column, Index, IndexColumn, Oid, Privilege, Relation, Table, class};
+use alluvium_syntax::ast::{LikeOption, TableLike};
+
+use crate::constraints::constraint::{ConstraintKind, NewConstraint, NewKey};
+use crate::sequence::SequenceSpec;
+use crate::transaction::{DdlTransaction, qualified, undefined_relation};
+
+/// LIKE clauses to apply once the new table has all its columns.
+#[derive(Default)]
+pub(crate) struct Likenesses(Vec<(TableLike, Arc<Table>)>);
+
+impl Likenesses {
+    /// Adds the columns of a source: always with NOT NULL, the rest where it is asked for.
+    pub fn add_columns(&mut self, work: &mut DdlTransaction<'_>, table: &mut Table, like: TableLike) -> Result<()> {
+        let name = qualified(&like.source, work)?;
+        if work.find_type(&name).is_some_and(|found| found.composite().is_some()) {
+            return work.type_of_table(&like.source)?.1.into_iter().try_for_each(|own| {
+                work.add_own_column(table, Column { collation: own.collation, ..Column::new(own.name, own.data_type) })
+            });
+        }
+        let found = work.find(&name)?.ok_or_else(|| undefined_relation(&name))?;
+        work.catalog.require_privilege(work.context.role, found.oid(), Privilege::Select)?;
+        let source = match found {
+            Relation::Table(source) => source,
+            Relation::View(source) => {
+                let columns = source.columns.iter();
+                return columns
+                    .map(|(name, data_type)| Column::new(name, *data_type))
+                    .try_for_each(|c| work.add_own_column(table, c));
+            }
+            other => {
+                let message = format!("relation \"{}\" is invalid in LIKE clause", other.name());
+                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+            }
+        };
+        for (_, column) in source.live_columns() {
+            let generated = column.generated.as_ref().filter(|_| like.includes(LikeOption::Generated));
+            let generated = generated.map(|generated| generated.expression(Some(&source))).transpose()?;
+            let mut copy = Column {
+                not_null: column.not_null,
+                default: column.default.clone().filter(|_| like.includes(LikeOption::Defaults)),
+                generated: generated.as_ref().map(Definition::pending),
+                collation: column.collation,
+                tuning: alluvium_catalog::ColumnTuning {
+                    storage: column.tuning.storage.filter(|_| like.includes(LikeOption::Storage)),
+                    compression: column.tuning.compression.filter(|_| like.includes(LikeOption::Compression)),
+                    ..Default::default()
+                },
+                ..Column::new(&column.name, column.data_type)
+            };
+            if let Some(identity) = column.identity.filter(|_| like.includes(LikeOption::Identity))
+                && let Some(sequence) = work.catalog.sequence(identity.sequence).cloned()
+            {
+                let spec = SequenceSpec {
+                    start: Some(sequence.start),
+                    increment: Some(sequence.increment),
+                    min: Some(Some(sequence.min)),
+                    max: Some(Some(sequence.max)),
+                    cache: Some(sequence.cache),
+                    cycle: Some(sequence.cycle),
+                    ..SequenceSpec::default()
+                };
+                let at = (column.name.as_str(), table.column(&column.name).unwrap_or(table.columns.len()));
+                copy.identity = Some(work.new_identity(table, at, column.data_type, identity.always, &spec)?);
+            }
+            work.add_own_column(table, copy)?;
+        }
+        self.0.push((like, source));
+        Ok(())
+    }
+
+    /// Adds CHECK constraints, indexes, statistics objects and comments.
+    pub fn finish(self, work: &mut DdlTransaction<'_>, table: &mut Table) -> Result<()> {
+        for (like, source) in self.0 {
+            let comments = like.includes(LikeOption::Comments);
+            if like.includes(LikeOption::Constraints) {
+                for check in &source.checks {
+                    let expr = Box::new(check.expression.expression(Some(&source))?);
+                    let is_private = source.inheritance.private_checks.contains(&check.oid);
+                    let kind =
+                        if is_private { ConstraintKind::PrivateCheck(expr) } else { ConstraintKind::Check(expr) };
+                    work.attach_constraint(table, NewConstraint { name: Some(check.name.clone()), kind })?;
+                    let copied = table.checks.last().map_or(0, |check| check.oid);
+                    work.copy_comment(comments, (class::CONSTRAINT, check.oid, 0), (copied, 0))?;
+                }
+            }
+            if like.includes(LikeOption::Indexes) {
+                work.copy_indexes(table, &source, comments)?;
+            }
+            for object in source.statistics_objects.iter().filter(|_| like.includes(LikeOption::Statistics)) {
+                let copied = work.copied_statistics_object(table, &source, object)?;
+                work.copy_comment(comments, (class::STATISTICS, object.oid, 0), (copied.oid, 0))?;
+                table.statistics_objects.push(copied);
+            }
+            for (at, column) in source.live_columns() {
+                let Some(copied) = table.column(&column.name) else { continue };
+                let sub = |at: usize| at as i32 + 1;
+                work.copy_comment(comments, (class::RELATION, source.oid, sub(at)), (table.oid, sub(copied)))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl DdlTransaction<'_> {
+    fn copy_comment(&mut self, wanted: bool, from: (Oid, Oid, i32), (object, sub): (Oid, i32)) -> Result<()> {
+        let text = self.catalog.comment(from.0, from.1, from.2).filter(|_| wanted).map(str::to_owned);
+        text.map_or(Ok(()), |text| self.put(Object::Comment { class: from.0, object, sub, text }))
+    }
+
+    fn copy_indexes(&mut self, table: &mut Table, source: &Table, comments: bool) -> Result<()> {
+        let name = |at: &usize| source.columns[*at].name.clone();
+        if let Some(key) = &source.primary_key {
+            let (columns, include) = (key.columns.iter().map(name).collect(), key.include.iter().map(name).collect());
+            let kind = ConstraintKind::PrimaryKey(NewKey { columns, include, ..NewKey::default() });
+            self.attach_constraint(table, NewConstraint { name: None, kind })?;
+        }
+        for index in &source.indexes {
+            let copied =
+                Index { tree: self.context.transaction.create_tree()?.0.0, ..self.copied_index(table, source, index)? };
+            self.copy_comment(comments, (class::RELATION, index.oid, 0), (copied.oid, 0))?;
+            table.indexes.push(Arc::new(copied));
+        }
+        Ok(())
+    }
+
+    /// An index of `source` for a table with the same columns, under a new name. It has no tree of its own yet.
+    pub fn copied_index(&mut self, table: &Table, source: &Table, index: &Index) -> Result<Index> {
+        // Every column of the source is there, under its name.
+        let position = |at: usize| table.column(&source.columns[at].name).unwrap_or(at);
+        let column = |column: &IndexColumn| match column.expression() {
+            Some(_) => *column,
+            None => IndexColumn { column: position(column.column), ..*column },
+        };
+        let columns: Vec<IndexColumn> = index.columns.iter().map(column).collect();
+        let include = index.include.iter().map(|at| position(*at)).collect();
+        let names: Vec<String> = columns.iter().map(|column| index.attribute_name(table, column)).collect();
+        let suffix = if index.primary {
+            "pkey"
+        } else if index.is_exclusion() {
+            "excl"
+        } else if index.constraint {
+            "key"
+        } else {
+            "idx"
+        };
+        let mut copied = Index {
+            name: self.index_name(table, None, if index.primary { &[] } else { &names }, suffix)?,
+            oid: self.allocate_oid()?,
+            constraint_oid: if index.constraint { self.allocate_oid()? } else { 0 },
+            table: table.oid,
+            columns,
+            include,
+
+            ..Index::clone(index)
+        };
+        for definition in copied.expressions.iter_mut().map(|key| &mut key.definition).chain(&mut copied.predicate) {
+            *definition = self.define_over(&definition.expression(Some(source))?, table, None)?;
+        }
+        self.collate_index(table, &mut copied)?;
+        Ok(copied)
+    }
+}

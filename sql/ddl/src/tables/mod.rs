@@ -1,0 +1,17 @@
+//! DDL of tables and their columns.
+
+pub(crate) mod alter_column;
+pub(crate) mod alter_relation;
+pub(crate) mod alter_table;
+pub(crate) mod create_table;
+pub(crate) mod create_table_as;
+pub(crate) mod hierarchy;
+pub(crate) mod like;
+pub(crate) mod lock_level;
+pub(crate) mod options;
+pub(crate) mod recluster;
+pub(crate) mod relabel;
+pub(crate) mod temporary;
+pub(crate) mod truncate;
+pub(crate) mod tuning;
+pub(crate) mod typed_table;

@@ -1,0 +1,85 @@
+//! Rewrites a table in the order of a new primary key.
+//!
+//! The rows are often in that order already, because a dump loads a table before it adds the key. Then they are copied
+//! as bytes, without a sort.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError};
+use alluvium_base::store::{BulkPush, Direction, KeyRange};
+use alluvium_catalog::Table;
+use alluvium_executor::table::TableAccess;
+use alluvium_planner::stored::needed_for_changes;
+use alluvium_types::{Datum, Row};
+
+use crate::transaction::DdlTransaction;
+
+impl DdlTransaction<'_> {
+    /// Writes the rows of `old` into the trees of `new`, which this transaction has made and which are empty. The
+    /// tables differ in their primary key only. Writers are locked out, and the step is at the newest
+    /// snapshot.
+    pub fn recluster_rows(&self, old: &Table, new: &Arc<Table>) -> Result<()> {
+        let access = TableAccess::new(new, self.context.eval);
+        if !new.indexes.is_empty() || !self.is_in_order(old, &access)? {
+            // Rows stay as they are: only what belongs to a key is asked for.
+            let long = new.columns.iter().enumerate().filter(|(_, column)| column.may_be_long());
+            let unread: Vec<usize> =
+                long.map(|(at, _)| at).filter(|at| !needed_for_changes(new, *at, self.context.eval)).collect();
+            let decoders = access.codec().all_decoders(&unread);
+            return self.rewrite(old, new, |visit| self.for_each_decoded(old, &decoders, visit));
+        }
+        let mut loader = self.context.transaction.bulk_load(new.tree)?;
+        self.for_each_key(old, &access, |key, value| match loader.push(key, value)? {
+            BulkPush::Added => Ok(true),
+            BulkPush::OutOfOrder => Err(SqlError::internal("a locked table changed while its rows were copied")),
+        })?;
+        loader.finish()
+    }
+
+    /// Whether the rows come in the order of the new key, which is then also unique and nowhere NULL.
+    fn is_in_order(&self, old: &Table, access: &TableAccess) -> Result<bool> {
+        if access.table().primary_key.is_none() {
+            return Ok(false);
+        }
+        let mut last = Vec::new();
+        let mut ascends = true;
+        self.for_each_key(old, access, |key, _| {
+            ascends = last.as_slice() < key;
+            last.clear();
+            last.extend_from_slice(key);
+            Ok(ascends)
+        })?;
+        Ok(ascends)
+    }
+
+    /// Every row of `old`, as stored, with its key in the table that `access` is of, until `visit` answers false. A
+    /// key with a NULL is empty.
+    fn for_each_key(
+        &self,
+        old: &Table,
+        access: &TableAccess,
+        mut visit: impl FnMut(&[u8], &[u8]) -> Result<bool>,
+    ) -> Result<()> {
+        let statement = self.statement();
+        let columns: Vec<usize> = access.key_columns().iter().map(|column| column.column).collect();
+        let decoders = access.codec().decoders(&columns, &[]);
+        let mut row: Row = vec![Datum::Null; old.columns.len()];
+        let mut key = Vec::new();
+        let mut cursor = statement.scan(old.tree, KeyRange::ALL, Direction::Forward)?;
+        while cursor.advance()? {
+            statement.interrupt().check()?;
+            let reader = access.codec().reader(cursor.value())?;
+            for (column, decoder) in columns.iter().zip(&decoders) {
+                row[*column] = decoder.read(&reader, &statement)?;
+            }
+            key.clear();
+            if columns.iter().all(|column| !row[*column].is_null()) {
+                access.primary_key(&row, &mut key)?;
+            }
+            if !visit(&key, cursor.value())? {
+                break;
+            }
+        }
+        Ok(())
+    }
+}

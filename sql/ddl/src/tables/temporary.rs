@@ -1,0 +1,127 @@
+//! Temporary objects: their schema, ON COMMIT actions, and their removal.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::persistence::object::Object;
+use alluvium_catalog::{Oid, OnCommit, Privilege, Schema, TEMPORARY_SCHEMA_PREFIX, Table};
+use alluvium_syntax::ast::OnCommit as Written;
+
+use crate::drop::Target;
+use crate::transaction::{DdlTransaction, QualifiedName};
+use crate::{DdlContext, in_statement};
+
+/// Before a commit: empties tables ON COMMIT DELETE ROWS and drops those ON COMMIT DROP.
+pub fn run_on_commit(context: &DdlContext<'_>) -> Result<()> {
+    in_statement(context, |work| {
+        let (mut dropped, mut gone) = (Vec::new(), Vec::new());
+        for (oid, action) in context.temporary.on_commit() {
+            let Some(table) = work.catalog.table(oid).cloned() else {
+                gone.push(oid);
+                continue;
+            };
+            match action {
+                OnCommit::Drop => dropped.push(Target::Table(oid)),
+                OnCommit::DeleteRows if work.is_empty(&table)? => {}
+                OnCommit::DeleteRows => {
+                    let emptied = work.with_new_trees(&table)?;
+                    work.put_table(emptied)?;
+                }
+            }
+        }
+        context.temporary.forget(|oid| gone.contains(&oid));
+        if dropped.is_empty() { Ok(()) } else { work.drop_targets(dropped, true) }
+    })
+}
+
+/// Drops a temporary schema with everything in it.
+pub fn drop_temporary_schema(context: &DdlContext<'_>, schema: &str) -> Result<()> {
+    let notices = context.notices.lock().len();
+    let dropped = in_statement(context, |work| match work.catalog.schema_oid(schema) {
+        Some(oid) => work.drop_targets(vec![Target::Schema(oid)], true),
+        None => Ok(()),
+    });
+    // What goes with the schema was not asked for by name.
+    context.notices.lock().truncate(notices);
+    dropped
+}
+
+/// 0A000 for SET SCHEMA with a temporary schema.
+pub(crate) fn cannot_move() -> SqlError {
+    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot move objects into or out of temporary schemas")
+}
+
+fn invalid(message: &str) -> SqlError {
+    SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message)
+}
+
+impl DdlTransaction<'_> {
+    /// Whether a schema is a session's temporary one.
+    pub fn is_temporary(&self, schema: Oid) -> bool {
+        self.catalog.is_temporary(schema)
+    }
+
+    /// False for a temporary table of another session.
+    pub fn can_access(&self, table: &alluvium_catalog::Table) -> bool {
+        !self.is_temporary(table.schema)
+            || self.catalog.schema_oid(self.context.temporary.schema()) == Some(table.schema)
+    }
+
+    /// OID of the session's temporary schema, which is created when it is first needed.
+    pub fn temporary_schema(&mut self) -> Result<Oid> {
+        self.context.eval.session.require_unrestricted("create temporary table")?;
+        let temporary = self.context.temporary;
+        let database = self.catalog.database(self.context.database).cloned();
+        let database = database.ok_or_else(|| SqlError::internal("the current database no longer exists"))?;
+        if !self.catalog.has_database_privilege(self.context.role, &database, Privilege::Temporary) {
+            let message = format!("permission denied to create temporary tables in database \"{}\"", database.name);
+            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+        }
+        temporary.set_used();
+        if let Some(oid) = self.catalog.schema_oid(temporary.schema()) {
+            return Ok(oid);
+        }
+        let oid = self.allocate_oid()?;
+        self.put(Object::Schema(Schema::temporary(oid, temporary.schema())))?;
+        Ok(oid)
+    }
+
+    /// The schema that a new relation goes to; `temporary`: it was written as CREATE TEMPORARY.
+    pub fn relation_schema(&mut self, name: &QualifiedName, temporary: bool) -> Result<Oid> {
+        let own = self.context.temporary.schema();
+        let named = name.schema.as_deref().map(|schema| schema == "pg_temp" || schema == own);
+        match (temporary, named) {
+            (true, Some(false)) => Err(invalid("cannot create temporary relation in non-temporary schema")),
+            (true, _) | (false, Some(true)) => self.temporary_schema(),
+            (false, _) => match name.schema.as_deref() {
+                Some(schema) if schema.starts_with(TEMPORARY_SCHEMA_PREFIX) => {
+                    Err(invalid("cannot create relations in temporary schemas of other sessions"))
+                }
+                _ => self.creation_schema(name),
+            },
+        }
+    }
+
+    /// Keeps the ON COMMIT clause of a new table.
+    pub fn keep_on_commit(&self, table: &Table, written: Option<Written>) -> Result<()> {
+        let Some(written) = written else { return Ok(()) };
+        if !self.is_temporary(table.schema) {
+            return Err(invalid("ON COMMIT can only be used on temporary tables"));
+        }
+        match written {
+            Written::DeleteRows => self.context.temporary.add_on_commit(table.oid, OnCommit::DeleteRows),
+            Written::Drop => self.context.temporary.add_on_commit(table.oid, OnCommit::Drop),
+            Written::PreserveRows => {}
+        }
+        Ok(())
+    }
+
+    /// Foreign keys may not lead from lasting tables to temporary ones, nor back.
+    pub fn require_same_persistence(&self, table: &Table, parent: &Arc<Table>) -> Result<()> {
+        match (self.is_temporary(table.schema), self.is_temporary(parent.schema)) {
+            (true, false) => Err(invalid("constraints on temporary tables may reference only temporary tables")),
+            (false, true) => Err(invalid("constraints on permanent tables may reference only permanent tables")),
+            _ => Ok(()),
+        }
+    }
+}

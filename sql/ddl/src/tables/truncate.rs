@@ -1,0 +1,161 @@
+//! TRUNCATE: new empty trees in place of the old.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::persistence::object::Object;
+use alluvium_catalog::{Column, Index, Oid, Privilege, Relation, Sequence, Table, TriggerTiming};
+use alluvium_syntax::ast::{self, RelationRef, Truncate};
+use alluvium_types::functions::system::information::SequencePosition;
+
+use crate::transaction::{DdlTransaction, qualified, system_relation, undefined_relation};
+use crate::{DdlContext, in_statement};
+
+/// TRUNCATE.
+pub(crate) fn truncate(work: &mut DdlTransaction<'_>, statement: &Truncate) -> Result<()> {
+    empty(work, statement, false)
+}
+
+/// Gives new trees to a table that the session has found empty and is about to fill.
+pub fn refill(name: &ast::QualifiedName, context: &DdlContext<'_>) -> Result<()> {
+    let tables = vec![RelationRef { name: name.clone(), only: true }];
+    in_statement(context, |work| empty(work, &Truncate { tables, restart_identity: false, cascade: false }, true))
+}
+
+fn empty(work: &mut DdlTransaction<'_>, statement: &Truncate, is_refill: bool) -> Result<()> {
+    let mut tables = Vec::new();
+    for target in &statement.tables {
+        let name = qualified(&target.name, work)?;
+        let may_truncate = |work: &DdlTransaction<'_>, found: &Relation| match found {
+            Relation::Table(table) => work.catalog.require_privilege(work.context.role, table.oid, Privilege::Truncate),
+            _ => Ok(()),
+        };
+        let table = match work.lock_relation_if(&name, TableLockMode::AccessExclusive, may_truncate)? {
+            Some(Relation::Table(table)) if table.materialized.is_none() => table,
+            Some(Relation::System(view)) => return Err(system_relation(view.name)),
+            Some(other) => {
+                let message = format!("\"{}\" is not a table", other.name());
+                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+            }
+            None => return Err(undefined_relation(&name)),
+        };
+        if target.only && table.is_partitioned() {
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, "cannot truncate only a partitioned table")
+                .with_hint("Do not specify the ONLY keyword, or use TRUNCATE ONLY on the partitions directly."));
+        }
+        let descendants = match target.only {
+            true => Vec::new(),
+            false => {
+                work.lock_chosen_descendants(table.oid, TableLockMode::AccessExclusive, DdlTransaction::can_access)?
+            }
+        };
+        for oid in std::iter::once(table.oid).chain(descendants) {
+            if !tables.contains(&oid) {
+                tables.push(oid);
+            }
+        }
+    }
+    // Nothing can refer to the rows of an empty table.
+    if !is_refill {
+        add_referencing(work, &mut tables, statement.cascade)?;
+        work.fire_truncate_triggers(&tables, TriggerTiming::Before)?;
+    }
+    for &oid in &tables {
+        let table =
+            work.catalog.table(oid).cloned().ok_or_else(|| SqlError::internal("a locked table no longer exists"))?;
+        work.require_unused(&table, "TRUNCATE")?;
+        let mut emptied = work.with_new_trees(&table)?;
+        emptied.truncations += u64::from(!is_refill);
+        work.put_table(emptied)?;
+        if statement.restart_identity {
+            let owned: Vec<_> = work.catalog.owned_sequences(table.oid).cloned().collect();
+            owned.iter().try_for_each(|sequence| work.restart_sequence(sequence, sequence.start))?;
+        }
+    }
+    if is_refill { Ok(()) } else { work.fire_truncate_triggers(&tables, TriggerTiming::After) }
+}
+
+/// Tables that refer to those truncated must be truncated with them.
+fn add_referencing(work: &mut DdlTransaction<'_>, tables: &mut Vec<Oid>, cascade: bool) -> Result<()> {
+    let mut at = 0;
+    while let Some(table) = tables.get(at).copied() {
+        at += 1;
+        let keys = work.catalog.table(table).into_iter().flat_map(|table| work.catalog.references_into(table));
+        let children: Vec<Oid> = keys
+            .flat_map(|(child, key)| {
+                std::iter::once(child.oid)
+                    .chain(work.catalog.parts_of(child.oid, key.oid).into_iter().map(|(partition, _)| partition))
+            })
+            .collect();
+        for child in children {
+            if tables.contains(&child) {
+                continue;
+            }
+            let name = work.catalog.table(child).map_or(String::new(), |child| child.name.clone());
+            if !cascade {
+                let parent = work.catalog.table(table).map_or(String::new(), |table| table.name.clone());
+                let message = "cannot truncate a table referenced in a foreign key constraint";
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                    .with_detail(format!("Table \"{name}\" references \"{parent}\"."))
+                    .with_hint(format!("Truncate table \"{name}\" at the same time, or use TRUNCATE ... CASCADE.")));
+            }
+            work.notice(SqlState::SUCCESSFUL_COMPLETION, format!("truncate cascades to table \"{name}\""));
+            work.catalog.require_privilege(work.context.role, child, Privilege::Truncate)?;
+            work.lock(child, TableLockMode::AccessExclusive)?;
+            work.refresh()?;
+            tables.push(child);
+        }
+    }
+    Ok(())
+}
+
+impl DdlTransaction<'_> {
+    /// The table over new empty trees; the old ones are dropped when the transaction commits.
+    pub fn with_new_trees(&self, table: &Table) -> Result<Table> {
+        let mut table = self.with_new_row_trees(table)?;
+        if let Some(tree) = table.long_values.take() {
+            self.context.transaction.drop_tree(tree)?;
+        }
+        self.prepare_storage(&mut table)?;
+        Ok(table)
+    }
+
+    /// Gives a table's columns their shapes, and the table a tree for long values if a column can have any and there is none.
+    pub fn prepare_storage(&self, table: &mut Table) -> Result<()> {
+        self.resolve_shapes(table)?;
+        if table.long_values.is_none() && table.columns.iter().any(Column::may_be_long) {
+            table.long_values = Some(self.context.transaction.create_tree()?);
+        }
+        Ok(())
+    }
+
+    /// As [`DdlTransaction::with_new_trees`], but long values stay where they are: the rows will be the same.
+    pub fn with_new_row_trees(&self, table: &Table) -> Result<Table> {
+        let transaction = self.context.transaction;
+        let mut table = table.clone();
+        transaction.drop_tree(table.tree)?;
+        table.tree = transaction.create_tree()?;
+        for index in &mut table.indexes {
+            transaction.drop_tree(index.tree())?;
+            *index = Arc::new(Index { tree: transaction.create_tree()?.0.0, ..Index::clone(index) });
+        }
+        Ok(table)
+    }
+
+    /// Lets a sequence begin anew at `value`, if the transaction commits.
+    pub fn restart_sequence(&mut self, sequence: &Sequence, value: i64) -> Result<()> {
+        self.move_sequence(sequence, SequencePosition { last_value: value, is_called: false })
+    }
+
+    /// Lets a sequence go on from a position, if the transaction commits: the position moves to another row.
+    pub fn move_sequence(&mut self, sequence: &Sequence, position: SequencePosition) -> Result<()> {
+        let state = u64::from(self.allocate_oid()?);
+        let moved = Sequence { state, ..sequence.clone() };
+        let store = self.context.manager.store();
+        self.context.manager.sequences().prepare(&**store, self.catalog.counters(), &moved, position)?;
+        let key = alluvium_catalog::relations::sequence::key(sequence);
+        self.statement().delete(self.catalog.counters(), &key)?;
+        self.put(Object::Sequence(moved))
+    }
+}

@@ -1,0 +1,165 @@
+//! STORAGE and COMPRESSION of columns, REPLICA IDENTITY and CLUSTER. They are checked as in PostgreSQL and recorded for the catalogs.
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::{Column, Relation, ReplicaIdentity, Table, TableIndex};
+use alluvium_syntax::ast::{Cluster, Ident};
+use alluvium_types::functions::EvalContext;
+
+use crate::transaction::{DdlTransaction, qualified};
+
+/// Whether PostgreSQL could store a column's values out of line.
+fn is_toastable(column: &Column) -> bool {
+    column.data_type.length() < 0
+}
+
+fn not_supported(message: String) -> SqlError {
+    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+}
+
+/// STORAGE.
+pub(crate) fn set_storage(column: &mut Column, mode: &str, eval: &EvalContext) -> Result<()> {
+    column.tuning.storage = match mode.to_lowercase().as_str() {
+        "external" | "extended" | "main" if !is_toastable(column) => {
+            return Err(not_supported(format!(
+                "column data type {} can only have storage PLAIN",
+                column.data_type.name(eval)
+            )));
+        }
+        "default" => None,
+        "plain" => Some('p'),
+        "external" => Some('e'),
+        "extended" => Some('x'),
+        "main" => Some('m'),
+        other => {
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("invalid storage type \"{other}\"")));
+        }
+    };
+    Ok(())
+}
+
+/// COMPRESSION.
+pub(crate) fn set_compression(column: &mut Column, method: &str, eval: &EvalContext) -> Result<()> {
+    column.tuning.compression = match method {
+        "default" => None,
+        _ if !is_toastable(column) => {
+            return Err(not_supported(format!(
+                "column data type {} does not support compression",
+                column.data_type.name(eval)
+            )));
+        }
+        "pglz" => Some('p'),
+        "lz4" => Some('l'),
+        other => {
+            return Err(SqlError::new(
+                SqlState::INVALID_PARAMETER_VALUE,
+                format!("invalid compression method \"{other}\""),
+            ));
+        }
+    };
+    Ok(())
+}
+
+impl DdlTransaction<'_> {
+    fn index_of(&self, table: &Table, Ident { name, .. }: &Ident) -> Result<TableIndex> {
+        match self.catalog.relation_in(table.schema, name) {
+            Some(Relation::Index(index)) if index.table.oid == table.oid => Ok(index),
+            Some(_) => Err(SqlError::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                format!("\"{name}\" is not an index for table \"{}\"", table.name),
+            )),
+            None => Err(SqlError::new(
+                SqlState::UNDEFINED_OBJECT,
+                format!("index \"{name}\" for table \"{}\" does not exist", table.name),
+            )),
+        }
+    }
+
+    /// REPLICA IDENTITY.
+    pub(crate) fn set_replica_identity(&mut self, table: &Table, identity: ReplicaIdentity) -> Result<()> {
+        let mut table = table.clone();
+        table.marks.replica_identity = identity;
+        self.put_table(table)
+    }
+
+    /// REPLICA IDENTITY USING INDEX.
+    pub(crate) fn set_replica_index(&mut self, table: &Table, name: &Ident) -> Result<()> {
+        let (found, name) = (self.index_of(table, name)?, &name.name);
+        let refused = |state, kind: &str| {
+            Err(SqlError::new(state, format!("cannot use {kind} index \"{name}\" as replica identity")))
+        };
+        match &found.index {
+            _ if !found.unique() => return refused(SqlState::WRONG_OBJECT_TYPE, "non-unique"),
+            _ if found.deferral().is_deferrable() => return refused(SqlState::FEATURE_NOT_SUPPORTED, "non-immediate"),
+            Some(index) if !index.expressions.is_empty() => {
+                return refused(SqlState::FEATURE_NOT_SUPPORTED, "expression");
+            }
+            Some(index) if index.predicate.is_some() => return refused(SqlState::FEATURE_NOT_SUPPORTED, "partial"),
+            _ => {}
+        }
+        if let Some(column) =
+            found.columns().iter().map(|key| &table.columns[key.column]).find(|column| !column.not_null)
+        {
+            let message = format!(
+                "index \"{name}\" cannot be used as replica identity because column \"{}\" is nullable",
+                column.name
+            );
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+        }
+        self.set_replica_identity(table, ReplicaIdentity::Index(found.oid()))
+    }
+
+    /// CLUSTER ON or, without an index, SET WITHOUT CLUSTER.
+    pub(crate) fn set_clustered(&mut self, table: &Table, name: Option<&Ident>) -> Result<()> {
+        let found = name.map(|name| self.index_of(table, name)).transpose()?;
+        if let Some(index) = found.as_ref().and_then(|found| found.index.as_ref()) {
+            let name = &index.name;
+            if index.predicate.is_some() {
+                return Err(not_supported(format!("cannot cluster on partial index \"{name}\"")));
+            }
+            if !matches!(index.method.name(), "btree" | "gist") {
+                return Err(not_supported(format!(
+                    "cannot cluster on index \"{name}\" because access method does not support clustering"
+                )));
+            }
+        }
+        let mut table = table.clone();
+        table.marks.clustered = found.map(|found| found.oid());
+        self.put_table(table)
+    }
+
+    /// Warns if the rows of a table are not in the order of its clustered index. Those of a primary key always are.
+    fn warn_unless_clustered(&self, table: &Table) {
+        if let Some(index) = table.marks.clustered.and_then(|oid| table.index(oid)) {
+            let message = format!(
+                "the rows of \"{}\" are not reordered by index \"{}\": they stay in the order of their keys",
+                table.name, index.name
+            );
+            self.warning_of(SqlState::FEATURE_NOT_SUPPORTED, message);
+        }
+    }
+}
+
+/// CLUSTER.
+pub(crate) fn cluster(work: &mut DdlTransaction<'_>, statement: &Cluster) -> Result<()> {
+    if let Some(option) = statement.options.iter().find(|option| option.name.name != "verbose") {
+        return Err(SqlError::new(
+            SqlState::SYNTAX_ERROR,
+            format!("unrecognized CLUSTER option \"{}\"", option.name.name),
+        ));
+    }
+    let Some(name) = &statement.table else {
+        let own = work.catalog.tables().filter(|table| work.catalog.acts_as(work.context.role, table.owner));
+        own.for_each(|table| work.warn_unless_clustered(table));
+        return Ok(());
+    };
+    let table = work.lock_stored(&qualified(name, work)?, TableLockMode::ShareUpdateExclusive)?;
+    if statement.index.is_some() {
+        work.set_clustered(&table, statement.index.as_ref())?;
+    } else if table.marks.clustered.and_then(|oid| work.catalog.index_by_oid(oid)).is_none() {
+        let message = format!("there is no previously clustered index for table \"{}\"", table.name);
+        return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
+    }
+    work.warn_unless_clustered(&*super::alter_table::table_of(work, table.oid)?);
+    Ok(())
+}

@@ -1,0 +1,192 @@
+//! Effects of a change to a row type, be it a composite type or the columns of a relation, on the columns of that type.
+//!
+//! A column has a copy of its type's definition, its [`Shape`]. Every write of a descriptor comes through here, so the copies
+//! follow whichever statement made the change. No row is rewritten.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::persistence::object::Object;
+use alluvium_catalog::stored::Dependency;
+use alluvium_catalog::{Catalog, Column, CustomType, Oid, Table};
+use alluvium_types::codec::{Shape, decode_shaped, encode_shaped};
+use alluvium_types::{BaseType, DataType};
+
+use crate::transaction::DdlTransaction;
+
+/// The attributes of a composite type or a relation: position, name and type.
+#[derive(PartialEq, Eq)]
+pub(crate) struct Attributes {
+    object: Oid,
+    list: Vec<(usize, String, DataType)>,
+    /// The positions of those with a COLLATE clause, and its collation.
+    collations: Vec<(usize, Oid)>,
+}
+
+impl Attributes {
+    fn of(catalog: &Catalog, object: Oid) -> Option<Self> {
+        let list = catalog.attributes(object)?.into_iter().map(|(at, name, of)| (at, name.to_owned(), of));
+        let collations = match (catalog.table(object), catalog.custom_type(object).and_then(|own| own.composite())) {
+            (Some(table), _) => table.live_columns().filter_map(|(at, own)| Some((at, own.collation?))).collect(),
+            (_, Some(composite)) => {
+                composite.live_attributes().filter_map(|(at, own)| Some((at, own.collation?))).collect()
+            }
+            _ => Vec::new(),
+        };
+        Some(Self { object, list: list.collect(), collations })
+    }
+
+    fn collation_at(&self, position: usize) -> Option<Oid> {
+        self.collations.iter().find(|(at, _)| *at == position).map(|(_, collation)| *collation)
+    }
+
+    fn type_at(&self, position: usize) -> Option<DataType> {
+        self.list.iter().find(|(at, ..)| *at == position).map(|(.., data_type)| *data_type)
+    }
+}
+
+/// Whether stored values of a type cannot be read without a [`Shape`].
+pub(crate) fn needs_shape(data_type: DataType) -> bool {
+    data_type.base == BaseType::Record || data_type.base.is_custom_range()
+}
+
+/// Gives a column another shape.
+fn reshape(column: &mut Column, shape: Option<Shape>) -> Result<()> {
+    if column.shape.as_deref() == shape.as_ref() {
+        return Ok(());
+    }
+    if let Some(old) = column.shape.as_deref().filter(|_| !column.missing.is_null()) {
+        let mut bytes = Vec::new();
+        encode_shaped(&column.missing, Some(old), &mut bytes);
+        column.missing = decode_shaped(column.data_type, shape.as_ref(), &bytes)?;
+    }
+    column.shape = shape.map(Arc::new);
+    Ok(())
+}
+
+impl DdlTransaction<'_> {
+    /// Gives the columns of a table the current shapes of their types, which are locked against changes.
+    pub fn resolve_shapes(&self, table: &mut Table) -> Result<()> {
+        for column in table.columns.iter_mut().filter(|column| !column.dropped) {
+            if !needs_shape(column.data_type) {
+                column.shape = None;
+                continue;
+            }
+            for object in self.catalog.objects_in([column.data_type]) {
+                self.lock(object, TableLockMode::AccessShare)?;
+            }
+            let newest = self.context.manager.catalog(self.context.database, &mut self.context.changes.lock())?;
+            match newest.shape(column.data_type) {
+                // DROP … CASCADE has taken the type, and is about to take the column.
+                Err(error) if error.state() == SqlState::UNDEFINED_OBJECT && column.shape.is_some() => {}
+                shape => reshape(column, shape?)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// The attributes that an object has until it is written.
+    pub fn attributes_before(&self, object: &Object) -> Option<Attributes> {
+        match object {
+            Object::Table(table) => Attributes::of(&self.catalog, table.oid),
+            Object::View(view) => Attributes::of(&self.catalog, view.oid),
+            Object::Type(custom) => Attributes::of(&self.catalog, custom.oid),
+            _ => None,
+        }
+    }
+
+    /// Checks a change of attributes, and applies it to the columns whose types contain them.
+    pub fn follow_attributes(&mut self, before: &Attributes) -> Result<()> {
+        let object = before.object;
+        let Some(after) = Attributes::of(&self.catalog, object).filter(|after| after != before) else { return Ok(()) };
+        if self.catalog.objects_in(after.list.iter().map(|(.., data_type)| *data_type)).contains(&object) {
+            let message = format!("composite type {} cannot be made a member of itself", self.shown_row_type(object));
+            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+        }
+        let drops = before.list.iter().any(|(at, ..)| after.type_at(*at).is_none());
+        let added: Vec<usize> =
+            after.list.iter().map(|(at, ..)| *at).filter(|at| before.type_at(*at).is_none()).collect();
+        let retypes = before.list.iter().any(|(at, _, old)| {
+            after.type_at(*at).is_some_and(|new| new != *old || after.collation_at(*at) != before.collation_at(*at))
+        });
+        if (drops || !added.is_empty()) && !self.catalog.dependents_on(&Dependency::Attributes(object)).is_empty() {
+            let what = format!(
+                "changing the attributes of {} while a stored definition lists them",
+                self.shown_row_type(object)
+            );
+            return Err(SqlError::unsupported(what).with_hint(
+                "Drop the views, defaults and constraints that construct values of the type, and create them again.",
+            ));
+        }
+        // Stored values would have to get the new column's value.
+        let fills = self.catalog.table(object).is_some_and(|table| {
+            let has_value =
+                |column: &Column| column.default.is_some() || column.generated.is_some() || column.identity.is_some();
+            added.iter().any(|at| has_value(&table.columns[*at]))
+        });
+        let users: Vec<Oid> = self.tables_containing(object).map(|table| table.oid).collect();
+        for oid in users {
+            self.lock(oid, TableLockMode::AccessExclusive)?;
+            self.refresh()?;
+            let Some(table) = self.catalog.table(oid).cloned() else { continue };
+            if retypes || fills {
+                self.refuse_stored_values(object, &table, |_| true)?;
+            }
+            if drops {
+                self.refuse_keys(object, &table)?;
+            }
+            self.require_unused(&table, "ALTER TABLE")?;
+            self.put_table(Table::clone(&table))?;
+        }
+        // The conditions of a domain are compiled with the positions of fields.
+        let mut domains = Vec::new();
+        for found in self.catalog.custom_types().filter(|found| found.domain().is_some()) {
+            alluvium_base::supervision::poll()?;
+            domains.extend(self.catalog.objects_in([found.data_type()]).contains(&object).then(|| found.clone()));
+        }
+        domains.iter().try_for_each(|domain| self.put(Object::Type(CustomType::clone(domain))))
+    }
+
+    /// The tables that store values of a type or of a relation's rows, be it inside other values or in an index.
+    pub fn tables_containing(&self, object: Oid) -> impl Iterator<Item = &Arc<Table>> {
+        self.catalog.tables().filter(move |table| {
+            let columns = table.live_columns().map(|(_, column)| column.data_type);
+            let keys = table.indexes.iter().flat_map(|index| &index.expressions).map(|key| key.data_type);
+            self.catalog.objects_in(columns.chain(keys)).contains(&object)
+        })
+    }
+
+    /// 0A000 if one of the `chosen` columns of a table contains values of a type.
+    pub fn refuse_stored_values(&self, object: Oid, table: &Table, chosen: impl Fn(&Column) -> bool) -> Result<()> {
+        let uses = |column: &Column| chosen(column) && self.catalog.objects_in([column.data_type]).contains(&object);
+        let Some((_, column)) = table.live_columns().find(|(_, column)| uses(column)) else { return Ok(()) };
+        let because = format!("because column \"{}.{}\" uses", table.name, column.name);
+        let message = match (self.catalog.custom_type(object), self.catalog.relation_by_oid(object)) {
+            (Some(found), _) => format!("cannot alter type \"{}\" {because} it", found.name),
+            (None, found) => {
+                format!("cannot alter table \"{}\" {because} its row type", found.as_ref().map_or("", |own| own.name()))
+            }
+        };
+        Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
+    }
+
+    /// 0A000 if a key of a table contains values of a type: its entries would keep the dropped attribute.
+    fn refuse_keys(&self, object: Oid, table: &Table) -> Result<()> {
+        let primary = table.primary_key.iter().flat_map(|key| &key.columns).map(|at| table.columns[*at].data_type);
+        let others = table.indexes.iter().flat_map(|index| index.columns.iter().map(|key| index.data_type(table, key)));
+        if !self.catalog.objects_in(primary.chain(others)).contains(&object) {
+            return Ok(());
+        }
+        let what = format!(
+            "dropping an attribute of {}, which an index of \"{}\" holds,",
+            self.shown_row_type(object),
+            table.name
+        );
+        Err(SqlError::unsupported(what).with_hint("Drop the index, and create it again afterwards."))
+    }
+
+    fn shown_row_type(&self, object: Oid) -> String {
+        if self.catalog.custom_type(object).is_some() { self.shown_type(object) } else { self.shown_name(object) }
+    }
+}

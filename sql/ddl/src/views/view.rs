@@ -1,0 +1,249 @@
+//! CREATE VIEW, and the parts that materialized views share with it.
+
+use std::collections::HashSet;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::TableLockMode;
+use alluvium_catalog::persistence::object::Object;
+use alluvium_catalog::stored::{Definition, Dependency};
+use alluvium_catalog::{Oid, Relation, Table, View};
+use alluvium_planner::plan::OutputColumn;
+use alluvium_syntax::ast::{self, CreateView, Delete, Dml, Ident, Persistence, Query, RelationRef, WriteTarget};
+use alluvium_types::DataType;
+use alluvium_types::functions::EvalContext;
+
+use crate::drop::Target;
+use crate::tables::options::{self, OptionTarget};
+use crate::transaction::{DdlTransaction, QualifiedName, qualified};
+
+/// CREATE VIEW.
+pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateView) -> Result<()> {
+    if statement.persistence == Persistence::Unlogged {
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, "views cannot be unlogged because they do not have storage"));
+    }
+    let temporary = statement.persistence == Persistence::Temporary;
+    let mut options = options::written(&statement.options);
+    options.extend(statement.check_option.map(|option| format!("check_option={}", option.sql().to_lowercase())));
+    let options = options::checked(OptionTarget::View, options)?;
+    let name = qualified(&statement.name, work)?;
+    let query = define(work, &statement.query, "view")?;
+    let reads_temporary = work.uses_temporary(&query);
+    if reads_temporary && !temporary {
+        work.notice(SqlState::SUCCESSFUL_COMPLETION, format!("view \"{}\" will be a temporary view", name.name));
+    }
+    let schema = work.relation_schema(&name, temporary || reads_temporary)?;
+    work.lock_name(schema, &name.name)?;
+    let existing = match work.catalog.relation_in(schema, &name.name) {
+        None => None,
+        Some(Relation::View(view)) if statement.or_replace => {
+            work.require_owner(view.owner, "view", &view.name)?;
+            work.lock(view.oid, TableLockMode::AccessExclusive)?;
+            Some(view)
+        }
+        Some(other) if statement.or_replace => {
+            let message = format!("\"{}\" is not a view", other.name());
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+        }
+        Some(_) => return Err(crate::transaction::duplicate_relation(&name.name)),
+    };
+    work.require_free_type_name(schema, &name.name)?;
+    let named = query.query(&work.catalog)?;
+    let outputs = work.query_columns(&named)?;
+    if statement.columns.len() > outputs.len() {
+        let message = "CREATE VIEW specifies more column names than columns";
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+    }
+    let columns = name_columns(&outputs, &statement.columns)?;
+    let collations = work.query_collations(&named, &columns, true)?;
+
+    if let Some(old) = &existing {
+        require_same_columns(old, &columns, work.context.eval)?;
+        require_same_collations(work, old, &collations)?;
+        if reads(work, &query, old.oid) {
+            let message = format!("infinite recursion detected in rules for relation \"{}\"", old.name);
+            return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
+        }
+    }
+    let origins = outputs.iter().map(|output| output.origin).collect();
+    let view = match existing {
+        Some(old) => View { columns, origins, collations, query, options, ..View::clone(&old) },
+        None => View {
+            oid: work.allocate_oid()?,
+            schema,
+            name: name.name,
+            owner: work.context.role,
+            columns,
+            origins,
+            collations,
+            query,
+            privileges: Vec::new(),
+            triggers: Vec::new(),
+            defaults: Vec::new(),
+            options,
+        },
+    };
+    work.put_view(view)?;
+    Ok(())
+}
+
+/// ALTER VIEW … ALTER COLUMN … SET DEFAULT, or DROP DEFAULT without a value.
+pub(crate) fn set_default(
+    work: &mut DdlTransaction<'_>,
+    name: &QualifiedName,
+    column: &str,
+    value: Option<&ast::Expr>,
+) -> Result<()> {
+    let Some(Relation::View(view)) = work.lock_own_relation(name, TableLockMode::AccessExclusive)? else {
+        return Err(crate::transaction::undefined_relation(name));
+    };
+    let at = crate::tables::alter_table::position(&view.as_table(), column)?;
+    let default = value.map_or(Ok(None), |value| work.define_default(value, column, view.columns[at].1))?;
+    work.put_view_default(&view, at, default)
+}
+
+/// Output columns with the names that the statement gives them.
+pub(crate) fn name_columns(outputs: &[OutputColumn], given: &[Ident]) -> Result<Vec<(String, DataType)>> {
+    let mut columns: Vec<(String, DataType)> = Vec::with_capacity(outputs.len());
+    for (at, output) in outputs.iter().enumerate() {
+        let name = given.get(at).map_or(&output.name, |column| &column.name).clone();
+        if columns.iter().any(|(known, _)| *known == name) {
+            let message = format!("column \"{name}\" specified more than once");
+            return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
+        }
+        if output.data_type.is_pseudo_record() {
+            let message = format!("column \"{name}\" has pseudo-type {}", output.data_type.builtin_name());
+            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+        }
+        let unknown = output.data_type.is_unknown();
+        columns.push((name, if unknown { DataType::TEXT } else { output.data_type }));
+    }
+    Ok(columns)
+}
+
+/// Whether a query reads a relation, directly or through views.
+fn reads(work: &DdlTransaction<'_>, query: &Definition, wanted: Oid) -> bool {
+    let (mut open, mut seen) = (query.relations().collect::<Vec<_>>(), HashSet::new());
+    while let Some(oid) = open.pop() {
+        if oid == wanted {
+            return true;
+        }
+        if seen.insert(oid)
+            && let Some(view) = work.catalog.view(oid)
+        {
+            open.extend(view.query.relations());
+        }
+    }
+    false
+}
+
+/// OR REPLACE cannot change the collation of a column.
+fn require_same_collations(work: &DdlTransaction<'_>, old: &View, new: &[(usize, Oid)]) -> Result<()> {
+    for (at, (column, data_type)) in old.columns.iter().enumerate() {
+        let of = |list: &[(usize, Oid)]| {
+            let own = list.iter().find(|(of, _)| *of == at).map(|(_, oid)| *oid);
+            own.or_else(|| work.catalog.type_collation(*data_type)).and_then(|oid| work.catalog.collation(oid))
+        };
+        if let Some((from, to)) = of(&old.collations).zip(of(new)).filter(|(from, to)| from.oid != to.oid) {
+            let message = format!(
+                "cannot change collation of view column \"{column}\" from \"{}\" to \"{}\"",
+                from.name, to.name
+            );
+            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+        }
+    }
+    Ok(())
+}
+
+/// OR REPLACE may only add columns at the end.
+fn require_same_columns(old: &View, new: &[(String, DataType)], eval: &EvalContext) -> Result<()> {
+    let invalid = |message: String| Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+    if new.len() < old.columns.len() {
+        return invalid("cannot drop columns from view".into());
+    }
+    for ((old_name, old_type), (new_name, new_type)) in old.columns.iter().zip(new) {
+        if old_name != new_name {
+            return invalid(format!("cannot change name of view column \"{old_name}\" to \"{new_name}\""));
+        }
+        if old_type != new_type {
+            let (from, to) = (old_type.full_name(eval), new_type.full_name(eval));
+            return invalid(format!("cannot change data type of view column \"{old_name}\" from {from} to {to}"));
+        }
+    }
+    Ok(())
+}
+
+impl DdlTransaction<'_> {
+    /// Replaces the default of a column of a locked view.
+    pub fn put_view_default(&mut self, view: &View, at: usize, default: Option<Definition>) -> Result<()> {
+        let mut view = view.clone();
+        view.defaults.retain(|(known, _)| *known != at);
+        view.defaults.extend(default.map(|default| (at, default)));
+        self.put(Object::View(view))
+    }
+
+    /// Writes a view. One WITH CHECK OPTION must be updatable.
+    pub fn put_view(&mut self, view: View) -> Result<()> {
+        let name = ast::QualifiedName::new(self.catalog.schema_name(view.schema), &view.name);
+        let is_checked = view.check_option().is_some();
+        self.put(Object::View(view))?;
+        if !is_checked {
+            return Ok(());
+        }
+        let target = WriteTarget { relation: RelationRef { name, only: false }, alias: None };
+        let delete = Delete { with: None, target, using: Vec::new(), filter: None, returning: Default::default() };
+        match self.describe_query(&Dml::Delete(Box::new(delete))) {
+            Err(error) if error.state() == SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE => {
+                let message = "WITH CHECK OPTION is supported only on automatically updatable views";
+                let refused = SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message);
+                Err(refused.with_hint(error.fields().detail.clone().unwrap_or_default()))
+            }
+            planned => planned.map(drop),
+        }
+    }
+
+    /// Before a primary key is dropped: 2BP01 for the views that need it to select columns which they do not group by.
+    /// CASCADE drops them.
+    pub fn release_grouped_views(&mut self, table: &Table, constraint: &str, cascade: bool) -> Result<()> {
+        let views = self.catalog.views_depending_on(&Dependency::PrimaryKey(table.oid));
+        let views: Vec<Target> = views.iter().filter_map(Target::of).collect();
+        let names = views.iter().map(|view| self.describe(*view));
+        if !cascade && !views.is_empty() {
+            let key = format!("constraint {constraint} on table {}", table.name);
+            let message = format!("cannot drop {key} because other objects depend on it");
+            return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                .with_detail(names.map(|view| format!("{view} depends on {key}")).collect::<Vec<_>>().join("\n"))
+                .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
+        }
+        self.cascade_notice(&names.map(|view| format!("drop cascades to {view}")).collect::<Vec<_>>());
+        self.drop_targets(views, true)
+    }
+
+    /// Whether a definition refers to a temporary relation.
+    pub fn uses_temporary(&self, definition: &Definition) -> bool {
+        let mut relations =
+            definition.dependencies().iter().filter_map(|used| self.catalog.relation_by_oid(used.object()?));
+        relations.any(|relation| self.is_temporary(relation.schema()))
+    }
+
+    /// Output columns of a query.
+    pub fn query_columns(&self, query: &Query) -> Result<Vec<OutputColumn>> {
+        let planned = self.describe_query(&Dml::Query(Box::new(query.clone())))?;
+        Ok(planned.plan.columns.clone())
+    }
+}
+
+/// Binds the query of a view or materialized view, and locks what it reads.
+pub(crate) fn define(work: &mut DdlTransaction<'_>, query: &Query, kind: &str) -> Result<Definition> {
+    if query.modifies_data() {
+        let message = format!(
+            "{kind}s must not {} data-modifying statements in WITH",
+            if kind == "view" { "contain" } else { "use" }
+        );
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    }
+    let mut query = query.clone();
+    if query.take_into().is_some() {
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, format!("{kind}s must not contain SELECT INTO")));
+    }
+    work.define_query(&query)
+}

@@ -1,0 +1,108 @@
+//! [`RowProgram`]: expressions over one row, outside of any statement. [`RowExpr`]: the same for another engine.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError};
+use alluvium_planner::plan::Expr;
+use alluvium_types::functions::{EvalContext, Volatility};
+use alluvium_types::{BaseType, DataType, Datum};
+
+use crate::context::Shape;
+use crate::{CompiledExpr, Context, compile};
+
+/// Immutable expressions over a row, as indexes and generated columns have them. They ask nothing of a transaction or a
+/// session, so that they give the same whoever evaluates them.
+pub(crate) struct RowProgram {
+    codes: Vec<CompiledExpr>,
+    shape: Shape,
+    eval: Arc<EvalContext>,
+}
+
+impl RowProgram {
+    /// Compiles expressions that hold no subquery.
+    pub(crate) fn new(exprs: &[Expr]) -> Result<Self> {
+        Self::in_session(exprs, Arc::new(EvalContext::detached()))
+    }
+
+    /// The same for expressions that depend on a session's settings, as texts of times do.
+    pub(crate) fn in_session(exprs: &[Expr], eval: Arc<EvalContext>) -> Result<Self> {
+        let (codes, shape) = compile::compile_exprs(exprs, &eval)?;
+        Ok(Self { codes, shape, eval })
+    }
+
+    /// Calls `run` with the expressions and a context to evaluate them in. Only user-defined functions and domains need the `caller`.
+    pub(crate) fn run<T>(
+        &self,
+        caller: &EvalContext,
+        run: impl FnOnce(&[CompiledExpr], &Context) -> Result<T>,
+    ) -> Result<T> {
+        if self.shape.routines.is_some() || self.shape.checks_domains {
+            return self.run_with(caller, run);
+        }
+        run(&self.codes, &Context::detached(&self.eval, &self.shape))
+    }
+
+    /// The same with the time, settings and catalog of a statement.
+    pub(crate) fn run_with<T>(
+        &self,
+        eval: &EvalContext,
+        run: impl FnOnce(&[CompiledExpr], &Context) -> Result<T>,
+    ) -> Result<T> {
+        run(&self.codes, &Context::detached(&Arc::new(eval.clone()), &self.shape))
+    }
+}
+
+/// An expression of a statement that another engine has the row engine compute, on threads of its own.
+pub struct RowExpr(RowProgram);
+
+impl RowExpr {
+    /// 0A000 if it reads anything but its row and the settings in `eval`.
+    pub fn new(expr: &Expr, eval: Arc<EvalContext>) -> Result<Self> {
+        if asks_more(expr) {
+            return Err(SqlError::unsupported("an expression that reads more than its row"));
+        }
+        if has_custom_type(expr) {
+            // Fetches the catalog on the session's thread, so that the other threads find it.
+            eval.types();
+        }
+        RowProgram::in_session(std::slice::from_ref(expr), eval).map(Self)
+    }
+
+    /// Calls `run` with what computes it for a row.
+    pub fn run<T>(&self, run: impl FnOnce(&dyn Fn(&[Datum]) -> Result<Datum>) -> T) -> T {
+        let context = Context::detached(&self.0.eval, &self.0.shape);
+        run(&|row| self.0.codes[0].eval(row, &context))
+    }
+}
+
+fn has_custom_type(expr: &Expr) -> bool {
+    let mut found = expr.data_type().custom != 0;
+    expr.for_each_child(&mut |child| found |= has_custom_type(child));
+    found
+}
+
+/// Whether making a value of the type may test the constraints of a domain, which needs the session's thread.
+fn may_be_checked(of: DataType) -> bool {
+    of.has_domain() || of.custom != 0 && of.base != BaseType::Enum
+}
+
+/// Whether the names of the type's values are looked up through the session.
+fn is_reference(of: DataType) -> bool {
+    use BaseType::*;
+    matches!(of.base, Regclass | Regtype | Regproc | Regprocedure | Regoper | Regoperator | Regnamespace | Regrole)
+}
+
+fn asks_more(expr: &Expr) -> bool {
+    let mut more = match expr {
+        Expr::Column { data_type, .. } => is_reference(*data_type),
+        Expr::Cast { to, .. } => may_be_checked(*to) || is_reference(*to),
+        Expr::Call { data_type, .. } if may_be_checked(*data_type) => true,
+        Expr::Subquery(_) | Expr::Outer { .. } | Expr::Parameter { .. } => true,
+        Expr::Call { function, .. } | Expr::Quantified { operator: function, .. } => {
+            !function.is_builtin() || function.is_session() || function.volatility() == Volatility::Volatile
+        }
+        _ => false,
+    };
+    expr.for_each_child(&mut |child| more |= asks_more(child));
+    more
+}

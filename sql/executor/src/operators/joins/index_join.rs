@@ -1,0 +1,110 @@
+//! Index nested-loop joins: an index lookup for each left row.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError};
+use alluvium_planner::plan::JoinKind;
+use alluvium_types::{Datum, Row};
+
+use crate::operators::scans::index_scan::{Search, Searched};
+use crate::operators::scans::scan::RowOutput;
+use crate::operators::{Factory, Node, Operator, passes};
+use crate::read_ahead::{FIRST_ROWS_IF_LIMITED, RowsAhead};
+use crate::{CompiledExpr, Context};
+
+/// The compiled join. `output` has no filter of its own.
+pub(crate) struct IndexJoinCode {
+    pub(crate) kind: JoinKind,
+    pub(crate) left: Node,
+    pub(crate) output: RowOutput,
+    pub(crate) searched: Searched,
+    /// Reads the left row followed by the table's columns.
+    pub(crate) filter: Option<CompiledExpr>,
+    /// The left side and the search keys have no side effects, so they may be evaluated early.
+    pub(crate) may_read_ahead: bool,
+    /// The consumer may stop early.
+    pub(crate) is_limited: bool,
+}
+
+struct IndexJoin {
+    code: Arc<IndexJoinCode>,
+    left: Box<dyn Operator>,
+    ahead: RowsAhead,
+    row: Row,
+    /// The left row has a search under way.
+    searching: bool,
+    matched: bool,
+    search: Search,
+}
+
+impl Factory for IndexJoinCode {
+    fn open(self: Arc<Self>, cx: &Context) -> Box<dyn Operator> {
+        let left = self.left.open(cx);
+        Box::new(IndexJoin {
+            ahead: RowsAhead::new(self.is_limited),
+            code: self,
+            left,
+            row: Row::new(),
+            searching: false,
+            matched: false,
+            search: Search::Ended,
+        })
+    }
+}
+
+impl Operator for IndexJoin {
+    fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
+        let IndexJoinCode { kind, output, searched, filter, may_read_ahead, .. } = &*self.code;
+        loop {
+            if !self.searching {
+                let mut left = |row: &mut Row| self.left.next(cx, row);
+                let load = |rows: &[Row]| {
+                    let stops = matches!(kind, JoinKind::Semi | JoinKind::Anti);
+                    searched.load(output, rows, if stops { FIRST_ROWS_IF_LIMITED as usize } else { usize::MAX }, cx)
+                };
+                let has_row = match *may_read_ahead && cx.allows_read_ahead {
+                    true => self.ahead.next(cx, &mut self.row, left, load)?,
+                    false => left(&mut self.row)?,
+                };
+                if !has_row {
+                    return Ok(false);
+                }
+                searched.start(&output.access, &self.row, cx, &mut self.search)?;
+                self.searching = true;
+                self.matched = false;
+            }
+            let left = &self.row;
+            let found = searched.next(output, cx, &mut self.search, |key, value| {
+                out.clear();
+                out.extend_from_slice(left);
+                output.append(key, value, cx, out)?;
+                passes(filter.as_ref(), out, cx)
+            })?;
+            if found {
+                self.matched = true;
+                match kind {
+                    JoinKind::Inner | JoinKind::Left => return Ok(true),
+                    JoinKind::Semi => {
+                        self.searching = false;
+                        out.truncate(self.row.len());
+                        return Ok(true);
+                    }
+                    JoinKind::Anti => self.searching = false,
+                    JoinKind::Right | JoinKind::Full => {
+                        return Err(SqlError::internal(format!("unexpected index join type {kind:?}")));
+                    }
+                }
+                continue;
+            }
+            self.searching = false;
+            if !self.matched && matches!(kind, JoinKind::Left | JoinKind::Anti) {
+                out.clear();
+                out.extend_from_slice(&self.row);
+                if *kind == JoinKind::Left {
+                    out.resize(self.row.len() + output.width(), Datum::Null);
+                }
+                return Ok(true);
+            }
+        }
+    }
+}

@@ -1,0 +1,5 @@
+//! Join operators.
+
+pub(crate) mod hash_join;
+pub(crate) mod index_join;
+pub(crate) mod nested_loop;

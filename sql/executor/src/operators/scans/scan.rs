@@ -1,0 +1,169 @@
+//! Sequential scans, and what all scans share: projecting the requested columns of a stored row.
+
+use std::sync::Arc;
+
+use alluvium_base::error::Result;
+use alluvium_base::store::{Cursor, Direction, KeyRange};
+use alluvium_planner::plan::ScanOutput;
+use alluvium_types::{Datum, Row};
+
+use crate::operators::{Factory, Operator};
+use crate::read_ahead::{RowLoader, Window};
+use crate::table::{ColumnDecoder, TableAccess, decode_columns, scan_in_key_order};
+use crate::{CompiledExpr, Context};
+
+/// Rows of a scan between two looks for long values.
+const ROWS_BETWEEN_CHECKS: usize = 16;
+
+/// Which columns of a stored row are put out, under which condition. Columns that only the output needs are
+/// decoded after the filter has let the row through.
+pub(crate) struct RowOutput {
+    pub(crate) access: Arc<TableAccess>,
+    with_key: bool,
+    /// The filter reads the key.
+    key_first: bool,
+    filter: Option<CompiledExpr>,
+    /// Position in the output and decoder of the columns that the filter reads.
+    early: Vec<(usize, ColumnDecoder)>,
+    /// The others.
+    late: Vec<(usize, ColumnDecoder)>,
+    all: Vec<ColumnDecoder>,
+    /// Table positions of the columns whose long values are read of every row, whatever the filter says.
+    long_columns: Vec<usize>,
+}
+
+impl RowOutput {
+    /// `reads`: which output columns the filter reads; `None` when it may read any.
+    pub(crate) fn new(
+        access: Arc<TableAccess>,
+        output: &ScanOutput,
+        filter: Option<CompiledExpr>,
+        reads: Option<&[usize]>,
+    ) -> Self {
+        let all = access.codec().decoders(&output.columns, &output.unread);
+        let numbered = all.iter().cloned().enumerate();
+        let (early, late): (Vec<_>, _) = numbered.partition(|(at, _)| reads.is_none_or(|reads| reads.contains(at)));
+        let key_first = output.with_key && reads.is_none_or(|reads| reads.contains(&all.len()));
+        let always =
+            all.iter().enumerate().filter(|(at, _)| filter.is_none() || early.iter().any(|(early, _)| early == at));
+        let long = always.filter(|(_, decoder)| access.codec().reads_long_values(decoder));
+        let long_columns = long.map(|(_, decoder)| decoder.column).collect();
+        Self { access, with_key: output.with_key, key_first, filter, early, late, all, long_columns }
+    }
+
+    /// Reads ahead what the output needs of rows.
+    pub(crate) fn loader<'a>(&'a self, cx: &'a Context) -> RowLoader<'a> {
+        let (statement, batch_pages) = (cx.statement(), cx.exec().store.batch_pages());
+        RowLoader { statement, access: &self.access, long_columns: &self.long_columns, batch_pages }
+    }
+
+    /// To be called on each row of a scan of the table: reads the long values of the coming rows ahead.
+    #[inline]
+    pub(crate) fn pass(&self, cursor: &dyn Cursor, window: &mut Window, cx: &Context) -> Result<()> {
+        if window.is_due() { self.load_long_values(cursor, window, cx) } else { Ok(()) }
+    }
+
+    #[cold]
+    fn load_long_values(&self, cursor: &dyn Cursor, window: &mut Window, cx: &Context) -> Result<()> {
+        if self.long_columns.is_empty() {
+            window.cover(usize::MAX);
+        } else if !self.access.codec().reader(cursor.value())?.has_long_fields() {
+            window.cover(ROWS_BETWEEN_CHECKS);
+        } else if let Some(mut rows) = window.check(&*cx.exec().store) {
+            window.cover(self.loader(cx).load_long_values(|visit| {
+                if !visit(cursor.value()) {
+                    return Ok(());
+                }
+                cursor.peek(&mut |_, row| {
+                    rows = rows.saturating_sub(1);
+                    visit(row) && rows > 1
+                })
+            })?);
+        }
+        Ok(())
+    }
+
+    /// Number of output columns.
+    pub(crate) fn width(&self) -> usize {
+        self.all.len() + usize::from(self.with_key)
+    }
+
+    /// Replaces `out` by the row if it passes the filter.
+    #[inline]
+    pub(crate) fn put(&self, key: &[u8], value: &[u8], cx: &Context, out: &mut Row) -> Result<bool> {
+        let reader = self.access.codec().reader(value)?;
+        out.clear();
+        out.reserve(self.width());
+        let Some(filter) = &self.filter else {
+            decode_columns(&reader, &self.all, cx.statement(), out)?;
+            if self.with_key {
+                out.push(self.access.locator(key, reader.has_long_fields()));
+            }
+            return Ok(true);
+        };
+        out.resize(self.width(), Datum::Null);
+        for (at, decoder) in &self.early {
+            out[*at] = decoder.read(&reader, cx.statement())?;
+        }
+        if self.key_first {
+            out[self.all.len()] = self.access.locator(key, reader.has_long_fields());
+        }
+        if !filter.test(out, cx)? {
+            return Ok(false);
+        }
+        for (at, decoder) in &self.late {
+            out[*at] = decoder.read(&reader, cx.statement())?;
+        }
+        if self.with_key && !self.key_first {
+            out[self.all.len()] = self.access.locator(key, reader.has_long_fields());
+        }
+        Ok(true)
+    }
+
+    /// Appends the output columns to `out`; the filter is not applied.
+    pub(crate) fn append(&self, key: &[u8], value: &[u8], cx: &Context, out: &mut Row) -> Result<()> {
+        let reader = self.access.codec().reader(value)?;
+        decode_columns(&reader, &self.all, cx.statement(), out)?;
+        if self.with_key {
+            out.push(self.access.locator(key, reader.has_long_fields()));
+        }
+        Ok(())
+    }
+}
+
+/// Whole table in key order.
+pub(crate) struct SeqScanCode {
+    pub(crate) output: RowOutput,
+    /// The consumer may stop early.
+    pub(crate) is_limited: bool,
+}
+
+struct SeqScan {
+    code: Arc<SeqScanCode>,
+    cursor: Option<Box<dyn Cursor>>,
+    window: Window,
+}
+
+impl Factory for SeqScanCode {
+    fn open(self: Arc<Self>, _: &Context) -> Box<dyn Operator> {
+        Box::new(SeqScan { window: Window::new(self.is_limited), code: self, cursor: None })
+    }
+}
+
+impl Operator for SeqScan {
+    fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
+        let output = &self.code.output;
+        let cursor = match &mut self.cursor {
+            Some(cursor) => cursor,
+            empty => empty.insert(scan_in_key_order(&output.access, KeyRange::ALL, Direction::Forward, cx)?),
+        };
+        while cursor.advance()? {
+            cx.poll()?;
+            output.pass(&**cursor, &mut self.window, cx)?;
+            if output.put(cursor.key(), cursor.value(), cx, out)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}

@@ -1,0 +1,116 @@
+//! Row sources other than tables: VALUES, constants, system views.
+
+use std::sync::Arc;
+use std::vec::IntoIter;
+
+use alluvium_base::error::Result;
+use alluvium_catalog::system::{RelationKey, wanted_relations};
+use alluvium_catalog::{SystemContext, SystemView};
+use alluvium_types::Row;
+
+use crate::operators::{Factory, Operator, eval_into, passes};
+use crate::{CompiledExpr, Context};
+
+/// VALUES.
+pub(crate) struct ValuesCode {
+    pub(crate) rows: Vec<Vec<CompiledExpr>>,
+}
+
+struct Values {
+    code: Arc<ValuesCode>,
+    next: usize,
+}
+
+impl Factory for ValuesCode {
+    fn open(self: Arc<Self>, _: &Context) -> Box<dyn Operator> {
+        Box::new(Values { code: self, next: 0 })
+    }
+}
+
+impl Operator for Values {
+    fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
+        let Some(row) = self.code.rows.get(self.next) else { return Ok(false) };
+        cx.poll()?;
+        self.next += 1;
+        eval_into(row, &[], cx, out)?;
+        Ok(true)
+    }
+}
+
+/// Rows computed when the plan was made.
+pub(crate) struct ConstantCode {
+    pub(crate) rows: Arc<Vec<Row>>,
+}
+
+struct Constant {
+    rows: Arc<Vec<Row>>,
+    next: usize,
+}
+
+impl Factory for ConstantCode {
+    fn open(self: Arc<Self>, _: &Context) -> Box<dyn Operator> {
+        Box::new(Constant { rows: Arc::clone(&self.rows), next: 0 })
+    }
+}
+
+impl Operator for Constant {
+    fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
+        let Some(row) = self.rows.get(self.next) else { return Ok(false) };
+        cx.poll()?;
+        self.next += 1;
+        out.clone_from(row);
+        Ok(true)
+    }
+}
+
+/// A system view.
+pub(crate) struct SystemScanCode {
+    pub(crate) view: &'static SystemView,
+    /// Only rows of these relations can pass the filter.
+    pub(crate) wanted: Option<(RelationKey, Vec<CompiledExpr>)>,
+    pub(crate) filter: Option<CompiledExpr>,
+}
+
+impl SystemScanCode {
+    /// The rows that may pass the filter.
+    fn rows(&self, cx: &Context) -> Result<Vec<Row>> {
+        let exec = cx.exec();
+        let wanted = match &self.wanted {
+            Some((by, values)) => {
+                let keys = values.iter().map(|value| value.eval(&[], cx)).collect::<Result<Row>>()?;
+                wanted_relations(&exec.catalog, *by, &keys)
+            }
+            None => None,
+        };
+        let (store, wanted) = (&*exec.store, wanted.as_deref());
+        (self.view.rows)(&SystemContext { catalog: &exec.catalog, store, eval: &exec.eval, wanted })
+    }
+}
+
+struct SystemScan {
+    code: Arc<SystemScanCode>,
+    rows: Option<IntoIter<Row>>,
+}
+
+impl Factory for SystemScanCode {
+    fn open(self: Arc<Self>, _: &Context) -> Box<dyn Operator> {
+        Box::new(SystemScan { code: self, rows: None })
+    }
+}
+
+impl Operator for SystemScan {
+    fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
+        let rows = match &mut self.rows {
+            Some(rows) => rows,
+            empty => empty.insert(self.code.rows(cx)?.into_iter()),
+        };
+        for row in rows {
+            cx.poll()?;
+            if passes(self.code.filter.as_ref(), &row, cx)? {
+                *out = row;
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}

@@ -1,0 +1,40 @@
+//! DELETE.
+
+use alluvium_base::error::Result;
+use alluvium_base::store::RowLockMode;
+use alluvium_types::{Datum, Row};
+
+use super::modify::{Changes, Command};
+use crate::operators::{Operator, passes};
+use crate::row_writer::TargetState;
+use crate::table::ColumnDecoder;
+use crate::{CompiledExpr, Context, RowWriter};
+
+pub(crate) struct DeleteCode {
+    pub(crate) recheck: Option<CompiledExpr>,
+    /// Of the columns that input rows begin with: they read a changed row anew.
+    pub(crate) decoders: Vec<ColumnDecoder>,
+}
+
+impl Command for DeleteCode {
+    fn run(&self, input: &mut dyn Operator, writer: &RowWriter, changes: &mut Changes<'_>, cx: &Context) -> Result<()> {
+        // Columns that the deletion does not need stay NULL.
+        let mut old: Row = vec![Datum::Null; writer.access().table().columns.len()];
+        let mut row = Row::new();
+        while input.next(cx, &mut row)? {
+            cx.poll()?;
+            let target = match writer.lock(&self.decoders, &mut row, RowLockMode::Exclusive, cx)? {
+                TargetState::Unchanged(target) => target,
+                TargetState::Updated(target) if passes(self.recheck.as_ref(), &row, cx)? => target,
+                TargetState::Updated(_) | TargetState::Deleted | TargetState::AlreadyWritten => continue,
+            };
+            for (decoder, value) in self.decoders.iter().zip(&row) {
+                old[decoder.column].clone_from(value);
+            }
+            if writer.delete(target, &old, cx)? {
+                changes.add(&row, cx)?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,147 @@
+//! SELECT … FOR UPDATE and FOR SHARE.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{LockedRow, RowLockMode, WaitPolicy};
+use alluvium_types::functions::split_member_locator;
+use alluvium_types::{Datum, Row};
+
+use crate::hierarchy::Members;
+use crate::operators::{Factory, Node, Operator, passes};
+use crate::table::{ColumnDecoder, ForeignKeyAccess, TableAccess, decode_columns};
+use crate::{CompiledExpr, Context};
+
+pub(crate) struct LockTargetCode {
+    pub(crate) access: Arc<TableAccess>,
+    pub(crate) columns_at: usize,
+    pub(crate) key_at: usize,
+    pub(crate) mode: RowLockMode,
+    /// Positions of the columns that are not dropped.
+    pub(crate) columns: Vec<usize>,
+    /// Read these columns of a changed row anew.
+    pub(crate) decoders: Vec<ColumnDecoder>,
+    pub(crate) referenced: Vec<Arc<ForeignKeyAccess>>,
+    /// Present if the locator names the descendant that stores the row.
+    pub(crate) members: Option<Box<Members>>,
+}
+
+impl LockTargetCode {
+    /// Whether two versions of a row agree in the columns of all unique keys.
+    fn have_same_keys(&self, old: &[Datum], new: &[Datum]) -> bool {
+        let keys = self.access.unique_columns();
+        let mut versions = self.columns.iter().zip(old.iter().zip(new));
+        versions.all(|(column, (old, new))| !keys.contains(column) || old.is_identical(new))
+    }
+
+    /// The target in the descendant that stores a row, with the row's locator there.
+    fn in_member(&self, row: &[Datum], cx: &Context) -> Result<Option<(Self, Datum)>> {
+        let Some(members) = &self.members else { return Ok(None) };
+        let (table, locator) = split_member_locator(&row[self.key_at])?;
+        let member = members.open(table, cx)?;
+        let columns = self.columns.iter().map(|column| member.position(*column)).collect::<Result<Vec<_>>>()?;
+        let access = member.writer.shared_access().clone();
+        let referenced =
+            if self.mode == RowLockMode::Exclusive { member.writer.referenced().to_vec() } else { Vec::new() };
+        let decoders = access.codec().decoders(&columns, &[]);
+        Ok(Some((Self { decoders, access, columns, referenced, members: None, ..*self }, locator)))
+    }
+}
+
+pub(crate) struct LockRowsCode {
+    pub(crate) input: Node,
+    pub(crate) targets: Vec<LockTargetCode>,
+    pub(crate) recheck: Option<CompiledExpr>,
+    pub(crate) wait: WaitPolicy,
+}
+
+struct LockRows {
+    code: Arc<LockRowsCode>,
+    input: Box<dyn Operator>,
+}
+
+impl Factory for LockRowsCode {
+    fn open(self: Arc<Self>, cx: &Context) -> Box<dyn Operator> {
+        Box::new(LockRows { input: self.input.open(cx), code: self })
+    }
+}
+
+impl LockRowsCode {
+    /// Locks the rows behind an input row; false when it is to be left out.
+    fn lock(&self, row: &mut Row, cx: &Context) -> Result<bool> {
+        let mut changed = false;
+        for target in &self.targets {
+            if row[target.key_at].is_null() {
+                // The nullable side of an outer join.
+                continue;
+            }
+            let (of_member, is_member) = (target.in_member(row, cx)?, target.members.is_some());
+            let (target, locator) =
+                of_member.as_ref().map_or((target, &row[target.key_at]), |(target, locator)| (target, locator));
+            let (mut key, is_long) = target.access.locate(locator)?;
+            let locked = cx.statement().follow_row(target.access.tree(), &mut key, target.mode, self.wait);
+            match locked.map_err(|error| self.name_relation(error, target))? {
+                LockedRow::Unchanged | LockedRow::WrittenByThisStatement => {}
+                LockedRow::Deleted | LockedRow::Skipped | LockedRow::WrittenByLaterStatement => return Ok(false),
+                LockedRow::Changed(bytes) => {
+                    let mut latest = Row::with_capacity(target.columns.len());
+                    let reader = target.access.codec().reader(&bytes)?;
+                    decode_columns(&reader, &target.decoders, cx.statement(), &mut latest)?;
+                    // Only the keys are locked, so the version of the snapshot is as good as any with the same keys.
+                    if target.mode == RowLockMode::KeyShare && target.have_same_keys(&row[target.columns_at..], &latest)
+                    {
+                        continue;
+                    }
+                    for (old, new) in row[target.columns_at..].iter_mut().zip(latest) {
+                        *old = new;
+                    }
+                    if !is_member {
+                        row[target.key_at] = target.access.locator(&key, is_long);
+                    }
+                    changed = true;
+                }
+            }
+            if !target.referenced.is_empty() && !self.lock_keys(target, row, cx)? {
+                return Ok(false);
+            }
+        }
+        if changed { passes(self.recheck.as_ref(), row, cx) } else { Ok(true) }
+    }
+
+    /// Keeps new references to a row away, as its deletion would.
+    fn lock_keys(&self, target: &LockTargetCode, row: &[Datum], cx: &Context) -> Result<bool> {
+        let mut whole = vec![Datum::Null; target.access.table().columns.len()];
+        for (column, value) in target.columns.iter().zip(&row[target.columns_at..]) {
+            whole[*column] = value.clone();
+        }
+        for constraint in &target.referenced {
+            let Some(key) = constraint.key_of_parent(&whole)? else { continue };
+            let locked = constraint.lock(cx.write_context(), &key, RowLockMode::Exclusive, self.wait);
+            if !locked.map_err(|error| self.name_relation(error, target))? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    #[cold]
+    fn name_relation(&self, error: SqlError, target: &LockTargetCode) -> SqlError {
+        if self.wait != WaitPolicy::Error || error.state() != SqlState::LOCK_NOT_AVAILABLE {
+            return error;
+        }
+        let message = format!("could not obtain lock on row in relation \"{}\"", target.access.table().name);
+        SqlError::new(SqlState::LOCK_NOT_AVAILABLE, message)
+    }
+}
+
+impl Operator for LockRows {
+    fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
+        while self.input.next(cx, out)? {
+            cx.poll()?;
+            if self.code.lock(out, cx)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}

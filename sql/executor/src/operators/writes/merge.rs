@@ -1,0 +1,186 @@
+//! MERGE.
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{RowLockMode, WaitPolicy};
+use alluvium_types::functions::member_locator_of;
+use alluvium_types::{Datum, Row};
+
+use super::modify::{Changes, Command};
+use crate::operators::{Operator, eval_into, passes};
+use crate::row_writer::{Assignments, TargetRow, TargetState};
+use crate::table::ColumnDecoder;
+use crate::{CompiledExpr, Context, InsertBuffer, RowWriter};
+
+pub(crate) struct MergeCode {
+    /// The condition of ON.
+    pub(crate) recheck: Option<CompiledExpr>,
+    /// Read a changed row anew.
+    pub(crate) decoders: Vec<ColumnDecoder>,
+    pub(crate) clauses: Vec<MergeClauseCode>,
+    /// Whether there are clauses for NOT MATCHED BY SOURCE.
+    pub(crate) by_source: bool,
+}
+
+pub(crate) struct MergeClauseCode {
+    pub(crate) matched: bool,
+    pub(crate) condition: Option<CompiledExpr>,
+    pub(crate) action: MergeActionCode,
+}
+
+pub(crate) enum MergeActionCode {
+    Nothing,
+    Delete,
+    Update(Assignments),
+    Insert(Vec<CompiledExpr>),
+}
+
+/// The row of the table that an input row matches, as far as it still does.
+enum Matched<'a> {
+    /// Locked, for this action.
+    Row(TargetRow, &'a MergeActionCode),
+    /// It is gone or meets the condition no more: the source's row matches nothing.
+    Gone,
+    /// Locked, and meets the condition no more: neither row matches anything.
+    Separated(TargetRow),
+    /// Nothing is to be done with it.
+    Left,
+}
+
+impl Command for MergeCode {
+    fn run(&self, input: &mut dyn Operator, writer: &RowWriter, changes: &mut Changes<'_>, cx: &Context) -> Result<()> {
+        let columns = self.decoders.len();
+        let mut row = Row::new();
+        let mut output = Output { writer, changes, columns, new: Row::new() };
+        while input.next(cx, &mut row)? {
+            cx.poll()?;
+            let matched = if row[columns].is_null() { Matched::Gone } else { self.lock(writer, &mut row, cx)? };
+            match matched {
+                Matched::Left => continue,
+                Matched::Row(target, action) => {
+                    output.change(target, action, &mut row, cx)?;
+                    continue;
+                }
+                Matched::Separated(target) => {
+                    let mut alone = row.clone();
+                    alone[columns + 1..].fill(Datum::Null);
+                    if let Some(action) = self.change_anew(writer, &target, &alone, cx)? {
+                        output.change(target, action, &mut alone, cx)?;
+                    }
+                }
+                Matched::Gone => {}
+            }
+            row[..=columns].fill(Datum::Null);
+            if let Some(MergeActionCode::Insert(values)) = self.action(false, &row, cx)? {
+                output.insert(values, &mut row, cx)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The destination of the actions: the table, and the statement's count and RETURNING list.
+struct Output<'a, 'c> {
+    writer: &'a RowWriter,
+    changes: &'a mut Changes<'c>,
+    /// Number of the table's columns.
+    columns: usize,
+    /// The written row; empty after DELETE.
+    new: Row,
+}
+
+impl Output<'_, '_> {
+    fn change(&mut self, target: TargetRow, action: &MergeActionCode, row: &mut Row, cx: &Context) -> Result<()> {
+        if let MergeActionCode::Update(assignments) = action {
+            let is_written = self.writer.update(target, row, assignments, &mut self.new, cx)?;
+            return self.report("UPDATE", is_written, row, cx);
+        }
+        let is_written = self.writer.delete(target, &row[..self.columns], cx)?;
+        self.new.clear();
+        self.report("DELETE", is_written, row, cx)
+    }
+
+    fn insert(&mut self, values: &[CompiledExpr], row: &mut Row, cx: &Context) -> Result<()> {
+        eval_into(values, row, cx, &mut self.new)?;
+        if let Some(members) = self.writer.members() {
+            let Some(routed) = self.writer.propose_routed(members, &mut self.new, cx)? else { return Ok(()) };
+            self.writer
+                .insert_routed(&routed, &self.new, &mut InsertBuffer::None, cx)
+                .map_err(|failure| failure.error)?;
+            self.new.push(member_locator_of(routed.member.table().oid));
+            return self.report("INSERT", true, row, cx);
+        }
+        // Not buffered: a later action may free the key that this row collides with.
+        let is_written =
+            self.writer.insert(&mut self.new, &mut InsertBuffer::None, cx).map_err(|failure| failure.error)?;
+        self.report("INSERT", is_written, row, cx)
+    }
+
+    /// Counts and returns a row, unless a trigger has skipped it.
+    fn report(&mut self, action: &str, is_written: bool, row: &mut Row, cx: &Context) -> Result<()> {
+        if !is_written {
+            return Ok(());
+        }
+        if self.changes.returns_rows() {
+            row[..self.new.len()].swap_with_slice(&mut self.new);
+            row.push(Datum::text(action));
+            // RETURNING finds the old values last.
+            if self.new.is_empty() { row.extend_from_within(..self.columns) } else { row.append(&mut self.new) }
+        }
+        self.changes.add(row, cx)
+    }
+}
+
+impl MergeCode {
+    /// The action of the clause that applies to a row.
+    fn action(&self, matched: bool, row: &[Datum], cx: &Context) -> Result<Option<&MergeActionCode>> {
+        for clause in self.clauses.iter().filter(|clause| clause.matched == matched) {
+            if passes(clause.condition.as_ref(), row, cx)? {
+                return Ok(Some(&clause.action));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The action that changes a matched row, with the lock that it takes.
+    fn change(&self, row: &[Datum], cx: &Context) -> Result<Option<(&MergeActionCode, RowLockMode)>> {
+        Ok(self.action(true, row, cx)?.and_then(|action| match action {
+            MergeActionCode::Update(_) => Some((action, RowLockMode::NoKeyUpdate)),
+            MergeActionCode::Delete => Some((action, RowLockMode::Exclusive)),
+            MergeActionCode::Nothing | MergeActionCode::Insert(_) => None,
+        }))
+    }
+
+    /// The action for a locked row that another transaction has updated. DELETE strengthens the lock.
+    fn change_anew(
+        &self,
+        writer: &RowWriter,
+        target: &TargetRow,
+        row: &[Datum],
+        cx: &Context,
+    ) -> Result<Option<&MergeActionCode>> {
+        let Some((action, mode)) = self.change(row, cx)? else { return Ok(None) };
+        if mode == RowLockMode::Exclusive {
+            let storing = target.member.as_ref().map_or(writer, |row| &row.member.writer);
+            cx.statement().lock_row(storing.access().tree(), &target.key, mode, WaitPolicy::Block)?;
+        }
+        Ok(Some(action))
+    }
+
+    /// Locks the row of the table that `row` matches and brings its columns up to date.
+    fn lock(&self, writer: &RowWriter, row: &mut Row, cx: &Context) -> Result<Matched<'_>> {
+        let Some((action, mode)) = self.change(row, cx)? else { return Ok(Matched::Left) };
+        match writer.lock(&self.decoders, row, mode, cx)? {
+            TargetState::Unchanged(target) => Ok(Matched::Row(target, action)),
+            TargetState::Updated(target) if passes(self.recheck.as_ref(), row, cx)? => Ok(self
+                .change_anew(writer, &target, row, cx)?
+                .map_or(Matched::Left, |action| Matched::Row(target, action))),
+            TargetState::Updated(target) if self.by_source => Ok(Matched::Separated(target)),
+            TargetState::Updated(_) | TargetState::Deleted => Ok(Matched::Gone),
+            TargetState::AlreadyWritten => {
+                let message = "MERGE command cannot affect row a second time";
+                Err(SqlError::new(SqlState::CARDINALITY_VIOLATION, message)
+                    .with_hint("Ensure that not more than one source row matches any one target row."))
+            }
+        }
+    }
+}

@@ -1,0 +1,8 @@
+//! Operators that write or lock rows.
+
+pub(crate) mod delete;
+pub(crate) mod insert;
+pub(crate) mod lock_rows;
+pub(crate) mod merge;
+pub(crate) mod modify;
+pub(crate) mod update;

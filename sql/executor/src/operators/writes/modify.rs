@@ -1,0 +1,133 @@
+//! The operator of INSERT, UPDATE, DELETE and MERGE: counts the changed rows and keeps those of RETURNING.
+//!
+//! It runs to its end before it returns a row, so that a client that reads only some rows has changed all of them.
+
+use std::sync::Arc;
+
+use alluvium_base::error::Result;
+use alluvium_types::functions::member_locator;
+use alluvium_types::{Datum, Row};
+
+use crate::context::WrittenRow;
+use crate::operators::{Factory, Node, Operator, eval_into};
+use crate::read_ahead::RowsAhead;
+use crate::row_writer::WriteForecast;
+use crate::spill::{RowBuffer, RowPosition};
+use crate::{CompiledExpr, Context, RowWriter};
+
+pub(crate) struct ModifyCode<C> {
+    pub(crate) command: C,
+    pub(crate) writer: RowWriter,
+    pub(crate) input: Node,
+    /// Present if the input may be read ahead, and the rows that it leads to look up keys.
+    pub(crate) forecast: Option<WriteForecast>,
+    pub(crate) returning: Option<Vec<CompiledExpr>>,
+    /// See [`ResultRelation::returned_locator`](alluvium_planner::plan::ResultRelation::returned_locator).
+    pub(crate) returned_locator: Option<usize>,
+    /// The statement itself, not a query of its WITH: its rows count.
+    pub(crate) main: bool,
+}
+
+/// The part in which the four statements differ: which rows they write, and with which values.
+pub(crate) trait Command: Send + Sync + 'static {
+    /// Reads all of `input` and adds each written row to `changes`.
+    fn run(&self, input: &mut dyn Operator, writer: &RowWriter, changes: &mut Changes<'_>, cx: &Context) -> Result<()>;
+}
+
+/// The rows changed so far.
+pub(crate) struct Changes<'a> {
+    main: bool,
+    returning: Option<&'a [CompiledExpr]>,
+    returned: &'a mut Option<RowBuffer>,
+    /// The place of the locator that RETURNING reads, and whether it names a member.
+    locator: Option<(usize, bool)>,
+}
+
+impl Changes<'_> {
+    /// Whether the statement has RETURNING.
+    pub(crate) fn returns_rows(&self) -> bool {
+        self.returning.is_some()
+    }
+
+    /// Counts a changed row; RETURNING reads `row`.
+    pub(crate) fn add(&mut self, row: &[Datum], cx: &Context) -> Result<()> {
+        if self.main {
+            cx.rows_affected.set(cx.rows_affected.get() + 1);
+        }
+        let written = cx.written.as_ref().and_then(|written| written.take());
+        let Some(returning) = self.returning else { return Ok(()) };
+        let mut out = Row::new();
+        match self.locator.zip(written) {
+            Some((locator, written)) => eval_into(returning, &with_locator(row, locator, written)?, cx, &mut out)?,
+            None => eval_into(returning, row, cx, &mut out)?,
+        }
+        let new = || RowBuffer::of(cx);
+        self.returned.get_or_insert_with(new).push(out)
+    }
+}
+
+/// The input of a statement, read ahead to load the keys that its rows will look up.
+struct InputAhead<'a> {
+    input: &'a mut dyn Operator,
+    ahead: RowsAhead,
+    writer: &'a RowWriter,
+    forecast: &'a WriteForecast,
+}
+
+impl Operator for InputAhead<'_> {
+    fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
+        let load = |rows: &[Row]| self.writer.load_keys(self.forecast, rows, cx).map(|()| rows.len());
+        self.ahead.next(cx, out, |row| self.input.next(cx, row), load)
+    }
+}
+
+/// A row with the locator that it has after it was written.
+fn with_locator(row: &[Datum], (at, names_member): (usize, bool), (access, key): WrittenRow) -> Result<Row> {
+    let (table, mut locator) = (access.table(), access.locator(&key, true));
+    if names_member {
+        locator = member_locator(table.oid, &locator, table.long_values.is_some(), table.has_integer_key())?;
+    }
+    let mut row = row.to_vec();
+    row.resize(row.len().max(at + 1), Datum::Null);
+    row[at] = locator;
+    Ok(row)
+}
+
+struct Modify<C> {
+    code: Arc<ModifyCode<C>>,
+    input: Box<dyn Operator>,
+    complete: bool,
+    returned: Option<RowBuffer>,
+    position: RowPosition,
+}
+
+impl<C: Command> Factory for ModifyCode<C> {
+    fn open(self: Arc<Self>, cx: &Context) -> Box<dyn Operator> {
+        let input = self.input.open(cx);
+        Box::new(Modify { code: self, input, complete: false, returned: None, position: RowPosition::default() })
+    }
+}
+
+impl<C: Command> Operator for Modify<C> {
+    fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
+        if !self.complete {
+            let ModifyCode { command, writer, returning, returned_locator, main, forecast, .. } = &*self.code;
+            let locator = returned_locator.map(|at| (at, writer.members().is_some()));
+            let mut changes =
+                Changes { main: *main, returning: returning.as_deref(), returned: &mut self.returned, locator };
+            writer.begin_statement(cx)?;
+            let input = &mut *self.input;
+            match forecast.as_ref().filter(|_| cx.allows_read_ahead) {
+                None => command.run(input, writer, &mut changes, cx)?,
+                Some(forecast) => {
+                    let mut input = InputAhead { input, ahead: RowsAhead::new(false), writer, forecast };
+                    command.run(&mut input, writer, &mut changes, cx)?;
+                }
+            }
+            writer.end_statement(cx)?;
+            self.complete = true;
+        }
+        let Some(returned) = &self.returned else { return Ok(false) };
+        self.position.next(returned, out)
+    }
+}

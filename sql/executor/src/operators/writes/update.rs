@@ -1,0 +1,42 @@
+//! UPDATE.
+
+use alluvium_base::error::Result;
+use alluvium_base::store::RowLockMode;
+use alluvium_types::Row;
+
+use super::modify::{Changes, Command};
+use crate::operators::{Operator, passes};
+use crate::row_writer::{Assignments, TargetState};
+use crate::table::ColumnDecoder;
+use crate::{CompiledExpr, Context, RowWriter};
+
+pub(crate) struct UpdateCode {
+    pub(crate) assignments: Assignments,
+    pub(crate) recheck: Option<CompiledExpr>,
+    /// Read a changed row anew.
+    pub(crate) decoders: Vec<ColumnDecoder>,
+}
+
+impl Command for UpdateCode {
+    fn run(&self, input: &mut dyn Operator, writer: &RowWriter, changes: &mut Changes<'_>, cx: &Context) -> Result<()> {
+        let (mut row, mut new) = (Row::new(), Row::new());
+        while input.next(cx, &mut row)? {
+            cx.poll()?;
+            let target = match writer.lock(&self.decoders, &mut row, RowLockMode::NoKeyUpdate, cx)? {
+                TargetState::Unchanged(target) => target,
+                TargetState::Updated(target) if passes(self.recheck.as_ref(), &row, cx)? => target,
+                TargetState::Updated(_) | TargetState::Deleted | TargetState::AlreadyWritten => continue,
+            };
+            if !writer.update(target, &row, &self.assignments, &mut new, cx)? {
+                continue;
+            }
+            row[..new.len()].swap_with_slice(&mut new);
+            if changes.returns_rows() {
+                // RETURNING finds the old values last.
+                row.append(&mut new);
+            }
+            changes.add(&row, cx)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,60 @@
+//! Built-in functions that the binder implements itself. They have no entry among the overloads, so a call is given its tag
+//! here, and only if the built-in functions are visible to it.
+
+use alluvium_types::DataType;
+use alluvium_types::functions::Overloads;
+use alluvium_types::functions::aggregates::ordered_set::ORDERED_SET;
+
+use super::window::plain_function;
+use crate::plan::WindowFunction;
+
+/// The tag of such a function.
+pub(crate) enum BuiltinForm {
+    /// A window function that is no aggregate, with its result type unless that is the type of its argument.
+    Window(WindowFunction, Option<DataType>),
+    /// An aggregate with WITHIN GROUP.
+    OrderedSet,
+    /// `json_to_record` and the like, whose columns the query defines.
+    ToRecord,
+    /// `json_populate_record` and the like, whose columns the query may define.
+    PopulateRecord,
+    /// A function that gives the rows of this system view.
+    View(&'static str),
+}
+
+/// Functions that PostgreSQL's views are made of, and the views, which tell the same here.
+const VIEW_FUNCTIONS: &[(&str, &str)] = &[
+    ("pg_show_all_settings", "pg_settings"),
+    ("pg_lock_status", "pg_locks"),
+    ("pg_cursor", "pg_cursors"),
+    ("pg_prepared_statement", "pg_prepared_statements"),
+    ("pg_timezone_names", "pg_timezone_names"),
+    ("pg_timezone_abbrevs", "pg_timezone_abbrevs"),
+    ("pg_available_extensions", "pg_available_extensions"),
+    ("pg_available_extension_versions", "pg_available_extension_versions"),
+];
+
+/// The column that a view of [`BuiltinForm::View`] has beyond those of its function.
+pub(crate) fn added_column(view: &str) -> Option<&'static str> {
+    match view {
+        "pg_available_extensions" => Some("installed_version"),
+        "pg_available_extension_versions" => Some("installed"),
+        _ => None,
+    }
+}
+
+impl BuiltinForm {
+    /// The form that a call of this name can mean. A user-defined function that fits the arguments comes before it.
+    pub fn of(name: &str, overloads: &Overloads<'_>) -> Option<Self> {
+        if !overloads.has_builtins() {
+            return None;
+        }
+        match name.strip_prefix("jsonb_").or_else(|| name.strip_prefix("json_")) {
+            Some("to_record" | "to_recordset") => Some(Self::ToRecord),
+            Some("populate_record" | "populate_recordset") => Some(Self::PopulateRecord),
+            _ if ORDERED_SET.contains(&name) => Some(Self::OrderedSet),
+            _ if let Some((function, result)) = plain_function(name) => Some(Self::Window(function, result)),
+            _ => VIEW_FUNCTIONS.iter().find(|(function, _)| *function == name).map(|(_, view)| Self::View(view)),
+        }
+    }
+}

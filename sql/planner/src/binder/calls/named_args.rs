@@ -1,0 +1,76 @@
+//! Named arguments, as in `make_interval(days => 10)`: reordered to match the signature. They are supported for the
+//! functions that PostgreSQL's documentation calls this way.
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_syntax::ast::{Argument, Expr, ExprKind, Literal, Pos};
+
+/// Names of a function's arguments in order, and whether a missing one is zero.
+const SIGNATURES: &[(&str, &[&str], bool)] = &[
+    ("make_interval", &["years", "months", "weeks", "days", "hours", "mins", "secs"], true),
+    ("make_date", &["year", "month", "day"], false),
+    ("make_time", &["hour", "min", "sec"], false),
+    ("make_timestamp", &["year", "month", "mday", "hour", "min", "sec"], false),
+    ("make_timestamptz", &["year", "month", "mday", "hour", "min", "sec", "timezone"], false),
+    ("jsonb_set", &["jsonb_in", "path", "replacement", "create_if_missing"], false),
+    ("jsonb_insert", &["jsonb_in", "path", "replacement", "insert_after"], false),
+    ("jsonb_set_lax", &["jsonb_in", "path", "replacement", "create_if_missing", "null_value_treatment"], false),
+    ("json_strip_nulls", &["target", "strip_in_arrays"], false),
+    ("jsonb_strip_nulls", &["target", "strip_in_arrays"], false),
+    ("jsonb_path", &["target", "path", "vars", "silent"], false),
+    ("parse_ident", &["str", "strict"], false),
+    ("random", &["min", "max"], false),
+    ("random_normal", &["mean", "stddev"], false),
+    ("uuidv7", &["shift"], false),
+];
+
+/// The value of a missing argument that is zero.
+static ZERO: Expr = Expr { kind: ExprKind::Literal(Literal::Integer(0)), pos: Pos::NONE };
+
+/// The default of an argument that can be left out before one that is given.
+fn default_of(name: &str) -> Option<&'static Expr> {
+    static TRUE: Expr = Expr { kind: ExprKind::Literal(Literal::Boolean(true)), pos: Pos::NONE };
+    static NO_VARIABLES: std::sync::LazyLock<Expr> =
+        std::sync::LazyLock::new(|| Literal::String("{}".to_owned()).into());
+    match name {
+        "create_if_missing" => Some(&TRUE),
+        "vars" => Some(&NO_VARIABLES),
+        "mean" => Some(&ZERO),
+        _ => None,
+    }
+}
+
+/// The arguments by position.
+pub(crate) fn positional<'a>(function: &str, args: &'a [Argument]) -> Result<Vec<&'a Expr>> {
+    let Some(first_named) = args.iter().position(|arg| arg.name.is_some()) else {
+        return Ok(args.iter().map(|arg| &arg.value).collect());
+    };
+    if args[first_named..].iter().any(|arg| arg.name.is_none()) {
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, "positional argument cannot follow named argument"));
+    }
+    let family = if function.starts_with("jsonb_path_") { "jsonb_path" } else { function };
+    let Some((_, names, zero)) = SIGNATURES.iter().find(|(name, ..)| *name == family) else {
+        return Err(SqlError::unsupported(format!("function {function} with named arguments")));
+    };
+    let mut ordered: Vec<Option<&Expr>> = vec![None; names.len()];
+    for (at, arg) in args.iter().enumerate() {
+        let place = match &arg.name {
+            Some(name) => names.iter().position(|known| *known == name.name).ok_or_else(|| no_function(function))?,
+            None => at,
+        };
+        if ordered.get_mut(place).ok_or_else(|| no_function(function))?.replace(&arg.value).is_some() {
+            let message = format!("argument name \"{}\" used more than once", names[place]);
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+        }
+    }
+    while !zero && ordered.last().is_some_and(Option::is_none) {
+        ordered.pop();
+    }
+    let given =
+        ordered.into_iter().zip(*names).map(|(arg, name)| arg.or(zero.then_some(&ZERO)).or_else(|| default_of(name)));
+    given.map(|arg| arg.ok_or_else(|| no_function(function))).collect()
+}
+
+fn no_function(function: &str) -> SqlError {
+    let message = format!("function {function} does not exist with these argument names");
+    SqlError::new(SqlState::UNDEFINED_FUNCTION, message)
+}

@@ -1,0 +1,111 @@
+//! Lookup of the functions and operators that a statement names. The catalog gives the candidates along the search path.
+
+use alluvium_base::error::Result;
+use alluvium_catalog::stored::identity;
+use alluvium_syntax::ast::{OperatorName, Pos};
+use alluvium_types::DataType;
+use alluvium_types::functions::Overloads;
+
+use super::resolve::Resolved;
+use crate::binder::Binder;
+use crate::logical::scalar::Scalar;
+
+/// The name of an operator: `=` or `OPERATOR(schema.=)`.
+#[derive(Clone, Copy)]
+pub(crate) struct Operator<'a> {
+    pub schema: Option<&'a str>,
+    pub symbol: &'a str,
+    /// The position of the name; none where other syntax implies the operator.
+    pub pos: Pos,
+}
+
+impl<'a> Operator<'a> {
+    /// An operator that the binder makes up, and that the search path must not redirect.
+    pub fn builtin(symbol: &'a str) -> Self {
+        Self { schema: Some("pg_catalog"), symbol, pos: Pos::NONE }
+    }
+}
+
+impl<'a> From<&'a str> for Operator<'a> {
+    fn from(symbol: &'a str) -> Self {
+        Self { schema: None, symbol, pos: Pos::NONE }
+    }
+}
+
+impl<'a> From<&'a OperatorName> for Operator<'a> {
+    fn from(name: &'a OperatorName) -> Self {
+        Self { schema: name.0.schema(), symbol: &name.0.name, pos: name.0.pos }
+    }
+}
+
+impl<'c> Binder<'c> {
+    /// The candidates for a call of a function.
+    pub(crate) fn overloads<'n>(&self, schema: Option<&str>, name: &'n str) -> Overloads<'n>
+    where
+        'c: 'n,
+    {
+        if self.in_stored && schema == Some("pg_catalog") {
+            return Overloads::builtin(name).naming(&self.context.eval);
+        }
+        self.context
+            .catalog
+            .overloads(schema, name, self.context.search_path)
+            .naming(&self.context.eval)
+            .casting(self.implicit_casts())
+    }
+
+    /// The operator of a written name. Requires the right to use the schema of `OPERATOR(schema.op)`.
+    pub(crate) fn written_operator<'n>(&mut self, name: &'n OperatorName) -> Result<Operator<'n>> {
+        let is_named = name.0.schema().is_some_and(|schema| self.context.catalog.schema_oid(schema).is_some());
+        if is_named && !self.in_stored {
+            self.look_into_schema_of(&name.0)?;
+        }
+        Ok(name.into())
+    }
+
+    /// Resolves an operator; `left` is `None` for a prefix operator. 42883, 42725.
+    pub(crate) fn resolve_operator<'n>(
+        &self,
+        operator: impl Into<Operator<'n>>,
+        left: Option<DataType>,
+        right: DataType,
+    ) -> Result<Resolved> {
+        let Operator { schema, symbol, pos } = operator.into();
+        let resolved = self.operators(schema, symbol).operator(left, right)?;
+        self.record_routine(pos, resolved.function.as_routine().and_then(|routine| routine.operator))?;
+        if let Some(extension) = resolved.function.extension() {
+            if !self.in_stored && self.context.catalog.extension_schema(extension).is_none() {
+                return Overloads::new(symbol).naming(&self.context.eval).operator(left, right);
+            }
+            self.record_extension(pos, extension);
+        }
+        if resolved.function.is_builtin() {
+            return Ok(resolved);
+        }
+        self.typed_operator(resolved, schema, &left.into_iter().chain([right]).collect::<Vec<_>>())
+    }
+
+    /// The candidates for an operator. In a view or a constraint, one without an identity is built in.
+    pub(crate) fn operators<'n>(&self, schema: Option<&str>, symbol: &'n str) -> Overloads<'n>
+    where
+        'c: 'n,
+    {
+        let context = self.context;
+        let overloads = match schema.and_then(identity::routine_of) {
+            Some(_) => self.routine_catalog(schema).operator_overloads(schema, symbol, &[]),
+            None if self.in_stored => Overloads::builtin(symbol),
+            None => context.catalog.operator_overloads(schema, symbol, context.search_path),
+        };
+        overloads.naming(&context.eval).casting(self.implicit_casts())
+    }
+
+    /// Whether `left symbol item` is a built-in operator for every item, so that the values may be compared without a call.
+    pub(crate) fn compares_by_builtins(&self, symbol: &str, left: &Scalar, items: &[Scalar]) -> bool {
+        let overloads = self.operators(None, symbol);
+        let is_builtin = |item: &Scalar| {
+            let resolved = self.resolve_operator(symbol, Some(left.data_type()), item.data_type());
+            resolved.is_ok_and(|resolved| resolved.function.is_builtin())
+        };
+        !overloads.has_routines() || items.iter().all(is_builtin)
+    }
+}

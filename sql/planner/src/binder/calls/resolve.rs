@@ -1,0 +1,122 @@
+//! Helpers for function and type resolution, over [`alluvium_types::functions`] and [`alluvium_types`].
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError};
+use alluvium_types::functions::{EvalContext, FunctionRef, Overloads, TableFunctionRef};
+use alluvium_types::{BaseType, DataType, Datum, RowType, text};
+
+use crate::logical::scalar::Scalar;
+
+/// A resolved scalar call.
+pub(crate) type Resolved = alluvium_types::functions::Resolved<FunctionRef>;
+
+/// A resolved set-returning call.
+pub(crate) struct ResolvedTable {
+    pub function: TableFunctionRef,
+    pub args: Vec<DataType>,
+    /// Types of the output columns, polymorphic ones decided.
+    pub columns: Vec<DataType>,
+}
+
+impl ResolvedTable {
+    pub fn row_type(&self) -> Arc<RowType> {
+        let names = self.function.columns().into_iter().map(|(name, _)| name.to_owned());
+        Arc::new(RowType::new(None, names.zip(self.columns.iter().copied()).collect()))
+    }
+}
+
+/// A built-in operator, whatever the search path finds first.
+pub(crate) fn builtin_operator(symbol: &str, left: Option<DataType>, right: DataType) -> Result<Resolved> {
+    Overloads::builtin(symbol).operator(left, right)
+}
+
+/// `None` when the call means a function of another kind.
+pub(crate) fn table_function(overloads: &Overloads<'_>, args: &[DataType]) -> Result<Option<ResolvedTable>> {
+    let Some(resolved) = overloads.table_function(args)? else { return Ok(None) };
+    let element = resolved.args.first().and_then(|array| array.element()).unwrap_or(resolved.result);
+    let columns = resolved.function.columns().into_iter().map(|(_, data_type)| match data_type.base {
+        BaseType::AnyElement => element.bare(),
+        BaseType::AnyRange => resolved.result,
+        _ => data_type,
+    });
+    let columns = columns.collect();
+    Ok(Some(ResolvedTable { function: resolved.function, args: resolved.args, columns }))
+}
+
+pub(crate) fn parse_text(value: &str, to: DataType, eval: &EvalContext) -> Result<Datum> {
+    text::parse(value, to, eval)
+}
+
+/// Whether a value of one type already is one of the other, in the same representation.
+pub(crate) fn is_relabelling(from: DataType, to: DataType) -> bool {
+    if from.same_type(to) || is_polymorphic(to) {
+        return true;
+    }
+    // The vectors of the system catalog are arrays under another name.
+    match (from.array, from.base, to.array, to.base) {
+        (false, BaseType::Int2Vector, true, BaseType::Int2) | (false, BaseType::OidVector, true, BaseType::Oid) => {
+            return true;
+        }
+        _ => {}
+    }
+    if from.array != to.array {
+        return false;
+    }
+    if from.base == BaseType::Record && to.is_pseudo_record() {
+        return true;
+    }
+    let text = |data_type: DataType| matches!(data_type.base, BaseType::Text | BaseType::Varchar | BaseType::Name);
+    let oid = |data_type: DataType| {
+        matches!(
+            data_type.base,
+            BaseType::Oid
+                | BaseType::Regclass
+                | BaseType::Regtype
+                | BaseType::Regproc
+                | BaseType::Regprocedure
+                | BaseType::Regoper
+                | BaseType::Regoperator
+                | BaseType::Regnamespace
+                | BaseType::Regrole
+                | BaseType::Regconfig
+                | BaseType::Regdictionary
+        )
+    };
+    if from.base == BaseType::Cidr && to.base == BaseType::Inet {
+        return true;
+    }
+    text(from) && matches!(to.base, BaseType::Text | BaseType::Varchar) || oid(from) && to.base == BaseType::Oid
+}
+
+pub(crate) fn is_polymorphic(data_type: DataType) -> bool {
+    data_type.base.is_polymorphic()
+}
+
+/// The type whose name a call of one argument may be a cast to.
+pub(crate) fn type_of_call(name: &str) -> Option<DataType> {
+    DataType::from_name(name).ok().filter(|data_type| data_type.modifier < 0)
+}
+
+/// The `=` of the operands of a comparison.
+pub(crate) fn equal_operator(other: &FunctionRef) -> Option<FunctionRef> {
+    let [left, right] = other.args() else { return None };
+    Overloads::builtin("=").operator(Some(*left), *right).ok().map(|resolved| resolved.function)
+}
+
+/// The sum of two bigints.
+pub(crate) fn add_int8(left: &Scalar, right: &Scalar, eval: &EvalContext) -> Option<Scalar> {
+    let resolved = Overloads::builtin("+").operator(Some(DataType::INT8), DataType::INT8).ok()?;
+    let call = Scalar::Call {
+        function: resolved.function,
+        args: vec![left.clone(), right.clone()],
+        data_type: DataType::INT8,
+    };
+    Some(crate::binder::expressions::constant::fold(call, eval))
+}
+
+/// `unnest` of an array type.
+pub(crate) fn unnest(array: DataType) -> Result<TableFunctionRef> {
+    let resolved = Overloads::builtin("unnest").table_function(&[array])?;
+    resolved.map(|resolved| resolved.function).ok_or_else(|| SqlError::unsupported("unnest"))
+}

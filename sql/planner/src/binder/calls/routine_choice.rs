@@ -1,0 +1,281 @@
+//! The choice among user-defined routines: parameters by name, defaults, VARIADIC, and polymorphic types.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::stored::Definition;
+use alluvium_catalog::{Catalog, Function, Parameter, ParameterMode, Privilege, RoutineKind, VisibleFunctions};
+use alluvium_syntax::ast;
+use alluvium_types::cast::CastContext as Context;
+use alluvium_types::functions::{FunctionKind, Overloads, Polymorphic, Routine};
+use alluvium_types::{BaseType, DataType};
+
+use crate::binder::Binder;
+use crate::binder::expressions::row::settled_row;
+use crate::binder::names::{Clause, Level, Namespace, Scope};
+use crate::logical::scalar::Scalar;
+
+/// A routine that fits the number and the names of a call's arguments.
+#[derive(Clone)]
+pub(crate) struct Candidate<'a> {
+    pub function: &'a Arc<Function>,
+    /// For each argument as written, the position of its parameter.
+    pub slots: Vec<usize>,
+    /// Whether the last arguments are the elements of the VARIADIC parameter.
+    spreads: bool,
+}
+
+impl<'a> Candidate<'a> {
+    /// `count` is the number of arguments. Those of a CALL include the output parameters.
+    fn new(function: &'a Arc<Function>, call: &ast::Call, count: usize, is_procedure: bool) -> Option<Self> {
+        let all = &function.parameters;
+        let passed: Vec<usize> = (0..all.len()).filter(|at| is_procedure || all[*at].mode.is_input()).collect();
+        let named: Vec<&str> = call.args.iter().filter_map(|arg| Some(arg.name.as_ref()?.name.as_str())).collect();
+        let variadic = passed.last().copied().filter(|at| all[*at].mode == ParameterMode::Variadic);
+        let spread = variadic.filter(|_| !call.variadic && named.is_empty() && count >= passed.len());
+        let positional = 0..count.checked_sub(named.len())?;
+        let mut slots: Vec<usize> = positional.map(|at| passed.get(at).copied().or(spread)).collect::<Option<_>>()?;
+        for name in named {
+            slots.push(passed.iter().copied().find(|at| all[*at].name == name && !slots.contains(at))?);
+        }
+        let is_complete = passed.iter().all(|at| slots.contains(at) || all[*at].default.is_some());
+        // An array is passed for a VARIADIC parameter only with the keyword.
+        let lacks_keyword = spread.is_none() && !call.variadic && variadic.is_some_and(|at| slots.contains(&at));
+        (is_complete && !lacks_keyword).then_some(Self { function, slots, spreads: spread.is_some() })
+    }
+
+    fn is_spread(&self, parameter: &Parameter) -> bool {
+        self.spreads && parameter.mode == ParameterMode::Variadic
+    }
+
+    /// The declared type of each argument.
+    fn declared_types(&self) -> Vec<DataType> {
+        let declared = |parameter: &Parameter| match parameter.data_type.base {
+            _ if !self.is_spread(parameter) => parameter.data_type,
+            BaseType::AnyArray => DataType::new(BaseType::AnyElement),
+            BaseType::AnyCompatibleArray => DataType::new(BaseType::AnyCompatible),
+            _ => parameter.data_type.element().unwrap_or(parameter.data_type),
+        };
+        self.slots.iter().map(|at| declared(&self.function.parameters[*at])).collect()
+    }
+}
+
+/// Whether the registry has a function of this name.
+fn is_builtin_name(name: &str) -> bool {
+    let builtin = Overloads::builtin(name);
+    [FunctionKind::Scalar, FunctionKind::Aggregate, FunctionKind::Table].into_iter().any(|kind| builtin.has(kind))
+}
+
+/// 42601 for arguments that are named twice, or that have no name after one that has.
+fn check_names(call: &ast::Call) -> Result<()> {
+    let mut seen: Vec<&str> = Vec::new();
+    for arg in &call.args {
+        let message = match &arg.name {
+            None if seen.is_empty() => continue,
+            None => "positional argument cannot follow named argument".to_owned(),
+            Some(name) if seen.contains(&name.name.as_str()) => {
+                format!("argument name \"{}\" used more than once", name.name)
+            }
+            Some(name) => {
+                seen.push(&name.name);
+                continue;
+            }
+        };
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+    }
+    Ok(())
+}
+
+/// A call of a routine with the types that its arguments decide.
+pub(crate) fn resolved_call(function: &Function, types: &Polymorphic, catalog: &Catalog) -> Result<Routine> {
+    let resolve = |parameter: &Parameter| types.resolve(parameter.data_type);
+    let parameters: Vec<DataType> = function.parameters.iter().map(resolve).collect::<Result<_>>()?;
+    let (args, result) = (function.inputs().map(resolve).collect::<Result<_>>()?, types.resolve(function.result)?);
+    let row_type = function.output_row(&parameters).or_else(|| catalog.row_type(result).filter(|_| result.is_record()));
+    Ok(Routine { args, parameters, result, row_type, ..function.declared_call() })
+}
+
+impl<'c> Binder<'c> {
+    /// The catalog that has the objects of stored definitions. Expressions over a row alone are bound with an empty one, and
+    /// their routines are found where their types are.
+    pub(crate) fn stored_catalog(&self) -> &'c Catalog {
+        let context = self.context;
+        let is_empty = context.catalog.database_oid() == 0;
+        is_empty.then(|| Catalog::of_types(&context.eval)).flatten().unwrap_or(&context.catalog)
+    }
+
+    /// The catalog in which a name with this schema is looked up.
+    pub(crate) fn routine_catalog(&self, schema: Option<&str>) -> &'c Catalog {
+        if schema.is_some_and(|schema| schema.starts_with('#')) { self.stored_catalog() } else { &self.context.catalog }
+    }
+
+    /// The user-defined routines that a name can mean. `None`: it means built-in functions only.
+    pub(crate) fn user_functions(&self, name: &ast::QualifiedName) -> Option<VisibleFunctions<'c>> {
+        let (schema, catalog) = (name.schema(), self.routine_catalog(name.schema()));
+        if schema == Some("pg_catalog") || schema.is_none() && !catalog.has_routine_named(&name.name) {
+            return None;
+        }
+        let visible = catalog.visible_functions(schema, &name.name, self.context.search_path);
+        self.context
+            .eval
+            .session
+            .functions_were_read(visible.functions.first().map_or(&name.name, |found| &found.name));
+        (!visible.functions.is_empty() || visible.builtins_at.is_none()).then_some(visible)
+    }
+
+    /// A call as messages show it.
+    pub(crate) fn call_text(&self, call: &ast::Call, types: &[DataType]) -> String {
+        let shown = |(at, data_type): (usize, &DataType)| match call.args.get(at).and_then(|arg| arg.name.as_ref()) {
+            Some(name) => format!("{} => {}", name.name, data_type.name(&self.context.eval)),
+            None => data_type.name(&self.context.eval),
+        };
+        format!("{}({})", call.name.0.dotted(), types.iter().enumerate().map(shown).collect::<Vec<_>>().join(", "))
+    }
+
+    /// The routine that a call means. `None`: it is left to the built-in functions. 42883, 42725.
+    pub(crate) fn choose_routine(
+        &mut self,
+        call: &ast::Call,
+        visible: &VisibleFunctions<'c>,
+        types: &[DataType],
+        is_procedure: bool,
+    ) -> Result<Option<Candidate<'c>>> {
+        check_names(call)?;
+        self.look_into_schema_of(&call.name.0)?;
+        let name = call.name.0.name.as_str();
+        let is_positional = !call.variadic && call.args.iter().all(|arg| arg.name.is_none());
+        let fitting = visible.functions.iter().enumerate().filter_map(|(at, function)| {
+            let candidate = Candidate::new(function, call, types.len(), is_procedure)?;
+            Some((at, candidate.declared_types(), candidate))
+        });
+        let mut fitting: Vec<_> = fitting.collect();
+        // Selection takes a domain for its base type, so an exact match must exclude its likes.
+        let is_exact =
+            |declared: &[DataType]| declared.iter().zip(types).all(|(a, b)| a.declared_oid() == b.declared_oid());
+        if fitting.iter().any(|(_, declared, _)| is_exact(declared)) {
+            fitting.retain(|(_, declared, _)| is_exact(declared));
+        }
+        let mut overloads = Overloads::new(name).naming(&self.context.eval).casting(self.implicit_casts());
+        let mut offered: Vec<(Vec<DataType>, Candidate<'c>)> = Vec::new();
+        for (at, declared, candidate) in &fitting {
+            let rivals = |other: &Candidate<'_>| other.function.schema == candidate.function.schema && !other.spreads;
+            if candidate.spreads && fitting.iter().any(|(_, same, other)| same == declared && rivals(other)) {
+                continue;
+            }
+            if is_positional && visible.builtins_at.is_some_and(|builtins| builtins <= *at) {
+                overloads.push_builtins();
+            }
+            overloads.push(&Arc::new(Routine { args: declared.clone(), ..candidate.function.declared_call() }));
+            offered.push((declared.clone(), candidate.clone()));
+        }
+        if is_positional && visible.builtins_at.is_some() {
+            overloads.push_builtins();
+        }
+        let state = match overloads.choose(types) {
+            Ok(None) => return Ok(None),
+            Ok(Some(routine)) => {
+                let mut same = offered.into_iter().filter(|(declared, _)| *declared == routine.args);
+                let (_, chosen) =
+                    same.next().ok_or_else(|| SqlError::internal("the chosen routine is not among the candidates"))?;
+                if !same.any(|(_, other)| other.function.schema == chosen.function.schema) {
+                    return Ok(Some(chosen));
+                }
+                SqlState::AMBIGUOUS_FUNCTION
+            }
+            Err(error) => error.state(),
+        };
+        // Syntax and casts are called like functions, too.
+        let may_be_builtin = visible.builtins_at.is_some() && (is_positional || is_builtin_name(name));
+        if state == SqlState::UNDEFINED_FUNCTION && may_be_builtin && !is_procedure && call.name.0.schema().is_none() {
+            return Ok(None);
+        }
+        let (kind, text) = (if is_procedure { "procedure" } else { "function" }, self.call_text(call, types));
+        let (problem, hint) = match state == SqlState::AMBIGUOUS_FUNCTION {
+            true => ("is not unique", format!("Could not choose a best candidate {kind}.")),
+            false => ("does not exist", format!("No {kind} matches the given name and argument types.")),
+        };
+        let hint = format!("{hint} You might need to add explicit type casts.");
+        Err(SqlError::new(state, format!("{kind} {text} {problem}")).with_hint(hint))
+    }
+
+    /// Requires the schema that qualifies a name, and the right to use it.
+    pub(crate) fn look_into_schema_of(&mut self, name: &ast::QualifiedName) -> Result<()> {
+        let Some(schema) = name.schema().filter(|schema| *schema != "pg_temp" && !schema.starts_with('#')) else {
+            return Ok(());
+        };
+        let missing = || SqlError::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{schema}\" does not exist"));
+        let oid = self.context.catalog.schema_oid(schema).ok_or_else(missing)?;
+        self.accesses.look_into(oid);
+        let definer = self.recorder.as_ref().map(|recorder| recorder.role());
+        definer.map_or(Ok(()), |role| self.context.catalog.require_schema_privilege(role, oid, Privilege::Usage))
+    }
+
+    /// The call of the chosen routine, and the value of each of its input parameters.
+    pub(crate) fn routine_arguments(
+        &mut self,
+        call: &ast::Call,
+        chosen: &Candidate<'_>,
+        args: Vec<Scalar>,
+    ) -> Result<(Routine, Vec<Scalar>)> {
+        let function = chosen.function;
+        self.record_routine(call.name.0.pos, Some(function.oid))?;
+        let (mut slots, mut declared, mut args) = (chosen.slots.clone(), chosen.declared_types(), args);
+        for (at, parameter) in function.parameters.iter().enumerate().filter(|(at, _)| !chosen.slots.contains(at)) {
+            let Some(default) = &parameter.default else { continue };
+            let value = self.parameter_default(default)?;
+            let is_polymorphic = parameter.data_type.base.is_polymorphic();
+            args.push(if is_polymorphic {
+                value
+            } else {
+                self.coerce(value, parameter.data_type, Context::Assignment)?
+            });
+            slots.push(at);
+            declared.push(parameter.data_type);
+        }
+        let given: Vec<DataType> = args.iter().map(Scalar::data_type).collect();
+        let types =
+            Polymorphic::bind(&declared, &given, self.context.eval.types_for_ranges(&given)).ok_or_else(|| {
+                SqlError::new(SqlState::DATATYPE_MISMATCH, "arguments declared \"anyelement\" are not all alike")
+            })?;
+        let routine = resolved_call(function, &types, self.routine_catalog(call.name.0.schema()))?;
+        self.depends_on_type(routine.result);
+        let mut values: Vec<Vec<Scalar>> = vec![Vec::new(); function.parameters.len()];
+        for ((arg, slot), declared) in args.into_iter().zip(slots).zip(declared) {
+            let arg = self.coerce(arg, types.resolve(declared)?, Context::Implicit)?;
+            values[slot].push(settled_row(self, arg)?);
+        }
+        let mut inputs = Vec::with_capacity(routine.args.len());
+        for ((parameter, mut elements), data_type) in function.parameters.iter().zip(values).zip(&routine.parameters) {
+            if chosen.is_spread(parameter) {
+                inputs.push(Scalar::ArrayLiteral { elements, data_type: *data_type });
+            } else if parameter.mode.is_input() {
+                inputs.extend(elements.pop());
+            }
+        }
+        Ok((routine, inputs))
+    }
+
+    fn parameter_default(&mut self, default: &Definition) -> Result<Scalar> {
+        let expr = default.expression(None)?;
+        let (namespace, level) = (Namespace::default(), Level::default());
+        let scope = Scope { namespace: &namespace, parent: None, level: &level, clause: Clause::Default };
+        self.in_definition(|binder| binder.expr(&expr, &scope))
+    }
+
+    /// 42809 unless the chosen routine is of a kind that the call can have.
+    pub(crate) fn require_routine_kind(
+        &self,
+        call: &ast::Call,
+        types: &[DataType],
+        kind: RoutineKind,
+        is_procedure: bool,
+    ) -> Result<()> {
+        let (problem, hint) = match (kind == RoutineKind::Procedure, is_procedure) {
+            (true, false) => ("is a procedure", "To call a procedure, use CALL."),
+            (false, true) => ("is not a procedure", "To call a function, use SELECT."),
+            _ => return Ok(()),
+        };
+        let message = format!("{} {problem}", self.call_text(call, types));
+        Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).with_hint(hint))
+    }
+}

@@ -1,0 +1,277 @@
+//! Inlining of functions in SQL. A body that is one expression replaces its call, and a query that returns a set becomes a
+//! subquery in FROM. The planner then sees through the call, and the columnar engine can run it.
+
+use alluvium_base::error::{Result, SqlError};
+use alluvium_catalog::security::acl::PUBLIC_ROLE;
+use alluvium_catalog::{Dependent, Function, Language};
+use alluvium_syntax::ast::{self, Dml, Expr, ExprKind, Ident, QueryBody, Select, Statement};
+use alluvium_syntax::{Visitor, VisitorMut, Walk};
+use alluvium_types::DataType;
+use alluvium_types::cast::CastContext as Context;
+use alluvium_types::functions::Volatility;
+
+use super::routine_call::{BoundCall, argument_name};
+use crate::binder::collation::may_hold_text;
+use crate::binder::expressions::coerce::relabel;
+use crate::binder::names::{Clause, Level, Namespace, Scope};
+use crate::binder::{Binder, fold_cast};
+use crate::logical::rel::Rel;
+use crate::logical::scalar::{ColumnId, Scalar};
+
+/// The most calls that are inlined in one statement. Functions that call each other several times could multiply without it.
+pub(crate) const MAX_INLINED_CALLS: usize = 256;
+
+/// Replaces `$n` by the name that [`Namespace::of_arguments`] gives it.
+struct NumberedArguments;
+
+impl VisitorMut for NumberedArguments {
+    fn expr(&mut self, expr: &mut Expr) -> Result<()> {
+        if let ExprKind::Parameter(number) = expr.kind {
+            expr.kind = Expr::column(Ident::new(argument_name(number as usize))).kind;
+        }
+        Ok(())
+    }
+}
+
+/// Ends a walk at a subquery.
+struct NoSubquery;
+
+impl Visitor for NoSubquery {
+    fn query(&mut self, _: &ast::Query) -> Result<()> {
+        Err(SqlError::internal("a subquery"))
+    }
+}
+
+/// The expression of `SELECT expression` without any other clause or a subquery.
+fn only_expression(query: &ast::Query) -> Option<&Expr> {
+    let QueryBody::Select(select) = &query.body else { return None };
+    let bare = Select { targets: select.targets.clone(), ..Select::default() };
+    let [target] = select.targets.as_slice() else { return None };
+    let is_bare = *query == ast::Query::new(QueryBody::Select(Box::new(bare)), ast::Pos::NONE);
+    (is_bare && target.expr.walk(&mut NoSubquery).is_ok()).then_some(&target.expr)
+}
+
+/// Whether an expression is NULL whenever a column that it reads is.
+fn is_strict(scalar: &Scalar) -> bool {
+    !scalar.any(&|part| match part {
+        Scalar::Call { function, .. } => !function.is_strict(),
+        Scalar::Literal { .. } | Scalar::Column { .. } | Scalar::Cast { .. } | Scalar::Not(_) => false,
+        _ => true,
+    })
+}
+
+/// Whether an argument may be evaluated any number of times.
+fn may_repeat(arg: &Scalar) -> bool {
+    !arg.is_volatile()
+        && arg.size() <= Scalar::MAX_COPIED_SIZE
+        && !arg.any(&|part| match part {
+            Scalar::Call { function, .. } => !function.is_builtin(),
+            other => matches!(other, Scalar::Subquery(_)),
+        })
+}
+
+/// Whether the body of a function means the same in the place of its call.
+fn is_transparent(function: &Function) -> bool {
+    function.language == Language::Sql && !function.security_definer && function.settings.is_empty()
+}
+
+/// Whether an expression gives the same for the same columns in every session.
+fn is_immutable(scalar: &Scalar) -> bool {
+    !scalar.any(&|part| match part {
+        Scalar::Call { function, .. } | Scalar::Quantified { operator: function, .. } => {
+            function.volatility() != Volatility::Immutable || function.is_session()
+        }
+        Scalar::Cast { expr, to, .. } => !alluvium_types::cast::is_immutable(expr.data_type(), *to),
+        other => matches!(other, Scalar::Subquery(_) | Scalar::Parameter { .. }),
+    })
+}
+
+impl Binder<'_> {
+    /// Whether a function that is not declared IMMUTABLE stands for an immutable expression. PostgreSQL judges a definition after
+    /// inlining, so it accepts such a function in an index or a generated column.
+    pub(crate) fn has_immutable_body(&self, call: &BoundCall<'_>) -> bool {
+        let BoundCall { function, routine, .. } = call;
+        if function.volatility == Volatility::Immutable
+            || function.returns_set
+            || routine.result.is_record()
+            || !is_transparent(function)
+            || self.inlining.is_in_body()
+        {
+            return false;
+        }
+        let Some(query) = self.only_query(function) else { return false };
+        let Some(expr) = only_expression(&query) else { return false };
+        // A binder of its own, so that a definition records nothing of the body.
+        let mut binder = Binder::new(self.context);
+        binder.inlining.calls_left = 1;
+        let ids: Vec<ColumnId> = routine.args.iter().map(|arg| binder.columns.add(*arg, "argument")).collect();
+        let stand_ins: Vec<Scalar> = ids.iter().map(|id| binder.columns.scalar(*id)).collect();
+        let body = binder.in_body(function, stand_ins.into_iter(), |binder, scope| {
+            let value = binder.expr(expr, scope)?;
+            binder.as_result(value, routine.result)
+        });
+        body.is_some_and(|body| is_immutable(&body) && (!function.strict || is_strict(&body)))
+    }
+
+    /// The only query of a function that may be inlined.
+    fn inlinable_query(&self, function: &Function) -> Option<Box<ast::Query>> {
+        let catalog = &self.context.catalog;
+        // Plans are shared between roles. An index matches the call, and not what it stands for.
+        let is_candidate = self.inlining.calls_left > 0
+            && is_transparent(function)
+            && !self.inlining.functions.contains(&function.oid)
+            && catalog.may_execute(PUBLIC_ROLE, function)
+            && !catalog.dependents_on_object(function.oid).iter().any(|user| matches!(user, Dependent::Index(..)));
+        if is_candidate { self.only_query(function) } else { None }
+    }
+
+    /// The body of a function in SQL, if it is one query.
+    fn only_query(&self, function: &Function) -> Option<Box<ast::Query>> {
+        let catalog = self.stored_catalog();
+        let mut query = match function.body.as_ref().map(|body| body.statements()) {
+            Some([only]) if let Ok(Dml::Query(query)) = only.statement(catalog) => query,
+            Some(_) => return None,
+            None => match <[_; 1]>::try_from(alluvium_syntax::parse(&function.source).ok()?).ok()? {
+                [ast::ParsedStatement { ast: Statement::Dml(Dml::Query(query)), .. }] => query,
+                _ => return None,
+            },
+        };
+        query.walk_mut(&mut NumberedArguments).ok().map(|()| query)
+    }
+
+    /// Binds a part of a function's body, which sees nothing of the statement but the arguments. A body that does not bind is not
+    /// inlined: the call reports the error, if it is ever made.
+    fn in_body<T>(
+        &mut self,
+        function: &Function,
+        args: impl Iterator<Item = Scalar>,
+        bind: impl FnOnce(&mut Self, &Scope<'_>) -> Result<T>,
+    ) -> Option<T> {
+        let (namespace, level) = (Namespace::of_arguments(function, args), Level::default());
+        let scope = Scope { namespace: &namespace, parent: None, level: &level, clause: Clause::Check };
+        let outside = (self.has_source, self.in_stored, self.at_top_level, std::mem::take(&mut self.ctes));
+        (self.has_source, self.in_stored, self.at_top_level) = (false, false, false);
+        self.inlining.calls_left -= 1;
+        self.inlining.functions.push(function.oid);
+        // The names in a body that is a string are resolved now, also where a stored definition calls it.
+        let was_stored = function.body.is_none().then(|| self.accesses.replace_stored(false));
+        let bound = bind(self, &scope);
+        if let Some(was_stored) = was_stored {
+            self.accesses.replace_stored(was_stored);
+        }
+        self.inlining.functions.pop();
+        (self.has_source, self.in_stored, self.at_top_level, self.ctes) = outside;
+        bound.ok()
+    }
+
+    /// A value of a body as one of the declared type.
+    fn as_result(&mut self, value: Scalar, to: DataType) -> Result<Scalar> {
+        let value = self.settle(value)?;
+        let value = self.coerce(value, to, Context::Assignment)?;
+        Ok(if value.data_type() == to { value } else { relabel(value, to) })
+    }
+
+    /// Whether collations could cross the boundary of a call with values of these types. A call takes one collation from all its
+    /// arguments and gives it to its parameters and its result, which an inlined body would not do. Ask after binding the body.
+    fn may_pass_collation(&self, mut types: impl Iterator<Item = DataType>) -> bool {
+        self.has_collations && types.any(may_hold_text)
+    }
+
+    /// The expression that a call of a scalar function stands for.
+    pub(crate) fn inline_expression(&mut self, call: &BoundCall<'_>) -> Option<Scalar> {
+        let BoundCall { function, routine, args } = call;
+        if routine.result.is_record() || routine.result == DataType::VOID {
+            return None;
+        }
+        let query = self.inlinable_query(function)?;
+        let expr = only_expression(&query)?;
+        let ids: Vec<ColumnId> =
+            routine.args.iter().map(|data_type| self.columns.add(*data_type, "argument")).collect();
+        let stand_ins: Vec<Scalar> = ids.iter().map(|id| self.columns.scalar(*id)).collect();
+        let mut body = self.in_body(function, stand_ins.into_iter(), |binder, scope| {
+            let value = binder.expr(expr, scope)?;
+            binder.as_result(value, routine.result)
+        })?;
+        if self.may_pass_collation(routine.args.iter().copied().chain([routine.result])) {
+            return None;
+        }
+        let mut read = Vec::new();
+        body.for_each_column(&mut |id| read.push(id));
+        let keeps_meaning = |(id, arg): (&ColumnId, &Scalar)| match read.iter().filter(|found| *found == id).count() {
+            0 => !function.strict && !arg.is_volatile(),
+            1 => true,
+            _ => may_repeat(arg),
+        };
+        let is_as_declared = (function.volatility == Volatility::Volatile || !body.is_volatile())
+            && (!function.strict || is_strict(&body));
+        if !is_as_declared || !ids.iter().zip(args).all(keeps_meaning) || !body.stays_shallow_with(args.iter()) {
+            return None;
+        }
+        let eval = &self.context.eval;
+        body.rewrite(&mut |part| {
+            *part = match std::mem::replace(part, Scalar::bool(false)) {
+                Scalar::Column { id, data_type } => match ids.iter().position(|known| *known == id) {
+                    Some(at) if args[at].data_type().same_type(data_type) => args[at].clone(),
+                    Some(at) => relabel(args[at].clone(), data_type),
+                    None => Scalar::Column { id, data_type },
+                },
+                other => fold_cast(self.fold_call(other), eval),
+            };
+        });
+        Some(if body.data_type() == routine.result { body } else { relabel(body, routine.result) })
+    }
+
+    /// The subquery that a call in FROM stands for, with columns of these types.
+    pub(crate) fn inline_set(
+        &mut self,
+        call: &BoundCall<'_>,
+        columns: &[(String, DataType)],
+    ) -> Option<(Rel, Vec<(String, Scalar)>)> {
+        let BoundCall { function, args, .. } = call;
+        // The body runs with the rights of the current role, and not with those of a view's owner.
+        let is_candidate = function.returns_set
+            && !function.strict
+            && function.volatility != Volatility::Volatile
+            && self.views.is_empty()
+            && self.accesses.owner().is_none()
+            && args.iter().all(may_repeat);
+        let query = is_candidate.then(|| self.inlinable_query(function)).flatten()?;
+        let wrote = std::mem::take(&mut self.writes);
+        let inlined = self.in_body(function, args.iter().cloned(), |binder, scope| {
+            let query = binder.derived_table(&query, Some(scope))?;
+            if binder.writes || query.output.len() != columns.len() {
+                return Err(SqlError::internal("the function's query cannot be inlined"));
+            }
+            let (mut computed, mut listed) = (Vec::new(), Vec::new());
+            for (output, (name, data_type)) in query.output.iter().zip(columns) {
+                let mut value = binder.columns.scalar(output.id);
+                if value.data_type() != *data_type {
+                    let id = binder.columns.add(*data_type, name);
+                    computed.push((id, binder.as_result(value, *data_type)?));
+                    value = binder.columns.scalar(id);
+                }
+                listed.push((name.clone(), value));
+            }
+            Ok((query.rel.mapped(computed), listed))
+        });
+        self.writes = wrote;
+        let types = args.iter().map(Scalar::data_type).chain(columns.iter().map(|(_, data_type)| *data_type));
+        inlined.filter(|_| !self.may_pass_collation(types))
+    }
+}
+
+/// The state of inlining in one statement.
+#[derive(Default)]
+pub(crate) struct Inlining {
+    /// Zero in a definition, and in an expression outside a statement: those outlast the version of a function.
+    pub calls_left: usize,
+    /// The functions whose bodies are being bound.
+    functions: Vec<alluvium_catalog::Oid>,
+}
+
+impl Inlining {
+    /// Whether the body of a function is being bound.
+    pub fn is_in_body(&self) -> bool {
+        !self.functions.is_empty()
+    }
+}

@@ -1,0 +1,307 @@
+//! Coercions: unknown literals and parameters take the type asked for, everything else is cast where
+//! Postgres allows it in that context.
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_types::cast::CastContext as Context;
+use alluvium_types::functions::{EvalContext, domain_function};
+use alluvium_types::{BaseType, DataType, Datum};
+
+use crate::binder::Binder;
+use crate::binder::calls::resolve;
+use crate::logical::scalar::Scalar;
+
+impl Binder<'_> {
+    /// Coerces a scalar to a type, or fails with Postgres' error for CAST.
+    pub(crate) fn coerce(&mut self, scalar: Scalar, to: DataType, context: Context) -> Result<Scalar> {
+        let from = scalar.data_type();
+        match self.try_coerce(scalar, to, context)? {
+            Some(scalar) => Ok(scalar),
+            None => Err(SqlError::new(
+                SqlState::CANNOT_COERCE,
+                format!("cannot cast type {} to {}", from.name(&self.context.eval), to.name(&self.context.eval)),
+            )),
+        }
+    }
+
+    /// Brings a scalar to a type; `None` when no such cast is allowed in the context.
+    pub(crate) fn try_coerce(&mut self, scalar: Scalar, to: DataType, context: Context) -> Result<Option<Scalar>> {
+        let from = scalar.data_type();
+        if to.has_domain() && (from.custom, from.scope) != (to.custom, to.scope) {
+            // The rules of a domain are asked for once the value is of the type beneath, cut to its length.
+            let context = context.max(Context::Assignment);
+            return Ok(self.convert(scalar, to.beneath(), context)?.map(|value| domain_value(value, to)));
+        }
+        self.convert(scalar, to, context)
+    }
+
+    /// [`Binder::try_coerce`] without the rules of domains.
+    fn convert(&mut self, scalar: Scalar, to: DataType, context: Context) -> Result<Option<Scalar>> {
+        let from = scalar.data_type();
+        if !from.is_unknown()
+            && !from.same_type(to)
+            && let Some(cast) = self.user_cast(from, to, context)
+        {
+            let converted = self.apply_cast(cast, scalar, to, context)?;
+            return self.convert(converted, to, context);
+        }
+        // The only built-in cast from an array to another type than text.
+        if context == Context::Explicit && from.same_type(DataType::TEXT.to_array()) && to.same_type(DataType::HSTORE) {
+            return self.named("hstore", vec![scalar]).map(Some);
+        }
+        if context == Context::Explicit && from.beneath() != from && !to.has_domain() && from.same_type(to) {
+            return self.convert(relabel(scalar, from.beneath()), to, context);
+        }
+        if to.base == BaseType::Record && to.custom != 0 && !from.same_type(to) {
+            self.depends_on_type(to);
+            if self.context.eval.is_inherited_row(from, to) {
+                self.depends_on_type(from);
+                return Ok(Some(Scalar::Cast { expr: Box::new(scalar), to, explicit: false }));
+            }
+            let lists_fields = match &scalar {
+                Scalar::Record { names, .. } => names.as_ref().is_none_or(|names| names.row_type.relation.is_none()),
+                other => other.data_type().is_pseudo_record(),
+            };
+            if lists_fields {
+                self.record_attributes_of(to);
+            }
+            match scalar {
+                Scalar::Record { fields, .. } if from == DataType::RECORD && !to.array => {
+                    return self.convert_fields(fields, to, context).map(Some);
+                }
+                // The rows may have fields whose types are still open.
+                Scalar::ArrayLiteral { elements, .. } if from.is_pseudo_record() && to.array => {
+                    let convert = |element: Scalar| {
+                        let to = DataType { array: element.data_type().array, ..to };
+                        self.coerce(element, to, context)
+                    };
+                    let elements = elements.into_iter().map(convert).collect::<Result<_>>()?;
+                    return Ok(Some(Scalar::ArrayLiteral { elements, data_type: to }));
+                }
+                _ => {}
+            }
+        }
+        if from.is_unknown() && !to.is_unknown() {
+            return self.resolve_unknown(scalar, to, context).map(Some);
+        }
+        if from.same_type(to) {
+            let lengthens = to.modifier >= 0 && to.modifier != from.modifier && context != Context::Implicit;
+            let relabels = to.modifier < 0 && from.modifier >= 0 && context == Context::Explicit;
+            if lengthens {
+                return Ok(Some(self.cast(scalar, to, context)));
+            }
+            if relabels {
+                // No work at run time, but the result has no length any more.
+                return Ok(Some(relabel(scalar, to)));
+            }
+            return Ok(Some(scalar));
+        }
+        if to.is_unknown() || resolve::is_polymorphic(to) {
+            return Ok(Some(scalar));
+        }
+        if context == Context::Implicit && resolve::is_relabelling(from, to) {
+            return Ok(Some(scalar));
+        }
+        if from.array != to.array && resolve::is_relabelling(from, to) {
+            return Ok(Some(retype(scalar, to)));
+        }
+        if !alluvium_types::cast::can_cast(from, to, context) {
+            return Ok(None);
+        }
+        Ok(Some(self.cast(scalar, to, context)))
+    }
+
+    /// A cast that is allowed, done at once on literals.
+    fn cast(&mut self, scalar: Scalar, to: DataType, context: Context) -> Scalar {
+        let cast = Scalar::Cast { expr: Box::new(scalar), to, explicit: context == Context::Explicit };
+        fold_cast(cast, &self.context.eval)
+    }
+
+    /// The value of a string literal. Plans are shared between roles, so USAGE on the schema of a regclass literal is checked
+    /// when the plan runs. Stored definitions need none: their names were resolved for the role that created them.
+    fn literal_value(&mut self, text: &str, data_type: DataType) -> Result<Datum> {
+        if let Some(value) = self.record_constant(text, data_type)? {
+            return Ok(value);
+        }
+        if data_type == DataType::REGCLASS
+            && let Some(schema) = self.context.catalog.schema_of_name(text.trim())
+            && let Some(relation) = self.context.eval.session.relation_oid(text.trim())?
+        {
+            // The query of CREATE TABLE AS is bound without its text.
+            if self.has_source || self.context.source.is_empty() && self.views.is_empty() {
+                self.accesses.look_into(schema);
+            }
+            return Ok(Datum::Oid(relation));
+        }
+        if matches!(data_type.base, BaseType::Regconfig | BaseType::Regdictionary)
+            && !self.in_stored
+            && let Some(schema) = self.context.catalog.schema_of_name(text.trim())
+        {
+            self.accesses.look_into(schema);
+        }
+        resolve::parse_text(text, data_type, &self.context.eval)
+    }
+
+    fn resolve_unknown(&mut self, scalar: Scalar, to: DataType, context: Context) -> Result<Scalar> {
+        let is_marker = crate::binder::collation::is_marker(&scalar);
+        match scalar {
+            Scalar::Literal { value: Datum::Null, .. } => Ok(Scalar::null(to)),
+            Scalar::Literal { value: Datum::Text(text), .. } => {
+                let bare = to.bare();
+                // The fields of an interval decide how its text is read.
+                let has_fields = bare == DataType::INTERVAL && context != Context::Implicit;
+                let value = self.literal_value(&text, if has_fields { to } else { bare })?;
+                let literal = Scalar::Literal { value, data_type: bare };
+                if to.modifier >= 0 && context != Context::Implicit {
+                    return Ok(self.cast(literal, to, context));
+                }
+                Ok(literal)
+            }
+            Scalar::Parameter { index, .. } => {
+                let known = self.parameters[index];
+                if known.is_unknown() {
+                    self.parameters[index] = to.bare();
+                } else if !known.same_type(to) {
+                    let typed = Scalar::Parameter { index, data_type: known };
+                    return match self.try_coerce(typed, to, context)? {
+                        Some(scalar) => Ok(scalar),
+                        None => Err(SqlError::new(
+                            SqlState::AMBIGUOUS_PARAMETER,
+                            format!("inconsistent types deduced for parameter ${}", index + 1),
+                        )
+                        .with_detail(format!(
+                            "{} versus {}",
+                            known.name(&self.context.eval),
+                            to.name(&self.context.eval)
+                        ))),
+                    };
+                }
+                let parameter = Scalar::Parameter { index, data_type: to.bare() };
+                if to.modifier >= 0 && context != Context::Implicit {
+                    return Ok(self.cast(parameter, to, context));
+                }
+                Ok(parameter)
+            }
+            Scalar::Call { function, mut args, .. } if is_marker => {
+                let value = self.coerce(args.remove(0), to, context)?;
+                if !alluvium_types::functions::strings::collation::is_collatable(to) {
+                    return Ok(value);
+                }
+                let data_type = value.data_type();
+                args.insert(0, value);
+                Ok(Scalar::Call { function, args, data_type })
+            }
+            other => Ok(Scalar::Cast { expr: Box::new(other), to, explicit: context == Context::Explicit }),
+        }
+    }
+
+    /// Resolves an unknown type to text, as in a select list.
+    pub(crate) fn settle(&mut self, scalar: Scalar) -> Result<Scalar> {
+        if let Scalar::Record { fields, names } = scalar {
+            let fields = fields.into_iter().map(|field| self.settle(field)).collect::<Result<_>>()?;
+            return Ok(Scalar::Record { fields, names });
+        }
+        if scalar.data_type().is_unknown() {
+            self.coerce(scalar, DataType::TEXT, Context::Implicit)
+        } else {
+            Ok(scalar)
+        }
+    }
+
+    /// A condition: must be boolean. `clause` names it in the error.
+    pub(crate) fn boolean(&mut self, scalar: Scalar, clause: &str) -> Result<Scalar> {
+        let from = scalar.data_type();
+        match self.try_coerce(scalar, DataType::BOOL, Context::Implicit)? {
+            Some(scalar) => Ok(scalar),
+            None => Err(SqlError::new(
+                SqlState::DATATYPE_MISMATCH,
+                format!("argument of {clause} must be type boolean, not type {}", from.name(&self.context.eval)),
+            )),
+        }
+    }
+
+    /// The type that several expressions agree on.
+    pub(crate) fn common_type(&mut self, scalars: &[Scalar], clause: &str) -> Result<DataType> {
+        let types: Vec<DataType> = scalars.iter().map(Scalar::data_type).collect();
+        alluvium_types::functions::common_type(&types, clause, &self.context.eval)
+    }
+
+    /// Coerces all to their common type.
+    pub(crate) fn unify(&mut self, scalars: Vec<Scalar>, clause: &str) -> Result<(Vec<Scalar>, DataType)> {
+        let common = self.common_type(&scalars, clause)?;
+        let mut unified = Vec::with_capacity(scalars.len());
+        for scalar in scalars {
+            unified.push(self.coerce_common(scalar, common, clause)?);
+        }
+        // A length that all agree on survives.
+        let modifier = unified.first().map_or(-1, |scalar| scalar.data_type().modifier);
+        let agreed = unified.iter().all(|scalar| {
+            scalar.data_type().modifier == modifier || matches!(scalar, Scalar::Literal { value: Datum::Null, .. })
+        });
+        Ok((unified, common.with_modifier(if agreed { modifier } else { -1 })))
+    }
+
+    pub(crate) fn coerce_common(&mut self, scalar: Scalar, common: DataType, clause: &str) -> Result<Scalar> {
+        let from = scalar.data_type();
+        if from.same_type(common) {
+            return Ok(scalar);
+        }
+        let relabelled = resolve::is_relabelling(from, common);
+        match self.try_coerce(scalar, common, Context::Implicit)? {
+            Some(scalar) if relabelled && !scalar.data_type().same_type(common) => Ok(relabel(scalar, common)),
+            Some(scalar) => Ok(scalar),
+            None => Err(SqlError::new(
+                SqlState::CANNOT_COERCE,
+                format!(
+                    "{clause} could not convert type {} to {}",
+                    from.name(&self.context.eval),
+                    common.name(&self.context.eval)
+                ),
+            )),
+        }
+    }
+}
+
+/// A value of the type beneath a domain as one of the domain.
+fn domain_value(value: Scalar, to: DataType) -> Scalar {
+    let oid = Scalar::Literal { value: Datum::Oid(to.declared_oid()), data_type: DataType::OID };
+    Scalar::Call { function: domain_function(), args: vec![value, oid], data_type: to }
+}
+
+/// The value that a domain's rules are asked for.
+pub(crate) fn beneath_domain(scalar: Scalar) -> Scalar {
+    match scalar {
+        Scalar::Call { function, mut args, .. } if function.is_domain_cast() => args.swap_remove(0),
+        other => other,
+    }
+}
+
+/// Does an immutable cast of a literal at once. One that fails is left for run time.
+pub(crate) fn fold_cast(scalar: Scalar, eval: &EvalContext) -> Scalar {
+    if let Scalar::Cast { expr, to, explicit } = &scalar
+        && let Scalar::Literal { value, data_type } = &**expr
+        && alluvium_types::cast::is_immutable(*data_type, *to)
+        && let Ok(value) = alluvium_types::cast::cast(value, *data_type, *to, *explicit, eval)
+    {
+        return Scalar::Literal { value, data_type: *to };
+    }
+    scalar
+}
+
+/// The same value under another type's name, without a conversion at run time.
+fn retype(mut scalar: Scalar, to: DataType) -> Scalar {
+    match &mut scalar {
+        Scalar::Literal { data_type, .. } | Scalar::Column { data_type, .. } | Scalar::Call { data_type, .. } => {
+            *data_type = to;
+            scalar
+        }
+        _ => relabel(scalar, to),
+    }
+}
+
+/// Another type for the same value.
+pub(crate) fn relabel(scalar: Scalar, to: DataType) -> Scalar {
+    match scalar {
+        Scalar::Literal { value, .. } => Scalar::Literal { value, data_type: to },
+        other => Scalar::Cast { expr: Box::new(other), to, explicit: false },
+    }
+}

@@ -1,0 +1,478 @@
+//! GROUP BY: keys, grouping sets, and the check for ungrouped columns.
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_syntax::ast::{Expr, ExprKind, Grouping, Select};
+use alluvium_types::functions::Intrinsic;
+use alluvium_types::{DataType, Datum};
+
+use super::order;
+use super::select::Item;
+use crate::binder::Binder;
+use crate::binder::names::{Clause, ItemColumns, Namespace, Scope};
+use crate::logical::rel::{Cte, Rel, WindowCall};
+use crate::logical::scalar::{Aggregate, ColumnId, Scalar};
+use crate::plan::{FrameBound, SetOperation, WindowFrame};
+
+/// A bound GROUP BY clause.
+pub(crate) struct Groups {
+    /// Distinct key expressions.
+    keys: Vec<(ColumnId, Scalar)>,
+    /// For each key of the clause, the item of the select list that it stands for.
+    items: Vec<Option<usize>>,
+    /// Items that repeat an earlier key but are keys of their own, with their columns.
+    twins: Vec<(usize, ColumnId)>,
+    /// Grouping sets, as positions in `keys`; `None` for a plain GROUP BY.
+    sets: Option<Vec<Vec<usize>>>,
+}
+
+impl Groups {
+    /// Whether a key reads a column.
+    pub fn reads(&self, id: ColumnId) -> bool {
+        let mut found = false;
+        self.keys.iter().for_each(|(_, key)| key.for_each_column(&mut |read| found |= read == id));
+        found
+    }
+
+    /// Whether an expression over the keys reads one that some grouping set omits.
+    fn reads_omitted_key(&self, scalar: &Scalar) -> bool {
+        let mut columns = Vec::new();
+        columns_read(scalar, false, &mut columns);
+        let mut read = columns.iter().filter_map(|(id, _)| self.keys.iter().position(|(key, _)| key == id));
+        read.any(|key| self.sets.iter().flatten().any(|set| !set.contains(&key)))
+    }
+}
+
+/// More than this many grouping sets are refused, as in Postgres.
+const MAX_GROUPING_SETS: usize = 4_096;
+
+impl Binder<'_> {
+    pub(crate) fn group_by(&mut self, select: &Select, items: &mut [Item], scope: &Scope<'_>) -> Result<Groups> {
+        let mut groups = Groups { keys: Vec::new(), items: Vec::new(), twins: Vec::new(), sets: None };
+        let mut sets: Vec<Vec<usize>> = vec![Vec::new()];
+        for entry in &select.group_by {
+            let alternatives = self.grouping_sets(entry, items, scope, &mut groups)?;
+            limit_sets(sets.len() * alternatives.len())?;
+            let joined = |set: Vec<usize>| alternatives.iter().map(move |more| [set.as_slice(), more].concat());
+            sets = sets.into_iter().flat_map(joined).collect();
+        }
+        let several = select.group_by.iter().any(|entry| !matches!(entry, Grouping::Expr(_) | Grouping::Empty));
+        if several {
+            for set in &mut sets {
+                set.sort_unstable();
+                set.dedup();
+            }
+            if select.group_distinct {
+                let mut seen = hashbrown::HashSet::new();
+                sets.retain(|set| seen.insert(set.clone()));
+            }
+            groups.sets = Some(sets);
+        }
+        for (item, id) in &groups.twins {
+            if several || items[*item].scalar.is_volatile() {
+                items[*item].scalar = self.columns.scalar(*id);
+            }
+        }
+        Ok(groups)
+    }
+
+    /// The grouping sets that an entry of GROUP BY stands for.
+    fn grouping_sets(
+        &mut self,
+        entry: &Grouping,
+        items: &[Item],
+        scope: &Scope<'_>,
+        groups: &mut Groups,
+    ) -> Result<Vec<Vec<usize>>> {
+        alluvium_base::supervision::descend()?;
+        let mut key_sets = |parts: &[Expr]| -> Result<Vec<Vec<usize>>> {
+            parts.iter().map(|part| self.key_set(part, items, scope, groups)).collect()
+        };
+        Ok(match entry {
+            Grouping::Empty => vec![Vec::new()],
+            Grouping::Expr(expr) => key_sets(std::slice::from_ref(expr))?,
+            Grouping::Rollup(parts) => {
+                limit_sets(parts.len() + 1)?;
+                let parts = key_sets(parts)?;
+                (0..=parts.len()).rev().map(|length| parts[..length].concat()).collect()
+            }
+            Grouping::Cube(parts) if parts.len() > 12 => {
+                return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, "CUBE is limited to 12 elements"));
+            }
+            Grouping::Cube(parts) => {
+                let parts = key_sets(parts)?;
+                let subset = |mask: usize| {
+                    let chosen = parts.iter().enumerate().filter(|(at, _)| mask & (1 << at) == 0);
+                    chosen.flat_map(|(_, part)| part.iter().copied()).collect()
+                };
+                (0..1usize << parts.len()).map(subset).collect()
+            }
+            Grouping::Sets(entries) => {
+                let mut sets = Vec::new();
+                for entry in entries {
+                    sets.extend(self.grouping_sets(entry, items, scope, groups)?);
+                    limit_sets(sets.len())?;
+                }
+                sets
+            }
+        })
+    }
+
+    /// The keys of `a` or of `(a, b)`.
+    fn key_set(&mut self, expr: &Expr, items: &[Item], scope: &Scope<'_>, groups: &mut Groups) -> Result<Vec<usize>> {
+        let exprs = match &expr.kind {
+            ExprKind::Row { fields, explicit: false } => fields,
+            _ => std::slice::from_ref(expr),
+        };
+        exprs.iter().map(|expr| self.group_key(expr, items, scope, groups)).collect()
+    }
+
+    /// One key: an output position, a column of FROM, an output name, else an expression.
+    fn group_key(&mut self, expr: &Expr, items: &[Item], scope: &Scope<'_>, groups: &mut Groups) -> Result<usize> {
+        let place = |binder: &Self, error| binder.place(error, expr.start());
+        let position = order::output_position(expr, items.len(), "GROUP BY").map_err(|error| place(self, error))?;
+        let by_name = || -> Result<Option<usize>> {
+            let Some(name) = expr.as_name().map(|ident| &ident.name) else { return Ok(None) };
+            if scope.namespace.column(name)?.is_some() {
+                return Ok(None);
+            }
+            Ok(items.iter().position(|item| item.name == *name))
+        };
+        let position = match position {
+            Some(position) => Some(position),
+            None => by_name().map_err(|error| place(self, error))?,
+        };
+        let scalar = match position {
+            Some(position) => {
+                self.record_output(expr, position);
+                let scalar = items[position].scalar.clone();
+                let windows = scope.level.windows.borrow();
+                if scalar.any(&|s| matches!(s, Scalar::Column { id, .. } if windows.iter().any(|(w, _)| w == id))) {
+                    let error =
+                        SqlError::new(SqlState::WINDOWING_ERROR, "window functions are not allowed in GROUP BY");
+                    return Err(place(self, error));
+                }
+                let aggregates = scope.level.aggregates.borrow();
+                if scalar.any(&|s| matches!(s, Scalar::Column { id, .. } if aggregates.iter().any(|(a, _)| a == id))) {
+                    let error =
+                        SqlError::new(SqlState::GROUPING_ERROR, "aggregate functions are not allowed in GROUP BY");
+                    return Err(place(self, error));
+                }
+                let windows = scope.level.windows.borrow();
+                if scalar.any(&|s| matches!(s, Scalar::Column { id, .. } if windows.iter().any(|(w, _)| w == id))) {
+                    let message = "window functions are not allowed in GROUP BY";
+                    return Err(place(self, SqlError::new(SqlState::WINDOWING_ERROR, message)));
+                }
+                scalar
+            }
+            None => self.expr(expr, &scope.in_clause(Clause::GroupBy))?,
+        };
+        let scalar = self.settle(scalar)?;
+        order::require_equality(scalar.data_type(), &self.context.eval).map_err(|error| place(self, error))?;
+        // Two items with one expression are two keys: a grouping set may hold only one, and a volatile one has two values.
+        let item = position.or_else(|| items.iter().position(|item| item.scalar.same_key(&scalar)));
+        let alike: Vec<usize> = (0..groups.keys.len()).filter(|at| groups.keys[*at].1.same_key(&scalar)).collect();
+        if let Some(found) = alike.iter().find(|at| item.is_none() || groups.items[**at] == item) {
+            return Ok(*found);
+        }
+        let id = match &scalar {
+            Scalar::Column { id, .. } if alike.is_empty() && scope.namespace.owns(*id) => *id,
+            scalar => self.columns.add(scalar.data_type(), &super::output_names::output_name(expr)),
+        };
+        groups.twins.extend(item.filter(|_| !alike.is_empty()).map(|item| (item, id)));
+        groups.items.push(item);
+        groups.keys.push((id, scalar));
+        Ok(groups.keys.len() - 1)
+    }
+
+    /// Puts the aggregation over `rel` and makes `scalars` and window calls read its output.
+    #[allow(clippy::too_many_arguments)]
+    pub(crate) fn grouped(
+        &mut self,
+        rel: Rel,
+        groups: &mut Groups,
+        aggregates: Vec<(ColumnId, Aggregate)>,
+        groupings: Vec<(ColumnId, Vec<Scalar>)>,
+        mut scalars: Vec<&mut Scalar>,
+        windows: &mut [(ColumnId, WindowCall)],
+        namespace: &Namespace,
+        first_use: usize,
+    ) -> Result<Rel> {
+        // A column of an outer query is a key like any expression: the input does not have it.
+        let is_input = |key: &Scalar| matches!(key, Scalar::Column { id, .. } if namespace.owns(*id));
+        let computed: Vec<(ColumnId, Scalar)> = groups.keys.iter().filter(|(_, key)| !is_input(key)).cloned().collect();
+        let mut check = |binder: &mut Self, scalar: &mut Scalar| -> Result<()> {
+            if !computed.is_empty() {
+                replace_keys(scalar, &computed);
+            }
+            let mut columns = Vec::new();
+            columns_read(scalar, false, &mut columns);
+            for (id, in_subquery) in columns {
+                if namespace.owns(id) && !groups.keys.iter().any(|(key, _)| *key == id) {
+                    if groups.sets.is_none() && depends_on_key(id, namespace, &groups.keys) {
+                        binder.record_key_of(id);
+                        groups.keys.push((id, binder.columns.scalar(id)));
+                        continue;
+                    }
+                    return Err(binder.ungrouped(id, in_subquery, first_use));
+                }
+            }
+            Ok(())
+        };
+        for scalar in &mut scalars {
+            check(self, scalar)?;
+        }
+        for (_, call) in windows {
+            // The offsets of a frame are evaluated without a row, also if they equal a key of the groups.
+            let (mut frame, mut failed) = (call.frame.clone(), None);
+            let ungrouped = call.order_by.first().map(|order| order.expr.clone());
+            call.for_each_scalar_mut(&mut |scalar| {
+                if failed.is_none() {
+                    failed = check(self, scalar).err();
+                }
+            });
+            if let (Some(ungrouped), Some(grouped)) = (&ungrouped, call.order_by.first()) {
+                replace_range_key(&mut frame, ungrouped, &grouped.expr);
+            }
+            call.frame = frame;
+            if let Some(error) = failed {
+                return Err(error);
+            }
+        }
+        let mut direct: Vec<Scalar> = aggregates.iter().flat_map(|(_, call)| direct_args(call)).cloned().collect();
+        for arg in &mut direct {
+            let detail = "Direct arguments of an ordered-set aggregate must use only grouped columns.";
+            check(self, arg).map_err(|error| error.with_detail(detail))?;
+        }
+        // Direct arguments are computed from the input rows, in which a key outside the grouping set is not NULL.
+        if direct.iter().any(|arg| groups.reads_omitted_key(arg)) {
+            return Err(SqlError::unsupported("a percentile fraction that reads a key outside a grouping set"));
+        }
+        let mut resolved = Vec::with_capacity(groupings.len());
+        for (id, args) in groupings {
+            let mut positions = Vec::with_capacity(args.len());
+            for arg in &args {
+                let found = groups.keys.iter().position(|(_, key)| key.same_key(arg));
+                positions.push(found.ok_or_else(ungrouped_arguments)?);
+            }
+            resolved.push((id, positions));
+        }
+        if resolved.is_empty() {
+            return Ok(Rel::Aggregate {
+                input: Box::new(rel),
+                keys: std::mem::take(&mut groups.keys),
+                aggregates,
+                sets: groups.sets.take(),
+            });
+        }
+        Ok(self.with_grouping(rel, groups, aggregates, resolved))
+    }
+
+    /// GROUPING(…) is a constant within each grouping set: one aggregation for each, appended.
+    fn with_grouping(
+        &mut self,
+        rel: Rel,
+        groups: &mut Groups,
+        aggregates: Vec<(ColumnId, Aggregate)>,
+        groupings: Vec<(ColumnId, Vec<usize>)>,
+    ) -> Rel {
+        let mut keys = std::mem::take(&mut groups.keys);
+        let volatile = keys.iter_mut().filter(|(_, key)| key.is_volatile());
+        let rel =
+            rel.mapped(volatile.map(|(id, key)| (*id, std::mem::replace(key, self.columns.scalar(*id)))).collect());
+        let sets = groups.sets.take().unwrap_or_else(|| vec![(0..keys.len()).collect()]);
+        let mut columns: Vec<ColumnId> = keys.iter().map(|(id, _)| *id).collect();
+        columns.extend(aggregates.iter().map(|(id, _)| *id));
+        columns.extend(groupings.iter().map(|(id, _)| *id));
+        let (rel, cte) = match sets.len() > 1 && rel.is_volatile() {
+            true => self.materialized_input(rel, &keys, &aggregates),
+            false => (rel, None),
+        };
+        let mut whole: Option<(Rel, Vec<ColumnId>)> = None;
+        for set in sets {
+            let present: Vec<_> = set.iter().map(|at| keys[*at].clone()).collect();
+            let mut output = columns.clone();
+            let mut constants = Vec::new();
+            for (at, (id, key)) in keys.iter().enumerate() {
+                if !set.contains(&at) {
+                    let null = self.columns.add(key.data_type(), &self.columns.name(*id));
+                    constants.push((null, Scalar::null(key.data_type())));
+                    output[at] = null;
+                }
+            }
+            for (at, (_, args)) in groupings.iter().enumerate() {
+                let bits = args.iter().fold(0, |bits, arg| (bits << 1) | i32::from(!set.contains(arg)));
+                let id = self.columns.add(DataType::INT4, "grouping");
+                constants.push((id, Scalar::Literal { value: Datum::Int4(bits), data_type: DataType::INT4 }));
+                output[keys.len() + aggregates.len() + at] = id;
+            }
+            let one = Rel::Aggregate {
+                input: Box::new(rel.clone()),
+                keys: present,
+                aggregates: aggregates.clone(),
+                sets: None,
+            }
+            .mapped(constants);
+            whole = Some(match whole {
+                None => (one, output),
+                Some((left, left_columns)) => {
+                    let rel = Rel::SetOp {
+                        operation: SetOperation::Union,
+                        all: true,
+                        left: Box::new(left),
+                        left_columns,
+                        right: Box::new(one),
+                        right_columns: output,
+                        columns: columns.clone(),
+                    };
+                    (rel, columns.clone())
+                }
+            });
+        }
+        let (rel, output) = whole.expect("there is at least one grouping set");
+        // A single set leaves its output under other ids than those that are read above.
+        let renamed = output.iter().zip(&columns).filter(|(from, to)| from != to);
+        let renamed = renamed.map(|(from, to)| (*to, self.columns.scalar(*from))).collect();
+        match cte {
+            Some(cte) => Rel::With { ctes: vec![cte], input: Box::new(rel.mapped(renamed)) },
+            None => rel.mapped(renamed),
+        }
+    }
+
+    /// The input of several aggregations as a CTE and a reference to it, so that all of them read the same rows.
+    fn materialized_input(
+        &mut self,
+        query: Rel,
+        keys: &[(ColumnId, Scalar)],
+        aggregates: &[(ColumnId, Aggregate)],
+    ) -> (Rel, Option<Cte>) {
+        let (mut read, mut output) = (Vec::new(), Vec::new());
+        let mut note = |scalar: &Scalar| scalar.for_each_column(&mut |id| read.push(id));
+        keys.iter().for_each(|(_, key)| note(key));
+        aggregates.iter().for_each(|(_, aggregate)| aggregate.for_each_scalar(&mut note));
+        query.for_each_output(&mut |id| output.push(id));
+        output.retain(|id| read.contains(id));
+        let (id, name) = (self.next_cte, "grouped".to_owned());
+        self.next_cte += 1;
+        let reference = Rel::Cte { id, name: name.clone(), columns: output.clone() };
+        (reference, Some(Cte { id, name, query, output, recursive: None, materialized: true }))
+    }
+
+    fn ungrouped(&self, id: ColumnId, in_subquery: bool, first_use: usize) -> SqlError {
+        let name = self.columns.qualified_name(id);
+        let message = match in_subquery {
+            true => format!("subquery uses ungrouped column \"{name}\" from outer query"),
+            false => {
+                format!("column \"{name}\" must appear in the GROUP BY clause or be used in an aggregate function")
+            }
+        };
+        let error = SqlError::new(SqlState::GROUPING_ERROR, message);
+        match self.uses[first_use.min(self.uses.len())..].iter().find(|(column, _)| *column == id) {
+            Some((_, pos)) => self.place(error, *pos),
+            None => error,
+        }
+    }
+}
+
+/// 54001 for more grouping sets than are allowed.
+fn limit_sets(count: usize) -> Result<()> {
+    if count <= MAX_GROUPING_SETS {
+        return Ok(());
+    }
+    let message = format!("too many grouping sets present (maximum {MAX_GROUPING_SETS})");
+    Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, message))
+}
+
+/// The arguments before WITHIN GROUP, which have one value for each group.
+fn direct_args(call: &Aggregate) -> &[Scalar] {
+    match call.args.split_last() {
+        Some((_, direct)) if call.function.intrinsic() == Some(Intrinsic::OrderedSet) => direct,
+        _ => &[],
+    }
+}
+
+/// The columns that an expression reads, each with whether a subquery in it does.
+pub(crate) fn columns_read(scalar: &Scalar, in_subquery: bool, columns: &mut Vec<(ColumnId, bool)>) {
+    if let Scalar::Column { id, .. } = scalar {
+        columns.push((*id, in_subquery));
+    }
+    if let Scalar::Subquery(subquery) = scalar {
+        subquery.query.for_each_scalar_deep(&mut |inner| columns_read(inner, true, columns));
+    }
+    scalar.for_each_child(&mut |child| columns_read(child, in_subquery, columns));
+}
+
+/// Replaces what equals a key by the key's column, outermost first.
+fn replace_keys(scalar: &mut Scalar, keys: &[(ColumnId, Scalar)]) {
+    if let Some((id, key)) = keys.iter().find(|(_, key)| key.same_key(scalar)) {
+        *scalar = Scalar::Column { id: *id, data_type: key.data_type() };
+        return;
+    }
+    // The binder has folded NOT into such a test, and has merged nested conjunctions.
+    let column = |(id, _): &(ColumnId, Scalar)| Scalar::Column { id: *id, data_type: DataType::BOOL };
+    match scalar {
+        Scalar::IsNull { .. } | Scalar::InList { .. } | Scalar::Distinct { .. } => {
+            let opposite = crate::binder::expressions::constant::not(scalar.clone());
+            if let Some(key) = keys.iter().find(|(_, key)| key.same_key(&opposite)) {
+                *scalar = Scalar::Not(Box::new(column(key)));
+                return;
+            }
+        }
+        Scalar::And(terms) => {
+            for key in keys {
+                if let Scalar::And(parts) = &key.1
+                    && let Some(at) = terms
+                        .windows(parts.len())
+                        .position(|run| run.iter().zip(parts).all(|(term, part)| part.same_key(term)))
+                {
+                    terms.splice(at..at + parts.len(), [column(key)]);
+                }
+            }
+        }
+        _ => {}
+    }
+    scalar.for_each_child_mut(&mut |child| replace_keys(child, keys));
+    if let Scalar::Subquery(subquery) = scalar {
+        subquery.query.for_each_scalar_deep_mut(&mut |inner| replace_keys(inner, keys));
+    }
+}
+
+/// Replaces the ORDER BY expression in the key and the edges of a RANGE frame.
+fn replace_range_key(frame: &mut WindowFrame<Scalar>, from: &Scalar, to: &Scalar) {
+    /// The expression is the first operand, below casts and the operator of an edge.
+    fn replace_first(scalar: &mut Scalar, from: &Scalar, to: &Scalar) {
+        if scalar.same_key(from) {
+            *scalar = to.clone();
+            return;
+        }
+        let mut is_first = true;
+        scalar.for_each_child_mut(&mut |child| {
+            if std::mem::take(&mut is_first) {
+                replace_first(child, from, to);
+            }
+        });
+    }
+    let edges = [&mut frame.start, &mut frame.end].into_iter().filter_map(|bound| match bound {
+        FrameBound::Offset { edge, .. } => edge.as_mut(),
+        _ => None,
+    });
+    edges.chain(&mut frame.key).for_each(|scalar| replace_first(scalar, from, to));
+}
+
+/// Whether a table's primary key is among the keys: then all its columns are determined.
+fn depends_on_key(id: ColumnId, namespace: &Namespace, keys: &[(ColumnId, Scalar)]) -> bool {
+    namespace.items.iter().any(|item| match &item.columns {
+        ItemColumns::Table(scan) if (scan.first..=scan.key()).contains(&id) => {
+            let is_grouped = |column: usize| keys.iter().any(|(key, _)| *key == scan.first + column);
+            let mut indexes = scan.table.indexes.iter().filter(|index| index.primary && index.is_key());
+            scan.table.primary_key.as_ref().is_some_and(|key| key.columns.iter().copied().all(is_grouped))
+                || indexes.any(|index| index.columns.iter().all(|key| is_grouped(key.column)))
+        }
+        _ => false,
+    })
+}
+
+/// 42803 of GROUPING over something that is no key.
+pub(crate) fn ungrouped_arguments() -> SqlError {
+    let message = "arguments to GROUPING must be grouping expressions of the associated query level";
+    SqlError::new(SqlState::GROUPING_ERROR, message)
+}

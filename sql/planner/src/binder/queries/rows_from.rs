@@ -1,0 +1,76 @@
+//! `ROWS FROM (f(…), g(…))` and `unnest(a, b)`: functions side by side, the first rows of all in the first row.
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_syntax::ast::FromFunctions;
+use alluvium_types::DataType;
+
+use crate::binder::Binder;
+use crate::binder::calls::overloads::Operator;
+use crate::binder::names::{Namespace, Scope};
+use crate::logical::rel::{Cte, Rel};
+use crate::logical::scalar::{Order, Scalar};
+use crate::plan::JoinKind;
+
+impl Binder<'_> {
+    fn materialized(&mut self, query: Rel) -> Rel {
+        let (id, name, mut output) = (self.next_cte, "function".to_owned(), Vec::new());
+        self.next_cte += 1;
+        query.for_each_output(&mut |column| output.push(column));
+        let input = Box::new(Rel::Cte { id, name: name.clone(), columns: output.clone() });
+        Rel::With { ctes: vec![Cte { id, name, query, output, recursive: None, materialized: true }], input }
+    }
+
+    /// A function in FROM, or several in `ROWS FROM`.
+    pub(crate) fn functions_in_from(
+        &mut self,
+        item: &FromFunctions,
+        lateral: Option<&Scope<'_>>,
+    ) -> Result<(Rel, Namespace)> {
+        let (calls, ordinality, alias) = (&item.functions, item.ordinality, item.alias.as_ref());
+        let refused = match (calls.as_slice(), item.definitions.as_slice()) {
+            ([(call, definitions)], []) => return self.function_in_from(call, definitions, ordinality, alias, lateral),
+            ([(call, inner)], outer) if inner.is_empty() => {
+                return self.function_in_from(call, outer, ordinality, alias, lateral);
+            }
+            ([_], _) => Some("multiple column definition lists are not allowed for the same function"),
+            (_, [_, ..]) => Some("ROWS FROM() with multiple functions cannot have a column definition list"),
+            _ => None,
+        };
+        if let Some(message) = refused {
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+        }
+        let mut columns = Vec::new();
+        let mut joined: Option<(Rel, Scalar)> = None;
+        for (call, definitions) in calls {
+            let (rel, names) = self.function_in_from(call, definitions, true, None, lateral)?;
+            // A function without SETOF is an expression, which would be evaluated again for each row that another one reads.
+            let rel =
+                if rel.is_volatile() && !matches!(rel, Rel::Function { .. }) { self.materialized(rel) } else { rel };
+            let mut own = names.visible();
+            let (_, number) = own.pop().expect("the row's number is the last column");
+            columns.extend(own);
+            joined = Some(match joined {
+                None => (rel, number),
+                Some((left, counted)) => {
+                    let on = vec![self.operator(Operator::builtin("="), counted.clone(), number.clone())?];
+                    let rel = Rel::Join { kind: JoinKind::Full, left: Box::new(left), right: Box::new(rel), on };
+                    (rel, Scalar::Coalesce { args: vec![counted, number], data_type: DataType::INT8 })
+                }
+            });
+        }
+        let Some((rel, number)) = joined else {
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, "ROWS FROM takes at least one function"));
+        };
+        let keys = vec![Order { expr: number.clone(), descending: false, nulls_first: false }];
+        if ordinality {
+            columns.push(("ordinality".to_owned(), number));
+        }
+        let visible = match (alias, calls.first()) {
+            (Some(alias), _) => alias.name.name.clone(),
+            (None, Some((call, _))) => super::output_names::output_name(call),
+            (None, None) => String::new(),
+        };
+        let rel = Rel::Sort { input: Box::new(rel), keys };
+        Ok((rel, self.listed(visible, None, columns, alias)?))
+    }
+}

@@ -1,0 +1,278 @@
+//! WITH: common table expressions.
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_syntax::ast::{self, Dml, FromItem, QueryBody, SetOperator};
+use alluvium_syntax::{Visitor, Walk};
+use alluvium_types::DataType;
+
+use super::recursion;
+use super::search_cycle::Traversal;
+use crate::binder::names::Scope;
+use crate::binder::{Binder, Query};
+use crate::logical::rel::{Cte, Rel};
+use crate::logical::scalar::{ColumnId, Scalar};
+
+/// A relation with its columns' names.
+type Named = (Rel, Vec<(String, Scalar)>);
+
+/// A CTE in scope.
+pub(crate) struct CteEntry {
+    name: String,
+    id: usize,
+    columns: Vec<(String, DataType)>,
+    /// The columns of its query.
+    output: Vec<ColumnId>,
+    /// Its recursive term is being bound: a reference reads the working table.
+    working: bool,
+    /// The columns that SEARCH and CYCLE add to the working table.
+    traversal: Option<Traversal>,
+}
+
+impl Binder<'_> {
+    /// Binds a statement with the CTEs of its WITH in scope.
+    pub(crate) fn with_ctes(
+        &mut self,
+        with: &Option<ast::With>,
+        parent: Option<&Scope<'_>>,
+        body: impl FnOnce(&mut Self) -> Result<Query>,
+    ) -> Result<Query> {
+        alluvium_base::supervision::descend()?;
+        let is_top_level = std::mem::take(&mut self.at_top_level);
+        let Some(with) = with else { return body(self) };
+        let outer = self.ctes.len();
+        let ctes = self.with(with, is_top_level, parent)?;
+        let bound = body(self);
+        self.ctes.truncate(outer);
+        bound.map(|Query { rel, output }| Query { rel: Rel::With { ctes, input: Box::new(rel) }, output })
+    }
+
+    /// Binds the CTEs of a WITH and brings them into scope.
+    fn with(&mut self, with: &ast::With, is_top_level: bool, parent: Option<&Scope<'_>>) -> Result<Vec<Cte>> {
+        let mut ctes = Vec::with_capacity(with.ctes.len());
+        for cte in &with.ctes {
+            let name = cte.name.name.clone();
+            if ctes.iter().any(|present: &Cte| present.name == name) {
+                let error = SqlError::new(
+                    SqlState::DUPLICATE_ALIAS,
+                    format!("WITH query name \"{name}\" specified more than once"),
+                );
+                return Err(self.place(error, cte.name.pos));
+            }
+            let refused = match cte.body {
+                Dml::Query(_) => None,
+                _ => (!is_top_level)
+                    .then_some("WITH clause containing a data-modifying statement must be at the top level"),
+            };
+            if let Some(message) = refused {
+                return Err(self.place(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message), cte.name.pos));
+            }
+            let id = self.next_cte;
+            self.next_cte += 1;
+            let recursive = with.recursive && mentions(&cte.body, &name)?;
+            if !recursive && (cte.search.is_some() || cte.cycle.is_some()) {
+                let error = SqlError::new(SqlState::SYNTAX_ERROR, "WITH query is not recursive");
+                return Err(self.place(error, cte.name.pos));
+            }
+            let bound = if recursive {
+                self.recursive(cte, id, &name, parent)?
+            } else {
+                let query = self.dml(&cte.body, parent)?;
+                let query = self.with_own_columns(query);
+                let columns = self.cte_columns(cte, &query)?;
+                let output: Vec<ColumnId> = query.output.iter().map(|output| output.id).collect();
+                self.ctes.push(CteEntry {
+                    name: name.clone(),
+                    id,
+                    columns,
+                    output: output.clone(),
+                    working: false,
+                    traversal: None,
+                });
+                let materialized = cte.materialized == Some(true);
+                Cte { id, name, query: query.rel, output, recursive: None, materialized }
+            };
+            ctes.push(bound);
+        }
+        Ok(ctes)
+    }
+
+    fn cte_columns(&self, cte: &ast::Cte, query: &Query) -> Result<Vec<(String, DataType)>> {
+        if cte.columns.len() > query.output.len() {
+            let error = SqlError::new(
+                SqlState::INVALID_COLUMN_REFERENCE,
+                format!(
+                    "WITH query \"{}\" has {} columns available but {} columns specified",
+                    cte.name.name.clone(),
+                    query.output.len(),
+                    cte.columns.len()
+                ),
+            );
+            return Err(self.place(error, cte.name.pos));
+        }
+        let mut columns: Vec<_> =
+            query.output.iter().map(|o| (o.name.clone(), self.columns.infos[o.id].data_type)).collect();
+        for (column, renamed) in columns.iter_mut().zip(&cte.columns) {
+            column.0 = renamed.name.clone();
+        }
+        Ok(columns)
+    }
+
+    fn recursive(&mut self, cte: &ast::Cte, id: usize, name: &str, parent: Option<&Scope<'_>>) -> Result<Cte> {
+        let not_recursive = || {
+            SqlError::new(
+                SqlState::INVALID_RECURSION,
+                format!(
+                    "recursive query \"{name}\" does not have the form non-recursive-term UNION [ALL] recursive-term"
+                ),
+            )
+        };
+        let Dml::Query(whole) = &cte.body else { return Err(not_recursive()) };
+        let QueryBody::SetOperation { op: SetOperator::Union, all, ref left, ref right } = whole.body else {
+            return Err(not_recursive());
+        };
+        if !whole.order_by.is_empty() || whole.limit.is_some() || whole.offset.is_some() {
+            return Err(SqlError::unsupported("ORDER BY or LIMIT in a recursive query"));
+        }
+        if !whole.locking.is_empty() {
+            return Err(SqlError::unsupported("FOR UPDATE or FOR SHARE in a recursive query"));
+        }
+        if mentions(left, name)? {
+            return Err(recursion::misplaced(name, "within its non-recursive term"));
+        }
+        if whole
+            .with
+            .iter()
+            .flat_map(|with| &with.ctes)
+            .try_fold(false, |any, cte| mentions(&cte.body, name).map(|found| any || found))?
+        {
+            return Err(recursion::misplaced(name, "within a subquery"));
+        }
+        let outer = self.ctes.len();
+        // Each term gets its own copy of a WITH at the head, which is the same only if its queries are not volatile.
+        let term_of = |binder: &mut Self, term: &ast::Query| {
+            let bound = binder.with_ctes(&whole.with, parent, |binder| binder.query(term, parent, false))?;
+            match &bound.rel {
+                Rel::With { ctes, .. } if whole.with.is_some() && ctes.iter().any(|cte| cte.query.is_volatile()) => {
+                    Err(SqlError::unsupported("a volatile WITH query at the head of a recursive query"))
+                }
+                _ => Ok(bound),
+            }
+        };
+        if whole.with.is_some() && self.recorder.is_some() {
+            return Err(SqlError::unsupported("WITH at the head of a recursive query in a stored definition"));
+        }
+        let base = term_of(self, left)?;
+        let types: Vec<DataType> = base
+            .output
+            .iter()
+            .map(|output| match self.columns.infos[output.id].data_type {
+                unknown if unknown.is_unknown() => DataType::TEXT,
+                known => known,
+            })
+            .collect();
+        let columns = self.cte_columns(cte, &base)?;
+        let mut columns: Vec<_> = columns.into_iter().zip(&types).map(|((name, _), t)| (name, *t)).collect();
+        let (query, mut output) = self.convert_output(base, &types, "UNION")?;
+        let traversal = self.traversal(cte, right, &columns).map_err(|error| self.place(error, cte.name.pos))?;
+        let query = match &traversal {
+            Some(traversal) => self.begin_traversal(traversal, query, &mut output, &mut columns)?,
+            None => query,
+        };
+        self.ctes.push(CteEntry {
+            name: name.to_owned(),
+            id,
+            columns: columns.clone(),
+            output: output.clone(),
+            working: true,
+            traversal,
+        });
+        let term = term_of(self, right)?;
+        recursion::check_term(&term.rel, id, name)?;
+        if term.output.len() != types.len() {
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, "each UNION query must have the same number of columns"));
+        }
+        for (position, (column, base)) in term.output.iter().zip(&types).enumerate() {
+            let found = self.columns.infos[column.id].data_type;
+            if found.is_unknown() || crate::binder::calls::resolve::is_relabelling(found, *base) {
+                continue;
+            }
+            let overall = alluvium_types::functions::common_type(&[*base, found], "UNION", &self.context.eval)?;
+            if !overall.same_type(*base) {
+                return Err(SqlError::new(
+                    SqlState::DATATYPE_MISMATCH,
+                    format!(
+                        "recursive query \"{name}\" column {} has type {} in non-recursive term but type {} overall",
+                        position + 1,
+                        base.name(&self.context.eval),
+                        overall.name(&self.context.eval)
+                    ),
+                )
+                .with_hint("Cast the output of the non-recursive term to the correct type."));
+            }
+        }
+        let (mut term, mut term_output) = self.convert_output(term, &types, "UNION")?;
+        if let Some(traversal) = self.ctes[outer].traversal.take() {
+            term = self.continue_traversal(&traversal, term, &mut term_output)?;
+        }
+        self.ctes.truncate(outer);
+        self.ctes.push(CteEntry {
+            name: name.to_owned(),
+            id,
+            columns,
+            output: output.clone(),
+            working: false,
+            traversal: None,
+        });
+        if !all {
+            types.iter().copied().try_for_each(|of| super::order::require_equality(of, &self.context.eval))?;
+        }
+        Ok(Cte {
+            id,
+            name: name.to_owned(),
+            query,
+            output,
+            recursive: Some((term, term_output, all)),
+            materialized: true,
+        })
+    }
+
+    /// Whether a FROM entry names the working table of a recursive query, outside any subquery.
+    pub(crate) fn names_working_table(&self, item: &FromItem) -> bool {
+        match item {
+            FromItem::Relation { relation: ast::RelationRef { name, .. }, .. } if name.schema().is_none() => {
+                self.ctes.iter().rfind(|entry| entry.name == name.name).is_some_and(|entry| entry.working)
+            }
+            FromItem::Join(join) => self.names_working_table(&join.right) || self.names_working_table(&join.left),
+            _ => false,
+        }
+    }
+
+    /// The CTE of a name, when one is in scope.
+    pub(crate) fn cte_reference(&mut self, name: &str) -> Result<Option<Named>> {
+        let Some(at) = self.ctes.iter().rposition(|entry| entry.name == name) else { return Ok(None) };
+        let entry = &self.ctes[at];
+        let (id, columns, output) = (entry.id, entry.columns.clone(), entry.output.clone());
+        let ids: Vec<ColumnId> = columns.iter().map(|(name, data_type)| self.columns.add(*data_type, name)).collect();
+        self.copy_rows(&output, &ids);
+        let mut named: Vec<_> =
+            columns.into_iter().zip(&ids).map(|((name, _), id)| (name, self.columns.scalar(*id))).collect();
+        if let Some(traversal) = &mut self.ctes[at].traversal {
+            traversal.read_working_table(&mut named);
+        }
+        Ok(Some((Rel::Cte { id, name: name.to_owned(), columns: ids }, named)))
+    }
+}
+
+/// Whether a query names a relation anywhere (an upper bound: aliases are not told apart).
+fn mentions(tree: &dyn Walk, name: &str) -> Result<bool> {
+    struct Relation<'a>(&'a str, bool);
+    impl Visitor for Relation<'_> {
+        fn relation(&mut self, relation: &ast::RelationRef) -> Result<()> {
+            self.1 |= relation.name.schema().is_none() && relation.name.name == self.0;
+            Ok(())
+        }
+    }
+    let mut relation = Relation(name, false);
+    tree.walk(&mut relation)?;
+    Ok(relation.1)
+}

@@ -1,0 +1,238 @@
+//! ON CONFLICT.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::relations::updatable::Write;
+use alluvium_catalog::{Index, Table};
+use alluvium_syntax::ast::{self, ConflictAction, ConflictKey, ConflictTarget, Expr};
+use alluvium_types::{BaseType, DataType, Datum};
+
+use super::write_target::WriteTarget;
+use crate::binder::names::{Clause, Item, Level, Namespace, Scope};
+use crate::binder::{Binder, bind_over_row};
+use crate::implies;
+use crate::logical::rel::{ArbiterChoice, OnConflict, Scan};
+use crate::logical::scalar::{ColumnId, Scalar};
+
+impl Binder<'_> {
+    pub(crate) fn on_conflict(
+        &mut self,
+        clause: &ast::OnConflict,
+        target: &WriteTarget,
+        (existing, row): (&Scan, &Namespace),
+        excluded_first: ColumnId,
+        parent: Option<&Scope<'_>>,
+    ) -> Result<OnConflict> {
+        let table = &target.table;
+        let excluded = Scan { table: table.clone(), first: excluded_first, alias: "excluded".into(), inherit: false };
+        let mut seen = self.seen(target, &excluded, "excluded", true)?;
+        self.record_target(clause.pos, &mut seen.item)?;
+        let opened = self.open_target(target, &seen, &excluded, &[]);
+        let mut choice = None;
+        let arbiter = match &clause.target {
+            None => None,
+            Some(wanted) => Some(self.arbiter(wanted, target, &mut choice)?),
+        };
+        let named = arbiter.iter().flatten();
+        if named.clone().any(|index| index.is_exclusion()) && !matches!(clause.action, ConflictAction::Nothing) {
+            let message = "ON CONFLICT DO UPDATE not supported with exclusion constraints";
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+        }
+        if named.chain(table.indexes.iter().filter(|_| arbiter.is_none())).any(|index| index.deferral.is_deferrable()) {
+            return Err(deferrable_arbiter());
+        }
+        // Whether there is a conflict tells something of the key's columns.
+        if let Some(arbiter) = &arbiter {
+            let key = table.primary_key.iter().flat_map(|key| key.columns.iter().copied());
+            let columns: Vec<usize> = match arbiter {
+                None => key.collect(),
+                Some(index) => {
+                    let others = choice.iter().flat_map(|choice| &choice.candidates).map(|(index, _)| index);
+                    let computed = others.chain([index]).flat_map(|index| index.definitions());
+                    let plain = index.columns.iter().filter(|key| key.expression().is_none()).map(|key| key.column);
+                    plain.chain(computed.flat_map(|definition| definition.columns())).collect()
+                }
+            };
+            columns.into_iter().for_each(|column| self.accesses.read_column(excluded_first + column));
+        }
+        let update = match &clause.action {
+            ConflictAction::Nothing => None,
+            ConflictAction::Update { assignments, filter } => {
+                if arbiter.is_none() {
+                    return Err(SqlError::new(
+                        SqlState::SYNTAX_ERROR,
+                        "ON CONFLICT DO UPDATE requires inference specification or constraint name",
+                    )
+                    .with_hint("For example, ON CONFLICT (column_name)."));
+                }
+                let mut namespace = row.clone();
+                namespace.items.push(Item { oid: None, ..seen.item });
+                let level = Level::default();
+                let scope = Scope { namespace: &namespace, parent, level: &level, clause: Clause::Update };
+                let assignments = self.assignments(assignments, target, existing, &scope)?;
+                let assigned: Vec<usize> = assignments.iter().map(|(position, _)| *position).collect();
+                self.write_columns(target, opened, Write::Update, &assigned);
+                let filter = match filter {
+                    Some(condition) => Some(self.condition(condition, &scope.in_clause(Clause::Where), "WHERE")?),
+                    None => None,
+                };
+                Some((assignments, filter))
+            }
+        };
+        self.needs_values |= choice.is_some();
+        Ok(OnConflict { arbiter, choice, update, updated: self.columns.add(DataType::BOOL, "updated") })
+    }
+
+    /// `xmax` of a row that INSERT returns: 0 for a new row, and the transaction's number for one that DO UPDATE has locked.
+    pub(crate) fn inserted_xmax(&mut self, conflict: Option<&OnConflict>) -> Result<Scalar> {
+        let zero = Scalar::Literal { value: Datum::Oid(0), data_type: DataType::XID };
+        let Some(conflict) = conflict.filter(|conflict| conflict.update.is_some()) else { return Ok(zero) };
+        let number = self.named("pg_current_xact_id", Vec::new())?;
+        let branches = vec![(self.columns.scalar(conflict.updated), self.named("xid", vec![number])?)];
+        Ok(Scalar::Case { branches, otherwise: Some(Box::new(zero)), data_type: DataType::XID })
+    }
+
+    /// The unique index that a conflict target means; `None` is the primary key. `choice` is set if parameters decide.
+    fn arbiter(
+        &mut self,
+        wanted: &ConflictTarget,
+        target: &WriteTarget,
+        choice: &mut Option<ArbiterChoice>,
+    ) -> Result<Option<Arc<Index>>> {
+        let table = target.table.newest();
+        match wanted {
+            ConflictTarget::Constraint(name) => {
+                let name = name.name.as_str();
+                if table.primary_key.as_ref().is_some_and(|key| key.name == name) {
+                    return Ok(None);
+                }
+                let index = table.indexes.iter().find(|index| index.constraint && index.name == name);
+                index.cloned().map(Some).ok_or_else(|| {
+                    SqlError::new(
+                        SqlState::UNDEFINED_OBJECT,
+                        format!("constraint \"{name}\" for table \"{}\" does not exist", table.name),
+                    )
+                })
+            }
+            ConflictTarget::Keys { keys, predicate } => {
+                let is_plain = |key: &&ConflictKey| key.collation.is_none() && key.class.is_none();
+                let names: Vec<_> = keys.iter().filter(is_plain).filter_map(|key| key.expr.as_name()).collect();
+                if names.len() < keys.len() || predicate.is_some() {
+                    return self.inferred(keys, predicate.as_ref(), table, choice);
+                }
+                let mut wanted = Vec::with_capacity(names.len());
+                for ident in names {
+                    let name = &ident.name;
+                    wanted.push(target.column(name).ok_or_else(|| {
+                        let error =
+                            SqlError::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"));
+                        self.place(error, ident.pos)
+                    })??);
+                }
+                wanted.sort_unstable();
+                wanted.dedup();
+                let matches = |columns: &mut dyn Iterator<Item = usize>| {
+                    let mut columns: Vec<usize> = columns.collect();
+                    columns.sort_unstable();
+                    columns == wanted
+                };
+                if table.primary_key.as_ref().is_some_and(|key| matches(&mut key.columns.iter().copied())) {
+                    return Ok(None);
+                }
+                let unique = table.indexes.iter().filter(|index| index.is_key());
+                let index = unique.into_iter().find(|index| matches(&mut index.columns.iter().map(|c| c.column)));
+                index.cloned().map(Some).ok_or_else(no_arbiter)
+            }
+        }
+    }
+
+    /// The unique index that has the described columns and expressions, in any order, and whose condition follows from the
+    /// described one.
+    fn inferred(
+        &mut self,
+        keys: &[ConflictKey],
+        predicate: Option<&Expr>,
+        table: &Table,
+        choice: &mut Option<ArbiterChoice>,
+    ) -> Result<Option<Arc<Index>>> {
+        let bind = |expr: &Expr| bind_over_row(expr, table, None, self.context);
+        let wanted: Vec<Scalar> = keys.iter().map(|key| bind(&key.expr)).collect::<Result<_>>()?;
+        let condition = predicate.map(|predicate| self.over_row_with_parameters(predicate, table)).transpose()?;
+        // All deterministic collations, and all operator classes that accept a key's type, agree on which values are equal.
+        let mut collated = Vec::new();
+        for (key, bound) in keys.iter().zip(&wanted) {
+            if let Some(name) = &key.collation {
+                collated.push((bound, self.context.catalog.collation_rules(self.collation_named(name)?)?));
+            }
+            if key.class.as_ref().is_some_and(|class| !class_accepts(&class.name, bound.data_type())) {
+                return Err(no_arbiter());
+            }
+        }
+        let matches = |keys: &[Scalar]| {
+            keys.iter().all(|key| wanted.iter().any(|wanted| wanted.same(key)))
+                && wanted.iter().all(|wanted| keys.iter().any(|key| key.same(wanted)))
+        };
+        let column = |at: usize| Scalar::Column { id: at, data_type: table.columns[at].data_type };
+        if let Some(key) = &table.primary_key
+            && collated.iter().all(|(_, rules)| rules.nondeterministic().is_none())
+            && matches(&key.columns.iter().map(|at| column(*at)).collect::<Vec<_>>())
+        {
+            return Ok(None);
+        }
+        let mut candidates = Vec::new();
+        for index in table.indexes.iter().filter(|index| index.unique && index.valid) {
+            let bound = crate::stored::BoundIndex::of(index, table, &self.context.eval)?;
+            let keys = index.columns.iter().map(|key| match key.expression() {
+                Some(number) => bound.expressions[number].clone(),
+                None => column(key.column),
+            });
+            let keys: Vec<Scalar> = keys.collect();
+            let compares_alike = |(at, key): (usize, &Scalar)| {
+                let own = index.collator(at).filter(|collator| !collator.is_deterministic());
+                collated.iter().all(|(bound, rules)| !bound.same(key) || rules.nondeterministic() == own)
+            };
+            if !matches(&keys) || !keys.iter().enumerate().all(compares_alike) {
+                continue;
+            }
+            match bound.predicate.as_ref().filter(|predicate| !implies(condition.as_slice(), predicate)) {
+                None => return Ok(Some(index.clone())),
+                Some(predicate) => candidates.push((index.clone(), predicate.clone())),
+            }
+        }
+        let condition = condition.filter(|found| found.any(&|part| matches!(part, Scalar::Parameter { .. })));
+        let (condition, (first, _)) = condition.zip(candidates.first().cloned()).ok_or_else(no_arbiter)?;
+        *choice = Some(ArbiterChoice { condition, candidates });
+        Ok(Some(first))
+    }
+}
+
+impl ArbiterChoice {
+    /// The arbiter, once the parameters of the condition have been replaced by their values.
+    pub(crate) fn decide(self) -> Result<Arc<Index>> {
+        let mut candidates = self.candidates.into_iter();
+        let chosen = candidates.find(|(_, predicate)| implies(std::slice::from_ref(&self.condition), predicate));
+        chosen.map(|(index, _)| index).ok_or_else(no_arbiter)
+    }
+}
+
+/// Whether a B-tree index on a value of this type can have the operator class.
+fn class_accepts(class: &str, data_type: DataType) -> bool {
+    match class.strip_suffix("_pattern_ops").or_else(|| class.strip_suffix("_ops")) {
+        Some("array") => data_type.array,
+        Some("enum") => data_type.is_enum(),
+        Some("text" | "varchar") => !data_type.array && matches!(data_type.base, BaseType::Text | BaseType::Varchar),
+        name => name == Some(&data_type.beneath().builtin_internal_name()),
+    }
+}
+
+fn no_arbiter() -> SqlError {
+    let message = "there is no unique or exclusion constraint matching the ON CONFLICT specification";
+    SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message)
+}
+
+/// 55000 for ON CONFLICT on a table or partition whose arbiter is deferrable.
+pub fn deferrable_arbiter() -> SqlError {
+    let message = "ON CONFLICT does not support deferrable unique constraints/exclusion constraints as arbiters";
+    SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+}

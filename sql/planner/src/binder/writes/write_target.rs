@@ -1,0 +1,328 @@
+//! The target relation of INSERT, UPDATE, DELETE and MERGE: a table, directly or through updatable views.
+//!
+//! A view can be written to when each of its rows is one row of one table: it selects from one relation, with nothing but
+//! conditions. The statement is bound over the table itself; the view gives names to its columns, conditions that rows must meet
+//! to be there for the statement, and with WITH CHECK OPTION conditions that new rows must meet.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::relations::updatable::{Layer, Write, descend, source};
+use alluvium_catalog::security::acl::Privileges;
+use alluvium_catalog::{Access, Oid, Privilege, Relation, Table};
+use alluvium_syntax::ast::{FromItem, RelationRef};
+
+use crate::binder::Binder;
+use crate::binder::names::{Clause, Item, ItemColumns, Level, Namespace, Scope};
+use crate::logical::rel::{Rel, Scan};
+use crate::logical::scalar::{ColumnId, Scalar};
+use crate::plan::RowCheck;
+
+/// A table that is written to, with the views that the statement sees it through.
+pub(crate) struct WriteTarget {
+    pub table: Arc<Table>,
+    /// As [`Scan::inherit`].
+    pub inherit: bool,
+    write: Write,
+    /// Outermost first.
+    layers: Vec<Layer>,
+}
+
+/// The rows of a target as the statement sees them.
+pub(crate) struct Seen {
+    pub item: Item,
+    /// Conditions of views, innermost first: rows that do not meet them are not there for the statement.
+    filters: Vec<ViewFilter>,
+    /// WITH CHECK OPTION.
+    pub checks: Vec<(RowCheck, Scalar)>,
+}
+
+/// The WHERE clause of a view that is written through.
+struct ViewFilter {
+    conditions: Vec<Scalar>,
+    security_barrier: bool,
+}
+
+impl Seen {
+    /// The rows of a scan that the views show.
+    pub fn rows(&self, scan: &Scan) -> Rel {
+        self.filters.iter().fold(Rel::Scan(scan.clone()), |rel, filter| {
+            let rel = rel.filtered(filter.conditions.clone());
+            if filter.security_barrier { Rel::Barrier { input: Box::new(rel) } } else { rel }
+        })
+    }
+
+    /// Adds the conditions of policies, which come before those of views. `rows` has what [`Seen::rows`] has returned.
+    pub fn restrict(&mut self, rows: &mut Rel, scan: &Scan, conditions: Vec<Scalar>) {
+        crate::binder::row_security::restrict(rows, scan.first, &conditions);
+        self.filters.insert(0, ViewFilter { conditions, security_barrier: true });
+    }
+
+    /// The test of a row that has changed concurrently: the views' conditions, then the statement's. They form a single
+    /// predicate, which the planner does not reorder, because the change may have hidden the row.
+    pub fn recheck(&self, own: &[Scalar]) -> Vec<Scalar> {
+        let all: Vec<Scalar> = self.filters.iter().flat_map(|filter| &filter.conditions).chain(own).cloned().collect();
+        if all.len() == own.len() { all } else { vec![Scalar::And(all)] }
+    }
+}
+
+impl WriteTarget {
+    /// The relation that the statement names: the table, or the outermost view.
+    fn oid(&self) -> Oid {
+        self.layers.first().map_or(self.table.oid, |layer| layer.view.oid)
+    }
+
+    /// The FROM entry for the table or one of the views. Only the table has system columns.
+    fn item(&self, alias: String, schema: Option<String>, columns: ItemColumns) -> Item {
+        let oid = matches!(columns, ItemColumns::Table(_)).then_some(self.table.oid);
+        Item::new(alias, schema, columns, oid)
+    }
+
+    /// The owner of the view that reads the table, if its rights count.
+    pub fn view_owner(&self) -> Option<Oid> {
+        self.layers.last().filter(|layer| !layer.view.has_option("security_invoker")).map(|layer| layer.view.owner)
+    }
+
+    pub fn name(&self) -> &str {
+        self.layers.first().map_or(&self.table.name, |layer| &layer.view.name)
+    }
+
+    pub fn schema(&self) -> Oid {
+        self.layers.first().map_or(self.table.schema, |layer| layer.view.schema)
+    }
+
+    /// The columns that the statement can name, in order, each with its position in the table.
+    pub fn columns(&self) -> Vec<(&str, Option<usize>)> {
+        match self.layers.first() {
+            None => self.table.live_columns().map(|(at, column)| (column.name.as_str(), Some(at))).collect(),
+            Some(Layer { view, columns, .. }) => {
+                view.columns.iter().map(|(name, _)| name.as_str()).zip(columns.iter().copied()).collect()
+            }
+        }
+    }
+
+    /// Position in the table of a column that is written; `None`: there is no such column.
+    pub fn column(&self, name: &str) -> Option<Result<usize>> {
+        if self.layers.is_empty() {
+            return self.table.column(name).map(Ok);
+        }
+        let columns = self.columns();
+        let (_, position) = columns.iter().find(|(column, _)| *column == name)?;
+        Some(position.ok_or_else(|| self.not_a_column(name)))
+    }
+
+    /// 0A000 for a column of a view that is computed.
+    pub fn not_a_column(&self, name: &str) -> SqlError {
+        let what = if self.write == Write::Insert { "insert into" } else { "update" };
+        let message = format!("cannot {what} column \"{name}\" of view \"{}\"", self.name());
+        SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+            .with_detail("View columns that are not columns of their base relation are not updatable.")
+    }
+
+    /// 42703
+    pub fn no_column(&self, name: &str) -> SqlError {
+        let message = format!("column \"{name}\" of relation \"{}\" does not exist", self.name());
+        SqlError::new(SqlState::UNDEFINED_COLUMN, message)
+    }
+
+    /// Positions of the table's columns in what the statement names.
+    fn visible(&self, layer: usize, positions: &[usize]) -> Vec<usize> {
+        match self.layers.get(layer) {
+            None => positions.to_vec(),
+            Some(Layer { columns, .. }) => {
+                let visible = |at: &usize| columns.iter().position(|column| *column == Some(*at));
+                positions.iter().filter_map(visible).collect()
+            }
+        }
+    }
+}
+
+impl Binder<'_> {
+    /// Finds what a statement writes to.
+    pub(crate) fn find_target(
+        &mut self,
+        RelationRef { name, only }: &RelationRef,
+        write: Write,
+    ) -> Result<WriteTarget> {
+        self.refuse_transition_target(name)?;
+        let schema = name.schema();
+        let found = self.context.catalog.require_relation(schema, &name.name, self.context.search_path);
+        let found = found.map_err(|error| self.place(error, name.pos))?;
+        if schema.is_some() {
+            self.accesses.look_into(found.schema());
+        }
+        if let (Relation::View(view), Write::Merge) = (&found, write) {
+            return Err(no_merge(&view.name, "views"));
+        }
+        let is_target = match &found {
+            Relation::Table(table) => table.materialized.is_none(),
+            other => matches!(other, Relation::View(_)),
+        };
+        if !is_target {
+            let error = wrong_target(&found, write);
+            return Err(if matches!(found, Relation::Table(_)) { error } else { self.place(error, name.pos) });
+        }
+        let (table, layers) = descend(&self.context.catalog, self.context.search_path, found, write)?;
+        layers.iter().for_each(|layer| self.depends_on(layer.view.oid));
+        self.lock_table(table.oid, alluvium_base::store::TableLockMode::RowExclusive);
+        self.writes = true;
+        let is_only = |from: &FromItem| matches!(from, FromItem::Relation { relation, .. } if relation.only);
+        let only = layers.last().map_or(*only, |layer| layer.select.from.iter().any(is_only));
+        let inherit = !only && self.context.catalog.is_parent(&table);
+        Ok(WriteTarget { table, inherit, write, layers })
+    }
+
+    /// The rows of a scan of the target's table as the statement sees them, under this alias.
+    pub(crate) fn seen(&mut self, target: &WriteTarget, scan: &Scan, alias: &str, aliased: bool) -> Result<Seen> {
+        let schema = if aliased { None } else { self.schema_of(target.schema()) };
+        let mut columns = ItemColumns::Table(scan.clone());
+        let mut conditions: Vec<Vec<Scalar>> = Vec::new();
+        for layer in target.layers.iter().rev() {
+            let caller = self.accesses.enter_view(&layer.view);
+            self.accesses.open(layer.below, ids(&columns, scan), &[]);
+            let bound = self.in_definition(|binder| binder.seen_through(target, layer, columns));
+            self.accesses.leave_view(caller);
+            let (named, meets) = bound?;
+            columns = ItemColumns::Listed(Arc::from(named));
+            conditions.push(meets);
+        }
+        conditions.reverse();
+        let mut cascades = false;
+        let mut checks = Vec::new();
+        for (layer, conditions) in target.layers.iter().zip(&conditions) {
+            let option = layer.view.check_option();
+            if option.is_some() || cascades {
+                let name = RowCheck::View(layer.view.name.clone());
+                // NULL does not meet it.
+                let holds =
+                    |expr: &Scalar| Scalar::BooleanTest { expr: Box::new(expr.clone()), value: true, negated: false };
+                checks.extend(conditions.iter().rev().map(|condition| (name.clone(), holds(condition))));
+            }
+            cascades |= option == Some(true);
+        }
+        checks.reverse();
+        let item = target.item(alias.to_owned(), schema, columns);
+        let filters = target.layers.iter().zip(conditions).rev().map(|(layer, conditions)| ViewFilter {
+            conditions,
+            security_barrier: layer.view.has_option("security_barrier"),
+        });
+        Ok(Seen { item, filters: filters.collect(), checks })
+    }
+
+    /// The columns and conditions of one view over what it reads.
+    #[allow(clippy::type_complexity)]
+    fn seen_through(
+        &mut self,
+        target: &WriteTarget,
+        layer: &Layer,
+        below: ItemColumns,
+    ) -> Result<(Vec<(String, Scalar)>, Vec<Scalar>)> {
+        let (name, alias) = source(&layer.select)?;
+        let visible = match alias {
+            Some(alias) => alias.name.name.clone(),
+            None => name.name.clone(),
+        };
+        let schema = if alias.is_none() { name.schema().map(str::to_owned) } else { None };
+        let mut namespace = Namespace { items: vec![target.item(visible.clone(), schema, below)], merged: None };
+        if alias.is_some_and(|alias| !alias.columns.is_empty()) {
+            namespace = self.listed(visible, None, namespace.visible(), alias)?;
+        }
+        let level = Level::default();
+        let scope = Scope { namespace: &namespace, parent: None, level: &level, clause: Clause::Select };
+        let items = self.select_list(&layer.select.targets, &scope)?;
+        let reasons = [
+            (!level.aggregates.borrow().is_empty(), "Views that return aggregate functions"),
+            (!level.windows.borrow().is_empty(), "Views that return window functions"),
+            (!level.sets.borrow().is_empty(), "Views that return set-returning functions"),
+        ];
+        if let Some((_, what)) = reasons.into_iter().find(|(applies, _)| *applies) {
+            let reason = format!("{what} are not automatically updatable.");
+            return Err(target.write.not_updatable(&layer.view.name, &reason));
+        }
+        if target.write != Write::Delete && layer.columns.iter().all(Option::is_none) {
+            let reason = "Views that have no updatable columns are not automatically updatable.";
+            return Err(target.write.not_updatable(&layer.view.name, reason));
+        }
+        let names = layer.view.columns.iter().map(|(name, _)| name.clone());
+        let mut columns = Vec::with_capacity(items.len());
+        for (name, item) in names.zip(items) {
+            columns.push((name, self.settle(item.scalar)?));
+        }
+        let conditions = match &layer.select.filter {
+            Some(condition) => self.conjuncts(condition, &scope.in_clause(Clause::Where), "WHERE")?,
+            None => Vec::new(),
+        };
+        Ok((columns, conditions))
+    }
+
+    /// Notes that the statement writes to the target, whose rows are `seen`; answers what later calls name it by.
+    pub(crate) fn open_target(
+        &mut self,
+        target: &WriteTarget,
+        seen: &Seen,
+        scan: &Scan,
+        write: &[Privilege],
+    ) -> ColumnId {
+        let ids = ids(&seen.item.columns, scan);
+        let first = ids.first().copied().unwrap_or_default();
+        self.accesses.open(target.oid(), ids, write);
+        first
+    }
+
+    /// Notes which columns of the table a statement gives values to, and what the owners of views must be allowed to do.
+    pub(crate) fn write_columns(&mut self, target: &WriteTarget, first: ColumnId, write: Write, positions: &[usize]) {
+        let named = target.visible(0, positions);
+        match write {
+            Write::Insert => self.accesses.insert(first, named.into_iter()),
+            Write::Update | Write::Merge => self.accesses.update(first, named.into_iter()),
+            Write::Delete => {}
+        }
+        for (at, layer) in target.layers.iter().enumerate() {
+            let written = target.visible(at + 1, positions);
+            let given = |to: Write| if write == to { written.clone() } else { Vec::new() };
+            self.accesses.add(Access::Relation {
+                relation: layer.below,
+                role: (!layer.view.has_option("security_invoker")).then_some(layer.view.owner),
+                privileges: Privileges::of(&[write.privilege()]),
+                read: Vec::new(),
+                inserted: given(Write::Insert),
+                updated: given(Write::Update),
+            });
+        }
+    }
+}
+
+/// Ids of the columns of a relation that is written to, by position. Behind them stand the key, and the columns that a view shows
+/// only as part of an expression: reading those takes the right to read the whole relation.
+fn ids(columns: &ItemColumns, scan: &Scan) -> Vec<ColumnId> {
+    let ItemColumns::Listed(listed) = columns else { return (scan.first..=scan.key()).collect() };
+    let id = |(_, scalar): &(String, Scalar)| match scalar {
+        Scalar::Column { id, .. } => *id,
+        _ => ColumnId::MAX,
+    };
+    let mut ids: Vec<ColumnId> = listed.iter().map(id).collect();
+    let mut others: Vec<ColumnId> = (scan.first..=scan.key()).collect();
+    listed.iter().for_each(|(_, scalar)| scalar.for_each_column(&mut |id| others.push(id)));
+    others.retain(|id| !ids.contains(id));
+    ids.extend(others);
+    ids
+}
+
+fn no_merge(name: &str, kind: &str) -> SqlError {
+    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, format!("cannot execute MERGE on relation \"{name}\""))
+        .with_detail(format!("This operation is not supported for {kind}."))
+}
+
+fn wrong_target(found: &Relation, write: Write) -> SqlError {
+    let name = found.name();
+    let (state, message) = match found {
+        Relation::System(_) => {
+            (SqlState::INSUFFICIENT_PRIVILEGE, format!("permission denied: \"{name}\" is a system catalog"))
+        }
+        Relation::Table(_) if write == Write::Merge => return no_merge(name, "materialized views"),
+        Relation::Sequence(_) => (SqlState::WRONG_OBJECT_TYPE, format!("cannot change sequence \"{name}\"")),
+        Relation::Index(_) => (SqlState::WRONG_OBJECT_TYPE, format!("\"{name}\" is an index")),
+        other => (SqlState::WRONG_OBJECT_TYPE, format!("cannot change {} \"{name}\"", other.kind_name())),
+    };
+    SqlError::new(state, message)
+}

@@ -1,0 +1,6 @@
+//! The logical plan: relational operators and scalar expressions, as the binder produces them.
+
+pub(crate) mod column_set;
+pub mod rel;
+pub(crate) mod same;
+pub mod scalar;

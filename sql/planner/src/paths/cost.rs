@@ -1,0 +1,47 @@
+//! Cost units, as Postgres names them: one is reading a page in sequence.
+//!
+//! Pages come from a cache and indexes are trees like tables are, so a lookup costs about as much as
+//! twenty rows of a scan, not four disk reads. A table that exceeds the cache adds the cost of its misses.
+
+/// Handling one row.
+pub(crate) const ROW: f64 = 0.01;
+/// Evaluating one operator or function.
+pub(crate) const OPERATOR: f64 = 0.0025;
+/// Reading a page of a scan.
+pub(crate) const PAGE: f64 = 1.0;
+/// Finding one key in a tree.
+pub(crate) const LOOKUP: f64 = 0.25;
+/// Fetching a page that is not in memory, as one of a batch of scattered pages.
+pub(crate) const RANDOM_MISS: f64 = 4.0;
+/// The same for a page of a scan, whose neighbours come with it.
+pub(crate) const SEQUENTIAL_MISS: f64 = 2.0;
+/// The greatest cost of a scan that may stand in for an index search: that of some hundred rows.
+pub(crate) const SMALL_SCAN: f64 = 5.0;
+/// Putting a row into a hash table.
+pub(crate) const HASH_BUILD: f64 = 0.02;
+/// Probing a hash table with a row.
+pub(crate) const HASH_PROBE: f64 = 0.01;
+/// Bytes of rows in a page, as filled on average.
+pub(crate) const PAGE_BYTES: f64 = 6_000.0;
+/// Rows of a table of which nothing is known.
+pub const UNKNOWN_ROWS: f64 = 1_000.0;
+/// Rows of a set-returning function.
+pub(crate) const FUNCTION_ROWS: f64 = 100.0;
+/// Distinct values of a column of which nothing is known.
+pub(crate) const UNKNOWN_DISTINCT: f64 = 200.0;
+/// Starting a columnar part: translating it, bringing its tables to the snapshot and waking its threads.
+pub(crate) const COLUMNAR_STARTUP: f64 = 200.0;
+/// How many times faster the columnar engine is assumed to run the same operators.
+const COLUMNAR_SPEEDUP: f64 = 20.0;
+
+/// Cost of a columnar part whose operators would cost `by_rows` in the row engine. Its result is buffered, then turned into `rows`.
+pub(crate) fn columnar(by_rows: f64, rows: f64) -> f64 {
+    COLUMNAR_STARTUP + by_rows / COLUMNAR_SPEEDUP + rows * 2.0 * ROW
+}
+
+/// Cost of sorting, first row included; `limit` rows of it are wanted.
+pub(crate) fn sort(rows: f64, limit: Option<f64>) -> f64 {
+    let rows = rows.max(2.0);
+    let kept = limit.unwrap_or(rows).clamp(2.0, rows);
+    rows * kept.log2() * OPERATOR * 2.0
+}

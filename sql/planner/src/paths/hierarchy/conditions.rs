@@ -1,0 +1,175 @@
+//! Reduction of a scan's predicates to conditions on a partition key.
+
+use alluvium_catalog::PartitionSet;
+use alluvium_types::functions::Comparison;
+use alluvium_types::{BaseType, DataType, Datum, SearchFit, keeps_order, search_fit};
+
+use crate::logical::column_set::ColumnSet;
+use crate::logical::rel::Scan;
+use crate::logical::scalar::Scalar;
+use crate::paths::search::is_search_value;
+use crate::plan::{KeyComparison, KeyCondition};
+
+/// The operands of the conditions of all levels of one scan.
+pub(super) struct Operands {
+    own: ColumnSet,
+    /// Each with whether its comparison depends on the time zone.
+    values: Vec<(Scalar, bool)>,
+    /// Those of `values` that are known now.
+    literals: Vec<Option<Datum>>,
+}
+
+/// The key of one level, over the columns of the scan.
+#[derive(Clone, Copy)]
+struct Key<'a> {
+    parts: &'a [Scalar],
+    set: &'a PartitionSet,
+}
+
+impl Key<'_> {
+    /// The column of the key that a scalar is, possibly under a cast that keeps its order.
+    fn column(&self, scalar: &Scalar) -> Option<usize> {
+        self.parts.iter().position(|part| part.same(scalar)).or_else(|| match scalar {
+            Scalar::Cast { expr, to, .. } if keeps_order(expr.data_type(), *to) => self.column(expr),
+            _ => None,
+        })
+    }
+
+    /// The column that a scalar is, if the operator compares it as the bounds are compared.
+    fn compared(&self, scalar: &Scalar, operator: Comparison) -> Option<usize> {
+        let (operand, by) = scalar.ordered_by();
+        let column = self.column(operand)?;
+        let is_equality = by.is_none() && matches!(operator, Comparison::Equal | Comparison::NotEqual);
+        let own = self.set.collator(column);
+        (own == by || is_equality && own.is_some_and(|own| own.is_deterministic())).then_some(column)
+    }
+}
+
+/// The comparison that is true where this one is false.
+fn negation(operator: Comparison) -> Comparison {
+    match operator {
+        Comparison::Equal => Comparison::NotEqual,
+        Comparison::NotEqual => Comparison::Equal,
+        Comparison::Less => Comparison::GreaterOrEqual,
+        Comparison::LessOrEqual => Comparison::Greater,
+        Comparison::Greater => Comparison::LessOrEqual,
+        Comparison::GreaterOrEqual => Comparison::Less,
+    }
+}
+
+impl Operands {
+    pub(super) fn new(scan: &Scan) -> Self {
+        Self { own: ColumnSet::output_of_scan(scan), values: Vec::new(), literals: Vec::new() }
+    }
+
+    pub(super) fn literals(&self) -> &[Option<Datum>] {
+        &self.literals
+    }
+
+    /// Whether an execution can exclude more partitions than planning.
+    pub(super) fn has_unknown(&self) -> bool {
+        self.literals.iter().any(Option::is_none)
+    }
+
+    pub(super) fn into_values(self) -> Vec<(Scalar, bool)> {
+        self.values
+    }
+
+    /// The restrictions that predicates place on a key.
+    pub(super) fn condition(&mut self, predicates: &[Scalar], parts: &[Scalar], set: &PartitionSet) -> KeyCondition {
+        KeyCondition::And(
+            predicates.iter().filter_map(|predicate| self.reduce(predicate, true, Key { parts, set })).collect(),
+        )
+    }
+
+    /// The restriction on the key where a predicate has the value `wanted`; `None`: nothing is known.
+    fn reduce(&mut self, predicate: &Scalar, wanted: bool, key: Key<'_>) -> Option<KeyCondition> {
+        let as_wanted = |operator: Comparison| if wanted { operator } else { negation(operator) };
+        if let Some(column) = key.parts.iter().position(|part| part.same(predicate)) {
+            return self.compare(column, Comparison::Equal, &Scalar::bool(wanted), key).map(KeyCondition::Compare);
+        }
+        match predicate {
+            Scalar::And(terms) | Scalar::Or(terms) => {
+                let terms = terms.iter().map(|term| self.reduce(term, wanted, key));
+                combine(terms, matches!(predicate, Scalar::And(_)) == wanted)
+            }
+            Scalar::Not(inner) => self.reduce(inner, !wanted, key),
+            Scalar::BooleanTest { expr, value, negated } if *negated != wanted => self.reduce(expr, *value, key),
+            Scalar::BooleanTest { expr, value, .. } => {
+                let column = key.column(expr)?;
+                Some(KeyCondition::Or(vec![
+                    self.reduce(expr, !value, key)?,
+                    KeyCondition::IsNull { column, negated: false },
+                ]))
+            }
+            Scalar::IsNull { expr, negated } if !expr.data_type().is_record() => {
+                Some(KeyCondition::IsNull { column: key.column(expr)?, negated: *negated == wanted })
+            }
+            Scalar::Call { function, args, .. } => {
+                let (operator, [left, right]) = (as_wanted(function.comparison()?), args.as_slice()) else {
+                    return None;
+                };
+                let forward =
+                    key.compared(left, operator).and_then(|column| self.compare(column, operator, right, key));
+                forward
+                    .or_else(|| self.compare(key.compared(right, operator)?, operator.commutator(), left, key))
+                    .map(KeyCondition::Compare)
+            }
+            Scalar::InList { expr, list, negated } => {
+                let (column, is_among) = (key.compared(expr, Comparison::Equal)?, *negated != wanted);
+                let operator = if is_among { Comparison::Equal } else { Comparison::NotEqual };
+                combine(
+                    list.iter().map(|value| self.compare(column, operator, value, key).map(KeyCondition::Compare)),
+                    !is_among,
+                )
+            }
+            Scalar::Quantified { expr, operator, array, all } => {
+                let (operator, element) = (as_wanted(operator.comparison()?), array.data_type().element()?);
+                let comparison = self.operand(key.compared(expr, operator)?, operator, (array, element), key)?;
+                Some(KeyCondition::Quantified { comparison, all: *all == wanted })
+            }
+            _ => None,
+        }
+    }
+
+    fn compare(&mut self, column: usize, operator: Comparison, value: &Scalar, key: Key<'_>) -> Option<KeyComparison> {
+        self.operand(column, operator, (value, value.data_type()), key)
+    }
+
+    /// Adds an operand with the type that the key is compared with.
+    fn operand(
+        &mut self,
+        column: usize,
+        operator: Comparison,
+        (value, data_type): (&Scalar, DataType),
+        key: Key<'_>,
+    ) -> Option<KeyComparison> {
+        let own_type = key.set.types()[column];
+        let is_sort_key = key.set.collator(column).is_some() && data_type.base == BaseType::Bytea;
+        let data_type = if is_sort_key { own_type } else { data_type };
+        let fit = search_fit(own_type, data_type)?;
+        let is_correlated =
+            |part: &Scalar| matches!(part, Scalar::Subquery(subquery) if !ColumnSet::free(&subquery.query).is_empty());
+        // As text, the blanks at the end of the operand count; in the order of the bounds they do not.
+        let is_padded = own_type.base == BaseType::Bpchar && !own_type.same_type(data_type);
+        if is_padded || !is_search_value(value, &self.own) || value.any(&is_correlated) {
+            return None;
+        }
+        let is_zoned = (own_type.base == BaseType::Timestamptz) != (data_type.base == BaseType::Timestamptz);
+        self.literals.push(match value {
+            Scalar::Literal { value, .. } if !is_zoned => Some(value.clone()),
+            _ => None,
+        });
+        self.values.push((value.clone(), is_zoned));
+        Some(KeyComparison { column, operator, operand: self.values.len() - 1, is_loose: fit == SearchFit::Loose })
+    }
+}
+
+/// All of some conditions, or any of them.
+fn combine(terms: impl Iterator<Item = Option<KeyCondition>>, all: bool) -> Option<KeyCondition> {
+    if all {
+        Some(KeyCondition::And(terms.flatten().collect()))
+    } else {
+        terms.collect::<Option<_>>().map(KeyCondition::Or)
+    }
+}

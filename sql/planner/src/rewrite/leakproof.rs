@@ -1,0 +1,83 @@
+//! Leakproof predicates: those that reveal nothing about a row except by their result. An error or a side effect would.
+//!
+//! Only these move below a [`Rel::Barrier`], where they may become index conditions. All others stay in an operator above the
+//! view's plan, so that neither engine evaluates them on a hidden row, whatever order it gives to the terms of a filter.
+
+use alluvium_types::functions::FunctionRef;
+use alluvium_types::{BaseType, keeps_order};
+
+use crate::logical::column_set::ColumnSet;
+use crate::logical::rel::Rel;
+use crate::logical::scalar::{Scalar, SubqueryKind};
+
+/// Whether a scalar is leakproof, given the [`leaky_columns`] of its input.
+pub(crate) fn is_leakproof(scalar: &Scalar, leaky: &ColumnSet) -> bool {
+    let mut leakproof = match scalar {
+        Scalar::Column { id, .. } => !leaky.contains(*id),
+        Scalar::Call { function, args, .. } => is_safe_call(function, args.iter()),
+        Scalar::Quantified { expr, operator, array, .. } => is_safe_call(operator, [&**expr, &**array].into_iter()),
+        // Conversions of dates and timestamps can overflow.
+        Scalar::Cast { expr, to, .. } => {
+            keeps_order(expr.data_type(), *to) && !matches!(to.base, BaseType::Timestamp | BaseType::Timestamptz)
+        }
+        // It learns nothing about a row. The operators of ANY and ALL would.
+        Scalar::Subquery(subquery) => {
+            !matches!(subquery.kind, SubqueryKind::Quantified { .. })
+                && ColumnSet::free(&subquery.query).is_empty()
+                && !scalar.is_volatile()
+        }
+        Scalar::And(_)
+        | Scalar::Or(_)
+        | Scalar::Not(_)
+        | Scalar::IsNull { .. }
+        | Scalar::BooleanTest { .. }
+        | Scalar::Distinct { .. }
+        | Scalar::Case { .. }
+        | Scalar::Coalesce { .. }
+        | Scalar::InList { .. } => true,
+        _ => false,
+    };
+    if !leakproof {
+        // It is given no value of the row.
+        return scalar.is_stable_constant();
+    }
+    scalar.for_each_child(&mut |child| leakproof = leakproof && is_leakproof(child, leaky));
+    leakproof
+}
+
+/// A leakproof call. Comparisons are, except where they convert a date to a timestamp, which can overflow.
+fn is_safe_call<'a>(function: &FunctionRef, mut operands: impl Iterator<Item = &'a Scalar>) -> bool {
+    function.is_leakproof()
+        && (function.comparison().is_none()
+            || function.args().iter().all(|arg| arg.base == BaseType::Date)
+            || operands.all(|operand| operand.data_type().base != BaseType::Date || operand.is_stable_constant()))
+}
+
+/// The columns of a tree that are computed by expressions that are not leakproof. A predicate that moves down takes the
+/// definitions of its columns along, and would evaluate them before the view's conditions.
+pub(crate) fn leaky_columns(rel: &Rel) -> ColumnSet {
+    let mut leaky = ColumnSet::default();
+    collect(rel, &mut leaky);
+    leaky
+}
+
+fn collect(rel: &Rel, leaky: &mut ColumnSet) {
+    rel.for_each_input(&mut |input| collect(input, leaky));
+    match rel {
+        Rel::Map { exprs, .. } | Rel::Aggregate { keys: exprs, .. } => {
+            for (id, expr) in exprs {
+                if !is_leakproof(expr, leaky) {
+                    leaky.insert(*id);
+                }
+            }
+        }
+        Rel::SetOp { columns, left_columns, right_columns, .. } => {
+            for ((id, left), right) in columns.iter().zip(left_columns).zip(right_columns) {
+                if leaky.contains(*left) || leaky.contains(*right) {
+                    leaky.insert(*id);
+                }
+            }
+        }
+        _ => {}
+    }
+}

@@ -1,0 +1,178 @@
+//! Predicate simplification: substitution, OR factoring, and the test for NULL rejection.
+
+use alluvium_types::collation::Collator;
+use alluvium_types::functions::{Comparison, FunctionRef};
+use alluvium_types::{DataType, Datum, keeps_order};
+
+use crate::binder::expressions::constant;
+use crate::logical::column_set::ColumnSet;
+use crate::logical::scalar::{ColumnId, Scalar};
+
+/// Replaces columns by what defines them.
+pub(crate) fn substitute(scalar: &mut Scalar, definitions: &[(ColumnId, Scalar)]) {
+    if definitions.is_empty() {
+        return;
+    }
+    scalar.rewrite(&mut |part| {
+        if let Scalar::Column { id, .. } = part
+            && let Some((_, definition)) = definitions.iter().find(|(column, _)| column == id)
+        {
+            *part = definition.clone();
+        }
+    });
+}
+
+/// Whether [`substitute`] keeps an expression small: repeated uses of definitions may add [`Scalar::MAX_COPIED_SIZE`] nodes.
+pub(crate) fn may_substitute(scalar: &Scalar, definitions: &[(ColumnId, Scalar)]) -> bool {
+    let (mut used, mut repeated_size) = (Vec::new(), 0);
+    scalar.for_each_column(&mut |id| {
+        if repeated_size <= Scalar::MAX_COPIED_SIZE
+            && let Some((_, definition)) = definitions.iter().find(|(column, _)| *column == id)
+        {
+            if used.contains(&id) { repeated_size += definition.size() - 1 } else { used.push(id) }
+        }
+    });
+    let replacements = definitions.iter().filter(|(id, _)| used.contains(id)).map(|(_, definition)| definition);
+    repeated_size <= Scalar::MAX_COPIED_SIZE && scalar.stays_shallow_with(replacements)
+}
+
+/// Flattens ANDs, and takes out of an OR what all its branches demand: `(a AND b) OR (a AND c)` is
+/// `a AND (b OR c)`. Without it a join condition inside each branch (TPC-H 19) is not seen.
+pub(crate) fn conjuncts(predicate: Scalar, into: &mut Vec<Scalar>) {
+    match predicate {
+        Scalar::And(terms) => terms.into_iter().for_each(|term| conjuncts(term, into)),
+        Scalar::Or(branches) => {
+            let mut branches: Vec<Vec<Scalar>> = branches
+                .into_iter()
+                .map(|branch| match branch {
+                    Scalar::And(terms) => terms,
+                    term => vec![term],
+                })
+                .collect();
+            let common: Vec<Scalar> = branches[0]
+                .iter()
+                .filter(|term| branches[1..].iter().all(|branch| branch.iter().any(|other| other.same(term))))
+                .cloned()
+                .collect();
+            if common.is_empty() {
+                into.push(Scalar::Or(branches.into_iter().map(constant::and).collect()));
+                return;
+            }
+            for branch in &mut branches {
+                branch.retain(|term| !common.iter().any(|shared| shared.same(term)));
+            }
+            into.extend(common);
+            match constant::or(branches.into_iter().map(constant::and).collect()) {
+                Scalar::Literal { value: Datum::Bool(true), .. } => {}
+                rest => into.push(rest),
+            }
+        }
+        Scalar::Literal { value: Datum::Bool(true), .. } => {}
+        other => into.push(other),
+    }
+}
+
+/// Single-relation predicates implied by an OR: `(a = 1 AND b = 2) OR (a = 3 AND b = 4)` implies `a = 1 OR a = 3`. The
+/// OR itself stays.
+pub(crate) fn implied_by_or(predicate: &Scalar, columns: &ColumnSet) -> Option<Scalar> {
+    let Scalar::Or(branches) = predicate else { return None };
+    let mut implied = Vec::with_capacity(branches.len());
+    for branch in branches {
+        let terms = match branch {
+            Scalar::And(terms) => terms.as_slice(),
+            term => std::slice::from_ref(term),
+        };
+        let own: Vec<Scalar> = terms
+            .iter()
+            .filter(|term| {
+                let used = ColumnSet::of(term);
+                !used.is_empty() && used.is_subset(columns) && !term.has_subquery() && !term.is_volatile()
+            })
+            .cloned()
+            .collect();
+        if own.is_empty() {
+            return None;
+        }
+        implied.push(constant::and(own));
+    }
+    Some(constant::or(implied))
+}
+
+/// Whether a predicate is not true when all these columns are NULL: then an outer join that fills them
+/// with NULL is an inner one.
+pub(crate) fn rejects_null(predicate: &Scalar, columns: &ColumnSet) -> bool {
+    match predicate {
+        Scalar::And(terms) => terms.iter().any(|term| rejects_null(term, columns)),
+        Scalar::Or(terms) => terms.iter().all(|term| rejects_null(term, columns)),
+        Scalar::Not(inner) => null_with(inner, columns),
+        Scalar::IsNull { expr, negated: true } => null_with(expr, columns),
+        Scalar::BooleanTest { expr, negated: false, .. } => null_with(expr, columns),
+        Scalar::Literal { value: Datum::Null | Datum::Bool(false), .. } => true,
+        // Never true, but false rather than NULL over an empty array: its negation rejects nothing.
+        Scalar::Quantified { expr, operator, all: false, .. } => operator.is_strict() && null_with(expr, columns),
+        other => null_with(other, columns),
+    }
+}
+
+/// Whether a scalar is NULL when all these columns are.
+fn null_with(scalar: &Scalar, columns: &ColumnSet) -> bool {
+    match scalar {
+        Scalar::Column { id, .. } => columns.contains(*id),
+        Scalar::Call { function, args, .. } => function.is_strict() && args.iter().any(|arg| null_with(arg, columns)),
+        Scalar::Cast { expr, .. } | Scalar::Not(expr) => null_with(expr, columns),
+        Scalar::InList { expr, .. } => null_with(expr, columns),
+        Scalar::Literal { value, .. } => value.is_null(),
+        Scalar::And(terms) | Scalar::Or(terms) => terms.iter().all(|term| null_with(term, columns)),
+        _ => false,
+    }
+}
+
+/// `left = right`, when the predicate is an equality.
+pub(crate) fn equality(predicate: &Scalar) -> Option<(&Scalar, &Scalar)> {
+    match predicate {
+        Scalar::Call { function, args, .. } if function.is_equality() => Some((&args[0], &args[1])),
+        _ => None,
+    }
+}
+
+/// The column that a scalar is, itself or cast such that its order stays: `id::bigint` for an integer column.
+pub(crate) fn column(scalar: &Scalar) -> Option<(ColumnId, DataType)> {
+    match scalar {
+        Scalar::Column { id, data_type } => Some((*id, *data_type)),
+        Scalar::Cast { expr, to, .. } => match expr.as_ref() {
+            Scalar::Column { id, data_type } if keeps_order(*data_type, *to) => Some((*id, *data_type)),
+            _ => None,
+        },
+        _ => None,
+    }
+}
+
+/// Operator, column, other side, with the column moved to the left. Where both sides are columns, both ways.
+pub(crate) fn comparisons(predicate: &Scalar) -> impl Iterator<Item = (Comparison, ColumnId, &Scalar)> {
+    let parts = match predicate {
+        Scalar::Call { function, args, .. } => searchable(function).map(|operator| (operator, args)),
+        _ => None,
+    };
+    parts.into_iter().flat_map(|(operator, args)| {
+        let left = column(&args[0]).map(|(id, _)| (operator, id, &args[1]));
+        let right = column(&args[1]).map(|(id, _)| (operator.commutator(), id, &args[0]));
+        left.into_iter().chain(right)
+    })
+}
+
+/// The comparison that a function is, if it selects a range of values.
+pub(crate) fn searchable(function: &FunctionRef) -> Option<Comparison> {
+    function.comparison().filter(|comparison| *comparison != Comparison::NotEqual)
+}
+
+/// Operator, operand, collator and other side of a comparison of sort keys, with the operand moved to the left.
+pub(crate) fn key_comparisons(predicate: &Scalar) -> impl Iterator<Item = (Comparison, &Scalar, &Collator, &Scalar)> {
+    let sides = match predicate {
+        Scalar::Call { function, args, .. } => searchable(function)
+            .map(|operator| [(operator, &args[0], &args[1]), (operator.commutator(), &args[1], &args[0])]),
+        _ => None,
+    };
+    sides.into_iter().flatten().filter_map(|(operator, own, other)| {
+        own.as_sort_key().map(|(operand, collator)| (operator, operand, collator, other))
+    })
+}

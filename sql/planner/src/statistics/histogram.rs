@@ -1,0 +1,64 @@
+//! Interpolation of a value within a histogram bucket.
+
+use alluvium_types::Datum;
+
+/// Bytes of a string that count behind what both bounds begin with.
+const BYTES: usize = 8;
+
+/// How much of the way from `low` to `high` a value between them is, 0 to 1. In the middle, where the type has no distances.
+pub(crate) fn part_of_bucket(low: &Datum, high: &Datum, value: &Datum) -> f64 {
+    let numbers = match (low, high, value) {
+        (Datum::Uuid(low), Datum::Uuid(high), Datum::Uuid(value)) => Some(of_bytes(&**low, &**high, &**value)),
+        (Datum::Bytea(low), Datum::Bytea(high), Datum::Bytea(value)) => Some(of_bytes(low, high, value)),
+        _ => match (low.as_str(), high.as_str(), value.as_str()) {
+            (Some(low), Some(high), Some(value)) => Some(of_bytes(low.as_bytes(), high.as_bytes(), value.as_bytes())),
+            _ => number(low).zip(number(high)).zip(number(value)).map(|((low, high), value)| [low, high, value]),
+        },
+    };
+    match numbers {
+        Some([low, high, value]) if high > low => ((value - low) / (high - low)).clamp(0.0, 1.0),
+        _ => 0.5,
+    }
+}
+
+fn number(value: &Datum) -> Option<f64> {
+    match value {
+        Datum::Date(days) => Some(f64::from(*days)),
+        Datum::Time(micros) | Datum::Timestamp(micros) | Datum::Timestamptz(micros) => Some(*micros as f64),
+        Datum::PgLsn(lsn) => Some(*lsn as f64),
+        value => value.as_f64(),
+    }
+}
+
+/// Strings as fractions in base 256, without the beginning that the bounds have in common.
+fn of_bytes(low: &[u8], high: &[u8], value: &[u8]) -> [f64; 3] {
+    let common = low.iter().zip(high).take_while(|(a, b)| a == b).count();
+    [low, high, value].map(|text| {
+        let text = text.get(common..).unwrap_or_default();
+        text.iter().take(BYTES).rev().fold(0.0, |fraction, byte| (fraction + f64::from(*byte)) / 256.0)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use alluvium_types::Datum;
+
+    use super::part_of_bucket;
+
+    #[test]
+    fn values_of_all_types_with_distances() {
+        let text = |text: &str| Datum::text(text);
+        let cases = [
+            (Datum::Int4(10), Datum::Int4(20), Datum::Int4(12), 0.2),
+            (Datum::Timestamptz(1_000_000), Datum::Timestamptz(5_000_000), Datum::Timestamptz(4_000_000), 0.75),
+            (Datum::Date(0), Datum::Date(10), Datum::Date(9), 0.9),
+            (text("code10"), text("code50"), text("code30"), 0.5),
+            (text("a"), text("a"), text("a"), 0.5),
+            (Datum::Bool(false), Datum::Bool(true), Datum::Bool(true), 0.5),
+        ];
+        for (low, high, value, expected) in cases {
+            let part = part_of_bucket(&low, &high, &value);
+            assert!((part - expected).abs() < 0.01, "{value:?} between {low:?} and {high:?}: {part}");
+        }
+    }
+}

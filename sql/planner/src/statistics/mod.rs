@@ -1,0 +1,7 @@
+//! Estimates of row counts and selectivities.
+
+pub(crate) mod correlation;
+pub(crate) mod derived;
+pub(crate) mod estimate;
+pub(crate) mod function_rows;
+pub(crate) mod histogram;

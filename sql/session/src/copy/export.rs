@@ -1,0 +1,96 @@
+//! COPY TO a file on the server, or to the object store.
+
+use std::fs::File;
+use std::io::{ErrorKind, Write};
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::WRITE_SERVER_FILES_OID;
+use alluvium_executor::engine::ExportFile;
+
+use super::to::CopyTo;
+use crate::Session;
+
+/// The prefix of names in the server's object store.
+pub(crate) const STORE_SCHEME: &str = "store://";
+/// Bytes that are written at a time.
+const BUFFER_BYTES: usize = 256 << 10;
+
+/// A COPY whose query has begun, and where its data goes.
+pub(crate) struct Export {
+    pub(crate) copy: CopyTo,
+    pub(crate) file: Box<dyn ExportFile>,
+}
+
+impl Export {
+    /// Writes all rows. Answers the command tag.
+    pub(crate) fn run(&mut self) -> Result<String> {
+        let mut buffer = Vec::new();
+        loop {
+            let tag = self.copy.give(&mut |bytes| {
+                buffer.extend_from_slice(bytes);
+                buffer.len() < BUFFER_BYTES
+            })?;
+            self.file.write(&buffer)?;
+            buffer.clear();
+            if let Some(tag) = tag {
+                return self.file.finish().map(|()| tag);
+            }
+        }
+    }
+}
+
+impl Session {
+    /// 42501 unless the role may write on the server.
+    pub(crate) fn require_export_privilege(&self) -> Result<()> {
+        if self.context.catalog()?.acts_as(self.context.role(), WRITE_SERVER_FILES_OID) {
+            return Ok(());
+        }
+        let message = "must be superuser or have privileges of the pg_write_server_files role to COPY to a file";
+        Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
+            .with_hint("COPY TO STDOUT and psql's \\copy need no such privilege."))
+    }
+
+    /// Creates or replaces what COPY TO names: an absolute path, or `store://` and the name of an object.
+    pub(crate) fn create_export(&mut self, name: &str) -> Result<Box<dyn ExportFile>> {
+        if let Some(name) = name.strip_prefix(STORE_SCHEME) {
+            let transaction = self.transaction()?.clone();
+            return self.engine_for("COPY to the object store")?.export(name, transaction.interrupt());
+        }
+        if !name.starts_with('/') {
+            let error = match name.contains("://") {
+                true => SqlError::unsupported("COPY to a URL outside the server's object store"),
+                false => SqlError::new(SqlState::INVALID_NAME, "relative path not allowed for COPY to file"),
+            };
+            return Err(error.with_hint("Give an absolute path, or store://name for the server's object store."));
+        }
+        let file = File::create(name);
+        Ok(Box::new(ServerFile(
+            file.map_err(|error| failed(&format!("could not open file \"{name}\" for writing"), &error))?,
+        )))
+    }
+}
+
+/// A file on the server.
+struct ServerFile(File);
+
+impl ExportFile for ServerFile {
+    fn write(&mut self, bytes: &[u8]) -> Result<()> {
+        self.0.write_all(bytes).map_err(|error| failed("could not write to COPY file", &error))
+    }
+
+    fn finish(&mut self) -> Result<()> {
+        // As in PostgreSQL, the file is not synced.
+        Ok(())
+    }
+}
+
+fn failed(what: &str, error: &std::io::Error) -> SqlError {
+    let state = match error.kind() {
+        ErrorKind::NotFound => SqlState::UNDEFINED_FILE,
+        ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem => SqlState::INSUFFICIENT_PRIVILEGE,
+        ErrorKind::IsADirectory | ErrorKind::NotADirectory => SqlState::WRONG_OBJECT_TYPE,
+        ErrorKind::StorageFull => SqlState::DISK_FULL,
+        _ => SqlState::IO_ERROR,
+    };
+    SqlError::new(state, format!("{what}: {error}"))
+}

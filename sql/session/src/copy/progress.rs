@@ -1,0 +1,49 @@
+//! The running COPY statements of all sessions: the source of `pg_stat_progress_copy`.
+
+use std::sync::{Arc, Weak};
+
+use alluvium_catalog::Oid;
+use alluvium_executor::copy::CopyProgress;
+use alluvium_syntax::ast::{CopyEndpoint, CopyStatement};
+use alluvium_types::functions::system::information::CopyEntry;
+use parking_lot::Mutex;
+
+use crate::Session;
+
+/// A statement is listed for as long as its counters exist.
+#[derive(Default)]
+pub(crate) struct RunningCopies(Mutex<Vec<(CopyEntry, Weak<CopyProgress>)>>);
+
+impl RunningCopies {
+    pub(crate) fn list(&self) -> Vec<CopyEntry> {
+        let current = |(entry, progress): &(CopyEntry, Weak<CopyProgress>)| {
+            let progress = progress.upgrade()?;
+            Some(CopyEntry {
+                bytes_processed: progress.bytes_processed.get(),
+                bytes_total: progress.bytes_total.get(),
+                rows_processed: progress.rows_processed.get(),
+                rows_excluded: progress.rows_excluded.get(),
+                ..entry.clone()
+            })
+        };
+        self.0.lock().iter().filter_map(current).collect()
+    }
+}
+
+impl Session {
+    /// Enters a statement in `pg_stat_progress_copy`. `table` is 0 for a query.
+    pub(crate) fn report_copy(&self, statement: &CopyStatement, table: Oid, progress: &Arc<CopyProgress>) {
+        let entry = CopyEntry {
+            process: self.context.interrupt.process(),
+            database: self.context.database,
+            role: self.context.session_role(),
+            table,
+            command: if statement.from { "COPY FROM" } else { "COPY TO" },
+            endpoint: if statement.endpoint == CopyEndpoint::Client { "PIPE" } else { "FILE" },
+            ..CopyEntry::default()
+        };
+        let mut running = self.context.server.copies.0.lock();
+        running.retain(|(_, progress)| progress.strong_count() > 0);
+        running.push((entry, Arc::downgrade(progress)));
+    }
+}

@@ -1,0 +1,149 @@
+//! A view of a server from outside any session, for the console: sessions, locks and the sizes of tables.
+//!
+//! It shows names and numbers, and never a value of a row: statements are given without their literals.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::interrupt::Wait;
+use alluvium_base::store::{Transaction, TransactionOptions};
+use alluvium_catalog::{Catalog, POSTGRES_DATABASE_OID, Table};
+use alluvium_storage::TreeId;
+
+use crate::transactions::advisory::lock_entry;
+use crate::{ActivityState, Server};
+
+/// A session that is running a statement.
+pub struct RunningStatement {
+    /// The session's database.
+    pub database: String,
+    /// The beginning of the statement, without literals.
+    pub text: String,
+    /// Its wait event; `None` while it computes.
+    pub wait: Option<Wait>,
+}
+
+/// A lock that is held or awaited.
+pub struct NamedLock {
+    /// Process number of the session.
+    pub process: u32,
+    /// `relation`, `tuple`, `object` or `advisory`.
+    pub kind: String,
+    /// Name of the relation, or the key of an advisory lock; empty for other objects.
+    pub object: String,
+    /// Its mode, as in `pg_locks`.
+    pub mode: String,
+    /// False while the session waits.
+    pub granted: bool,
+    /// The processes that it waits for.
+    pub blocked_by: Vec<u32>,
+}
+
+/// The size of a table, estimated from the upper levels of its trees.
+pub struct TableSize {
+    /// Name of its schema.
+    pub schema: String,
+    pub name: String,
+    /// Name of its owner.
+    pub owner: String,
+    /// Number of rows.
+    pub rows: u64,
+    /// Bytes of the rows and long values. The primary key is the table itself.
+    pub table_bytes: u64,
+    /// Bytes of the other indexes.
+    pub index_bytes: u64,
+}
+
+impl Server {
+    /// The statements that are running now. Cheap enough for sampling: reads neither the lock table nor a page.
+    pub fn running_statements(&self) -> Vec<RunningStatement> {
+        // Thousands of sessions may wait in the same statement.
+        let mut redacted = hashbrown::HashMap::new();
+        let running = self.activity.sessions().into_iter().filter_map(|session| {
+            let (query, wait) = {
+                let now = session.now.lock();
+                (now.state == ActivityState::Active).then(|| (now.query.clone(), session.interrupt.wait()))?
+            };
+            let text =
+                redacted.entry(query).or_insert_with_key(|query| alluvium_syntax::without_literals(query)).clone();
+            Some(RunningStatement { database: session.database.clone(), text, wait })
+        });
+        running.collect()
+    }
+
+    /// OID and name of each database that accepts connections. May wait for pages.
+    pub fn database_names(&self) -> Result<Vec<(u32, String)>> {
+        let catalog = self.catalogs.committed(POSTGRES_DATABASE_OID)?;
+        let open = catalog.databases().filter(|database| database.allow_connections);
+        Ok(open.map(|database| (database.oid, database.name.clone())).collect())
+    }
+
+    /// All locks. May wait for pages of the catalog.
+    pub fn named_locks(&self) -> Result<Vec<NamedLock>> {
+        let mut databases: Vec<u32> = self.activity.sessions().iter().map(|session| session.database_oid).collect();
+        databases.push(POSTGRES_DATABASE_OID);
+        databases.sort_unstable();
+        databases.dedup();
+        let catalogs = databases.iter().map(|oid| self.catalogs.committed(*oid)).collect::<Result<Vec<_>>>()?;
+        let named = self.store.locks().into_iter().map(|lock| {
+            let entry = lock_entry(&lock, &catalogs);
+            let catalog = catalogs.iter().find(|catalog| Some(catalog.database_oid()) == entry.database);
+            let object = match (catalog.zip(entry.relation), entry.object) {
+                (Some((catalog, oid)), _) => catalog.relation_name(oid, &[]).unwrap_or_default(),
+                (None, Some((high, low, _))) if entry.kind == "advisory" => {
+                    (u64::from(high) << 32 | u64::from(low)).cast_signed().to_string()
+                }
+                _ => String::new(),
+            };
+            let (process, granted, blocked_by) = (lock.process, lock.granted, lock.blocked_by);
+            NamedLock { process, kind: entry.kind, object, mode: entry.mode, granted, blocked_by }
+        });
+        Ok(named.collect())
+    }
+
+    /// The trees of all tables and indexes of all databases, with names such as `table postgres.public.orders`.
+    pub fn relation_trees(&self) -> Result<Vec<(TreeId, String)>> {
+        let mut trees = Vec::new();
+        for (oid, database) in self.database_names()? {
+            let catalog = self.catalogs.committed(oid)?;
+            for table in catalog.tables().filter(|table| !table.is_partitioned()) {
+                let schema = catalog.schema_name(table.schema).unwrap_or_default();
+                let name = |kind: &str, name: &str| format!("{kind} {database}.{schema}.{name}");
+                let own = std::iter::once(table.tree).chain(table.long_values);
+                trees.extend(own.map(|tree| (tree, name("table", &table.name))));
+                trees.extend(table.indexes.iter().map(|index| (index.tree(), name("index", &index.name))));
+            }
+        }
+        trees.push((self.catalogs.committed(POSTGRES_DATABASE_OID)?.counters(), "the sequences".to_owned()));
+        Ok(trees)
+    }
+
+    /// The permanent tables of a database that hold rows. Takes no locks, and reads a few pages of each tree. 3D000 for an unknown
+    /// database.
+    pub fn table_sizes(&self, database: &str) -> Result<Vec<TableSize>> {
+        let oid = self.catalogs.committed(POSTGRES_DATABASE_OID)?.database_by_name(database).map(|found| found.oid);
+        let unknown =
+            || SqlError::new(SqlState::INVALID_CATALOG_NAME, format!("database \"{database}\" does not exist"));
+        let catalog = self.catalogs.committed(oid.ok_or_else(unknown)?)?;
+        let options = TransactionOptions { read_only: true, ..TransactionOptions::default() };
+        let transaction = self.store.begin(options, Arc::default())?;
+        let tables = catalog.tables().filter(|table| !table.is_partitioned() && !catalog.is_temporary(table.schema));
+        let sizes = tables.map(|table| table_size(&catalog, table, &*transaction)).collect();
+        transaction.rollback();
+        sizes
+    }
+}
+
+fn table_size(catalog: &Catalog, table: &Table, transaction: &dyn Transaction) -> Result<TableSize> {
+    let bytes = |tree| -> Result<u64> {
+        Ok((transaction.estimated_pages(tree)?.unwrap_or(0.0) * alluvium_storage::page::PAGE_SIZE_BYTES as f64) as u64)
+    };
+    Ok(TableSize {
+        schema: catalog.schema_name(table.schema).unwrap_or_default().to_owned(),
+        name: table.name.clone(),
+        owner: catalog.role(table.owner).map_or_else(String::new, |role| role.name.clone()),
+        rows: transaction.estimated_rows(table.tree)?.unwrap_or(0.0) as u64,
+        table_bytes: bytes(table.tree)? + table.long_values.map_or(Ok(0), bytes)?,
+        index_bytes: table.indexes.iter().map(|index| bytes(index.tree())).sum::<Result<u64>>()?,
+    })
+}

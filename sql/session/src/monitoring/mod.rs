@@ -1,0 +1,7 @@
+//! Activity, statistics and logging of sessions, and signals between them.
+
+pub(crate) mod activity;
+pub(crate) mod inspection;
+pub(crate) mod signals;
+pub(crate) mod statement_log;
+pub(crate) mod statement_statistics;

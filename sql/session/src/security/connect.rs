@@ -1,0 +1,144 @@
+//! Session start: role, database, settings.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::interrupt::Interrupt;
+use alluvium_catalog::{POSTGRES_DATABASE_OID, Privilege, denied};
+use alluvium_settings::{Scope, SettingRole, Settings, assignment};
+use hashbrown::HashMap;
+use parking_lot::Mutex;
+
+use super::identity::set_role;
+use crate::monitoring::activity::TransactionCounts;
+use crate::{ActivityState, Now, Server, Session, SessionActivity, SessionContext, Severity};
+
+/// The startup parameters of an authenticated client.
+#[derive(Clone, Debug, Default)]
+pub struct ConnectionRequest {
+    /// Role.
+    pub user: String,
+    pub database: String,
+    /// Settings of the start-up packet, in order.
+    pub settings: Vec<(String, String)>,
+    /// `address:port` of the client.
+    pub client: String,
+    /// `address:port` of the server that the client has reached.
+    pub server: String,
+    /// Secret for cancel requests: random.
+    pub secret: u32,
+    /// Version of the protocol and cipher that encrypt the connection.
+    pub encryption: Option<(String, String)>,
+}
+
+impl Server {
+    /// The SCRAM verifier of a role that may log in and whose password has not expired; `None` for any other.
+    pub fn verifier(&self, user: &str) -> Result<Option<String>> {
+        let catalog = self.catalogs.committed(POSTGRES_DATABASE_OID)?;
+        let now_us = (self.clock)();
+        let role = catalog
+            .role_by_name(user)
+            .filter(|role| role.login && role.valid_until_us.is_none_or(|end_us| now_us <= end_us));
+        Ok(role.and_then(|role| role.password.clone()))
+    }
+
+    /// Begins a session for an authenticated client.
+    pub fn connect(self: &Arc<Self>, request: ConnectionRequest) -> Result<Session> {
+        let catalog = self.catalogs.committed(POSTGRES_DATABASE_OID)?;
+        let role = catalog.role_by_name(&request.user).ok_or_else(|| {
+            SqlError::new(
+                SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
+                format!("role \"{}\" does not exist", request.user),
+            )
+        })?;
+        if !role.login {
+            return Err(SqlError::new(
+                SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
+                format!("role \"{}\" is not permitted to log in", request.user),
+            ));
+        }
+        let database = catalog.database_by_name(&request.database).ok_or_else(|| {
+            SqlError::new(SqlState::INVALID_CATALOG_NAME, format!("database \"{}\" does not exist", request.database))
+        })?;
+        if !database.allow_connections {
+            let message = format!("database \"{}\" is not currently accepting connections", database.name);
+            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+        }
+
+        let own = self.catalogs.committed(database.oid)?;
+        if !own.has_database_privilege(role.oid, database, Privilege::Connect) {
+            return Err(denied("database", &database.name).with_detail("User does not have CONNECT privilege."));
+        }
+        let process = self.activity.next_process();
+        let interrupt = Arc::new(Interrupt::of_process(process));
+        let mut settings = Settings::default();
+        if self.store.is_standby() {
+            settings.overwrite("in_hot_standby", "on");
+            settings.overwrite("transaction_read_only", "on");
+        }
+        if database.locale != alluvium_catalog::Locale::default() {
+            settings.overwrite("lc_collate", &database.locale.collate);
+            settings.overwrite("lc_ctype", &database.locale.ctype);
+        }
+        let login_role = SettingRole { oid: role.oid, superuser: role.superuser };
+        set_role(&mut settings, &own, login_role, "session_authorization", &request.user, Scope::Startup)?;
+        let set = |settings: &mut Settings, name: &str, value: &str| {
+            if matches!(name.to_ascii_lowercase().as_str(), "role" | "session_authorization") {
+                set_role(settings, &own, login_role, name, value, Scope::Startup)
+            } else {
+                settings.set(name, value, Scope::Startup)
+            }
+        };
+        // Those of the server, the database, then the role: one that is not valid must not keep anyone out. What the client asks
+        // for comes last and wins.
+        let kept = self.defaults.iter().chain(&database.settings).chain(&role.settings);
+        let set_all = || kept.filter_map(|(name, value)| set(&mut settings, name, value).err()).collect();
+        let invalid: Vec<_> = alluvium_base::supervision::supervise(&interrupt, set_all);
+        for (name, value) in &request.settings {
+            assignment::require_privilege(name, role.superuser)?;
+            set(&mut settings, name, value)?;
+        }
+        settings.take_changed_reports();
+        let application_name = settings.show("application_name")?;
+
+        let now_us = (self.clock)();
+        let activity = Arc::new(SessionActivity {
+            process,
+            secret: request.secret,
+            user: request.user,
+            role_oid: role.oid,
+            database: request.database,
+            database_oid: database.oid,
+            client: request.client,
+            server: request.server,
+            encryption: request.encryption,
+            started_us: now_us,
+            interrupt,
+            now: Mutex::new(Now {
+                state: ActivityState::Idle,
+                query: Arc::from(""),
+                query_started_us: now_us,
+                transaction_started_us: None,
+                application_name: Arc::from(application_name),
+                transactions: TransactionCounts::default(),
+            }),
+        });
+        self.activity.enter(activity.clone(), role, database)?;
+        let context = Arc::new_cyclic(|own| {
+            SessionContext::new(self.clone(), settings, activity, login_role, database, own.clone())
+        });
+        context.settings_changed();
+        invalid.into_iter().for_each(|error| context.notify(Severity::Warning, error));
+        Ok(Session {
+            context,
+            block: Default::default(),
+            statements: HashMap::new(),
+            portals: Default::default(),
+            copy_in: None,
+            commit_lsn: None,
+            deferrable: None,
+            allowance: u32::MAX,
+            logged: None,
+        })
+    }
+}

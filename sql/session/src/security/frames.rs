@@ -1,0 +1,221 @@
+//! [`Frames`]: the stack of routines, triggers and security-restricted operations that are running in a session.
+//!
+//! The top frame decides the current role (and with it `$user` in the search path), the restriction in force, the trigger depth and
+//! the visible transition tables. None of these is stored anywhere else, so a rollback or a SET cannot change them.
+//!
+//! [`SessionContext::enter`] is the only way to push a frame, and the drop of its [`FrameGuard`] the only way to pop one. A frame
+//! therefore ends on a return, an error and a panic alike, and its changes to settings and cursors are undone at that moment.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use alluvium_catalog::{Catalog, Oid};
+use alluvium_settings::{SavedSetting, SettingRole, Settings};
+use parking_lot::Mutex;
+
+use crate::SessionContext;
+use crate::cursors::open_cursors::HiddenCursors;
+use crate::triggers::RunningTrigger;
+
+/// The role that a frame runs as.
+#[derive(Clone)]
+pub(crate) struct FrameRole {
+    pub role: SettingRole,
+    pub name: Arc<str>,
+}
+
+impl FrameRole {
+    pub fn of(oid: Oid, catalog: &Catalog) -> Self {
+        let name = catalog.role(oid).map_or("", |role| role.name.as_str());
+        Self { role: SettingRole { oid, superuser: catalog.is_superuser(oid) }, name: Arc::from(name) }
+    }
+}
+
+pub(crate) enum FrameKind {
+    /// A function or procedure, with its owner if it is SECURITY DEFINER.
+    Routine(Option<FrameRole>),
+    /// A trigger or a referential action.
+    Trigger(RunningTrigger),
+    /// Expressions of another role, run with that role's rights. Their changes to settings end with the frame.
+    Restricted {
+        /// The role that has defined the expressions.
+        owner: FrameRole,
+        /// Whether they must leave nothing behind that runs later. The triggers of a referential action may.
+        is_confined: bool,
+    },
+}
+
+/// The state that holds within a frame. Each frame begins with a copy of its caller's.
+#[derive(Clone, Default)]
+struct FrameState {
+    /// `None`: the role of the settings.
+    role: Option<FrameRole>,
+    in_definer: bool,
+    /// The position of the innermost restricted frame.
+    restriction: Option<usize>,
+    is_confined: bool,
+    trigger_depth: usize,
+    /// The position of the trigger whose transition tables can be named.
+    transition: Option<usize>,
+}
+
+struct Frame {
+    state: FrameState,
+    trigger: Option<RunningTrigger>,
+    /// The settings before a restricted operation first changed one.
+    settings_before: Option<Box<Settings>>,
+}
+
+/// See the module.
+#[derive(Default)]
+pub(crate) struct Frames {
+    stack: Mutex<Vec<Frame>>,
+    /// Whether the top frame has a role. Statements outside such frames take no lock to learn theirs.
+    has_role: AtomicBool,
+}
+
+impl Frames {
+    fn read<T: Default>(&self, read: impl FnOnce(&FrameState) -> T) -> T {
+        self.stack.lock().last().map(|frame| read(&frame.state)).unwrap_or_default()
+    }
+
+    /// The role that replaces the one of the settings.
+    #[inline]
+    pub fn role(&self) -> Option<FrameRole> {
+        if self.has_role.load(Ordering::Relaxed) { self.read(|state| state.role.clone()) } else { None }
+    }
+
+    /// Whether a SECURITY DEFINER routine is running.
+    pub fn in_definer(&self) -> bool {
+        self.read(|state| state.in_definer)
+    }
+
+    /// Whether a security-restricted operation is running.
+    pub fn is_restricted(&self) -> bool {
+        self.read(|state| state.restriction.is_some())
+    }
+
+    /// Whether a running security-restricted operation must leave nothing behind.
+    pub fn is_confined(&self) -> bool {
+        self.has_role.load(Ordering::Relaxed) && self.read(|state| state.is_confined)
+    }
+
+    /// The value of `pg_trigger_depth()`.
+    pub fn trigger_depth(&self) -> usize {
+        self.read(|state| state.trigger_depth)
+    }
+
+    /// Reads the trigger whose transition tables statements can name now.
+    pub fn with_transition<T>(&self, read: impl FnOnce(&RunningTrigger) -> T) -> Option<T> {
+        let stack = self.stack.lock();
+        stack[stack.last()?.state.transition?].trigger.as_ref().map(read)
+    }
+
+    /// Reads the running triggers, innermost first.
+    pub fn with_triggers<T>(&self, read: impl FnOnce(&mut dyn Iterator<Item = &RunningTrigger>) -> T) -> T {
+        read(&mut self.stack.lock().iter().rev().filter_map(|frame| frame.trigger.as_ref()))
+    }
+}
+
+/// Ends a frame when it is dropped.
+#[must_use = "the frame ends when the guard is dropped"]
+pub(crate) struct FrameGuard<'a> {
+    context: &'a SessionContext,
+    /// The position of the frame in the stack.
+    position: usize,
+    changes_role: bool,
+    changes_transition: bool,
+    /// The settings that SET clauses have replaced.
+    replaced: Vec<SavedSetting>,
+    /// The caller's cursors, during a confined operation.
+    cursors: Option<HiddenCursors>,
+}
+
+impl FrameGuard<'_> {
+    /// Has a setting restored when the frame ends.
+    pub fn restore_at_end(&mut self, setting: SavedSetting) {
+        self.replaced.push(setting);
+    }
+
+    /// Invalidates what has been derived from the state on the other side of the frame's boundary.
+    fn cross_boundary(&self) {
+        if self.changes_role {
+            self.context.settings.lock().note_change();
+        }
+        if self.changes_transition {
+            self.context.forget_environment();
+        }
+    }
+}
+
+impl Drop for FrameGuard<'_> {
+    fn drop(&mut self) {
+        let (context, frames) = (self.context, &self.context.frames);
+        let ended = {
+            let mut stack = frames.stack.lock();
+            let ended = stack.drain(self.position..).next();
+            frames.has_role.store(stack.last().is_some_and(|frame| frame.state.role.is_some()), Ordering::Relaxed);
+            ended
+        };
+        if let Some(cursors) = self.cursors.take() {
+            context.cursors.restore(cursors);
+        }
+        let before = ended.and_then(|frame| frame.settings_before);
+        if before.is_some() || !self.replaced.is_empty() {
+            let mut settings = context.settings.lock();
+            self.replaced.drain(..).rev().for_each(|setting| settings.restore_saved(setting));
+            before.into_iter().for_each(|before| settings.rollback_to(&before));
+            drop(settings);
+            context.settings_changed();
+        }
+        self.cross_boundary();
+    }
+}
+
+impl SessionContext {
+    /// Begins a frame, which lasts until the guard is dropped.
+    pub(crate) fn enter(&self, kind: FrameKind) -> FrameGuard<'_> {
+        let mut stack = self.frames.stack.lock();
+        let (position, caller) = (stack.len(), stack.last());
+        let mut state = caller.map(|frame| frame.state.clone()).unwrap_or_default();
+        let (outer_transition, mut trigger, mut hides_cursors) = (state.transition, None, false);
+        let role = match kind {
+            FrameKind::Routine(definer) => {
+                state.in_definer |= definer.is_some();
+                // Only the function of a trigger knows its transition tables, not the routines that it calls.
+                state.transition = state.transition.filter(|trigger| trigger + 1 == position);
+                definer
+            }
+            FrameKind::Trigger(running) => {
+                state.trigger_depth += 1;
+                state.transition = running.has_transition_tables().then_some(position);
+                trigger = Some(running);
+                None
+            }
+            FrameKind::Restricted { owner, is_confined } => {
+                state.restriction = Some(position);
+                state.is_confined |= is_confined;
+                hides_cursors = is_confined;
+                Some(owner)
+            }
+        };
+        let (changes_role, changes_transition) = (role.is_some(), state.transition != outer_transition);
+        state.role = role.or(state.role);
+        self.frames.has_role.store(state.role.is_some(), Ordering::Relaxed);
+        stack.push(Frame { state, trigger, settings_before: None });
+        drop(stack);
+        let cursors = hides_cursors.then(|| self.cursors.hide());
+        let guard =
+            FrameGuard { context: self, position, changes_role, changes_transition, replaced: Vec::new(), cursors };
+        guard.cross_boundary();
+        guard
+    }
+
+    /// Prepares a change of settings: a running restricted operation keeps a copy to return to.
+    pub(crate) fn before_changing_settings(&self) {
+        let mut stack = self.frames.stack.lock();
+        if let Some(restriction) = stack.last().and_then(|frame| frame.state.restriction) {
+            stack[restriction].settings_before.get_or_insert_with(|| Box::new(self.settings.lock().clone()));
+        }
+    }
+}

@@ -1,0 +1,6 @@
+//! Logins, and the role under which a statement runs.
+
+pub(crate) mod connect;
+pub(crate) mod first_password;
+pub(crate) mod frames;
+pub(crate) mod identity;

@@ -1,0 +1,286 @@
+//! Planning: the choice of a prepared statement's plan, and the locks of its tables.
+//!
+//! **Generic and custom plans**, as in PostgreSQL: a statement with parameters is first planned for the values of each
+//! execution. After five of them its generic plan, which knows no values, runs unless it is estimated to cost more than the
+//! others did on average. Point work is the same whatever the values are: it always runs the generic plan.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::plan_options::{EngineUse, ScanMethods};
+use alluvium_catalog::Catalog;
+use alluvium_executor::engine::Engine;
+use alluvium_planner::binder::{VariableScope, Variables};
+use alluvium_planner::plan::OutputColumn;
+use alluvium_planner::{OtherEngine, PlanContext};
+use alluvium_syntax::ast::ParsedStatement;
+use alluvium_types::{DataType, Datum};
+
+use super::{CachedPlan, Prepared, dml_of, hinted_types, oids};
+use crate::nested::Parameters;
+use crate::runner::Runner;
+use crate::statements::plan_cache::KeyRef;
+use crate::statements::plan_dependencies::PlanDependencies;
+use crate::statements::table_sizes::TableSizes;
+
+impl Runner {
+    /// Plans a query or a data change. `hints` are the known types of its parameters.
+    pub fn prepare(&self, parsed: ParsedStatement, hints: &[Option<DataType>]) -> Result<Prepared> {
+        self.prepare_as(parsed, hints, None, false)
+    }
+
+    /// Plans a query or a data change whose parameters are known.
+    pub fn prepare_with(&self, parsed: ParsedStatement, parameters: Parameters<'_>) -> Result<Prepared> {
+        let hints: Vec<_> = parameters.types.iter().copied().map(Some).collect();
+        self.prepare_as(parsed, &hints, parameters.variables.cloned(), false)
+    }
+
+    /// `unchecked`: neither privileges nor policies apply.
+    fn prepare_as(
+        &self,
+        parsed: ParsedStatement,
+        hints: &[Option<DataType>],
+        variables: Option<Arc<Variables>>,
+        unchecked: bool,
+    ) -> Result<Prepared> {
+        let plan = self.make_plan_as(&parsed, hints, variables.as_deref(), unchecked)?;
+        let (parameters, columns, dependencies) =
+            (plan.planned.parameters.clone(), plan.columns(), Some(plan.dependencies.clone()));
+        let prepared =
+            Prepared { parameters, columns, dependencies, variables, unchecked, ..Prepared::new(Some(parsed)) };
+        prepared.keep_plan(Arc::new(plan));
+        Ok(prepared)
+    }
+
+    /// A statement of the system's own, which needs no privileges. The plan cache keeps it.
+    pub fn prepare_unchecked(&self, text: &str, types: &[DataType]) -> Result<Arc<Prepared>> {
+        let (types, environment) = (oids(types), self.context.environment());
+        let key = KeyRef { text, types: &types, internal: true, environment: &environment };
+        if let Some(prepared) = self.context.server.plans.get(key)
+            && prepared.still_means(&environment, &self.context.catalog()?)
+        {
+            return Ok(prepared);
+        }
+        let parsed =
+            alluvium_syntax::parse(text)?.pop().ok_or_else(|| SqlError::internal("an internal statement is empty"))?;
+        let prepared =
+            Arc::new(self.prepare_as(parsed, &hinted_types(&types, &self.context.eval_context())?, None, true)?);
+        self.context.keep_known(text, &types, true, &prepared);
+        Ok(prepared)
+    }
+
+    fn scan_methods(&self) -> ScanMethods {
+        self.context.settings.lock().typed().scans
+    }
+
+    fn other_engine<'e>(&self, engine: &'e Option<Arc<dyn Engine>>) -> Option<OtherEngine<'e>> {
+        let used = self.context.settings.lock().typed().columnar;
+        let engine = engine.as_deref().filter(|_| used != EngineUse::Off && !self.transaction.reads_history())?;
+        Some(OtherEngine { engine, used })
+    }
+
+    /// Calls `plan` with a context to which the sizes of tables, the planner's settings and the columnar engine have been added.
+    pub fn complete_context<T>(&self, context: PlanContext<'_>, plan: impl FnOnce(PlanContext<'_>) -> T) -> T {
+        let sizes = TableSizes::new(self.transaction.clone());
+        plan(PlanContext {
+            row_estimate: Some(&|table| sizes.rows(table.newest())),
+            cache_pages: self.context.server.store.cache_pages(),
+            other_engine: self.other_engine(&self.context.server.engine),
+            scans: self.scan_methods(),
+            ..context
+        })
+    }
+
+    /// Binds and plans a statement without regard to its parameters' values.
+    pub(super) fn make_plan(&self, parsed: &ParsedStatement, hints: &[Option<DataType>]) -> Result<CachedPlan> {
+        self.make_plan_as(parsed, hints, None, false)
+    }
+
+    fn make_plan_as(
+        &self,
+        parsed: &ParsedStatement,
+        hints: &[Option<DataType>],
+        variables: Option<&Variables>,
+        unchecked: bool,
+    ) -> Result<CachedPlan> {
+        let (catalog, environment) = (self.context.catalog()?, self.context.environment());
+        let sizes = TableSizes::new(self.transaction.clone());
+        let engine = self.context.server.engine.clone();
+        let context = PlanContext {
+            catalog: catalog.clone(),
+            search_path: &environment.search_path,
+            eval: self.context.eval_context(),
+            parameter_hints: hints,
+            variables: variables.map_or(VariableScope::None, VariableScope::Parameters),
+            source: &parsed.source,
+            row_estimate: Some(&|table| sizes.rows(table)),
+            cache_pages: self.context.server.store.cache_pages(),
+            other_engine: self.other_engine(&engine),
+            scans: self.scan_methods(),
+        };
+        let held_bytes = alluvium_base::memory::held_bytes();
+        let (made, reads) = self.context.observed(|| -> Result<_> {
+            let bind = if unchecked { alluvium_planner::bind_without_policies } else { alluvium_planner::bind };
+            let bound = bind(dml_of(parsed)?, &context)?;
+            let again = (!bound.parameters.is_empty()).then(|| bound.clone());
+            Ok((alluvium_planner::plan_bound(bound, &context)?, again))
+        });
+        let (planned, bound) = made?;
+        let dependencies = PlanDependencies::new(&planned, reads, environment.clone(), &catalog);
+        let mut plan = CachedPlan::new(planned, Arc::new(dependencies), &context.eval)?;
+        plan.bound = bound.filter(|bound| !plan.small || bound.needs_values);
+        plan.sizes = sizes.guesses();
+        plan.bytes = alluvium_base::memory::held_bytes().saturating_sub(held_bytes);
+        self.context.server.plans.note_plan(plan.bytes);
+        Ok(plan)
+    }
+
+    /// The generic plan's statement, planned for these values.
+    fn make_custom_plan(&self, parsed: &ParsedStatement, generic: &CachedPlan, values: &[Datum]) -> Result<CachedPlan> {
+        let bound = generic.bound.as_ref().expect("a custom plan was asked for");
+        let sizes = TableSizes::new(self.transaction.clone());
+        let engine = self.context.server.engine.clone();
+        let context = PlanContext {
+            catalog: self.context.catalog()?,
+            search_path: &generic.dependencies.environment.search_path,
+            eval: self.context.eval_context(),
+            parameter_hints: &[],
+            variables: Default::default(),
+            source: &parsed.source,
+            row_estimate: Some(&|table| sizes.rows(table)),
+            cache_pages: self.context.server.store.cache_pages(),
+            other_engine: self.other_engine(&engine),
+            scans: self.scan_methods(),
+        };
+        CachedPlan::new(
+            alluvium_planner::plan_for_values(bound, values, &context)?,
+            generic.dependencies.clone(),
+            &context.eval,
+        )
+    }
+
+    /// The plan to run with these parameters, for the catalog as it is now. `None`: the statement does not give the columns
+    /// any more that it was prepared with.
+    fn choose_plan(
+        &self,
+        prepared: &Prepared,
+        values: &[Datum],
+        catalog: &Arc<Catalog>,
+    ) -> Result<Option<Arc<CachedPlan>>> {
+        let parsed = prepared.parsed.as_ref().expect("an empty query has no plan");
+        let transaction = &self.transaction;
+        let usable = prepared.generic_plan(&self.context.environment(), catalog);
+        let generic = match usable.filter(|plan| plan.still_fits_sizes(&**transaction)) {
+            Some(plan) => plan,
+            None => {
+                let hints: Vec<_> = prepared.parameters.iter().copied().map(Some).collect();
+                let plan =
+                    Arc::new(self.make_plan_as(parsed, &hints, prepared.variables.as_deref(), prepared.unchecked)?);
+                if plan.columns().as_deref().map(shape) != prepared.columns.as_deref().map(shape) {
+                    return Ok(None);
+                }
+                prepared.keep_plan(plan.clone());
+                plan
+            }
+        };
+        let mode = self.context.settings.lock().typed().plan_cache_mode;
+        if values.is_empty() || !prepared.wants_custom_plan(&generic, mode) {
+            return Ok(Some(generic));
+        }
+        let mut custom = self.make_custom_plan(parsed, &generic, values)?;
+        custom.custom = true;
+        prepared.note_custom_plan(&custom.planned);
+        Ok(Some(Arc::new(custom)))
+    }
+
+    /// The plan to run, its tables locked; chosen anew until the catalog does not change between planning and locking.
+    pub fn locked_plan(&self, prepared: &Prepared, values: &[Datum]) -> Result<Arc<CachedPlan>> {
+        self.locked_plan_if_same(prepared, values)?.ok_or_else(SqlError::result_type_changed)
+    }
+
+    /// As [`Runner::locked_plan`]; `None` if the types of the result have changed.
+    pub fn locked_plan_if_same(&self, prepared: &Prepared, values: &[Datum]) -> Result<Option<Arc<CachedPlan>>> {
+        let transaction = &self.transaction;
+        self.context.pin_catalog(transaction)?;
+        let read_only = transaction.options().read_only;
+        loop {
+            let catalog = self.context.catalog()?;
+            let Some(plan) = self.choose_plan(prepared, values, &catalog)? else { return Ok(None) };
+            if read_only && plan.planned.writes {
+                if !crate::utility::temporary::writes_only_temporary(&plan.planned, &catalog) {
+                    let message = format!("cannot execute {} in a read-only transaction", plan.tag());
+                    return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message));
+                }
+                transaction.allow_temporary_writes();
+            }
+            if !prepared.unchecked {
+                catalog.require_access(self.context.role(), &plan.planned.access)?;
+            }
+            for &(table, mode) in &plan.planned.tables {
+                transaction.lock_table(
+                    self.context.lock_space | u64::from(table),
+                    mode,
+                    alluvium_base::store::WaitPolicy::Block,
+                )?;
+            }
+            for partitions in &plan.partitions {
+                partitions.for_each(values, &self.context.eval_context(), |table, mode| {
+                    transaction
+                        .lock_table(
+                            self.context.lock_space | u64::from(table),
+                            mode,
+                            alluvium_base::store::WaitPolicy::Block,
+                        )
+                        .map(drop)
+                })?;
+            }
+            if Arc::ptr_eq(&self.context.catalog()?, &catalog) {
+                return self.plan_for_snapshot(prepared, plan, &catalog).map(Some);
+            }
+        }
+    }
+
+    /// `plan`, or one for this execution alone if the transaction's snapshot is older than the definitions of its tables.
+    fn plan_for_snapshot(
+        &self,
+        prepared: &Prepared,
+        plan: Arc<CachedPlan>,
+        catalog: &Arc<Catalog>,
+    ) -> Result<Arc<CachedPlan>> {
+        // Referential actions read the newest rows.
+        if prepared.unchecked {
+            return Ok(plan);
+        }
+        let server = &self.context.server;
+        let adapted =
+            plan.planned.adapt_to_snapshot(&server.catalogs, catalog, &*self.transaction, &self.context.changes)?;
+        let Some(adapted) = adapted else { return Ok(plan) };
+        let parsed = prepared.parsed.as_ref().expect("an empty query has no plan");
+        let hints: Vec<_> = prepared.parameters.iter().copied().map(Some).collect();
+        let sizes = TableSizes::new(self.transaction.clone());
+        let context = PlanContext {
+            catalog: catalog.clone(),
+            search_path: &plan.dependencies.environment.search_path,
+            eval: self.context.eval_context(),
+            parameter_hints: &hints,
+            variables: prepared.variables.as_deref().map_or(VariableScope::None, VariableScope::Parameters),
+            source: &parsed.source,
+            row_estimate: Some(&|table| sizes.rows(table.newest())),
+            cache_pages: self.context.server.store.cache_pages(),
+            other_engine: self.other_engine(&server.engine),
+            scans: self.scan_methods(),
+        };
+        let eval = context.eval.clone();
+        CachedPlan::new(
+            alluvium_planner::plan_adapted(dml_of(parsed)?, adapted, context)?,
+            plan.dependencies.clone(),
+            &eval,
+        )
+        .map(Arc::new)
+    }
+}
+
+/// The column names and types as described to the client.
+fn shape(columns: &[OutputColumn]) -> Vec<(&str, DataType)> {
+    columns.iter().map(|column| (column.name.as_str(), column.data_type)).collect()
+}

@@ -1,0 +1,204 @@
+//! The simple query protocol. A statement in the plan cache runs without being parsed or planned. Its columns are
+//! described only after its tables are locked, so that the description matches the rows.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_planner::plan::OutputColumn;
+use alluvium_syntax::ast::{ParsedStatement, Statement};
+use alluvium_syntax::{Shape, ShapeValue};
+use alluvium_types::{DataType, Datum};
+
+use super::plan_cache::{KeyRef, MAX_TEXT_BYTES};
+use super::portal::Portal;
+use super::prepared::takes_values;
+use crate::{Fetched, Format, Prepared, RowSink, SchedulingClass, Session};
+
+/// A simple query runs in the unnamed portal, and replaces the one that Bind has made.
+const SIMPLE: &str = "";
+
+/// Result columns of a statement that has been started; none for one without rows.
+pub type Columns = Option<Arc<[OutputColumn]>>;
+
+impl Session {
+    /// Starts one statement of a simple query. Rows come from [`Session::fetch_simple`].
+    pub fn run_statement(&mut self, mut parsed: ParsedStatement) -> Result<Columns> {
+        self.log_statement(&parsed.ast, &parsed.text);
+        self.check_acceptable(Some(&parsed.ast))?;
+        // Part of a message, in a dump for example; a whole message has been looked up already.
+        if alluvium_syntax::without_semicolon(&parsed.source).trim_start() != parsed.text
+            && parsed.text.len() <= MAX_TEXT_BYTES
+            && let Some((prepared, values)) = self.known_shape(&parsed.text)?
+            && let Some(columns) = self.start_simple(&prepared, values)?
+        {
+            return Ok(columns);
+        }
+        loop {
+            let prepared = Arc::new(self.prepare_parsed(Some(parsed), &[])?);
+            if !prepared.parameters.is_empty() {
+                return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, "there is no parameter $1"));
+            }
+            if let Some(columns) = self.start_simple(&prepared, Arc::from([]))? {
+                self.keep_simple(&prepared)?;
+                return Ok(columns);
+            }
+            parsed = prepared.parsed.clone().expect("it was parsed");
+        }
+    }
+
+    /// Starts the statement of a Query message if the plan cache has it: neither parses nor plans. `None`: parse the message
+    /// and use [`Session::run_statement`].
+    pub fn run_repeated(&mut self, text: &str) -> Result<Option<Columns>> {
+        if text.len() > MAX_TEXT_BYTES || self.context.catalog_at_hand().is_none() {
+            return Ok(None);
+        }
+        let text = alluvium_syntax::without_semicolon(text);
+        let (prepared, values) = match self.known(text, &[], false)? {
+            Some(prepared) if prepared.parameters.is_empty() => (prepared, Arc::from([])),
+            Some(_) => return Ok(None),
+            None => match self.known_shape(text)? {
+                Some(found) => found,
+                None => return Ok(None),
+            },
+        };
+        let started = self.start_simple(&prepared, values);
+        if !matches!(started, Ok(None))
+            && let Some(parsed) = &prepared.parsed
+        {
+            self.log_statement(&parsed.ast, text);
+        }
+        started
+    }
+
+    /// A statement that differs from this one in its values only, and the values.
+    fn known_shape(&mut self, text: &str) -> Result<Option<(Arc<Prepared>, Arc<[Datum]>)>> {
+        let Some(shape) = alluvium_syntax::shape(text) else { return Ok(None) };
+        let Some(prepared) = self.known(&shape.text, &types(&shape), false)? else { return Ok(None) };
+        if !prepared.takes_values() || !self.is_point(&prepared) {
+            return Ok(None);
+        }
+        let eval = self.context.eval_context();
+        let value = |(literal, data_type): (&ShapeValue, &DataType)| match literal {
+            ShapeValue::Int4(number) => (*data_type == DataType::INT4).then_some(Datum::Int4(*number)),
+            ShapeValue::Int8(number) => (*data_type == DataType::INT8).then_some(Datum::Int8(*number)),
+            // One that does not read is an error: the ordinary way tells where.
+            ShapeValue::Text(text) => alluvium_types::text::parse(text, *data_type, &eval).ok(),
+        };
+        let values = shape.literals.iter().zip(&prepared.parameters).map(value).collect::<Option<Arc<[Datum]>>>();
+        Ok(values.map(|values| (prepared, values)))
+    }
+
+    /// Makes the portal of a statement, its plan chosen and its tables locked. `None`: what it gives has changed while the
+    /// locks were waited for.
+    fn start_simple(&mut self, prepared: &Arc<Prepared>, values: Arc<[Datum]>) -> Result<Option<Columns>> {
+        // A simple query cannot ask for formats, so FETCH uses those that the cursor was declared with.
+        let is_binary = match prepared.parsed.as_ref().map(|parsed| &parsed.ast) {
+            Some(Statement::Fetch(fetch)) => {
+                self.context.cursors.get(&fetch.cursor.name).is_some_and(|found| found.binary)
+            }
+            _ => false,
+        };
+        let formats = if is_binary { vec![Format::Binary] } else { Vec::new() };
+        let mut portal = Portal::new(prepared.clone(), values, formats);
+        if prepared.has_plan() {
+            let Some(plan) = self.runner()?.locked_plan_if_same(prepared, &portal.parameters)? else { return Ok(None) };
+            if !prepared.still_means(&self.context.environment(), &self.context.catalog()?) {
+                return Ok(None);
+            }
+            portal.plan = Some(plan);
+        }
+        let columns = portal.columns.clone();
+        self.portals.insert(SIMPLE.to_owned(), portal);
+        Ok(Some(columns))
+    }
+
+    /// Result formats of the simple query's running statement. Empty for text.
+    pub fn simple_formats(&self) -> &[Format] {
+        self.portals.get(SIMPLE).map_or(&[], |portal| portal.formats.as_slice())
+    }
+
+    /// Puts a statement into the plan cache if it comes again: point work without its values, anything else as it is.
+    fn keep_simple(&mut self, prepared: &Arc<Prepared>) -> Result<()> {
+        let Some(parsed) = &prepared.parsed else { return Ok(()) };
+        if parsed.text.len() > MAX_TEXT_BYTES {
+            return Ok(());
+        }
+        if prepared.has_plan()
+            && self.is_point(prepared)
+            && let Some(shape) = alluvium_syntax::shape(&parsed.text)
+            && takes_values(&parsed.ast, shape.literals.len())
+        {
+            return self.keep_shape(&shape);
+        }
+        // Positions in errors refer to the whole query string.
+        if alluvium_syntax::without_semicolon(&parsed.source) == parsed.text {
+            self.context.keep_known(&parsed.text, &[], false, prepared);
+        }
+        Ok(())
+    }
+
+    fn keep_shape(&mut self, shape: &Shape) -> Result<()> {
+        let types = types(shape);
+        let environment = self.context.environment();
+        let key = KeyRef { text: &shape.text, types: &types, internal: false, environment: &environment };
+        if self.context.has_changed_catalog()
+            || !self.context.server.plans.comes_again(key)
+            || self.known(&shape.text, &types, false)?.is_some()
+        {
+            return Ok(());
+        }
+        // What cannot be prepared with parameters goes on as it is written.
+        let parsed = self.parse_script(&shape.text).ok().and_then(|mut parsed| parsed.pop());
+        if let Some(parsed) = parsed
+            && let Ok(prepared) = self.prepare_parsed(Some(parsed), &types)
+            && prepared.parameters.len() == shape.literals.len()
+            && prepared.may_be_shared()
+        {
+            self.context.server.plans.insert(key, Arc::new(prepared));
+        }
+        Ok(())
+    }
+
+    fn is_point(&self, prepared: &Prepared) -> bool {
+        let Ok(catalog) = self.context.catalog() else { return false };
+        prepared.generic_plan(&self.context.environment(), &catalog).is_some_and(|plan| plan.small)
+    }
+
+    /// Rows of the simple query's current statement.
+    pub fn fetch_simple(&mut self, sink: &mut dyn RowSink) -> Result<Fetched> {
+        let fetched = self.fetch(SIMPLE, &mut u64::MAX.clone(), sink)?;
+        if !matches!(fetched, Fetched::Paused | Fetched::CopyOut { .. }) {
+            self.portals.remove(SIMPLE);
+        }
+        Ok(fetched)
+    }
+
+    /// [`Session::fetch_quickly`] for the simple query's statement.
+    pub fn fetch_simple_quickly(&mut self, sink: &mut dyn RowSink) -> Result<Option<Fetched>> {
+        let fetched = self.fetch_quickly(SIMPLE, &mut u64::MAX.clone(), sink)?;
+        if !matches!(fetched, None | Some(Fetched::Paused | Fetched::CopyOut { .. })) {
+            self.portals.remove(SIMPLE);
+        }
+        Ok(fetched)
+    }
+
+    /// Ends the simple query's portal.
+    pub fn close_simple(&mut self) {
+        self.portals.remove(SIMPLE);
+    }
+
+    /// [`Session::scheduling_class`] of the simple query's statement.
+    pub fn simple_scheduling_class(&self) -> SchedulingClass {
+        self.scheduling_class(SIMPLE)
+    }
+}
+
+/// Types of a shape's parameters; strings are what they stand beside.
+fn types(shape: &Shape) -> Vec<u32> {
+    let data_type = |literal: &ShapeValue| match literal {
+        ShapeValue::Int4(_) => DataType::INT4.oid(),
+        ShapeValue::Int8(_) => DataType::INT8.oid(),
+        ShapeValue::Text(_) => 0,
+    };
+    shape.literals.iter().map(data_type).collect()
+}

@@ -1,0 +1,50 @@
+//! Sizes of tables, as the planner reads them.
+
+use std::cell::RefCell;
+use std::sync::Arc;
+
+use alluvium_base::store::Transaction;
+use alluvium_catalog::Table;
+use alluvium_planner::UNKNOWN_ROWS;
+use alluvium_storage::TreeId;
+use hashbrown::HashMap;
+
+/// ANALYZE's row count is trusted while the size-based estimate stays within this factor of it.
+const CHANGED_BY: f64 = 4.0;
+
+/// Asks the store, once for each table.
+pub(crate) struct TableSizes {
+    transaction: Arc<dyn Transaction>,
+    guessed: RefCell<HashMap<TreeId, Option<f64>>>,
+}
+
+impl TableSizes {
+    pub(crate) fn new(transaction: Arc<dyn Transaction>) -> Self {
+        Self { transaction, guessed: RefCell::default() }
+    }
+
+    /// The estimates returned so far.
+    pub(crate) fn guesses(self) -> Vec<(TreeId, f64)> {
+        self.guessed.into_inner().into_iter().filter_map(|(tree, rows)| Some((tree, rows?))).collect()
+    }
+
+    /// Rows that a table has; `None` where nothing is known that ANALYZE did not know better. Never fewer than are assumed of a
+    /// table of which nothing is known: the plan may be kept while the table grows.
+    pub(crate) fn rows(&self, table: &Table) -> Option<f64> {
+        let mut guessed = self.guessed.borrow_mut();
+        // A table that cannot be read says so when the statement runs.
+        let ask = || self.transaction.estimated_rows(table.tree).ok().flatten();
+        let rows = guessed.entry(table.tree).or_insert_with(ask).as_ref()?.max(UNKNOWN_ROWS);
+        let counted = table.statistics.as_ref().map(|statistics| statistics.rows.max(UNKNOWN_ROWS));
+        let holds = counted.is_some_and(|counted| (counted / CHANGED_BY..=counted * CHANGED_BY).contains(&rows));
+        (!holds).then_some(rows)
+    }
+}
+
+/// Whether tables have grown or shrunk so much that a plan for the rows they had may not suit them.
+pub(crate) fn have_changed(guesses: &[(TreeId, f64)], transaction: &dyn Transaction) -> bool {
+    guesses.iter().any(|(tree, then)| {
+        let (now, then) = (transaction.estimated_rows(*tree).ok().flatten(), then.max(UNKNOWN_ROWS));
+        now.is_some_and(|now| !(then / CHANGED_BY..=then * CHANGED_BY).contains(&now.max(UNKNOWN_ROWS)))
+    })
+}

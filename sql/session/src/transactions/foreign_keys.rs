@@ -1,0 +1,238 @@
+//! Referential actions: the effect of a deleted or changed key on the rows that refer to it.
+//!
+//! As in Postgres, each action is a statement of its own. It sees every commit so far, and privileges are not checked.
+//! Actions run after the statement that removed the keys, in the order in which the keys were removed; the actions that
+//! they cause come last. An error of an action is an error of the first statement.
+//!
+//! No other transaction can have added a reference meanwhile: that takes the key lock (`table::foreign_key`), which the
+//! transaction holds for every key that it removed.
+
+use std::sync::Arc;
+
+use alluvium_base::error::Result;
+use alluvium_base::store::{StatementMode, TableLockMode, WaitPolicy};
+use alluvium_catalog::{Catalog, ForeignKeyAction, collation};
+use alluvium_executor::table::{ForeignKeyAccess, KeyPlace};
+use alluvium_executor::{AfterTriggers, DeletedKeys, Execution, TakenKey, Window};
+use alluvium_types::cast::cast;
+use alluvium_types::functions::EvalContext;
+use alluvium_types::text::quote_identifier;
+use alluvium_types::{BaseType, DataType, Datum, Row};
+
+use crate::runner::{Frame, Runner};
+
+impl Runner {
+    /// Does what foreign keys ask for. The statement that took the keys has written all its rows. The actions add
+    /// to its `triggers`.
+    pub(crate) fn run_referential_actions(
+        &self,
+        mut taken: DeletedKeys,
+        triggers: &mut Option<Box<AfterTriggers>>,
+    ) -> Result<()> {
+        let transaction = &self.transaction;
+        let eval = self.context.eval_context();
+        loop {
+            self.settle_unique(&mut taken)?;
+            let mut next: Option<DeletedKeys> = None;
+            let (mut first, mut window) = (true, Window::new(false));
+            loop {
+                taken.read_ahead(&mut window, transaction, &*self.context.server.store, &eval)?;
+                let Some(key) = taken.next_key()? else { break };
+                transaction.interrupt().check()?;
+                let constraint = key.constraint.constraint();
+                let action = match &key.new {
+                    _ if key.missing => ForeignKeyAction::NoAction,
+                    Some(_) => constraint.on_update,
+                    None => constraint.on_delete,
+                };
+                if action == ForeignKeyAction::NoAction
+                    && self.context.deferred().defers(constraint.oid, constraint.deferral)
+                {
+                    self.defer(|deferred| deferred.push(key))?;
+                    continue;
+                }
+                let more = self.follow_key(&key, action, first, &eval, triggers)?;
+                if action == ForeignKeyAction::SetDefault {
+                    // Rows that had the default before have it still, and the default may be the key that is gone.
+                    self.follow_key(&key, ForeignKeyAction::NoAction, first, &eval, triggers)?;
+                }
+                if let Some(more) = more {
+                    match &mut next {
+                        Some(next) => next.append(more)?,
+                        None => next = Some(more),
+                    }
+                }
+                first = false;
+            }
+            match next {
+                Some(next) => taken = next,
+                None => return Ok(()),
+            }
+        }
+    }
+
+    /// Does what one key asks for. `newest`: what was committed while the key was waited for may not be durable yet.
+    pub(crate) fn follow_key(
+        &self,
+        key: &TakenKey,
+        action: ForeignKeyAction,
+        newest: bool,
+        eval: &Arc<EvalContext>,
+        triggers: &mut Option<Box<AfterTriggers>>,
+    ) -> Result<Option<DeletedKeys>> {
+        let constraint = key.constraint.constraint();
+        let Some((old, types)) = wanted_values(&key.constraint, &key.old, eval) else { return Ok(None) };
+        if action == ForeignKeyAction::NoAction && self.is_there_again(key)? {
+            return Ok(None);
+        }
+        // The table as it is called now; dropped meanwhile, it has no rows that refer to anything.
+        let catalog = self.context.catalog()?;
+        let Some(child) = catalog.table(key.constraint.child().oid) else { return Ok(None) };
+        // Children do not inherit a foreign key; partitions do.
+        let only = if catalog.is_parent(child) && !child.is_partitioned() { "ONLY " } else { "" };
+        let table = format!("{only}{}", catalog.qualified_name(child.schema, &child.name));
+        let names: Vec<String> =
+            constraint.columns.iter().map(|column| quote_identifier(&child.columns[*column].name)).collect();
+        let text = statement(&table, &names, &key.constraint, action, key.new.is_some(), &catalog);
+        let missing = key.missing.then(|| old.clone());
+        let (mut values, mut types) = (old, types);
+        if let (ForeignKeyAction::Cascade, Some(new)) = (action, &key.new) {
+            types.extend(key.constraint.parent_types());
+            values.extend(new.iter().cloned());
+        }
+        let prepared = self.prepare_unchecked(&text, &types)?;
+        let transaction = &self.transaction;
+        let plan = self.locked_plan(&prepared, &values)?;
+        // REPEATABLE READ would return to the snapshot of the transaction.
+        let newest = newest || !transaction.options().isolation.is_by_statement();
+        let statement = transaction.begin(if newest { StatementMode::WriteAtNewest } else { StatementMode::Write })?;
+        let context = self.exec_context(statement.handle(), values.into(), eval.clone())?;
+        let mut execution = Execution::open(plan.compiled.clone(), context)?;
+        let taken = if matches!(action, ForeignKeyAction::NoAction | ForeignKeyAction::Restrict) {
+            if execution.next(&mut Row::new())? {
+                if key.missing
+                    && let Some(bytes) = key.constraint.key_of_values(&key.old)?
+                {
+                    self.place(key, &bytes)?.check_concurrent_removal(&**transaction)?;
+                }
+                return Err(match missing {
+                    Some(values) => key.constraint.missing_key(&values, eval),
+                    None => key.constraint.still_referenced(&key.old, eval),
+                });
+            }
+            None
+        } else {
+            // The table's defaults and checks run with the rights of its owner.
+            let frame = Frame { role: Some(child.owner), context: &|| format!("SQL statement \"{text}\"") };
+            execution.continue_triggers(triggers.take());
+            self.as_internal_trigger(child.oid, || self.in_frame(frame, || execution.run()))?;
+            let mut taken = execution.into_deleted_keys();
+            *triggers = taken.as_mut().and_then(DeletedKeys::take_triggers);
+            taken
+        };
+        statement.finish();
+        Ok(taken)
+    }
+
+    /// The place of a key with these bytes.
+    fn place<'a>(&self, key: &TakenKey, bytes: &'a [u8]) -> Result<KeyPlace<'a>> {
+        let open = |table| {
+            self.transaction.lock_table(
+                self.context.lock_space | u64::from(table),
+                TableLockMode::RowShare,
+                WaitPolicy::Block,
+            )?;
+            self.context.catalog()
+        };
+        key.constraint.place(bytes, || Some(key.old.clone()), open, &self.context.eval_context())
+    }
+
+    /// Whether another row has taken the key.
+    fn is_there_again(&self, key: &TakenKey) -> Result<bool> {
+        let transaction = &self.transaction;
+        match key.constraint.key_of_values(&key.old)? {
+            Some(bytes) => self.place(key, &bytes)?.is_visible(&**transaction),
+            None => Ok(false),
+        }
+    }
+}
+
+/// The values to look for in the referencing columns, with their types; `None`: no row can have them.
+fn wanted_values(access: &ForeignKeyAccess, old: &[Datum], eval: &EvalContext) -> Option<(Vec<Datum>, Vec<DataType>)> {
+    let integer = |data_type: DataType| matches!(data_type.base, BaseType::Int2 | BaseType::Int4 | BaseType::Int8);
+    let pairs = access.parent_types().zip(access.child_types()).zip(old);
+    pairs
+        .map(|((parent, child), value)| {
+            let (parent, child) = (parent.with_modifier(-1), child.with_modifier(-1));
+            // The column's own type, so that an index on it serves.
+            if integer(parent) && integer(child) {
+                return cast(value, parent, child, false, eval).ok().map(|value| (value, child));
+            }
+            Some((value.clone(), parent))
+        })
+        .collect::<Option<Vec<_>>>()
+        .map(|pairs| pairs.into_iter().unzip())
+}
+
+/// The cast that makes a referencing column compare as the referenced one does, which is how its value was looked up. Empty where
+/// plain equality means the same, so that an index on the column serves.
+fn cast_to_parent((child, parent): (DataType, DataType)) -> String {
+    use BaseType::{Date, Int2, Int4, Int8, Text, Timestamp, Timestamptz, Varchar};
+    let families: [&[BaseType]; 3] = [&[Int2, Int4, Int8], &[Text, Varchar], &[Date, Timestamp, Timestamptz]];
+    let related = families.iter().any(|family| family.contains(&child.base) && family.contains(&parent.base));
+    if child.same_type(parent) || related && !parent.array {
+        return String::new();
+    }
+    format!("::pg_catalog.{}", parent.beneath().builtin_internal_name())
+}
+
+/// The COLLATE clause that makes a referencing column equal to the values that the referenced key is equal to.
+fn collate_clause(access: &ForeignKeyAccess, at: usize, catalog: &Catalog) -> String {
+    if !catalog.has_collations() {
+        return String::new();
+    }
+    let key = access.constraint();
+    let own = catalog.column_collation(&access.child().columns[key.columns[at]]).and_then(|oid| catalog.collation(oid));
+    match access.nondeterministic_collation(key.parent_columns[at], catalog) {
+        Some(oid) => format!(" COLLATE {}", quote_identifier(&collation::identity(oid))),
+        None if own.is_some_and(|own| !own.deterministic) => " COLLATE pg_catalog.\"C\"".to_owned(),
+        None => String::new(),
+    }
+}
+
+/// The statement of an action: `$1` … are the old key, then comes the new one.
+fn statement(
+    table: &str,
+    names: &[String],
+    access: &ForeignKeyAccess,
+    action: ForeignKeyAction,
+    update: bool,
+    catalog: &Catalog,
+) -> String {
+    let list = |between: &str, item: &dyn Fn(usize, &str) -> String| {
+        names.iter().enumerate().map(|(at, name)| item(at, name)).collect::<Vec<_>>().join(between)
+    };
+    let casts: Vec<String> = access.child_types().zip(access.parent_types()).map(cast_to_parent).collect();
+    let filter = list(" AND ", &|at, name| {
+        format!("{name}{} OPERATOR(pg_catalog.=) ${}{}", casts[at], at + 1, collate_clause(access, at, catalog))
+    });
+    let width = names.len();
+    match action {
+        ForeignKeyAction::NoAction | ForeignKeyAction::Restrict => {
+            format!("SELECT 1 FROM {table} WHERE {filter} FOR KEY SHARE")
+        }
+        ForeignKeyAction::Cascade if !update => format!("DELETE FROM {table} WHERE {filter}"),
+        ForeignKeyAction::Cascade => {
+            let set = list(", ", &|at, name| format!("{name} = ${}", width + at + 1));
+            format!("UPDATE {table} SET {set} WHERE {filter}")
+        }
+        ForeignKeyAction::SetNull | ForeignKeyAction::SetDefault => {
+            let (key, value) =
+                (access.constraint(), if action == ForeignKeyAction::SetNull { "NULL" } else { "DEFAULT" });
+            let is_set = |column: &usize| update || key.set_columns.is_empty() || key.set_columns.contains(column);
+            let set = names.iter().zip(&key.columns).filter(|(_, column)| is_set(column));
+            let set = set.map(|(name, _)| format!("{name} = {value}")).collect::<Vec<_>>().join(", ");
+            format!("UPDATE {table} SET {set} WHERE {filter}")
+        }
+    }
+}

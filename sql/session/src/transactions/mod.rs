@@ -1,0 +1,10 @@
+//! Transaction blocks, their snapshots and locks, and the checks before a commit.
+
+pub(crate) mod advisory;
+pub(crate) mod block;
+pub(crate) mod deferred;
+pub(crate) mod foreign_keys;
+pub(crate) mod history;
+pub(crate) mod recovery;
+pub(crate) mod snapshots;
+pub(crate) mod transaction_numbers;

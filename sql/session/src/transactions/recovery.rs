@@ -1,0 +1,69 @@
+//! Sessions on a read replica, which PostgreSQL calls a server in recovery.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::interrupt::InterruptReason;
+use alluvium_base::store::Transaction;
+use alluvium_catalog::Catalog;
+use alluvium_types::Datum;
+use alluvium_types::functions::SessionFunction as F;
+
+use crate::SessionContext;
+
+impl SessionContext {
+    /// 25006 on a replica.
+    pub(crate) fn refuse_during_recovery(&self, command: &str) -> Result<()> {
+        if !self.server.store.is_standby() {
+            return Ok(());
+        }
+        Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, format!("cannot execute {command} during recovery")))
+    }
+
+    /// Gives a REPEATABLE READ transaction on a replica its snapshot and the catalog as of it, unless it has them.
+    pub(crate) fn pin_catalog(&self, transaction: &Arc<dyn Transaction>) -> Result<()> {
+        if self.uses_past() {
+            self.require_same_time(&**transaction)?;
+        }
+        let store = &*self.server.store;
+        if !store.is_standby() || transaction.options().isolation.is_by_statement() || self.changes.lock().is_pinned() {
+            return Ok(());
+        }
+        let statement = transaction.begin_query()?;
+        let mut catalog = self.server.catalogs.committed(self.database)?;
+        if store.catalog_version() > statement.snapshot_lsn()?.0 {
+            catalog = Catalog::load(&statement, store, self.database)?;
+        }
+        self.changes.lock().pin(catalog);
+        Ok(())
+    }
+
+    /// Ends the session if its database has been dropped: the primary does not know of a replica's sessions.
+    pub(crate) fn require_database(&self, catalog: &Catalog) -> Result<()> {
+        if !self.server.store.is_standby() || catalog.database(self.database).is_some() {
+            return Ok(());
+        }
+        self.interrupt.raise(InterruptReason::Shutdown);
+        Err(SqlError::new(SqlState::DATABASE_DROPPED, "terminating connection due to conflict with recovery")
+            .with_detail("User was connected to a database that must be dropped."))
+    }
+
+    /// The recovery information functions.
+    pub(crate) fn recovery_information(&self, function: F) -> Result<Datum> {
+        match (function, self.server.store.replay_status()) {
+            (F::PgLastWalReplayLsn, Some(status)) => Ok(Datum::PgLsn(status.applied_lsn.0)),
+            (F::PgLastWalReceiveLsn, Some(status)) => Ok(Datum::PgLsn(status.log_end_lsn.0)),
+            (F::PgLastXactReplayTimestamp, Some(status)) => {
+                Ok(status.last_commit_us.map_or(Datum::Null, Datum::Timestamptz))
+            }
+            // Replay cannot be paused.
+            (F::PgIsWalReplayPaused, Some(_)) => Ok(Datum::Bool(false)),
+            (F::PgGetWalReplayPauseState, Some(_)) => Ok(Datum::text("not paused")),
+            (F::PgIsWalReplayPaused | F::PgGetWalReplayPauseState, None) => {
+                Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "recovery is not in progress")
+                    .with_hint("Recovery control functions can only be executed during recovery."))
+            }
+            _ => Ok(Datum::Null),
+        }
+    }
+}

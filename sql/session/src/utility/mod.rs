@@ -1,0 +1,424 @@
+//! Utility statements: everything without a plan.
+
+pub(crate) mod check;
+pub(crate) mod constraint_update;
+pub(crate) mod maintenance;
+pub(crate) mod temporary;
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_planner::binder::Variables;
+use alluvium_planner::plan::OutputColumn;
+use alluvium_planner::{ExplainFormat, ExplainOptions};
+use alluvium_settings::{Definition, Scope, assignment};
+use alluvium_syntax::ast::{
+    Ddl, DiscardTarget, Dml, Execute, Explain, ParsedStatement, RowSource, Set, SetAction, Statement,
+    TransactionControl, TransactionModes, Unsupported,
+};
+use alluvium_types::{DataType, Datum, Row};
+
+use super::cursors::current_of::current_of;
+use super::nested::{Nested, NestedStatement, Parameters, in_source};
+use super::runner::Runner;
+use super::statements::prepared::{duplicate_statement, is_plannable, text_column};
+use super::utility::constraint_update::constraint_update;
+use super::{Columns, Fetched, Prepared, Session, SessionContext, Severity};
+
+/// The result of a utility statement.
+pub(super) enum Utility {
+    /// No rows.
+    Fetched(Fetched),
+    Rows {
+        rows: Vec<Row>,
+        tag: String,
+    },
+    /// A plan that runs in the portal (EXECUTE).
+    Running(super::statements::portal::State),
+}
+
+pub(super) fn done(tag: &str) -> Result<Utility> {
+    Ok(Utility::Fetched(Fetched::Complete(tag.to_owned())))
+}
+
+impl Session {
+    /// Result columns of a utility statement, for Describe.
+    pub(super) fn utility_columns(&mut self, parsed: &ParsedStatement) -> Result<Option<Arc<[OutputColumn]>>> {
+        Ok(match &parsed.ast {
+            Statement::Fetch(fetch) if !fetch.moves => self.cursor_columns(&fetch.cursor.name)?,
+            Statement::Execute(execute) => self.statement(&execute.name.name)?.columns.clone(),
+            _ => result_columns(parsed)?,
+        })
+    }
+
+    /// Runs a utility statement.
+    pub(super) fn run_utility(
+        &mut self,
+        parsed: &ParsedStatement,
+        parameters: &Arc<[Datum]>,
+        types: &[DataType],
+    ) -> Result<Utility> {
+        self.check_acceptable(Some(&parsed.ast))?;
+        let given = Parameters { values: parameters, types, variables: None };
+        match &parsed.ast {
+            Statement::Transaction(control) => done(self.control_transaction(control)?),
+            Statement::Set(set) => self.set(set, parsed),
+            Statement::Reset(name) => {
+                match name {
+                    None => self.context.settings.lock().reset_all(),
+                    Some(name) => self.assign(name, None, Scope::Session)?,
+                }
+                self.context.settings_changed();
+                done("RESET")
+            }
+            Statement::Show(name) => Ok(Utility::Rows {
+                rows: self.context.show(name.as_deref(), self.block.is_idle())?,
+                tag: "SHOW".to_owned(),
+            }),
+            Statement::SetConstraints { .. } => {
+                if !self.is_in_block(parsed) {
+                    let message = "SET CONSTRAINTS can only be used in transaction blocks";
+                    self.notify(Severity::Warning, SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message));
+                }
+                done(&self.runner()?.run_command(parsed)?)
+            }
+            Statement::Prepare(prepare) if self.statements.contains_key(&prepare.name.name) => {
+                Err(duplicate_statement(&prepare.name.name))
+            }
+            Statement::Prepare(prepare) => {
+                self.runner()?.prepare_by_sql(prepare, parsed).and_then(|()| done("PREPARE"))
+            }
+            Statement::Execute(execute) => self.execute_sql(execute, parsed),
+            Statement::Deallocate(None) => {
+                self.close_statements();
+                done("DEALLOCATE ALL")
+            }
+            Statement::Deallocate(Some(name)) => {
+                self.statement(&name.name)?;
+                self.close_statement(&name.name);
+                done("DEALLOCATE")
+            }
+            Statement::Declare(declare) => self.declare_cursor(declare, parsed, given),
+            Statement::Fetch(fetch) => self.fetch_cursor(&fetch.cursor.name, fetch.direction, fetch.moves),
+            Statement::Close(cursor) => {
+                self.close_cursor(cursor.as_ref())?;
+                done(if cursor.is_none() { "CLOSE CURSOR ALL" } else { "CLOSE CURSOR" })
+            }
+            Statement::Dml(dml) if let Some(update) = constraint_update(dml) => {
+                done(&format!("UPDATE {}", self.runner()?.invalidate_constraints(update, parsed, given)?))
+            }
+            Statement::Dml(dml) => match current_of(dml) {
+                Some(cursor) => {
+                    let prepared = self.runner()?.prepare_current_of(&cursor.name, dml, parsed, given)?;
+                    Ok(Utility::Running(self.start_plan(&prepared, parameters.clone())?))
+                }
+                None => Err(SqlError::internal("a planned statement was run as a utility statement")),
+            },
+            Statement::Discard(target) => self.discard(*target),
+            Statement::Lock(_) if !self.is_in_block(parsed) => Err(SqlError::new(
+                SqlState::NO_ACTIVE_SQL_TRANSACTION,
+                "LOCK TABLE can only be used in transaction blocks",
+            )),
+            Statement::Lock(_) | Statement::Listen(_) | Statement::Unlisten(_) | Statement::Notify { .. } => {
+                done(&self.runner()?.run_command(parsed)?)
+            }
+            Statement::Explain(explain) => {
+                let executed = explained_execute(explain).map(|execute| self.executed(execute, parsed)).transpose()?;
+                let rows = self.runner()?.explain(explain, parsed, given, executed)?;
+                Ok(Utility::Rows { rows, tag: "EXPLAIN".to_owned() })
+            }
+            Statement::Copy(copy) => self.start_copy(copy, parsed),
+            Statement::Checkpoint => self.checkpoint(),
+            Statement::Ddl(statement)
+                if let Ddl::CreateTableAs(create) = &**statement
+                    && let RowSource::Execute(execute) = &create.source =>
+            {
+                let (prepared, values) = self.executed(execute, parsed)?;
+                done(&self.runner()?.create_table_as_execute(create, &prepared, &values)?)
+            }
+            Statement::Ddl(statement) => {
+                if self.transaction_status() == super::TransactionStatus::InTransaction
+                    && let Some(command) = alluvium_ddl::forbidden_in_block(statement)
+                {
+                    let message = format!("{command} cannot run inside a transaction block");
+                    return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
+                }
+                done(&self.runner()?.run_command(parsed).map_err(|error| in_source(error, &parsed.source))?)
+            }
+            Statement::Call(_) | Statement::Do(_) => Err(SqlError::internal("CALL and DO must run in a portal")),
+            // Whatever its outcome, it ends the transaction block.
+            Statement::Unsupported(statement) if statement.feature == Unsupported::PREPARE_TRANSACTION => {
+                self.abort_transaction();
+                Err(statement.error())
+            }
+            Statement::Unsupported(statement) => Err(statement.error()),
+        }
+    }
+
+    /// Runs a CALL. Its prepared statement keeps the plan of the arguments.
+    pub(super) fn run_call(
+        &mut self,
+        prepared: &Prepared,
+        parsed: &ParsedStatement,
+        values: Arc<[Datum]>,
+        sink: &mut dyn super::RowSink,
+    ) -> Result<Utility> {
+        self.check_not_failed()?;
+        let statement = prepared.call.get_or_init(|| {
+            let variables = Variables::of_arguments("", &vec![None; prepared.parameters.len()]);
+            Box::new(NestedStatement::new(parsed.clone(), prepared.parameters.clone(), Arc::new(variables)))
+        });
+        let (mut rows, mut row) = (Nested::in_session(self, parsed, sink)?.call(statement, values)?.1, Row::new());
+        let types = |columns: &Columns| {
+            columns.iter().flat_map(|all| all.iter().map(|column| column.data_type)).collect::<Vec<_>>()
+        };
+        if types(&rows.columns) != types(&prepared.columns) {
+            return Err(SqlError::result_type_changed());
+        }
+        match rows.next(&mut row)? {
+            true => Ok(Utility::Rows { rows: vec![row], tag: "CALL".to_owned() }),
+            false => done("CALL"),
+        }
+    }
+
+    /// Runs a transaction control statement, and returns its command tag.
+    fn control_transaction(&mut self, control: &TransactionControl) -> Result<&'static str> {
+        match control {
+            TransactionControl::Begin { modes, start } => {
+                self.begin(*modes).map(|()| if *start { "START TRANSACTION" } else { "BEGIN" })
+            }
+            TransactionControl::Commit { chain } => self.commit(*chain),
+            TransactionControl::Rollback { chain } => self.rollback(*chain).map(|()| "ROLLBACK"),
+            TransactionControl::Savepoint(name) => self.savepoint(&name.name).map(|()| "SAVEPOINT"),
+            TransactionControl::Release(name) => self.release_savepoint(&name.name).map(|()| "RELEASE"),
+            TransactionControl::RollbackTo(name) => self.rollback_to_savepoint(&name.name).map(|()| "ROLLBACK"),
+        }
+    }
+
+    /// SQL's EXECUTE.
+    fn execute_sql(&mut self, execute: &Execute, parsed: &ParsedStatement) -> Result<Utility> {
+        let named = self.named_statement(&execute.name.name)?;
+        let runner = self.runner()?;
+        let values = runner.execute_values(&named.prepared, execute, parsed)?;
+        let plan = runner.locked_plan(&named.prepared, &values)?;
+        named.runs.note(&plan);
+        Ok(Utility::Running(self.start_locked_plan(&plan, values)?))
+    }
+
+    /// The statement that an EXECUTE names, and the values that it gives.
+    fn executed(&mut self, execute: &Execute, parsed: &ParsedStatement) -> Result<(Arc<Prepared>, Arc<[Datum]>)> {
+        let prepared = self.statement(&execute.name.name)?;
+        let values = self.runner()?.execute_values(&prepared, execute, parsed)?;
+        Ok((prepared, values))
+    }
+
+    /// SET.
+    fn set(&mut self, set: &Set, parsed: &ParsedStatement) -> Result<Utility> {
+        let scope = if set.local { Scope::Local } else { Scope::Session };
+        if parsed.in_implicit_block && changes_transaction(&set.action) {
+            self.begin_implicit()?;
+        }
+        if set.local && !self.is_in_block(parsed) {
+            let message = "SET LOCAL can only be used in transaction blocks";
+            self.notify(Severity::Warning, SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message));
+        }
+        match &set.action {
+            SetAction::Setting { name, value } => {
+                let value = self.context.setting_text(name, value)?;
+                self.assign(name, value.as_deref(), scope)?;
+            }
+            SetAction::Transaction(modes) => self.set_transaction_modes(*modes)?,
+            SetAction::SessionCharacteristics(modes) => {
+                let switch = |on: bool| if on { "on" } else { "off" };
+                let defaults = [
+                    ("default_transaction_isolation", modes.isolation.map(super::transactions::block::isolation_name)),
+                    ("default_transaction_read_only", modes.read_only.map(switch)),
+                    ("default_transaction_deferrable", modes.deferrable.map(switch)),
+                ];
+                for (name, value) in defaults {
+                    if let Some(value) = value {
+                        self.context.settings.lock().set(name, value, scope)?;
+                    }
+                }
+            }
+            SetAction::Snapshot(identifier) => self.import_snapshot(identifier)?,
+        }
+        self.context.settings_changed();
+        done("SET")
+    }
+
+    /// Changes a setting, or resets it for `None`.
+    fn assign(&mut self, name: &str, value: Option<&str>, scope: Scope) -> Result<()> {
+        let Some(mode) = Definition::find(name).filter(|definition| definition.is_transaction_mode()) else {
+            return self.context.set_setting(name, value, scope);
+        };
+        let value = assignment::normalise(mode, value.unwrap_or(mode.default))?;
+        self.set_transaction_modes(match mode.name {
+            "transaction_isolation" => TransactionModes {
+                isolation: Some(alluvium_settings::isolation(&value)),
+                ..TransactionModes::default()
+            },
+            "transaction_read_only" => {
+                TransactionModes { read_only: Some(value == "on"), ..TransactionModes::default() }
+            }
+            _ => TransactionModes { deferrable: Some(value == "on"), ..TransactionModes::default() },
+        })
+    }
+
+    fn discard(&mut self, target: DiscardTarget) -> Result<Utility> {
+        match target {
+            DiscardTarget::All => {
+                if self.transaction_status() != super::TransactionStatus::Idle {
+                    return Err(SqlError::new(
+                        SqlState::ACTIVE_SQL_TRANSACTION,
+                        "DISCARD ALL cannot run inside a transaction block",
+                    ));
+                }
+                self.close_statements();
+                self.close_cursor(None)?;
+                self.context.settings.lock().reset("session_authorization", Scope::Session)?;
+                self.context.settings.lock().reset_all();
+                self.context.unlock_all();
+                self.context.stop_listening_to_all();
+                self.context.sequences.lock().discard();
+                self.context.settings_changed();
+                self.discard_temporary_objects()?;
+            }
+            DiscardTarget::Sequences => self.context.sequences.lock().discard(),
+            DiscardTarget::Temporary => self.discard_temporary_objects()?,
+            // Other plans are made anew when they must be.
+            DiscardTarget::Plans => self.context.instances.clear(),
+        }
+        done(target.command())
+    }
+}
+
+impl SessionContext {
+    /// SHOW; of all settings for `None`. `is_idle`: no transaction is running.
+    pub(super) fn show(&self, name: Option<&str>, is_idle: bool) -> Result<Vec<Row>> {
+        let settings = self.settings.lock();
+        let rows = if let Some(name) = name.map(str::to_ascii_lowercase) {
+            // Outside a transaction they are those of the next one.
+            let name = match name.as_str() {
+                "transaction_isolation" if is_idle => "default_transaction_isolation",
+                "transaction_read_only" if is_idle && !self.server.store.is_standby() => {
+                    "default_transaction_read_only"
+                }
+                "transaction_deferrable" if is_idle => "default_transaction_deferrable",
+                name => name,
+            };
+            vec![vec![Datum::text(settings.show(name)?)]]
+        } else {
+            settings
+                .all()
+                .map(|(definition, value)| {
+                    vec![Datum::text(definition.name), Datum::text(value), Datum::text(definition.description)]
+                })
+                .collect()
+        };
+        Ok(rows)
+    }
+}
+
+impl Runner {
+    /// The rows of EXPLAIN. `executed`: the statement and the values of its EXECUTE, if it has one.
+    pub(super) fn explain(
+        &self,
+        explain: &Explain,
+        parsed: &ParsedStatement,
+        parameters: Parameters<'_>,
+        executed: Option<(Arc<Prepared>, Arc<[Datum]>)>,
+    ) -> Result<Vec<Row>> {
+        let options = ExplainOptions::of(&explain.options)?;
+        let eval = self.context.eval_context();
+        // Only the query is planned of a statement that keeps its result.
+        let kept = match &explain.statement {
+            Statement::Ddl(statement) if let Ddl::CreateTableAs(create) = &**statement => Some(match &create.source {
+                RowSource::Query(query) => Statement::Dml(Dml::Query(query.clone())),
+                RowSource::Execute(execute) => Statement::Execute(execute.clone()),
+            }),
+            _ => None,
+        };
+        if kept.is_some() && options.analyze {
+            return Err(SqlError::unsupported("EXPLAIN ANALYZE of a statement that creates a relation"));
+        }
+        let (prepared, parameters) = match kept.as_ref().unwrap_or(&explain.statement) {
+            Statement::Execute(_) => executed.ok_or_else(|| SqlError::internal("EXECUTE was not resolved"))?,
+            inner @ Statement::Dml(dml) if is_plannable(inner) => {
+                (Arc::new(self.prepare_with(parsed.part(dml.clone()), parameters)?), parameters.values.clone())
+            }
+            Statement::Dml(dml) if constraint_update(dml).is_some() => {
+                return Err(SqlError::unsupported("EXPLAIN of a change to a system catalog"));
+            }
+            Statement::Dml(_) => return Err(SqlError::unsupported("EXPLAIN of a statement with WHERE CURRENT OF")),
+            Statement::Ddl(statement) => return Err(SqlError::unsupported(format!("EXPLAIN of {}", statement.tag()))),
+            _ => return Err(SqlError::unsupported("EXPLAIN of DECLARE CURSOR")),
+        };
+        let plan = self.locked_plan(&prepared, &parameters)?;
+        let started_us = (self.context.server.clock)();
+        let actuals = if options.analyze {
+            self.context.note_work(true, plan.locks_rows);
+            let _tables = self.use_tables_of(&plan);
+            let statement = self.transaction.begin_statement()?;
+            let context = self.exec_context(statement.handle(), parameters.clone(), eval)?;
+            Some(alluvium_executor::run_instrumented(plan.compiled.clone(), context, statement)?)
+        } else {
+            // On a replica, a planned statement holds up changes of the catalog until it has a snapshot.
+            self.transaction.begin_query()?.finish();
+            None
+        };
+        let execution_us = (self.context.server.clock)() - started_us;
+        let lines = alluvium_planner::explain(
+            &plan.planned,
+            &options,
+            actuals.as_ref(),
+            execution_us,
+            &self.context.eval_context(),
+        );
+        let value = if options.format == ExplainFormat::Json { Datum::Json } else { Datum::Text };
+        Ok(lines.into_iter().map(|line| vec![value(line.into())]).collect())
+    }
+}
+
+/// The result columns of EXPLAIN and SHOW.
+pub(super) fn result_columns(parsed: &ParsedStatement) -> Result<Option<Arc<[OutputColumn]>>> {
+    Ok(match &parsed.ast {
+        Statement::Explain(explain) => {
+            let is_json = ExplainOptions::of(&explain.options)?.format == ExplainFormat::Json;
+            let data_type = if is_json { DataType::JSON } else { DataType::TEXT };
+            Some(Arc::from([OutputColumn::new("QUERY PLAN", data_type)]))
+        }
+        Statement::Show(None) => Some(show_all_columns()),
+        Statement::Show(Some(name)) => Some(text_column(&shown_name(name))),
+        _ => None,
+    })
+}
+
+/// The EXECUTE whose statement an EXPLAIN shows.
+pub(super) fn explained_execute(explain: &Explain) -> Option<&Execute> {
+    match &explain.statement {
+        Statement::Execute(execute) => Some(execute),
+        Statement::Ddl(statement) if let Ddl::CreateTableAs(create) = &**statement => match &create.source {
+            RowSource::Execute(execute) => Some(execute),
+            RowSource::Query(_) => None,
+        },
+        _ => None,
+    }
+}
+
+/// Whether a SET changes the modes or the snapshot of the current transaction.
+pub(super) fn changes_transaction(action: &SetAction) -> bool {
+    match action {
+        SetAction::Transaction(_) | SetAction::Snapshot(_) => true,
+        SetAction::Setting { name, .. } => Definition::find(name).is_some_and(|setting| setting.is_transaction_mode()),
+        SetAction::SessionCharacteristics(_) => false,
+    }
+}
+
+fn shown_name(name: &str) -> String {
+    Definition::find(name).map_or_else(|| name.to_owned(), |definition| definition.name.to_owned())
+}
+
+fn show_all_columns() -> Arc<[OutputColumn]> {
+    ["name", "setting", "description"].map(|name| OutputColumn::new(name, DataType::TEXT)).into_iter().collect()
+}

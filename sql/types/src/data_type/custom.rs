@@ -1,0 +1,103 @@
+//! User-defined types. Their names and the labels of enums come from a [`TypeLookup`], which an [`EvalContext`] supplies.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+
+use crate::functions::EvalContext;
+use crate::{DataType, Datum, RangeTypes, RowType, TypeLookup};
+
+/// Arrays of such a type have an OID made from the type's own, above all that are handed out.
+const ARRAYS: u32 = 0x2000_0000;
+
+/// `pg_type.oid` of the arrays of a type that users have made.
+pub(crate) fn array_oid(element: u32) -> u32 {
+    ARRAYS + element
+}
+
+/// The type whose arrays have this OID.
+pub fn element_of_array(array: u32) -> Option<u32> {
+    let of_rows = crate::relation_of_type(array).is_some_and(|(_, is_array)| is_array);
+    (of_rows || (ARRAYS..2 * ARRAYS).contains(&array)).then(|| array - ARRAYS)
+}
+
+/// The output of `format_type` for a type that does not exist.
+pub(crate) const UNKNOWN_TYPE: &str = "???";
+
+impl EvalContext {
+    /// The name of a user-defined type as SQL must write it: quoted if needed, and qualified if the search path does not find it.
+    pub fn type_name(&self, oid: u32) -> Option<String> {
+        self.session.types_catalog()?.qualified_type_name(oid, &self.session.system_information().search_path())
+    }
+
+    /// The fields of a named row type. 42704 if it has been dropped.
+    pub fn row_type(&self, data_type: DataType) -> Result<Arc<RowType>> {
+        self.types().and_then(|catalog| catalog.row_type(data_type)).ok_or_else(|| dropped(data_type))
+    }
+
+    /// Whether `from` is the row type of a table that inherits from the table of `to`. Such rows are converted implicitly.
+    #[inline]
+    pub fn is_inherited_row(&self, from: DataType, to: DataType) -> bool {
+        let table = |of: DataType| Some(crate::relation_of_type(of.base_oid()).filter(|_| of.is_composite())?.0);
+        to.is_composite()
+            && table(from)
+                .zip(table(to))
+                .is_some_and(|(child, ancestor)| self.types().is_some_and(|catalog| catalog.inherits(child, ancestor)))
+    }
+
+    /// The type of the bounds of a range or multirange type, built in or user-defined.
+    pub fn range_subtype(&self, data_type: DataType) -> Result<DataType> {
+        data_type.base.range_subtype().map_or_else(|| self.range_types(data_type).map(|found| found.subtype), Ok)
+    }
+
+    /// The types that belong to a user-defined range or multirange type.
+    pub fn range_types(&self, data_type: DataType) -> Result<RangeTypes> {
+        self.types().and_then(|catalog| catalog.range_types(data_type.base_oid())).ok_or_else(|| dropped(data_type))
+    }
+
+    /// The catalog, if one of these is a user-defined range type. Otherwise a plan must not come to depend on it.
+    #[inline]
+    pub fn types_for_ranges(&self, given: &[DataType]) -> Option<&dyn TypeLookup> {
+        if given.iter().any(|data_type| data_type.base.is_custom_range()) { self.types() } else { None }
+    }
+
+    /// Tests a value against the rules of its domain, or of its elements' domain, if it has one: 23502, 23514.
+    pub fn check_domain(&self, value: &Datum, data_type: DataType) -> Result<()> {
+        if data_type.has_domain() { self.session.check_domain(value, data_type.declared_oid(), self) } else { Ok(()) }
+    }
+}
+
+fn dropped(data_type: DataType) -> SqlError {
+    SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type with OID {} does not exist", data_type.base_oid()))
+}
+
+/// `pg_type.typname`
+pub(crate) fn plain_name(oid: u32, context: &EvalContext) -> String {
+    context.types().and_then(|catalog| catalog.type_name(oid)).unwrap_or(UNKNOWN_TYPE).to_owned()
+}
+
+/// Reads a label of an enum: 22P02 when it has no such.
+pub(crate) fn parse_label(text: &str, data_type: DataType, context: &EvalContext) -> Result<Datum> {
+    let labels = context.types().map_or(&[][..], |catalog| catalog.enum_labels(data_type.base_oid()));
+    labels.iter().find(|label| label.name == text).map(|label| Datum::Enum(label.position)).ok_or_else(|| {
+        let message = format!("invalid input value for enum {}: \"{text}\"", data_type.beneath().name(context));
+        SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, message)
+    })
+}
+
+/// The label at a position. One that is newer than the statement is looked up in the newest catalog.
+pub(crate) fn label(position: u64, custom: u32, context: &EvalContext) -> Cow<'_, str> {
+    fn find(catalog: &dyn TypeLookup, custom: u32, position: u64) -> Option<&str> {
+        let labels = catalog.enum_labels(custom);
+        labels.binary_search_by_key(&position, |label| label.position).ok().map(|at| labels[at].name.as_str())
+    }
+    let in_catalog = |catalog: &dyn TypeLookup| find(catalog, custom, position).map(str::to_owned);
+    let known = context.types().and_then(|catalog| find(catalog, custom, position));
+    match known {
+        Some(label) => Cow::Borrowed(label),
+        None => Cow::Owned(
+            context.session.types_catalog().as_deref().and_then(in_catalog).unwrap_or_else(|| position.to_string()),
+        ),
+    }
+}

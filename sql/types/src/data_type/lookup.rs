@@ -1,0 +1,83 @@
+//! [`TypeLookup`]: the part of the catalog that input and output of values need.
+
+use std::any::Any;
+use std::sync::Arc;
+
+use alluvium_base::error::Result;
+
+use crate::text_search::objects::{TextSearchKind, TextSearchObject};
+use crate::{DataType, EnumLabel, RowType};
+
+/// A user-defined range type with its companions.
+#[derive(Clone, Copy, Debug)]
+#[allow(missing_docs)]
+pub struct RangeTypes {
+    pub range: DataType,
+    pub multirange: DataType,
+    /// Type of the bounds.
+    pub subtype: DataType,
+}
+
+/// Lookups of user-defined types and of functions. The catalog implements it.
+pub trait TypeLookup: Any + Send + Sync {
+    /// `pg_type.typname` of a user-defined type.
+    fn type_name(&self, oid: u32) -> Option<&str>;
+    /// The name of a user-defined type as SQL must write it: quoted if needed, and qualified if the path does not find it.
+    fn qualified_type_name(&self, oid: u32, search_path: &[String]) -> Option<String>;
+    /// Whether a built-in type exists, under a schema if one is given. That of an extension must have been created.
+    fn has_builtin_type(&self, schema: Option<&str>, data_type: DataType) -> bool;
+    /// The schema of an extension, if the path does not have it.
+    fn extension_qualifier(&self, name: &str, search_path: &[String]) -> Option<&str>;
+    /// The text search configuration or dictionary of an OID, if users have made it.
+    fn text_search_object(&self, oid: u32) -> Option<&TextSearchObject>;
+    /// The configuration or dictionary of a name, built in or not.
+    fn text_search_oid(&self, kind: TextSearchKind, schema: Option<&str>, name: &str, path: &[String]) -> Option<u32>;
+    /// The name of a configuration or dictionary as SQL must write it.
+    fn text_search_name(&self, object: &TextSearchObject, search_path: &[String]) -> String;
+    /// The labels of an enum, in order; empty for any other OID.
+    fn enum_labels(&self, oid: u32) -> &[EnumLabel];
+    /// The fields of a named row type, or of a domain over one.
+    fn row_type(&self, data_type: DataType) -> Option<Arc<RowType>>;
+    /// Whether one table is a descendant of another.
+    fn inherits(&self, child: u32, ancestor: u32) -> bool;
+    /// The types that belong to the user-defined range or multirange type of an OID.
+    fn range_types(&self, oid: u32) -> Option<RangeTypes>;
+    /// The user-defined type that a `regtype` literal names.
+    fn type_of_text(&self, text: &str, search_path: &[String]) -> Option<DataType>;
+    /// The type of an OID, built in or user-defined.
+    fn type_of_oid(&self, oid: u32) -> Option<DataType>;
+    /// The only function of a name, for `regproc` input. 42883, 42725.
+    fn function_by_name(&self, text: &str, search_path: &[String]) -> Result<u32>;
+    /// The function with a name and these argument types, for `regprocedure` input.
+    fn function_by_signature(
+        &self,
+        schema: Option<&str>,
+        name: &str,
+        args: &[DataType],
+        search_path: &[String],
+    ) -> Option<u32>;
+    /// `regproc` output.
+    fn function_name(&self, oid: u32, search_path: &[String]) -> Option<String>;
+    /// `regprocedure` output.
+    fn function_signature(&self, oid: u32, search_path: &[String]) -> Option<String>;
+    /// `regoper` output; with the operands' types, `regoperator` output.
+    fn operator_name(&self, oid: u32, with_operands: bool, search_path: &[String]) -> Option<String>;
+    /// The operator with a name and these operands or, without them, the only one of the name. 42883, 42725.
+    fn operator_by_name(&self, text: &str, operands: Option<&[DataType]>, search_path: &[String]) -> Result<u32>;
+    /// A partitioned table or index and its partitions, level by level. Empty for a relation that is neither.
+    fn partition_tree(&self, relation: u32) -> Vec<PartitionEntry>;
+    /// A partition or partitioned relation, then its parents. Empty for a relation that is neither.
+    fn partition_ancestors(&self, relation: u32) -> Vec<u32>;
+    /// The types of the key of a hash-partitioned table. 22023 for any other relation.
+    fn hash_partition_key(&self, table: u32) -> Result<Vec<DataType>>;
+}
+
+/// A row of `pg_partition_tree`.
+#[derive(Clone, Copy, Debug)]
+#[allow(missing_docs)]
+pub struct PartitionEntry {
+    pub relation: u32,
+    pub parent: Option<u32>,
+    pub is_leaf: bool,
+    pub level: i32,
+}

@@ -1,0 +1,93 @@
+//! Functions that reorder an array along its first dimension, and `width_bucket` over sorted thresholds.
+
+use std::cmp::Ordering;
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+
+use crate::functions::framework::define::{array, boolean, int4, scalar};
+use crate::functions::numbers::random::up_to;
+use crate::functions::{EvalContext, ScalarFunction};
+use crate::{Array, BaseType, DataType as T, Datum};
+
+const ARRAY: T = T::new(BaseType::AnyArray);
+
+/// The signatures.
+pub static FUNCTIONS: &[ScalarFunction] = &[
+    scalar("array_sort", &[ARRAY], ARRAY, sort),
+    scalar("array_sort", &[ARRAY, T::BOOL], ARRAY, sort),
+    scalar("array_sort", &[ARRAY, T::BOOL, T::BOOL], ARRAY, sort),
+    scalar("array_reverse", &[ARRAY], ARRAY, |_, args| {
+        let from = array(&args[0])?;
+        Ok(assemble(from, &items(from).into_iter().rev().collect::<Vec<_>>(), None))
+    }),
+    scalar("array_shuffle", &[ARRAY], ARRAY, sample).volatile(),
+    scalar("array_sample", &[ARRAY, T::INT4], ARRAY, sample).volatile(),
+    scalar(
+        "width_bucket",
+        &[T::new(BaseType::AnyCompatible), T::new(BaseType::AnyCompatibleArray)],
+        T::INT4,
+        |_, args| {
+            let thresholds = array(&args[1])?;
+            if thresholds.dimensions.len() > 1 {
+                return Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, "thresholds must be one-dimensional array"));
+            }
+            if thresholds.elements.iter().any(Datum::is_null) {
+                return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "thresholds array must not contain NULLs"));
+            }
+            Ok(Datum::Int4(thresholds.elements.partition_point(|threshold| threshold.compare(&args[0]).is_le()) as i32))
+        },
+    ),
+];
+
+/// The elements under each subscript of the first dimension.
+fn items(from: &Array) -> Vec<&[Datum]> {
+    let length = from.dimensions.first().map_or(1, |(length, _)| (*length as usize).max(1));
+    from.elements.chunks((from.elements.len() / length).max(1)).collect()
+}
+
+/// An array of some of the items of another, whose lower bound it keeps unless one is given.
+fn assemble(from: &Array, items: &[&[Datum]], lower_bound: Option<i32>) -> Datum {
+    let mut dimensions = if items.is_empty() { Vec::new() } else { from.dimensions.clone() };
+    if let Some(first) = dimensions.first_mut() {
+        *first = (items.len() as u32, lower_bound.unwrap_or(first.1));
+    }
+    Datum::Array(Arc::new(Array { element: from.element, dimensions, elements: items.concat() }))
+}
+
+fn sort(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
+    let (from, descending) = (array(&args[0])?, args.get(1).map_or(Ok(false), boolean)?);
+    if from.elements.len() > 1 && matches!(from.element.base, BaseType::Json | BaseType::Jsonpath) {
+        let message = format!("could not identify a comparison function for type {}", from.element.name(context));
+        return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message));
+    }
+    // Within a subarray, null is the greatest value.
+    let nulls_first = args.get(2).filter(|_| from.dimensions.len() == 1).map_or(Ok(descending), boolean)?;
+    let compare = |(a, b): (&Datum, &Datum)| match (a.is_null(), b.is_null()) {
+        (false, false) if descending => b.compare(a),
+        (false, false) => a.compare(b),
+        (a, b) if nulls_first => b.cmp(&a),
+        (a, b) => a.cmp(&b),
+    };
+    let mut items = items(from);
+    items.sort_by(|a, b| a.iter().zip(*b).map(compare).find(|order| order.is_ne()).unwrap_or(Ordering::Equal));
+    Ok(assemble(from, &items, None))
+}
+
+/// A Fisher-Yates shuffle, which stops after the number of items that is asked for.
+fn sample(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
+    let from = array(&args[0])?;
+    let mut items = items(from);
+    let wanted = args.get(1).map(int4).transpose()?;
+    let count =
+        wanted.map_or(Some(items.len()), |wanted| usize::try_from(wanted).ok().filter(|count| *count <= items.len()));
+    let Some(count) = count else {
+        let message = format!("sample size must be between 0 and {}", items.len());
+        return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+    };
+    for at in 0..count {
+        let other = at + up_to(context, (items.len() - 1 - at) as u64) as usize;
+        items.swap(at, other);
+    }
+    Ok(assemble(from, &items[..count], wanted.map(|_| 1)))
+}

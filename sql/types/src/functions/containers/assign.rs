@@ -1,0 +1,267 @@
+//! Assignment to parts of a value: `SET a[1] = …`, `SET a[2:3] = …`, `SET document['key'] = …`.
+//!
+//! The binder makes calls of these; none can be reached by name.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use serde_json::Value;
+
+use crate::functions::framework::define::{array, scalar, typed, unexpected};
+use crate::functions::{FunctionRef, ScalarFunction};
+use crate::{Array, BaseType, DataType as T, Datum};
+
+const ANY: T = T::new(BaseType::Any);
+pub const MAX_ELEMENTS: i64 = 134_217_727;
+
+/// The array, the value, then for each subscript its lower and upper bound, each with whether it was given.
+static ELEMENT: ScalarFunction =
+    typed("array assignment", &[ANY, ANY, T::INT4], ANY, |_, args, types| set_element(args, types[0]))
+        .variadic()
+        .nullable();
+static SLICE: ScalarFunction =
+    typed("array slice assignment", &[ANY, ANY, T::INT4], ANY, |_, args, types| set_slice(args, types[0]))
+        .variadic()
+        .nullable();
+/// The document, the path, the value.
+static MEMBER: ScalarFunction =
+    scalar("jsonb assignment", &[T::JSONB, T::array_of(BaseType::Text), T::JSONB], T::JSONB, |_, args| {
+        set_member(args)
+    })
+    .nullable();
+
+/// The internal function for assigning to an array element or, with `slice`, a slice.
+pub fn array_assignment(slice: bool) -> FunctionRef {
+    FunctionRef::builtin(if slice { &SLICE } else { &ELEMENT })
+}
+
+/// The internal function for assigning to a member of a jsonb.
+pub fn member_assignment() -> FunctionRef {
+    FunctionRef::builtin(&MEMBER)
+}
+
+/// The internal function for assigning to a key of an hstore. Its arguments are the hstore, the key and the value.
+pub fn key_assignment() -> FunctionRef {
+    FunctionRef::builtin(&crate::functions::extensions::hstore::ASSIGN_KEY)
+}
+
+fn wrong_subscripts() -> SqlError {
+    SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, "wrong number of array subscripts")
+}
+
+fn out_of_range() -> SqlError {
+    SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, "array subscript out of range")
+}
+
+/// For each subscript its bounds, as far as they were given.
+fn bounds(args: &[Datum]) -> Result<Vec<(Option<i64>, Option<i64>)>> {
+    let one = |value: &Datum, given: &Datum| match (value, given) {
+        (_, Datum::Int4(0)) => Ok(None),
+        (Datum::Int4(value), _) => Ok(Some(i64::from(*value))),
+        _ => {
+            let message = "array subscript in assignment must not be null";
+            Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message))
+        }
+    };
+    args.chunks_exact(4).map(|part| Ok((one(&part[0], &part[1])?, one(&part[2], &part[3])?))).collect()
+}
+
+fn original(value: &Datum, data_type: T) -> Result<Array> {
+    match value {
+        Datum::Null => {
+            let element = data_type.element().unwrap_or(T::TEXT).bare();
+            Ok(Array { element, dimensions: Vec::new(), elements: Vec::new() })
+        }
+        value => Ok(array(value)?.clone()),
+    }
+}
+
+/// Makes room for the positions from `first` to `last` in an array of one dimension; new ones are NULL.
+fn extend(array: &mut Array, first: i64, last: i64) -> Result<()> {
+    let (length, lower) = array.dimensions[0];
+    let (lower, upper) = (i64::from(lower), i64::from(lower) + i64::from(length) - 1);
+    let (new_lower, new_upper) = (lower.min(first), upper.max(last));
+    if new_upper - new_lower >= MAX_ELEMENTS {
+        let message = format!("array size exceeds the maximum allowed ({MAX_ELEMENTS})");
+        return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+    }
+    let _reserved = crate::value::limit::reserve_elements((new_upper - new_lower + 1) as usize)?;
+    let before = std::iter::repeat_n(Datum::Null, (lower - new_lower) as usize);
+    array.elements.splice(0..0, before);
+    array.elements.resize((new_upper - new_lower + 1) as usize, Datum::Null);
+    array.dimensions[0] = ((new_upper - new_lower + 1) as u32, new_lower as i32);
+    Ok(())
+}
+
+fn set_element(args: &[Datum], data_type: T) -> Result<Datum> {
+    let mut array = original(&args[0], data_type)?;
+    let places: Vec<i64> = bounds(&args[2..])?.iter().filter_map(|bounds| bounds.1).collect();
+    if array.dimensions.is_empty() {
+        array.dimensions = places.iter().map(|place| (1, *place as i32)).collect();
+        array.elements = vec![args[1].clone()];
+        return Ok(Datum::Array(Arc::new(array)));
+    }
+    if places.len() != array.dimensions.len() {
+        return Err(wrong_subscripts());
+    }
+    if let [place] = places.as_slice() {
+        extend(&mut array, *place, *place)?;
+    }
+    let mut at = 0;
+    for (place, (length, lower)) in places.iter().zip(&array.dimensions) {
+        let offset = place - i64::from(*lower);
+        if !(0..i64::from(*length)).contains(&offset) {
+            return Err(out_of_range());
+        }
+        at = at * i64::from(*length) + offset;
+    }
+    array.elements[at as usize] = args[1].clone();
+    Ok(Datum::Array(Arc::new(array)))
+}
+
+fn set_slice(args: &[Datum], data_type: T) -> Result<Datum> {
+    let mut target = original(&args[0], data_type)?;
+    let Datum::Array(source) = &args[1] else { return Ok(args[0].clone()) };
+    let mut bounds = bounds(&args[2..])?;
+    let too_small = || SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, "source array too small");
+    if target.dimensions.is_empty() {
+        let mut total = 1i64;
+        for (lower, upper) in bounds {
+            let (Some(lower), Some(upper)) = (lower, upper) else {
+                let message = "array slice subscript must provide both boundaries";
+                return Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message).with_detail(
+                    "When assigning to a slice of an empty array value, slice boundaries must be fully specified.",
+                ));
+            };
+            if upper < lower {
+                let message = "upper bound cannot be less than lower bound";
+                return Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message));
+            }
+            total = total.saturating_mul(upper - lower + 1);
+            target.dimensions.push(((upper - lower + 1) as u32, lower as i32));
+        }
+        if total > source.elements.len() as i64 {
+            return Err(too_small());
+        }
+        target.elements = source.elements[..total as usize].to_vec();
+        return Ok(Datum::Array(Arc::new(target)));
+    }
+    if bounds.len() > target.dimensions.len() {
+        return Err(wrong_subscripts());
+    }
+    bounds.resize(target.dimensions.len(), (None, None));
+    if let [(lower, upper)] = bounds.as_slice() {
+        let (length, first) = target.dimensions[0];
+        let (lower, upper) = (lower.unwrap_or(first.into()), upper.unwrap_or(i64::from(first) + i64::from(length) - 1));
+        if lower > upper {
+            return Ok(Datum::Array(Arc::new(target)));
+        }
+        extend(&mut target, lower, upper)?;
+    }
+    let mut ranges = Vec::with_capacity(bounds.len());
+    for ((lower, upper), (length, first)) in bounds.iter().zip(&target.dimensions) {
+        let (first, last) = (i64::from(*first), i64::from(*first) + i64::from(*length) - 1);
+        let (lower, upper) = (lower.unwrap_or(first), upper.unwrap_or(last));
+        if lower < first || upper > last {
+            return Err(out_of_range());
+        }
+        ranges.push(lower - first..=upper - first);
+    }
+    let mut next = source.elements.iter();
+    for at in 0..target.elements.len() {
+        let mut rest = at as i64;
+        let inside = target.dimensions.iter().zip(&ranges).rev().all(|((length, _), range)| {
+            let place = rest % i64::from(*length);
+            rest /= i64::from(*length);
+            range.contains(&place)
+        });
+        if inside {
+            target.elements[at] = next.next().ok_or_else(too_small)?.clone();
+        }
+    }
+    Ok(Datum::Array(Arc::new(target)))
+}
+
+fn set_member(args: &[Datum]) -> Result<Datum> {
+    let mut path = Vec::new();
+    for step in &array(&args[1])?.elements {
+        let missing =
+            || SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "jsonb subscript in assignment must not be null");
+        path.push(step.as_str().ok_or_else(missing)?);
+    }
+    if path.len() > crate::json::MAX_DEPTH {
+        return Err(crate::json::too_deep());
+    }
+    let new = match &args[2] {
+        Datum::Null => Value::Null,
+        Datum::Jsonb(value) => Value::clone(value),
+        other => return Err(unexpected(other)),
+    };
+    let mut document = match &args[0] {
+        Datum::Null => container(path.first().copied()),
+        Datum::Jsonb(value) => Value::clone(value),
+        other => return Err(unexpected(other)),
+    };
+    put(&mut document, &path, new)?;
+    Ok(Datum::Jsonb(Arc::new(document)))
+}
+
+/// The container for a missing path step: an array for a number, an object for a name.
+fn container(step: Option<&str>) -> Value {
+    if step.is_some_and(|step| step.parse::<i32>().is_ok()) {
+        Value::Array(Vec::new())
+    } else {
+        Value::Object(Default::default())
+    }
+}
+
+fn put(into: &mut Value, path: &[&str], new: Value) -> Result<()> {
+    let Some((step, rest)) = path.split_first() else {
+        *into = new;
+        return Ok(());
+    };
+    let place = match into {
+        Value::Object(map) => {
+            if !map.contains_key(*step) {
+                // Keys stay in jsonb's order.
+                let mut pairs: Vec<(String, Value)> = std::mem::take(map).into_iter().collect();
+                pairs.push(((*step).to_owned(), container_or_null(rest)));
+                if let Value::Object(sorted) = crate::json::object(pairs) {
+                    *map = sorted;
+                }
+            }
+            map.get_mut(*step)
+        }
+        Value::Array(items) => {
+            let Ok(index) = step.parse::<i64>() else {
+                let message = format!("path element at position 1 is not an integer: \"{step}\"");
+                return Err(SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, message));
+            };
+            let index = if index < 0 { index + items.len() as i64 } else { index };
+            let Ok(index) = usize::try_from(index) else {
+                let message = format!("path element at position 1 is out of range: {step}");
+                return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+            };
+            if items.len() <= index {
+                let bytes = index.saturating_mul(size_of::<Value>());
+                alluvium_base::memory::check_value_bytes(bytes)?;
+                let _reserved = alluvium_base::memory::reserve(bytes)?;
+                items.resize(index + 1, Value::Null);
+                alluvium_base::supervision::poll()?;
+            }
+            if items[index].is_null() && !rest.is_empty() {
+                items[index] = container_or_null(rest);
+            }
+            items.get_mut(index)
+        }
+        _ => {
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, "cannot replace existing key")
+                .with_detail("The path assumes key is a composite object, but it is a scalar value."));
+        }
+    };
+    place.map_or(Ok(()), |place| put(place, rest, new))
+}
+
+fn container_or_null(rest: &[&str]) -> Value {
+    if rest.is_empty() { Value::Null } else { container(rest.first().copied()) }
+}

@@ -1,0 +1,297 @@
+//! JSON constructors: `to_json`, `json_build_object` and similar functions.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use serde_json::Value;
+
+use crate::datetime::{DateStyle, format_date, format_timestamp, format_timestamptz};
+use crate::functions::framework::define::{array, boolean, scalar, string, typed};
+use crate::functions::{EvalContext, ScalarFunction};
+use crate::{Array, BaseType, DataType as T, Datum, Record, json, text};
+
+const ANY: T = T::new(BaseType::Any);
+const ANY_ARRAY: T = T::new(BaseType::AnyArray);
+const ELEMENT: T = T::new(BaseType::AnyElement);
+const TEXTS: T = T::array_of(BaseType::Text);
+
+/// The signatures.
+pub static FUNCTIONS: &[ScalarFunction] = &[
+    typed("to_json", &[ELEMENT], T::JSON, |context, args, types| to_json(context, &args[0], types[0])),
+    typed("to_jsonb", &[ELEMENT], T::JSONB, |context, args, types| {
+        Ok(Datum::Jsonb(Arc::new(to_jsonb(context, &args[0], types[0])?)))
+    }),
+    typed("row_to_json", &[T::RECORD], T::JSON, |context, args, types| to_json(context, &args[0], types[0])),
+    typed("row_to_json", &[T::RECORD, T::BOOL], T::JSON, |context, args, types| match boolean(&args[1])? {
+        true => Ok(Datum::Json(on_lines(context, &args[0], types[0])?.into())),
+        false => to_json(context, &args[0], types[0]),
+    }),
+    typed("array_to_json", &[ANY_ARRAY], T::JSON, |context, args, types| to_json(context, &args[0], types[0])),
+    typed("array_to_json", &[ANY_ARRAY, T::BOOL], T::JSON, |context, args, types| match boolean(&args[1])? {
+        true => Ok(Datum::Json(on_lines(context, &args[0], types[0])?.into())),
+        false => to_json(context, &args[0], types[0]),
+    }),
+    scalar("json_build_array", &[], T::JSON, |_, _| Ok(Datum::Json("[]".into()))).stable(),
+    typed("json_build_array", &[ANY], T::JSON, |context, args, types| {
+        let mut out = String::from("[");
+        for (index, (item, data_type)) in args.iter().zip(types).enumerate() {
+            if index > 0 {
+                out.push_str(", ");
+            }
+            write_json(context, item, *data_type, &mut out)?;
+        }
+        out.push(']');
+        Ok(Datum::Json(out.into()))
+    })
+    .variadic()
+    .nullable(),
+    scalar("jsonb_build_array", &[], T::JSONB, |_, _| Ok(Datum::Jsonb(Arc::new(Value::Array(Vec::new()))))).stable(),
+    typed("jsonb_build_array", &[ANY], T::JSONB, |context, args, types| {
+        let items = args.iter().zip(types).map(|(item, data_type)| to_jsonb(context, item, *data_type));
+        Ok(Datum::Jsonb(Arc::new(Value::Array(items.collect::<Result<_>>()?))))
+    })
+    .variadic()
+    .nullable(),
+    scalar("json_build_object", &[], T::JSON, |_, _| Ok(Datum::Json("{}".into()))).stable(),
+    typed("json_build_object", &[ANY], T::JSON, |context, args, types| {
+        check_pairs(args.len())?;
+        let mut out = String::from("{");
+        for (index, (pair, types)) in args.chunks(2).zip(types.chunks(2)).enumerate() {
+            if index > 0 {
+                out.push_str(", ");
+            }
+            if pair[0].is_null() {
+                let message = format!("argument {} cannot be null", index * 2 + 1);
+                let error = SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message);
+                return Err(error.with_hint("Object keys should be text."));
+            }
+            json::quote(&key(context, &pair[0], types[0])?, &mut out)?;
+            out.push_str(" : ");
+            write_json(context, &pair[1], types[1], &mut out)?;
+        }
+        out.push('}');
+        Ok(Datum::Json(out.into()))
+    })
+    .variadic()
+    .nullable(),
+    scalar("jsonb_build_object", &[], T::JSONB, |_, _| Ok(Datum::Jsonb(Arc::new(json::object(Vec::new()))))).stable(),
+    typed("jsonb_build_object", &[ANY], T::JSONB, |context, args, types| {
+        check_pairs(args.len())?;
+        let mut pairs = Vec::with_capacity(args.len() / 2);
+        for (index, (pair, types)) in args.chunks(2).zip(types.chunks(2)).enumerate() {
+            if pair[0].is_null() {
+                let message = format!("argument {}: key must not be null", index * 2 + 1);
+                return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+            }
+            pairs.push((key(context, &pair[0], types[0])?, to_jsonb(context, &pair[1], types[1])?));
+        }
+        Ok(Datum::Jsonb(Arc::new(json::object(pairs))))
+    })
+    .variadic()
+    .nullable(),
+    scalar("json_object", &[TEXTS], T::JSON, |_, args| text_object(&pairs_of(array(&args[0])?)?)),
+    scalar("json_object", &[TEXTS, TEXTS], T::JSON, |_, args| text_object(&zip(array(&args[0])?, array(&args[1])?)?)),
+    scalar("jsonb_object", &[TEXTS], T::JSONB, |_, args| json_object(&pairs_of(array(&args[0])?)?)),
+    scalar("jsonb_object", &[TEXTS, TEXTS], T::JSONB, |_, args| json_object(&zip(array(&args[0])?, array(&args[1])?)?)),
+];
+
+fn json_text(text: &str) -> Datum {
+    Datum::Json(text.into())
+}
+
+fn check_pairs(count: usize) -> Result<()> {
+    if count.is_multiple_of(2) {
+        return Ok(());
+    }
+    let error = SqlError::new(SqlState::INVALID_PARAMETER_VALUE, "argument list must have even number of elements");
+    Err(error.with_hint("The arguments of json_build_object() must consist of alternating keys and values."))
+}
+
+/// The value as a json.
+pub(crate) fn to_json(context: &EvalContext, value: &Datum, data_type: T) -> Result<Datum> {
+    let mut out = String::new();
+    write_json(context, value, data_type, &mut out)?;
+    Ok(Datum::Json(out.into()))
+}
+
+/// Appends the value as JSON text: numbers and bools bare, moments in ISO 8601, the rest as strings.
+pub(crate) fn write_json(context: &EvalContext, value: &Datum, data_type: T, out: &mut String) -> Result<()> {
+    alluvium_base::supervision::poll()?;
+    match value {
+        Datum::Null => out.push_str("null"),
+        Datum::Bool(value) => out.push_str(if *value { "true" } else { "false" }),
+        Datum::Json(text) => out.push_str(text),
+        Datum::Jsonb(document) => json::format(document, out)?,
+        Datum::Int2(_) | Datum::Int4(_) | Datum::Int8(_) => text::format(value, data_type, context, out)?,
+        Datum::Float4(_) | Datum::Float8(_) | Datum::Numeric(_) => {
+            let shown = text::to_string(value, data_type, context)?;
+            // NaN and the infinities are no JSON numbers.
+            if shown.ends_with(|c: char| c.is_ascii_digit()) { out.push_str(&shown) } else { json::quote(&shown, out)? }
+        }
+        Datum::Array(array) => write_list(context, array, ",", out)?,
+        Datum::Record(record) => write_object(context, record, ",", out)?,
+        _ => json::quote(&plain(context, value, data_type)?, out)?,
+    }
+    Ok(())
+}
+
+/// The outermost elements or members on lines of their own.
+fn on_lines(context: &EvalContext, value: &Datum, data_type: T) -> Result<String> {
+    let mut out = String::new();
+    match value {
+        Datum::Array(array) => write_list(context, array, ",\n ", &mut out)?,
+        Datum::Record(record) => write_object(context, record, ",\n ", &mut out)?,
+        _ => write_json(context, value, data_type, &mut out)?,
+    }
+    Ok(out)
+}
+
+fn write_object(context: &EvalContext, record: &Record, separator: &str, out: &mut String) -> Result<()> {
+    out.push('{');
+    let names = record.row_type.columns.iter().map(|column| &column.0);
+    for (index, ((item, data_type), name)) in record.fields().zip(names).enumerate() {
+        if index > 0 {
+            out.push_str(separator);
+        }
+        json::quote(name, out)?;
+        out.push(':');
+        write_json(context, item, data_type, out)?;
+    }
+    out.push('}');
+    Ok(())
+}
+
+/// Text of a value that becomes a JSON string; a `T` between date and time.
+fn plain(context: &EvalContext, value: &Datum, data_type: T) -> Result<String> {
+    let mut out = String::new();
+    match value {
+        Datum::Date(days) => {
+            format_date(*days, DateStyle::default(), &mut out);
+            return Ok(out);
+        }
+        Datum::Timestamp(us) => format_timestamp(*us, DateStyle::default(), &mut out),
+        Datum::Timestamptz(us) => {
+            format_timestamptz(*us, &context.time_zone(), DateStyle::default(), &mut out);
+            // Minutes of the offset are always written.
+            let end = out.trim_end_matches(" BC").len();
+            let short = end >= 3 && matches!(out.as_bytes()[end - 3], b'+' | b'-');
+            if short && out.contains(':') {
+                out.insert_str(end, ":00");
+            }
+        }
+        _ => return text::to_string(value, data_type, context),
+    }
+    Ok(match out.find(' ').filter(|at| out[at + 1..].starts_with(|c: char| c.is_ascii_digit())) {
+        Some(at) => format!("{}T{}", &out[..at], &out[at + 1..]),
+        None => out,
+    })
+}
+
+/// The name of a member.
+pub(crate) fn key(context: &EvalContext, value: &Datum, data_type: T) -> Result<String> {
+    match value {
+        Datum::Bool(value) => Ok(if *value { "true" } else { "false" }.to_owned()),
+        Datum::Array(_) | Datum::Record(_) | Datum::Json(_) | Datum::Jsonb(_) => {
+            let message = "key value must be scalar, not array, composite, or json";
+            Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message))
+        }
+        value => plain(context, value, data_type),
+    }
+}
+
+fn write_list(context: &EvalContext, array: &Array, separator: &str, out: &mut String) -> Result<()> {
+    fn level(
+        context: &EvalContext,
+        array: &Array,
+        dimension: usize,
+        elements: &mut std::slice::Iter<'_, Datum>,
+        separator: &str,
+        out: &mut String,
+    ) -> Result<()> {
+        out.push('[');
+        for index in 0..array.dimensions[dimension].0 {
+            if index > 0 {
+                out.push_str(separator);
+            }
+            match dimension + 1 == array.dimensions.len() {
+                true => write_json(context, elements.next().unwrap_or(&Datum::Null), array.element, out)?,
+                false => level(context, array, dimension + 1, elements, ",", out)?,
+            }
+        }
+        out.push(']');
+        Ok(())
+    }
+    match array.dimensions.is_empty() {
+        true => out.push_str("[]"),
+        false => level(context, array, 0, &mut array.elements.iter(), separator, out)?,
+    }
+    Ok(())
+}
+
+/// The value as a jsonb.
+pub fn to_jsonb(context: &EvalContext, value: &Datum, data_type: T) -> Result<Value> {
+    alluvium_base::supervision::poll()?;
+    Ok(match value {
+        Datum::Null => Value::Null,
+        Datum::Bool(value) => Value::Bool(*value),
+        Datum::Jsonb(document) => Value::clone(document),
+        Datum::Text(text) => Value::String(text.to_string()),
+        _ => {
+            let mut out = String::new();
+            write_json(context, value, data_type, &mut out)?;
+            json::parse_jsonb(&out)?
+        }
+    })
+}
+
+type Pairs<'a> = Vec<(&'a Datum, &'a Datum)>;
+
+fn pairs_of(from: &Array) -> Result<Pairs<'_>> {
+    let error = |message| Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message));
+    match from.dimensions.as_slice() {
+        [] => {}
+        [(length, _)] if length % 2 == 1 => return error("array must have even number of elements"),
+        [_] | [_, (2, _)] => {}
+        [_, _] => return error("array must have two columns"),
+        _ => return error("wrong number of array subscripts"),
+    }
+    with_keys(from.elements.chunks_exact(2).map(|pair| (&pair[0], &pair[1])).collect())
+}
+
+fn with_keys(pairs: Pairs<'_>) -> Result<Pairs<'_>> {
+    match pairs.iter().any(|(key, _)| key.is_null()) {
+        true => Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "null value not allowed for object key")),
+        false => Ok(pairs),
+    }
+}
+
+fn zip<'a>(keys: &'a Array, values: &'a Array) -> Result<Pairs<'a>> {
+    match keys.elements.len() == values.elements.len() {
+        true => with_keys(keys.elements.iter().zip(&values.elements).collect()),
+        false => Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, "mismatched array dimensions")),
+    }
+}
+
+fn text_object(pairs: &Pairs<'_>) -> Result<Datum> {
+    let mut out = String::from("{");
+    for (index, (key, value)) in pairs.iter().enumerate() {
+        if index > 0 {
+            out.push_str(", ");
+        }
+        json::quote(key.as_str().unwrap_or(""), &mut out)?;
+        out.push_str(" : ");
+        match value.as_str() {
+            Some(text) => json::quote(text, &mut out)?,
+            None => out.push_str("null"),
+        }
+    }
+    out.push('}');
+    Ok(json_text(&out))
+}
+
+fn json_object(pairs: &Pairs<'_>) -> Result<Datum> {
+    let value = |value: &Datum| value.as_str().map_or(Value::Null, |text| Value::String(text.to_owned()));
+    let pairs: Result<Vec<(String, Value)>> =
+        pairs.iter().map(|(key, item)| Ok((string(key)?.to_owned(), value(item)))).collect();
+    Ok(Datum::Jsonb(Arc::new(json::object(pairs?))))
+}

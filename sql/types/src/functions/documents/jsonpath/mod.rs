@@ -1,0 +1,186 @@
+//! SQL/JSON path functions: `jsonb_path_query` and its variants, `@?`, `@@`.
+
+mod convert;
+mod moment;
+mod run;
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use hashbrown::HashMap;
+use parking_lot::Mutex;
+use serde_json::Value;
+
+use crate::functions::framework::define::{boolean, jsonb, scalar, string};
+use crate::functions::strings::pattern::{Options, Pattern};
+use crate::functions::{EvalContext, FunctionRows, ScalarFunction, TableFunction};
+use crate::jsonpath::{JsonPath, parse};
+use crate::{DataType as T, Datum};
+
+const J: T = T::JSONB;
+const P: T = T::JSONPATH;
+const B: T = T::BOOL;
+
+/// Those that are called after timestamptz depend on the TimeZone setting.
+const fn in_zone(function: ScalarFunction) -> ScalarFunction {
+    match function.name.as_bytes() {
+        [.., b'_', b't', b'z'] => function.stable(),
+        _ => function,
+    }
+}
+
+macro_rules! functions {
+    ($($name:literal $result:ident $eval:expr;)*) => {
+        /// The signatures.
+        pub static FUNCTIONS: &[ScalarFunction] = &[
+            $(
+                in_zone(scalar($name, &[J, P], T::$result, $eval)),
+                in_zone(scalar($name, &[J, P, J], T::$result, $eval)),
+                in_zone(scalar($name, &[J, P, J, B], T::$result, $eval)),
+            )*
+            scalar("@?", &[J, P], B, |_, args| exists(args, true, None)).infix(),
+            scalar("@@", &[J, P], B, |_, args| matches(args, true, None)).infix(),
+        ];
+    };
+}
+
+functions! {
+    "jsonb_path_exists" BOOL |_, args| exists(args, silent(args)?, None);
+    "jsonb_path_exists_tz" BOOL |context, args| exists(args, silent(args)?, Some(context));
+    "jsonb_path_match" BOOL |_, args| matches(args, silent(args)?, None);
+    "jsonb_path_match_tz" BOOL |context, args| matches(args, silent(args)?, Some(context));
+    "jsonb_path_query_array" JSONB |_, args| Ok(document(Value::Array(found(args, silent(args)?, None)?)));
+    "jsonb_path_query_array_tz" JSONB |context, args| Ok(document(Value::Array(found(args, silent(args)?, Some(context))?)));
+    "jsonb_path_query_first" JSONB |_, args| first(args, None);
+    "jsonb_path_query_first_tz" JSONB |context, args| first(args, Some(context));
+}
+
+macro_rules! queries {
+    ($($name:literal $args:expr, $has_zone:literal;)*) => {
+        /// The set-returning ones.
+        pub static TABLE_FUNCTIONS: &[TableFunction] =
+            &[$(TableFunction { name: $name, args: $args, columns: &[($name, T::JSONB)], open: |context, args| query(args, $has_zone.then_some(context)) },)*];
+    };
+}
+
+queries! {
+    "jsonb_path_query" &[J, P], false;
+    "jsonb_path_query" &[J, P, J], false;
+    "jsonb_path_query" &[J, P, J, B], false;
+    "jsonb_path_query_tz" &[J, P], true;
+    "jsonb_path_query_tz" &[J, P, J], true;
+    "jsonb_path_query_tz" &[J, P, J, B], true;
+}
+
+fn document(value: Value) -> Datum {
+    Datum::Jsonb(Arc::new(value))
+}
+
+fn silent(args: &[Datum]) -> Result<bool> {
+    args.get(3).map_or(Ok(false), boolean)
+}
+
+/// A path from its text; those used lately are kept.
+fn compiled(text: &str) -> Result<Arc<JsonPath>> {
+    const KEPT: usize = 256;
+    /// The cache outlives sessions, so the memory limit cannot take its memory back.
+    const LONGEST_KEPT_BYTES: usize = 4 << 10;
+    static COMPILED: Mutex<Option<HashMap<String, Arc<JsonPath>>>> = Mutex::new(None);
+    if let Some(found) = COMPILED.lock().as_ref().and_then(|compiled| compiled.get(text)) {
+        return Ok(found.clone());
+    }
+    let path = Arc::new(parse(text)?);
+    if text.len() > LONGEST_KEPT_BYTES {
+        return Ok(path);
+    }
+    let mut compiled = COMPILED.lock();
+    let compiled = compiled.get_or_insert_default();
+    if compiled.len() >= KEPT {
+        compiled.clear();
+    }
+    compiled.insert(text.to_owned(), path.clone());
+    Ok(path)
+}
+
+/// The pattern of `like_regex`, whose flags are XQuery's.
+pub fn path_pattern(pattern: &str, flags: &str) -> Result<Arc<Pattern>> {
+    let options = Options {
+        ignore_case: flags.contains('i'),
+        dots_end_at_newline: !flags.contains('s'),
+        anchors_at_lines: flags.contains('m'),
+        literal: flags.contains('q'),
+        ..Options::default()
+    };
+    Pattern::new(pattern, options)
+}
+
+/// The items that a path leads to; with `silent`, those before the first error. `zone` allows the use of its time zone.
+pub(crate) fn found(args: &[Datum], silent: bool, zone: Option<&EvalContext>) -> Result<Vec<Value>> {
+    let mut items = Vec::new();
+    evaluate(args, silent, |path, root, variables| run::run(path, root, variables, zone, &mut items))?;
+    Ok(items)
+}
+
+/// Calls `run` with the path, the document and the variables; `None`: an error was suppressed.
+fn evaluate<R>(
+    args: &[Datum],
+    silent: bool,
+    run: impl FnOnce(&JsonPath, &Value, &Value) -> Result<R>,
+) -> Result<Option<R>> {
+    let path = compiled(string(&args[1])?)?;
+    let nothing = Value::Object(Default::default());
+    let variables = args.get(2).map_or(Ok(&nothing), |given| jsonb(given).map(|given| &**given))?;
+    if !variables.is_object() {
+        let error = SqlError::new(SqlState::INVALID_PARAMETER_VALUE, "\"vars\" argument is not an object");
+        return Err(error.with_detail("Jsonpath parameters should be encoded as key-value pairs of \"vars\" object."));
+    }
+    match run(&path, jsonb(&args[0])?, variables) {
+        Ok(items) => Ok(Some(items)),
+        Err(error) if silent && is_suppressible(&error) => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// Errors of the data, not of the path, may be kept silent.
+fn is_suppressible(error: &SqlError) -> bool {
+    let state = error.code();
+    state.starts_with("22") && error.state() != SqlState::INVALID_PARAMETER_VALUE
+}
+
+pub(crate) fn exists(args: &[Datum], silent: bool, zone: Option<&EvalContext>) -> Result<Datum> {
+    Ok(evaluate(args, silent, |path, root, variables| run::exists(path, root, variables, zone))?
+        .map_or(Datum::Null, Datum::Bool))
+}
+
+fn matches(args: &[Datum], silent: bool, zone: Option<&EvalContext>) -> Result<Datum> {
+    match found(args, silent, zone)?.as_slice() {
+        [Value::Null] => Ok(Datum::Null),
+        [Value::Bool(value)] => Ok(Datum::Bool(*value)),
+        _ if silent => Ok(Datum::Null),
+        _ => Err(SqlError::new(SqlState::SINGLETON_SQL_JSON_ITEM_REQUIRED, "single boolean result is expected")),
+    }
+}
+
+fn first(args: &[Datum], zone: Option<&EvalContext>) -> Result<Datum> {
+    let items = found(args, silent(args)?, zone)?;
+    Ok(items.into_iter().next().map_or(Datum::Null, document))
+}
+
+fn query(args: &[Datum], zone: Option<&EvalContext>) -> Result<FunctionRows> {
+    if args.iter().any(Datum::is_null) {
+        return Ok(Box::new(std::iter::empty()));
+    }
+    let items = found(args, silent(args)?, zone)?;
+    Ok(Box::new(items.into_iter().map(|item| Ok(vec![document(item)]))))
+}
+
+#[cfg(test)]
+mod cache_tests {
+    use super::*;
+
+    #[test]
+    fn a_long_path_is_not_kept() {
+        let path = compiled(&format!("$.{}", "a".repeat(40 << 10))).unwrap();
+        assert_eq!(Arc::strong_count(&path), 1);
+    }
+}

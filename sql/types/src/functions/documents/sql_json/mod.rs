@@ -1,0 +1,164 @@
+//! The functions behind the syntax of SQL/JSON. Only the binder calls them; no call by name reaches them.
+
+mod query;
+mod table;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use hashbrown::HashSet;
+pub use query::QueryFlags;
+pub use table::table_rows;
+
+use super::json::{items, members};
+use super::json_build::{key, to_json, write_json};
+use crate::functions::framework::define::{array, boolean, string, typed};
+use crate::functions::{EvalContext, FunctionRef, ScalarFunction, Volatility};
+use crate::{BaseType, DataType, Datum, json};
+
+/// A function, by its arguments.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Form {
+    /// ABSENT ON NULL, WITH UNIQUE KEYS, then keys and values.
+    Object,
+    /// The same two flags, then values.
+    Array,
+    /// An array, whose elements that are not null become those of the result.
+    Elements,
+    /// A value.
+    Scalar,
+    /// A json, which is returned if its keys are unique.
+    Unique,
+    /// IS JSON: a value, the characters that it may begin with, and WITH UNIQUE KEYS.
+    Test,
+    /// The document, the path, the variables, [`QueryFlags`], the name of a column of JSON_TABLE, a null of the result's type, and
+    /// the results ON EMPTY and ON ERROR.
+    Exists,
+    /// As for [`Form::Exists`].
+    Value,
+    /// As for [`Form::Exists`].
+    Query,
+}
+
+const ANY: DataType = DataType::new(BaseType::Any);
+
+type Body = fn(&EvalContext, &[Datum], &[DataType]) -> Result<Datum>;
+
+/// A function as an immutable and as a stable one.
+const fn both(name: &'static str, strict: bool, body: Body) -> [ScalarFunction; 2] {
+    let stable = ScalarFunction { strict, ..typed(name, &[ANY], ANY, body).variadic() };
+    [ScalarFunction { volatility: Volatility::Immutable, ..stable }, stable]
+}
+
+/// In the order of [`Form`].
+static FUNCTIONS: [[ScalarFunction; 2]; 9] = [
+    both("JSON_OBJECT", false, object),
+    both("JSON_ARRAY", false, |context, args, types| {
+        list(context, args[2..].iter().zip(types[2..].iter().copied()), boolean(&args[0])?)
+    }),
+    both("JSON_ARRAY", true, |context, args, _| {
+        let array = array(&args[0])?;
+        match array.dimensions.len() {
+            0 => Ok(Datum::Null),
+            1 => list(context, array.elements.iter().map(|element| (element, array.element)), true),
+            _ => to_json(context, &args[0], array.element.to_array()),
+        }
+    }),
+    both("JSON_SCALAR", true, |context, args, types| to_json(context, &args[0], types[0])),
+    both("JSON", true, |_, args, _| match has_unique_keys(string(&args[0])?)? {
+        true => Ok(args[0].clone()),
+        false => Err(SqlError::new(DUPLICATE_KEY, "duplicate JSON object key value")),
+    }),
+    both("IS JSON", true, test),
+    both("JSON_EXISTS", false, query::exists),
+    both("JSON_VALUE", false, query::value),
+    both("JSON_QUERY", false, query::query),
+];
+
+const DUPLICATE_KEY: SqlState = SqlState::new("22030");
+
+impl Form {
+    /// The function, as a stable or an immutable one.
+    pub fn function(self, is_stable: bool) -> FunctionRef {
+        FunctionRef::builtin(&FUNCTIONS[self as usize][usize::from(is_stable)])
+    }
+}
+
+/// Adds a key to those of an object WITH UNIQUE KEYS; 22030 if it is among them.
+pub(crate) fn note_key(keys: &mut HashSet<String>, key: &str) -> Result<()> {
+    if keys.insert(key.to_owned()) {
+        return Ok(());
+    }
+    let mut message = String::from("duplicate JSON object key value: ");
+    json::quote(key, &mut message)?;
+    Err(SqlError::new(DUPLICATE_KEY, message))
+}
+
+fn object(context: &EvalContext, args: &[Datum], types: &[DataType]) -> Result<Datum> {
+    let (absent_on_null, unique_keys) = (boolean(&args[0])?, boolean(&args[1])?);
+    let (mut out, mut keys) = (String::from("{"), HashSet::new());
+    for (pair, types) in args[2..].chunks_exact(2).zip(types[2..].chunks_exact(2)) {
+        if pair[0].is_null() {
+            return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "null value not allowed for object key"));
+        }
+        let name = key(context, &pair[0], types[0])?;
+        if unique_keys {
+            note_key(&mut keys, &name)?;
+        }
+        if !absent_on_null || !pair[1].is_null() {
+            out.push_str(if out.len() > 1 { ", " } else { "" });
+            json::quote(&name, &mut out)?;
+            out.push_str(" : ");
+            write_json(context, &pair[1], types[1], &mut out)?;
+        }
+    }
+    out.push('}');
+    Ok(Datum::Json(out.into()))
+}
+
+fn list<'a>(
+    context: &EvalContext,
+    values: impl Iterator<Item = (&'a Datum, DataType)>,
+    absent_on_null: bool,
+) -> Result<Datum> {
+    let mut out = String::from("[");
+    for (value, data_type) in values.filter(|(value, _)| !absent_on_null || !value.is_null()) {
+        out.push_str(if out.len() > 1 { ", " } else { "" });
+        write_json(context, value, data_type, &mut out)?;
+    }
+    out.push(']');
+    Ok(Datum::Json(out.into()))
+}
+
+fn test(_: &EvalContext, args: &[Datum], _: &[DataType]) -> Result<Datum> {
+    let mut printed = String::new();
+    let text = match &args[0] {
+        Datum::Jsonb(document) => {
+            json::format(document, &mut printed)?;
+            &printed
+        }
+        Datum::Bytea(bytes) => std::str::from_utf8(bytes).unwrap_or_default(),
+        text => string(text)?,
+    };
+    let beginnings = string(&args[1])?;
+    let is_of_kind = text.trim_start().starts_with(|first| beginnings.contains(first)) && json::validate(text).is_ok();
+    Ok(Datum::Bool(is_of_kind && (!boolean(&args[2])? || has_unique_keys(text)?)))
+}
+
+/// Whether no object of a valid document has a key twice.
+fn has_unique_keys(text: &str) -> Result<bool> {
+    let mut pending = vec![text.trim()];
+    while let Some(text) = pending.pop() {
+        alluvium_base::supervision::poll()?;
+        if text.starts_with('[') {
+            pending.extend(items(text)?);
+        } else if text.starts_with('{') {
+            let mut keys = HashSet::new();
+            for (key, value) in members(text)? {
+                if !keys.insert(key) {
+                    return Ok(false);
+                }
+                pending.push(value);
+            }
+        }
+    }
+    Ok(true)
+}

@@ -1,0 +1,140 @@
+//! JSON_EXISTS, JSON_VALUE and JSON_QUERY. Their arguments are those of [`super::Form::Exists`].
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use serde_json::Value;
+
+use crate::functions::EvalContext;
+use crate::functions::documents::json_member::convert_item;
+use crate::functions::documents::jsonpath;
+use crate::functions::framework::define::int4;
+use crate::{BaseType, DataType, Datum, json, text};
+
+/// The clauses of a call that are no values.
+#[derive(Clone, Copy, Debug)]
+pub struct QueryFlags {
+    /// Whether a single item is put into an array.
+    pub wraps_one: bool,
+    /// Whether several are.
+    pub wraps_several: bool,
+    /// OMIT QUOTES.
+    pub omits_quotes: bool,
+    /// ERROR ON EMPTY.
+    pub fails_on_empty: bool,
+    /// ERROR ON ERROR.
+    pub fails_on_error: bool,
+}
+
+impl QueryFlags {
+    /// The flags as an argument of type integer.
+    pub fn to_datum(self) -> Datum {
+        let flags = [self.wraps_one, self.wraps_several, self.omits_quotes, self.fails_on_empty, self.fails_on_error];
+        Datum::Int4(flags.into_iter().rev().fold(0, |bits, flag| bits << 1 | i32::from(flag)))
+    }
+
+    fn from_datum(value: &Datum) -> Result<Self> {
+        let bits = int4(value)?;
+        let [wraps_one, wraps_several, omits_quotes, fails_on_empty, fails_on_error] =
+            [0, 1, 2, 3, 4].map(|at| bits >> at & 1 == 1);
+        Ok(Self { wraps_one, wraps_several, omits_quotes, fails_on_empty, fails_on_error })
+    }
+}
+
+/// Applies ON EMPTY and ON ERROR to the result of `evaluate`, which is `None` for no item.
+fn answer(
+    context: &EvalContext,
+    args: &[Datum],
+    to: DataType,
+    evaluate: impl FnOnce(QueryFlags) -> Result<Option<Datum>>,
+) -> Result<Datum> {
+    if args[0].is_null() || args[1].is_null() {
+        return Ok(Datum::Null);
+    }
+    let flags = QueryFlags::from_datum(&args[3])?;
+    let check = |value: Datum| context.check_domain(&value, to).map(|()| value);
+    match evaluate(flags).and_then(|value| value.map(check).transpose()) {
+        Ok(Some(value)) => Ok(value),
+        Ok(None) if flags.fails_on_empty => {
+            let column = args[4].as_str().map_or_else(String::new, |name| format!(" of column \"{name}\""));
+            Err(SqlError::new(SqlState::new("22035"), format!("no SQL/JSON item found for specified path{column}")))
+        }
+        Ok(None) => Ok(args[6].clone()),
+        Err(error) if !flags.fails_on_error && ["22", "23"].iter().any(|class| error.code().starts_with(class)) => {
+            Ok(args[7].clone())
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// The error for a result of the wrong shape.
+fn misshapen(args: &[Datum], state: &'static str, function: &str, wanted: &str) -> SqlError {
+    let place = args[4].as_str().map_or_else(|| format!("in {function}"), |name| format!("for column \"{name}\""));
+    SqlError::new(SqlState::new(state), format!("JSON path expression {place} must return {wanted}"))
+}
+
+fn printed(item: &Value) -> Result<String> {
+    let mut out = String::new();
+    json::format(item, &mut out)?;
+    Ok(out)
+}
+
+fn is_document(to: DataType) -> bool {
+    !to.array && matches!(to.base, BaseType::Json | BaseType::Jsonb)
+}
+
+pub(super) fn exists(context: &EvalContext, args: &[Datum], types: &[DataType]) -> Result<Datum> {
+    answer(context, args, types[5], |_| {
+        let found = matches!(jsonpath::exists(&args[..3], false, None)?, Datum::Bool(true));
+        Ok(Some(match types[5].base {
+            BaseType::Bool => Datum::Bool(found),
+            BaseType::Int4 => Datum::Int4(found.into()),
+            _ => text::parse(if found { "true" } else { "false" }, types[5], context)?,
+        }))
+    })
+}
+
+pub(super) fn value(context: &EvalContext, args: &[Datum], types: &[DataType]) -> Result<Datum> {
+    let to = types[5];
+    answer(context, args, types[5], |_| {
+        let items = jsonpath::found(&args[..3], false, None)?;
+        let text = match items.as_slice() {
+            [] => return Ok(None),
+            [Value::Array(_) | Value::Object(_)] => {
+                return Err(misshapen(args, "2203F", "JSON_VALUE", "single scalar item"));
+            }
+            [Value::Null] => return Ok(Some(Datum::Null)),
+            [item] if is_document(to) => printed(item)?,
+            [Value::String(text)] => text.clone(),
+            [Value::Bool(value)] => if *value { "t" } else { "f" }.to_owned(),
+            [item] => printed(item)?,
+            _ => return Err(misshapen(args, "22034", "JSON_VALUE", "single scalar item")),
+        };
+        text::parse(&text, to, context).map(Some)
+    })
+}
+
+pub(super) fn query(context: &EvalContext, args: &[Datum], types: &[DataType]) -> Result<Datum> {
+    let to = types[5];
+    answer(context, args, types[5], |flags| {
+        let mut items = jsonpath::found(&args[..3], false, None)?;
+        let item = match items.len() {
+            0 => return Ok(None),
+            1 if !flags.wraps_one => items.remove(0),
+            _ if flags.wraps_several => Value::Array(items),
+            _ => {
+                let error = misshapen(args, "22034", "JSON_QUERY", "single item when no wrapper is requested");
+                return Err(error.with_hint("Use the WITH WRAPPER clause to wrap SQL/JSON items into an array."));
+            }
+        };
+        Ok(Some(match &item {
+            Value::String(text) if flags.omits_quotes => text::parse(text, to, context)?,
+            _ if to.same_type(DataType::JSONB) => Datum::Jsonb(Arc::new(item)),
+            Value::Null if to.array || to.is_record() => Datum::Null,
+            // With its quotes, a string is no array or row.
+            Value::String(_) => text::parse(&printed(&item)?, to, context)?,
+            _ if to.array || to.is_record() => convert_item(&item, to, context)?,
+            _ => text::parse(&printed(&item)?, to, context)?,
+        }))
+    })
+}

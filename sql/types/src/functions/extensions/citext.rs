@@ -1,0 +1,102 @@
+//! String functions that ignore case when their arguments are of type citext.
+
+use alluvium_base::error::Result;
+
+use crate::functions::framework::define::{int4, scalar, string};
+use crate::functions::strings::regexp;
+use crate::functions::strings::string::{lower, position, translate, upper};
+use crate::functions::{EvalContext, FunctionRows, ScalarFunction, TableFunction};
+use crate::{BaseType, DataType as T, Datum};
+
+const C: T = T::CITEXT;
+const S: T = T::TEXT;
+const TEXTS: T = T::array_of(BaseType::Text);
+
+/// The signatures.
+pub static FUNCTIONS: &[ScalarFunction] = &[
+    scalar("citext_cmp", &[C, C], T::INT4, |_, args| Ok(Datum::Int4(args[0].compare(&args[1]) as i32))),
+    scalar("citext_larger", &[C, C], C, |_, args| Ok(args[usize::from(args[0].compare(&args[1]).is_le())].clone())),
+    scalar("citext_smaller", &[C, C], C, |_, args| Ok(args[usize::from(args[0].compare(&args[1]).is_ge())].clone())),
+    scalar("~<~", &[C, C], T::BOOL, |_, args| Ok(Datum::Bool(args[0].compare(&args[1]).is_lt()))).infix(),
+    scalar("~<=~", &[C, C], T::BOOL, |_, args| Ok(Datum::Bool(args[0].compare(&args[1]).is_le()))).infix(),
+    scalar("~>~", &[C, C], T::BOOL, |_, args| Ok(Datum::Bool(args[0].compare(&args[1]).is_gt()))).infix(),
+    scalar("~>=~", &[C, C], T::BOOL, |_, args| Ok(Datum::Bool(args[0].compare(&args[1]).is_ge()))).infix(),
+    scalar("regexp_match", &[C, C], TEXTS, single_match),
+    scalar("regexp_match", &[C, C, S], TEXTS, single_match),
+    scalar("regexp_replace", &[C, C, S], S, replace),
+    scalar("regexp_replace", &[C, C, S, S], S, replace),
+    scalar("regexp_split_to_array", &[C, C], TEXTS, split_to_array),
+    scalar("regexp_split_to_array", &[C, C, S], TEXTS, split_to_array),
+    scalar("replace", &[C, C, C], S, |_, args| regexp::replace(args, "giq", 1, None)),
+    scalar("split_part", &[C, C, T::INT4], S, split_part),
+    scalar("strpos", &[C, C], T::INT4, |_, args| position(&lower(string(&args[0])?), &lower(string(&args[1])?))),
+    scalar("translate", &[C, C, S], S, |_, args| {
+        let (from, to) = (string(&args[1])?, string(&args[2])?);
+        Ok(Datum::text(translate(&translate(string(&args[0])?, &lower(from), to)?, &upper(from), to)?))
+    }),
+];
+
+/// The set-returning ones.
+pub static TABLE_FUNCTIONS: &[TableFunction] = &[
+    TableFunction { name: "regexp_matches", args: &[C, C], columns: &[("regexp_matches", TEXTS)], open: matches },
+    TableFunction { name: "regexp_matches", args: &[C, C, S], columns: &[("regexp_matches", TEXTS)], open: matches },
+    TableFunction {
+        name: "regexp_split_to_table",
+        args: &[C, C],
+        columns: &[("regexp_split_to_table", S)],
+        open: split_to_table,
+    },
+    TableFunction {
+        name: "regexp_split_to_table",
+        args: &[C, C, S],
+        columns: &[("regexp_split_to_table", S)],
+        open: split_to_table,
+    },
+];
+
+/// Whether the extension has a function of this name.
+pub fn has_function(name: &str) -> bool {
+    FUNCTIONS.iter().any(|function| function.name == name)
+        || TABLE_FUNCTIONS.iter().any(|function| function.name == name)
+}
+
+/// The given flags behind an `i`, which a `c` among them cancels.
+fn flags(given: Option<&Datum>) -> Datum {
+    given.map_or(Some(""), Datum::as_str).map_or(Datum::Null, |flags| Datum::text(format!("i{flags}")))
+}
+
+/// Text, pattern and flags.
+fn with_flags(args: &[Datum]) -> [Datum; 3] {
+    [args[0].clone(), args[1].clone(), flags(args.get(2))]
+}
+
+fn single_match(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+    regexp::single_match(args, string(&flags(args.get(2)))?)
+}
+
+fn replace(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+    regexp::replace(args, string(&flags(args.get(3)))?, 1, None)
+}
+
+fn split_to_array(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+    regexp::split(&with_flags(args), "regexp_split_to_array").map(regexp::texts)
+}
+
+fn matches(context: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
+    regexp::matches(context, &with_flags(args))
+}
+
+fn split_to_table(context: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
+    regexp::split_to_table(context, &with_flags(args))
+}
+
+/// Unlike the function for text, it gives NULL for a field that does not exist.
+fn split_part(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+    let parts = match (string(&args[0])?, string(&args[1])?) {
+        ("", _) => Vec::new(),
+        (text, "") => vec![Datum::text(text)],
+        _ => regexp::split(&[args[0].clone(), args[1].clone(), Datum::text("iq")], "split_part")?,
+    };
+    let index = usize::try_from(i64::from(int4(&args[2])?) - 1).ok();
+    Ok(index.and_then(|index| parts.into_iter().nth(index)).unwrap_or(Datum::Null))
+}

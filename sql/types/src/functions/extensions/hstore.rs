@@ -1,0 +1,231 @@
+//! Functions and operators of hstore.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use serde_json::{Map, Value};
+
+use crate::functions::documents::json_member::model_row;
+use crate::functions::framework::define::{array, jsonb, scalar, string, typed};
+use crate::functions::{EvalContext, FunctionRows, ScalarFunction, TableFunction};
+use crate::scalars::hstore;
+use crate::{Array, BaseType, DataType as T, Datum, Record, json};
+
+const ELEMENT: T = T::new(BaseType::AnyElement);
+const TEXTS: T = T::array_of(BaseType::Text);
+
+fn map(value: &Datum) -> Result<&Map<String, Value>> {
+    jsonb(value)?.as_object().ok_or_else(|| crate::functions::framework::define::unexpected(value))
+}
+
+fn datum(pairs: Vec<(String, Value)>) -> Result<Datum> {
+    Ok(Datum::Jsonb(Arc::new(json::object(pairs))))
+}
+
+fn text(value: Option<&Value>) -> Datum {
+    value.and_then(Value::as_str).map_or(Datum::Null, Datum::text)
+}
+
+fn value(datum: &Datum) -> Result<Value> {
+    if datum.is_null() { Ok(Value::Null) } else { Ok(Value::String(string(datum)?.to_owned())) }
+}
+
+/// The elements of a text array that are not NULL.
+fn keys(datum: &Datum) -> Result<hashbrown::HashSet<&str>> {
+    array(datum)?.elements.iter().filter(|key| !key.is_null()).map(string).collect()
+}
+
+/// `h[key] := value`. A NULL hstore counts as empty.
+pub(crate) static ASSIGN_KEY: ScalarFunction =
+    scalar("hstore_assign", &[T::HSTORE, T::TEXT, T::TEXT], T::HSTORE, |_, args| {
+        if args[1].is_null() {
+            let message = "hstore subscript in assignment must not be null";
+            return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
+        }
+        let pair = with_key(&args[1], &args[2])?;
+        if args[0].is_null() { Ok(pair) } else { joined(&args[0], &pair) }
+    })
+    .nullable();
+
+fn texts(elements: Vec<Datum>) -> Result<Datum> {
+    Ok(Datum::Array(Arc::new(Array::one_dimensional(T::TEXT, elements))))
+}
+
+fn retain(value: &Datum, keep: impl Fn(&str, &Value) -> bool) -> Result<Datum> {
+    let kept = map(value)?.iter().filter(|(key, value)| keep(key, value));
+    datum(kept.map(|(key, value)| (key.clone(), value.clone())).collect())
+}
+
+fn with_key(key: &Datum, value_of: &Datum) -> Result<Datum> {
+    if key.is_null() { Ok(Datum::Null) } else { datum(vec![(string(key)?.to_owned(), value(value_of)?)]) }
+}
+
+/// `{a,1,b,2}` or `{{a,1},{b,2}}`.
+fn of_pairs(pairs: &Datum) -> Result<Datum> {
+    let pairs = array(pairs)?;
+    if !pairs.elements.len().is_multiple_of(2) || pairs.dimensions.get(1).is_some_and(|(length, _)| *length != 2) {
+        return Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, "array must have even number of elements"));
+    }
+    let pairs = pairs.elements.chunks_exact(2).map(|pair| Ok((key_text(&pair[0])?, value(&pair[1])?)));
+    datum(pairs.collect::<Result<_>>()?)
+}
+
+fn key_text(key: &Datum) -> Result<String> {
+    if key.is_null() {
+        return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "null value not allowed for hstore key"));
+    }
+    string(key).map(str::to_owned)
+}
+
+fn of_columns(keys: &Datum, values: &Datum) -> Result<Datum> {
+    if keys.is_null() {
+        return Ok(Datum::Null);
+    }
+    let keys = &array(keys)?.elements;
+    let values = if values.is_null() { &vec![Datum::Null; keys.len()] } else { &array(values)?.elements };
+    if keys.len() != values.len() {
+        return Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, "arrays must have same bounds"));
+    }
+    let pairs = keys.iter().zip(values).map(|(key, of_key)| Ok((key_text(key)?, value(of_key)?)));
+    datum(pairs.collect::<Result<_>>()?)
+}
+
+fn joined(left: &Datum, right: &Datum) -> Result<Datum> {
+    let all = map(left)?.iter().chain(map(right)?);
+    datum(all.map(|(key, value)| (key.clone(), value.clone())).collect())
+}
+
+fn as_json(value: &Datum) -> Result<Datum> {
+    let mut text = String::new();
+    json::format(jsonb(value)?, &mut text)?;
+    Ok(Datum::Json(text.into()))
+}
+
+/// The fields of a row as pairs.
+fn of_row(context: &EvalContext, args: &[Datum], types: &[T]) -> Result<Datum> {
+    let row = model_row("hstore", &args[0], types[0], context)?;
+    let pair = |(field, (name, data_type)): (&Datum, &(String, T))| {
+        let shown = (!field.is_null()).then(|| crate::text::to_string(field, *data_type, context)).transpose()?;
+        Ok((name.clone(), shown.map_or(Value::Null, Value::String)))
+    };
+    datum(row.values.iter().zip(&row.row_type.columns).map(pair).collect::<Result<_>>()?)
+}
+
+/// A row with the fields replaced that an hstore has keys for.
+fn populate_record(context: &EvalContext, args: &[Datum], types: &[T]) -> Result<Datum> {
+    let mut row = model_row("populate_record", &args[0], types[0], context)?;
+    if args[1].is_null() {
+        return Ok(args[0].clone());
+    }
+    for (field, (name, data_type)) in row.values.iter_mut().zip(&row.row_type.columns) {
+        if let Some(value) = map(&args[1])?.get(name) {
+            *field = value.as_str().map_or(Ok(Datum::Null), |text| crate::text::parse(text, *data_type, context))?;
+        }
+        context.check_domain(field, *data_type)?;
+    }
+    Record::bounded(&row.row_type, row.values)
+}
+
+macro_rules! twice {
+    ($($name:literal $symbol:literal $args:expr, $result:expr, $eval:expr;)*) => {
+        /// Those that have an operator and a function.
+        pub static BOTH: &[ScalarFunction] =
+            &[$(scalar($name, $args, $result, $eval), scalar($symbol, $args, $result, $eval).infix()),*];
+    };
+}
+
+twice! {
+    "fetchval" "->" &[T::HSTORE, T::TEXT], T::TEXT, |_, args| Ok(text(map(&args[0])?.get(string(&args[1])?)));
+    "slice_array" "->" &[T::HSTORE, TEXTS], TEXTS, |_, args| {
+        let map = map(&args[0])?;
+        let found = |key: &Datum| {
+            alluvium_base::supervision::poll()?;
+            Ok(if key.is_null() { Datum::Null } else { text(map.get(string(key)?)) })
+        };
+        let keys = array(&args[1])?;
+        let elements = keys.elements.iter().map(found).collect::<Result<_>>()?;
+        Ok(Datum::Array(Arc::new(Array { element: T::TEXT, dimensions: keys.dimensions.clone(), elements })))
+    };
+    "hs_concat" "||" &[T::HSTORE, T::HSTORE], T::HSTORE, |_, args| joined(&args[0], &args[1]);
+    "exist" "?" &[T::HSTORE, T::TEXT], T::BOOL, |_, args| Ok(Datum::Bool(map(&args[0])?.contains_key(string(&args[1])?)));
+    "exists_any" "?|" &[T::HSTORE, TEXTS], T::BOOL, |_, args| {
+        let map = map(&args[0])?;
+        Ok(Datum::Bool(keys(&args[1])?.into_iter().any(|key| map.contains_key(key))))
+    };
+    "exists_all" "?&" &[T::HSTORE, TEXTS], T::BOOL, |_, args| {
+        let map = map(&args[0])?;
+        Ok(Datum::Bool(keys(&args[1])?.into_iter().all(|key| map.contains_key(key))))
+    };
+    "hs_contains" "@>" &[T::HSTORE, T::HSTORE], T::BOOL, |_, args| {
+        Ok(Datum::Bool(json::contains(jsonb(&args[0])?, jsonb(&args[1])?)?))
+    };
+    "hs_contained" "<@" &[T::HSTORE, T::HSTORE], T::BOOL, |_, args| {
+        Ok(Datum::Bool(json::contains(jsonb(&args[1])?, jsonb(&args[0])?)?))
+    };
+    "delete" "-" &[T::HSTORE, T::TEXT], T::HSTORE, |_, args| {
+        let gone = string(&args[1])?;
+        retain(&args[0], |key, _| key != gone)
+    };
+    "delete" "-" &[T::HSTORE, TEXTS], T::HSTORE, |_, args| {
+        let gone = keys(&args[1])?;
+        retain(&args[0], |key, _| !gone.contains(key))
+    };
+    "delete" "-" &[T::HSTORE, T::HSTORE], T::HSTORE, |_, args| {
+        let gone = map(&args[1])?;
+        retain(&args[0], |key, value| gone.get(key) != Some(value))
+    };
+}
+
+/// The others.
+pub static FUNCTIONS: &[ScalarFunction] = &[
+    scalar("hstore", &[T::TEXT, T::TEXT], T::HSTORE, |_, args| with_key(&args[0], &args[1])).nullable(),
+    scalar("hstore", &[TEXTS], T::HSTORE, |_, args| of_pairs(&args[0])),
+    scalar("hstore", &[TEXTS, TEXTS], T::HSTORE, |_, args| of_columns(&args[0], &args[1])).nullable(),
+    typed("hstore", &[T::RECORD], T::HSTORE, of_row).nullable(),
+    typed("populate_record", &[ELEMENT, T::HSTORE], ELEMENT, populate_record).nullable(),
+    typed("#=", &[ELEMENT, T::HSTORE], ELEMENT, populate_record).nullable().infix(),
+    scalar("akeys", &[T::HSTORE], TEXTS, |_, args| texts(map(&args[0])?.keys().map(Datum::text).collect())),
+    scalar("avals", &[T::HSTORE], TEXTS, |_, args| {
+        texts(map(&args[0])?.values().map(|item| text(Some(item))).collect())
+    }),
+    scalar("hstore_to_array", &[T::HSTORE], TEXTS, |_, args| {
+        texts(map(&args[0])?.iter().flat_map(|(key, value)| [Datum::text(key), text(Some(value))]).collect())
+    }),
+    scalar("defined", &[T::HSTORE, T::TEXT], T::BOOL, |_, args| {
+        Ok(Datum::Bool(map(&args[0])?.get(string(&args[1])?).is_some_and(|value| !value.is_null())))
+    }),
+    scalar("slice", &[T::HSTORE, TEXTS], T::HSTORE, |_, args| {
+        let wanted = keys(&args[1])?;
+        retain(&args[0], |key, _| wanted.contains(key))
+    }),
+    scalar("hstore_to_json", &[T::HSTORE], T::JSON, |_, args| as_json(&args[0])),
+    scalar("hstore_to_jsonb", &[T::HSTORE], T::JSONB, |_, args| Ok(args[0].clone())),
+];
+
+fn rows(value: &Datum, row: impl Fn(&str, Option<&str>) -> Vec<Datum>) -> Result<FunctionRows> {
+    let pairs = if value.is_null() { Vec::new() } else { hstore::pairs(jsonb(value)?).collect() };
+    let rows: Vec<_> = pairs.into_iter().map(|(key, value)| Ok(row(key, value))).collect();
+    Ok(Box::new(rows.into_iter()))
+}
+
+/// The set-returning ones.
+pub static TABLE_FUNCTIONS: &[TableFunction] = &[
+    TableFunction {
+        name: "each",
+        args: &[T::HSTORE],
+        columns: &[("key", T::TEXT), ("value", T::TEXT)],
+        open: |_, args| rows(&args[0], |key, value| vec![Datum::text(key), value.map_or(Datum::Null, Datum::text)]),
+    },
+    TableFunction {
+        name: "skeys",
+        args: &[T::HSTORE],
+        columns: &[("skeys", T::TEXT)],
+        open: |_, args| rows(&args[0], |key, _| vec![Datum::text(key)]),
+    },
+    TableFunction {
+        name: "svals",
+        args: &[T::HSTORE],
+        columns: &[("svals", T::TEXT)],
+        open: |_, args| rows(&args[0], |_, value| vec![value.map_or(Datum::Null, Datum::text)]),
+    },
+];

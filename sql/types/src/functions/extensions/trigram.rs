@@ -1,0 +1,289 @@
+//! Trigrams of words, as the extension `pg_trgm` defines them: text similarity, and the index terms for `LIKE '%…%'`.
+//!
+//! A word is a run of letters and digits in lower case, with two blanks before it and one behind: "cat" has the trigrams
+//! "  c", " ca", "cat" and "at ".
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError};
+
+use crate::functions::framework::define::{float8, scalar, string};
+use crate::functions::{EvalContext, Intrinsic, ScalarFunction, SessionFunction};
+use crate::{Array, BaseType, DataType as T, Datum};
+
+/// Three characters.
+pub type Trigram = [char; 3];
+
+/// The signatures.
+pub static FUNCTIONS: &[ScalarFunction] = &[
+    scalar("similarity", TEXTS, T::FLOAT4, |context, args| {
+        Measure::Whole.of(&args[0], &args[1], context).map(Datum::Float4)
+    }),
+    scalar("word_similarity", TEXTS, T::FLOAT4, |context, args| {
+        Measure::Word.of(&args[0], &args[1], context).map(Datum::Float4)
+    }),
+    scalar("strict_word_similarity", TEXTS, T::FLOAT4, |context, args| {
+        Measure::StrictWord.of(&args[0], &args[1], context).map(Datum::Float4)
+    }),
+    scalar("show_limit", &[], T::FLOAT4, |context, _| Ok(Datum::Float4(Measure::Whole.threshold(context)? as f32)))
+        .stable(),
+    scalar("set_limit", &[T::FLOAT4], T::FLOAT4, |context, args| {
+        let value = Datum::text((float8(&args[0])? as f32).to_string());
+        let setting = [Datum::text(Measure::Whole.setting()), value, Datum::Bool(false)];
+        context.session.call(SessionFunction::SetConfig, &setting, context).map(|_| args[0].clone())
+    })
+    .volatile(),
+    scalar("show_trgm", &[T::TEXT], T::array_of(BaseType::Text), |_, args| {
+        let found = trigrams(string(&args[0])?)?;
+        let texts = found.iter().map(|trigram| Datum::text(trigram.iter().collect::<String>()));
+        Ok(Datum::Array(Arc::new(Array::one_dimensional(T::TEXT, texts.collect()))))
+    }),
+    scalar("%", TEXTS, T::BOOL, |context, args| Measure::Whole.suffices(&args[0], &args[1], context)).infix().stable(),
+    scalar("<%", TEXTS, T::BOOL, |context, args| Measure::Word.suffices(&args[0], &args[1], context)).infix().stable(),
+    scalar("%>", TEXTS, T::BOOL, |context, args| Measure::Word.suffices(&args[1], &args[0], context)).infix().stable(),
+    scalar("<<%", TEXTS, T::BOOL, |context, args| Measure::StrictWord.suffices(&args[0], &args[1], context))
+        .infix()
+        .stable(),
+    scalar("%>>", TEXTS, T::BOOL, |context, args| Measure::StrictWord.suffices(&args[1], &args[0], context))
+        .infix()
+        .stable(),
+    scalar("<->", TEXTS, T::FLOAT4, |context, args| Measure::Whole.distance(&args[0], &args[1], context)).infix(),
+    scalar("<<->", TEXTS, T::FLOAT4, |context, args| Measure::Word.distance(&args[0], &args[1], context)).infix(),
+    scalar("<->>", TEXTS, T::FLOAT4, |context, args| Measure::Word.distance(&args[1], &args[0], context)).infix(),
+    scalar("<<<->", TEXTS, T::FLOAT4, |context, args| Measure::StrictWord.distance(&args[0], &args[1], context))
+        .infix(),
+    scalar("<->>>", TEXTS, T::FLOAT4, |context, args| Measure::StrictWord.distance(&args[1], &args[0], context))
+        .infix(),
+];
+
+const TEXTS: &[T] = &[T::TEXT, T::TEXT];
+
+/// The ways in which the similarity of two texts is measured.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Measure {
+    /// Of the whole texts.
+    Whole,
+    /// Of the first text and the most similar stretch of the second.
+    Word,
+    /// The same with a stretch of whole words.
+    StrictWord,
+}
+
+impl Measure {
+    /// The measure that an operator compares with its threshold.
+    pub fn of_operator(operator: Intrinsic) -> Option<Self> {
+        match operator {
+            Intrinsic::Similar => Some(Self::Whole),
+            Intrinsic::SimilarWordIn | Intrinsic::HasSimilarWord => Some(Self::Word),
+            Intrinsic::StrictlySimilarWordIn | Intrinsic::HasStrictlySimilarWord => Some(Self::StrictWord),
+            _ => None,
+        }
+    }
+
+    fn setting(self) -> &'static str {
+        match self {
+            Self::Whole => "pg_trgm.similarity_threshold",
+            Self::Word => "pg_trgm.word_similarity_threshold",
+            Self::StrictWord => "pg_trgm.strict_word_similarity_threshold",
+        }
+    }
+
+    /// The least similarity at which its operators are true.
+    pub fn threshold(self, context: &EvalContext) -> Result<f64> {
+        let value = context.session.system_information().setting(self.setting())?;
+        value.parse().map_err(|_| SqlError::internal(format!("{} is {value}", self.setting())))
+    }
+
+    fn of(self, a: &Datum, b: &Datum, context: &EvalContext) -> Result<f32> {
+        let (a, b) = (string(a)?, string(b)?);
+        match self {
+            Self::Whole => similarity(a, b),
+            Self::Word | Self::StrictWord => word_similarity(a, b, self == Self::StrictWord, context),
+        }
+    }
+
+    fn suffices(self, a: &Datum, b: &Datum, context: &EvalContext) -> Result<Datum> {
+        Ok(Datum::Bool(f64::from(self.of(a, b, context)?) >= self.threshold(context)?))
+    }
+
+    fn distance(self, a: &Datum, b: &Datum, context: &EvalContext) -> Result<Datum> {
+        Ok(Datum::Float4(1.0 - self.of(a, b, context)?))
+    }
+}
+
+fn words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|char: char| !char.is_alphanumeric()).filter(|word| !word.is_empty())
+}
+
+/// The trigrams of a text.
+pub fn trigrams(text: &str) -> Result<BTreeSet<Trigram>> {
+    let mut found = BTreeSet::new();
+    for word in words(text) {
+        add_word(word, &mut found)?;
+    }
+    Ok(found)
+}
+
+/// Adds the trigrams of a whole word, which may be of any length.
+fn add_word(word: &str, found: &mut impl Extend<Trigram>) -> Result<()> {
+    let mut last = [' '; 3];
+    for next in word.chars().flat_map(char::to_lowercase).chain([' ']) {
+        alluvium_base::supervision::poll()?;
+        last = [last[1], last[2], next];
+        found.extend([last]);
+    }
+    Ok(())
+}
+
+/// Adds the trigrams of a word. `starts`, `ends`: whether the word is known to start and to end here.
+fn add(word: &str, starts: bool, ends: bool, found: &mut impl Extend<Trigram>) {
+    let blanks = |known: bool, count| std::iter::repeat_n(' ', if known { count } else { 0 });
+    let padded: Vec<char> = blanks(starts, 2)
+        .chain(word.chars().map(crate::functions::strings::string::lower_character))
+        .chain(blanks(ends, 1))
+        .collect();
+    found.extend(padded.windows(3).map(|window| [window[0], window[1], window[2]]));
+}
+
+/// The trigrams that every text has that matches a LIKE pattern.
+pub fn of_pattern(pattern: &str) -> BTreeSet<Trigram> {
+    /// A character of the pattern, or a wildcard.
+    #[derive(Clone, Copy, PartialEq)]
+    enum Part {
+        Letter(char),
+        Other,
+        Wildcard,
+    }
+    let mut parts = Vec::new();
+    let mut chars = pattern.chars();
+    while let Some(char) = chars.next() {
+        let char = match char {
+            '%' | '_' => {
+                parts.push(Part::Wildcard);
+                continue;
+            }
+            '\\' => chars.next().unwrap_or('\\'),
+            char => char,
+        };
+        parts.push(if char.is_alphanumeric() { Part::Letter(char) } else { Part::Other });
+    }
+    let mut found = BTreeSet::new();
+    let mut at = 0;
+    while at < parts.len() {
+        let word: String =
+            parts[at..].iter().map_while(|p| if let Part::Letter(c) = p { Some(*c) } else { None }).collect();
+        if word.is_empty() {
+            at += 1;
+            continue;
+        }
+        let end = at + word.chars().count();
+        let starts = at == 0 || parts[at - 1] == Part::Other;
+        let ends = parts.get(end).is_none_or(|part| *part == Part::Other);
+        add(&word, starts, ends, &mut found);
+        at = end;
+    }
+    found
+}
+
+/// Trigrams that every text has that matches a regular expression: those of the literal text outside groups and brackets. There
+/// are none if it has alternatives, escapes or embedded options.
+pub fn of_regular_expression(expression: &str) -> BTreeSet<Trigram> {
+    if expression.contains(['\\', '|']) || expression.starts_with("***") || expression.contains("(?") {
+        return BTreeSet::new();
+    }
+    // Nothing is read between the first group or bracket and the last.
+    let (start, end) = (expression.find(['(', '[', '{']), expression.rfind([')', ']', '}']));
+    let (before, after) = match start {
+        Some(start) => {
+            (&expression[..=start], &expression[end.filter(|end| *end > start).unwrap_or(expression.len())..])
+        }
+        None => (expression, ""),
+    };
+    let (mut pattern, mut rest) = (String::from("%"), before.chars().chain(after.chars()).peekable());
+    while let Some(next) = rest.next() {
+        let is_certain = (next.is_alphanumeric() || next == ' ') && !matches!(rest.peek(), Some('*' | '?' | '{'));
+        pattern.push(if is_certain { next } else { '%' });
+    }
+    of_pattern(&(pattern + "%"))
+}
+
+/// Shared trigrams among all of both texts, from 0 to 1.
+fn similarity(a: &str, b: &str) -> Result<f32> {
+    let (a, b) = (trigrams(a)?, trigrams(b)?);
+    let shared = a.intersection(&b).count();
+    let all = a.len() + b.len() - shared;
+    Ok(if all == 0 { 0.0 } else { shared as f32 / all as f32 })
+}
+
+/// The similarity of `word` and the best stretch of the trigrams of `text`. As in PostgreSQL the search is greedy: the stretch is
+/// extended at its end, and its beginning moves on whenever that makes it more similar.
+fn word_similarity(word: &str, text: &str, whole_words: bool, context: &EvalContext) -> Result<f32> {
+    let (wanted, mut sequence, mut starts) = (trigrams(word)?, Vec::<Trigram>::new(), Vec::<usize>::new());
+    for word in words(text) {
+        starts.push(sequence.len());
+        add_word(word, &mut sequence)?;
+    }
+    let is_wanted: Vec<bool> = sequence.iter().map(|trigram| wanted.contains(trigram)).collect();
+    let Some(first) = (0..sequence.len()).find(|at| whole_words || is_wanted[*at]) else { return Ok(0.0) };
+    // The last occurrences of the trigrams so far. Only these change the similarity, so that repetitions cost nothing.
+    let (mut lasts, mut latest) = (BTreeSet::<usize>::new(), hashbrown::HashMap::new());
+    let next_word = |from: usize| starts.get(starts.partition_point(|start| *start < from)).copied();
+    let (mut best, mut start) = (0.0f32, first);
+    for end in first..sequence.len() {
+        context.session.check_interrupt()?;
+        if let Some(earlier) = latest.insert(sequence[end], end) {
+            lasts.remove(&earlier);
+        }
+        lasts.insert(end);
+        if !if whole_words { next_word(end + 1).unwrap_or(sequence.len()) == end + 1 } else { is_wanted[end] } {
+            continue;
+        }
+        let (mut shared, mut others, mut highest) = (0, 0, 0.0);
+        let earliest = start;
+        let mut within = lasts.range(earliest..).rev().copied().peekable();
+        while let Some(at) = within.next() {
+            shared += usize::from(is_wanted[at]);
+            others += usize::from(!is_wanted[at]);
+            let similarity = shared as f32 / (wanted.len() + others) as f32;
+            if similarity >= highest {
+                // The beginnings from `from` to `at` are equally good, and the first of them is taken.
+                let from = within.peek().map_or(earliest, |before| before + 1);
+                let beginning = if whole_words { next_word(from) } else { Some(from) };
+                if let Some(beginning) = beginning.filter(|beginning| *beginning <= at) {
+                    (highest, start) = (similarity, beginning);
+                }
+            }
+        }
+        best = best.max(highest);
+    }
+    Ok(best)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn texts_are_as_similar_as_pg_trgm_says() {
+        for (a, b, expected) in
+            [("word", "two words", 0.363_636_37), ("cat", "Cat!", 1.0), ("", "x", 0.0), ("ab", "xy", 0.0)]
+        {
+            assert_eq!(similarity(a, b).unwrap(), expected, "{a} {b}");
+        }
+    }
+
+    #[test]
+    fn every_text_that_matches_a_pattern_has_the_trigrams_of_the_pattern() {
+        let check = |pattern: &str, expected: &[&str]| {
+            let found: Vec<String> = of_pattern(pattern).iter().map(|trigram| trigram.iter().collect()).collect();
+            assert_eq!(found, expected, "{pattern}");
+        };
+        check("%foobar%", &["bar", "foo", "oba", "oob"]);
+        check("foo%", &["  f", " fo", "foo"]);
+        check("%a b%", &["  b"]);
+        check("%foo bar", &["  b", " ba", "ar ", "bar", "foo", "oo "]);
+        check("%ab%", &[]);
+        check("a\\_b%", &["  a", "  b", " a "]);
+    }
+}

@@ -1,0 +1,123 @@
+//! Builders of function signatures: [`scalar`] defines an immutable strict function, and modifiers change those
+//! properties.
+
+use alluvium_base::error::{Result, SqlError};
+
+use crate::functions::{Body, EvalContext, ScalarFunction, SessionFunction, Volatility};
+use crate::{Array, BaseType, DataType, Datum, Interval, Numeric};
+
+/// The implementation of a scalar function.
+pub(crate) type Eval = fn(&EvalContext, &[Datum]) -> Result<Datum>;
+
+/// An immutable, strict function.
+pub const fn scalar(name: &'static str, args: &'static [DataType], result: DataType, eval: Eval) -> ScalarFunction {
+    ScalarFunction {
+        name,
+        operator: false,
+        args,
+        variadic: false,
+        result,
+        strict: true,
+        volatility: Volatility::Immutable,
+        body: Body::Plain(eval),
+    }
+}
+
+/// A stable, strict function of values of any type, whose declared types it is told.
+pub(crate) const fn typed(
+    name: &'static str,
+    args: &'static [DataType],
+    result: DataType,
+    eval: fn(&EvalContext, &[Datum], &[DataType]) -> Result<Datum>,
+) -> ScalarFunction {
+    let function = scalar(name, args, result, |_, _| Ok(Datum::Null));
+    ScalarFunction { body: Body::Typed(eval), volatility: Volatility::Stable, ..function }
+}
+
+/// A strict function that the session answers.
+pub(crate) const fn session(tag: SessionFunction, args: &'static [DataType], result: DataType) -> ScalarFunction {
+    let function = scalar(tag.name(), args, result, |_, _| Ok(Datum::Null));
+    ScalarFunction { body: Body::Session(tag), volatility: Volatility::Stable, ..function }
+}
+
+impl ScalarFunction {
+    /// The same within a statement.
+    pub(crate) const fn stable(self) -> Self {
+        Self { volatility: Volatility::Stable, ..self }
+    }
+
+    /// The same within a statement if an argument is a timestamptz, whose fields depend on the TimeZone setting; else always the same.
+    pub(crate) const fn in_zone(mut self) -> Self {
+        let mut at = 0;
+        while at < self.args.len() {
+            if matches!(self.args[at].base, BaseType::Timestamptz) {
+                self.volatility = Volatility::Stable;
+            }
+            at += 1;
+        }
+        self
+    }
+
+    /// May differ from call to call.
+    pub const fn volatile(self) -> Self {
+        Self { volatility: Volatility::Volatile, ..self }
+    }
+
+    /// Is called with NULLs.
+    pub const fn nullable(self) -> Self {
+        Self { strict: false, ..self }
+    }
+
+    /// Takes any number of its last argument.
+    pub const fn variadic(self) -> Self {
+        Self { variadic: true, ..self }
+    }
+
+    /// Is written as an operator.
+    pub(crate) const fn infix(self) -> Self {
+        Self { operator: true, ..self }
+    }
+}
+
+macro_rules! accessors {
+    ($($(#[$doc:meta])* $name:ident -> $type:ty { $($pattern:pat => $value:expr),* $(,)? })*) => {
+        $($(#[$doc])*
+        pub fn $name(value: &Datum) -> Result<$type> {
+            match value {
+                $($pattern => Ok($value),)*
+                other => Err(unexpected(other)),
+            }
+        })*
+    };
+}
+
+/// An argument is not of the signature's type: the binder has left out a conversion.
+#[cold]
+pub(crate) fn unexpected(value: &Datum) -> SqlError {
+    SqlError::internal(format!("unexpected function argument {value:?}"))
+}
+
+accessors! {
+    /// The characters of an argument.
+    string -> &str { Datum::Text(text) | Datum::Bpchar(text) | Datum::Citext(text) | Datum::Json(text) => text }
+    /// An int4.
+    int4 -> i32 { Datum::Int4(value) => *value, Datum::Int2(value) => (*value).into() }
+    /// An int8 (or narrower).
+    int8 -> i64 { Datum::Int8(value) => *value, Datum::Int4(value) => (*value).into(), Datum::Int2(value) => (*value).into() }
+    /// An OID.
+    oid -> u32 { Datum::Oid(value) => *value }
+    /// A float8.
+    float8 -> f64 { Datum::Float8(value) => *value, Datum::Float4(value) => (*value).into() }
+    /// A numeric.
+    numeric -> &Numeric { Datum::Numeric(value) => value }
+    /// A bool.
+    boolean -> bool { Datum::Bool(value) => *value }
+    /// The bytes of a bytea.
+    bytea -> &bytes::Bytes { Datum::Bytea(bytes) => bytes }
+    /// An interval.
+    interval -> &Interval { Datum::Interval(value) => value }
+    /// An array.
+    array -> &Array { Datum::Array(array) => array }
+    /// A jsonb.
+    jsonb -> &std::sync::Arc<serde_json::Value> { Datum::Jsonb(document) => document }
+}

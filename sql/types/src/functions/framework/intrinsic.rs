@@ -1,0 +1,314 @@
+//! Properties of built-in functions that the planner and the engines rely on: [`Intrinsic`] tags, and which calls are quick.
+//!
+//! Only this file and `collation.rs` derive a property from a function's name, and only for built-in functions. Other
+//! code matches on the tag: a user may define a `max` or an `=` that does anything.
+
+use std::cmp::Ordering;
+
+/// The six comparison operators.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub enum Comparison {
+    Equal,
+    NotEqual,
+    Less,
+    LessOrEqual,
+    Greater,
+    GreaterOrEqual,
+}
+
+impl Comparison {
+    /// Whether it is true of operands in this order.
+    #[inline]
+    pub fn holds(self, order: Ordering) -> bool {
+        match self {
+            Self::Equal => order.is_eq(),
+            Self::NotEqual => order.is_ne(),
+            Self::Less => order.is_lt(),
+            Self::LessOrEqual => order.is_le(),
+            Self::Greater => order.is_gt(),
+            Self::GreaterOrEqual => order.is_ge(),
+        }
+    }
+
+    /// The comparison that gives the same result with the operands exchanged.
+    pub fn commutator(self) -> Self {
+        match self {
+            Self::Equal | Self::NotEqual => self,
+            Self::Less => Self::Greater,
+            Self::LessOrEqual => Self::GreaterOrEqual,
+            Self::Greater => Self::Less,
+            Self::GreaterOrEqual => Self::LessOrEqual,
+        }
+    }
+
+    /// Whether it is `<` or `<=`.
+    pub fn is_upper_bound(self) -> bool {
+        matches!(self, Self::Less | Self::LessOrEqual)
+    }
+
+    /// Whether it is `>` or `>=`.
+    pub fn is_lower_bound(self) -> bool {
+        matches!(self, Self::Greater | Self::GreaterOrEqual)
+    }
+
+    /// Whether it is true of equal operands.
+    pub fn is_inclusive(self) -> bool {
+        self.holds(Ordering::Equal)
+    }
+}
+
+/// The meaning of a built-in function that is treated specially. All overloads of a name share a tag, so code that handles
+/// only some types checks the arguments too. Tagged operators have two operands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub enum Intrinsic {
+    Compare(Comparison),
+    Add,
+    Subtract,
+    Multiply,
+    Divide,
+    Modulo,
+    Concatenate,
+    Like,
+    NotLike,
+    ILike,
+    NotILike,
+    RegexMatch,
+    RegexIMatch,
+    NotRegexMatch,
+    NotRegexIMatch,
+    /// `%` of trigrams.
+    Similar,
+    SimilarWordIn,
+    HasSimilarWord,
+    StrictlySimilarWordIn,
+    HasStrictlySimilarWord,
+    /// `@@`
+    Matches,
+    /// `<<`, named after its meaning for networks, like the next three.
+    Subnet,
+    Supernet,
+    SubnetOrEqual,
+    SupernetOrEqual,
+    Contains,
+    ContainedBy,
+    Overlaps,
+    HasKey,
+    HasAnyKey,
+    HasAllKeys,
+    /// `->` and `#>`; `as_text`: `->>` and `#>>`.
+    Descend {
+        as_text: bool,
+    },
+
+    Absolute,
+    Ceiling,
+    Floor,
+    Round,
+    Truncate,
+
+    AtTimeZone,
+    DateBin,
+    DatePart,
+    DateTruncate,
+    Extract,
+
+    Ascii,
+    Left,
+    Substring,
+    /// [`crate::functions::strings::collation::SORT_KEY`].
+    SortKey,
+    /// A function of its argument's type or collation, which an untyped literal does not have.
+    TypeOf,
+    /// `pg_current_snapshot`, which needs the statement that calls it.
+    Snapshot,
+    /// `generate_series`
+    Series,
+
+    Average,
+    Count,
+    /// `regr_count`, which like `count` gives 0 for no rows.
+    CountPairs,
+    Max,
+    Min,
+    Sum,
+    BoolAnd,
+    BoolOr,
+    /// A variance or a standard deviation.
+    Variance,
+    /// A statistic of pairs: correlation, covariance, or a term of a linear regression.
+    Regression,
+    /// An aggregate that lists its input in the order in which it comes.
+    Collect,
+    /// An aggregate that takes WITHIN GROUP.
+    OrderedSet,
+}
+
+/// Tags of the binary operators, by symbol.
+const OPERATORS: &[(&str, Intrinsic)] = &[
+    ("=", Intrinsic::EQUAL),
+    ("<>", Intrinsic::NOT_EQUAL),
+    ("<", Intrinsic::Compare(Comparison::Less)),
+    ("<=", Intrinsic::Compare(Comparison::LessOrEqual)),
+    (">", Intrinsic::Compare(Comparison::Greater)),
+    (">=", Intrinsic::Compare(Comparison::GreaterOrEqual)),
+    ("+", Intrinsic::Add),
+    ("-", Intrinsic::Subtract),
+    ("*", Intrinsic::Multiply),
+    ("/", Intrinsic::Divide),
+    ("%", Intrinsic::Modulo),
+    ("%", Intrinsic::Similar),
+    ("<%", Intrinsic::SimilarWordIn),
+    ("%>", Intrinsic::HasSimilarWord),
+    ("<<%", Intrinsic::StrictlySimilarWordIn),
+    ("%>>", Intrinsic::HasStrictlySimilarWord),
+    ("@@", Intrinsic::Matches),
+    ("@@@", Intrinsic::Matches),
+    ("<<", Intrinsic::Subnet),
+    (">>", Intrinsic::Supernet),
+    ("<<=", Intrinsic::SubnetOrEqual),
+    (">>=", Intrinsic::SupernetOrEqual),
+    ("||", Intrinsic::Concatenate),
+    ("~~", Intrinsic::Like),
+    ("!~~", Intrinsic::NotLike),
+    ("~~*", Intrinsic::ILike),
+    ("!~~*", Intrinsic::NotILike),
+    ("~", Intrinsic::RegexMatch),
+    ("~*", Intrinsic::RegexIMatch),
+    ("!~", Intrinsic::NotRegexMatch),
+    ("!~*", Intrinsic::NotRegexIMatch),
+    ("@>", Intrinsic::Contains),
+    ("<@", Intrinsic::ContainedBy),
+    ("&&", Intrinsic::Overlaps),
+    ("?", Intrinsic::HasKey),
+    ("?|", Intrinsic::HasAnyKey),
+    ("?&", Intrinsic::HasAllKeys),
+];
+
+impl Intrinsic {
+    /// `=`
+    pub const EQUAL: Self = Self::Compare(Comparison::Equal);
+    /// `<>`
+    pub const NOT_EQUAL: Self = Self::Compare(Comparison::NotEqual);
+
+    /// The symbol of an operator; `None` for a function.
+    pub fn symbol(self) -> Option<&'static str> {
+        OPERATORS.iter().find(|(_, tag)| *tag == self).map(|(symbol, _)| *symbol)
+    }
+
+    /// The predicate that gives the same result with the operands exchanged, if it has one.
+    pub fn commutator(self) -> Option<Self> {
+        let pairs = [
+            (Self::Contains, Self::ContainedBy),
+            (Self::SimilarWordIn, Self::HasSimilarWord),
+            (Self::StrictlySimilarWordIn, Self::HasStrictlySimilarWord),
+            (Self::Subnet, Self::Supernet),
+            (Self::SubnetOrEqual, Self::SupernetOrEqual),
+        ];
+        match self {
+            Self::Compare(comparison) => Some(Self::Compare(comparison.commutator())),
+            Self::Overlaps | Self::Similar | Self::Matches => Some(self),
+            _ => pairs.into_iter().flat_map(|(a, b)| [(a, b), (b, a)]).find(|pair| pair.0 == self).map(|pair| pair.1),
+        }
+    }
+
+    /// The tag of a built-in binary operator. `is_predicate`: its result is boolean.
+    pub(crate) fn of_operator(symbol: &str, is_predicate: bool) -> Option<Self> {
+        if matches!(symbol, "->" | "->>" | "#>" | "#>>") {
+            return Some(Self::Descend { as_text: symbol.ends_with(">>") });
+        }
+        let (_, tag) = OPERATORS.iter().find(|(known, _)| *known == symbol)?;
+        Some(if *tag == Self::Modulo && is_predicate { Self::Similar } else { *tag })
+    }
+
+    /// The tag of a built-in function or aggregate.
+    pub(crate) fn of_function(name: &str) -> Option<Self> {
+        Some(match name {
+            "ascii" => Self::Ascii,
+            "abs" => Self::Absolute,
+            "ceil" | "ceiling" => Self::Ceiling,
+            "floor" => Self::Floor,
+            "round" => Self::Round,
+            "trunc" => Self::Truncate,
+            "timezone" => Self::AtTimeZone,
+            "date_bin" => Self::DateBin,
+            "date_part" => Self::DatePart,
+            "date_trunc" => Self::DateTruncate,
+            "extract" => Self::Extract,
+            "left" => Self::Left,
+            "substr" | "substring" => Self::Substring,
+            "pg_current_snapshot" | "txid_current_snapshot" => Self::Snapshot,
+            "pg_typeof" | "pg_collation_for" => Self::TypeOf,
+            "generate_series" => Self::Series,
+            "sort key" => Self::SortKey,
+            "avg" => Self::Average,
+            "count" => Self::Count,
+            "regr_count" => Self::CountPairs,
+            "max" => Self::Max,
+            "min" => Self::Min,
+            "sum" => Self::Sum,
+            "bool_and" | "every" => Self::BoolAnd,
+            "bool_or" => Self::BoolOr,
+            "variance" | "var_samp" | "var_pop" | "stddev" | "stddev_samp" | "stddev_pop" => Self::Variance,
+            "corr" | "covar_pop" | "covar_samp" => Self::Regression,
+            _ if name.starts_with("regr_") => Self::Regression,
+            "array_agg" | "string_agg" | "json_agg" | "jsonb_agg" | "json_object_agg" | "jsonb_object_agg" => {
+                Self::Collect
+            }
+            _ if name.starts_with("json") && name.contains("_agg_") => Self::Collect,
+            "mode" | "percentile_cont" | "percentile_disc" => Self::OrderedSet,
+            _ => return None,
+        })
+    }
+}
+
+/// Functions that take microseconds for any short arguments. A number may ask for any amount of work (`repeat`, `lpad`, `^`), a
+/// pattern too, and some functions wait: `pg_sleep`, or `nextval`, whose reservation waits for the log with the sequence locked.
+/// On a socket thread, which the log's answer needs, that wait would never end.
+pub(crate) const QUICK_FUNCTIONS: &[&str] = &[
+    "abs",
+    "char_length",
+    "clock_timestamp",
+    "column of",
+    "concat",
+    "current_catalog",
+    "current_database",
+    "current_date",
+    "current_role",
+    "current_schema",
+    "current_setting",
+    "current_time",
+    "current_timestamp",
+    "current_user",
+    "date_part",
+    "date_trunc",
+    "extract",
+    "gen_random_uuid",
+    "left",
+    "length",
+    "localtime",
+    "localtimestamp",
+    "lower",
+    "md5",
+    "mod",
+    "now",
+    "octet_length",
+    "pg_backend_pid",
+    "random",
+    "right",
+    "session_user",
+    "sort key",
+    "statement_timestamp",
+    "substr",
+    "substring",
+    "transaction_timestamp",
+    "upper",
+    "uuidv4",
+    "uuidv7",
+    "version",
+];
+
+/// Operators of the same kind.
+pub(crate) const QUICK_OPERATORS: &[&str] =
+    &["=", "<>", "<", "<=", ">", ">=", "+", "-", "*", "/", "%", "||", "->", "->>", "&", "|", "#"];

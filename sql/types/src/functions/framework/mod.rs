@@ -1,0 +1,15 @@
+//! Signatures of functions, their registry, and the resolution of calls.
+
+pub mod define;
+pub(crate) mod detached;
+pub(crate) mod format_settings;
+pub(crate) mod intrinsic;
+pub mod oids;
+pub mod operand;
+pub(crate) mod overloads;
+pub(crate) mod polymorphic;
+pub(crate) mod reference;
+pub mod registry;
+pub(crate) mod resolve;
+pub(crate) mod routine;
+pub mod variadic;

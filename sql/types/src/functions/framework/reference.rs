@@ -1,0 +1,360 @@
+//! [`FunctionRef`]: the function that a bound call refers to, built in or from the catalog.
+
+use std::sync::Arc;
+
+use alluvium_base::error::Result;
+use alluvium_base::{memory, supervision};
+
+use super::intrinsic::{QUICK_FUNCTIONS, QUICK_OPERATORS};
+use super::oids;
+use super::routine::UserAggregate;
+use crate::functions::{
+    AggregateFunction, AggregateState, Body, Comparison, EvalContext, FunctionRows, Intrinsic, Routine, RoutineBody,
+    ScalarFunction, TableFunction, Volatility,
+};
+use crate::{DataType, Datum, Record, Row, RowType};
+
+/// The ways in which a function is called.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub enum FunctionKind {
+    Scalar,
+    Aggregate,
+    /// Returns a set of rows.
+    Table,
+}
+
+/// The declaration of a function of any kind. The fields are those of [`ScalarFunction`].
+#[derive(Clone, Copy)]
+#[allow(missing_docs)]
+pub struct Signature<'a> {
+    pub name: &'a str,
+    pub operator: bool,
+    pub args: &'a [DataType],
+    pub variadic: bool,
+    pub result: DataType,
+    pub strict: bool,
+    pub volatility: Volatility,
+}
+
+/// The definition of a built-in function: [`ScalarFunction`], [`AggregateFunction`] or [`TableFunction`].
+pub trait Builtin: Sync + 'static {
+    /// The kind that the type defines.
+    const KIND: FunctionKind;
+    fn signature(&self) -> Signature<'static>;
+}
+
+impl Builtin for ScalarFunction {
+    const KIND: FunctionKind = FunctionKind::Scalar;
+
+    #[inline]
+    fn signature(&self) -> Signature<'static> {
+        let Self { name, operator, args, variadic, result, strict, volatility, .. } = *self;
+        Signature { name, operator, args, variadic, result, strict, volatility }
+    }
+}
+
+impl Builtin for AggregateFunction {
+    const KIND: FunctionKind = FunctionKind::Aggregate;
+
+    fn signature(&self) -> Signature<'static> {
+        let Self { name, args, result, .. } = *self;
+        let volatility = Volatility::Immutable;
+        Signature { name, operator: false, args, variadic: false, result, strict: false, volatility }
+    }
+}
+
+impl Builtin for TableFunction {
+    const KIND: FunctionKind = FunctionKind::Table;
+
+    fn signature(&self) -> Signature<'static> {
+        let Self { name, args, .. } = *self;
+        let result = self.columns.first().map_or(DataType::RECORD, |column| column.1);
+        // Some read the session; none changes anything.
+        let volatility = Volatility::Stable;
+        Signature { name, operator: false, args, variadic: false, result, strict: false, volatility }
+    }
+}
+
+/// A reference to a function; without a type argument, to a scalar function or operator. Two references are equal if they refer
+/// to the same function. A name is for display only: code that treats a function specially matches on [`FunctionRef::intrinsic`].
+pub struct FunctionRef<F: 'static = ScalarFunction>(Target<F>);
+
+/// A reference to an aggregate.
+pub type AggregateRef = FunctionRef<AggregateFunction>;
+
+/// A reference to a set-returning function.
+pub type TableFunctionRef = FunctionRef<TableFunction>;
+
+enum Target<F: 'static> {
+    Builtin {
+        function: &'static F,
+        intrinsic: Option<Intrinsic>,
+        quick: bool,
+    },
+    /// Its body is of the kind of `F`.
+    Routine(Arc<Routine>),
+}
+
+impl<F: Builtin> FunctionRef<F> {
+    /// A reference to a built-in function.
+    pub fn builtin(function: &'static F) -> Self {
+        let Signature { name, operator, args, result, .. } = function.signature();
+        let (intrinsic, quick) = match operator {
+            true => {
+                let intrinsic = Intrinsic::of_operator(name, result == DataType::BOOL).filter(|_| args.len() == 2);
+                (intrinsic, QUICK_OPERATORS.contains(&name))
+            }
+            false => {
+                (Intrinsic::of_function(name), F::KIND == FunctionKind::Aggregate || QUICK_FUNCTIONS.contains(&name))
+            }
+        };
+        Self(Target::Builtin { function, intrinsic, quick })
+    }
+
+    /// A reference to a routine; `None` if it is of another kind.
+    pub fn routine(routine: &Arc<Routine>) -> Option<Self> {
+        (routine.kind() == F::KIND).then(|| Self(Target::Routine(Arc::clone(routine))))
+    }
+
+    #[inline]
+    pub fn signature(&self) -> Signature<'_> {
+        match &self.0 {
+            Target::Builtin { function, .. } => function.signature(),
+            Target::Routine(routine) => routine.signature(),
+        }
+    }
+
+    /// `pg_proc.oid`. `None` for a built-in signature that `pg_proc` does not show, see [`oids`].
+    pub fn oid(&self) -> Option<u32> {
+        match &self.0 {
+            Target::Routine(routine) => Some(routine.oid),
+            _ if self.is_operator() => oids::operator_oids(self.name(), self.args()).map(|found| found.function),
+            _ => oids::function_oid(self.name(), self.args()),
+        }
+    }
+
+    /// The name, or the operator's symbol, for messages and EXPLAIN.
+    pub fn name(&self) -> &str {
+        self.signature().name
+    }
+
+    /// Whether it is written as an operator.
+    pub fn is_operator(&self) -> bool {
+        self.signature().operator
+    }
+
+    /// The declared argument types.
+    #[inline]
+    pub fn args(&self) -> &[DataType] {
+        self.signature().args
+    }
+
+    /// Whether a NULL argument gives NULL without a call.
+    #[inline]
+    pub fn is_strict(&self) -> bool {
+        self.signature().strict
+    }
+
+    pub fn volatility(&self) -> Volatility {
+        self.signature().volatility
+    }
+
+    /// The name of the extension that it belongs to, if it is built in.
+    pub fn extension(&self) -> Option<&'static str> {
+        let Signature { name, args, result, .. } = self.signature();
+        self.is_builtin()
+            .then(|| crate::functions::extensions::extension_of_routine(name, args.iter().copied().chain([result])))?
+    }
+
+    /// Whether it is compiled into the server. Only such functions may run on other threads and other computes.
+    pub fn is_builtin(&self) -> bool {
+        matches!(self.0, Target::Builtin { .. })
+    }
+
+    /// The call, unless the function is built in.
+    pub fn as_routine(&self) -> Option<&Arc<Routine>> {
+        match &self.0 {
+            Target::Builtin { .. } => None,
+            Target::Routine(routine) => Some(routine),
+        }
+    }
+
+    /// Whether it refers to this built-in function.
+    pub fn is(&self, builtin: &F) -> bool {
+        matches!(self.0, Target::Builtin { function, .. } if std::ptr::eq(function, builtin))
+    }
+
+    /// The tag of a built-in function that has one. A routine never has.
+    pub fn intrinsic(&self) -> Option<Intrinsic> {
+        match self.0 {
+            Target::Builtin { intrinsic, .. } => intrinsic,
+            Target::Routine(_) => None,
+        }
+    }
+
+    /// Whether it takes microseconds and never waits, so that it may run on a socket thread.
+    pub fn is_quick(&self) -> bool {
+        match &self.0 {
+            Target::Builtin { quick, .. } => *quick,
+            Target::Routine(_) => false,
+        }
+    }
+
+    /// Whether it reveals nothing about its arguments except by its result. Of the built-in functions, comparisons and sort keys do.
+    pub fn is_leakproof(&self) -> bool {
+        match &self.0 {
+            Target::Builtin { intrinsic, .. } => matches!(intrinsic, Some(Intrinsic::Compare(_) | Intrinsic::SortKey)),
+            Target::Routine(routine) => routine.leakproof,
+        }
+    }
+}
+
+impl FunctionRef {
+    /// Calls it. `types` are the arguments' declared types; only a function that [`FunctionRef::is_typed`] reads them.
+    ///
+    /// This is the checked path of built-in functions: 53200 without the memory for a result, and the errors of
+    /// [`Datum::check_limits`] and of the interrupt.
+    #[inline]
+    pub fn call(&self, context: &EvalContext, args: &[Datum], types: &[DataType]) -> Result<Datum> {
+        let function = match &self.0 {
+            Target::Builtin { function, .. } => function,
+            Target::Routine(routine) => return call_routine(routine, context, args),
+        };
+        let mut argument_bytes = 0;
+        for arg in args {
+            argument_bytes += arg.shallow_bytes();
+        }
+        // Most functions build their result in a buffer of about the size of their arguments, and then copy it.
+        let is_large =
+            argument_bytes >= memory::LARGE_BYTES && ![DataType::BOOL, DataType::INT4].contains(&function.result);
+        let _reserved = if is_large { Some(memory::reserve(2 * argument_bytes)?) } else { None };
+        let result = match function.body {
+            Body::Plain(eval) => eval(context, args),
+            Body::Typed(eval) => eval(context, args, types),
+            Body::Session(function) => return context.session.call(function, args, context),
+        };
+        // After the call, so that no result counts that was computed while an interrupt was ignored.
+        supervision::poll()?;
+        if let Ok(value) = &result {
+            value.check_limits()?;
+        }
+        result
+    }
+
+    /// Whether the types of its arguments are passed to it.
+    pub fn is_typed(&self) -> bool {
+        matches!(self.0, Target::Builtin { function: ScalarFunction { body: Body::Typed(_), .. }, .. })
+    }
+
+    /// Whether the session answers it.
+    pub fn is_session(&self) -> bool {
+        matches!(self.0, Target::Builtin { function: ScalarFunction { body: Body::Session(_), .. }, .. })
+    }
+
+    /// Whether it is `set_config`.
+    pub fn changes_settings(&self) -> bool {
+        let Target::Builtin { function, .. } = &self.0 else { return false };
+        matches!(function.body, Body::Session(crate::functions::SessionFunction::SetConfig))
+    }
+
+    /// The built-in comparison that it is. Those agree with the order of keys and with hashing.
+    pub fn comparison(&self) -> Option<Comparison> {
+        match self.intrinsic()? {
+            Intrinsic::Compare(comparison) => Some(comparison),
+            _ => None,
+        }
+    }
+
+    /// Whether it is a built-in `=`.
+    pub fn is_equality(&self) -> bool {
+        self.intrinsic() == Some(Intrinsic::EQUAL)
+    }
+}
+
+impl AggregateRef {
+    /// An empty state.
+    #[inline]
+    pub fn state(&self) -> Box<dyn AggregateState> {
+        match &self.0 {
+            Target::Builtin { function, .. } => (function.state)(),
+            Target::Routine(routine) => match &routine.body {
+                RoutineBody::Aggregate(Some(steps)) => Box::new(UserAggregate::new(steps)),
+                _ => wrong_kind(routine),
+            },
+        }
+    }
+}
+
+impl TableFunctionRef {
+    /// Names and declared types of the output columns.
+    pub fn columns(&self) -> Vec<(&str, DataType)> {
+        match &self.0 {
+            Target::Builtin { function, .. } => function.columns.to_vec(),
+            Target::Routine(routine) => match (&routine.body, &routine.row_type) {
+                (RoutineBody::Table { expands: true }, Some(row_type)) => {
+                    row_type.columns.iter().map(|(name, of)| (name.as_str(), *of)).collect()
+                }
+                _ => vec![(routine.name.as_str(), routine.result)],
+            },
+        }
+    }
+
+    /// Starts it. Rows are produced on demand.
+    pub fn open(&self, context: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
+        match &self.0 {
+            // A JSON path can wrap a document in further levels.
+            Target::Builtin { function, .. } if args.iter().any(|arg| matches!(arg, Datum::Jsonb(_))) => {
+                let checked = |row: Row| row.iter().try_for_each(Datum::check_limits).map(|()| row);
+                Ok(Box::new((function.open)(context, args)?.map(move |row| row.and_then(checked))))
+            }
+            Target::Builtin { function, .. } => (function.open)(context, args),
+            Target::Routine(routine) => Arc::clone(&context.session).open_routine(routine, args, context),
+        }
+    }
+}
+
+#[inline(never)]
+fn call_routine(routine: &Routine, context: &EvalContext, args: &[Datum]) -> Result<Datum> {
+    match &routine.body {
+        RoutineBody::Scalar => Arc::clone(&context.session).call_routine(routine, args, context),
+        RoutineBody::Builtin(function) => function.call(context, args, &routine.args),
+        RoutineBody::Procedure { .. } => {
+            Ok(Record::datum(&Arc::new(RowType::anonymous(routine.args.iter().copied())), args.to_vec()))
+        }
+        _ => wrong_kind(routine),
+    }
+}
+
+#[cold]
+fn wrong_kind(routine: &Routine) -> ! {
+    unreachable!("a reference of another kind was made to {routine:?}, which is of kind {:?}", routine.kind())
+}
+
+impl<F> Clone for FunctionRef<F> {
+    fn clone(&self) -> Self {
+        Self(match self.0 {
+            Target::Builtin { function, intrinsic, quick } => Target::Builtin { function, intrinsic, quick },
+            Target::Routine(ref routine) => Target::Routine(Arc::clone(routine)),
+        })
+    }
+}
+
+impl<F: Builtin> PartialEq for FunctionRef<F> {
+    fn eq(&self, other: &Self) -> bool {
+        match (&self.0, &other.0) {
+            (Target::Builtin { function, .. }, _) => other.is(function),
+            (Target::Routine(own), Target::Routine(other)) => own.oid == other.oid && own.collation == other.collation,
+            (Target::Routine(_), Target::Builtin { .. }) => false,
+        }
+    }
+}
+
+impl<F: Builtin> std::fmt::Debug for FunctionRef<F> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match &self.0 {
+            Target::Builtin { .. } => f.write_str(self.name()),
+            Target::Routine(routine) => write!(f, "{routine:?}"),
+        }
+    }
+}

@@ -1,0 +1,365 @@
+//! Overload resolution: candidate selection as in PostgreSQL's manual, "Type Conversion", chapters 10.2 (operators),
+//! 10.3 (functions) and 10.5 (UNION, CASE and related constructs).
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+
+use crate::cast::{CastContext, can_cast};
+use crate::functions::{Builtin, EvalContext, FunctionRef, Polymorphic, Signature};
+use crate::{BaseType, Category, DataType};
+
+#[cfg(test)]
+#[path = "resolve_tests.rs"]
+mod tests;
+
+/// A resolved call.
+#[derive(Clone, Debug)]
+pub struct Resolved<F> {
+    pub function: F,
+    /// The type that each argument must be coerced to.
+    pub args: Vec<DataType>,
+    /// Type of the result.
+    pub result: DataType,
+}
+
+/// The source and target types of the user-defined casts that are implicit.
+type Casts<'a> = &'a [(DataType, DataType)];
+
+/// A candidate for selection.
+pub(crate) trait Overload: Clone {
+    fn signature(&self) -> Signature<'_>;
+    fn is_builtin(&self) -> bool;
+}
+
+impl<F: Builtin> Overload for FunctionRef<F> {
+    fn signature(&self) -> Signature<'_> {
+        FunctionRef::signature(self)
+    }
+
+    fn is_builtin(&self) -> bool {
+        FunctionRef::is_builtin(self)
+    }
+}
+
+/// Selects the function that a call means. 42883, 42725.
+pub(crate) fn function<F: Overload>(
+    candidates: &[F],
+    name: &str,
+    args: &[DataType],
+    names: Option<&EvalContext>,
+    casts: Casts<'_>,
+) -> Result<Resolved<F>> {
+    match select(candidates, args, names, casts) {
+        Selection::One(resolved) => Ok(resolved),
+        Selection::None => Err(undefined_function(name, args, names)),
+        Selection::Ambiguous => Err(SqlError::new(
+            SqlState::AMBIGUOUS_FUNCTION,
+            format!("function {} is not unique", call_text(name, args, names)),
+        )
+        .with_hint("Could not choose a best candidate function. You might need to add explicit type casts.")),
+    }
+}
+
+/// Selects an operator; `left` is none for a prefix operator. 42883, 42725.
+pub(crate) fn operator(
+    candidates: &[FunctionRef],
+    symbol: &str,
+    left: Option<DataType>,
+    right: DataType,
+    names: Option<&EvalContext>,
+    casts: Casts<'_>,
+) -> Result<Resolved<FunctionRef>> {
+    let given: Vec<DataType> = left.into_iter().chain([right]).collect();
+    // An untyped operand is first taken to be of the other's type.
+    let assumed: Vec<DataType> = match given.as_slice() {
+        [left, right] if left.is_unknown() && !right.is_unknown() => vec![*right, *right],
+        [left, right] if right.is_unknown() && !left.is_unknown() => vec![*left, *left],
+        _ => given.clone(),
+    };
+    // An operator of all arrays yields to one that an extension declares for an array of its own type.
+    let is_declared = |function: &FunctionRef| {
+        function.args().iter().zip(&given).any(|(own, given)| own.extension().is_some() && own.same_type(*given))
+    };
+    if let Some(resolved) = exact(candidates, &assumed, names)
+        && (assumed == given
+            || !assumed[0].array
+            || is_declared(&resolved.function)
+            || !candidates.iter().any(is_declared))
+    {
+        return Ok(resolved);
+    }
+    let shown = || match given.as_slice() {
+        [left, right] => format!("{} {symbol} {}", type_name(left, names), type_name(right, names)),
+        [right] => format!("{symbol} {}", type_name(right, names)),
+        _ => symbol.to_owned(),
+    };
+    // An untyped operand of || is text rather than an array, whatever stands beside it.
+    let untyped = given.iter().any(|data_type| data_type.is_unknown());
+    let concatenation = is_text_concatenation(symbol, &given)
+        .then(|| exact(candidates, &[DataType::TEXT, DataType::TEXT], None))
+        .flatten();
+    let selection =
+        if untyped && concatenation.is_some() { Selection::None } else { select(candidates, &given, names, casts) };
+    match selection {
+        Selection::One(resolved) => Ok(resolved),
+        Selection::None if let Some(resolved) = concatenation => Ok(resolved),
+        Selection::None => {
+            Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("operator does not exist: {}", shown())).with_hint(
+                "No operator matches the given name and argument types. You might need to add explicit type casts.",
+            ))
+        }
+        Selection::Ambiguous => {
+            Err(SqlError::new(SqlState::AMBIGUOUS_FUNCTION, format!("operator is not unique: {}", shown()))
+                .with_hint("Could not choose a best candidate operator. You might need to add explicit type casts."))
+        }
+    }
+}
+
+/// `text || anything` and `anything || text`: the other operand is cast to text, arrays excepted.
+fn is_text_concatenation(symbol: &str, given: &[DataType]) -> bool {
+    symbol == "||"
+        && given.iter().any(|data_type| data_type.category() == Category::String || data_type.is_unknown())
+        && !given.iter().any(|data_type| data_type.array)
+}
+
+pub(crate) fn undefined_function(name: &str, args: &[DataType], names: Option<&EvalContext>) -> SqlError {
+    SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("function {} does not exist", call_text(name, args, names)))
+        .with_hint("No function matches the given name and argument types. You might need to add explicit type casts.")
+}
+
+fn call_text(name: &str, args: &[DataType], names: Option<&EvalContext>) -> String {
+    let args: Vec<_> = args.iter().map(|data_type| type_name(data_type, names)).collect();
+    format!("{name}({})", args.join(", "))
+}
+
+fn type_name(data_type: &DataType, names: Option<&EvalContext>) -> String {
+    names.map_or_else(|| data_type.builtin_name(), |context| data_type.name(context))
+}
+
+enum Selection<F> {
+    One(Resolved<F>),
+    None,
+    Ambiguous,
+}
+
+/// A candidate with the argument types that this call would coerce to.
+struct Candidate<'f, F> {
+    function: &'f F,
+    wants: Vec<DataType>,
+    result: DataType,
+}
+
+fn exact<F: Overload>(functions: &[F], given: &[DataType], names: Option<&EvalContext>) -> Option<Resolved<F>> {
+    functions.iter().find_map(|function| {
+        let candidate = candidate(function, given, names, &[])?;
+        let same = candidate.wants.iter().zip(given).all(|(want, given)| want.same_type(*given));
+        same.then(|| candidate.resolved(given))
+    })
+}
+
+/// The argument types of the candidate for `given`, polymorphic types resolved; `None` if it does not match.
+fn candidate<'f, F: Overload>(
+    function: &'f F,
+    given: &[DataType],
+    names: Option<&EvalContext>,
+    casts: Casts<'_>,
+) -> Option<Candidate<'f, F>> {
+    let Signature { args, variadic, result, .. } = function.signature();
+    let arity_fits = if variadic { given.len() + 1 >= args.len() } else { args.len() == given.len() };
+    if !arity_fits {
+        return None;
+    }
+    let declared = |position: usize| args.get(position).or(args.last()).copied();
+    let positions: Option<Vec<DataType>> = (0..given.len()).map(declared).collect();
+    let declared = positions?;
+    let bindings = Polymorphic::bind(&declared, given, names.and_then(|context| context.types_for_ranges(given)))?;
+    let is_open = |declared: &DataType| match declared.base {
+        BaseType::AnyEnum => !bindings.knows_element(),
+        BaseType::AnyRange | BaseType::AnyMultirange => function.is_builtin() && !bindings.knows_range(),
+        _ => false,
+    };
+    if declared.iter().any(is_open) {
+        // Untyped arguments do not tell which enum or range is meant.
+        return None;
+    }
+    let wants: Vec<DataType> = declared.iter().zip(given).map(|(want, given)| bindings.fill(*want, *given)).collect();
+    let fits = wants.iter().zip(given).all(|(want, given)| {
+        accepts(*want, *given)
+            || casts.contains(&(given.bare(), want.bare()))
+            || names.is_some_and(|context| context.is_inherited_row(*given, *want))
+    });
+    let result = bindings.fill(result, DataType::TEXT);
+    fits.then_some(Candidate { function, wants, result })
+}
+
+fn accepts(want: DataType, given: DataType) -> bool {
+    // The vectors of the catalog are arrays under another name.
+    if given.is_vector() && want.array && given.element().is_some_and(|element| element.base == want.base) {
+        return true;
+    }
+    want.same_type(given) || given.is_unknown() || can_cast(given, want, CastContext::Implicit)
+}
+
+impl<F: Overload> Candidate<'_, F> {
+    /// Whether the signature leaves the type of an argument open.
+    fn is_polymorphic(&self, position: usize) -> bool {
+        let args = self.function.signature().args;
+        args.get(position).or(args.last()).is_some_and(|declared| declared.base.is_polymorphic())
+    }
+
+    /// The category of the declared type: what it stands for here does not count.
+    fn category(&self, position: usize) -> Category {
+        if self.is_polymorphic(position) { Category::Pseudo } else { self.wants[position].category() }
+    }
+
+    fn resolved(self, given: &[DataType]) -> Resolved<F> {
+        // An argument that already has the wanted type keeps its modifier; the rules of a domain are not asked for.
+        let kept = |want: DataType, given: DataType| {
+            let is_row = want.is_pseudo_record() && given.base == want.base && given.array == want.array;
+            if is_row || want.same_type(given) { given.beneath() } else { want }
+        };
+        let args = self.wants.iter().zip(given).map(|(want, given)| kept(*want, *given));
+        Resolved { function: self.function.clone(), args: args.collect(), result: self.result }
+    }
+}
+
+/// Postgres' `func_select_candidate`.
+fn select<F: Overload>(
+    functions: &[F],
+    given: &[DataType],
+    names: Option<&EvalContext>,
+    casts: Casts<'_>,
+) -> Selection<F> {
+    if let Some(resolved) = exact(functions, given, names) {
+        return Selection::One(resolved);
+    }
+    let mut candidates: Vec<Candidate<'_, F>> =
+        functions.iter().filter_map(|function| candidate(function, given, names, casts)).collect();
+    // Variadic forms count only when no fixed one fits.
+    if candidates.iter().any(|candidate| !candidate.function.signature().variadic) {
+        candidates.retain(|candidate| !candidate.function.signature().variadic);
+    }
+    // A polymorphic argument fits, but is neither a match nor preferred.
+    keep_best(&mut candidates, |candidate| {
+        let same = |position: &usize| {
+            !candidate.is_polymorphic(*position) && candidate.wants[*position].same_type(given[*position])
+        };
+        (0..given.len()).filter(same).count()
+    });
+    keep_best(&mut candidates, |candidate| {
+        let preferred = |position: &usize| {
+            let (want, given) = (candidate.wants[*position], given[*position]);
+            !candidate.is_polymorphic(*position)
+                && (want.same_type(given) || want.category() == given.category() && want.is_preferred())
+        };
+        (0..given.len()).filter(preferred).count()
+    });
+    if candidates.len() > 1 {
+        decide_unknowns(&mut candidates, given);
+    }
+    match candidates.len() {
+        0 => Selection::None,
+        1 => Selection::One(candidates.remove(0).resolved(given)),
+        _ => Selection::Ambiguous,
+    }
+}
+
+fn keep_best<F>(candidates: &mut Vec<Candidate<'_, F>>, score: impl Fn(&Candidate<'_, F>) -> usize) {
+    if candidates.len() > 1 {
+        let best = candidates.iter().map(&score).max().unwrap_or(0);
+        candidates.retain(|candidate| score(candidate) == best);
+    }
+}
+
+/// Untyped arguments: prefer the string category, else the one category that all candidates agree on; then
+/// the preferred type in it; last, the type that the typed arguments share.
+fn decide_unknowns<F: Overload>(candidates: &mut Vec<Candidate<'_, F>>, given: &[DataType]) {
+    let unknown: Vec<usize> = (0..given.len()).filter(|position| given[*position].is_unknown()).collect();
+    if unknown.is_empty() {
+        return;
+    }
+    let mut chosen = Vec::new();
+    for &position in &unknown {
+        let categories: Vec<Category> = candidates.iter().map(|candidate| candidate.category(position)).collect();
+        let category = if categories.contains(&Category::String) {
+            Some(Category::String)
+        } else {
+            categories.iter().all(|category| *category == categories[0]).then_some(categories[0])
+        };
+        chosen.push(category);
+    }
+    if chosen.iter().all(Option::is_some) {
+        let fits = |candidate: &Candidate<'_, F>| {
+            unknown.iter().zip(&chosen).all(|(&position, category)| Some(candidate.category(position)) == *category)
+        };
+        if candidates.iter().any(fits) {
+            candidates.retain(fits);
+        }
+        for &position in &unknown {
+            if candidates.iter().any(|candidate| candidate.wants[position].is_preferred()) {
+                candidates.retain(|candidate| candidate.wants[position].is_preferred());
+            }
+        }
+    }
+    if candidates.len() > 1 {
+        let mut known = given.iter().filter(|data_type| !data_type.is_unknown());
+        if let Some(first) = known.next()
+            && known.all(|other| other.same_type(*first))
+        {
+            let fits = |candidate: &Candidate<'_, F>| {
+                unknown.iter().all(|&position| {
+                    accepts(candidate.wants[position], *first) && candidate.wants[position].same_type(*first)
+                })
+            };
+            if candidates.iter().filter(|candidate| fits(candidate)).count() == 1 {
+                candidates.retain(fits);
+            }
+        }
+    }
+}
+
+/// The type that the branches of `construct` (CASE, UNION, VALUES, IN, COALESCE …) are brought to: Postgres'
+/// `select_common_type`. All untyped is text. 42804 when they do not match.
+pub fn common_type(types: &[DataType], construct: &str, context: &EvalContext) -> Result<DataType> {
+    unify(types).map_err(|(a, b)| {
+        let message = format!("{construct} types {} and {} cannot be matched", a.name(context), b.name(context));
+        SqlError::new(SqlState::DATATYPE_MISMATCH, message)
+    })
+}
+
+/// The common type, or the two types that do not match.
+pub(crate) fn unify(types: &[DataType]) -> Result<DataType, (DataType, DataType)> {
+    let Some(first) = types.first() else { return Ok(DataType::TEXT) };
+    if types.iter().all(|data_type| data_type == first) && !first.is_unknown() {
+        return Ok(*first);
+    }
+    let mut chosen: Option<DataType> = None;
+    for data_type in types.iter().filter(|data_type| !data_type.is_unknown()).map(|data_type| data_type.beneath()) {
+        let data_type = &data_type;
+        chosen = Some(match chosen {
+            None => *data_type,
+            Some(so_far) if so_far.same_type(*data_type) => {
+                if so_far.modifier == data_type.modifier {
+                    so_far
+                } else {
+                    so_far.with_modifier(-1)
+                }
+            }
+            Some(so_far) => {
+                let widens = can_cast(so_far, *data_type, CastContext::Implicit);
+                let narrows = can_cast(*data_type, so_far, CastContext::Implicit);
+                let is_comparable = match (so_far.array || so_far.is_vector(), data_type.array || data_type.is_vector())
+                {
+                    (true, true) => widens || narrows,
+                    (false, false) => so_far.category() == data_type.category(),
+                    _ => false,
+                };
+                if !is_comparable {
+                    return Err((so_far, *data_type));
+                }
+                let other_wins = (so_far.array || !so_far.is_preferred()) && widens && !narrows;
+                if other_wins { data_type.with_modifier(-1) } else { so_far.with_modifier(-1) }
+            }
+        });
+    }
+    Ok(chosen.unwrap_or(DataType::TEXT))
+}

@@ -1,0 +1,152 @@
+//! [`Routine`]: a call of a function, operator or aggregate that is not compiled into the server.
+
+use std::sync::Arc;
+
+use alluvium_base::error::Result;
+
+use crate::functions::{AggregateState, EvalContext, FunctionKind, FunctionRef, Signature, Volatility};
+use crate::{DataType, Datum, RowType};
+
+/// A function of the catalog as one call uses it. The binder resolves its polymorphic types; before that it is a candidate with
+/// the declared ones. The body is looked up by OID when the call runs.
+#[derive(Clone)]
+pub struct Routine {
+    /// `pg_proc.oid`; of an operator, that of its function.
+    pub oid: u32,
+    /// The name, or the operator's symbol.
+    pub name: String,
+    /// `pg_operator.oid`, if it is called as an operator.
+    pub operator: Option<u32>,
+    /// The types of the input parameters. A VARIADIC one is an array.
+    pub args: Vec<DataType>,
+    /// The types of all parameters, the output parameters among them.
+    pub parameters: Vec<DataType>,
+    /// The type of the result, or of each value of a set.
+    pub result: DataType,
+    /// The columns of a result that is a row. `None` for a scalar, and for a `record` of any shape.
+    pub row_type: Option<Arc<RowType>>,
+    /// Returns NULL, or no rows, for a NULL argument.
+    pub strict: bool,
+    pub volatility: Volatility,
+    /// See [`crate::functions::FunctionRef::is_leakproof`].
+    pub leakproof: bool,
+    /// The collation of the arguments, where it is not the default one. The parameters have it.
+    pub collation: Option<u32>,
+    /// The way in which it is called.
+    pub body: RoutineBody,
+}
+
+/// The way in which a [`Routine`] is called.
+#[derive(Clone)]
+pub enum RoutineBody {
+    /// The session runs it, for one value.
+    Scalar,
+    /// The session runs it, for rows. A function that returns no set gives one row.
+    Table {
+        /// Whether the fields of each value are the columns. Otherwise the value is the only column.
+        expands: bool,
+    },
+    /// An operator over a built-in function.
+    Builtin(FunctionRef),
+    /// An aggregate. A candidate has no steps yet.
+    Aggregate(Option<Arc<AggregateSteps>>),
+    /// The procedure of a CALL. Its value is the row of its arguments: the session runs it when their query has ended.
+    Procedure {
+        /// For each output parameter, the position of the argument that was written for it.
+        outputs: Vec<Option<usize>>,
+    },
+}
+
+/// The functions of a user-defined aggregate, with the types of one call.
+pub struct AggregateSteps {
+    /// Takes the state and a row's arguments, and returns the next state.
+    pub transition: FunctionRef,
+    /// Takes the state and returns the result.
+    pub finish: Option<FunctionRef>,
+    /// Whether `finish` also takes a NULL for each argument.
+    pub final_extra: bool,
+    /// The type of the state, then those of the arguments.
+    pub types: Vec<DataType>,
+    /// The first state.
+    pub initial: Datum,
+}
+
+impl Routine {
+    /// The kind of its body.
+    pub fn kind(&self) -> FunctionKind {
+        match self.body {
+            RoutineBody::Scalar | RoutineBody::Builtin(_) | RoutineBody::Procedure { .. } => FunctionKind::Scalar,
+            RoutineBody::Aggregate(_) => FunctionKind::Aggregate,
+            RoutineBody::Table { .. } => FunctionKind::Table,
+        }
+    }
+
+    #[inline]
+    pub fn signature(&self) -> Signature<'_> {
+        let Self { result, strict, volatility, .. } = *self;
+        let operator = self.operator.is_some();
+        Signature { name: &self.name, operator, args: &self.args, variadic: false, result, strict, volatility }
+    }
+}
+
+impl std::fmt::Debug for Routine {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}#{}", self.name, self.oid)
+    }
+}
+
+/// The state of a user-defined aggregate over one group.
+pub(crate) struct UserAggregate {
+    steps: Arc<AggregateSteps>,
+    state: Datum,
+    /// Without an initial state, a strict transition function begins with the first row's value.
+    awaits_value: bool,
+}
+
+impl UserAggregate {
+    pub fn new(steps: &Arc<AggregateSteps>) -> Self {
+        let awaits_value = steps.initial.is_null() && steps.transition.is_strict();
+        Self { steps: Arc::clone(steps), state: steps.initial.clone(), awaits_value }
+    }
+}
+
+impl AggregateState for UserAggregate {
+    fn update(&mut self, context: &EvalContext, args: &[Datum]) -> Result<()> {
+        let AggregateSteps { transition, types, .. } = &*self.steps;
+        if transition.is_strict() {
+            if args.iter().any(Datum::is_null) {
+                return Ok(());
+            }
+            if std::mem::take(&mut self.awaits_value) {
+                self.state = args.first().cloned().unwrap_or_default();
+                return Ok(());
+            }
+            if self.state.is_null() {
+                return Ok(());
+            }
+        }
+        let values: Vec<Datum> = std::iter::once(std::mem::take(&mut self.state)).chain(args.iter().cloned()).collect();
+        self.state = transition.call(context, &values, types)?;
+        Ok(())
+    }
+
+    fn finish(&mut self, context: &EvalContext) -> Result<Datum> {
+        let AggregateSteps { finish: Some(finish), final_extra, types, .. } = &*self.steps else {
+            return Ok(self.state.clone());
+        };
+        let mut values = vec![self.state.clone()];
+        values.resize(if *final_extra { types.len() } else { 1 }, Datum::Null);
+        if finish.is_strict() && values.iter().any(Datum::is_null) {
+            return Ok(Datum::Null);
+        }
+        finish.call(context, &values, &types[..values.len()])
+    }
+
+    fn resumable(&self) -> bool {
+        true
+    }
+
+    fn memory_bytes(&self) -> usize {
+        64 + self.state.heap_bytes()
+    }
+}

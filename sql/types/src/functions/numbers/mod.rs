@@ -1,0 +1,7 @@
+//! Functions of numbers.
+
+pub(crate) mod format_number;
+pub(crate) mod math;
+pub(crate) mod money;
+pub(crate) mod random;
+pub(crate) mod series;

@@ -1,0 +1,109 @@
+//! Random numbers. After `setseed` a session draws from a generator of its own, which gives the numbers that PostgreSQL gives.
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use num_bigint::{BigInt, BigUint};
+
+use crate::functions::framework::define::{float8, int8, numeric, scalar};
+use crate::functions::{EvalContext, ScalarFunction};
+use crate::{DataType as T, Datum, Numeric};
+
+/// The signatures.
+pub static FUNCTIONS: &[ScalarFunction] = &[
+    scalar("random", &[], T::FLOAT8, |context, _| Ok(Datum::Float8(fraction(context)))).volatile(),
+    scalar("random", &[T::INT4, T::INT4], T::INT4, |context, args| Ok(Datum::Int4(between(context, args)? as i32)))
+        .volatile(),
+    scalar("random", &[T::INT8, T::INT8], T::INT8, |context, args| between(context, args).map(Datum::Int8)).volatile(),
+    scalar("random", &[T::NUMERIC, T::NUMERIC], T::NUMERIC, between_numerics).volatile(),
+    scalar("random_normal", &[], T::FLOAT8, normal).volatile(),
+    scalar("random_normal", &[T::FLOAT8], T::FLOAT8, normal).volatile(),
+    scalar("random_normal", &[T::FLOAT8, T::FLOAT8], T::FLOAT8, normal).volatile(),
+    scalar("setseed", &[T::FLOAT8], T::VOID, |context, args| {
+        let seed = float8(&args[0])?;
+        if !(-1.0..=1.0).contains(&seed) {
+            return Err(invalid(format!("setseed parameter {seed} is out of allowed range [-1,1]")));
+        }
+        let generator =
+            context.session.generator().ok_or_else(|| SqlError::unsupported("setseed() outside of a session"))?;
+        generator.seed((seed * ((1u64 << 52) - 1) as f64) as i64 as u64);
+        Ok(Datum::text(""))
+    })
+    .volatile(),
+];
+
+/// The generator of a session: xoroshiro128**, seeded by SplitMix64. It is unused until it has a seed.
+#[derive(Debug, Default)]
+pub struct Generator(std::sync::OnceLock<parking_lot::Mutex<[u64; 2]>>);
+
+impl Generator {
+    fn seed(&self, mut seed: u64) {
+        *self.0.get_or_init(Default::default).lock() = [(); 2].map(|()| {
+            seed = seed.wrapping_add(0x9E37_79B9_7F4A_7C15);
+            let mixed = (seed ^ seed >> 30).wrapping_mul(0xBF58_476D_1CE4_E5B9);
+            let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94D0_49BB_1331_11EB);
+            mixed ^ mixed >> 31
+        });
+    }
+
+    fn draw(&self) -> Option<u64> {
+        let mut state = self.0.get()?.lock();
+        let (first, both) = (state[0], state[0] ^ state[1]);
+        *state = [first.rotate_left(24) ^ both ^ both << 16, both.rotate_left(37)];
+        Some(first.wrapping_mul(5).rotate_left(7).wrapping_mul(9))
+    }
+}
+
+#[expect(clippy::disallowed_methods, reason = "random() is random by definition")]
+fn bits(context: &EvalContext) -> u64 {
+    context.session.generator().and_then(Generator::draw).unwrap_or_else(rand::random)
+}
+
+/// From 0 up to, but not including, 1.
+fn fraction(context: &EvalContext) -> f64 {
+    (bits(context) >> 12) as f64 / (1u64 << 52) as f64
+}
+
+/// From 0 to `most`. At least half of the draws are accepted.
+pub(crate) fn up_to(context: &EvalContext, most: u64) -> u64 {
+    if most == 0 {
+        return 0;
+    }
+    loop {
+        let drawn = bits(context) >> most.leading_zeros();
+        if drawn <= most {
+            return drawn;
+        }
+    }
+}
+
+fn invalid(message: impl Into<String>) -> SqlError {
+    SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
+}
+
+const WRONG_ORDER: &str = "lower bound must be less than or equal to upper bound";
+
+fn between(context: &EvalContext, args: &[Datum]) -> Result<i64> {
+    let (low, high) = (int8(&args[0])?, int8(&args[1])?);
+    if low > high {
+        return Err(invalid(WRONG_ORDER));
+    }
+    Ok(low.wrapping_add_unsigned(up_to(context, high.abs_diff(low))))
+}
+
+fn between_numerics(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
+    let (low, high) = (numeric(&args[0])?, numeric(&args[1])?);
+    if let Some((side, bound)) = [("lower", low), ("upper", high)].into_iter().find(|(_, bound)| !bound.is_finite()) {
+        return Err(invalid(format!("{side} bound cannot be {}", if bound.is_nan() { "NaN" } else { "infinity" })));
+    }
+    let width = high.sub(low)?.finite().and_then(|(width, scale)| Some((width.to_biguint()?, scale)));
+    let (width, scale) = width.ok_or_else(|| invalid(WRONG_ORDER))?;
+    // 64 spare bits make the bias of the remainder negligible.
+    let drawn = BigUint::new((0..width.bits() / 32 + 3).map(|_| (bits(context) >> 32) as u32).collect());
+    low.add(&Numeric::from_big(BigInt::from(drawn % (width + 1u8)), scale)?).map(Datum::Numeric)
+}
+
+/// The Box-Muller transform.
+fn normal(context: &EvalContext, args: &[Datum]) -> Result<Datum> {
+    let (mean, deviation) = (args.first().map_or(Ok(0.0), float8)?, args.get(1).map_or(Ok(1.0), float8)?);
+    let (radius, turn) = (1.0 - fraction(context), 1.0 - fraction(context));
+    Ok(Datum::Float8(deviation * ((-2.0 * radius.ln()).sqrt() * (std::f64::consts::TAU * turn).sin()) + mean))
+}

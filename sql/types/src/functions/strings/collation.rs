@@ -1,0 +1,193 @@
+//! The functions that the binder puts into expressions under a collation, and the built-in functions that depend on one.
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+
+use super::pattern::ASCII_MARK;
+use crate::collation::{Rule, case, map_elements, plain};
+use crate::functions::framework::define::{scalar, string, typed, unexpected};
+use crate::functions::{
+    AggregateRef, AggregateState, Builtin, Comparison, EvalContext, FunctionRef, Intrinsic, ScalarFunction,
+};
+use crate::{BaseType, DataType as T, Datum};
+
+const ANY: T = T::new(BaseType::Any);
+
+/// The sort key of a value under the rule of the second argument.
+pub static SORT_KEY: ScalarFunction = scalar("sort key", &[ANY, T::BYTEA], T::BYTEA, |_, args| {
+    Rule::of(&args[1]).map(|rule| rule.apply(&args[0])).ok_or_else(|| unexpected(&args[1]))
+});
+
+/// The value that a [`SORT_KEY`] was made of.
+pub static KEY_VALUE: ScalarFunction = scalar("key value", &[T::BYTEA], ANY, |_, args| Ok(plain(&args[0])));
+
+/// 42P22 for an operand without a collation. The second argument names the operation.
+pub static INDETERMINATE: ScalarFunction =
+    scalar("indeterminate collation", &[ANY, T::TEXT], ANY, |_, args| Err(indeterminate(string(&args[1])?)));
+
+/// 0A000 for an operand with a nondeterministic collation. The second argument names the operation.
+pub static NONDETERMINISTIC: ScalarFunction = scalar("nondeterministic collation", &[ANY, T::TEXT], ANY, |_, args| {
+    let message = format!("nondeterministic collations are not supported for {}", string(&args[1])?);
+    Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
+});
+
+/// The pattern of a regular expression, or an array of them, under a collation that knows only ASCII characters.
+pub static ASCII_PATTERN: ScalarFunction = scalar("ascii pattern", &[ANY], ANY, |_, args| Ok(marked(&args[0])));
+
+fn marked(pattern: &Datum) -> Datum {
+    match pattern {
+        Datum::Array(patterns) => map_elements(patterns, marked),
+        Datum::Citext(text) => Datum::Citext(format!("{ASCII_MARK}{}", &**text).into()),
+        _ => pattern.as_str().map_or(Datum::Null, |text| Datum::text(format!("{ASCII_MARK}{text}"))),
+    }
+}
+
+/// The inverse of [`ASCII_PATTERN`]. Other values stay as they are.
+pub fn unmarked(pattern: &Datum) -> Datum {
+    match pattern {
+        Datum::Array(patterns) => map_elements(patterns, unmarked),
+        _ => {
+            pattern.as_str().and_then(|text| text.strip_prefix(ASCII_MARK)).map_or_else(|| pattern.clone(), Datum::text)
+        }
+    }
+}
+
+/// The functions that map case. The second argument names the rules.
+pub static LOWER: ScalarFunction = scalar("lower", &[T::TEXT; 2], T::TEXT, |_, args| map_case(args, case::lower));
+static UPPER: ScalarFunction = scalar("upper", &[T::TEXT; 2], T::TEXT, |_, args| map_case(args, case::upper));
+static CASEFOLD: ScalarFunction = scalar("casefold", &[T::TEXT; 2], T::TEXT, |_, args| map_case(args, case::fold));
+static INITCAP: ScalarFunction = scalar("initcap", &[T::TEXT; 2], T::TEXT, |_, args| map_case(args, case::initcap));
+
+fn map_case(args: &[Datum], map: fn(&str, &str) -> String) -> Result<Datum> {
+    Ok(Datum::text(map(string(&args[0])?, string(&args[1])?)))
+}
+
+/// The signatures. The binder answers `pg_collation_for` itself wherever the type does not decide it.
+pub static FUNCTIONS: &[ScalarFunction] = &[typed("pg_collation_for", &[ANY], T::TEXT, |context, _, types| {
+    Ok(match types[0].base {
+        BaseType::Unknown => Datum::Null,
+        BaseType::Name => Datum::text("\"C\""),
+        _ if is_collatable(types[0]) => Datum::text("\"default\""),
+        _ => return Err(not_collatable(types[0], context)),
+    })
+})
+.nullable()];
+
+/// Whether values of a type are text, or arrays of it, and so have a collation.
+pub fn is_collatable(data_type: T) -> bool {
+    use BaseType::{Bpchar, Citext, Name, PgNodeTree, Text, Varchar};
+    matches!(data_type.base, Text | Varchar | Bpchar | Citext | Name | PgNodeTree)
+}
+
+/// 42804 for COLLATE on another type.
+pub fn not_collatable(data_type: T, context: &EvalContext) -> SqlError {
+    let message = format!("collations are not supported by type {}", data_type.name(context));
+    SqlError::new(SqlState::DATATYPE_MISMATCH, message)
+}
+
+/// 42P22 for an operation whose operands have different implicit collations.
+pub fn indeterminate(operation: &str) -> SqlError {
+    let message = format!("could not determine which collation to use for {operation}");
+    SqlError::new(SqlState::INDETERMINATE_COLLATION, message)
+        .with_hint("Use the COLLATE clause to set the collation explicitly.")
+}
+
+/// The way in which a built-in function depends on the collation of its arguments.
+#[derive(Clone, Copy)]
+pub enum CollationUse {
+    /// It compares them by their order.
+    Order,
+    /// It compares them for equality.
+    Equality,
+    /// It maps case. The function is its variant for given rules.
+    Case(&'static ScalarFunction),
+    /// It matches parts of texts, which a nondeterministic collation does not allow. The text is the noun for messages.
+    Match(&'static str),
+    /// It matches the regular expression of its second argument, whose character classes and case follow the collation.
+    Pattern,
+    /// It returns the name of the collation.
+    Name,
+}
+
+impl<F: Builtin> FunctionRef<F> {
+    /// The use that it makes of a collation, if its arguments have one.
+    pub fn collation_use(&self) -> Option<CollationUse> {
+        use Intrinsic as I;
+        let is_array = || self.args().first().is_some_and(|arg| arg.array || arg.base == BaseType::AnyArray);
+        Some(match self.intrinsic() {
+            _ if !self.is_builtin() => return None,
+            Some(I::Compare(Comparison::Equal | Comparison::NotEqual)) => CollationUse::Equality,
+            Some(I::Compare(_)) => CollationUse::Order,
+            Some(I::Contains | I::ContainedBy | I::Overlaps) if is_array() => CollationUse::Equality,
+            Some(I::Like | I::NotLike) => CollationUse::Match("LIKE"),
+            Some(I::ILike | I::NotILike) => CollationUse::Match("ILIKE"),
+            Some(I::RegexMatch | I::RegexIMatch | I::NotRegexMatch | I::NotRegexIMatch) => CollationUse::Pattern,
+            Some(I::Substring) if self.args().get(1) == Some(&T::TEXT) => CollationUse::Pattern,
+            _ => match self.name() {
+                "array_sort" | "width_bucket" | "citext_cmp" | "citext_larger" | "citext_smaller" => {
+                    CollationUse::Order
+                }
+                "array_position" | "array_positions" | "array_remove" | "array_replace" => CollationUse::Equality,
+                "lower" if self.args() == [T::TEXT] => CollationUse::Case(&LOWER),
+                "upper" if self.args() == [T::TEXT] => CollationUse::Case(&UPPER),
+                "casefold" if self.args() == [T::TEXT] => CollationUse::Case(&CASEFOLD),
+                "initcap" if self.args() == [T::TEXT] => CollationUse::Case(&INITCAP),
+                "position" | "strpos" | "replace" | "split_part" | "starts_with" | "^@" | "string_to_array"
+                | "string_to_table" => CollationUse::Match("substring searches"),
+                "pg_collation_for" => CollationUse::Name,
+                name if name.starts_with("regexp_") => CollationUse::Pattern,
+                _ => return None,
+            },
+        })
+    }
+}
+
+impl FunctionRef {
+    /// Whether it maps case by the rules that its second argument names.
+    pub fn is_case_mapping(&self) -> bool {
+        [&LOWER, &UPPER, &CASEFOLD, &INITCAP].into_iter().any(|function| self.is(function))
+    }
+}
+
+impl AggregateRef {
+    /// An empty state for arguments of which some are sort keys.
+    pub fn state_over_keys(&self) -> Box<dyn AggregateState> {
+        let compares = matches!(self.intrinsic(), Some(Intrinsic::Min | Intrinsic::Max | Intrinsic::OrderedSet));
+        Box::new(OverKeys { state: self.state(), compares })
+    }
+}
+
+/// An aggregate that is given sort keys.
+struct OverKeys {
+    state: Box<dyn AggregateState>,
+    /// Whether it compares its input. Otherwise the keys have only served DISTINCT.
+    compares: bool,
+}
+
+impl AggregateState for OverKeys {
+    fn declare(&mut self, types: &[T]) {
+        self.state.declare(types);
+    }
+
+    fn expect_values(&mut self, count: usize) {
+        self.state.expect_values(count);
+    }
+
+    fn update(&mut self, context: &EvalContext, args: &[Datum]) -> Result<()> {
+        match self.compares {
+            true => self.state.update(context, args),
+            false => self.state.update(context, &args.iter().map(plain).collect::<Vec<_>>()),
+        }
+    }
+
+    fn finish(&mut self, context: &EvalContext) -> Result<Datum> {
+        self.state.finish(context).map(|result| plain(&result))
+    }
+
+    fn resumable(&self) -> bool {
+        self.state.resumable()
+    }
+
+    fn memory_bytes(&self) -> usize {
+        self.state.memory_bytes()
+    }
+}

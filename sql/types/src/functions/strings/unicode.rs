@@ -1,0 +1,88 @@
+//! Unicode normal forms, escapes and case folding.
+
+use std::borrow::Cow;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use icu_normalizer::{ComposingNormalizerBorrowed, DecomposingNormalizerBorrowed};
+
+use crate::functions::framework::define::{scalar, string};
+use crate::functions::{EvalContext, ScalarFunction};
+use crate::{DataType as T, Datum};
+
+/// The signatures.
+pub static FUNCTIONS: &[ScalarFunction] = &[
+    scalar("normalize", &[T::TEXT], T::TEXT, |_, args| normalized(args).map(Datum::text)),
+    scalar("normalize", &[T::TEXT, T::TEXT], T::TEXT, |_, args| normalized(args).map(Datum::text)),
+    scalar("is_normalized", &[T::TEXT], T::BOOL, is_normalized),
+    scalar("is_normalized", &[T::TEXT, T::TEXT], T::BOOL, is_normalized),
+    scalar("unistr", &[T::TEXT], T::TEXT, |_, args| unescape(string(&args[0])?).map(Datum::text)),
+    // Character by character, as `lower` under a collation of the C library.
+    scalar("casefold", &[T::TEXT], T::TEXT, |_, args| Ok(Datum::text(super::string::lower(string(&args[0])?)))),
+];
+
+fn normalized(args: &[Datum]) -> Result<Cow<'_, str>> {
+    let (text, form) = (string(&args[0])?, args.get(1).map_or(Ok("NFC"), string)?);
+    Ok(match form.to_ascii_uppercase().as_str() {
+        "NFC" => ComposingNormalizerBorrowed::new_nfc().normalize(text),
+        "NFKC" => ComposingNormalizerBorrowed::new_nfkc().normalize(text),
+        "NFD" => DecomposingNormalizerBorrowed::new_nfd().normalize(text),
+        "NFKD" => DecomposingNormalizerBorrowed::new_nfkd().normalize(text),
+        _ => {
+            return Err(SqlError::new(
+                SqlState::INVALID_PARAMETER_VALUE,
+                format!("invalid normalization form: {form}"),
+            ));
+        }
+    })
+}
+
+fn is_normalized(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+    Ok(Datum::Bool(normalized(args)? == string(&args[0])?))
+}
+
+/// Replaces `\XXXX`, `\+XXXXXX`, `\uXXXX`, `\UXXXXXXXX` and `\\`.
+fn unescape(mut text: &str) -> Result<String> {
+    let unpaired = || SqlError::new(SqlState::SYNTAX_ERROR, "invalid Unicode surrogate pair");
+    let mut out = String::with_capacity(text.len());
+    while let Some((before, escape)) = text.split_once('\\') {
+        out.push_str(before);
+        if let Some(rest) = escape.strip_prefix('\\') {
+            out.push('\\');
+            text = rest;
+            continue;
+        }
+        let mut code;
+        (code, text) = code_point(escape)?;
+        if (0xD800..0xDC00).contains(&code) {
+            let low;
+            (low, text) =
+                code_point(text.strip_prefix('\\').filter(|rest| !rest.starts_with('\\')).ok_or_else(unpaired)?)?;
+            if !(0xDC00..0xE000).contains(&low) {
+                return Err(unpaired());
+            }
+            code = 0x10000 + ((code & 0x3FF) << 10 | low & 0x3FF);
+        }
+        out.push(char::from_u32(code).ok_or_else(unpaired)?);
+    }
+    Ok(out + text)
+}
+
+/// The number after a backslash, and the text after it.
+fn code_point(escape: &str) -> Result<(u32, &str)> {
+    let (start, length) = match escape.as_bytes().first() {
+        Some(b'+') => (1, 6),
+        Some(b'u') => (1, 4),
+        Some(b'U') => (1, 8),
+        _ => (0, 4),
+    };
+    let digits =
+        escape.get(start..start + length).filter(|digits| digits.bytes().all(|digit| digit.is_ascii_hexdigit()));
+    match digits.and_then(|digits| u32::from_str_radix(digits, 16).ok()) {
+        Some(code @ 1..=0x10_FFFF) => Ok((code, &escape[start + length..])),
+        Some(code) => {
+            Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("invalid Unicode code point: {code:04X}")))
+        }
+        None => Err(SqlError::new(SqlState::SYNTAX_ERROR, "invalid Unicode escape")
+            .with_hint(r"Unicode escapes must be \XXXX, \+XXXXXX, \uXXXX, or \UXXXXXXXX.")),
+    }
+}

@@ -1,0 +1,259 @@
+//! Functions that pg_dump and administration tools call: access control lists as text, options, keywords, sizes.
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+
+use crate::functions::framework::define::{int4, numeric, scalar, session, string, unexpected};
+use crate::functions::{EvalContext, FunctionRows, ScalarFunction, SessionFunction as F, TableFunction};
+use crate::text::keywords::{KeywordKind, is_bare_label, keywords};
+use crate::{BaseType, DataType as T, Datum, Numeric, Row};
+
+const TEXTS: T = T::array_of(BaseType::Text);
+
+/// `name[0]`: a name is an array of characters, as pg_dump knows. No function's name stands for it.
+pub static NAME_CHARACTER: ScalarFunction =
+    scalar("name_character", &[T::NAME, T::INT4], T::INTERNAL_CHAR, |_, args| {
+        let position = usize::try_from(int4(&args[1])?).ok();
+        let found = position.and_then(|position| string(&args[0]).ok()?.as_bytes().get(position).copied());
+        Ok(found.map_or(Datum::Null, |byte| Datum::text(char::from(byte).to_string())))
+    });
+
+/// `ctid`, which cannot be called by name. Arguments: a row's locator, whether a byte follows the key in it
+/// (`TableAccess::locator`), and whether the primary key is one integer.
+pub static ROW_POSITION: ScalarFunction =
+    scalar("ctid", &[T::BYTEA, T::BOOL, T::BOOL], T::TID, |_, args| match (&args[0], &args[1], &args[2]) {
+        (Datum::Bytea(locator), Datum::Bool(marked), Datum::Bool(is_integer)) => {
+            let key = &locator[..locator.len().saturating_sub(usize::from(*marked))];
+            Ok(Datum::Bytea(crate::scalars::tid::of_row_key(key, *is_integer)))
+        }
+        (other, ..) => Err(SqlError::internal(format!("invalid row locator {other:?}"))),
+    });
+
+/// The signatures.
+pub static FUNCTIONS: &[ScalarFunction] = &[
+    session(F::Acldefault, &[T::INTERNAL_CHAR, T::OID], TEXTS),
+    session(F::PgDescribeObject, &[T::OID, T::OID, T::INT4], T::TEXT),
+    session(F::PgExportSnapshot, &[], T::TEXT).volatile(),
+    session(F::PgIsWalReplayPaused, &[], T::BOOL).volatile(),
+    session(F::PgGetWalReplayPauseState, &[], T::TEXT).volatile(),
+    session(F::PgLastXactReplayTimestamp, &[], T::TIMESTAMPTZ).volatile(),
+    session(F::PgRelationFilenode, &[T::REGCLASS], T::OID),
+    session(F::PgRelationFilepath, &[T::REGCLASS], T::TEXT),
+    session(F::PgGetFunctionArgDefault, &[T::OID, T::INT4], T::TEXT),
+    session(F::PgGetStatisticsobjdef, &[T::OID], T::TEXT),
+    session(F::PgGetStatisticsobjdefExpressions, &[T::OID], TEXTS),
+    session(F::PgTablespaceSize, &[T::OID], T::INT8).volatile(),
+    session(F::PgTablespaceSize, &[T::NAME], T::INT8).volatile(),
+    session(F::PgTsParserIsVisible, &[T::OID], T::BOOL),
+    session(F::PgTsDictIsVisible, &[T::OID], T::BOOL),
+    session(F::PgTsTemplateIsVisible, &[T::OID], T::BOOL),
+    scalar("pg_jit_available", &[], T::BOOL, |_, _| Ok(Datum::Bool(false))).volatile(),
+    scalar("pg_wal_lsn_diff", &[T::PG_LSN, T::PG_LSN], T::NUMERIC, |_, args| lsn_difference(args)),
+    scalar("-", &[T::PG_LSN, T::PG_LSN], T::NUMERIC, |_, args| lsn_difference(args)).infix(),
+    scalar("+", &[T::PG_LSN, T::NUMERIC], T::PG_LSN, |_, args| lsn_moved(&args[0], numeric(&args[1])?, "add NaN to"))
+        .infix(),
+    scalar("+", &[T::NUMERIC, T::PG_LSN], T::PG_LSN, |_, args| lsn_moved(&args[1], numeric(&args[0])?, "add NaN to"))
+        .infix(),
+    scalar("-", &[T::PG_LSN, T::NUMERIC], T::PG_LSN, |_, args| {
+        lsn_moved(&args[0], &numeric(&args[1])?.neg(), "subtract NaN from")
+    })
+    .infix(),
+    scalar("pg_lsn", &[T::NUMERIC], T::PG_LSN, |_, args| {
+        lsn_moved(&Datum::PgLsn(0), numeric(&args[0])?, "convert NaN to")
+    }),
+    scalar("pg_size_bytes", &[T::TEXT], T::INT8, |_, args| size_bytes(string(&args[0])?).map(Datum::Int8)),
+];
+
+/// A position so many bytes further. `of_nan` names the operation in the error for NaN.
+fn lsn_moved(lsn: &Datum, bytes: &Numeric, of_nan: &str) -> Result<Datum> {
+    let Datum::PgLsn(lsn) = lsn else { return Err(unexpected(lsn)) };
+    if bytes.is_nan() {
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, format!("cannot {of_nan} pg_lsn")));
+    }
+    let moved =
+        Numeric::new((*lsn).into(), 0).add(bytes)?.round(0).small().and_then(|(whole, _)| u64::try_from(whole).ok());
+    moved.map(Datum::PgLsn).ok_or_else(|| SqlError::new(SqlState::INVALID_PARAMETER_VALUE, "pg_lsn out of range"))
+}
+
+fn lsn_difference(args: &[Datum]) -> Result<Datum> {
+    let [Datum::PgLsn(left), Datum::PgLsn(right)] = args else { return Err(unexpected(&args[0])) };
+    Ok(Datum::Numeric(Numeric::new(i128::from(*left) - i128::from(*right), 0)))
+}
+
+/// The set-returning ones.
+pub static TABLE_FUNCTIONS: &[TableFunction] = &[
+    TableFunction {
+        name: "pg_identify_object",
+        args: &[T::OID, T::OID, T::INT4],
+        columns: &[("type", T::TEXT), ("schema", T::TEXT), ("name", T::TEXT), ("identity", T::TEXT)],
+        open: |context, args| match context.session.call(F::PgIdentifyObject, args, context)? {
+            Datum::Array(fields) => rows(Ok(vec![fields.elements.clone()])),
+            _ => rows(Ok(vec![vec![Datum::Null; 4]])),
+        },
+    },
+    TableFunction {
+        name: "aclexplode",
+        args: &[TEXTS],
+        columns: &[("grantor", T::OID), ("grantee", T::OID), ("privilege_type", T::TEXT), ("is_grantable", T::BOOL)],
+        open: |context, args| rows(explode(context, &args[0])),
+    },
+    TableFunction {
+        name: "_pg_expandarray",
+        args: &[T::new(BaseType::AnyArray)],
+        columns: &[("x", T::new(BaseType::AnyElement)), ("n", T::INT4)],
+        open: |_, args| {
+            let elements = match &args[0] {
+                Datum::Array(array) => array.elements.clone(),
+                _ => Vec::new(),
+            };
+            let numbered = elements.into_iter().zip(1i32..);
+            Ok(Box::new(numbered.map(|(element, number)| Ok(vec![element, Datum::Int4(number)]))))
+        },
+    },
+    TableFunction {
+        name: "pg_options_to_table",
+        args: &[TEXTS],
+        columns: &[("option_name", T::TEXT), ("option_value", T::TEXT)],
+        open: |_, args| {
+            rows(
+                texts(&args[0])
+                    .map(|option| match option.split_once('=') {
+                        Some((name, value)) => Ok(vec![Datum::text(name), Datum::text(value)]),
+                        None => Ok(vec![Datum::text(option), Datum::Null]),
+                    })
+                    .collect(),
+            )
+        },
+    },
+    TableFunction {
+        name: "pg_get_keywords",
+        args: &[],
+        columns: &[
+            ("word", T::TEXT),
+            ("catcode", T::INTERNAL_CHAR),
+            ("barelabel", T::BOOL),
+            ("catdesc", T::TEXT),
+            ("baredesc", T::TEXT),
+        ],
+        open: |_, _| {
+            Ok(Box::new(keywords().map(|(word, kind)| {
+                let (code, description) = match kind {
+                    KeywordKind::Unreserved => ("U", "unreserved"),
+                    KeywordKind::ColumnName => ("C", "unreserved (cannot be function or type name)"),
+                    KeywordKind::FunctionName => ("T", "reserved (can be function or type name)"),
+                    KeywordKind::Reserved => ("R", "reserved"),
+                };
+                let (bare, label) = match is_bare_label(word) {
+                    true => (true, "can be bare label"),
+                    false => (false, "requires AS"),
+                };
+                let texts = [word, code, description, label].map(Datum::text);
+                let [word, code, description, label] = texts;
+                Ok(vec![word, code, Datum::Bool(bare), description, label])
+            })))
+        },
+    },
+];
+
+fn rows(rows: Result<Vec<Row>>) -> Result<FunctionRows> {
+    Ok(Box::new(rows?.into_iter().map(Ok)))
+}
+
+/// The elements of an array of texts; of NULL none.
+fn texts(array: &Datum) -> impl Iterator<Item = &str> {
+    let elements = match array {
+        Datum::Array(array) => array.elements.as_slice(),
+        _ => &[],
+    };
+    elements.iter().filter_map(|element| string(element).ok())
+}
+
+/// `grantee=letters/grantor`, each letter a privilege, with `*` where it may be passed on.
+fn explode(context: &EvalContext, list: &Datum) -> Result<Vec<Row>> {
+    let mut exploded = Vec::new();
+    for item in texts(list) {
+        let malformed = || {
+            let message = format!("malformed access control item: \"{item}\"");
+            SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, message)
+        };
+        let (grantee, rest) = split_role(item, '=').ok_or_else(malformed)?;
+        let (letters, grantor) = rest.split_once('/').ok_or_else(malformed)?;
+        let (grantee, grantor) = (role_oid(context, grantee)?, role_oid(context, grantor)?);
+        let mut letters = letters.chars().peekable();
+        while let Some(letter) = letters.next() {
+            let word = privilege_word(letter).ok_or_else(malformed)?;
+            let grantable = letters.next_if_eq(&'*').is_some();
+            exploded.push(vec![grantor.clone(), grantee.clone(), Datum::text(word), Datum::Bool(grantable)]);
+        }
+    }
+    Ok(exploded)
+}
+
+/// Splits after a role's name, which may be in quotes.
+fn split_role(text: &str, separator: char) -> Option<(&str, &str)> {
+    let mut quoted = false;
+    let end = text.char_indices().find(|(_, c)| {
+        quoted ^= *c == '"';
+        *c == separator && !quoted
+    })?;
+    Some((&text[..end.0], &text[end.0 + separator.len_utf8()..]))
+}
+
+fn role_oid(context: &EvalContext, name: &str) -> Result<Datum> {
+    if name.is_empty() {
+        return Ok(Datum::Oid(0));
+    }
+    let name = match name.strip_prefix('"').and_then(|name| name.strip_suffix('"')) {
+        Some(quoted) => quoted.replace("\"\"", "\""),
+        None => name.to_owned(),
+    };
+    let quoted = format!("\"{}\"", name.replace('"', "\"\""));
+    match context.session.call(F::ToRegrole, &[Datum::text(quoted)], context)? {
+        // A role that has been dropped is shown by its OID.
+        Datum::Null => Ok(name.parse().map_or(Datum::Null, Datum::Oid)),
+        oid => Ok(oid),
+    }
+}
+
+fn privilege_word(letter: char) -> Option<&'static str> {
+    Some(match letter {
+        'a' => "INSERT",
+        'r' => "SELECT",
+        'w' => "UPDATE",
+        'd' => "DELETE",
+        'D' => "TRUNCATE",
+        'x' => "REFERENCES",
+        't' => "TRIGGER",
+        'X' => "EXECUTE",
+        'U' => "USAGE",
+        'C' => "CREATE",
+        'T' => "TEMPORARY",
+        'c' => "CONNECT",
+        's' => "SET",
+        'A' => "ALTER SYSTEM",
+        _ => return None,
+    })
+}
+
+/// `1.5 GB` → bytes.
+fn size_bytes(text: &str) -> Result<i64> {
+    let invalid = || SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("invalid size: \"{text}\""));
+    let trimmed = text.trim();
+    let end = trimmed.find(|c: char| !matches!(c, '0'..='9' | '.' | '+' | '-')).unwrap_or(trimmed.len());
+    let (digits, unit) = trimmed.split_at(end);
+    let number: Numeric = Numeric::parse(digits).map_err(|_| invalid())?;
+    let unit = unit.trim();
+    let shift = match unit.to_ascii_lowercase().as_str() {
+        "" | "bytes" => 0,
+        "kb" => 10,
+        "mb" => 20,
+        "gb" => 30,
+        "tb" => 40,
+        "pb" => 50,
+        _ => {
+            let hint = "Valid units are \"bytes\", \"kB\", \"MB\", \"GB\", \"TB\", and \"PB\".";
+            return Err(invalid().with_detail(format!("Invalid size unit: \"{unit}\".")).with_hint(hint));
+        }
+    };
+    let bytes = number.mul(&Numeric::from(1i64 << shift))?.round(0);
+    bytes.to_i64().ok_or_else(|| SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "bigint out of range"))
+}

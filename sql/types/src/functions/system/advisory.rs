@@ -1,0 +1,31 @@
+//! Signatures of the advisory lock functions. The session implements them (`session::advisory`).
+
+use crate::DataType as T;
+use crate::functions::framework::define::session;
+use crate::functions::{ScalarFunction, SessionFunction as F};
+
+macro_rules! by_one_key_or_two {
+    ($($name:ident -> $result:expr),* $(,)?) => {
+        &[$(
+            session(F::$name, &[T::INT8], $result).volatile(),
+            session(F::$name, &[T::INT4, T::INT4], $result).volatile(),
+        )*]
+    };
+}
+
+/// The signatures.
+pub static FUNCTIONS: &[ScalarFunction] = by_one_key_or_two![
+    PgAdvisoryLock -> T::VOID,
+    PgAdvisoryLockShared -> T::VOID,
+    PgAdvisoryXactLock -> T::VOID,
+    PgAdvisoryXactLockShared -> T::VOID,
+    PgTryAdvisoryLock -> T::BOOL,
+    PgTryAdvisoryLockShared -> T::BOOL,
+    PgTryAdvisoryXactLock -> T::BOOL,
+    PgTryAdvisoryXactLockShared -> T::BOOL,
+    PgAdvisoryUnlock -> T::BOOL,
+    PgAdvisoryUnlockShared -> T::BOOL,
+];
+
+/// Gives back all of the session's.
+pub static UNLOCK_ALL: &[ScalarFunction] = &[session(F::PgAdvisoryUnlockAll, &[], T::VOID).volatile()];

@@ -1,0 +1,319 @@
+//! Server and session state that functions and system views read: sessions, settings, locks and sizes.
+
+use alluvium_base::error::{Result, SqlError};
+use alluvium_storage::{Lsn, TreeId};
+
+use crate::{DataType, TypeLookup};
+
+type Oid = u32;
+
+/// The superuser that a new store begins with (`postgres`), as in Postgres.
+pub const BOOTSTRAP_ROLE_OID: Oid = 10;
+
+/// Server state: sessions, settings, locks. Each list is a snapshot of that moment.
+#[allow(unused_variables)]
+pub trait SystemInformation: Send + Sync {
+    /// Connected sessions, for `pg_stat_activity`.
+    fn activity(&self) -> Vec<Activity> {
+        Vec::new()
+    }
+    /// Running index builds, for `pg_stat_progress_create_index`.
+    fn index_builds(&self) -> Vec<IndexBuildEntry> {
+        Vec::new()
+    }
+    /// Running COPY statements, for `pg_stat_progress_copy`.
+    fn copies(&self) -> Vec<CopyEntry> {
+        Vec::new()
+    }
+    /// The rows of `pg_stat_statements`.
+    fn statements(&self) -> Vec<StatementTotals> {
+        Vec::new()
+    }
+    /// Tables whose columns are in memory, for `alluvium_columnar_tables`.
+    fn columnar_tables(&self) -> Vec<EngineTable> {
+        Vec::new()
+    }
+    /// Transactions that have committed and been rolled back in a database since the server started.
+    fn transactions(&self, database: Oid) -> Option<(i64, i64)> {
+        None
+    }
+    /// Rows that ended transactions have inserted, updated and deleted in a database since the server started.
+    fn written_rows(&self, _database: Oid) -> [i64; 3] {
+        [0; 3]
+    }
+    /// The value of a setting, as SHOW prints it.
+    fn setting(&self, name: &str) -> Result<String> {
+        Err(SqlError::unsupported("reading a setting without a session"))
+    }
+    /// The session's settings, for `pg_settings`.
+    fn settings(&self) -> Vec<Setting> {
+        Vec::new()
+    }
+    /// Held and awaited locks, for `pg_locks`.
+    fn locks(&self) -> Vec<LockEntry> {
+        Vec::new()
+    }
+    /// The session's prepared statements.
+    fn prepared_statements(&self) -> Vec<PreparedStatementEntry> {
+        Vec::new()
+    }
+    /// The session's cursors.
+    fn cursors(&self) -> Vec<CursorEntry> {
+        Vec::new()
+    }
+    /// Channels that the session listens to.
+    fn listening_channels(&self) -> Vec<String> {
+        Vec::new()
+    }
+    /// Schemas that unqualified names are looked up in.
+    fn search_path(&self) -> Vec<String> {
+        Vec::new()
+    }
+    /// The role whose rights count.
+    fn current_role(&self) -> Oid {
+        BOOTSTRAP_ROLE_OID
+    }
+    /// Whether `session_replication_role` is `replica`.
+    fn is_replica_session(&self) -> bool {
+        false
+    }
+    /// The number of triggers that are running, one inside the other.
+    fn trigger_depth(&self) -> i32 {
+        0
+    }
+    /// The transition table that a name means in the running trigger function.
+    fn transition_table(&self, name: &str) -> Option<TransitionTable> {
+        None
+    }
+    /// The old or new rows of the running trigger with this OID.
+    fn transition_rows(&self, trigger: Oid, new: bool) -> Result<crate::functions::FunctionRows> {
+        Err(SqlError::unsupported("reading a transition table without a session"))
+    }
+    /// Whether that role may read a column of a table, or with `None` the whole table.
+    fn may_read(&self, table: Oid, column: Option<usize>) -> bool {
+        true
+    }
+    /// 42501 if a relation's name is qualified by a schema that the role may not use.
+    fn require_usage(&self, relation_name: &str) -> Result<()> {
+        Ok(())
+    }
+    /// The committed catalog of another database.
+    fn catalog_of(&self, database: Oid) -> Result<std::sync::Arc<dyn TypeLookup>> {
+        Err(SqlError::unsupported("reading another database without a session"))
+    }
+    /// Roughly how many rows a table's tree has by now.
+    fn tree_rows(&self, tree: TreeId) -> Option<f64> {
+        None
+    }
+    /// Roughly how many pages a tree has by now.
+    fn tree_pages(&self, tree: TreeId) -> Option<f64> {
+        None
+    }
+    /// Where a sequence stands, for the reader of the sequence as a relation.
+    fn read_sequence(&self, sequence: Oid) -> Result<SequencePosition> {
+        Err(SqlError::unsupported("reading a sequence without a session"))
+    }
+    /// Where a sequence stands.
+    fn sequence_position(&self, sequence: Oid) -> Option<SequencePosition> {
+        None
+    }
+}
+
+/// A transition table of a trigger.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TransitionTable {
+    pub trigger: Oid,
+    /// The table whose columns it has.
+    pub table: Oid,
+    /// Whether it has the new rows rather than the old ones.
+    pub new: bool,
+}
+
+/// Answers nothing: for contexts without a session.
+pub struct NoSystemInformation;
+
+impl SystemInformation for NoSystemInformation {}
+
+/// Totals over all executions of a statement; times are in milliseconds.
+#[derive(Clone, Debug, Default)]
+#[allow(missing_docs)]
+pub struct StatementTotals {
+    pub role: Oid,
+    pub database: Oid,
+    pub id: i64,
+    pub text: std::sync::Arc<str>,
+    pub calls: i64,
+    pub rows: i64,
+    pub total_ms: f64,
+    pub least_ms: f64,
+    pub most_ms: f64,
+    pub mean_ms: f64,
+    /// Sum of the squares of what executions differed from the mean.
+    pub squares: f64,
+    pub reads: alluvium_base::page_reads::PageReads,
+}
+
+impl StatementTotals {
+    /// Standard deviation of an execution's time.
+    pub fn deviation_ms(&self) -> f64 {
+        if self.calls > 0 { (self.squares / self.calls as f64).sqrt() } else { 0.0 }
+    }
+}
+
+/// A session, as `pg_stat_activity` shows it. Times: microseconds since 2000-01-01 UTC.
+#[derive(Clone, Debug, Default)]
+#[allow(missing_docs)]
+pub struct Activity {
+    pub pid: i32,
+    pub database: Oid,
+    pub role: Oid,
+    pub application_name: String,
+    pub client_address: Option<std::sync::Arc<crate::Inet>>,
+    pub client_port: Option<i32>,
+    /// Version of the protocol and cipher that encrypt the connection.
+    pub encryption: Option<(String, String)>,
+    pub backend_start_us: i64,
+    pub transaction_start_us: Option<i64>,
+    pub query_start_us: Option<i64>,
+    pub state_change_us: Option<i64>,
+    /// `active`, `idle`, `idle in transaction`, `idle in transaction (aborted)`.
+    pub state: String,
+    pub wait_event: Option<(String, String)>,
+    pub query: String,
+}
+
+/// An index build, as `pg_stat_progress_create_index` shows it.
+#[derive(Clone, Debug)]
+#[allow(missing_docs)]
+pub struct IndexBuildEntry {
+    pub process: u32,
+    pub database: Oid,
+    pub role: Oid,
+    pub table: Oid,
+    pub index: Oid,
+    pub command: &'static str,
+    pub phase: &'static str,
+    pub estimated_pages: u64,
+    pub estimated_rows: u64,
+    /// Rows or entries that the phase has processed.
+    pub rows_done: u64,
+}
+
+/// A COPY statement, as `pg_stat_progress_copy` shows it.
+#[derive(Clone, Debug, Default)]
+#[allow(missing_docs)]
+pub struct CopyEntry {
+    pub process: u32,
+    pub database: Oid,
+    pub role: Oid,
+    /// 0 for a query.
+    pub table: Oid,
+    pub command: &'static str,
+    /// `FILE` or `PIPE`.
+    pub endpoint: &'static str,
+    pub bytes_processed: u64,
+    pub bytes_total: u64,
+    pub rows_processed: u64,
+    pub rows_excluded: u64,
+}
+
+/// A setting, as `pg_settings` shows it.
+#[derive(Clone, Debug, Default)]
+#[allow(missing_docs)]
+pub struct Setting {
+    pub name: String,
+    pub value: String,
+    pub unit: Option<String>,
+    pub category: String,
+    pub description: String,
+    /// `user`, `superuser`, `postmaster`, `internal` …
+    pub context: String,
+    /// `bool`, `integer`, `real`, `string`, `enum`.
+    pub kind: String,
+    /// `default`, `session`, `configuration file` …
+    pub source: String,
+    pub min: Option<String>,
+    pub max: Option<String>,
+    pub enum_values: Vec<String>,
+    pub boot_value: String,
+    pub reset_value: String,
+}
+
+/// A lock, as `pg_locks` shows it.
+#[derive(Clone, Debug, Default)]
+#[allow(missing_docs)]
+pub struct LockEntry {
+    /// `relation`, `tuple`, `object` or `advisory`.
+    pub kind: String,
+    pub database: Option<Oid>,
+    pub relation: Option<Oid>,
+    /// `classid`, `objid` and `objsubid` of an object or an advisory lock.
+    pub object: Option<(u32, u32, i16)>,
+    pub pid: i32,
+    /// `AccessShareLock` …
+    pub mode: String,
+    pub granted: bool,
+}
+
+/// A prepared statement, as `pg_prepared_statements` shows it.
+#[derive(Clone, Debug)]
+#[allow(missing_docs)]
+pub struct PreparedStatementEntry {
+    pub name: String,
+    pub statement: String,
+    pub prepare_time_us: i64,
+    pub parameter_types: Vec<DataType>,
+    pub from_sql: bool,
+    pub generic_plans: i64,
+    pub custom_plans: i64,
+}
+
+/// A cursor, as `pg_cursors` shows it.
+#[derive(Clone, Debug, Default)]
+#[allow(missing_docs)]
+pub struct CursorEntry {
+    pub name: String,
+    pub statement: String,
+    pub holdable: bool,
+    pub binary: bool,
+    pub scrollable: bool,
+    pub creation_time_us: i64,
+}
+
+/// The state of a sequence, as `SELECT last_value, is_called FROM sequence` shows it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SequencePosition {
+    /// The last value given out, or the first to be.
+    pub last_value: i64,
+    /// Whether `last_value` has been given out.
+    pub is_called: bool,
+}
+
+/// A table of which an engine has a copy, or was to have one.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct EngineTable {
+    /// `pg_class.oid`
+    pub oid: u32,
+    /// Its name when a query last read it.
+    pub name: String,
+    /// Columns that queries have asked for: their positions in the table, and their sizes in bytes.
+    pub columns: Vec<(usize, usize)>,
+    /// The copy's segments in the order of the rows, then its patches: live rows and bytes of each.
+    pub segments: Vec<(usize, usize)>,
+    /// Rows of the copy.
+    pub rows: usize,
+    /// Size of the copy.
+    pub bytes: usize,
+    /// How much of that is in memory; the rest is on local disk.
+    pub memory_bytes: usize,
+    /// The state that the copy shows; none while there is no copy.
+    pub lsn: Option<Lsn>,
+    /// Rows that have changed since, as far as a query has asked.
+    pub changed_rows: usize,
+    /// As of when the copy is in the object store; none: it is not there.
+    pub stored_lsn: Option<Lsn>,
+    /// Bytes that came from there when the copy was asked for first; 0: it was made of rows.
+    pub loaded_bytes: usize,
+    /// Why there is no copy.
+    pub refusal: Option<String>,
+}

@@ -1,0 +1,11 @@
+//! System information and administration functions.
+
+pub(crate) mod administration;
+pub(crate) mod advisory;
+pub(crate) mod check;
+pub(crate) mod hierarchy;
+pub mod information;
+pub(crate) mod privileges;
+pub(crate) mod session;
+pub(crate) mod session_function;
+pub(crate) mod trigger;

@@ -1,0 +1,149 @@
+//! `lquery`: a pattern for a whole path, with an item for each level or run of levels.
+
+use std::fmt::{self, Write};
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::supervision::{Polled, poll};
+
+use super::{MAX_LEVELS, Scanner, labels, path};
+use crate::functions::strings::string::lower;
+
+/// A label with the marks after it.
+#[derive(Clone, Copy)]
+pub(super) struct Word<'a> {
+    text: &'a str,
+    marks: &'a str,
+}
+
+impl<'a> Word<'a> {
+    pub fn read(scanner: &mut Scanner<'a>) -> Result<Self> {
+        poll()?;
+        Ok(Self { text: scanner.label()?, marks: scanner.take_while(|next| matches!(next, '%' | '@' | '*')) })
+    }
+
+    /// `@` ignores case, `*` matches a prefix, and `%` compares the words between underscores in any order.
+    pub fn matches(self, label: &str) -> Result<bool> {
+        let same =
+            |own: &str, other: &str| if self.marks.contains('*') { other.starts_with(own) } else { other == own };
+        let test =
+            |own: &str, other: &str| same(own, other) || self.marks.contains('@') && same(&lower(own), &lower(other));
+        if !self.marks.contains('%') {
+            return Ok(test(self.text, label));
+        }
+        self.text.split('_').all_polled(|own| Ok(own.is_empty() || label.split('_').any(|other| test(own, other))))
+    }
+}
+
+impl fmt::Display for Word<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.text)?;
+        "%@*".chars().filter(|mark| self.marks.contains(*mark)).try_for_each(|mark| f.write_char(mark))
+    }
+}
+
+struct Item<'a> {
+    is_negated: bool,
+    /// Alternatives; none for `*`.
+    words: Vec<Word<'a>>,
+    /// The fewest and the most levels, if they are written.
+    repeats: Option<(usize, usize)>,
+}
+
+impl<'a> Item<'a> {
+    fn read(scanner: &mut Scanner<'a>) -> Result<Self> {
+        let (is_negated, mut words) = (scanner.eat('!'), Vec::new());
+        if is_negated && scanner.rest.chars().next().is_none_or(|next| next == '.') {
+            let message = format!("lquery syntax error at character {}", scanner.position());
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).with_detail("Empty labels are not allowed."));
+        }
+        if is_negated || !scanner.eat('*') {
+            words.push(Word::read(scanner)?);
+            while scanner.eat('|') {
+                words.push(Word::read(scanner)?);
+            }
+        }
+        let repeats = scanner.eat('{').then(|| repeats(scanner)).transpose()?;
+        Ok(Self { is_negated, words, repeats })
+    }
+
+    fn matches(&self, label: &str) -> Result<bool> {
+        Ok(self.words.is_empty() || self.words.iter().any_polled(|word| word.matches(label))? != self.is_negated)
+    }
+}
+
+/// `n}`, `n,}`, `,m}`, `n,m}` or `,}`.
+fn repeats(scanner: &mut Scanner<'_>) -> Result<(usize, usize)> {
+    let limit = |scanner: &mut Scanner<'_>, which: &str, least: usize| {
+        let before = Scanner { ..*scanner };
+        let digits = scanner.take_while(|next| next.is_ascii_digit());
+        let (state, detail) = match digits.parse().unwrap_or(usize::MAX) {
+            _ if digits.is_empty() => return Ok(None),
+            number if number > MAX_LEVELS => (
+                SqlState::PROGRAM_LIMIT_EXCEEDED,
+                format!("{which} limit ({digits}) exceeds the maximum allowed ({MAX_LEVELS})"),
+            ),
+            number if number < least => {
+                (SqlState::SYNTAX_ERROR, format!("Low limit ({least}) is greater than high limit ({number})"))
+            }
+            number => return Ok(Some(number)),
+        };
+        let detail = format!("{detail}, at character {}.", before.position());
+        Err(SqlError::new(state, "lquery syntax error").with_detail(detail))
+    };
+    let low = limit(scanner, "Low", 0)?;
+    let high = match scanner.eat(',') {
+        true => limit(scanner, "High", low.unwrap_or(0))?.unwrap_or(MAX_LEVELS),
+        false => low.ok_or_else(|| scanner.unexpected())?,
+    };
+    if scanner.eat('}') { Ok((low.unwrap_or(0), high)) } else { Err(scanner.unexpected()) }
+}
+
+fn items(text: &str) -> Result<Vec<Item<'_>>> {
+    Scanner::new("lquery", text).levels("lquery items", Item::read)
+}
+
+/// Text input.
+pub(crate) fn parse(text: &str) -> Result<Vec<u8>> {
+    let canonical = items(text)?.into_iter().map(|Item { is_negated, words, repeats }| {
+        let repeats = match repeats {
+            Some((low, high)) if low == high => format!("{{{low}}}"),
+            Some((low, high)) if !words.is_empty() || (low, high) != (0, MAX_LEVELS) => {
+                let shown = |limit: usize, default| if limit == default { String::new() } else { limit.to_string() };
+                format!("{{{},{}}}", shown(low, 0), shown(high, MAX_LEVELS))
+            }
+            _ => String::new(),
+        };
+        let words = words.iter().map(Word::to_string).reduce(|list, word| list + "|" + &word);
+        format!("{}{}{repeats}", if is_negated { "!" } else { "" }, words.as_deref().unwrap_or("*"))
+    });
+    Ok(canonical.collect::<Vec<_>>().join(".").into_bytes())
+}
+
+/// Whether a stored path matches a stored pattern.
+pub(super) fn matches(path: &[u8], pattern: &[u8]) -> Result<bool> {
+    let labels: Vec<&str> = labels(path).collect();
+    // Whether the items so far match the first labels, for each number of labels.
+    let mut matched: Vec<bool> = (0..=labels.len()).map(|count| count == 0).collect();
+    for item in items(&String::from_utf8_lossy(pattern))? {
+        let (fewest, most) = item.repeats.unwrap_or(if item.words.is_empty() { (0, MAX_LEVELS) } else { (1, 1) });
+        // The number of matching labels that end here, and the last beginning that is far enough back.
+        let (mut run, mut start) = (0, None);
+        let ends = (0..matched.len()).map(|end| {
+            run = if end > 0 && item.matches(labels[end - 1])? { run + 1 } else { 0 };
+            start = end.checked_sub(fewest).filter(|at| matched[*at]).or(start);
+            Ok(start.is_some_and(|start| end - start <= most.min(run)))
+        });
+        matched = ends.collect::<Result<_>>()?;
+        poll()?;
+        if !matched.contains(&true) {
+            break;
+        }
+    }
+    Ok(matched[labels.len()])
+}
+
+/// The stored path that all paths begin with that match a stored pattern.
+pub fn literal_prefix(pattern: &[u8]) -> Vec<u8> {
+    let text = String::from_utf8_lossy(pattern);
+    path(text.split('.').take_while(|item| item.chars().all(super::is_label_character)))
+}

@@ -1,0 +1,183 @@
+//! inet and cidr: an address of IPv4 or IPv6 with the length of its network's prefix.
+
+use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::cmp::Ordering;
+use std::fmt::Write;
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+
+/// A value of inet or cidr; the type says which.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Inet {
+    pub address: IpAddr,
+    /// Bits of the network's prefix.
+    pub bits: u8,
+}
+
+fn invalid(type_name: &str, text: &str) -> SqlError {
+    crate::text::invalid_input(type_name, text)
+}
+
+impl Inet {
+    /// The address and the port in `127.0.0.1:5432` or `[::1]:5432`, as far as there are such.
+    pub fn with_port(text: &str) -> (Option<Arc<Self>>, Option<i32>) {
+        let Some((address, port)) = text.rsplit_once(':') else { return (None, None) };
+        let address = address.trim_start_matches('[').trim_end_matches(']');
+        (Self::parse(address, false).ok().map(Arc::new), port.parse().ok())
+    }
+
+    /// Bits of an address of its family.
+    pub fn width(&self) -> u8 {
+        if self.address.is_ipv4() { 32 } else { 128 }
+    }
+
+    /// The address as a number, in the lowest `width` bits.
+    pub fn number(&self) -> u128 {
+        match self.address {
+            IpAddr::V4(address) => u32::from(address).into(),
+            IpAddr::V6(address) => u128::from(address),
+        }
+    }
+
+    /// The same family and prefix with another address.
+    #[must_use]
+    pub fn with_number(&self, number: u128) -> Self {
+        let address = match self.address {
+            IpAddr::V4(_) => IpAddr::V4(Ipv4Addr::from(number as u32)),
+            IpAddr::V6(_) => IpAddr::V6(Ipv6Addr::from(number)),
+        };
+        Self { address, ..*self }
+    }
+
+    /// The bits of a prefix of the given length.
+    pub fn mask(&self, bits: u8) -> u128 {
+        let width = self.width();
+        let all = if width == 32 { u128::from(u32::MAX) } else { u128::MAX };
+        let host = u32::from(width - bits);
+        if host == 128 { 0 } else { all >> host << host }
+    }
+
+    /// The network: host bits are zero.
+    #[must_use]
+    pub fn network(&self) -> Self {
+        self.with_number(self.number() & self.mask(self.bits))
+    }
+
+    /// Whether the first `bits` bits of both addresses agree.
+    pub fn shares_prefix(&self, other: &Self, bits: u8) -> bool {
+        self.address.is_ipv4() == other.address.is_ipv4() && (self.number() ^ other.number()) & self.mask(bits) == 0
+    }
+
+    /// `192.168.1.5/24`; octets left out at the end are zero, and count towards the prefix of a cidr without one.
+    pub fn parse(text: &str, cidr: bool) -> Result<Self> {
+        let name = if cidr { "cidr" } else { "inet" };
+        let refuse = || invalid(name, text);
+        let (address, prefix) = match text.split_once('/') {
+            Some((address, prefix)) => {
+                let digits = !prefix.is_empty() && prefix.bytes().all(|byte| byte.is_ascii_digit());
+                (address, Some(prefix.parse::<u8>().ok().filter(|_| digits).ok_or_else(refuse)?))
+            }
+            None => (text, None),
+        };
+        let parsed = if address.contains(':') {
+            let address: Ipv6Addr = address.parse().map_err(|_| refuse())?;
+            Inet { address: address.into(), bits: prefix.unwrap_or(128) }
+        } else {
+            let octets: Option<Vec<u8>> =
+                address.split('.').map(|octet| octet.parse().ok().filter(|_| !octet.starts_with('+'))).collect();
+            let octets = octets.filter(|octets| octets.len() <= 4).ok_or_else(refuse)?;
+            let mut bytes = [0; 4];
+            bytes[..octets.len()].copy_from_slice(&octets);
+            let bits = match prefix {
+                Some(bits) => bits,
+                None if octets.len() == 4 => 32,
+                None if cidr => {
+                    // By the class of the address, and not less than what was written.
+                    let class = match bytes[0] {
+                        240.. => 32,
+                        224.. => 8,
+                        192.. => 24,
+                        128.. => 16,
+                        _ => 8,
+                    };
+                    class.max(octets.len() as u8 * 8)
+                }
+                None => return Err(refuse()),
+            };
+            Inet { address: Ipv4Addr::from(bytes).into(), bits }
+        };
+        if parsed.bits > parsed.width() {
+            return Err(refuse());
+        }
+        if cidr && parsed.network() != parsed {
+            let error = SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, format!("invalid cidr value: \"{text}\""));
+            return Err(error.with_detail("Value has bits set to right of mask."));
+        }
+        Ok(parsed)
+    }
+
+    /// Appends the address, and the prefix where `always` or where it is not the whole address.
+    pub fn format(&self, always: bool, out: &mut String) {
+        match self.address {
+            IpAddr::V4(address) => {
+                let _ = write!(out, "{address}");
+            }
+            IpAddr::V6(address) => {
+                let parts = address.segments();
+                // Addresses that hold one of IPv4 show it.
+                if parts[..6] == [0; 6] && parts[6] != 0 {
+                    let _ = write!(out, "::{}", Ipv4Addr::from(u128::from(address) as u32));
+                } else {
+                    let _ = write!(out, "{address}");
+                }
+            }
+        }
+        if always || self.bits != self.width() {
+            let _ = write!(out, "/{}", self.bits);
+        }
+    }
+
+    /// As PostgreSQL sends it: family, prefix, whether cidr, length, address.
+    pub fn to_wire(self, cidr: bool) -> Vec<u8> {
+        let (family, address) = match self.address {
+            IpAddr::V4(address) => (2, address.octets().to_vec()),
+            IpAddr::V6(address) => (3, address.octets().to_vec()),
+        };
+        let mut bytes = vec![family, self.bits, u8::from(cidr), address.len() as u8];
+        bytes.extend(address);
+        bytes
+    }
+
+    /// Reads what [`Inet::to_wire`] writes.
+    pub fn from_wire(bytes: &[u8]) -> Option<Self> {
+        let (head, address) = bytes.split_first_chunk::<4>()?;
+        let address = match (head[0], address.len()) {
+            (2, 4) => IpAddr::from(<[u8; 4]>::try_from(address).ok()?),
+            (3, 16) => IpAddr::from(<[u8; 16]>::try_from(address).ok()?),
+            _ => return None,
+        };
+        let inet = Self { address, bits: head[1] };
+        (usize::from(head[3]) == bytes.len() - 4 && inet.bits <= inet.width()).then_some(inet)
+    }
+}
+
+/// IPv4 before IPv6; networks by their common prefix, the wider first; then by address.
+impl Ord for Inet {
+    fn cmp(&self, other: &Self) -> Ordering {
+        if self.address.is_ipv4() != other.address.is_ipv4() {
+            return self.width().cmp(&other.width());
+        }
+        let common = self.mask(self.bits.min(other.bits));
+        (self.number() & common)
+            .cmp(&(other.number() & common))
+            .then(self.bits.cmp(&other.bits))
+            .then(self.number().cmp(&other.number()))
+    }
+}
+
+impl PartialOrd for Inet {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}

@@ -1,0 +1,119 @@
+//! [`Datum`]: one SQL value in memory.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::extension::Extension;
+use crate::numeric::Numeric;
+use crate::range::Ranges;
+use crate::{BitString, DataType, Inet, Record};
+
+/// A value. Its [`DataType`] is known from the plan; the variant is only the representation.
+#[derive(Clone, Debug, Default)]
+pub enum Datum {
+    /// SQL NULL, of any type.
+    #[default]
+    Null,
+    Bool(bool),
+    Int2(i16),
+    Int4(i32),
+    Int8(i64),
+    Float4(f32),
+    Float8(f64),
+    /// numeric, exact, of any precision and scale
+    Numeric(Numeric),
+    /// text, varchar, name, "char", unknown
+    Text(Arc<str>),
+    /// char(n), blank-padded as stored; compares without its trailing blanks
+    Bpchar(Arc<str>),
+    /// citext; compares in lower case
+    Citext(Arc<str>),
+    Bytea(Bytes),
+    /// date: days since 2000-01-01; `i32::MIN` and `i32::MAX` are the infinities
+    Date(i32),
+    /// time: microseconds since midnight
+    Time(i64),
+    /// timestamp: microseconds since 2000-01-01; `i64::MIN` and `i64::MAX` are the infinities
+    Timestamp(i64),
+    /// timestamptz: microseconds since 2000-01-01 00:00 UTC; infinities as timestamp
+    Timestamptz(i64),
+    Interval(Arc<Interval>),
+    Uuid(Arc<[u8; 16]>),
+    /// json: the text as given
+    Json(Arc<str>),
+    /// jsonb: keys sorted and unique as Postgres keeps them
+    Jsonb(Arc<serde_json::Value>),
+    /// oid, regclass, regtype, regproc, xid …
+    Oid(u32),
+    PgLsn(u64),
+    /// timetz: microseconds since midnight, and seconds west of Greenwich
+    Timetz(i64, i32),
+    /// inet, cidr
+    Inet(Arc<Inet>),
+    /// money: cents
+    Money(i64),
+    /// bit, bit varying
+    Bits(Arc<BitString>),
+    /// an enum's label: its place in the order of all labels, which never changes (`enum_label.rs`)
+    Enum(u64),
+    /// a range or multirange
+    Range(Arc<Ranges>),
+    /// a type that is defined by a table of operations, such as macaddr
+    Extension(Extension),
+    Array(Arc<Array>),
+    /// a row
+    Record(Arc<Record>),
+    /// a text with its sort key; never stored, and never a result
+    Collated(Arc<crate::collation::Collated>),
+}
+
+/// interval: months, days and microseconds apart, as Postgres keeps them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub struct Interval {
+    pub months: i32,
+    pub days: i32,
+    pub microseconds: i64,
+}
+
+/// An array of any dimension, row-major.
+#[derive(Clone, Debug)]
+pub struct Array {
+    /// Type of the elements.
+    pub element: DataType,
+    /// Length and lower bound of each dimension; empty for the empty array.
+    pub dimensions: Vec<(u32, i32)>,
+    pub elements: Vec<Datum>,
+}
+
+impl Array {
+    /// Most dimensions of an array, as in PostgreSQL.
+    pub const MAX_DIMENSIONS: usize = 6;
+}
+
+/// A row of values.
+pub type Row = Vec<Datum>;
+
+impl Datum {
+    /// A text value.
+    pub fn text(text: impl AsRef<str>) -> Self {
+        Datum::Text(Arc::from(text.as_ref()))
+    }
+
+    /// Whether it is SQL NULL.
+    pub fn is_null(&self) -> bool {
+        matches!(self, Datum::Null)
+    }
+}
+
+impl Array {
+    /// A one-dimensional array, subscripts from 1.
+    pub fn one_dimensional(element: DataType, elements: Vec<Datum>) -> Self {
+        let dimensions = if elements.is_empty() { Vec::new() } else { vec![(elements.len() as u32, 1)] };
+        Self { element, dimensions, elements }
+    }
+}
+
+/// Longest row, bytes.
+pub const MAX_ROW_BYTES: usize = 256 * 1024 * 1024;

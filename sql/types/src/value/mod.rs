@@ -1,0 +1,8 @@
+//! Values in memory: their equality, order, hashes and limits.
+
+pub(crate) mod datum;
+pub mod hash;
+pub(crate) mod identity;
+pub(crate) mod limit;
+pub(crate) mod order;
+pub(crate) mod search_key;
