@@ -1,4 +1,4 @@
-//! The shape of the command tree. `tests/ctl.rs` runs the commands.
+//! The shape of the command tree. `tests/cluster/ctl.rs` runs the commands.
 
 use clap::Command;
 

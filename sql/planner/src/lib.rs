@@ -35,7 +35,7 @@
 //!   gives no order.
 //! - An index can be searched by any value of the column's type family that is known when the search starts. A
 //!   condition that the search does not decide exactly is rechecked on the rows (`sql/planner/src/paths/search.rs`).
-//!   `tests/plan_oracle.rs` fails where PostgreSQL uses an index and this planner scans the table.
+//!   `tests/sql/plan_oracle.rs` fails where PostgreSQL uses an index and this planner scans the table.
 //! - The join order with the fewest loops without an index wins, whatever its estimated cost
 //!   (`sql/planner/src/paths/join_order.rs`). A loop is free only beside an input that is certain to have one row
 //!   (`sql/planner/src/rewrite/single_row.rs`).

@@ -83,7 +83,7 @@ fn examples_of_all_commands() {
 #[test]
 fn psql_scripts() {
     let mut tally = Tally::default();
-    for script in scripts(&["sql/tests", "tests/dump", "tests/psql", "benches/workload/src"], "sql") {
+    for script in scripts(&["sql/tests", "tests/clients/dump", "tests/clients/psql", "benches/workload/src"], "sql") {
         let mut text = String::new();
         for line in script.lines() {
             if line.is_empty() || line.starts_with(['\\', '=', '~', '!', '#']) {

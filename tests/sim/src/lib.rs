@@ -20,36 +20,30 @@
 //! every page of every branch can be read.
 
 pub mod entropy;
+mod scenarios;
 
-mod ageing;
 mod archive;
 mod checks;
 mod clients;
 mod faults;
-#[cfg(test)]
-mod latency;
 mod machine;
 mod options;
-mod outage;
 mod pages;
-mod pauses;
 mod random;
 mod register;
-mod restore;
 mod simulation;
 mod threads;
 mod trimming;
 mod world;
-mod zones;
 
-pub use ageing::{Ageing, age};
 pub use options::Mixture;
-pub use outage::{Outage, away_for_an_hour};
 pub use pages::branch_computes::host_branches;
-pub use restore::{Restores, lose_and_restore};
+pub use scenarios::ageing::{Ageing, age};
+pub use scenarios::outage::{Outage, away_for_an_hour};
+pub use scenarios::restore::{Restores, lose_and_restore};
+pub use scenarios::zones::{ZonePauses, lose_a_zone};
 pub use simulation::run;
 pub use world::Report;
-pub use zones::{ZonePauses, lose_a_zone};
 
 #[cfg(test)]
 mod tests;

@@ -1,8 +1,8 @@
 //! Parameters of a seed's run. Each seed has its own mixture (swarm testing): faults that hide each other are apart in
 //! many runs.
 
-use crate::pauses::PAUSE_MS;
 use crate::random::Random;
+use crate::scenarios::pauses::PAUSE_MS;
 
 /// Drawn at a run's begin. Times in milliseconds, chances in percent.
 #[derive(Debug, Default)]

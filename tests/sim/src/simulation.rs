@@ -14,8 +14,8 @@ use crate::archive::Archive;
 use crate::options::Mixture;
 use crate::pages::store::SimStore;
 use crate::pages::{Plane, PlaneReport};
-use crate::pauses::pause_one;
 use crate::random::Random;
+use crate::scenarios::pauses::pause_one;
 use crate::world::{Report, World};
 
 /// How long a healed cluster may take.

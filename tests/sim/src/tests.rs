@@ -1,6 +1,6 @@
 //! Unit tests of the simulator. Whole seeds run in `tests/seeds.rs`.
 
-use crate::latency::{Slow, with_a_slow_disk};
+use crate::scenarios::latency::{Slow, with_a_slow_disk};
 
 /// FAULTS 7. Whosever the slow disk is: a majority without it is there.
 #[test]

@@ -1,5 +1,5 @@
 //! Sorts, windows, grouping sets and the other operators over several segments and batches, and with little memory.
-//! `tests/differential/analytics.grammar` compares them with PostgreSQL on small tables.
+//! `tests/sql/differential/analytics.grammar` compares them with PostgreSQL on small tables.
 
 use super::*;
 

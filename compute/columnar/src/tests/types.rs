@@ -1,5 +1,5 @@
 //! Segments that hold a column in different forms, and paths of documents.
-//! `tests/differential/types.grammar` compares all types with PostgreSQL on small tables.
+//! `tests/sql/differential/types.grammar` compares all types with PostgreSQL on small tables.
 
 use super::*;
 

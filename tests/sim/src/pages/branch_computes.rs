@@ -214,7 +214,7 @@ async fn use_branches(plane: &Arc<Plane>) {
 /// Runs one seed on this thread. Panics when a check fails.
 pub fn host_branches(seed: u64) -> Report {
     simulation::block_on(async {
-        let (mut random, base) = (Random::new(seed), crate::zones::options());
+        let (mut random, base) = (Random::new(seed), crate::scenarios::zones::options());
         let pages = base.pages.map(|pages| PageOptions { computes: 1, writer_every_ms: 200, ..pages });
         let options = Options { delay_ms: (0, random.between(1, 20)), pages, failover: None, tiers: None, ..base };
         let sim = Sim::new(World::with(options, random));

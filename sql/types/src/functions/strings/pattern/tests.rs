@@ -1,4 +1,4 @@
-//! The library's answers against those of the simulation. `tests/patterns.rs` compares both with PostgreSQL.
+//! The library's answers against those of the simulation. `tests/sql/patterns.rs` compares both with PostgreSQL.
 
 use super::*;
 

@@ -1,0 +1,108 @@
+//! pg_dump and pg_restore, unmodified: a schema with data goes from each server to each, and comes back as it was.
+//! PostgreSQL 15 is the other server.
+
+use std::net::SocketAddr;
+use std::path::Path;
+
+use crate::harness::Program;
+use crate::harness::postgres::Postgres;
+use crate::harness::tools::{client_program, psql_text, repository, succeeded};
+
+/// Runs a PostgreSQL program, and returns its output.
+fn run(program: &str, address: SocketAddr, arguments: &[&str]) -> String {
+    let output = client_program(program, address).args(arguments).output().expect("the program starts");
+    succeeded(&format!("{program} {}", arguments.join(" ")), output)
+}
+
+/// A dump without what differs between any two: comments, which name versions, and the keys of `\restrict`.
+fn dump(address: SocketAddr, database: &str) -> String {
+    let text = run("pg_dump", address, &["-d", database]);
+    let kept = text.lines().filter(|line| !line.starts_with("--") && !line.starts_with('\\') || *line == "\\.");
+    kept.filter(|line| !line.is_empty()).map(|line| line.to_owned() + "\n").collect()
+}
+
+fn create(address: SocketAddr, database: &str) {
+    psql_text(address, &["-q"], &format!("CREATE DATABASE {database}"));
+}
+
+fn load(address: SocketAddr, database: &str, script: &str) {
+    create(address, database);
+    psql_text(address, &["-q", "-d", database], script);
+}
+
+#[track_caller]
+fn assert_same(what: &str, found: &str, expected: &str) {
+    let differs = found.lines().zip(expected.lines()).find(|(found, expected)| found != expected);
+    assert!(found == expected, "{what}: first difference (found, expected) {differs:?}\n{found}");
+}
+
+#[test]
+fn a_schema_travels_between_servers_and_comes_back_the_same() {
+    let temporary = tempfile::tempdir().expect("a temporary directory");
+    let program = Program::start(&temporary.path().join("data"));
+    let postgres = Postgres::start();
+    let servers = [("alluvium", program.address), ("postgresql", postgres.address)];
+    let schema = std::fs::read_to_string(repository().join("tests/clients/dump/schema.sql")).expect("it is there");
+    for (_, address) in &servers {
+        psql_text(*address, &["-q"], "CREATE ROLE dump_readers; CREATE ROLE dump_clerk LOGIN IN ROLE dump_readers");
+        load(*address, "origin", &schema);
+    }
+    for (from, source) in &servers {
+        let original = dump(*source, "origin");
+        assert!(original.contains("COPY app.customer"), "{original}");
+        for (to, target) in &servers {
+            let database = format!("from_{from}");
+            load(*target, &database, &original);
+            let copy = dump(*target, &database);
+            if from == to {
+                assert_same(&format!("{from} dumps its copy"), &copy, &original);
+                continue;
+            }
+            let back = format!("back_from_{to}");
+            load(*source, &back, &copy);
+            let returned = dump(*source, &back);
+            if *from == "postgresql" {
+                assert_same("postgresql after alluvium", &returned, &original);
+                continue;
+            }
+            // PostgreSQL writes expressions in its own way, which stays as it is once it has done so.
+            let again = format!("again_from_{from}");
+            load(*target, &again, &returned);
+            assert_same("postgresql after alluvium, twice", &dump(*target, &again), &copy);
+        }
+    }
+    every_call(program.address, temporary.path());
+    program.stop();
+}
+
+/// The other forms of the tools.
+fn every_call(address: SocketAddr, directory: &Path) {
+    let whole = dump(address, "origin");
+    let data = run("pg_dump", address, &["-d", "origin", "-a"]);
+    assert!(data.contains("COPY app.customer") && !data.contains("CREATE TABLE"), "{data}");
+    let only_schema = run("pg_dump", address, &["-d", "origin", "-s"]);
+    assert!(only_schema.contains("CREATE TABLE app.customer") && !only_schema.contains("COPY"), "{only_schema}");
+    let table = run("pg_dump", address, &["-d", "origin", "-t", "app.orders"]);
+    assert!(table.contains("CREATE TABLE app.orders") && !table.contains("CREATE TABLE app.line"), "{table}");
+    let schema = run("pg_dump", address, &["-d", "origin", "-n", "app"]);
+    assert!(schema.contains("CREATE SCHEMA app") && !schema.contains("CREATE TABLE public.plain"), "{schema}");
+    let inserts = run("pg_dump", address, &["-d", "origin", "--inserts"]);
+    assert!(inserts.contains("INSERT INTO public.plain VALUES (2, NULL);"), "{inserts}");
+
+    let file = directory.join("custom").to_string_lossy().into_owned();
+    run("pg_dump", address, &["-d", "origin", "-Fc", "-f", &file]);
+    create(address, "custom");
+    run("pg_restore", address, &["-d", "custom", &file]);
+    assert_same("a custom archive", &dump(address, "custom"), &whole);
+    // Two workers read the snapshot that a third session exports.
+    let folder = directory.join("parallel").to_string_lossy().into_owned();
+    run("pg_dump", address, &["-d", "origin", "-Fd", "-j2", "-f", &folder]);
+    create(address, "parallel");
+    run("pg_restore", address, &["-d", "parallel", "-j2", &folder]);
+    assert_same("a directory of two workers", &dump(address, "parallel"), &whole);
+
+    let roles = run("pg_dumpall", address, &["-g"]);
+    assert!(roles.contains("GRANT dump_readers TO dump_clerk"), "{roles}");
+    let all = run("pg_dumpall", address, &[]);
+    assert!(all.contains("CREATE DATABASE origin") && all.contains("COPY app.customer"), "{all}");
+}

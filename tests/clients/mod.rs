@@ -1,0 +1,9 @@
+//! Drivers and tools, unmodified.
+
+pub(crate) mod console;
+pub(crate) mod drivers;
+pub(crate) mod dump;
+pub(crate) mod dump_views;
+pub(crate) mod prompt;
+pub(crate) mod psql;
+pub(crate) mod python_drivers;

@@ -1,0 +1,19 @@
+//! Clusters of processes, and their operation.
+
+pub(crate) mod admin_ports;
+pub(crate) mod backpressure;
+pub(crate) mod branches;
+pub(crate) mod compactors;
+pub(crate) mod compose;
+pub(crate) mod ctl;
+pub(crate) mod encryption;
+pub(crate) mod log_archive;
+pub(crate) mod log_cluster;
+pub(crate) mod pool;
+pub(crate) mod processes;
+pub(crate) mod replicas;
+pub(crate) mod restore;
+pub(crate) mod s3;
+pub(crate) mod server_log;
+pub(crate) mod tiers;
+pub(crate) mod upgrade;

@@ -1,0 +1,9 @@
+//! Scenarios that run beside the random faults of ordinary seeds.
+
+pub(crate) mod ageing;
+#[cfg(test)]
+mod latency;
+pub(crate) mod outage;
+pub(crate) mod pauses;
+pub(crate) mod restore;
+pub(crate) mod zones;

@@ -1,0 +1,202 @@
+//! Statements of several sessions in a fixed order, from the scripts in `tests/sql/interleavings/`.
+//!
+//! ```text
+//! a: BEGIN; UPDATE t SET n = 1      session `a` runs this, and it must succeed
+//! b: UPDATE t SET n = 2 => waits    it blocks on a lock
+//! a: COMMIT
+//! b: => #1                          the outcome of the blocked statement: the count of its command tag,
+//! b: TABLE t => 1|2; 2|NULL         rows, a SQLSTATE, or `closed`
+//! a: SELECT 1 => $one               the outcome replaces `$one` in later lines
+//! ```
+//!
+//! A session whose name begins with `replica` is connected to a read replica, which has caught up before each statement.
+//! `name@database` connects to another database. Outcomes are those of PostgreSQL 15 unless a comment says otherwise:
+//! `replay.rs` checks that.
+
+use std::collections::HashMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::JoinHandle;
+use tokio_postgres::types::{Kind, Type};
+use tokio_postgres::{Client, SimpleQueryMessage};
+
+use crate::harness::{Program, config, connect, tools};
+
+/// A statement that takes longer is taken to hang.
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+/// The server that a script runs on.
+#[derive(Clone, Copy)]
+pub enum Target<'a> {
+    Alluvium(&'a Program),
+    /// With the database of the sessions that name none.
+    Postgres(SocketAddr, &'a str),
+}
+
+struct Session {
+    client: Arc<Client>,
+    process: String,
+    running: Option<JoinHandle<Result<String, String>>>,
+}
+
+/// The rows or the count of the last statement, or the SQLSTATE of the error. COPY FROM STDIN is sent no rows.
+async fn outcome(client: &Client, statement: &str) -> Result<String, String> {
+    let state = |error: tokio_postgres::Error| error.code().map_or("closed", |code| code.code()).to_owned();
+    if statement.ends_with("FROM STDIN") {
+        let sink = client.copy_in::<_, &[u8]>(statement).await.map_err(state)?;
+        return std::pin::pin!(sink).finish().await.map(|count| format!("#{count}")).map_err(state);
+    }
+    let (mut rows, mut last) = (Vec::new(), String::new());
+    for message in client.simple_query(statement).await.map_err(state)? {
+        match message {
+            SimpleQueryMessage::Row(row) => {
+                rows.push((0..row.len()).map(|at| row.get(at).unwrap_or("NULL")).collect::<Vec<_>>().join("|"));
+            }
+            SimpleQueryMessage::CommandComplete(count) if rows.is_empty() => last = format!("#{count}"),
+            SimpleQueryMessage::CommandComplete(_) => last = std::mem::take(&mut rows).join("; "),
+            _ => {}
+        }
+    }
+    Ok(last)
+}
+
+impl Session {
+    async fn open(target: Target<'_>, name: &str) -> Session {
+        let (address, database) = match target {
+            Target::Alluvium(program) if name.starts_with("replica") => (program.address_of("reads"), "postgres"),
+            Target::Alluvium(program) => (program.address, "postgres"),
+            Target::Postgres(address, database) => (address, database),
+        };
+        let database = name.split_once('@').map_or(database, |(_, database)| database);
+        let client = Arc::new(connect(config(address).dbname(database)).await);
+        let process = outcome(&client, "SELECT pg_backend_pid()").await.expect("a process number");
+        Session { client, process, running: None }
+    }
+
+    /// Starts a statement unless one is running. With an `observer`, returns as soon as it waits for a lock.
+    async fn step(&mut self, statement: String, observer: Option<&Client>) -> Result<String, String> {
+        let client = self.client.clone();
+        let start = || tokio::spawn(async move { outcome(&client, &statement).await });
+        let running = self.running.take().unwrap_or_else(start);
+        let is_blocked = format!("SELECT cardinality(pg_blocking_pids({})) > 0", self.process);
+        while let Some(observer) = observer.filter(|_| !running.is_finished()) {
+            if outcome(observer, &is_blocked).await? == "t" {
+                self.running = Some(running);
+                return Ok("waits".to_owned());
+            }
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+        running.await.expect("the client does not panic")
+    }
+}
+
+async fn catch_up(program: &Program, primary: &Client) {
+    let lsn = outcome(primary, "SELECT pg_current_wal_lsn()").await.expect("an LSN");
+    let replica = connect(&config(program.address_of("reads"))).await;
+    replica.batch_execute(&format!("SET alluvium.read_after = '{lsn}'; SELECT 1")).await.expect("it catches up");
+}
+
+/// Runs a script on a new server, which is returned.
+async fn run(name: &str) -> (Program, tempfile::TempDir) {
+    let path = tools::repository().join(format!("tests/sql/interleavings/{name}.txt"));
+    let script = std::fs::read_to_string(path).expect("a readable script");
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let replica = ["--replicas", "1", "--read-listen", "127.0.0.1:0"];
+    let program = Program::start_with(directory.path(), if script.contains("\nreplica") { &replica } else { &[] });
+    let failures = play(&script, Target::Alluvium(&program)).await;
+    let failures: String = failures.iter().map(|(line, found)| format!("{line}\n    found {found}\n")).collect();
+    assert!(failures.is_empty(), "{name}:\n{failures}");
+    assert_eq!(program.check(), "");
+    (program, directory)
+}
+
+/// Runs a script, and returns the lines whose outcome differs, each with that outcome.
+pub async fn play(script: &str, target: Target<'_>) -> Vec<(String, String)> {
+    let observer = Session::open(target, "observer").await.client;
+    let (mut sessions, mut variables) = (HashMap::new(), HashMap::<&str, String>::new());
+    let mut failures = Vec::new();
+    for line in script.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
+        let (step, expected) = line.rsplit_once(" => ").map_or((line, None), |(step, end)| (step, Some(end)));
+        let (session, statement) = step.split_once(':').expect("a line begins with its session");
+        let statement = variables.iter().fold(statement.to_owned(), |text, (name, value)| text.replace(name, value));
+        if let (Target::Alluvium(program), true) = (target, session.starts_with("replica")) {
+            catch_up(program, &observer).await;
+        }
+        if !sessions.contains_key(session) {
+            sessions.insert(session, Session::open(target, session).await);
+        }
+        let session = sessions.get_mut(session).expect("opened above");
+        // PostgreSQL may wait where the script does not expect it, and nothing would end that wait.
+        let may_wait = expected == Some("waits") || matches!(target, Target::Postgres(..)) && session.running.is_none();
+        let step = session.step(statement, may_wait.then_some(&*observer));
+        let found = tokio::time::timeout(TIMEOUT, step).await.unwrap_or_else(|_| panic!("{line}: it hangs"));
+        match (expected, found) {
+            (None, Ok(_)) => {}
+            (Some(variable), Ok(found)) if variable.starts_with('$') => _ = variables.insert(variable, found),
+            (Some(expected), Ok(found) | Err(found)) if expected == found => {}
+            (_, Ok(found) | Err(found)) => failures.push((line.to_owned(), found)),
+        }
+    }
+    failures
+}
+
+#[tokio::test]
+async fn writers_follow_a_row_to_its_new_primary_key() {
+    run("moved_rows").await.0.stop();
+}
+
+#[tokio::test]
+async fn a_cursor_follows_its_row_to_a_new_primary_key() {
+    run("current_of").await.0.stop();
+}
+
+#[tokio::test]
+async fn a_cursor_keeps_its_view_beside_other_statements() {
+    run("open_cursors").await.0.stop();
+}
+
+#[tokio::test]
+async fn refresh_and_foreign_keys_respect_the_snapshot() {
+    run("repeatable_read").await.0.stop();
+}
+
+#[tokio::test]
+async fn a_snapshot_keeps_its_rows_beside_ddl() {
+    run("older_snapshots").await.0.stop();
+}
+
+#[tokio::test]
+async fn a_replica_answers_as_a_hot_standby_and_can_be_dumped() {
+    let (program, directory) = run("replicas").await;
+    let (replica, archive) = (program.address_of("reads"), directory.path().join("dump"));
+    let dump = tools::client_program("pg_dump", replica).args(["-Fd", "-j2", "-f"]).arg(&archive).output();
+    tools::succeeded("pg_dump", dump.expect("pg_dump starts"));
+    let script = tools::client_program("pg_restore", replica).args(["-f", "-"]).arg(&archive).output();
+    let script = tools::succeeded("pg_restore", script.expect("pg_restore starts"));
+    assert!(script.contains("FROM stdin;\n1\n") && script.contains("setval('public.t_id_seq', 9000"), "{script}");
+    program.stop();
+}
+
+#[tokio::test]
+async fn only_snapshots_of_open_transactions_are_imported() {
+    run("exported_snapshots").await.0.stop();
+}
+
+#[tokio::test]
+async fn constraints_hold_on_every_way_in() {
+    let (program, _directory) = run("constraints").await;
+    // A client declares a parameter as a domain.
+    let client = program.connect().await;
+    let oid = client.query_one("SELECT 'positive'::regtype::oid", &[]).await.expect("the domain").get(0);
+    let domain = Type::new("positive".to_owned(), oid, Kind::Domain(Type::INT4), "public".to_owned());
+    let insert = client.prepare_typed("INSERT INTO d VALUES ($1)", &[domain]).await.expect("a statement");
+    assert_eq!(crate::harness::state(client.execute(&insert, &[&-1i32]).await), "23514");
+    program.stop();
+}
+
+#[tokio::test]
+async fn partitions_and_children_change_beside_other_sessions() {
+    run("hierarchies").await.0.stop();
+}

@@ -1,0 +1,18 @@
+//! Answers, plans and isolation, compared with PostgreSQL and between the engines.
+
+pub(crate) mod analytic;
+pub(crate) mod as_of;
+pub(crate) mod columnar;
+pub(crate) mod columnar_parts;
+pub(crate) mod differential;
+pub(crate) mod interleavings;
+pub(crate) mod isolation;
+pub(crate) mod migrations;
+pub(crate) mod options;
+pub(crate) mod parquet;
+pub(crate) mod patterns;
+pub(crate) mod plan_oracle;
+pub(crate) mod privileges;
+pub(crate) mod query_forms;
+pub(crate) mod replay;
+pub(crate) mod routines;
