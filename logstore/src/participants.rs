@@ -8,7 +8,7 @@ use alluvium_storage::{BranchId, Epoch};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::client::{Asker, BranchStatus, ReplicaReport, ReplicaStatus};
+use crate::client::{BranchStatus, ReplicaReport, ReplicaStatus, StatusCaller};
 
 /// A node that was asked nothing for so long was not the leader meanwhile, and cannot know what the writer did.
 const UNOBSERVED_AFTER: Duration = Duration::from_millis(500);
@@ -40,7 +40,7 @@ pub(crate) struct Participants(Mutex<HashMap<BranchId, Seen>>);
 impl Participants {
     /// Records a status request as a heartbeat, and adds what is known of the branch's computes to the answer. The writer's silence
     /// counts until the request `arrived`: while the log was slow to answer it, the writer's heartbeats waited as well.
-    pub(crate) fn asked(&self, branch: BranchId, by: &Asker, arrived: Instant, status: &mut BranchStatus) {
+    pub(crate) fn asked(&self, branch: BranchId, by: &StatusCaller, arrived: Instant, status: &mut BranchStatus) {
         let now = Instant::now();
         let mut branches = self.0.lock();
         if !branches.contains_key(&branch) {
@@ -49,19 +49,19 @@ impl Participants {
         }
         let new = || Seen { epoch: status.epoch, heard: now, has_left: false, asked: now, replicas: BTreeMap::new() };
         let seen = branches.entry(branch).or_insert_with(new);
-        let is_writer = matches!(by, Asker::Writer(epoch) if *epoch == status.epoch);
+        let is_writer = matches!(by, StatusCaller::Writer(epoch) if *epoch == status.epoch);
         // Only the next epoch undoes a departure: a heartbeat that was sent before it may arrive after it.
         seen.has_left &= seen.epoch == status.epoch;
         if is_writer || seen.epoch != status.epoch || now.duration_since(seen.asked) > UNOBSERVED_AFTER {
             (seen.epoch, seen.heard) = (status.epoch, now);
         }
-        seen.has_left |= matches!(by, Asker::Leaving(epoch) if *epoch == status.epoch);
+        seen.has_left |= matches!(by, StatusCaller::Leaving(epoch) if *epoch == status.epoch);
         seen.asked = now;
         seen.replicas.retain(|_, (_, heard)| now.duration_since(*heard) < GONE_AFTER);
-        if let Asker::ReplicaLeaving(name) = by {
+        if let StatusCaller::ReplicaLeaving(name) = by {
             seen.replicas.remove(name);
         }
-        if let Asker::Replica(report) = by
+        if let StatusCaller::Replica(report) = by
             && report.name.len() <= MAX_NAME_BYTES
             && (seen.replicas.len() < MAX_REPLICAS || seen.replicas.contains_key(&report.name))
         {
@@ -82,7 +82,7 @@ mod tests {
 
     use super::*;
 
-    fn ask(participants: &Participants, current: u64, by: &Asker) -> BranchStatus {
+    fn ask(participants: &Participants, current: u64, by: &StatusCaller) -> BranchStatus {
         let mut status = BranchStatus { epoch: Epoch(current), ..BranchStatus::default() };
         participants.asked(BranchId(1), by, Instant::now(), &mut status);
         status
@@ -91,11 +91,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn the_logs_own_delay_is_not_the_writers_silence() {
         let (participants, pause) = (Participants::default(), Duration::from_millis(100));
-        let mut status = ask(&participants, 1, &Asker::Writer(Epoch(1)));
+        let mut status = ask(&participants, 1, &StatusCaller::Writer(Epoch(1)));
         tokio::time::advance(pause).await;
         let arrived = Instant::now();
         tokio::time::advance(3 * pause).await;
-        participants.asked(BranchId(1), &Asker::Other, arrived, &mut status);
+        participants.asked(BranchId(1), &StatusCaller::Other, arrived, &mut status);
         assert_eq!(status.writer_silence, Some(pause));
     }
 
@@ -103,7 +103,7 @@ mod tests {
     async fn silence_counts_while_it_can_be_observed() {
         let (participants, pause) = (Participants::default(), Duration::from_millis(300));
         let asked = |current, by: Option<u64>| {
-            let by = by.map_or(Asker::Other, |epoch| Asker::Writer(Epoch(epoch)));
+            let by = by.map_or(StatusCaller::Other, |epoch| StatusCaller::Writer(Epoch(epoch)));
             ask(&participants, current, &by).writer_silence.expect("it is observed")
         };
         assert_eq!(asked(0, None), Duration::ZERO);
@@ -125,14 +125,14 @@ mod tests {
     async fn a_writer_that_has_left_is_silent_at_once() {
         let participants = Participants::default();
         let silence = |current, by| ask(&participants, current, &by).writer_silence.expect("it is observed");
-        assert_eq!(silence(2, Asker::Writer(Epoch(2))), Duration::ZERO);
-        assert_eq!(silence(2, Asker::Leaving(Epoch(1))), Duration::ZERO, "that one has long been replaced");
-        assert_eq!(silence(2, Asker::Leaving(Epoch(2))), HAS_LEFT);
-        assert_eq!(silence(2, Asker::Other), HAS_LEFT);
-        assert_eq!(silence(2, Asker::Writer(Epoch(2))), HAS_LEFT, "a late heartbeat");
+        assert_eq!(silence(2, StatusCaller::Writer(Epoch(2))), Duration::ZERO);
+        assert_eq!(silence(2, StatusCaller::Leaving(Epoch(1))), Duration::ZERO, "that one has long been replaced");
+        assert_eq!(silence(2, StatusCaller::Leaving(Epoch(2))), HAS_LEFT);
+        assert_eq!(silence(2, StatusCaller::Other), HAS_LEFT);
+        assert_eq!(silence(2, StatusCaller::Writer(Epoch(2))), HAS_LEFT, "a late heartbeat");
         tokio::time::advance(2 * UNOBSERVED_AFTER).await;
-        assert_eq!(silence(2, Asker::Other), HAS_LEFT, "a standby that polls late");
-        assert_eq!(silence(3, Asker::Other), Duration::ZERO, "the next one begins");
+        assert_eq!(silence(2, StatusCaller::Other), HAS_LEFT, "a standby that polls late");
+        assert_eq!(silence(3, StatusCaller::Other), Duration::ZERO, "the next one begins");
     }
 
     #[tokio::test(start_paused = true)]
@@ -140,7 +140,7 @@ mod tests {
         let participants = Participants::default();
         let replica = |name: &str, lsn| {
             let report = ReplicaReport { name: name.to_owned(), applied_lsn: Lsn(lsn), lag: Duration::ZERO };
-            Asker::Replica(report)
+            StatusCaller::Replica(report)
         };
         ask(&participants, 1, &replica("a", 10));
         tokio::time::advance(Duration::from_secs(6)).await;
@@ -151,14 +151,14 @@ mod tests {
             status.replicas.into_iter().map(one).collect::<Vec<_>>()
         };
         let (six, none) = (Duration::from_secs(6), Duration::ZERO);
-        let known = names(ask(&participants, 1, &Asker::Other));
+        let known = names(ask(&participants, 1, &StatusCaller::Other));
         assert_eq!(known, [("a".to_owned(), 10, six), ("b".to_owned(), 30, none)]);
         tokio::time::advance(Duration::from_secs(6)).await;
-        assert_eq!(names(ask(&participants, 1, &Asker::Other)), [("b".to_owned(), 30, six)]);
-        ask(&participants, 1, &Asker::ReplicaLeaving("b".to_owned()));
-        assert_eq!(names(ask(&participants, 1, &Asker::Other)), []);
+        assert_eq!(names(ask(&participants, 1, &StatusCaller::Other)), [("b".to_owned(), 30, six)]);
+        ask(&participants, 1, &StatusCaller::ReplicaLeaving("b".to_owned()));
+        assert_eq!(names(ask(&participants, 1, &StatusCaller::Other)), []);
         ask(&participants, 1, &replica("b", 30));
         ask(&participants, 1, &replica(&"x".repeat(MAX_NAME_BYTES + 1), 1));
-        assert_eq!(ask(&participants, 1, &Asker::Other).replicas.len(), 1);
+        assert_eq!(ask(&participants, 1, &StatusCaller::Other).replicas.len(), 1);
     }
 }

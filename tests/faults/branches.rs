@@ -15,7 +15,7 @@ use crate::harness::tools::setting;
 
 const ROWS: u64 = 2_000;
 /// More than this many branches are deleted again, the oldest first.
-const MOST_BRANCHES: usize = 3;
+const MAX_BRANCHES: usize = 3;
 
 fn digest(address: SocketAddr) -> String {
     query(address, "SELECT count(*), sum(value), sum(value * (n % 1009)), min(note), max(note) FROM ledger")
@@ -111,7 +111,7 @@ async fn a_branch_holds_what_was_there_whatever_happens_meanwhile() {
         let (_, own) = write(compute.address("psql"), &mut random);
         compute.kill();
         branches.insert(name, own);
-        if branches.len() > MOST_BRANCHES {
+        if branches.len() > MAX_BRANCHES {
             let (oldest, _) = branches.pop_first().expect("there are some");
             cluster.ctl(&["branch", "delete", &oldest, "--yes"]);
         }

@@ -4,7 +4,7 @@ use crate::harness::cluster::Cluster;
 use crate::harness::log_nodes::LogNodes;
 use crate::harness::tools::psql_text;
 
-const MOST_ROUND_TRIPS: u64 = 20;
+const MAX_ROUND_TRIPS: u64 = 20;
 
 /// The table of `benches/storage/beyond_memory` with 20,000 rows, and what refers to it.
 const SCHEMA: &str = "
@@ -112,7 +112,7 @@ async fn a_thousand_scattered_rows_take_few_round_trips() {
         let [_, printed, _, counted] = &lines[..] else { panic!("{statement}: {lines:?}") };
         assert_eq!(printed, expected, "{statement}");
         let counted: Vec<u64> = counted.split('|').map(|count| count.parse().expect("a number")).collect();
-        assert!(counted[0] <= MOST_ROUND_TRIPS && counted[1] >= least_pages, "{statement}: {counted:?}");
+        assert!(counted[0] <= MAX_ROUND_TRIPS && counted[1] >= least_pages, "{statement}: {counted:?}");
     }
 
     // A referential action adds the round trips of a second statement.

@@ -13,7 +13,7 @@ use alluvium_control::status::{Assignment, ClusterStatus, Role, StatusSource};
 use alluvium_logstore::LogStore;
 use alluvium_logstore::client::{LogError, MetadataClient};
 use alluvium_logstore::grpc::{ClusterStatus as LogClusterStatus, NodeStatus};
-use alluvium_pageserver::compactors::{OfferSeen, WorkerSeen};
+use alluvium_pageserver::compactors::{CompactorInfo, QueuedJobStatus};
 use alluvium_pageserver::config::WallClock;
 use async_trait::async_trait;
 use serde_json::Value;
@@ -112,7 +112,7 @@ impl TierClient for ClusterTiers {
         }
     }
 
-    async fn compaction(&self, address: &str) -> Result<(Vec<WorkerSeen>, Vec<OfferSeen>), String> {
+    async fn compaction(&self, address: &str) -> Result<(Vec<CompactorInfo>, Vec<QueuedJobStatus>), String> {
         match &self.reach {
             Reach::Remote { cluster, .. } => cluster.jobs(address)?.list().await.map_err(|error| error.to_string()),
             // Its page server compacts by itself.
@@ -125,7 +125,7 @@ impl TierClient for ClusterTiers {
 impl Backend for ClusterTiers {
     async fn inspect(&self) -> Health {
         let others = async { timeout(ANSWER_WITHIN, self.log_members()).await.ok()?.ok().filter(|_| !self.is_local()) };
-        let late = timeout(ANSWER_WITHIN, alluvium_logstore::archive::LateNote::read(&*self.metadata));
+        let late = timeout(ANSWER_WITHIN, alluvium_logstore::archive::ArchiveLagRecord::read(&*self.metadata));
         let (mut status, log, late) = tokio::join!(self.tiers.status(), others, late);
         if let Ok(Ok(Some(_))) = late {
             status

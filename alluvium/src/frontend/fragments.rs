@@ -8,7 +8,7 @@ use alluvium_base::priority::lower_priority;
 use alluvium_base::stack::STACK_BYTES;
 use alluvium_base::store::{Interrupt, InterruptReason};
 use alluvium_proto::analytics::analytics_service_server::{AnalyticsService, AnalyticsServiceServer};
-use alluvium_proto::analytics::{TakeShareRequest, TakeShareResponse};
+use alluvium_proto::analytics::{RunFragmentRequest, RunFragmentResponse};
 use alluvium_transport::listener::{incoming_calls, serve_calls};
 use alluvium_transport::secret::Secret;
 use bytes::Bytes;
@@ -77,10 +77,13 @@ fn failed(error: &SqlError) -> Status {
 
 #[tonic::async_trait]
 impl AnalyticsService for Fragments {
-    type TakeShareStream = BoxStream<'static, Result<TakeShareResponse, Status>>;
+    type RunFragmentStream = BoxStream<'static, Result<RunFragmentResponse, Status>>;
 
-    async fn take_share(&self, request: Request<TakeShareRequest>) -> Result<Response<Self::TakeShareStream>, Status> {
-        let TakeShareRequest { branch, request } = request.into_inner();
+    async fn run_fragment(
+        &self,
+        request: Request<RunFragmentRequest>,
+    ) -> Result<Response<Self::RunFragmentStream>, Status> {
+        let RunFragmentRequest { branch, request } = request.into_inner();
         let served = self.served.borrow().clone();
         let server = served.server.filter(|_| served.branch.0 == branch);
         let server = server.ok_or_else(|| Status::unavailable("the compute does not serve the branch"))?;
@@ -115,9 +118,9 @@ impl AnalyticsService for Fragments {
         let answers = futures::stream::unfold(Some((said, stop)), |state| async {
             let (mut said, stop) = state?;
             Some(match said.recv().await {
-                Some(Said::Batch(Ok(batch))) => (Ok(TakeShareResponse { batch, is_end: false }), Some((said, stop))),
+                Some(Said::Batch(Ok(batch))) => (Ok(RunFragmentResponse { batch, is_end: false }), Some((said, stop))),
                 Some(Said::Batch(Err(error))) => (Err(failed(&error)), None),
-                Some(Said::End) => (Ok(TakeShareResponse { batch: Bytes::new(), is_end: true }), None),
+                Some(Said::End) => (Ok(RunFragmentResponse { batch: Bytes::new(), is_end: true }), None),
                 None => (Err(Status::internal("the fragment's thread panicked")), None),
             })
         });

@@ -56,7 +56,7 @@ pub struct PostgresHost {
     /// The directory that sorts spill to.
     pub temporary: PathBuf,
     /// Memory of the hash tables of all statements together.
-    pub hash_memory_bytes: u64,
+    pub operator_memory_bytes: u64,
     /// Settings of the computes that the primary of `main` starts for other branches; none: it never is that primary.
     pub branches: Option<BranchSettings>,
 }
@@ -89,8 +89,15 @@ impl Host for PostgresHost {
             own_address: self.peer_address.clone(),
         };
         let (listener, temporary) = (self.port.take_listener()?, self.temporary.clone());
-        let mut front =
-            Front::start(&self.arguments, listener, compute.clone(), temporary, self.hash_memory_bytes, wire, columns)?;
+        let mut front = Front::start(
+            &self.arguments,
+            listener,
+            compute.clone(),
+            temporary,
+            self.operator_memory_bytes,
+            wire,
+            columns,
+        )?;
         front.branches = branches;
         Ok(front)
     }

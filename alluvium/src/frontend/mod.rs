@@ -177,12 +177,12 @@ pub struct Front {
 
 impl Front {
     /// Opens the catalog. Sorts spill into `temporary`, which is emptied; the hash tables of all statements together may take
-    /// `hash_memory_bytes`. The limits of the columnar engine in `arguments` are those of the process's own compute.
+    /// `operator_memory_bytes`. The limits of the columnar engine in `arguments` are those of the process's own compute.
     pub fn open_server(
         arguments: &FrontArguments,
         store: Arc<dyn Store>,
         temporary: PathBuf,
-        hash_memory_bytes: u64,
+        operator_memory_bytes: u64,
         columns: Columns,
         is_own: bool,
     ) -> Result<Arc<Server>, String> {
@@ -190,24 +190,27 @@ impl Front {
             .map_err(|error| format!("cannot open the catalog: {error}"))?
             .with_history(columns.history.clone())
             .with_free_bytes(crate::process::disk_cache::free_bytes)
-            .with_hash_memory(usize::try_from(hash_memory_bytes).unwrap_or(usize::MAX));
+            .with_operator_memory(usize::try_from(operator_memory_bytes).unwrap_or(usize::MAX));
         #[cfg(feature = "columnar")]
-        let server =
-            match arguments.columnar_memory.filter(|bytes| is_own || *bytes == 0).unwrap_or(hash_memory_bytes / 2) {
-                0 => server,
-                bytes => {
-                    let disk_bytes = arguments.columnar_disk.filter(|_| is_own).unwrap_or(bytes.saturating_mul(32));
-                    let engine = columns.engine(alluvium_columnar::Limits {
-                        memory_bytes: usize::try_from(bytes).unwrap_or(usize::MAX),
-                        disk_bytes: usize::try_from(disk_bytes).unwrap_or(usize::MAX),
-                        directory: server.temporary_directory.to_path_buf(),
-                        hash_memory: server.hash_memory.clone(),
-                    });
-                    server.with_engine(Arc::new(
-                        engine.map_err(|error| format!("cannot start the columnar engine: {error}"))?,
-                    ))
-                }
-            };
+        let server = match arguments
+            .columnar_memory
+            .filter(|bytes| is_own || *bytes == 0)
+            .unwrap_or(operator_memory_bytes / 2)
+        {
+            0 => server,
+            bytes => {
+                let disk_bytes = arguments.columnar_disk.filter(|_| is_own).unwrap_or(bytes.saturating_mul(32));
+                let engine = columns.engine(alluvium_columnar::Limits {
+                    memory_bytes: usize::try_from(bytes).unwrap_or(usize::MAX),
+                    disk_bytes: usize::try_from(disk_bytes).unwrap_or(usize::MAX),
+                    directory: server.temporary_directory.to_path_buf(),
+                    operator_memory: server.operator_memory.clone(),
+                });
+                server.with_engine(Arc::new(
+                    engine.map_err(|error| format!("cannot start the columnar engine: {error}"))?,
+                ))
+            }
+        };
         #[cfg(not(feature = "columnar"))]
         drop((columns, is_own));
         let slow_ms = arguments.log_slow_statements.map(|least| least.as_millis().min(i32::MAX as u128));
@@ -223,11 +226,11 @@ impl Front {
         listener: TcpListener,
         compute: Arc<Compute>,
         temporary: PathBuf,
-        hash_memory_bytes: u64,
+        operator_memory_bytes: u64,
         wire: WireConfig,
         columns: Columns,
     ) -> Result<Front, String> {
-        let server = Front::open_server(arguments, compute.clone(), temporary, hash_memory_bytes, columns, true)?;
+        let server = Front::open_server(arguments, compute.clone(), temporary, operator_memory_bytes, columns, true)?;
         if let Some(password) = arguments.initial_password()?.filter(|_| !server.store.is_standby()) {
             match tokio::task::block_in_place(|| server.set_first_password(&password)) {
                 Ok(true) => tracing::info!("set the initial password of the role postgres"),

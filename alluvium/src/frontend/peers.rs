@@ -7,9 +7,9 @@ use std::time::Duration;
 use alluvium_cluster::{Computes, InstanceType, NodeState};
 use alluvium_columnar::{Fragment, Peer};
 use alluvium_proto::analytics::analytics_service_client::AnalyticsServiceClient;
-use alluvium_proto::analytics::{TakeShareRequest, TakeShareResponse};
+use alluvium_proto::analytics::{RunFragmentRequest, RunFragmentResponse};
 use alluvium_storage::BranchId;
-use alluvium_transport::secret::{Secret, ShowSecret};
+use alluvium_transport::secret::{Secret, SecretSender};
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::BoxFuture;
@@ -25,7 +25,7 @@ const ASK_EVERY: Duration = Duration::from_secs(1);
 /// Most that a batch of groups takes, bytes.
 const LARGEST_BATCH: usize = 256 << 20;
 
-type Client = AnalyticsServiceClient<InterceptedService<Channel, ShowSecret>>;
+type Client = AnalyticsServiceClient<InterceptedService<Channel, SecretSender>>;
 
 /// The read replicas of a branch, but for this one.
 pub struct Peers {
@@ -109,13 +109,13 @@ impl Peer for Replica {
     fn take(&self, request: Bytes) -> BoxFuture<'static, Result<Fragment, String>> {
         let (mut client, branch) = (self.client.clone(), self.branch.0);
         Box::pin(async move {
-            let answer = client.take_share(TakeShareRequest { branch, request }).await;
+            let answer = client.run_fragment(RunFragmentRequest { branch, request }).await;
             let batches = answer.map_err(|status| status.message().to_owned())?.into_inner();
             let fragment = futures::stream::unfold(Some(batches), |batches| async {
                 let mut batches = batches?;
                 match batches.message().await {
-                    Ok(Some(TakeShareResponse { is_end: true, .. })) => None,
-                    Ok(Some(TakeShareResponse { batch, .. })) => Some((Ok(batch), Some(batches))),
+                    Ok(Some(RunFragmentResponse { is_end: true, .. })) => None,
+                    Ok(Some(RunFragmentResponse { batch, .. })) => Some((Ok(batch), Some(batches))),
                     Ok(None) => Some((Err("the response ended prematurely".to_owned()), None)),
                     Err(status) => Some((Err(status.message().to_owned()), None)),
                 }

@@ -94,7 +94,7 @@ pub struct Resizer {
     pub name: String,
     pub scale: MemoryScale,
     /// Memory of all hash tables at the size with which the process started.
-    pub hash_memory_bytes: u64,
+    pub operator_memory_bytes: u64,
     pub record: watch::Sender<Node>,
     pub served: watch::Receiver<Served>,
 }
@@ -113,7 +113,7 @@ impl Resizer {
                 crate::process::memory::limit_statements(memory_bytes);
                 // Each role has a new server.
                 if let Some(server) = &self.served.borrow().server {
-                    server.hash_memory.set_limit(self.scale.of(self.hash_memory_bytes as usize));
+                    server.operator_memory.set_limit(self.scale.of(self.operator_memory_bytes as usize));
                 }
                 let replace = |node: &mut Node| std::mem::replace(&mut node.memory_bytes, memory_bytes) != memory_bytes;
                 if self.record.send_if_modified(replace) {

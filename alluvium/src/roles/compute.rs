@@ -235,7 +235,7 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
         secret: remote.secret.clone(),
         peer_address: record.peer_address.clone(),
         temporary,
-        hash_memory_bytes: arguments.memory / 4,
+        operator_memory_bytes: arguments.memory / 4,
     };
     let (takeover_after, drain_timeout) = (arguments.takeover_after, arguments.drain_timeout);
     let config = NodeConfig { compute, roles, takeover_after, drain_timeout, owns_process: true };
@@ -275,7 +275,7 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
         directory: sizes,
         name: node.config.compute.name.clone(),
         scale: node.config.compute.tiers.memory.clone(),
-        hash_memory_bytes: node.host.hash_memory_bytes,
+        operator_memory_bytes: node.host.operator_memory_bytes,
         record: node.record.clone(),
         served: node.served.subscribe(),
     };

@@ -76,7 +76,7 @@ use alluvium_base::error::SqlError;
 use alluvium_base::store::Interrupt;
 use alluvium_executor::copy::CopyIn;
 use alluvium_executor::engine::{Engine, ExportFile, FragmentBatches, ParquetFile};
-use alluvium_executor::{ExecContext, HashMemory};
+use alluvium_executor::{ExecContext, OperatorMemory};
 use alluvium_planner::plan::{OutputColumn, PartPlanner, Plan, PlannedPart};
 use alluvium_storage::Lsn;
 use alluvium_storage::object::ObjectStore;
@@ -97,7 +97,7 @@ pub struct Limits {
     /// The directory for those columns.
     pub directory: PathBuf,
     /// Memory for joins and groups, shared with the row engine.
-    pub hash_memory: Arc<HashMemory>,
+    pub operator_memory: Arc<OperatorMemory>,
 }
 
 /// See the module.

@@ -12,7 +12,7 @@ use alluvium_base::store::{
     AdvisoryKey, ChangedKeys, Interrupt, LockStatus, LogLimit, ReplayStatus, ReplicaStatus, Store, Transaction,
     TransactionOptions, WaitPolicy,
 };
-use alluvium_logstore::client::{Asker, EpochGrant, LogClient, LogError};
+use alluvium_logstore::client::{EpochGrant, LogClient, LogError, StatusCaller};
 use alluvium_pageserver::client::PageClient;
 use alluvium_storage::page::Page;
 use alluvium_storage::{Epoch, Lsn, PageNo, TreeId};
@@ -335,8 +335,8 @@ impl Compute {
         running.driver.abort();
         // A standby need not wait until it notices. If this gets lost, it does.
         let leaving = match &running.writing {
-            Some(writing) => Asker::Leaving(writing.epoch),
-            None => Asker::ReplicaLeaving(self.engine.config.name.clone()),
+            Some(writing) => StatusCaller::Leaving(writing.epoch),
+            None => StatusCaller::ReplicaLeaving(self.engine.config.name.clone()),
         };
         if outcome.is_ok() || running.writing.is_none() {
             let _ = timeout(FAREWELL_WITHIN, self.log.status_for(self.engine.config.branch, &leaving)).await;

@@ -12,7 +12,7 @@ use alluvium_proto::pagecache::{
 };
 use alluvium_storage::page::PAGE_SIZE_BYTES;
 use alluvium_storage::{BranchId, Lsn, PageNo};
-use alluvium_transport::secret::{Secret, ShowSecret};
+use alluvium_transport::secret::{Secret, SecretSender};
 use async_trait::async_trait;
 use tonic::service::Routes;
 use tonic::service::interceptor::InterceptedService;
@@ -87,7 +87,7 @@ impl CacheService for Service {
 /// A cache node reached over gRPC.
 pub struct GrpcCacheClient {
     reads: GrpcPageClient,
-    writes: CacheServiceClient<InterceptedService<Channel, ShowSecret>>,
+    writes: CacheServiceClient<InterceptedService<Channel, SecretSender>>,
 }
 
 fn unavailable(status: Status) -> CacheUnavailable {

@@ -1,4 +1,4 @@
-//! [`HeldAnswers`]: a client's stream, with the finished answers of a pipeline that have not been written yet.
+//! [`BufferedResponses`]: a client's stream, with the finished answers of a pipeline that have not been written yet.
 //!
 //! Answers are held back while the next statements are point work, so that a pipeline of them costs one write. They are released,
 //! from whichever thread notices it, as soon as a statement waits or may run long.
@@ -18,7 +18,7 @@ use super::limits::OUTPUT_FLUSH_BYTES;
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 /// See the module. Writes follow the held answers.
-pub struct HeldAnswers<S>(Arc<Mutex<State<S>>>);
+pub struct BufferedResponses<S>(Arc<Mutex<State<S>>>);
 
 struct State<S> {
     stream: S,
@@ -59,7 +59,7 @@ impl<S: AsyncWrite + Unpin> State<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin + Send + 'static> HeldAnswers<S> {
+impl<S: AsyncWrite + Unpin + Send + 'static> BufferedResponses<S> {
     pub fn new(stream: S) -> Self {
         let state =
             State { stream, held: Vec::new(), is_holding: false, is_retrying: false, waker: Waker::noop().clone() };
@@ -108,13 +108,13 @@ impl<S: AsyncWrite + Unpin + Send + 'static> HeldAnswers<S> {
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for HeldAnswers<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for BufferedResponses<S> {
     fn poll_read(self: Pin<&mut Self>, task: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.0.lock().stream).poll_read(task, buffer)
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for HeldAnswers<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for BufferedResponses<S> {
     fn poll_write(self: Pin<&mut Self>, task: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let state = &mut *self.0.lock();
         if state.is_holding {
@@ -151,7 +151,7 @@ mod tests {
     #[tokio::test]
     async fn a_release_goes_on_when_the_socket_is_full_and_keeps_the_order() {
         let (mut client, served) = tokio::io::duplex(4);
-        let mut stream = HeldAnswers::new(served);
+        let mut stream = BufferedResponses::new(served);
         assert!(stream.hold(&mut b"first answer".to_vec()) && !stream.hold(&mut vec![0; OUTPUT_FLUSH_BYTES]));
         stream.releaser()();
         let mut first = [0; 10];

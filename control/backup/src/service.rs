@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use alluvium_cluster::health::damage::SCRUB_BYTES_PER_SECOND;
 use alluvium_cluster::health::events::{self, Event};
-use alluvium_logstore::archive::{PointNote, RecoveryObject};
+use alluvium_logstore::archive::{RecoveryObject, RecoveryPointRecord};
 use alluvium_logstore::client::{LogClient, MetadataClient};
 use alluvium_logstore::findings;
 use alluvium_storage::object::Finding;
@@ -301,7 +301,7 @@ impl Service {
         let (mut copied, mut current_at, mut is_failing) = (None, Instant::now(), false);
         loop {
             sleep(if is_failing { RETRY_AFTER } else { FOLLOW_EVERY }).await;
-            let Ok(Some(point)) = PointNote::read(&*self.metadata).await else { continue };
+            let Ok(Some(point)) = RecoveryPointRecord::read(&*self.metadata).await else { continue };
             let seen_at = Instant::now();
             if point.index == 0 || copied == Some(point.index) {
                 current_at = seen_at;

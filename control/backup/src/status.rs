@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use alluvium_logstore::archive::{LateNote, Lineage, PointNote, recoverable_end};
+use alluvium_logstore::archive::{ArchiveLagRecord, Lineage, RecoveryPointRecord, recoverable_end};
 use alluvium_logstore::client::{LogClient, LogError, MetadataClient};
 use alluvium_storage::{BranchId, Lsn};
 use tokio::time::Instant;
@@ -22,7 +22,7 @@ const LOG_ANSWERS_WITHIN: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ArchiveStatus {
     /// The newest recovery point; `None` if the log is not archived.
-    pub point: Option<PointNote>,
+    pub point: Option<RecoveryPointRecord>,
     /// An upper bound of the age of the oldest commit that a restore would lose.
     pub lag: Duration,
     /// Why the lag is beyond its limit.
@@ -57,10 +57,10 @@ pub async fn archive_status(
     now_us: u64,
 ) -> Result<ArchiveStatus, BackupError> {
     let lineage = Lineage::read(metadata).await?;
-    let Some(point) = PointNote::read(metadata).await? else {
+    let Some(point) = RecoveryPointRecord::read(metadata).await? else {
         return Ok(ArchiveStatus { lineage, ..ArchiveStatus::default() });
     };
-    let (lag_us, problem) = match LateNote::read(metadata).await? {
+    let (lag_us, problem) = match ArchiveLagRecord::read(metadata).await? {
         Some(late) => (now_us.saturating_sub(late.since_us), Some(late.reason)),
         None if are_archived(metadata, &stream_ends(log, metadata).await?).await? => (0, None),
         // After a pause the point is old, and the commits beyond it are not.
@@ -76,14 +76,15 @@ pub async fn wait_until_archived(log: &dyn LogClient, metadata: &dyn MetadataCli
     let version = values.iter().filter(|(key, _)| is_archived(key)).map(|(_, value)| value.version).max();
     let deadline = Instant::now() + ARCHIVED_WITHIN;
     loop {
-        let Some(point) = PointNote::read(metadata).await? else {
+        let Some(point) = RecoveryPointRecord::read(metadata).await? else {
             return Err(BackupError::Refused("the log is not archived: start the log nodes with --store".to_owned()));
         };
         if point.index >= version.unwrap_or(0) && are_archived(metadata, &ends).await? {
             return Ok(());
         }
         if Instant::now() >= deadline {
-            let reason = LateNote::read(metadata).await?.map_or_else(String::new, |late| format!(": {}", late.reason));
+            let reason =
+                ArchiveLagRecord::read(metadata).await?.map_or_else(String::new, |late| format!(": {}", late.reason));
             return Err(BackupError::Unavailable(format!("the log archive is not catching up{reason}")));
         }
         tokio::time::sleep(LOOK_AGAIN).await;
@@ -92,7 +93,7 @@ pub async fn wait_until_archived(log: &dyn LogClient, metadata: &dyn MetadataCli
 
 /// Refuses a restore in place while the log has a leader. A log that rejects the caller may have one, too.
 pub async fn refuse_running_log(metadata: &dyn MetadataClient) -> Result<(), BackupError> {
-    match tokio::time::timeout(LOG_ANSWERS_WITHIN, PointNote::read(metadata)).await {
+    match tokio::time::timeout(LOG_ANSWERS_WITHIN, RecoveryPointRecord::read(metadata)).await {
         Err(_) | Ok(Err(LogError::Unavailable { .. } | LogError::NotLeader { .. })) => Ok(()),
         Ok(Ok(_)) => Err(BackupError::Refused(
             "the log is running: a disaster recovery would fence it and lose its last commits. To go back in time, use \

@@ -12,7 +12,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_logstore::client::{Asker, LogClient, MetadataClient, ReplicaReport};
+use alluvium_logstore::client::{LogClient, MetadataClient, ReplicaReport, StatusCaller};
 use alluvium_storage::Lsn;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
@@ -95,7 +95,7 @@ impl MemoryDirectory {
         if records.is_empty() {
             return Ok(Vec::new());
         }
-        let present = presence::present(&*self.log, &Asker::Other).await?;
+        let present = presence::present(&*self.log, &StatusCaller::Other).await?;
         let mut nodes = Vec::with_capacity(records.len());
         for (key, value) in &records {
             let name = key[CACHES.len()..].to_owned();
@@ -114,7 +114,7 @@ impl MemoryDirectory {
     /// Sends a cache node's heartbeat.
     pub async fn show_cache_node(&self, name: &str) -> Result<(), Refusal> {
         let report = ReplicaReport { name: heartbeat_name(name), applied_lsn: Lsn::ZERO, lag: Duration::ZERO };
-        presence::present(&*self.log, &Asker::Replica(report)).await?;
+        presence::present(&*self.log, &StatusCaller::Replica(report)).await?;
         Ok(())
     }
 

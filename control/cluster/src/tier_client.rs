@@ -1,7 +1,7 @@
 //! [`TierClient`]: the requests of an operator that go to particular processes, and not to the metadata map.
 
 use alluvium_logstore::grpc::ClusterStatus;
-use alluvium_pageserver::compactors::{OfferSeen, WorkerSeen};
+use alluvium_pageserver::compactors::{CompactorInfo, QueuedJobStatus};
 use async_trait::async_trait;
 
 use crate::Refusal;
@@ -16,7 +16,7 @@ pub trait TierClient: Send + Sync {
     async fn change_log_member(&self, node: u64, address: Option<&str>) -> Result<(), Refusal>;
 
     /// The compactors that have lately asked the page server at an address for work, and its jobs.
-    async fn compaction(&self, address: &str) -> Result<(Vec<WorkerSeen>, Vec<OfferSeen>), String>;
+    async fn compaction(&self, address: &str) -> Result<(Vec<CompactorInfo>, Vec<QueuedJobStatus>), String>;
 }
 
 /// Checks that a text has the form `host:port`.

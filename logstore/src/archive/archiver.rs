@@ -77,8 +77,8 @@ impl Archiver {
     pub async fn catch_up(store: &LogStore, config: ArchiveConfig) -> Result<(), String> {
         match Work::new((*store.local_client()).clone(), config).round().await {
             Ok(()) => Ok(()),
-            Err(Trouble::Log(error)) => Err(error.to_string()),
-            Err(Trouble::Store(reason) | Trouble::Fatal(reason)) => Err(reason),
+            Err(ArchiveRoundError::Log(error)) => Err(error.to_string()),
+            Err(ArchiveRoundError::Store(reason) | ArchiveRoundError::Fatal(reason)) => Err(reason),
         }
     }
 
@@ -99,7 +99,7 @@ impl Drop for Archiver {
 
 /// Why a round ended early.
 #[derive(Debug)]
-pub(super) enum Trouble {
+pub(super) enum ArchiveRoundError {
     /// The log does not answer or this node does not lead any more: the next round will see.
     Log(LogError),
     /// The object store does not do its work, or holds what it should not.
@@ -108,26 +108,26 @@ pub(super) enum Trouble {
     Fatal(String),
 }
 
-impl From<LogError> for Trouble {
-    fn from(error: LogError) -> Trouble {
-        Trouble::Log(error)
+impl From<LogError> for ArchiveRoundError {
+    fn from(error: LogError) -> ArchiveRoundError {
+        ArchiveRoundError::Log(error)
     }
 }
 
-impl From<ObjectError> for Trouble {
-    fn from(error: ObjectError) -> Trouble {
-        Trouble::Store(error.to_string())
+impl From<ObjectError> for ArchiveRoundError {
+    fn from(error: ObjectError) -> ArchiveRoundError {
+        ArchiveRoundError::Store(error.to_string())
     }
 }
 
-impl From<crate::wire::Malformed> for Trouble {
-    fn from(error: crate::wire::Malformed) -> Trouble {
-        Trouble::Store(error.to_string())
+impl From<crate::wire::Malformed> for ArchiveRoundError {
+    fn from(error: crate::wire::Malformed) -> ArchiveRoundError {
+        ArchiveRoundError::Store(error.to_string())
     }
 }
 
-fn taken_over() -> Trouble {
-    Trouble::Log(LogError::Unavailable { reason: "another node archives this branch".to_owned() })
+fn taken_over() -> ArchiveRoundError {
+    ArchiveRoundError::Log(LogError::Unavailable { reason: "another node archives this branch".to_owned() })
 }
 
 /// Takes the groups of one piece from a subscription that stands at the start of `wanted`, whose end is that of a group.
@@ -221,18 +221,18 @@ impl Work {
                     self.config.pause.saturating_sub(begun.elapsed())
                 }
                 // Changes of the leader are no failure.
-                Err(Trouble::Log(error)) => {
+                Err(ArchiveRoundError::Log(error)) => {
                     tracing::debug!(%error, "archiving is interrupted");
                     self.config.pause
                 }
-                Err(Trouble::Store(reason)) => {
+                Err(ArchiveRoundError::Store(reason)) => {
                     self.metrics.failures.increment(1);
                     tracing::warn!(reason, "the log is not being archived, and cannot be trimmed");
                     self.recorder.progress.lock().failure = Some(reason);
                     failures += 1;
                     self.pause_after(failures)
                 }
-                Err(Trouble::Fatal(reason)) => return reason,
+                Err(ArchiveRoundError::Fatal(reason)) => return reason,
             };
             tokio::time::sleep(pause).await;
         }
@@ -243,7 +243,7 @@ impl Work {
     }
 
     /// Everything that can be archived now.
-    async fn round(&mut self) -> Result<(), Trouble> {
+    async fn round(&mut self) -> Result<(), ArchiveRoundError> {
         self.probe().await?;
         if !self.log.read(Read::View).await?.is_leader {
             self.reported.lock().clear();
@@ -287,7 +287,7 @@ impl Work {
                     archived.insert(branch, range);
                 }
                 // What is wrong with one branch does not keep the others in the log.
-                Err(trouble @ Trouble::Store(_)) => last = Err(trouble),
+                Err(trouble @ ArchiveRoundError::Store(_)) => last = Err(trouble),
                 Err(trouble) => return Err(trouble),
             }
             self.metrics.lag_bytes.set(lag_bytes as f64);
@@ -311,7 +311,7 @@ impl Work {
     }
 
     /// Tries conditional PUT once: two nodes that both believe to lead must not both create a piece.
-    async fn probe(&mut self) -> Result<(), Trouble> {
+    async fn probe(&mut self) -> Result<(), ArchiveRoundError> {
         let Some(key) = self.config.probe_key.as_ref().filter(|_| !self.probed) else { return Ok(()) };
         // What an earlier one has left, or what takes effect late, must not be taken for a store that breaks its word.
         self.probes += 1;
@@ -319,7 +319,7 @@ impl Work {
             Ok(()) => self.probed = true,
             Err(ProbeError::Dishonest(reason)) => {
                 let reason = format!("the archive's store cannot be used: conditional PUT is not honoured: {reason}");
-                return Err(Trouble::Fatal(reason));
+                return Err(ArchiveRoundError::Fatal(reason));
             }
             Err(ProbeError::Object(error)) => return Err(error.into()),
         }
@@ -327,7 +327,7 @@ impl Work {
     }
 
     /// The archive of this log; begins one if there is none.
-    async fn begin(&mut self) -> Result<ArchiveId, Trouble> {
+    async fn begin(&mut self) -> Result<ArchiveId, ArchiveRoundError> {
         let noted = match self.log.get(ARCHIVE_KEY).await? {
             Some(value) => ArchiveId::decode(value.bytes)?,
             None => {
@@ -341,7 +341,7 @@ impl Work {
                     }
                     SwapOutcome::Conflict { current: Some(current) } => ArchiveId::decode(current.bytes)?,
                     SwapOutcome::Conflict { current: None } => {
-                        return Err(Trouble::Store("the archive was abandoned concurrently".to_owned()));
+                        return Err(ArchiveRoundError::Store("the archive was abandoned concurrently".to_owned()));
                     }
                 }
             }
@@ -358,7 +358,7 @@ impl Work {
                 let reason = format!(
                     "this store does not hold the cluster's archive {noted}: the log nodes use different stores"
                 );
-                return Err(Trouble::Store(reason));
+                return Err(ArchiveRoundError::Store(reason));
             }
             Err(error) => return Err(error.into()),
         };
@@ -384,7 +384,7 @@ impl Work {
         branch: BranchId,
         known: Option<Known>,
         target: Lsn,
-    ) -> Result<ArchivedRange, Trouble> {
+    ) -> Result<ArchivedRange, ArchiveRoundError> {
         let first_lsn = self.log.first_lsn(branch);
         let mut known = match known {
             Some(known) if known.range.archive == archive && known.range.end >= first_lsn => known,
@@ -417,7 +417,7 @@ impl Work {
     }
 
     /// Makes a piece, or finds that one that starts there exists: returns where it ends.
-    async fn create(&self, archive: ArchiveId, piece: &Piece) -> Result<Lsn, Trouble> {
+    async fn create(&self, archive: ArchiveId, piece: &Piece) -> Result<Lsn, ArchiveRoundError> {
         let (branch, start) = (piece.branch, piece.start_lsn());
         let key = piece_key(archive, branch, start);
         let bytes: Bytes = piece.encode(archive);
@@ -431,20 +431,27 @@ impl Work {
                 let there = match read_piece(&self.config.store, archive, branch, start).await {
                     Ok(there) => there,
                     Err(ReadError::Object(error)) => return Err(error.into()),
-                    Err(error) => return Err(Trouble::Store(error.into_log_error(branch).to_string())),
+                    Err(error) => return Err(ArchiveRoundError::Store(error.into_log_error(branch).to_string())),
                 };
                 let common = there.chunks.len().min(piece.chunks.len());
                 if there.chunks[..common] != piece.chunks[..common] {
-                    return Err(Trouble::Store(format!("object {key:?} of the archive differs from the log")));
+                    return Err(ArchiveRoundError::Store(format!(
+                        "object {key:?} of the archive differs from the log"
+                    )));
                 }
                 Ok(there.end_lsn())
             }
-            Err(SwapError::Doubtful { reason, .. }) => Err(Trouble::Store(reason)),
+            Err(SwapError::Doubtful { reason, .. }) => Err(ArchiveRoundError::Store(reason)),
             Err(SwapError::Object(error)) => Err(error.into()),
         }
     }
 
-    async fn note(&self, branch: BranchId, range: ArchivedRange, expected: Option<u64>) -> Result<Known, Trouble> {
+    async fn note(
+        &self,
+        branch: BranchId,
+        range: ArchivedRange,
+        expected: Option<u64>,
+    ) -> Result<Known, ArchiveRoundError> {
         match self.log.compare_and_swap(&range_key(branch), expected, Some(range.encode())).await? {
             SwapOutcome::Swapped { version: Some(version) } => Ok(Known { range, version }),
             _ => Err(taken_over()),
@@ -452,7 +459,7 @@ impl Work {
     }
 
     /// Moves the end of a range, whose beginning the deletion of old pieces may have moved meanwhile.
-    async fn extend(&self, branch: BranchId, mut known: Known, end: Lsn) -> Result<Known, Trouble> {
+    async fn extend(&self, branch: BranchId, mut known: Known, end: Lsn) -> Result<Known, ArchiveRoundError> {
         loop {
             let range = ArchivedRange { end, ..known.range };
             match self.log.compare_and_swap(&range_key(branch), Some(known.version), Some(range.encode())).await? {
@@ -470,7 +477,7 @@ impl Work {
     }
 
     /// Lets the log be trimmed.
-    async fn report(&self, branch: BranchId, end: Lsn) -> Result<(), Trouble> {
+    async fn report(&self, branch: BranchId, end: Lsn) -> Result<(), ArchiveRoundError> {
         if self.reported.lock().get(&branch) == Some(&end) {
             return Ok(());
         }

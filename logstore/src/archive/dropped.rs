@@ -5,7 +5,7 @@
 use alluvium_storage::BranchId;
 use futures::future::try_join_all;
 
-use super::archiver::Trouble;
+use super::archiver::ArchiveRoundError;
 use super::{ArchiveConfig, ArchiveId, branch_folder, range_key};
 use crate::client::MetadataClient;
 use crate::client::local::LocalClient;
@@ -18,7 +18,7 @@ pub(super) async fn delete_dropped(
     (log, config): (&LocalClient, &ArchiveConfig),
     (archive, branch): (ArchiveId, BranchId),
     version: u64,
-) -> Result<(), Trouble> {
+) -> Result<(), ArchiveRoundError> {
     let keys = config.store.list(&branch_folder(archive, branch)).await?;
     try_join_all(keys.iter().take(PIECES_AT_ONCE).map(|key| config.store.delete(key))).await?;
     if keys.len() <= PIECES_AT_ONCE {

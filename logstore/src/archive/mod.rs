@@ -39,7 +39,7 @@ use std::time::Duration;
 use alluvium_storage::object::ObjectStore;
 use alluvium_storage::{BranchId, Lsn};
 pub use archiver::Archiver;
-pub use notes::{LINEAGE_KEY, LateNote, Lineage, PointNote, recoverable_end};
+pub use notes::{ArchiveLagRecord, LINEAGE_KEY, Lineage, RecoveryPointRecord, recoverable_end};
 pub use piece::{MAX_PIECE_BYTES, Piece, PieceError};
 pub(crate) use range::archived_range;
 pub use range::{ArchiveId, ArchivedRange, archived_ranges};

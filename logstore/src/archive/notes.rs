@@ -69,7 +69,7 @@ impl Lineage {
 
 /// The newest recovery point.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct PointNote {
+pub struct RecoveryPointRecord {
     /// It has the metadata values whose versions are at most this.
     pub index: u64,
     /// Its wall clock, in microseconds since 1970 UTC.
@@ -78,46 +78,46 @@ pub struct PointNote {
     pub max_lag_us: u64,
 }
 
-impl PointNote {
+impl RecoveryPointRecord {
     /// `None` if the log is not archived; the default while it has no point yet.
-    pub async fn read(metadata: &dyn MetadataClient) -> Result<Option<PointNote>, LogError> {
+    pub async fn read(metadata: &dyn MetadataClient) -> Result<Option<RecoveryPointRecord>, LogError> {
         if metadata.get(ARCHIVE_KEY).await?.is_none() {
             return Ok(None);
         }
-        Ok(Some(read(metadata, POINT_KEY, PointNote::decode).await?.unwrap_or_default()))
+        Ok(Some(read(metadata, POINT_KEY, RecoveryPointRecord::decode).await?.unwrap_or_default()))
     }
 
     pub(super) fn encode(&self) -> Bytes {
         numbers(&[self.index, self.time_us, self.max_lag_us]).into()
     }
 
-    pub(super) fn decode(mut bytes: Bytes) -> Result<PointNote, Malformed> {
+    pub(super) fn decode(mut bytes: Bytes) -> Result<RecoveryPointRecord, Malformed> {
         let index = first_number(&mut bytes)?;
-        Ok(PointNote { index, time_us: get_u64(&mut bytes, WHAT)?, max_lag_us: get_u64(&mut bytes, WHAT)? })
+        Ok(RecoveryPointRecord { index, time_us: get_u64(&mut bytes, WHAT)?, max_lag_us: get_u64(&mut bytes, WHAT)? })
     }
 }
 
 /// Present while the archive is further behind than it may be.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LateNote {
+pub struct ArchiveLagRecord {
     /// Changes since this time are not archived, in microseconds since 1970 UTC.
     pub since_us: u64,
     /// The archiver's last failure.
     pub reason: String,
 }
 
-impl LateNote {
+impl ArchiveLagRecord {
     /// `None` while the archive keeps up, and once it has been given up.
-    pub async fn read(metadata: &dyn MetadataClient) -> Result<Option<LateNote>, LogError> {
+    pub async fn read(metadata: &dyn MetadataClient) -> Result<Option<ArchiveLagRecord>, LogError> {
         if metadata.get(ARCHIVE_KEY).await?.is_none() {
             return Ok(None);
         }
-        read(metadata, LATE_KEY, LateNote::decode).await
+        read(metadata, LATE_KEY, ArchiveLagRecord::decode).await
     }
 
-    pub(super) fn decode(mut bytes: Bytes) -> Result<LateNote, Malformed> {
+    pub(super) fn decode(mut bytes: Bytes) -> Result<ArchiveLagRecord, Malformed> {
         let since_us = first_number(&mut bytes)?;
-        Ok(LateNote { since_us, reason: String::from_utf8_lossy(&bytes).into_owned() })
+        Ok(ArchiveLagRecord { since_us, reason: String::from_utf8_lossy(&bytes).into_owned() })
     }
 
     pub(super) fn encode(&self) -> Bytes {

@@ -14,14 +14,14 @@ use metrics::gauge;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::archiver::Trouble;
+use super::archiver::ArchiveRoundError;
 use super::hedge::hedged;
 use super::notes::{LATE_KEY, POINT_KEY, decode_end, encode_end, end_key};
 use super::recovery_point::fence_key;
 use super::relief::{REACHED_WITHIN, UNREACHABLE, reaches_store};
 use super::{
-    ArchiveConfig, ArchiveId, ArchivedRange, LINEAGE_KEY, LateNote, Lineage, LogState, PointNote, RECOVERY_OBJECT,
-    RecoveryError, RecoveryObject, RecoveryPoint, Stage, identity_key,
+    ArchiveConfig, ArchiveId, ArchiveLagRecord, ArchivedRange, LINEAGE_KEY, Lineage, LogState, RECOVERY_OBJECT,
+    RecoveryError, RecoveryObject, RecoveryPoint, RecoveryPointRecord, Stage, identity_key,
 };
 use crate::client::local::LocalClient;
 use crate::client::{LogError, MetadataClient, SwapOutcome};
@@ -30,7 +30,7 @@ use crate::node::Read;
 
 /// Points within [`ArchiveConfig::max_lag`]. The rest of the lag is for slow requests and a change of the leader.
 const POINTS_IN_MAX_LAG: u32 = 3;
-/// Longest reason in a [`LateNote`], in characters.
+/// Longest reason in a [`ArchiveLagRecord`], in characters.
 const MAX_REASON: usize = 500;
 
 /// A state, and when it was read.
@@ -110,7 +110,7 @@ impl Recorder {
         (log, config): (&LocalClient, &ArchiveConfig),
         archive: ArchiveId,
         due: Option<(Sample, BTreeMap<BranchId, ArchivedRange>)>,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), ArchiveRoundError> {
         // After any failure the object is read again.
         let mut stored = match self.stored.take() {
             Some(known) => known,
@@ -131,9 +131,9 @@ impl Recorder {
                 Err(SwapError::Conflict { .. }) => {
                     load(log, config, archive).await?;
                     let reason = "another node has written a recovery point".to_owned();
-                    return Err(Trouble::Log(LogError::Unavailable { reason }));
+                    return Err(ArchiveRoundError::Log(LogError::Unavailable { reason }));
                 }
-                Err(error) => return Err(Trouble::Store(error.to_string())),
+                Err(error) => return Err(ArchiveRoundError::Store(error.to_string())),
             };
             if let Some(fault) = stored.fault {
                 report(log, &Finding::repaired(RECOVERY_OBJECT, fault, "a new recovery point has replaced it")).await;
@@ -157,7 +157,7 @@ impl Recorder {
 }
 
 /// Reads the lineage, which begins with the log's first archive, and the object, which must be of that lineage.
-async fn load(log: &LocalClient, config: &ArchiveConfig, archive: ArchiveId) -> Result<Stored, Trouble> {
+async fn load(log: &LocalClient, config: &ArchiveConfig, archive: ArchiveId) -> Result<Stored, ArchiveRoundError> {
     if log.get(LINEAGE_KEY).await?.is_none() {
         let first = Lineage { log: archive.0, ..Lineage::default() };
         log.compare_and_swap(LINEAGE_KEY, None, Some(first.encode())).await?;
@@ -165,7 +165,9 @@ async fn load(log: &LocalClient, config: &ArchiveConfig, archive: ArchiveId) -> 
     let lineage = Lineage::read(log).await?;
     let version = match RecoveryObject::read(&config.store).await {
         Ok(Some((found, _))) if found.point.lineage.log != lineage.log || found.stage == Stage::Backup => {
-            return Err(Trouble::Store(format!("object {RECOVERY_OBJECT:?} belongs to another log, or to backups")));
+            return Err(ArchiveRoundError::Store(format!(
+                "object {RECOVERY_OBJECT:?} belongs to another log, or to backups"
+            )));
         }
         Ok(Some((found, version))) => {
             refuse_fenced(&found, lineage)?;
@@ -174,9 +176,9 @@ async fn load(log: &LocalClient, config: &ArchiveConfig, archive: ArchiveId) -> 
         }
         Ok(None) => None,
         Err(RecoveryError::Damaged(version)) => Some(version),
-        Err(error) => return Err(Trouble::Store(error.to_string())),
+        Err(error) => return Err(ArchiveRoundError::Store(error.to_string())),
     };
-    let index = PointNote::read(log).await?.map_or(0, |note| note.index);
+    let index = RecoveryPointRecord::read(log).await?.map_or(0, |note| note.index);
     let fault = version.as_ref().map(|_| ALTERED).or((index > 0).then_some(MISSING));
     if let Some(fault) = fault {
         let (fence, store) = (fence_key(lineage.timeline + 1), &config.store);
@@ -188,7 +190,7 @@ async fn load(log: &LocalClient, config: &ArchiveConfig, archive: ArchiveId) -> 
             None
         };
         if let Some(reason) = refusal {
-            return Err(Trouble::Store(format!(
+            return Err(ArchiveRoundError::Store(format!(
                 "object {RECOVERY_OBJECT:?} is damaged ({fault}), and not replaced: {reason}"
             )));
         }
@@ -196,11 +198,11 @@ async fn load(log: &LocalClient, config: &ArchiveConfig, archive: ArchiveId) -> 
     Ok(Stored { lineage, object: None, version, index, fault })
 }
 
-fn refuse_fenced(found: &RecoveryObject, own: Lineage) -> Result<(), Trouble> {
+fn refuse_fenced(found: &RecoveryObject, own: Lineage) -> Result<(), ArchiveRoundError> {
     if found.point.lineage.log != own.log || found.fence <= own.timeline {
         return Ok(());
     }
-    Err(Trouble::Fatal(format!(
+    Err(ArchiveRoundError::Fatal(format!(
         "this log is fenced: the database was restored as timeline {}, and this is timeline {}; empty the data directory to join the \
          restored cluster",
         found.fence, own.timeline
@@ -208,15 +210,20 @@ fn refuse_fenced(found: &RecoveryObject, own: Lineage) -> Result<(), Trouble> {
 }
 
 /// The check of the fence at the start of any node. One without a majority never leads, and would keep the restored cluster from beginning.
-pub(super) async fn check_fence(log: &LocalClient, config: &ArchiveConfig) -> Result<(), Trouble> {
+pub(super) async fn check_fence(log: &LocalClient, config: &ArchiveConfig) -> Result<(), ArchiveRoundError> {
     let noted = log.read(|reply| Read::Snapshot(LINEAGE_KEY.to_owned(), reply)).await?.values;
     let Some((_, noted)) = noted.into_iter().next() else { return Ok(()) };
-    let stored = RecoveryObject::read(&config.store).await.map_err(|error| Trouble::Store(error.to_string()))?;
+    let stored =
+        RecoveryObject::read(&config.store).await.map_err(|error| ArchiveRoundError::Store(error.to_string()))?;
     stored.map_or(Ok(()), |(found, _)| refuse_fenced(&found, Lineage::decode(noted.bytes)?))
 }
 
 /// Tells the other tiers of a point. Notes never go back.
-async fn write_notes(log: &LocalClient, config: &ArchiveConfig, point: &RecoveryPoint) -> Result<(), Trouble> {
+async fn write_notes(
+    log: &LocalClient,
+    config: &ArchiveConfig,
+    point: &RecoveryPoint,
+) -> Result<(), ArchiveRoundError> {
     let noted: BTreeMap<_, _> = log.list(POINT_KEY).await?.into_iter().collect();
     let mut changes = Vec::new();
     for (branch, stream) in &point.state.streams {
@@ -226,9 +233,9 @@ async fn write_notes(log: &LocalClient, config: &ArchiveConfig, point: &Recovery
             changes.push((key, Some(encode_end(stream.end_lsn))));
         }
     }
-    let before = noted.get(POINT_KEY).map(|found| PointNote::decode(found.bytes.clone())).transpose()?;
+    let before = noted.get(POINT_KEY).map(|found| RecoveryPointRecord::decode(found.bytes.clone())).transpose()?;
     let max_lag_us = config.max_lag.as_micros() as u64;
-    let note = PointNote { index: point.state.index, time_us: point.time_us, max_lag_us };
+    let note = RecoveryPointRecord { index: point.state.index, time_us: point.time_us, max_lag_us };
     if before.is_none_or(|before| before.index <= note.index && before != note) {
         changes.push((POINT_KEY.to_owned(), Some(note.encode())));
     }
@@ -239,13 +246,15 @@ async fn write_notes(log: &LocalClient, config: &ArchiveConfig, point: &Recovery
     for (key, value) in changes {
         let expected = noted.get(&key).map(|found| found.version);
         if let SwapOutcome::Conflict { .. } = log.compare_and_swap(&key, expected, value).await? {
-            return Err(Trouble::Log(LogError::Unavailable { reason: "another node is archiving".to_owned() }));
+            return Err(ArchiveRoundError::Log(LogError::Unavailable {
+                reason: "another node is archiving".to_owned(),
+            }));
         }
     }
     Ok(())
 }
 
-/// Keeps the metric of the lag and the [`LateNote`] current, without end. It runs beside the rounds, which a store can hold up.
+/// Keeps the metric of the lag and the [`ArchiveLagRecord`] current, without end. It runs beside the rounds, which a store can hold up.
 pub(super) async fn measure_lag(log: LocalClient, config: ArchiveConfig, progress: Arc<Mutex<Progress>>) {
     let lag_seconds = gauge!("alluvium_log_archive_lag_seconds");
     gauge!("alluvium_log_archive_max_lag_seconds").set(config.max_lag.as_secs_f64());
@@ -290,7 +299,7 @@ pub(super) async fn measure_lag(log: LocalClient, config: ArchiveConfig, progres
         let reason: Option<String> = is_late.then(|| reason.chars().take(MAX_REASON).collect());
         if published.as_ref() != Some(&reason) {
             let since_us = sample.time_us.saturating_sub(lag.as_micros() as u64);
-            let note = reason.clone().map(|reason| LateNote { since_us, reason }.encode());
+            let note = reason.clone().map(|reason| ArchiveLagRecord { since_us, reason }.encode());
             published = publish_late(&log, note).await.is_ok().then_some(reason);
         }
     }

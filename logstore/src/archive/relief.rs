@@ -1,6 +1,6 @@
 //! Leadership transfer away from a leader that alone cannot reach the object store.
 //!
-//! A leader whose archive is late tries the store, and says in its [`super::LateNote`] if that fails. A follower that sees this note,
+//! A leader whose archive is late tries the store, and says in its [`super::ArchiveLagRecord`] if that fails. A follower that sees this note,
 //! and reaches the store itself, asks for the leadership. While no node reaches the store, the leader stays.
 
 use std::time::Duration;
@@ -9,7 +9,7 @@ use alluvium_storage::object::ObjectError;
 use tokio::time::{sleep, timeout};
 
 use super::notes::LATE_KEY;
-use super::{ArchiveConfig, LateNote, RECOVERY_OBJECT};
+use super::{ArchiveConfig, ArchiveLagRecord, RECOVERY_OBJECT};
 use crate::client::local::LocalClient;
 use crate::cluster::identity::node_id;
 use crate::node::Read;
@@ -33,7 +33,7 @@ async fn leader_in_need(log: &LocalClient) -> Option<(u64, u32)> {
     let view = log.read(Read::View).await.ok().filter(|view| !view.is_leader && !view.disk_is_full)?;
     let (own, leader) = (node_id(view.raft_id), node_id(view.leader?));
     let rank = view.members.nodes().keys().filter(|node| **node < own && **node != leader).count();
-    LateNote::decode(noted.bytes).ok()?.reason.starts_with(UNREACHABLE).then_some((view.term, rank as u32))
+    ArchiveLagRecord::decode(noted.bytes).ok()?.reason.starts_with(UNREACHABLE).then_some((view.term, rank as u32))
 }
 
 /// The follower's part, without end.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use alluvium_storage::{BranchId, Lsn};
 
-use super::archiver::{Trouble, next_piece};
+use super::archiver::{ArchiveRoundError, next_piece};
 use super::reader::{ReadError, listed_after, walk_to};
 use super::{ArchiveConfig, ArchivedRange, piece_key};
 use crate::client::local::LocalClient;
@@ -54,7 +54,7 @@ async fn send(metadata: &dyn MetadataClient, request: Vec<u8>) -> Result<(), Log
 pub(super) async fn serve_request(
     (log, config): (&LocalClient, &ArchiveConfig),
     range_of: impl Fn(BranchId) -> Option<ArchivedRange>,
-) -> Result<bool, Trouble> {
+) -> Result<bool, ArchiveRoundError> {
     let Some(mut request) = log.get(REQUEST_KEY).await? else { return Ok(false) };
     let is_check = request.bytes == CHECK;
     let mut number = || get_u64(&mut request.bytes, "repair request");
@@ -77,7 +77,7 @@ async fn repair(
     branch: BranchId,
     range: ArchivedRange,
     position: Lsn,
-) -> Result<(), Trouble> {
+) -> Result<(), ArchiveRoundError> {
     let (mut start, damage) = match walk_to(&config.store, branch, &range, position, None).await {
         Ok(_) => return Ok(()),
         Err((_, ReadError::Object(error))) => return Err(error.into()),

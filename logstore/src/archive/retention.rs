@@ -9,7 +9,7 @@ use alluvium_storage::{BranchId, Lsn};
 use metrics::Counter;
 use tokio::time::Instant;
 
-use super::archiver::Trouble;
+use super::archiver::ArchiveRoundError;
 use super::{
     ARCHIVE_CONSUMER, ArchiveConfig, ArchivedRange, RANGE_PREFIX, archived_ranges, branch_folder, parse_piece_key,
     range_key,
@@ -28,8 +28,8 @@ pub(super) async fn delete_old_pieces(log: LocalClient, config: ArchiveConfig, f
     loop {
         let pause = match retention.round().await {
             // Changes of the leader are no failure.
-            Ok(()) | Err(Trouble::Log(_)) => retention.config.pause,
-            Err(Trouble::Store(reason) | Trouble::Fatal(reason)) => {
+            Ok(()) | Err(ArchiveRoundError::Log(_)) => retention.config.pause,
+            Err(ArchiveRoundError::Store(reason) | ArchiveRoundError::Fatal(reason)) => {
                 failures.increment(1);
                 tracing::warn!(reason, "cannot delete expired log from the archive");
                 retention.config.longest_pause
@@ -57,7 +57,7 @@ struct Passed {
 }
 
 impl Retention {
-    async fn round(&mut self) -> Result<(), Trouble> {
+    async fn round(&mut self) -> Result<(), ArchiveRoundError> {
         if !self.log.read(Read::View).await?.is_leader {
             return Ok(());
         }
@@ -67,14 +67,14 @@ impl Retention {
         for (branch, range, _) in ranges {
             match self.delete_of(branch, range).await {
                 // A failure with one branch does not keep the pieces of the others.
-                Err(trouble @ Trouble::Store(_)) => last = Err(trouble),
+                Err(trouble @ ArchiveRoundError::Store(_)) => last = Err(trouble),
                 outcome => outcome?,
             }
         }
         last
     }
 
-    async fn delete_of(&mut self, branch: BranchId, range: ArchivedRange) -> Result<(), Trouble> {
+    async fn delete_of(&mut self, branch: BranchId, range: ArchivedRange) -> Result<(), ArchiveRoundError> {
         let Some(until) = self.unneeded_until(branch, range).await? else { return Ok(()) };
         let keys = self.config.store.list(&branch_folder(range.archive, branch)).await?;
         let pieces: BTreeMap<_, _> = keys.into_iter().filter_map(|key| Some((parse_piece_key(&key)?, key))).collect();
@@ -92,7 +92,11 @@ impl Retention {
     }
 
     /// The position before which pieces may go; `None` if nothing may, or too little to be worth it.
-    async fn unneeded_until(&mut self, branch: BranchId, range: ArchivedRange) -> Result<Option<Lsn>, Trouble> {
+    async fn unneeded_until(
+        &mut self,
+        branch: BranchId,
+        range: ArchivedRange,
+    ) -> Result<Option<Lsn>, ArchiveRoundError> {
         if range.begin == range.end {
             // The deletion of its last pieces may have been interrupted.
             let new = Passed { seen: (range.end, Instant::now()), settled: Lsn::ZERO, listed: Lsn::ZERO };
@@ -117,7 +121,7 @@ impl Retention {
 
     /// Moves the beginning of a branch's range to that of `wanted`, while the archiver moves its end. False if the range has changed
     /// in another way.
-    async fn shorten(&self, branch: BranchId, wanted: ArchivedRange) -> Result<bool, Trouble> {
+    async fn shorten(&self, branch: BranchId, wanted: ArchivedRange) -> Result<bool, ArchiveRoundError> {
         let key = range_key(branch);
         let mut found = self.log.get(&key).await?;
         while let Some(value) = found {

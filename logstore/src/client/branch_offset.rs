@@ -13,7 +13,7 @@ use futures::future::BoxFuture;
 use futures::stream::{BoxStream, StreamExt};
 
 use crate::client::filter::{Pieces, StreamFilter, StreamPiece};
-use crate::client::{Asker, BranchStatus, EpochGrant, LogChunk, LogClient, LogError, StreamLengths};
+use crate::client::{BranchStatus, EpochGrant, LogChunk, LogClient, LogError, StatusCaller, StreamLengths};
 
 /// A log seen in the LSNs of branches.
 pub struct ShiftedLog {
@@ -115,13 +115,13 @@ impl LogClient for ShiftedLog {
     }
 
     async fn status(&self, branch: BranchId) -> Result<BranchStatus, LogError> {
-        self.status_for(branch, &Asker::Other).await
+        self.status_for(branch, &StatusCaller::Other).await
     }
 
-    async fn status_for(&self, branch: BranchId, asker: &Asker) -> Result<BranchStatus, LogError> {
+    async fn status_for(&self, branch: BranchId, asker: &StatusCaller) -> Result<BranchStatus, LogError> {
         let begin = self.begin(branch);
         let mut asker = asker.clone();
-        if let Asker::Replica(report) = &mut asker {
+        if let StatusCaller::Replica(report) = &mut asker {
             report.applied_lsn = position(begin, report.applied_lsn);
         }
         let mut status = self.inner.status_for(branch, &asker).await.map_err(|failed| error(begin, failed))?;

@@ -15,8 +15,8 @@ use tokio::sync::{oneshot, watch};
 use crate::archive::{ArchiveReader, ArchivedRange, archived_range, range_key};
 use crate::client::subscription::{subscribe, to_log_error};
 use crate::client::{
-    Asker, BranchStatus, EpochGrant, LogChunk, LogClient, LogError, MetadataClient, MetadataSnapshot, MetadataValue,
-    StreamLengths, SwapOutcome,
+    BranchStatus, EpochGrant, LogChunk, LogClient, LogError, MetadataClient, MetadataSnapshot, MetadataValue,
+    StatusCaller, StreamLengths, SwapOutcome,
 };
 use crate::history::MAX_RUNS;
 use crate::node::Read;
@@ -222,10 +222,10 @@ impl LogClient for LocalClient {
     }
 
     async fn status(&self, branch: BranchId) -> Result<BranchStatus, LogError> {
-        self.status_for(branch, &Asker::Other).await
+        self.status_for(branch, &StatusCaller::Other).await
     }
 
-    async fn status_for(&self, branch: BranchId, asker: &Asker) -> Result<BranchStatus, LogError> {
+    async fn status_for(&self, branch: BranchId, asker: &StatusCaller) -> Result<BranchStatus, LogError> {
         let arrived = tokio::time::Instant::now();
         let mut status = self.read(|reply| Read::Status(branch, reply)).await?;
         if self.archive.get().is_some()

@@ -72,7 +72,7 @@ pub struct ReplicaStatus {
 
 /// The caller of a status request. For computes the request is their heartbeat.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Asker {
+pub enum StatusCaller {
     /// No compute.
     #[default]
     Other,
@@ -227,7 +227,7 @@ pub trait LogClient: Send + Sync {
     async fn status(&self, branch: BranchId) -> Result<BranchStatus, LogError>;
 
     /// [`LogClient::status`] for a compute, which shows the log that it lives.
-    async fn status_for(&self, branch: BranchId, asker: &Asker) -> Result<BranchStatus, LogError> {
+    async fn status_for(&self, branch: BranchId, asker: &StatusCaller) -> Result<BranchStatus, LogError> {
         let _ = asker;
         self.status(branch).await
     }

@@ -19,7 +19,7 @@ pub struct PeerAnswer {
 
 /// The next step of a node without a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Entrance {
+pub enum JoinAction {
     /// Another node has a log: ask the leader to join.
     Present,
     /// All nodes are blank, and this is the lowest one: begin the cluster.
@@ -38,10 +38,10 @@ pub fn enter(
     raft_id: u64,
     peers: &BTreeMap<u64, String>,
     answers: &BTreeMap<u64, Result<PeerAnswer, String>>,
-) -> Entrance {
+) -> JoinAction {
     let own = node_id(raft_id);
     if answers.values().flatten().any(|answer| !answer.is_blank) {
-        return Entrance::Present;
+        return JoinAction::Present;
     }
     let mut members = BTreeMap::new();
     for (&node, address) in peers {
@@ -50,17 +50,17 @@ pub fn enter(
             Some(Ok(answer)) if node_id(answer.raft_id) == node => answer.raft_id,
             Some(Ok(answer)) => {
                 let other = node_id(answer.raft_id);
-                return Entrance::Wait(format!("found node {other} at the address of node {node}"));
+                return JoinAction::Wait(format!("found node {other} at the address of node {node}"));
             }
-            Some(Err(reason)) => return Entrance::Wait(format!("node {node}: {reason}")),
-            None => return Entrance::Wait(format!("node {node} has not been contacted")),
+            Some(Err(reason)) => return JoinAction::Wait(format!("node {node}: {reason}")),
+            None => return JoinAction::Wait(format!("node {node} has not been contacted")),
         };
         members.insert(node, Member { raft_id: found, address: address.clone() });
     }
     if members.keys().next() != Some(&own) {
-        return Entrance::Wait("the node with the lowest ID bootstraps the cluster".to_owned());
+        return JoinAction::Wait("the node with the lowest ID bootstraps the cluster".to_owned());
     }
-    Entrance::Begin(Members::new(cluster.to_owned(), members))
+    JoinAction::Begin(Members::new(cluster.to_owned(), members))
 }
 
 /// The leader's decision on a node that asks to join.

@@ -34,7 +34,7 @@ use tonic::transport::{Channel, Endpoint};
 use crate::archive::starting_state;
 use crate::client::LogError;
 use crate::client::filter::Filtering;
-use crate::cluster::join::{self, Entrance, PeerAnswer};
+use crate::cluster::join::{self, JoinAction, PeerAnswer};
 use crate::grpc::{LogServer, RaftServer, from_failure};
 use crate::node::ClusterView;
 use crate::store::{LogStore, LogStoreConfig, OpenError};
@@ -235,8 +235,8 @@ impl Joining {
         });
         let answers = futures::future::join_all(asked).await.into_iter().collect();
         match join::enter(&self.credentials.cluster, self.raft_id, &self.peers, &answers) {
-            Entrance::Present => self.present(view).await,
-            Entrance::Begin(members) => {
+            JoinAction::Present => self.present(view).await,
+            JoinAction::Begin(members) => {
                 let restored = match &self.archive {
                     Some(archive) => starting_state(archive, self.raft_id).await,
                     None => Ok(None),
@@ -246,7 +246,7 @@ impl Joining {
                 tracing::info!(nodes, cluster = members.cluster(), is_restored, "bootstrapping a new log cluster");
                 store.bootstrap(members, restored).await.map(|_| ())
             }
-            Entrance::Wait(reason) => Err(LogError::Unavailable { reason }),
+            JoinAction::Wait(reason) => Err(LogError::Unavailable { reason }),
         }
     }
 

@@ -6,7 +6,7 @@ use alluvium_proto::logstore::failure::Kind;
 use alluvium_proto::logstore::{Failure, Position, Replica, StatusRequest};
 use alluvium_storage::{BranchId, Epoch, LogPosition, Lsn};
 
-use crate::client::{Asker, LogError, MetadataValue, ReplicaReport, ReplicaStatus};
+use crate::client::{LogError, MetadataValue, ReplicaReport, ReplicaStatus, StatusCaller};
 
 impl From<LogPosition> for Position {
     fn from(LogPosition { term_id, index }: LogPosition) -> Position {
@@ -61,13 +61,13 @@ pub(crate) fn to_failure(error: LogError) -> Failure {
 }
 
 /// A status request as a message.
-pub(super) fn status_request(branch: BranchId, asker: &Asker) -> StatusRequest {
-    let leaving = matches!(asker, Asker::Leaving(_) | Asker::ReplicaLeaving(_));
+pub(super) fn status_request(branch: BranchId, asker: &StatusCaller) -> StatusRequest {
+    let leaving = matches!(asker, StatusCaller::Leaving(_) | StatusCaller::ReplicaLeaving(_));
     let (epoch, replica) = match asker {
-        Asker::Other => (0, None),
-        Asker::Writer(epoch) | Asker::Leaving(epoch) => (epoch.0, None),
-        Asker::ReplicaLeaving(name) => (0, Some(Replica { name: name.clone(), ..Replica::default() })),
-        Asker::Replica(report) => {
+        StatusCaller::Other => (0, None),
+        StatusCaller::Writer(epoch) | StatusCaller::Leaving(epoch) => (epoch.0, None),
+        StatusCaller::ReplicaLeaving(name) => (0, Some(Replica { name: name.clone(), ..Replica::default() })),
+        StatusCaller::Replica(report) => {
             (0, Some(to_replica(ReplicaStatus { report: report.clone(), silence: Duration::ZERO })))
         }
     };
@@ -75,13 +75,13 @@ pub(super) fn status_request(branch: BranchId, asker: &Asker) -> StatusRequest {
 }
 
 /// The branch and the caller of a status request.
-pub(super) fn from_status_request(request: StatusRequest) -> (BranchId, Asker) {
+pub(super) fn from_status_request(request: StatusRequest) -> (BranchId, StatusCaller) {
     let asker = match (request.replica, request.epoch) {
-        (Some(replica), _) if request.leaving => Asker::ReplicaLeaving(replica.name),
-        (Some(replica), _) => Asker::Replica(from_replica(replica).report),
-        (None, 0) => Asker::Other,
-        (None, epoch) if request.leaving => Asker::Leaving(Epoch(epoch)),
-        (None, epoch) => Asker::Writer(Epoch(epoch)),
+        (Some(replica), _) if request.leaving => StatusCaller::ReplicaLeaving(replica.name),
+        (Some(replica), _) => StatusCaller::Replica(from_replica(replica).report),
+        (None, 0) => StatusCaller::Other,
+        (None, epoch) if request.leaving => StatusCaller::Leaving(Epoch(epoch)),
+        (None, epoch) => StatusCaller::Writer(Epoch(epoch)),
     };
     (BranchId(request.branch), asker)
 }

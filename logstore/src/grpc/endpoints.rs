@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use alluvium_proto::logstore::log_service_client::LogServiceClient;
-use alluvium_transport::secret::{Secret, ShowSecret};
+use alluvium_transport::secret::{Secret, SecretSender};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tonic::service::interceptor::InterceptedService;
@@ -24,7 +24,7 @@ const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 const AVOID_FOR: Duration = Duration::from_secs(10);
 
 /// A client of one node.
-pub(super) type NodeClient = LogServiceClient<InterceptedService<Versioned<Channel>, ShowSecret>>;
+pub(super) type NodeClient = LogServiceClient<InterceptedService<Versioned<Channel>, SecretSender>>;
 
 /// See the module.
 pub(super) struct Endpoints {

@@ -28,8 +28,8 @@ use super::seen::Seen;
 use super::watch::watch;
 use crate::client::filter::{Pieces, StreamFilter, StreamPiece};
 use crate::client::{
-    Asker, BranchStatus, EpochGrant, LogChunk, LogClient, LogError, MetadataClient, MetadataSnapshot, MetadataValue,
-    StreamLengths, SwapOutcome,
+    BranchStatus, EpochGrant, LogChunk, LogClient, LogError, MetadataClient, MetadataSnapshot, MetadataValue,
+    StatusCaller, StreamLengths, SwapOutcome,
 };
 use crate::stream::{Append, AppendStream, Queued, Writer};
 
@@ -313,10 +313,10 @@ impl LogClient for RemoteLog {
     }
 
     async fn status(&self, branch: BranchId) -> Result<BranchStatus, LogError> {
-        self.status_for(branch, &Asker::Other).await
+        self.status_for(branch, &StatusCaller::Other).await
     }
 
-    async fn status_for(&self, branch: BranchId, asker: &Asker) -> Result<BranchStatus, LogError> {
+    async fn status_for(&self, branch: BranchId, asker: &StatusCaller) -> Result<BranchStatus, LogError> {
         self.call(Repeat::Always, |mut client, seen| async move {
             let request = wire::StatusRequest { seen, ..status_request(branch, asker) };
             let answer = client.status(request).await?.into_inner();

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 /// Time for which a failed or slow server gets no requests.
 const OPEN_FOR: Duration = Duration::from_secs(1);
 /// A server counts as slow after hedged reads have overtaken it so many times in a row.
-const MOST_LATE_READS: u32 = 3;
+const MAX_LATE_READS: u32 = 3;
 
 /// The state of one server.
 #[derive(Debug, Default)]
@@ -36,7 +36,7 @@ impl CircuitBreaker {
     pub fn was_late(&self) {
         let mut state = self.0.lock();
         state.late_reads = state.late_reads.saturating_add(1);
-        if state.late_reads >= MOST_LATE_READS {
+        if state.late_reads >= MAX_LATE_READS {
             state.open_until = Some(Instant::now() + OPEN_FOR);
         }
     }

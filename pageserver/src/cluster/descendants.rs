@@ -73,15 +73,15 @@ pub struct RegisteredDescendants {
     directory: Directory,
     store: ObjectStore,
     /// The last answer of [`Descendants::named`] for each shard, and the heirs that it was read from.
-    named: Mutex<BTreeMap<ShardKey, (Heirs, HashSet<LayerName>)>>,
+    named: Mutex<BTreeMap<ShardKey, (DependentShards, HashSet<LayerName>)>>,
 }
 
 /// Shards that may name the layers of another, each with its entry of [`Snapshot::inherited`]. A manifest never gains layers of
 /// other shards. So names that were read from these stay sufficient, and are worth reading again only when this changes.
-pub(super) type Heirs = Vec<(ShardKey, Option<u64>)>;
+pub(super) type DependentShards = Vec<(ShardKey, Option<u64>)>;
 
 /// The manifests of heirs; `None` unless all can be read. A shard that has never been served may still need everything.
-pub(super) async fn manifests_of(store: &ObjectStore, heirs: &Heirs) -> Option<Vec<Manifest>> {
+pub(super) async fn manifests_of(store: &ObjectStore, heirs: &DependentShards) -> Option<Vec<Manifest>> {
     let mut manifests = Vec::new();
     for ((branch, shard), _) in heirs {
         manifests.push(StoredManifest::new(store, *branch, *shard).read_or_recover().await.ok()??.manifest);
@@ -109,7 +109,7 @@ impl RegisteredDescendants {
 
 /// Of a branch and those that come from it, the shards that begin with a shard's layers: the same one, and those that are split
 /// from it.
-fn shards_that_come_from(snapshot: &Snapshot, branch: BranchId, shard: ShardId) -> Heirs {
+fn shards_that_come_from(snapshot: &Snapshot, branch: BranchId, shard: ShardId) -> DependentShards {
     let records = [branch].into_iter().chain(snapshot.heirs(branch)).filter_map(|heir| snapshot.branches.get(&heir));
     let of_branch = |record: &BranchRecord| {
         let branch = record.branch;

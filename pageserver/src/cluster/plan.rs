@@ -29,7 +29,7 @@ pub enum Step {
 
 /// A server's view of the cluster.
 #[derive(Clone, Copy, Debug)]
-pub struct Sight<'a> {
+pub struct PlacementView<'a> {
     /// Its id.
     pub me: &'a str,
     /// Servers that live, itself included.
@@ -43,8 +43,8 @@ pub struct Sight<'a> {
 }
 
 /// The steps, in the order in which they are to be done.
-pub fn steps(sight: Sight<'_>) -> Vec<Step> {
-    let Sight { me, alive, branches, attached, secondaries } = sight;
+pub fn steps(sight: PlacementView<'_>) -> Vec<Step> {
+    let PlacementView { me, alive, branches, attached, secondaries } = sight;
     let mut steps = Vec::new();
     let mut loads: BTreeMap<&str, Vec<ShardKey>> = alive.iter().map(|id| (id.as_str(), Vec::new())).collect();
     let (mut orphans, mut moving) = (Vec::new(), false);

@@ -3,7 +3,7 @@
 //! A restore takes the database back to the log's newest recovery point. Layers beyond that point can be hidden again, but history
 //! that was dropped and branches that were swept cannot be brought back. So both wait for the point.
 
-use alluvium_logstore::archive::{Lineage, PointNote, recoverable_end};
+use alluvium_logstore::archive::{Lineage, RecoveryPointRecord, recoverable_end};
 use alluvium_storage::{BranchId, Lsn, ShardId};
 use bytes::Bytes;
 
@@ -36,7 +36,7 @@ impl Directory {
 
     /// Whether a restore would find a branch's record as it is now. True if the log is not archived.
     pub(super) async fn is_archived(&self, branch: BranchId) -> Result<bool, DirectoryError> {
-        let Some(point) = PointNote::read(&*self.metadata).await? else { return Ok(true) };
+        let Some(point) = RecoveryPointRecord::read(&*self.metadata).await? else { return Ok(true) };
         let record = self.metadata.get(&format!("{BRANCHES}{branch}")).await?;
         Ok(record.is_some_and(|record| record.version <= point.index))
     }

@@ -316,7 +316,7 @@ async fn merge_runs(context: &JobContext<'_>, job: &Job) -> Result<Vec<LayerDesc
 }
 
 /// The pages of an image job as of its end, one after another.
-pub struct MadePages<'a> {
+pub struct ReconstructedPages<'a> {
     branch: BranchId,
     job: &'a Job,
     records: MergedScan<'a>,
@@ -324,12 +324,22 @@ pub struct MadePages<'a> {
     holes: ImageHoles,
 }
 
-impl<'a> MadePages<'a> {
+impl<'a> ReconstructedPages<'a> {
     /// Before the first.
-    pub async fn new(reader: &'a LayerReader, branch: BranchId, job: &'a Job) -> Result<MadePages<'a>, LayerError> {
+    pub async fn new(
+        reader: &'a LayerReader,
+        branch: BranchId,
+        job: &'a Job,
+    ) -> Result<ReconstructedPages<'a>, LayerError> {
         let records = MergedScan::new(reader, job).await?;
         let tiles = job.base.iter().filter_map(|tile| Some((tile.image.as_ref()?, tile.first_page..=tile.last_page)));
-        Ok(MadePages { branch, job, records, images: RunScan::new(reader, tiles).await?, holes: ImageHoles::default() })
+        Ok(ReconstructedPages {
+            branch,
+            job,
+            records,
+            images: RunScan::new(reader, tiles).await?,
+            holes: ImageHoles::default(),
+        })
     }
 
     /// The next page, sealed by the branch, with its LSN; none at the end. Pages in holes are left out.
@@ -400,7 +410,7 @@ impl<'a> MadePages<'a> {
 async fn make_images(context: &JobContext<'_>, job: &Job) -> Result<Vec<LayerDescriptor>, JobError> {
     let lsns = (job.end_lsn, job.end_lsn);
     let mut writer = context.writer(LayerKind::Image, job.level, lsns, job.pages.clone(), context.layer_target_bytes);
-    let mut pages = MadePages::new(context.reader, context.branch, job).await?;
+    let mut pages = ReconstructedPages::new(context.reader, context.branch, job).await?;
     while let Some((page, lsn, bytes)) = pages.next().await? {
         context.between_pages().await?;
         writer.add_holes(pages.take_holes());

@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::{Assignment, JobSource, JobSources, LeaseId, OfferSeen, SourceError, WorkerSeen};
+use super::{Assignment, CompactorInfo, JobSource, JobSources, LeaseId, QueuedJobStatus, SourceError};
 use crate::cluster::directory::{Directory, DirectoryError};
 
 /// How often the directory is looked at.
@@ -107,7 +107,7 @@ impl JobSource for Server {
         self.client.finish(lease, outcome).await
     }
 
-    async fn list(&self) -> Result<(Vec<WorkerSeen>, Vec<OfferSeen>), SourceError> {
+    async fn list(&self) -> Result<(Vec<CompactorInfo>, Vec<QueuedJobStatus>), SourceError> {
         self.client.list().await
     }
 }

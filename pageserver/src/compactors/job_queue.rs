@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::{Assignment, JobSource, LeaseId, OfferSeen, SourceError, WorkerSeen};
+use super::{Assignment, CompactorInfo, JobSource, LeaseId, QueuedJobStatus, SourceError};
 use crate::compaction::JobKind;
 use crate::metrics as names;
 
@@ -21,7 +21,7 @@ const ABOUT: Duration = Duration::from_secs(3);
 /// A job that no worker takes in this time is done by the server itself: the workers have more to do than they can.
 const OFFERED_FOR: Duration = Duration::from_secs(5);
 /// Workers that are remembered. More get no jobs.
-const MOST_WORKERS: usize = 1024;
+const MAX_WORKERS: usize = 1024;
 
 /// How a job came back.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,9 +58,9 @@ struct State {
 
 impl State {
     fn hear_of(&mut self, worker: &str, now: Instant) -> bool {
-        if self.workers.len() >= MOST_WORKERS && !self.workers.contains_key(worker) {
+        if self.workers.len() >= MAX_WORKERS && !self.workers.contains_key(worker) {
             self.workers.retain(|_, heard| now.duration_since(*heard) < LEASE);
-            if self.workers.len() >= MOST_WORKERS {
+            if self.workers.len() >= MAX_WORKERS {
                 return false;
             }
         }
@@ -203,13 +203,13 @@ impl JobSource for JobQueue {
         Ok(true)
     }
 
-    async fn list(&self) -> Result<(Vec<WorkerSeen>, Vec<OfferSeen>), SourceError> {
+    async fn list(&self) -> Result<(Vec<CompactorInfo>, Vec<QueuedJobStatus>), SourceError> {
         let (state, now) = (self.state.lock(), Instant::now());
         let recent = state.workers.iter().filter(|(_, heard)| now.duration_since(**heard) < LEASE);
         let workers = recent
-            .map(|(name, heard)| WorkerSeen { name: name.clone(), silent_ms: milliseconds(*heard, now) })
+            .map(|(name, heard)| CompactorInfo { name: name.clone(), silent_ms: milliseconds(*heard, now) })
             .collect();
-        let seen = |(lease, offer): (&LeaseId, &Offer)| OfferSeen {
+        let seen = |(lease, offer): (&LeaseId, &Offer)| QueuedJobStatus {
             lease: *lease,
             kind: offer.assignment.job.kind,
             input_bytes: offer.assignment.input_bytes(),

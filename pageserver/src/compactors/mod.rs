@@ -93,7 +93,7 @@ impl Assignment {
 
 /// A worker that was heard of.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct WorkerSeen {
+pub struct CompactorInfo {
     pub name: String,
     /// Since then, in milliseconds.
     pub silent_ms: u64,
@@ -101,7 +101,7 @@ pub struct WorkerSeen {
 
 /// A job on offer or under way.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OfferSeen {
+pub struct QueuedJobStatus {
     /// Which.
     pub lease: LeaseId,
     pub kind: crate::compaction::JobKind,
@@ -128,5 +128,5 @@ pub trait JobSource: Send + Sync {
     /// Hands over durable layers, or the reason why there are none; false: they are no longer awaited.
     async fn finish(&self, lease: LeaseId, outcome: Result<Vec<LayerDescriptor>, String>) -> Result<bool, SourceError>;
     /// The workers, and the jobs.
-    async fn list(&self) -> Result<(Vec<WorkerSeen>, Vec<OfferSeen>), SourceError>;
+    async fn list(&self) -> Result<(Vec<CompactorInfo>, Vec<QueuedJobStatus>), SourceError>;
 }

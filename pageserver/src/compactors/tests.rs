@@ -121,7 +121,7 @@ impl JobSource for Spoiled {
         Ok(taken)
     }
 
-    async fn list(&self) -> Result<(Vec<WorkerSeen>, Vec<OfferSeen>), SourceError> {
+    async fn list(&self) -> Result<(Vec<CompactorInfo>, Vec<QueuedJobStatus>), SourceError> {
         self.offers.list().await
     }
 }
@@ -416,7 +416,7 @@ async fn jobs_travel_over_a_socket() {
             assert_eq!(jobs.renew(lease(8)).await, Ok(false));
             let (workers, listed) = jobs.list().await.expect("listed");
             assert_eq!((workers.len(), workers[0].name.as_str()), (1, "one"));
-            let expected = OfferSeen {
+            let expected = QueuedJobStatus {
                 lease: lease(7),
                 kind,
                 input_bytes: assignment.input_bytes(),

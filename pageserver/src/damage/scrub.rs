@@ -16,7 +16,7 @@ use alluvium_storage::record::Record;
 use alluvium_storage::{Lsn, PageNo, ShardId, stored_columns};
 
 use crate::client::{GetPage, PageError, Priority};
-use crate::compaction::{ALL_PAGES, JobError, MadePages, Tiling, image_job};
+use crate::compaction::{ALL_PAGES, JobError, ReconstructedPages, Tiling, image_job};
 use crate::damage::{Damage, ScrubPosition};
 use crate::metrics as names;
 use crate::shard::Shard;
@@ -216,7 +216,7 @@ async fn check_tile(
     let in_use = shard.use_layers(job.reads(), false);
     let at = job.end_lsn;
     let outcome: Result<(), JobError> = async {
-        let mut pages = MadePages::new(&shard.reader, shard.config.branch, &job).await?;
+        let mut pages = ReconstructedPages::new(&shard.reader, shard.config.branch, &job).await?;
         while let Some((page, lsn, bytes)) = pages.next().await? {
             report.pages += 1;
             if let Err(damage) = Page::open(&bytes, shard.config.branch, page) {

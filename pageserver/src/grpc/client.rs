@@ -14,7 +14,7 @@ use alluvium_proto::pageserver::{
 };
 use alluvium_storage::commit::{Commit, Moment};
 use alluvium_storage::{BranchId, Lsn, ShardId};
-use alluvium_transport::secret::{Secret, ShowSecret};
+use alluvium_transport::secret::{Secret, SecretSender};
 use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -58,7 +58,7 @@ impl Drop for Registration<'_> {
 
 /// Page servers reached over a gRPC channel.
 pub struct GrpcPageClient {
-    client: PageServiceClient<InterceptedService<Channel, ShowSecret>>,
+    client: PageServiceClient<InterceptedService<Channel, SecretSender>>,
     link: tokio::sync::Mutex<Option<Arc<Link>>>,
     next_request_id: AtomicU64,
     timeout: Duration,

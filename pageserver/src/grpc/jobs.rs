@@ -10,7 +10,7 @@ use alluvium_storage::layer::{LayerDescriptor, LayerName};
 use alluvium_storage::layout::ShardLayout;
 use alluvium_storage::manifest::{decode_layers, encode_layers};
 use alluvium_storage::{BranchId, Generation, Lsn, PageNo, ShardId};
-use alluvium_transport::secret::{Secret, ShowSecret};
+use alluvium_transport::secret::{Secret, SecretSender};
 use async_trait::async_trait;
 use bytes::Bytes;
 use tonic::service::interceptor::InterceptedService;
@@ -18,7 +18,7 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 use crate::compaction::{Floor, Job, JobKind, Tile};
-use crate::compactors::{Assignment, JobSource, LeaseId, OfferSeen, SourceError, VERSION, WorkerSeen};
+use crate::compactors::{Assignment, CompactorInfo, JobSource, LeaseId, QueuedJobStatus, SourceError, VERSION};
 
 /// A job names every layer that it reads: more than a manifest can hold there cannot be.
 const MAX_MESSAGE_BYTES: usize = 64 << 20;
@@ -189,8 +189,8 @@ impl compaction_service_server::CompactionService for JobService {
 
     async fn list_jobs(&self, _: Request<wire::ListJobsRequest>) -> Result<Response<wire::ListJobsResponse>, Status> {
         let (workers, jobs) = self.jobs.list().await.map_err(failed)?;
-        let worker = |WorkerSeen { name, silent_ms }| wire::Worker { name, silent_ms };
-        let job = |job: OfferSeen| wire::OfferedJob {
+        let worker = |CompactorInfo { name, silent_ms }| wire::Worker { name, silent_ms };
+        let job = |job: QueuedJobStatus| wire::OfferedJob {
             lease: Some(wire_lease(job.lease)),
             kind: wire_job_kind(job.kind),
             input_bytes: job.input_bytes,
@@ -204,7 +204,7 @@ impl compaction_service_server::CompactionService for JobService {
 
 /// A page server's jobs, asked for over a gRPC channel.
 pub struct GrpcJobs {
-    client: CompactionServiceClient<InterceptedService<Channel, ShowSecret>>,
+    client: CompactionServiceClient<InterceptedService<Channel, SecretSender>>,
     timeout: Duration,
 }
 
@@ -252,14 +252,14 @@ impl JobSource for GrpcJobs {
         Ok(self.within(self.client.clone().finish_job(request)).await?.taken)
     }
 
-    async fn list(&self) -> Result<(Vec<WorkerSeen>, Vec<OfferSeen>), SourceError> {
+    async fn list(&self) -> Result<(Vec<CompactorInfo>, Vec<QueuedJobStatus>), SourceError> {
         let answer = self.within(self.client.clone().list_jobs(wire::ListJobsRequest {})).await?;
         let job = |job: wire::OfferedJob| {
             let (lease, kind) = (lease(job.lease)?, job_kind(job.kind)?);
             let wire::OfferedJob { input_bytes, age_ms, worker, .. } = job;
-            Ok(OfferSeen { lease, kind, input_bytes, age_ms, worker })
+            Ok(QueuedJobStatus { lease, kind, input_bytes, age_ms, worker })
         };
-        let worker = |wire::Worker { name, silent_ms }| WorkerSeen { name, silent_ms };
+        let worker = |wire::Worker { name, silent_ms }| CompactorInfo { name, silent_ms };
         let jobs = answer.jobs.into_iter().map(job).collect::<Result<_, _>>().map_err(nonsense)?;
         Ok((answer.workers.into_iter().map(worker).collect(), jobs))
     }

@@ -6,7 +6,7 @@ use alluvium_storage::{Lsn, PageNo};
 use smallvec::SmallVec;
 
 /// Batches taken together: no more than this many, and none after so much log.
-const MOST_BATCHES: usize = 64;
+const MAX_BATCHES: usize = 64;
 const ENOUGH_BYTES: u64 = 64 << 10;
 /// Records of a batch that take no memory of their own on the way.
 const FEW_RECORDS: usize = 16;
@@ -53,7 +53,7 @@ impl LogDecoder {
         mut take: impl FnMut(PageBatch<'_>),
     ) -> Result<bool, BatchError> {
         let mut taken_bytes = 0;
-        for _ in 0..MOST_BATCHES {
+        for _ in 0..MAX_BATCHES {
             let next = self.batches.next_batch();
             let Some(batch) = next.filter(|batch| until.is_none_or(|until| batch.end_lsn <= until)) else {
                 return Ok(false);

@@ -36,16 +36,16 @@ const PAGES_TOGETHER: usize = 64;
 type Answer = Result<PageImage, PageError>;
 
 /// Metrics of reads. Looked up once: a lookup costs as much as a page from the cache.
-pub(crate) struct ReadMeters {
+pub(crate) struct ReadMetrics {
     seconds: Histogram,
     layers: Histogram,
     hits: Counter,
     misses: Counter,
 }
 
-impl ReadMeters {
-    pub fn new() -> ReadMeters {
-        ReadMeters {
+impl ReadMetrics {
+    pub fn new() -> ReadMetrics {
+        ReadMetrics {
             seconds: metrics::histogram!(names::GET_PAGE_SECONDS),
             layers: metrics::histogram!(names::LAYERS_PER_READ),
             hits: metrics::counter!(names::PAGE_CACHE_HITS),
@@ -54,9 +54,9 @@ impl ReadMeters {
     }
 }
 
-impl std::fmt::Debug for ReadMeters {
+impl std::fmt::Debug for ReadMetrics {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("ReadMeters")
+        f.write_str("ReadMetrics")
     }
 }
 

@@ -30,7 +30,7 @@ use crate::damage::Findings;
 use crate::ingest::decode::LogDecoder;
 use crate::ingest::spill::{Spill, SpilledBuffer};
 use crate::metrics as names;
-use crate::read::ReadMeters;
+use crate::read::ReadMetrics;
 use crate::read::caches::Caches;
 use crate::read::page_cache::PageCache;
 use crate::shard::owner::{ManifestOwner, OwnerError};
@@ -61,7 +61,7 @@ pub(crate) struct Shard {
     throttle_budget: ThrottleBudget,
     pub admission: Admission,
     pub stream_lengths: crate::ingest::stream_lengths::SharedLengths,
-    pub meters: ReadMeters,
+    pub meters: ReadMetrics,
     prefix: String,
     labels: Vec<metrics::Label>,
     /// The log knows this shard and its siblings as consumers, and the ancestors' logs have been let go.
@@ -155,7 +155,7 @@ impl Shard {
             throttle_budget: caches.throttle_budget.clone(),
             admission: caches.admission.clone(),
             stream_lengths: caches.stream_lengths.clone(),
-            meters: ReadMeters::new(),
+            meters: ReadMetrics::new(),
             prefix: shard_prefix(config.branch, config.shard),
             config,
             store,
@@ -645,7 +645,7 @@ impl Shard {
     pub fn note_stray_names(&self, assignment: &Assignment) {
         let first = assignment.lease.first_name.sequence;
         let mut strays = self.strays.lock();
-        if strays.names.len() == MOST_STRAY_RANGES {
+        if strays.names.len() == MAX_STRAY_RANGES {
             // The next owner finds them.
             strays.names.pop_front();
         }
@@ -690,7 +690,7 @@ const SLOW_STORE: Duration = Duration::from_secs(10);
 /// Strays are looked for twice: a worker that was slow or paused may write after the first time.
 const SWEEPS: u32 = 2;
 /// Jobs whose names are remembered for that.
-const MOST_STRAY_RANGES: usize = 1024;
+const MAX_STRAY_RANGES: usize = 1024;
 
 #[derive(Debug)]
 struct Strays {

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use super::bursts::Bursts;
 use super::{AGE_CHECK, after_failure};
-use crate::ingest::buffer::MOST_BUFFER_BYTES;
+use crate::ingest::buffer::MAX_BUFFER_BYTES;
 use crate::ingest::decode::LogDecoder;
 use crate::ingest::stream_filter::filter_of;
 use crate::metrics as names;
@@ -99,7 +99,7 @@ async fn ingest_stream(shard: &Shard, log: &dyn LogClient, stalls: &mut Stalls) 
                 loop {
                     let (more, held_bytes) =
                         shard.insert_next(&mut decoder, until).map_err(|error| error.to_string())?;
-                    if held_bytes >= shard.config.buffer_bytes.min(MOST_BUFFER_BYTES) {
+                    if held_bytes >= shard.config.buffer_bytes.min(MAX_BUFFER_BYTES) {
                         shard.announce_log();
                         shard.freeze();
                         opened = Instant::now();

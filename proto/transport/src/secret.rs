@@ -121,21 +121,21 @@ impl Secret {
     }
 
     /// A channel whose calls show the secret.
-    pub fn shown_by<T>(&self, channel: T) -> InterceptedService<T, ShowSecret> {
-        InterceptedService::new(channel, ShowSecret(self.clone()))
+    pub fn shown_by<T>(&self, channel: T) -> InterceptedService<T, SecretSender> {
+        InterceptedService::new(channel, SecretSender(self.clone()))
     }
 
     /// A service that refuses calls which do not show it.
-    pub fn asked_by<T>(&self, service: T) -> InterceptedService<T, AskSecret> {
-        InterceptedService::new(service, AskSecret(self.clone()))
+    pub fn asked_by<T>(&self, service: T) -> InterceptedService<T, SecretVerifier> {
+        InterceptedService::new(service, SecretVerifier(self.clone()))
     }
 }
 
 /// Adds the secret and the versions to calls.
 #[derive(Clone)]
-pub struct ShowSecret(Secret);
+pub struct SecretSender(Secret);
 
-impl Interceptor for ShowSecret {
+impl Interceptor for SecretSender {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         let token = self.0.text();
         if !token.is_empty() {
@@ -148,9 +148,9 @@ impl Interceptor for ShowSecret {
 
 /// Refuses calls without the secret, or without a common version.
 #[derive(Clone)]
-pub struct AskSecret(Secret);
+pub struct SecretVerifier(Secret);
 
-impl Interceptor for AskSecret {
+impl Interceptor for SecretVerifier {
     fn call(&mut self, request: Request<()>) -> Result<Request<()>, Status> {
         let shown = request.metadata().get_bin(HEADER).and_then(|value| value.to_bytes().ok()).unwrap_or_default();
         if !self.0.accepts(&shown) {
@@ -173,7 +173,7 @@ mod tests {
     use super::*;
 
     fn call(caller: &Secret, server: &Secret, versions: Option<&'static str>) -> Result<(), Status> {
-        let mut request = ShowSecret(caller.clone()).call(Request::new(())).unwrap();
+        let mut request = SecretSender(caller.clone()).call(Request::new(())).unwrap();
         match versions {
             Some("") => drop(request.metadata_mut().remove(VERSIONS_HEADER)),
             Some(versions) => {
@@ -181,7 +181,7 @@ mod tests {
             }
             None => {}
         }
-        AskSecret(server.clone()).call(request).map(drop)
+        SecretVerifier(server.clone()).call(request).map(drop)
     }
 
     #[test]

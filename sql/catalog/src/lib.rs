@@ -70,8 +70,8 @@ pub use relations::inheritance::{
     BoundValue, Inheritance, KeyInterval, KeyPart, KeySource, MAX_HIERARCHY_DEPTH, PartitionBound, PartitionKey,
     PartitionSet, PartitionStrategy, RangeValue,
 };
-pub use relations::long_value::{LONG_BYTES, may_be_long};
 pub use relations::operator_class::OperatorClass;
+pub use relations::out_of_line::{LONG_BYTES, may_be_long};
 pub use relations::relation::{Relation, TableIndex};
 pub use relations::sequence::{SequenceSession, Sequences};
 pub use relations::temporary::{OnCommit, TEMPORARY_SCHEMA_PREFIX, TemporaryObjects};

@@ -50,7 +50,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::Transaction;
 use alluvium_catalog::{CatalogChanges, CatalogManager, Oid, TemporaryObjects};
 use alluvium_executor::table::RowIds;
-use alluvium_executor::{HashMemory, StatementRunner};
+use alluvium_executor::{OperatorMemory, StatementRunner};
 use alluvium_storage::spill::SpillSpace;
 use alluvium_syntax::ast::{self, AlterObject, Ddl, ObjectAddress, ObjectKind};
 use alluvium_types::functions::EvalContext;
@@ -89,7 +89,7 @@ pub struct DdlContext<'a> {
     pub eval: &'a Arc<EvalContext>,
     /// Memory for sorts before they go to disk.
     pub work_mem_bytes: usize,
-    pub hash_memory: &'a Arc<HashMemory>,
+    pub operator_memory: &'a Arc<OperatorMemory>,
     /// The temporary files of the session, and their bound.
     pub spill_space: Arc<SpillSpace>,
     /// Row ids of the store.

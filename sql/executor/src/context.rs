@@ -100,7 +100,7 @@ impl Context {
             Arc::make_mut(&mut exec.eval).statement = Some(exec.statement.clone());
         }
         Self {
-            charged: RefCell::new(Some(Reservation::for_hash_table(&exec.hash_memory, exec.work_mem_bytes))),
+            charged: RefCell::new(Some(Reservation::for_hash_table(&exec.operator_memory, exec.work_mem_bytes))),
             eval: Arc::clone(&exec.eval),
             exec: Some(exec),
             operands: RefCell::default(),
@@ -288,12 +288,12 @@ impl Context {
 
     /// The memory of one hash table.
     pub(crate) fn hash_table_memory(&self) -> Reservation {
-        Reservation::for_hash_table(&self.exec().hash_memory, self.exec().work_mem_bytes)
+        Reservation::for_hash_table(&self.exec().operator_memory, self.exec().work_mem_bytes)
     }
 
     /// The memory of one sort or buffer.
     pub(crate) fn work_memory(&self) -> Reservation {
-        Reservation::new(&self.exec().hash_memory, self.exec().work_mem_bytes)
+        Reservation::new(&self.exec().operator_memory, self.exec().work_mem_bytes)
     }
 
     /// Counts memory that is held until the execution ends and cannot be spilled.

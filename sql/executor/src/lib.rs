@@ -12,7 +12,7 @@
 //! - An operator fills a row of its caller's: no allocation per row on its own account.
 //! - Expressions read the operator's input row. Rows of enclosing queries lie on a stack in `Context`: a
 //!   subquery or the right side of a lateral join runs with the row pushed.
-//! - Hash tables, sorts and buffers share one limit ([`HashMemory`]). Beyond it, and sorts and buffers also beyond `work_mem`, they
+//! - Hash tables, sorts and buffers share one limit ([`OperatorMemory`]). Beyond it, and sorts and buffers also beyond `work_mem`, they
 //!   spill to temporary files (`spill`).
 //! - Every loop over rows polls the interrupt flag, through the cursor loops of the scans and in each loop
 //!   that runs over rows in memory.
@@ -46,7 +46,7 @@
 //! - BEFORE and INSTEAD OF triggers run nested in the statement. AFTER triggers are queued with copies of their rows,
 //!   in a queue that spills, and fire after the referential actions (`sql/executor/src/trigger/`). A plan with triggers
 //!   reads whole rows, holds none back and never starts on a socket thread.
-//! - Long values are stored out of line, in a separate tree for each table (`sql/executor/src/table/long_value.rs`).
+//! - Long values are stored out of line, in a separate tree for each table (`sql/executor/src/table/out_of_line.rs`).
 //! - Operators read ahead only after a cache miss, and only inputs without side effects
 //!   (`sql/executor/src/read_ahead.rs`).
 //! - **Absent:** DDL and sessions; rules.
@@ -92,7 +92,7 @@ pub(crate) use expr::row_program::RowProgram;
 pub use expr::simple_expr::{Evaluator, SimpleExpr};
 pub(crate) use expr::{CompiledExpr, compare};
 pub use hierarchy::PartitionLocks;
-pub use memory::{HashMemory, Reservation};
+pub use memory::{OperatorMemory, Reservation};
 use operators::{Node, Operator};
 pub use read_ahead::Window;
 pub use row_writer::references::{DeletedKeys, TakenKey};
@@ -123,7 +123,7 @@ pub struct ExecContext {
     /// Memory of one sort or materialised result before it goes to a temporary file, bytes.
     pub work_mem_bytes: usize,
     /// The limit that the hash tables, sorts and buffers of all statements share.
-    pub hash_memory: Arc<HashMemory>,
+    pub operator_memory: Arc<OperatorMemory>,
     /// The temporary files of the session, and their bound.
     pub spill_space: Arc<SpillSpace>,
     /// Whether other computes may run a fragment of what another engine runs.

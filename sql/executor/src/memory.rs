@@ -1,4 +1,4 @@
-//! [`HashMemory`]: the server-wide memory limit for the hash tables, sorts and buffers of all statements.
+//! [`OperatorMemory`]: the server-wide memory limit for the hash tables, sorts and buffers of all statements.
 //!
 //! No statement fails at the limit: an operator whose [`Reservation`] may not grow spills. A reservation gets
 //! - 256 KiB and its first row in any case, so that every operator makes progress;
@@ -36,19 +36,19 @@ pub(crate) fn hashed_bytes(row: &[Datum]) -> usize {
 
 /// A limit, and the bytes that all statements have taken of it.
 #[derive(Debug)]
-pub struct HashMemory {
+pub struct OperatorMemory {
     limit_bytes: AtomicUsize,
     taken_bytes: AtomicUsize,
 }
 
-impl Default for HashMemory {
+impl Default for OperatorMemory {
     /// For tests and tools: 1 GiB.
     fn default() -> Self {
         Self::new(1 << 30)
     }
 }
 
-impl HashMemory {
+impl OperatorMemory {
     /// A limit of so many bytes.
     pub fn new(limit_bytes: usize) -> Self {
         Self { limit_bytes: AtomicUsize::new(limit_bytes), taken_bytes: AtomicUsize::new(0) }
@@ -83,7 +83,7 @@ impl HashMemory {
         self.taken_bytes.fetch_sub(bytes, Ordering::Relaxed);
     }
 
-    /// Takes so many bytes if they fit below [`HashMemory::spill_threshold_bytes`].
+    /// Takes so many bytes if they fit below [`OperatorMemory::spill_threshold_bytes`].
     #[inline]
     pub fn try_take(&self, bytes: usize) -> bool {
         self.try_take_below(bytes, self.spill_threshold_bytes())
@@ -102,7 +102,7 @@ impl HashMemory {
 /// The memory of one hash table, sort or buffer. It is given back when the reservation is dropped.
 pub struct Reservation {
     /// `None`: outside the server's limit.
-    memory: Option<Arc<HashMemory>>,
+    memory: Option<Arc<OperatorMemory>>,
     used_bytes: usize,
     /// The bytes taken of the limit; at least `used_bytes`.
     taken_bytes: usize,
@@ -112,12 +112,12 @@ pub struct Reservation {
 
 impl Reservation {
     /// For a sort or a buffer: at most `work_mem_bytes`.
-    pub fn new(memory: &Arc<HashMemory>, work_mem_bytes: usize) -> Self {
+    pub fn new(memory: &Arc<OperatorMemory>, work_mem_bytes: usize) -> Self {
         Self::of(Some(Arc::clone(memory)), work_mem_bytes, work_mem_bytes)
     }
 
     /// For a hash table: as much as is free.
-    pub(crate) fn for_hash_table(memory: &Arc<HashMemory>, work_mem_bytes: usize) -> Self {
+    pub(crate) fn for_hash_table(memory: &Arc<OperatorMemory>, work_mem_bytes: usize) -> Self {
         Self::of(Some(Arc::clone(memory)), work_mem_bytes, usize::MAX)
     }
 
@@ -126,7 +126,7 @@ impl Reservation {
         Self::of(None, limit_bytes, limit_bytes)
     }
 
-    fn of(memory: Option<Arc<HashMemory>>, work_mem_bytes: usize, most_bytes: usize) -> Self {
+    fn of(memory: Option<Arc<OperatorMemory>>, work_mem_bytes: usize, most_bytes: usize) -> Self {
         Self { memory, used_bytes: 0, taken_bytes: 0, work_mem_bytes, most_bytes }
     }
 

@@ -67,7 +67,7 @@ impl Window {
 }
 
 /// The rows that an operator has taken from its input ahead of time. The input must have no side effects.
-pub(crate) struct RowsAhead {
+pub(crate) struct LookAheadBuffer {
     window: Window,
     rows: VecDeque<Row>,
     is_at_end: bool,
@@ -75,7 +75,7 @@ pub(crate) struct RowsAhead {
     error: Option<SqlError>,
 }
 
-impl RowsAhead {
+impl LookAheadBuffer {
     #[inline]
     pub(crate) fn new(is_limited: bool) -> Self {
         Self { window: Window::new(is_limited), rows: VecDeque::new(), is_at_end: false, error: None }
@@ -170,7 +170,7 @@ impl RowLoader<'_> {
         if self.long_columns.is_empty() {
             return Ok(rows.len());
         }
-        self.load_long_values(|visit| {
+        self.load_out_of_line(|visit| {
             let mut goes_on = true;
             for (tree, key) in rows.iter() {
                 self.statement.peek(tree, &KeyRange::point(key), &mut |_, row| {
@@ -186,13 +186,13 @@ impl RowLoader<'_> {
     }
 
     /// Loads the long values of the stored rows that `rows` visits, until a batch is full. Returns the number of these rows.
-    pub(crate) fn load_long_values(
+    pub(crate) fn load_out_of_line(
         &self,
         rows: impl FnOnce(&mut dyn FnMut(&[u8]) -> bool) -> Result<()>,
     ) -> Result<usize> {
         let (mut values, mut pages, mut covered) = (KeyBatch::default(), 0, 0);
         rows(&mut |row| {
-            pages += self.access.codec().add_long_values(row, self.long_columns, &mut values);
+            pages += self.access.codec().add_out_of_line(row, self.long_columns, &mut values);
             covered += 1;
             pages < self.batch_pages
         })?;

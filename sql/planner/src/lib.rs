@@ -124,14 +124,14 @@ impl<'c> Planner<'c> {
             null_extended: ColumnSet::default(),
             unread: ColumnSet::default(),
             run_once: Vec::new(),
-            lookups_left: MOST_LOOKUPS,
+            lookups_left: MAX_LOOKUPS,
             reads_members: false,
         }
     }
 }
 
 /// Leaves of joins that are planned a second way, in one statement.
-const MOST_LOOKUPS: usize = 16;
+const MAX_LOOKUPS: usize = 16;
 
 /// Binds and plans a SELECT, INSERT, UPDATE, DELETE, VALUES or TABLE statement.
 pub fn plan(ast: &Dml, context: &PlanContext<'_>) -> Result<PlannedStatement> {

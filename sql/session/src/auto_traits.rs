@@ -27,7 +27,7 @@ const _: fn(&Server) = check_fields!(
     row_ids,
     activity,
     clock,
-    hash_memory,
+    operator_memory,
     temporary_directory,
     free_bytes,
     started_us,

@@ -72,7 +72,7 @@ use std::sync::Arc;
 use alluvium_base::error::{ErrorFields, Result, SqlError, SqlState};
 use alluvium_base::store::Store;
 use alluvium_catalog::{CatalogManager, POSTGRES_DATABASE_OID};
-use alluvium_executor::HashMemory;
+use alluvium_executor::OperatorMemory;
 use alluvium_executor::engine::Engine;
 use alluvium_executor::table::RowIds;
 use alluvium_storage::Lsn;
@@ -105,7 +105,7 @@ pub struct Server {
     /// Microseconds since 2000-01-01 UTC.
     pub clock: Arc<dyn Fn() -> i64 + Send + Sync>,
     /// The memory budget for the hash tables of all statements.
-    pub hash_memory: Arc<HashMemory>,
+    pub operator_memory: Arc<OperatorMemory>,
     /// Where sorts spill.
     pub temporary_directory: Arc<Path>,
     /// Reads the free space there.
@@ -146,7 +146,7 @@ impl Server {
         let server = Self {
             catalogs: CatalogManager::open(store.clone())?,
             row_ids: Arc::default(),
-            hash_memory: Arc::default(),
+            operator_memory: Arc::default(),
             activity: Activity::default(),
             started_us: clock(),
             plans: statements::plan_cache::PlanCache::default(),
@@ -190,8 +190,8 @@ impl Server {
     }
 
     /// The same with a limit to what the hash tables of all statements may take together.
-    pub fn with_hash_memory(self, bytes: usize) -> Self {
-        Self { hash_memory: Arc::new(HashMemory::new(bytes)), ..self }
+    pub fn with_operator_memory(self, bytes: usize) -> Self {
+        Self { operator_memory: Arc::new(OperatorMemory::new(bytes)), ..self }
     }
 
     /// The same with a way to read the free space of its disk. Without one only `temp_file_limit` bounds temporary files.

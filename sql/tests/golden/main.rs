@@ -110,7 +110,7 @@ impl Client {
                 temporary: &TemporaryObjects::new(1),
                 eval: &eval,
                 work_mem_bytes: self.work_mem_bytes,
-                hash_memory: &Arc::default(),
+                operator_memory: &Arc::default(),
                 spill_space: SpillSpace::unlimited(std::env::temp_dir()),
                 notices: &Mutex::default(),
                 row_ids: &self.row_ids,
@@ -144,7 +144,7 @@ impl Client {
             eval: Arc::clone(&eval),
             row_ids: Arc::clone(&self.row_ids),
             work_mem_bytes: self.work_mem_bytes,
-            hash_memory: Arc::default(),
+            operator_memory: Arc::default(),
             spill_space: SpillSpace::unlimited(std::env::temp_dir()),
             spread: EngineUse::Off,
         };

@@ -88,7 +88,7 @@ impl Engine {
                 temporary: &TemporaryObjects::new(1),
                 eval: &self.eval,
                 work_mem_bytes: 1 << 20,
-                hash_memory: &Arc::default(),
+                operator_memory: &Arc::default(),
                 spill_space: alluvium_storage::spill::SpillSpace::unlimited(std::env::temp_dir()),
                 notices: &Mutex::default(),
                 random: &|bytes| bytes.fill(7),
@@ -111,7 +111,7 @@ impl Engine {
             eval: self.eval.clone(),
             row_ids: self.row_ids.clone(),
             work_mem_bytes: 1 << 20,
-            hash_memory: Arc::default(),
+            operator_memory: Arc::default(),
             spill_space: alluvium_storage::spill::SpillSpace::unlimited(std::env::temp_dir()),
             spread: EngineUse::Off,
         };

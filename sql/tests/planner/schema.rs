@@ -42,7 +42,7 @@ impl Database {
                 temporary: &TemporaryObjects::new(1),
                 eval: &Arc::new(EvalContext::detached()),
                 work_mem_bytes: 1 << 16,
-                hash_memory: &Arc::default(),
+                operator_memory: &Arc::default(),
                 spill_space: alluvium_storage::spill::SpillSpace::unlimited(std::env::temp_dir()),
                 row_ids: &std::sync::Arc::default(),
                 notices: &Mutex::default(),

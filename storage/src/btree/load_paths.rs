@@ -6,7 +6,7 @@ use crate::ids::{PageNo, TreeId};
 use crate::page::{EntryValue, Page};
 
 /// Pages of values out of line that are loaded at once. More could replace the first ones before they are read.
-const MOST_VALUE_PAGES: usize = 1024;
+const MAX_VALUE_PAGES: usize = 1024;
 
 /// The depth to which [`load_paths`] reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,7 +65,7 @@ pub fn load_paths<R: PageReader>(reader: &R, trees: &[(TreeId, Vec<&[u8]>)], dep
     for (tree, head) in heads {
         let page = reader.page(head)?;
         check_overflow(&page, tree, head)?;
-        pieces.extend(page.overflow_pages().take(MOST_VALUE_PAGES - pieces.len()));
+        pieces.extend(page.overflow_pages().take(MAX_VALUE_PAGES - pieces.len()));
     }
     reader.load(&pieces)
 }

@@ -50,7 +50,7 @@ pub use overflow::{free_overflow, write_overflow, write_overflow_to};
 pub(crate) use prepare::is_inline;
 pub use prepare::{Prepared, check_limits, prepare};
 pub use read::{LocatedPages, Value, estimate_pages, estimate_rows, get, get_many, locate, read_overflow};
-pub use read_ahead::MOST_LEAVES_AHEAD;
+pub use read_ahead::MAX_LEAVES_AHEAD;
 pub use reclaim::{Reclaimed, reclaim_step};
 pub use replace::{
     Replacement, ReplacementNeeds, collect_value, count_leaves, finish_replacing, measure_replacement, replace_leaf,

@@ -8,7 +8,7 @@ use crate::page::Page;
 const FIRST_LEAVES: usize = 16;
 /// Leaves prefetched by a long scan: the more are on their way, the shorter is the wait for each. A
 /// [`PageReader::prefetch`] that takes fewer at a time leaves the others to be waited for.
-pub const MOST_LEAVES_AHEAD: usize = 128;
+pub const MAX_LEAVES_AHEAD: usize = 128;
 /// Leaves that lie no further apart than this are worth fetching with all between them: together, a page costs less than a
 /// tenth of what it takes to wait for one alone.
 const NEAR_LEAVES: usize = 8;
@@ -52,7 +52,7 @@ impl ReadAhead {
         let wanted = match self.passed {
             0..2 if last.is_none() => return,
             passed if passed < FIRST_LEAVES => FIRST_LEAVES,
-            _ => MOST_LEAVES_AHEAD,
+            _ => MAX_LEAVES_AHEAD,
         };
         let beyond = last.map_or(beyond, |last| last.abs_diff(slot));
         // A quarter of them at a time.

@@ -228,9 +228,9 @@ fn limits_are_errors_before_any_record() {
     let result = prepare(&pages, tree, [(&long_key[..], None)]).map(|_| ());
     assert_eq!(result, Err(TreeError::KeyTooLong { bytes: MAX_KEY_BYTES + 1, limit_bytes: MAX_KEY_BYTES }));
     assert!(check_limits(&long_key[1..], Some(&[])).is_ok());
-    let long_value = vec![1; MAX_VALUE_BYTES + 1];
-    assert!(matches!(check_limits(&[], Some(&long_value)), Err(TreeError::ValueTooLong { .. })));
-    assert!(check_limits(&[], Some(&long_value[1..])).is_ok());
+    let out_of_line = vec![1; MAX_VALUE_BYTES + 1];
+    assert!(matches!(check_limits(&[], Some(&out_of_line)), Err(TreeError::ValueTooLong { .. })));
+    assert!(check_limits(&[], Some(&out_of_line[1..])).is_ok());
 }
 
 #[test]

@@ -12,7 +12,7 @@ use hashbrown::{HashMap, HashSet};
 /// The probation queue is shortened while it has more than this part (1/n) of the entries.
 const PROBATION_SHARE: usize = 10;
 /// Rounds of the clock that an entry survives without a read.
-const MOST_USES: u8 = 3;
+const MAX_USES: u8 = 3;
 
 #[derive(Debug)]
 struct Entry<V> {
@@ -52,7 +52,7 @@ impl<K: Clone + Eq + Hash, V> Replacement<K, V> {
     /// A value. The use counts even if the value turns out to be too old: its successor takes its place.
     pub fn read(&mut self, key: &K) -> Option<&V> {
         let entry = self.entries.get_mut(key)?;
-        entry.uses = (entry.uses + 1).min(MOST_USES);
+        entry.uses = (entry.uses + 1).min(MAX_USES);
         Some(&entry.value)
     }
 

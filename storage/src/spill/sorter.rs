@@ -9,7 +9,7 @@ const MERGE_RUNS: usize = 64;
 
 const HEAD_BYTES: usize = size_of::<u64>();
 /// Keys that share so many bytes, and groups of fewer than [`LEAST_GROUP`] entries, are compared whole.
-const MOST_HEAD_DEPTH_BYTES: usize = 64;
+const MAX_HEAD_DEPTH_BYTES: usize = 64;
 const LEAST_GROUP: usize = 8;
 /// Sorted entries whose cache misses overlap.
 const TOUCHED_TOGETHER: usize = 32;
@@ -154,7 +154,7 @@ fn sort_from(depth: usize, places: &mut [Place], bytes: &[u8]) {
     let depth = depth + HEAD_BYTES;
     for group in places.chunk_by_mut(|a, b| a.head == b.head).filter(|group| group.len() > 1) {
         let has_more = group.iter().any(|place| place.key_len as usize > depth);
-        if group.len() < LEAST_GROUP || depth >= MOST_HEAD_DEPTH_BYTES || !has_more {
+        if group.len() < LEAST_GROUP || depth >= MAX_HEAD_DEPTH_BYTES || !has_more {
             group.sort_unstable_by(|a, b| key(bytes, a).cmp(key(bytes, b)).then(a.start.cmp(&b.start)));
             continue;
         }

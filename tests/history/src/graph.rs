@@ -6,7 +6,7 @@ use crate::lists::{Lists, Read, finding};
 use crate::{Anomaly, Finding, History, Isolation, Outcome, Transaction};
 
 /// From how many points of a component the shortest circle is looked for, at most.
-const MOST_STARTS: usize = 64;
+const MAX_STARTS: usize = 64;
 
 /// Why a point lies before another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -393,7 +393,7 @@ impl Graph {
         let mut starts: Vec<_> =
             component.iter().filter(|point| self.points[**point].transaction().is_some()).collect();
         starts.sort();
-        let circles = starts.into_iter().take(MOST_STARTS).filter_map(|start| self.way_back(*start, &inside, allowed));
+        let circles = starts.into_iter().take(MAX_STARTS).filter_map(|start| self.way_back(*start, &inside, allowed));
         circles.min_by_key(|(cost, _)| *cost).map(|(_, circle)| circle).expect("there is a way back in a component")
     }
 

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use alluvium_logstore::client::{Asker, BranchStatus, LogError, MetadataValue};
+use alluvium_logstore::client::{BranchStatus, LogError, MetadataValue, StatusCaller};
 use alluvium_logstore::state_machine::Outcome;
 use alluvium_logstore::state_machine::command::Command;
 use alluvium_storage::{BranchId, Epoch, Lsn};
@@ -24,7 +24,7 @@ pub struct Request {
 pub enum Ask {
     Command(Command),
     Get(String),
-    Status(BranchId, Asker),
+    Status(BranchId, StatusCaller),
     Lengths,
     List(String),
 }

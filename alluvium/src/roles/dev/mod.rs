@@ -230,7 +230,7 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
         peer_address: String::new(),
         temporary,
         // The quarter that neither the compute nor the page server nor the log has.
-        hash_memory_bytes: arguments.memory / 4,
+        operator_memory_bytes: arguments.memory / 4,
         branches: Some(branches),
     };
     let listener = listener.into_std().map_err(|error| format!("cannot use {address}: {error}"))?;

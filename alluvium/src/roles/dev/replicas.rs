@@ -113,7 +113,7 @@ impl ReplicaSettings {
             secret: self.secret.clone(),
             peer_address,
             temporary,
-            hash_memory_bytes: self.memory_bytes,
+            operator_memory_bytes: self.memory_bytes,
             branches: None,
         };
         Ok(ComputeNode { host, clients: self.clients.clone(), config, record: watch::Sender::new(record), served })

@@ -14,7 +14,7 @@ use arrow::datatypes::DataType as Form;
 /// Bytes that lie within a view.
 const INLINE_BYTES: u32 = 12;
 /// Greater first bytes mark long scales, NaN and the infinities.
-const MOST_SHORT_SCALE: u8 = 250;
+const MAX_SHORT_SCALE: u8 = 250;
 /// A buffer of longer values ends once it has this size.
 const BUFFER_BYTES: usize = 1 << 20;
 
@@ -22,7 +22,7 @@ const BUFFER_BYTES: usize = 1 << 20;
 #[inline]
 pub(crate) fn short_number(view: u128) -> Option<(i128, u8)> {
     let (length, scale) = (view as u32, (view >> 32) as u8);
-    if !(1..=INLINE_BYTES).contains(&length) || scale > MOST_SHORT_SCALE {
+    if !(1..=INLINE_BYTES).contains(&length) || scale > MAX_SHORT_SCALE {
         return None;
     }
     // The shifts extend the sign. Zero has no bytes.
@@ -35,7 +35,7 @@ pub(crate) fn short_number(view: u128) -> Option<(i128, u8)> {
 fn short_view(mantissa: i128, scale: u16) -> Option<u128> {
     let sign_bits = (mantissa ^ (mantissa >> 127)).leading_zeros();
     let length = if mantissa == 0 { 0 } else { 16 - (sign_bits - 1) / 8 };
-    (length < INLINE_BYTES && scale <= MOST_SHORT_SCALE.into()).then(|| {
+    (length < INLINE_BYTES && scale <= MAX_SHORT_SCALE.into()).then(|| {
         let bytes = mantissa as u128 & ((1 << (8 * length)) - 1);
         u128::from(length + 1) | (u128::from(scale) << 32) | (bytes << 40)
     })

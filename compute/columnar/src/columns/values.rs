@@ -41,8 +41,8 @@ const UUID: DataType = DataType::Decimal128(38, 0);
 const EPOCH_DAYS: i32 = 10_957;
 const EPOCH_US: i64 = 946_684_800_000_000;
 /// Arrow's calendar holds the days within so many from 1970, some 250,000 years. It gives NULL soon after.
-const MOST_DAYS: u32 = 91_000_000;
-const MOST_US: u64 = MOST_DAYS as u64 * 86_400_000_000;
+const MAX_DAYS: u32 = 91_000_000;
+const MAX_US: u64 = MAX_DAYS as u64 * 86_400_000_000;
 /// Most digits of a column of decimals: products and sums of them fit in 128 bits, or are found not to.
 pub(crate) const MAX_PRECISION: u8 = 18;
 
@@ -77,11 +77,11 @@ pub(crate) fn odd_times(array: &dyn Array) -> BooleanBuffer {
     match array.data_type() {
         DataType::Date32 => {
             let days = array.as_primitive::<Date32Type>().values();
-            BooleanBuffer::collect_bool(days.len(), |row| days[row].unsigned_abs() > MOST_DAYS)
+            BooleanBuffer::collect_bool(days.len(), |row| days[row].unsigned_abs() > MAX_DAYS)
         }
         DataType::Timestamp(..) => {
             let times = array.as_primitive::<TimestampMicrosecondType>().values();
-            BooleanBuffer::collect_bool(times.len(), |row| times[row].unsigned_abs() > MOST_US)
+            BooleanBuffer::collect_bool(times.len(), |row| times[row].unsigned_abs() > MAX_US)
         }
         _ => BooleanBuffer::new_unset(array.len()),
     }
@@ -95,15 +95,15 @@ pub(crate) fn has_odd_times(array: &dyn Array) -> bool {
 /// Whether a value is an infinite date or timestamp, or one beyond Arrow's calendar.
 pub(crate) fn is_odd_time(value: &Datum) -> bool {
     match value {
-        Datum::Date(days) => date(*days).unsigned_abs() > MOST_DAYS,
-        Datum::Timestamp(us) | Datum::Timestamptz(us) => time(*us).is_none_or(|us| us.unsigned_abs() > MOST_US),
+        Datum::Date(days) => date(*days).unsigned_abs() > MAX_DAYS,
+        Datum::Timestamp(us) | Datum::Timestamptz(us) => time(*us).is_none_or(|us| us.unsigned_abs() > MAX_US),
         _ => false,
     }
 }
 
 /// A value that has no place in an array of this type: NaN among decimals, say.
 #[derive(Debug)]
-pub(crate) struct Unfit;
+pub(crate) struct Unrepresentable;
 
 /// Makes an array, value by value.
 pub(crate) enum Builder {
@@ -142,7 +142,7 @@ impl Builder {
         }
     }
 
-    pub(crate) fn push(&mut self, value: &Datum) -> Result<(), Unfit> {
+    pub(crate) fn push(&mut self, value: &Datum) -> Result<(), Unrepresentable> {
         match (self, value) {
             (Builder::Bool(array), Datum::Null) => array.append_null(),
             (Builder::Int2(array), Datum::Null) => array.append_null(),
@@ -170,15 +170,15 @@ impl Builder {
             (Builder::Float8(array), Datum::Float8(value)) => array.append_value(*value),
             (Builder::Decimal(array, scale), Datum::Numeric(value)) => match value.small() {
                 Some((mantissa, of)) if of == *scale => array.append_value(mantissa),
-                _ => return Err(Unfit),
+                _ => return Err(Unrepresentable),
             },
             (Builder::Text(array), Datum::Text(value)) => array.append_value(value),
             (Builder::Text(array), Datum::Bpchar(value)) => array.append_value(value.trim_end_matches(' ')),
             (Builder::Date(array), Datum::Date(days)) => array.append_value(date(*days)),
             (Builder::Time(array), Datum::Timestamp(us) | Datum::Timestamptz(us)) => {
-                array.append_value(time(*us).ok_or(Unfit)?);
+                array.append_value(time(*us).ok_or(Unrepresentable)?);
             }
-            _ => return Err(Unfit),
+            _ => return Err(Unrepresentable),
         }
         Ok(())
     }
@@ -247,7 +247,11 @@ fn decode(mut bytes: &[u8], to: alluvium_types::DataType) -> Option<Datum> {
 }
 
 /// The same values of a type in an array of another type.
-pub(crate) fn convert(array: &ArrayRef, of: alluvium_types::DataType, to: &DataType) -> Result<ArrayRef, Unfit> {
+pub(crate) fn convert(
+    array: &ArrayRef,
+    of: alluvium_types::DataType,
+    to: &DataType,
+) -> Result<ArrayRef, Unrepresentable> {
     if array.data_type() == to {
         return Ok(array.clone());
     }
@@ -265,7 +269,7 @@ pub(crate) fn convert(array: &ArrayRef, of: alluvium_types::DataType, to: &DataT
         return Ok(numbers.finish());
     }
     let mut builder = Builder::new(to);
-    (0..array.len()).try_for_each(|row| builder.push(&datum(array, row, of).ok_or(Unfit)?))?;
+    (0..array.len()).try_for_each(|row| builder.push(&datum(array, row, of).ok_or(Unrepresentable)?))?;
     Ok(builder.finish())
 }
 

@@ -7,22 +7,22 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use alluvium_executor::HashMemory;
+use alluvium_executor::OperatorMemory;
 use datafusion_common::{DataFusionError, Result};
 use datafusion_execution::memory_pool::{MemoryConsumer, MemoryLimit, MemoryPool, MemoryReservation};
 
 /// See the module.
 #[derive(Debug)]
-pub(crate) struct OperatorMemory {
-    server: Arc<HashMemory>,
+pub(crate) struct PartMemoryPool {
+    server: Arc<OperatorMemory>,
     /// Operators that can spill share half of the limit equally, so that none of them starves the others.
     is_frugal: bool,
     spilling_operators: AtomicUsize,
 }
 
-impl OperatorMemory {
-    pub(crate) fn new(server: Arc<HashMemory>, is_frugal: bool) -> OperatorMemory {
-        OperatorMemory { server, is_frugal, spilling_operators: AtomicUsize::new(0) }
+impl PartMemoryPool {
+    pub(crate) fn new(server: Arc<OperatorMemory>, is_frugal: bool) -> PartMemoryPool {
+        PartMemoryPool { server, is_frugal, spilling_operators: AtomicUsize::new(0) }
     }
 
     /// Bytes guaranteed to each operator. All operators together may exceed the limit by an eighth.
@@ -31,13 +31,13 @@ impl OperatorMemory {
     }
 }
 
-impl fmt::Display for OperatorMemory {
+impl fmt::Display for PartMemoryPool {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(self.name())
     }
 }
 
-impl MemoryPool for OperatorMemory {
+impl MemoryPool for PartMemoryPool {
     fn name(&self) -> &str {
         "hash tables"
     }

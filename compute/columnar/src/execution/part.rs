@@ -14,7 +14,7 @@ use alluvium_base::priority::lower_priority;
 use alluvium_base::store::Interrupt;
 use alluvium_catalog::Table;
 use alluvium_executor::engine::{Part, Rows};
-use alluvium_executor::{ExecContext, HashMemory};
+use alluvium_executor::{ExecContext, OperatorMemory};
 use alluvium_planner::plan::{PartOptions, Plan, PlannedPart};
 use alluvium_storage::spill::SpillSpace;
 use arrow::array::RecordBatch;
@@ -35,7 +35,7 @@ use tokio::time::sleep_until;
 use crate::columns::id::ColumnId;
 use crate::copies::tables::{Schedule, Tables};
 use crate::execution::admission::Admission;
-use crate::execution::operator_memory::OperatorMemory;
+use crate::execution::operator_memory::PartMemoryPool;
 use crate::execution::result::{PartResult, ResultLimits};
 use crate::execution::spill;
 use crate::execution::supervised::{supervise_spawned_tasks, supervised};
@@ -59,7 +59,7 @@ pub(crate) struct Workers {
     /// The template of each part's environment, which has a memory pool and a disk manager of its own.
     environment: Arc<RuntimeEnv>,
     /// Bounds what the operators of all queries take together.
-    memory: Arc<HashMemory>,
+    memory: Arc<OperatorMemory>,
     admission: Admission,
     /// Local disk that the result of one part may take.
     disk_bytes: usize,
@@ -83,7 +83,7 @@ impl Workers {
         Ok(Workers {
             runtime: Some(runtime),
             environment,
-            memory: limits.hash_memory.clone(),
+            memory: limits.operator_memory.clone(),
             admission: Admission::new(partitions.max(2)),
             disk_bytes: limits.disk_bytes,
             partitions,
@@ -117,7 +117,7 @@ impl Workers {
     }
 
     fn task(&self, is_frugal: bool, space: &Arc<SpillSpace>) -> datafusion_common::Result<Arc<TaskContext>> {
-        let memory = OperatorMemory::new(self.memory.clone(), is_frugal);
+        let memory = PartMemoryPool::new(self.memory.clone(), is_frugal);
         let config = SessionConfig::new()
             .with_target_partitions(self.partitions)
             .with_sort_spill_reservation_bytes(memory.floor_bytes() / 2);

@@ -14,8 +14,8 @@ use parking_lot::Mutex;
 /// Smaller batches are computed as they are.
 const LEAST_ROWS: usize = 64;
 /// A table is dropped beyond so many entries or bytes.
-const MOST_ENTRIES: usize = 1 << 15;
-const MOST_BYTES: usize = 4 << 20;
+const MAX_ENTRIES: usize = 1 << 15;
+const MAX_BYTES: usize = 4 << 20;
 
 /// Arguments that have been seen, and the result for each.
 struct Table {
@@ -65,7 +65,7 @@ impl Memo {
         };
         let found = take(&results, &UInt32Array::from_iter_values(entries.iter().map(|entry| *entry as u32)), None)?;
         table.rows += rows;
-        if results.len() <= MOST_ENTRIES && table.arguments.size() + results.get_array_memory_size() <= MOST_BYTES {
+        if results.len() <= MAX_ENTRIES && table.arguments.size() + results.get_array_memory_size() <= MAX_BYTES {
             self.idle.lock().push(Table { results: Some(results), ..table });
         } else if table.rows < 2 * results.len() {
             self.is_futile.store(true, Ordering::Relaxed);

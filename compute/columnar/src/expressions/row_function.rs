@@ -21,7 +21,7 @@ use crate::expressions::function::{Physical, arrays_of};
 use crate::expressions::memo::Memo;
 
 /// The most memory of the results of one batch. Beyond it the part falls back to the row engine, which holds one value at a time.
-const MOST_BATCH_BYTES: usize = 64 << 20;
+const MAX_BATCH_BYTES: usize = 64 << 20;
 
 /// See the module.
 #[derive(Clone)]
@@ -70,7 +70,7 @@ impl RowFunction {
                     _ => failed(error),
                 })?;
                 bytes += value.heap_bytes();
-                if bytes > MOST_BATCH_BYTES {
+                if bytes > MAX_BATCH_BYTES {
                     return Err(failed("values too large for a batch"));
                 }
                 results.push(&value).map_err(|_| failed("a value has no columnar representation"))

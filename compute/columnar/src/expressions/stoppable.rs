@@ -15,7 +15,7 @@ use crate::execution::supervised::{poll, viewed_bytes};
 use crate::expressions::function::{Physical, no_result};
 
 /// The most text that one evaluation may have to read, which bounds its time. The row engine takes over beyond it.
-const MOST_VIEWED_BYTES: usize = 256 << 20;
+const MAX_VIEWED_BYTES: usize = 256 << 20;
 /// The longest key of a hash join, which hashes and compares the keys of a whole batch in one step. The row engine takes over beyond it.
 const MAX_KEY_BYTES: u32 = 8 << 10;
 
@@ -32,7 +32,7 @@ pub(crate) fn stoppable_key(key: Physical, of: &DataType) -> Physical {
     }
 }
 
-fn has_long_value(keys: &ArrayRef) -> bool {
+fn has_out_of_line_value(keys: &ArrayRef) -> bool {
     let views = keys.as_string_view_opt().map_or_else(|| keys.as_binary_view().views(), |texts| texts.views());
     // A view begins with its length.
     views.iter().any(|view| *view as u32 > MAX_KEY_BYTES)
@@ -78,9 +78,9 @@ impl PhysicalExpr for Stoppable {
         poll()?;
         if self.is_key {
             let keys = self.inner.evaluate(batch)?.into_array(batch.num_rows())?;
-            return if has_long_value(&keys) { Err(no_result().into()) } else { Ok(ColumnarValue::Array(keys)) };
+            return if has_out_of_line_value(&keys) { Err(no_result().into()) } else { Ok(ColumnarValue::Array(keys)) };
         }
-        if batch.columns().iter().map(viewed_bytes).sum::<usize>() > MOST_VIEWED_BYTES {
+        if batch.columns().iter().map(viewed_bytes).sum::<usize>() > MAX_VIEWED_BYTES {
             return Err(no_result().into());
         }
         self.inner.evaluate(batch)

@@ -26,7 +26,7 @@ use parquet::errors::ParquetError;
 use parquet::file::metadata::KeyValue;
 use parquet::file::properties::WriterProperties;
 
-use crate::columns::values::{Builder, Unfit, arrow_type, is_odd_time};
+use crate::columns::values::{Builder, Unrepresentable, arrow_type, is_odd_time};
 
 /// As many as DuckDB reads at a time in one thread.
 const GROUP_ROWS: usize = 122_880;
@@ -189,7 +189,9 @@ impl Column {
     ) -> std::result::Result<(), Option<SqlError>> {
         match (self, value) {
             (Column::Plain(_) | Column::Utc(_), value) if is_odd_time(value) => return Err(None),
-            (Column::Plain(builder) | Column::Utc(builder), value) => builder.push(value).map_err(|Unfit| None)?,
+            (Column::Plain(builder) | Column::Utc(builder), value) => {
+                builder.push(value).map_err(|Unrepresentable| None)?
+            }
             (Column::Bytes(builder), Datum::Null) => builder.append_null(),
             (Column::Text(builder), Datum::Null) => builder.append_null(),
             (Column::Bytes(builder), Datum::Bytea(bytes)) => builder.append_value(bytes),

@@ -21,7 +21,7 @@ use crate::operators::key_set::{KeyFilter, KeySet, KeysExec};
 type Filters = Vec<Arc<dyn PhysicalExpr>>;
 
 /// The largest filter that is passed on. Each projection puts its expressions into a filter, which can double its size.
-const MOST_NODES: usize = 1000;
+const MAX_NODES: usize = 1000;
 
 fn size(filter: &Arc<dyn PhysicalExpr>) -> usize {
     1 + filter.children().into_iter().map(size).sum::<usize>()
@@ -71,7 +71,7 @@ fn visit(
     let mut of_keys = key_filters(operator);
     for (number, ((input, offered), own_filters)) in inputs.enumerate() {
         let may_pass = |at: &usize| {
-            matches!(offered[*at].discriminant, PushedDown::Yes) && size(&offered[*at].predicate) <= MOST_NODES
+            matches!(offered[*at].discriminant, PushedDown::Yes) && size(&offered[*at].predicate) <= MAX_NODES
         };
         let passing: Vec<usize> = (0..offered.len()).filter(may_pass).collect();
         let passed = passing.iter().map(|at| &offered[*at].predicate);

@@ -74,9 +74,10 @@ pub(crate) fn server_with(
     peers: Option<Arc<dyn Peers>>,
 ) -> Arc<Server> {
     let directory = tempfile::tempdir_in(directory).expect("a directory").keep();
-    let server =
-        Server::open(store.clone(), directory.clone(), Arc::new(|| 0)).expect("it opens").with_hash_memory(hash_bytes);
-    let limits = Limits { memory_bytes, disk_bytes: MUCH, directory, hash_memory: server.hash_memory.clone() };
+    let server = Server::open(store.clone(), directory.clone(), Arc::new(|| 0))
+        .expect("it opens")
+        .with_operator_memory(hash_bytes);
+    let limits = Limits { memory_bytes, disk_bytes: MUCH, directory, operator_memory: server.operator_memory.clone() };
     Arc::new(server.with_engine(Arc::new(Columnar::new(limits, None, peers).expect("an engine"))))
 }
 

@@ -68,7 +68,7 @@ fn only_the_chosen_partitions_are_read() {
 fn operators_spill_or_leave_their_part_to_the_row_engine() {
     let directory = tempfile::tempdir().unwrap();
     let server = server_with(&Arc::default(), directory.path(), (MUCH, MUCH), None);
-    let (session, memory) = (&mut connect(&server), &server.hash_memory);
+    let (session, memory) = (&mut connect(&server), &server.operator_memory);
     run(session, TABLES);
     // `is_taken`: another statement has taken all of the memory.
     let mut check_with_little_memory = |query: &str, is_taken: bool, expected: &str| {

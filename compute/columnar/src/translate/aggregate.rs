@@ -31,7 +31,7 @@ use crate::operators::aggregates::Primitive;
 use crate::operators::streaming::StreamingExec;
 
 /// An aggregate computes and copies all keys of a batch in one step, during which its memory is not examined.
-const MOST_KEYS: usize = 128;
+const MAX_KEYS: usize = 128;
 
 /// With groups of fewer rows, each thread making its own would hash and hold most groups twice.
 const SMALL_GROUP_ROWS: f64 = 16.0;
@@ -125,7 +125,7 @@ impl Translator<'_> {
         Grouping { keys, aggregates, sets }: Grouping<'_>,
         wanted: &BTreeSet<usize>,
     ) -> Result<Groups> {
-        if keys.len() > MOST_KEYS {
+        if keys.len() > MAX_KEYS {
             return Err(crate::copies::copy::refused("too many grouping keys"));
         }
         let schema = piece.operator.schema();

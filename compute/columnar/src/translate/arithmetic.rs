@@ -19,7 +19,7 @@ use crate::expressions::decimal::DecimalArithmetic;
 use crate::expressions::function::{float, number};
 
 /// Numbers with more fractional digits are not held as decimals: too few would be left before the point.
-const MOST_SCALE: i32 = 20;
+const MAX_SCALE: i32 = 20;
 
 /// The Arrow type of an integer type.
 fn integer_form(of: alluvium_types::DataType) -> Option<DataType> {
@@ -64,7 +64,7 @@ fn checked(operator: Intrinsic, left: &Operand, right: &Operand) -> Option<Binar
 fn of_decimals(operator: Intrinsic, left: &Operand, right: &Operand) -> Option<Physical> {
     let (left, right) = (left.as_decimal()?, right.as_decimal()?);
     let has_one_scale = match operator {
-        Intrinsic::Multiply => digits(&left.form)?.1 + digits(&right.form)?.1 <= MOST_SCALE,
+        Intrinsic::Multiply => digits(&left.form)?.1 + digits(&right.form)?.1 <= MAX_SCALE,
         _ => matches!(operator, Intrinsic::Add | Intrinsic::Subtract),
     };
     let result = checked(operator, &left, &right).filter(|_| has_one_scale)?;
@@ -74,7 +74,7 @@ fn of_decimals(operator: Intrinsic, left: &Operand, right: &Operand) -> Option<P
 /// The type of numbers that are rounded to a scale. Numbers that are held as bytes stay so, as they may be NaN or of any size.
 fn rounded_form(form: &DataType, scale: i32) -> DataType {
     match digits(form) {
-        Some((whole, _)) if scale <= MOST_SCALE && whole + scale <= 38 => decimal(whole + 1, scale.max(0)),
+        Some((whole, _)) if scale <= MAX_SCALE && whole + scale <= 38 => decimal(whole + 1, scale.max(0)),
         _ => BYTES,
     }
 }

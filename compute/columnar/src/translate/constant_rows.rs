@@ -24,8 +24,8 @@ use crate::execution::part::withheld;
 use crate::operators::streaming::StreamingExec;
 
 /// With more rows, or larger ones, the part runs in the row engine.
-const MOST_ROWS: usize = 1 << 16;
-const MOST_BYTES: usize = 16 << 20;
+const MAX_ROWS: usize = 1 << 16;
+const MAX_BYTES: usize = 16 << 20;
 const TOO_MANY: &str = "VALUES or a function has too many rows";
 
 fn rows_of(plan: &Plan, context: &ExecContext) -> Result<Vec<Row>> {
@@ -34,7 +34,7 @@ fn rows_of(plan: &Plan, context: &ExecContext) -> Result<Vec<Row>> {
     let (mut rows, mut row, mut bytes) = (Vec::new(), Row::new(), 0);
     while execution.next(&mut row).map_err(|error| withheld(error.state()))? {
         bytes += row_bytes(&row);
-        if rows.len() == MOST_ROWS || bytes > MOST_BYTES {
+        if rows.len() == MAX_ROWS || bytes > MAX_BYTES {
             return Err(refused(TOO_MANY));
         }
         rows.push(std::mem::take(&mut row));
@@ -46,7 +46,7 @@ impl Translator<'_> {
     pub(super) fn constant_rows(&self, plan: &Plan, wanted: &BTreeSet<usize>) -> Result<Piece> {
         let rows = match &self.source {
             _ if reads_outer_cte(plan) => return Err(refused("a subquery that reads a CTE")),
-            _ if plan.rows > MOST_ROWS as f64 => return Err(refused(TOO_MANY)),
+            _ if plan.rows > MAX_ROWS as f64 => return Err(refused(TOO_MANY)),
             Source::Nothing => Vec::new(),
             Source::Tables { context, .. } => rows_of(plan, context)?,
         };

@@ -25,7 +25,7 @@ use crate::expressions::stoppable::{stoppable, stoppable_key};
 use crate::operators::streaming::in_small_batches;
 
 /// The build side is read once for each branch of the probe side, if it costs at most this share of that side.
-const MOST_REPEATED_SHARE: f64 = 0.25;
+const MAX_REPEATED_SHARE: f64 = 0.25;
 
 /// The most keys of a join. DataFusion's planning of them is quadratic, and does not poll.
 const MAX_KEYS: usize = 32;
@@ -78,7 +78,7 @@ impl Translator<'_> {
         let mut branches = self.branches(left, &of_left)?;
         // A join that gives rows of its build side without a match, or at most once, has to see all rows of the other side.
         let is_row_wise = !matches!(kind, JoinKind::Right | JoinKind::Full) && !builds_left(*kind, left, right);
-        if !is_row_wise || cost_of_scans(right).is_none_or(|cost| cost > left.total_cost * MOST_REPEATED_SHARE) {
+        if !is_row_wise || cost_of_scans(right).is_none_or(|cost| cost > left.total_cost * MAX_REPEATED_SHARE) {
             branches = self.reunited(branches, left, &of_left)?.into();
         }
         self.in_each(branches, |this, left| {

@@ -50,9 +50,9 @@ use crate::fragments::{Divided, divisible};
 use crate::operators::window::ranks::Rank;
 
 /// Deeper plans are refused: DataFusion recurses without checking the stack, and derives types anew at each level.
-const MOST_DEPTH: usize = 128;
+const MAX_DEPTH: usize = 128;
 /// Larger plans are refused. CTEs that refer to each other twice double the operators at each level.
-const MOST_OPERATORS: usize = 20_000;
+const MAX_OPERATORS: usize = 20_000;
 /// So many rows or groups are handled by one thread, and fit in memory.
 const FEW_ROWS: f64 = 10_000.0;
 
@@ -248,7 +248,7 @@ impl<'s> Translator<'s> {
 
     /// A whole part, and the place of each of its columns.
     pub(crate) fn whole(&mut self, plan: &Plan) -> Result<(Arc<dyn ExecutionPlan>, Vec<usize>)> {
-        if depth(plan) > MOST_DEPTH {
+        if depth(plan) > MAX_DEPTH {
             return Err(refused("operators or expressions are nested too deeply"));
         }
         self.documents = paths::Documents::of(plan);
@@ -290,7 +290,7 @@ impl<'s> Translator<'s> {
     fn branches(&mut self, plan: &Plan, wanted: &BTreeSet<usize>) -> Result<Branches> {
         alluvium_base::supervision::descend()?;
         (self.operators, self.depth) = (self.operators + 1, self.depth + 1);
-        let branches = match self.operators > MOST_OPERATORS || self.depth > MOST_DEPTH {
+        let branches = match self.operators > MAX_OPERATORS || self.depth > MAX_DEPTH {
             true => Err(refused("the plan has too many operators")),
             false => self.operator(plan, wanted),
         };

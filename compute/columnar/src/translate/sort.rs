@@ -28,7 +28,7 @@ use crate::operators::window::ranks::Rank;
 use crate::operators::window::{Call, Window};
 
 /// More first rows than these are found by a sort, which can spill, and not in a heap.
-const MOST_IN_HEAP: usize = 100_000;
+const MAX_IN_HEAP: usize = 100_000;
 
 pub(super) fn options(key: &SortKey) -> SortOptions {
     SortOptions { descending: key.descending, nulls_first: key.nulls_first }
@@ -97,7 +97,7 @@ impl Translator<'_> {
 
     /// A number of first rows, if these are to be kept in a heap.
     pub(super) fn in_heap(&mut self, rows: usize) -> Option<usize> {
-        let fits = !self.is_frugal && rows <= MOST_IN_HEAP;
+        let fits = !self.is_frugal && rows <= MAX_IN_HEAP;
         self.can_be_frugal |= fits;
         fits.then_some(rows.max(1))
     }

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use alluvium_base::page_reads::Tier;
 use alluvium_pageserver::client::{PageError, PageImage, Priority};
-use alluvium_storage::btree::{self, Depth, MOST_LEAVES_AHEAD};
+use alluvium_storage::btree::{self, Depth, MAX_LEAVES_AHEAD};
 use alluvium_storage::{Lsn, PageNo, TreeId};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -145,11 +145,11 @@ impl PageCache {
 
     /// Asks for pages that a scan will soon need, without waiting for the network.
     pub(crate) fn prefetch(self: &Arc<Self>, pages: &mut dyn Iterator<Item = PageNo>, at: Lsn) {
-        let mut pages = self.missing(&mut pages.take(MOST_LEAVES_AHEAD), at);
+        let mut pages = self.missing(&mut pages.take(MAX_LEAVES_AHEAD), at);
         if pages.is_empty() {
             return;
         }
-        if (self.pool.available() as usize) < 2 * MOST_LEAVES_AHEAD {
+        if (self.pool.available() as usize) < 2 * MAX_LEAVES_AHEAD {
             self.wake_upkeep();
         }
         self.read_from_disk(&mut pages, at, Priority::Prefetch);

@@ -16,7 +16,7 @@ use parking_lot::RwLock;
 use tokio::time::timeout;
 
 /// More log than this is not read for it.
-const MOST_BYTES: u64 = 1 << 30;
+const MAX_BYTES: u64 = 1 << 30;
 /// The next piece of the log comes by then.
 const NEXT_WITHIN: Duration = Duration::from_secs(5);
 
@@ -63,7 +63,7 @@ impl EarlierChanges {
             let message = format!("cannot determine the pages changed since {since}: {reason}");
             SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
         };
-        if self.until.0 - since.0 > MOST_BYTES {
+        if self.until.0 - since.0 > MAX_BYTES {
             return Err(unknown(&"that LSN is too old"));
         }
         let mut chunks = log.subscribe(branch, since).await.map_err(|error| unknown(&error))?;

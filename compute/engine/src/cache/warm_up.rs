@@ -19,10 +19,10 @@ const BATCH_PAGES: usize = 64;
 /// Pause after a transient error.
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 /// Warm-up ends after so many failed requests in a row.
-const MOST_FAILURES: u32 = 50;
+const MAX_FAILURES: u32 = 50;
 /// Pause while the disk cache's queue has no room, and how many of them a batch waits.
 const QUEUE_PAUSE: Duration = Duration::from_millis(2);
-const MOST_QUEUE_PAUSES: u32 = 500;
+const MAX_QUEUE_PAUSES: u32 = 500;
 
 /// The destination of a listed page.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -83,7 +83,7 @@ impl PageCache {
 
     async fn warm_batch(&self, pages: &[PageNo], target: Target) -> bool {
         let mut pages: Vec<PageNo> = pages.iter().copied().filter(|page| page.0 < MAX_PAGES).collect();
-        for _ in 0..MOST_FAILURES {
+        for _ in 0..MAX_FAILURES {
             let at = self.positions.durable();
             let requests: Vec<GetPage> =
                 pages.drain(..).filter_map(|page| self.warm_request(page, at, target)).collect();
@@ -140,7 +140,7 @@ impl PageCache {
 
     async fn wait_for_disk_queue(&self, pages: usize) {
         let Some(disk) = &self.lower.disk else { return };
-        for _ in 0..MOST_QUEUE_PAUSES {
+        for _ in 0..MAX_QUEUE_PAUSES {
             if disk.queue_room() >= pages {
                 return;
             }

@@ -20,7 +20,7 @@ pub(super) struct Escalated {
 }
 
 /// The effect of an escalated tree lock on a row lock request.
-pub(super) enum Passage {
+pub(super) enum EscalationOutcome {
     /// Nothing: go on with the row's own lock.
     Free,
     /// The tree's lock says it all.
@@ -75,19 +75,23 @@ impl LockTable {
 
     /// Before a row's own lock is asked for, with its shard locked: escalation locks all of them.
     #[inline]
-    pub(super) fn passage(&self, owner: OwnerId, name: LockName, modes: LockModes) -> Passage {
-        if self.escalated_count.load(Ordering::Acquire) == 0 { Passage::Free } else { self.look(owner, name, modes) }
+    pub(super) fn passage(&self, owner: OwnerId, name: LockName, modes: LockModes) -> EscalationOutcome {
+        if self.escalated_count.load(Ordering::Acquire) == 0 {
+            EscalationOutcome::Free
+        } else {
+            self.look(owner, name, modes)
+        }
     }
 
     #[cold]
-    fn look(&self, owner: OwnerId, name: LockName, modes: LockModes) -> Passage {
-        let Some(tree) = name.tree_of_row() else { return Passage::Free };
+    fn look(&self, owner: OwnerId, name: LockName, modes: LockModes) -> EscalationOutcome {
+        let Some(tree) = name.tree_of_row() else { return EscalationOutcome::Free };
         match self.escalated.lock().get(&tree) {
-            Some(held) if held.owner == owner && held.modes.covers_row(modes) => Passage::Held,
+            Some(held) if held.owner == owner && held.modes.covers_row(modes) => EscalationOutcome::Held,
             Some(held) if !held.owner.is_same_session(owner) && held.modes.conflicts_with(modes) => {
-                Passage::Behind(LockName::tree(tree))
+                EscalationOutcome::Behind(LockName::tree(tree))
             }
-            _ => Passage::Free,
+            _ => EscalationOutcome::Free,
         }
     }
 

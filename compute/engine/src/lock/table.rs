@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use super::commit_lsns::CommitLsns;
 use super::deadlock::Search;
-use super::escalation::{Escalated, Passage};
+use super::escalation::{Escalated, EscalationOutcome};
 use super::{LockModes, LockName, OwnerId};
 use crate::blocking::blocking;
 use crate::threads;
@@ -279,9 +279,9 @@ impl LockTable {
         let waiter = {
             let mut shard = self.shard(name).lock();
             match self.passage(owner, name, modes) {
-                Passage::Free => {}
-                Passage::Held => return Ok(Ok(Acquired::Already)),
-                Passage::Behind(tree) => return Ok(Err(tree)),
+                EscalationOutcome::Free => {}
+                EscalationOutcome::Held => return Ok(Ok(Acquired::Already)),
+                EscalationOutcome::Behind(tree) => return Ok(Err(tree)),
             }
             let lock = shard.entry(name).or_default();
             let held = lock.held_by(owner);

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_logstore::client::{Asker, BranchStatus, LogClient, LogError};
+use alluvium_logstore::client::{BranchStatus, LogClient, LogError, StatusCaller};
 use alluvium_storage::{BranchId, Epoch, Lsn};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -142,7 +142,7 @@ impl Asking {
         let (contact, shipper) = (engine.contact.clone(), engine.shipper.clone());
         let (positions, branch) = (engine.positions.clone(), engine.config.branch);
         Self(Some(tokio::spawn(async move {
-            let (log, asker) = (&*log, &Asker::Writer(epoch));
+            let (log, asker) = (&*log, &StatusCaller::Writer(epoch));
             let mut rounds = tokio::time::interval(limit / QUESTIONS);
             rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
             let (mut open, mut pauses) = (FuturesUnordered::new(), Pauses::default());
@@ -185,7 +185,7 @@ impl Asking {
 }
 
 /// One question; `None` without an answer.
-async fn ask(log: &dyn LogClient, branch: BranchId, asker: &Asker) -> Option<Result<BranchStatus, LogError>> {
+async fn ask(log: &dyn LogClient, branch: BranchId, asker: &StatusCaller) -> Option<Result<BranchStatus, LogError>> {
     let asked = Instant::now();
     let status = timeout(PATIENCE, log.status_for(branch, asker)).await.ok()?;
     if status.is_ok() {

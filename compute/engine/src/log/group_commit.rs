@@ -17,7 +17,7 @@ use alluvium_storage::Lsn;
 /// After an answer. Timers are no finer.
 pub(crate) const LONGEST: Duration = Duration::from_millis(1);
 /// After so many waits in vain one after another, one group in 2 to this power waits again.
-const MOST_MISSES: u32 = 6;
+const MAX_MISSES: u32 = 6;
 
 /// See the module.
 #[derive(Default)]
@@ -50,7 +50,7 @@ impl GroupCommit {
     pub(crate) fn give_up(&self, is_empty: bool) {
         self.open.store(false, Ordering::Relaxed);
         if !is_empty {
-            let misses = (self.misses.load(Ordering::Relaxed) + 1).min(MOST_MISSES);
+            let misses = (self.misses.load(Ordering::Relaxed) + 1).min(MAX_MISSES);
             self.misses.store(misses, Ordering::Relaxed);
             self.passes.store((1 << misses) - 1, Ordering::Relaxed);
         }

@@ -10,7 +10,7 @@ use std::time::Duration;
 /// Two batches of a load: one is built while the other is under way.
 const LEAST_BYTES: u64 = 1 << 20;
 const FIRST_BYTES: u64 = 4 << 20;
-const MOST_BYTES: u64 = 16 << 20;
+const MAX_BYTES: u64 = 16 << 20;
 
 /// See the module. One task adjusts it.
 pub(crate) struct LoadWindow(AtomicU64);
@@ -18,7 +18,7 @@ pub(crate) struct LoadWindow(AtomicU64);
 impl LoadWindow {
     /// A window that is never adjusted is as large as can be.
     pub(crate) fn new(is_adjusted: bool) -> Self {
-        Self(AtomicU64::new(if is_adjusted { FIRST_BYTES } else { MOST_BYTES }))
+        Self(AtomicU64::new(if is_adjusted { FIRST_BYTES } else { MAX_BYTES }))
     }
 
     pub(crate) fn bytes(&self) -> u64 {
@@ -31,7 +31,7 @@ impl LoadWindow {
         if latency > target {
             self.0.store((bytes / 2).max(LEAST_BYTES), Ordering::Relaxed);
         } else if written_bytes >= bytes / 2 {
-            self.0.store((bytes + bytes / 4).min(MOST_BYTES), Ordering::Relaxed);
+            self.0.store((bytes + bytes / 4).min(MAX_BYTES), Ordering::Relaxed);
         }
     }
 }
@@ -46,7 +46,7 @@ mod tests {
         window.adjust(Duration::ZERO, target, 0);
         assert_eq!(window.bytes(), FIRST_BYTES, "an idle log shows nothing of its speed");
         for (mib_per_second, expected) in
-            [(500, MOST_BYTES..=MOST_BYTES), (32, 2 << 20..=5 << 20), (1, LEAST_BYTES..=LEAST_BYTES)]
+            [(500, MAX_BYTES..=MAX_BYTES), (32, 2 << 20..=5 << 20), (1, LEAST_BYTES..=LEAST_BYTES)]
         {
             let rate: u64 = mib_per_second << 20;
             for _ in 0..20 {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use alluvium_logstore::client::{Asker, LogClient, ReplicaReport};
+use alluvium_logstore::client::{LogClient, ReplicaReport, StatusCaller};
 use alluvium_storage::Lsn;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
@@ -93,7 +93,7 @@ impl Reporting {
                 let asked = Instant::now();
                 let (name, applied_lsn) = (engine.config.name.clone(), engine.positions.durable());
                 let lag = standby.lag.delay(ahead.map(|(since, _)| since));
-                let report = Asker::Replica(ReplicaReport { name, applied_lsn, lag });
+                let report = StatusCaller::Replica(ReplicaReport { name, applied_lsn, lag });
                 let answer = log.status_for(engine.config.branch, &report);
                 if let Ok(Ok(status)) = timeout(ANSWER_WITHIN, answer).await {
                     standby.lag.log_end.fetch_max(status.durable_lsn.0, Ordering::AcqRel);

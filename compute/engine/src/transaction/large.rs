@@ -48,7 +48,7 @@ const CONTESTED_SHARE: usize = 16;
 const CONTESTED_SHARE_AT_LAST: usize = 3;
 const PATIENT_ATTEMPTS: u32 = 6;
 /// Then others change the leaves faster than they can be rebuilt.
-const MOST_ATTEMPTS: u32 = 200;
+const MAX_ATTEMPTS: u32 = 200;
 /// Memory of such writes, for each of these leaves: a few times what fits into one.
 const CONTESTED_LEAF_BYTES: usize = 4 * PAGE_SIZE_BYTES;
 /// Memory overhead of a write beyond its key and value.
@@ -292,7 +292,7 @@ impl<'a> Work<'a> {
     /// Writes to leaves that other commits have changed: applied inside while they are few, rebuilt otherwise.
     fn redo(&mut self, stale: Vec<(usize, usize)>) -> Result<()> {
         self.attempts += 1;
-        if self.attempts > MOST_ATTEMPTS {
+        if self.attempts > MAX_ATTEMPTS {
             let text = "could not serialize access due to concurrent update";
             return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text)
                 .with_detail("The pages of a large transaction changed faster than its commit could be prepared."));

@@ -11,7 +11,7 @@ use crate::lock::{Acquired, LockModes, LockName, LockTable, OwnerId};
 /// Row locks of one transaction, a few megabytes of them, beyond which they are exchanged for locks of trees.
 const ROW_LOCKS: usize = 1 << 16;
 /// Row locks of one transaction where that does not help: others hold locks in the same trees.
-const MOST_ROW_LOCKS: usize = 1 << 23;
+const MAX_ROW_LOCKS: usize = 1 << 23;
 
 /// Tables, each with the modes in which it is locked.
 type TableLocks = SmallVec<[(u64, LockModes); 8]>;
@@ -81,13 +81,13 @@ impl Locks {
             self.rows.insert(0, name);
         }
         self.rows.shrink_to(ROW_LOCKS);
-        if self.rows.len() >= MOST_ROW_LOCKS {
+        if self.rows.len() >= MAX_ROW_LOCKS {
             return Err(SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory for row locks")
-                .with_detail(format!("The transaction has locked {MOST_ROW_LOCKS} rows."))
+                .with_detail(format!("The transaction has locked {MAX_ROW_LOCKS} rows."))
                 .with_hint("Lock the table first, or split the transaction."));
         }
         // Each attempt looks at all locks there are.
-        self.escalate_at = (self.rows.len() / 2 * 3).clamp(ROW_LOCKS, MOST_ROW_LOCKS);
+        self.escalate_at = (self.rows.len() / 2 * 3).clamp(ROW_LOCKS, MAX_ROW_LOCKS);
         Ok(())
     }
 

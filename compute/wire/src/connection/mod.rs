@@ -1,7 +1,7 @@
 //! One client's connection after authentication: reads messages, drives the session, writes answers.
 //!
 //! Answers are collected and written when the client's messages have been worked off (or the buffer is full), so that a pipeline
-//! costs one read and one write. A finished answer leaves earlier if a later statement waits or may run long ([`HeldAnswers`]).
+//! costs one read and one write. A finished answer leaves earlier if a later statement waits or may run long ([`BufferedResponses`]).
 //! A commit is awaited before the message that tells of it enters the buffer.
 //!
 //! Statements run on the connection's task. Whatever may take more than a millisecond enters a blocking section, so that
@@ -30,7 +30,7 @@ use tokio::sync::Notify;
 
 use super::client_gone::{self, Watched};
 use super::frontend::{self, Bind, Frontend, Malformed, Target};
-use super::held_answers::HeldAnswers;
+use super::held_answers::BufferedResponses;
 use super::hooks::Hooks;
 use super::keepalive::Keepalive;
 use super::rows::Rows;
@@ -65,7 +65,7 @@ enum Mode {
 
 /// A connection with its session.
 pub struct Connection<S> {
-    stream: HeldAnswers<S>,
+    stream: BufferedResponses<S>,
     input: BytesMut,
     output: Vec<u8>,
     /// Whether `output` holds a ReadyForQuery.
@@ -91,7 +91,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
         let notify = interrupted.clone();
         let interrupt = session.context().interrupt.clone();
         interrupt.set_idle_waker(Box::new(move || notify.notify_one()));
-        let stream = HeldAnswers::new(stream);
+        let stream = BufferedResponses::new(stream);
         interrupt.set_wait_observer(stream.releaser());
         let (mode, script, unyielding) = (Mode::Ready, VecDeque::new(), 0);
         let hooks = Hooks::new(interrupt, watched);

@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use alluvium_cluster::health::damage::record_reports;
 use alluvium_logstore::archive::{
-    ARCHIVE_KEY, ArchiveId, Lineage, PointNote, RANGE_PREFIX, RECOVERY_OBJECT, RecoveryError, RecoveryObject,
+    ARCHIVE_KEY, ArchiveId, Lineage, RANGE_PREFIX, RECOVERY_OBJECT, RecoveryError, RecoveryObject, RecoveryPointRecord,
     archived_ranges, check_piece, identity_key, parse_piece_key, piece_key, request_check,
 };
 use alluvium_logstore::client::{LogClient, LogError, MetadataClient};
@@ -228,7 +228,7 @@ impl Pass<'_> {
             None => Some(MISSING),
         };
         // The note first: it is written after its point.
-        let has_point = PointNote::read(&*self.scrubber.metadata).await?.is_some_and(|note| note.index > 0);
+        let has_point = RecoveryPointRecord::read(&*self.scrubber.metadata).await?.is_some_and(|note| note.index > 0);
         let of_point = match RecoveryObject::read(store).await {
             Ok(Some((_, stored))) => (!RecoveryObject::is_intact(&stored)).then_some(ALTERED),
             Ok(None) => has_point.then_some(MISSING),

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use alluvium_logstore::client::{Asker, LogClient, ReplicaReport};
+use alluvium_logstore::client::{LogClient, ReplicaReport, StatusCaller};
 use alluvium_storage::{BranchId, Lsn};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
@@ -53,9 +53,9 @@ pub async fn report(log: &dyn LogClient, describe: impl Fn() -> Process) {
         let name = serde_json::to_string(&process).expect("texts are JSON");
         let report = ReplicaReport { name: name.clone(), applied_lsn: Lsn::ZERO, lag: Duration::ZERO };
         // Other callers report an outage of the log service. A report that is not withdrawn expires.
-        let _ = log.status_for(REPORTS, &Asker::Replica(report)).await;
+        let _ = log.status_for(REPORTS, &StatusCaller::Replica(report)).await;
         if let Some(outdated) = last.replace(name.clone()).filter(|last| *last != name) {
-            let _ = log.status_for(REPORTS, &Asker::ReplicaLeaving(outdated)).await;
+            let _ = log.status_for(REPORTS, &StatusCaller::ReplicaLeaving(outdated)).await;
         }
         sleep(REPORT_EVERY).await;
     }
@@ -69,7 +69,7 @@ impl Storage {
         let mut found: BTreeSet<Process> =
             reports.filter_map(|found| serde_json::from_str(&found.report.name).ok()).collect();
         if !self.is_one_process {
-            let nodes = presence::present(&*self.log, &Asker::Other).await?.into_iter();
+            let nodes = presence::present(&*self.log, &StatusCaller::Other).await?.into_iter();
             let computes = nodes.filter(|name| !name.starts_with(CACHE_HEARTBEAT)).map(|name| (COMPUTE, name));
             let servers = self.load().await?.1.into_iter().filter(|server| server.shards > 0);
             for (tier, mut name) in computes.chain(servers.map(|server| (PAGES, server.id))) {

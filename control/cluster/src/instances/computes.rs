@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_logstore::client::{Asker, LogClient, MetadataClient, SwapOutcome};
+use alluvium_logstore::client::{LogClient, MetadataClient, StatusCaller, SwapOutcome};
 use alluvium_pageserver::cluster::agent::{MAIN_BRANCH, MAIN_NAME};
 use alluvium_pageserver::cluster::directory::{Directory, Snapshot as BranchDirectory};
 use alluvium_pageserver::config::WallClock;
@@ -67,7 +67,7 @@ impl Computes {
 
     async fn load(&self) -> Result<View, Refusal> {
         let (found, operations) = read_all(&self.metadata.list(ALL).await?)?;
-        let present = presence::present(&*self.log, &Asker::Other).await?;
+        let present = presence::present(&*self.log, &StatusCaller::Other).await?;
         let known = found.nodes.keys().chain(found.slots.values().flatten());
         let gone = known.filter(|name| !present.contains(*name)).chain(found.replaced_primaries()).cloned().collect();
         Ok(View { found, gone, operations })

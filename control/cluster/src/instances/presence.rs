@@ -4,7 +4,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
-use alluvium_logstore::client::{Asker, LogClient, LogError, ReplicaReport};
+use alluvium_logstore::client::{LogClient, LogError, ReplicaReport, StatusCaller};
 use alluvium_storage::{BranchId, Lsn};
 use tokio::time::Instant;
 
@@ -34,7 +34,7 @@ impl Presence {
         known: impl Iterator<Item = &'a String>,
     ) -> Result<BTreeSet<String>, LogError> {
         let report = ReplicaReport { name: me.to_owned(), applied_lsn: Lsn::ZERO, lag: Duration::ZERO };
-        let present = present(log, &Asker::Replica(report)).await?;
+        let present = present(log, &StatusCaller::Replica(report)).await?;
         let now = Instant::now();
         // A node that has not looked for a while has missed heartbeats, and a new leader of the log has none yet. So an absence
         // counts from the moment when it is first observed.
@@ -55,12 +55,12 @@ impl Presence {
 }
 
 /// The nodes that have shown themselves of late. A log node that has just become the leader knows none for a moment.
-pub(crate) async fn present(log: &dyn LogClient, asker: &Asker) -> Result<BTreeSet<String>, LogError> {
+pub(crate) async fn present(log: &dyn LogClient, asker: &StatusCaller) -> Result<BTreeSet<String>, LogError> {
     let nodes = log.status_for(NODES, asker).await?.replicas.into_iter();
     Ok(nodes.filter(|node| node.silence < GONE_AFTER).map(|node| node.report.name).collect())
 }
 
 /// Says that a node ends.
 pub(crate) async fn leave(log: &dyn LogClient, me: &str) -> Result<(), LogError> {
-    log.status_for(NODES, &Asker::ReplicaLeaving(me.to_owned())).await.map(drop)
+    log.status_for(NODES, &StatusCaller::ReplicaLeaving(me.to_owned())).await.map(drop)
 }

@@ -19,7 +19,7 @@ use uuid::Uuid;
 use self::retire::Retirements;
 use super::directory::{BRANCHES, Directory, DirectoryError, Snapshot};
 use super::names::WATCH_AGAIN;
-use super::plan::{ShardKey, Sight, Step, steps};
+use super::plan::{PlacementView, ShardKey, Step, steps};
 use super::record::{BranchRecord, Placement, ServerRecord, ZoneRecord};
 use super::store_identity::other_log;
 use super::zones::Zoning;
@@ -268,7 +268,7 @@ impl Agent {
         let alive = self.alive(&snapshot);
         let attached = self.host.attached();
         let secondaries = &snapshot.live_secondaries(&alive);
-        let sight = Sight {
+        let sight = PlacementView {
             me: &self.identity.id,
             alive: &alive,
             branches: &snapshot.branches,

@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::{Agent, DEAD_AFTER, MAIN_NAME};
-use crate::cluster::descendants::{Heirs, manifests_of};
+use crate::cluster::descendants::{DependentShards, manifests_of};
 use crate::cluster::directory::{DirectoryError, Snapshot};
 use crate::cluster::record::BranchRecord;
 use crate::damage::{STAGED_PREFIX, branch_objects};
@@ -33,11 +33,11 @@ struct Progress {
     /// When it was first seen, or last worked on.
     since: Instant,
     /// The heirs for which its layers have been collected. Nothing is requested until they change.
-    collected: Option<Heirs>,
+    collected: Option<DependentShards>,
 }
 
 /// All shards that may name a branch's layers.
-fn heirs_of(snapshot: &Snapshot, branch: BranchId) -> Heirs {
+fn heirs_of(snapshot: &Snapshot, branch: BranchId) -> DependentShards {
     let records = snapshot.heirs(branch).into_iter().map(|heir| &snapshot.branches[&heir]);
     let shards = records.filter(|record| !record.retired).flat_map(|record| {
         let branch = record.branch;
@@ -85,7 +85,7 @@ impl Agent {
         &self,
         snapshot: &Snapshot,
         record: &BranchRecord,
-        heirs: &Heirs,
+        heirs: &DependentShards,
     ) -> Result<bool, DirectoryError> {
         let (branch, store) = (record.branch, self.host.store());
         // Its deletion overlapped with a restore in place.

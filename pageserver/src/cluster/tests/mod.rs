@@ -18,7 +18,7 @@ use proptest::prelude::*;
 use uuid::Uuid;
 
 use super::directory::Snapshot;
-use super::plan::{ShardKey, Sight, Step, steps};
+use super::plan::{PlacementView, ShardKey, Step, steps};
 use super::record::*;
 use crate::compaction::Retention;
 
@@ -135,7 +135,7 @@ fn plans() {
     for (name, placements, attached, expected) in cases {
         let branches = BTreeMap::from([(BranchId(1), branch(1, placements))]);
         let attached = attached.iter().map(|(shard, lost)| (key(1, *shard), *lost)).collect();
-        let found = steps(Sight {
+        let found = steps(PlacementView {
             me: "me",
             alive: &alive,
             branches: &branches,
@@ -164,8 +164,13 @@ fn plans_come_to_rest() {
             let me = names[turn % living];
             let branches = BTreeMap::from([(BranchId(1), record.clone())]);
             let mine = attached.entry(me.to_owned()).or_default();
-            let found =
-                steps(Sight { me, alive: &alive, branches: &branches, attached: mine, secondaries: &BTreeMap::new() });
+            let found = steps(PlacementView {
+                me,
+                alive: &alive,
+                branches: &branches,
+                attached: mine,
+                secondaries: &BTreeMap::new(),
+            });
             quiet = if found.is_empty() { quiet + 1 } else { 0 };
             if quiet > living {
                 break;

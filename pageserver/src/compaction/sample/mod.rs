@@ -10,13 +10,13 @@ use alluvium_storage::layer::{LayerDescriptor, LayerError, LayerReader};
 use alluvium_storage::page::image_entry;
 use alluvium_storage::{BranchId, PageNo};
 
-use super::job::{MadePages, MergedScan, RunScan};
+use super::job::{MergedScan, ReconstructedPages, RunScan};
 use super::{Job, JobError, JobKind, Tile};
 
 /// Pages chosen at random for each job, besides the last one with records.
 const SAMPLES: u64 = 4;
 /// A page whose records lie in more blocks than that, all layers together, is not compared: it would take long.
-const MOST_BLOCKS: usize = 64;
+const MAX_BLOCKS: usize = 64;
 
 /// Compares pages of `made` with what the job's own layers give: the same records in the same order, or the image that the
 /// records make. Says what differs, or why that could not be found out. `seed` decides which pages.
@@ -77,7 +77,7 @@ async fn sample_pages(reader: &LayerReader, job: &Job, seed: u64) -> Result<BTre
         blocks.push(holding);
     }
     let mut blocks = blocks.into_iter();
-    pages.retain(|_| blocks.next().is_some_and(|holding| holding <= MOST_BLOCKS));
+    pages.retain(|_| blocks.next().is_some_and(|holding| holding <= MAX_BLOCKS));
     Ok(pages)
 }
 
@@ -119,7 +119,7 @@ async fn same_image(
     let holding = job.base.iter().filter(|tile| tile.first_page <= page && page <= tile.last_page);
     let base = holding.map(|tile| Tile { first_page: page, last_page: page, ..tile.clone() }).collect();
     let of_page = Job { pages: page..=page, base, ..job.clone() };
-    let expected = MadePages::new(reader, branch, &of_page).await?.next().await?;
+    let expected = ReconstructedPages::new(reader, branch, &of_page).await?.next().await?;
     let found = made_of(reader, made, page).await?;
     Ok(expected.as_ref().map(|(page, lsn, bytes)| (*page, *lsn, image_entry(bytes))) == found.head())
 }

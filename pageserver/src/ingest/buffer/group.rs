@@ -25,7 +25,7 @@ const BACK: u32 = 15;
 const DISTANCE: u32 = 37;
 /// A piece of memory is as long as those before together, within these limits: none is moved when there are more.
 const LEAST_PIECE_BYTES: usize = 64;
-const MOST_PIECE_BYTES: usize = 32 << 10;
+const MAX_PIECE_BYTES: usize = 32 << 10;
 
 #[derive(Debug, Default)]
 struct Piece {
@@ -118,7 +118,7 @@ impl PageGroup {
     #[cold]
     fn begin_piece(&mut self, distance: u64, needed: usize) -> usize {
         let begin = self.open.end();
-        let bytes = Vec::with_capacity((begin as usize).clamp(LEAST_PIECE_BYTES, MOST_PIECE_BYTES).max(needed));
+        let bytes = Vec::with_capacity((begin as usize).clamp(LEAST_PIECE_BYTES, MAX_PIECE_BYTES).max(needed));
         let grown = bytes.capacity();
         let before = std::mem::replace(&mut self.open, Piece { begin, distance, bytes });
         if !before.bytes.is_empty() {

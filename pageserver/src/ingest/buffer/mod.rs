@@ -20,7 +20,7 @@ use crate::commit_times::{Probe, probe_commits};
 use crate::ingest::decode::PageBatch;
 
 /// A buffer is frozen before it holds more, whatever it is allowed: a batch of the greatest length fits then, too.
-pub const MOST_BUFFER_BYTES: usize = 1 << 30;
+pub const MAX_BUFFER_BYTES: usize = 1 << 30;
 /// Overhead of a page group beyond its records.
 const GROUP_BYTES: usize = size_of::<PageGroup>() + 32;
 

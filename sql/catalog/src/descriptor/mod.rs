@@ -36,9 +36,9 @@ pub struct Table {
     pub columns: Vec<Column>,
     /// The tree of the rows.
     pub tree: TreeId,
-    /// The tree of values that are too long for their rows (see `table/long_value.rs`); none where no column can have
+    /// The tree of values that are too long for their rows (see `table/out_of_line.rs`); none where no column can have
     /// such, and in tables that have not been changed since before there were any.
-    pub long_values: Option<TreeId>,
+    pub out_of_line: Option<TreeId>,
     /// The primary key; its columns, in order, are the rows' key.
     pub primary_key: Option<PrimaryKey>,
     /// Secondary indexes.
@@ -104,7 +104,7 @@ impl Table {
             owner: BOOTSTRAP_ROLE_OID,
             columns,
             tree,
-            long_values: None,
+            out_of_line: None,
             primary_key: None,
             indexes: Vec::new(),
             checks: Vec::new(),
@@ -133,7 +133,7 @@ impl Table {
 
     /// All its trees: of the rows, the long values and the indexes.
     pub fn trees(&self) -> impl Iterator<Item = TreeId> {
-        std::iter::once(self.tree).chain(self.long_values).chain(self.indexes.iter().map(|index| index.tree()))
+        std::iter::once(self.tree).chain(self.out_of_line).chain(self.indexes.iter().map(|index| index.tree()))
     }
 
     /// Whether a column belongs to the primary key or an index.

@@ -98,8 +98,8 @@ fn table_bytes(table: &Table, information: &dyn SystemInformation) -> f64 {
         return 0.0;
     }
     let analysed = || table.statistics.as_ref().map_or(0.0, |found| found.rows * found.row_bytes);
-    let long_values = table.long_values.and_then(|tree| tree_bytes(information, tree)).unwrap_or(0.0);
-    tree_bytes(information, table.tree).unwrap_or_else(analysed) + long_values
+    let out_of_line = table.out_of_line.and_then(|tree| tree_bytes(information, tree)).unwrap_or(0.0);
+    tree_bytes(information, table.tree).unwrap_or_else(analysed) + out_of_line
 }
 
 fn index_bytes(table: &Table, information: &dyn SystemInformation) -> f64 {

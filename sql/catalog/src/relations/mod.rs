@@ -2,8 +2,8 @@
 
 pub mod extended_statistics;
 pub(crate) mod inheritance;
-pub(crate) mod long_value;
 pub(crate) mod operator_class;
+pub(crate) mod out_of_line;
 pub mod progress;
 pub(crate) mod relation;
 pub mod sequence;

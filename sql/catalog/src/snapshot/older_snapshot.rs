@@ -237,7 +237,7 @@ fn over_old_trees(now: &Arc<Table>, then: &Table) -> Table {
     };
     let mut table = Table {
         tree: then.tree,
-        long_values: then.long_values.or(now.long_values),
+        out_of_line: then.out_of_line.or(now.out_of_line),
         primary_key: then.primary_key.clone(),
         indexes: now.indexes.iter().filter_map(old_index).collect(),
         adapted_from: Some(now.clone()),

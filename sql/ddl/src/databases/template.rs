@@ -67,7 +67,7 @@ pub(crate) fn copy(work: &mut DdlTransaction<'_>, template: &Database, database:
 
 fn copy_trees(work: &DdlTransaction<'_>, table: &mut Table) -> Result<()> {
     table.tree = copy_tree(work, table.tree, table.primary_key.is_none())?;
-    table.long_values = table.long_values.map(|tree| copy_tree(work, tree, true)).transpose()?;
+    table.out_of_line = table.out_of_line.map(|tree| copy_tree(work, tree, true)).transpose()?;
     for index in &mut table.indexes {
         Arc::make_mut(index).tree = copy_tree(work, index.tree(), false)?.0.0;
     }

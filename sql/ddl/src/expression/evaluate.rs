@@ -140,7 +140,7 @@ impl DdlTransaction<'_> {
             eval: Arc::clone(self.context.eval),
             row_ids: Arc::clone(self.context.row_ids),
             work_mem_bytes: self.context.work_mem_bytes,
-            hash_memory: Arc::clone(self.context.hash_memory),
+            operator_memory: Arc::clone(self.context.operator_memory),
             spill_space: Arc::clone(&self.context.spill_space),
             spread: EngineUse::Off,
         };

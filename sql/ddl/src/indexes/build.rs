@@ -8,7 +8,7 @@ use alluvium_catalog::relations::progress::Phase;
 use alluvium_catalog::{Index, Table};
 use alluvium_executor::entry_sorter::EntrySorter;
 use alluvium_executor::table::{
-    ColumnDecoder, IndexAccess, LoadingLongValues, LongValueLoader, LongValues, RowCodec, RunContext, TableAccess,
+    ColumnDecoder, IndexAccess, LoadingOutOfLine, OutOfLineLoader, OutOfLineValues, RowCodec, RunContext, TableAccess,
     UniqueKey, WriteContext,
 };
 use alluvium_planner::stored::index_reads;
@@ -165,7 +165,7 @@ impl DdlTransaction<'_> {
         let (mut encoder, mut key, mut value) = (RowEncoder::new(), Vec::new(), Vec::new());
         // The greatest row id used.
         let mut last_id = 0u64;
-        let mut long_values = LongValueLoader::default();
+        let mut out_of_line = OutOfLineLoader::default();
         source(&mut |old_key, row, stored| {
             alluvium_executor::table::check_not_null(new, row, self.context.eval)?;
             key.clear();
@@ -182,8 +182,8 @@ impl DdlTransaction<'_> {
                 None => {
                     let statement = self.statement();
                     let mut sink =
-                        LoadingLongValues { loader: &mut long_values, context: self.write_context(&statement) };
-                    access.codec().encode(row, &LongValues::default(), &mut sink, &mut encoder, &mut value)?;
+                        LoadingOutOfLine { loader: &mut out_of_line, context: self.write_context(&statement) };
+                    access.codec().encode(row, &OutOfLineValues::default(), &mut sink, &mut encoder, &mut value)?;
                 }
             }
             match &mut loader {
@@ -193,7 +193,7 @@ impl DdlTransaction<'_> {
             let mut each = indexes.iter_mut().zip(&new.indexes);
             each.try_for_each(|(builder, index)| self.for_index(new, index, &mut || builder.add(&key, row)))
         })?;
-        long_values.finish()?;
+        out_of_line.finish()?;
         if new.primary_key.is_none() {
             self.context.row_ids.raise(&**self.context.manager.store(), new.tree, last_id + 1);
         }

@@ -157,7 +157,7 @@ fn sample(work: &DdlTransaction<'_>, table: &Table, partitions: &[Oid]) -> Resul
     Ok(TableStatistics { rows, row_bytes, columns: columns.collect(), extended })
 }
 
-/// Whether a sampled value stands for a long one, which has not been read (`table::long_value`).
+/// Whether a sampled value stands for a long one, which has not been read (`table::out_of_line`).
 pub(crate) fn is_unread(column: &Column, value: &Datum) -> bool {
     column.may_be_long() && matches!(value, Datum::Bool(_))
 }

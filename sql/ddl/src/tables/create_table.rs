@@ -8,7 +8,7 @@ use alluvium_planner::plan::Expr as BoundExpr;
 use alluvium_syntax::ast::{self, ColumnDefinition, CreateTable, Persistence, TableElement, TableOrigin, TypeName};
 use alluvium_types::{BaseType, DataType};
 
-use super::like::Likenesses;
+use super::like::LikeClauses;
 use super::options::table_options;
 use crate::constraints::constraint::{ConstraintKind, NewConstraint, refuse_unsupported_attributes};
 use crate::sequence::{SequenceSpec, define};
@@ -44,7 +44,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateTable) -> 
     if let Some(TableOrigin::Type(name)) = &statement.origin {
         constraints = work.add_typed_columns(&mut table, name, &statement.elements)?;
     }
-    let mut likenesses = Likenesses::default();
+    let mut likenesses = LikeClauses::default();
     for element in &statement.elements {
         match element {
             TableElement::Column(definition) => {

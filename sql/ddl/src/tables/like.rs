@@ -14,9 +14,9 @@ use crate::transaction::{DdlTransaction, qualified, undefined_relation};
 
 /// LIKE clauses to apply once the new table has all its columns.
 #[derive(Default)]
-pub(crate) struct Likenesses(Vec<(TableLike, Arc<Table>)>);
+pub(crate) struct LikeClauses(Vec<(TableLike, Arc<Table>)>);
 
-impl Likenesses {
+impl LikeClauses {
     /// Adds the columns of a source: always with NOT NULL, the rest where it is asked for.
     pub fn add_columns(&mut self, work: &mut DdlTransaction<'_>, table: &mut Table, like: TableLike) -> Result<()> {
         let name = qualified(&like.source, work)?;

@@ -114,7 +114,7 @@ impl DdlTransaction<'_> {
     /// The table over new empty trees; the old ones are dropped when the transaction commits.
     pub fn with_new_trees(&self, table: &Table) -> Result<Table> {
         let mut table = self.with_new_row_trees(table)?;
-        if let Some(tree) = table.long_values.take() {
+        if let Some(tree) = table.out_of_line.take() {
             self.context.transaction.drop_tree(tree)?;
         }
         self.prepare_storage(&mut table)?;
@@ -124,8 +124,8 @@ impl DdlTransaction<'_> {
     /// Gives a table's columns their shapes, and the table a tree for long values if a column can have any and there is none.
     pub fn prepare_storage(&self, table: &mut Table) -> Result<()> {
         self.resolve_shapes(table)?;
-        if table.long_values.is_none() && table.columns.iter().any(Column::may_be_long) {
-            table.long_values = Some(self.context.transaction.create_tree()?);
+        if table.out_of_line.is_none() && table.columns.iter().any(Column::may_be_long) {
+            table.out_of_line = Some(self.context.transaction.create_tree()?);
         }
         Ok(())
     }

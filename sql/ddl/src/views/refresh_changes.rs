@@ -68,7 +68,7 @@ impl DdlTransaction<'_> {
     /// Makes the rows of a table those of a plan: deletes what it does not give and inserts what is not there.
     pub(crate) fn change_rows(&self, table: &Arc<Table>, plan: Arc<Plan>) -> Result<()> {
         self.context.manager.require_same_rows(table, &**self.context.transaction)?;
-        let memory = || Reservation::new(self.context.hash_memory, self.context.work_mem_bytes);
+        let memory = || Reservation::new(self.context.operator_memory, self.context.work_mem_bytes);
         let sorter = || EntrySorter::within(memory(), &self.context.spill_space);
         let decoders = RowCodec::new(table).all_decoders(&[]);
 
@@ -109,7 +109,7 @@ impl DdlTransaction<'_> {
             if !deleted.take(key)? {
                 return Ok(());
             }
-            access.delete(context, key, (row, access.codec().long_values(stored.unwrap_or_default())?))
+            access.delete(context, key, (row, access.codec().out_of_line(stored.unwrap_or_default())?))
         })?;
         let mut added = Lookahead::new(added, interrupt)?;
         for (number, row) in (0u64..).zip(new_rows) {

@@ -10,7 +10,9 @@ use alluvium_types::functions::{Builtin, FunctionRef, Intrinsic, Volatility};
 use alluvium_types::{BaseType, DataType, Datum};
 
 use super::{Compiler, Scope};
-use crate::expr::{Arithmetic, CompiledExpr, ConstantList, IntegerTree, ListSource, SubqueryCode, SubqueryQuestion};
+use crate::expr::{
+    Arithmetic, CompiledExpr, CompiledSubqueryKind, ConstantList, IntegerTree, ListSource, SubqueryCode,
+};
 
 /// Lists of constants longer than this become hash sets.
 const HASHED_LIST: usize = 8;
@@ -214,16 +216,16 @@ impl Compiler {
 
     fn subquery(&mut self, subquery: &Subquery) -> Result<CompiledExpr> {
         let question = match &subquery.kind {
-            SubqueryKind::Scalar => SubqueryQuestion::Scalar,
-            SubqueryKind::Exists { negated } => SubqueryQuestion::Exists { negated: *negated },
+            SubqueryKind::Scalar => CompiledSubqueryKind::Scalar,
+            SubqueryKind::Exists { negated } => CompiledSubqueryKind::Exists { negated: *negated },
             SubqueryKind::Array => {
-                SubqueryQuestion::Array { element: subquery.data_type.element().unwrap_or(subquery.data_type) }
+                CompiledSubqueryKind::Array { element: subquery.data_type.element().unwrap_or(subquery.data_type) }
             }
             SubqueryKind::Quantified { left, operators, all } => self.quantified(left, operators, *all)?,
         };
         let mut code = self.asked(question, &subquery.plan, subquery.correlated)?;
         if let Some(hashed) = &subquery.hashed {
-            let question = SubqueryQuestion::In { left: self.exprs(&hashed.keys)?.into(), negated: false };
+            let question = CompiledSubqueryKind::In { left: self.exprs(&hashed.keys)?.into(), negated: false };
             let set = self.asked(question, &hashed.plan, false)?;
             if set.constant {
                 code.hashed = Some((Box::new(set), hashed.after as usize));
@@ -232,7 +234,7 @@ impl Compiler {
         Ok(CompiledExpr::Subquery(Box::new(code)))
     }
 
-    fn asked(&mut self, question: SubqueryQuestion, plan: &Arc<Plan>, correlated: bool) -> Result<SubqueryCode> {
+    fn asked(&mut self, question: CompiledSubqueryKind, plan: &Arc<Plan>, correlated: bool) -> Result<SubqueryCode> {
         // Copies of a subquery that is run once share its answer.
         let shared = if correlated { None } else { self.run_once.get(&Arc::as_ptr(plan)).copied() };
         let slot = shared.unwrap_or_else(|| {
@@ -241,7 +243,7 @@ impl Compiler {
         });
         self.run_once.insert(Arc::as_ptr(plan), slot);
         self.scopes.push(Scope { level: self.level + 1, first_cte: self.shape.ctes, ..Scope::default() });
-        let is_limited = matches!(question, SubqueryQuestion::Exists { .. });
+        let is_limited = matches!(question, CompiledSubqueryKind::Exists { .. });
         let node = self.limited(is_limited, |inner| inner.nested(|inner| inner.boxed(plan)));
         let scope = self.scopes.pop().expect("pushed above");
         let node = node?;
@@ -250,15 +252,15 @@ impl Compiler {
         Ok(SubqueryCode { slot, question, node, constant, reads, hashed: None })
     }
 
-    fn quantified(&mut self, left: &[Expr], operators: &[FunctionRef], all: bool) -> Result<SubqueryQuestion> {
+    fn quantified(&mut self, left: &[Expr], operators: &[FunctionRef], all: bool) -> Result<CompiledSubqueryKind> {
         operators.iter().for_each(|operator| self.note_call(operator));
         let by_order = left.iter().all(|expr| expr.data_type().base != BaseType::Json);
         if by_order && operators.iter().all(|operator| is_membership_test(operator, all)) {
-            return Ok(SubqueryQuestion::In { left: self.exprs(left)?.into(), negated: all });
+            return Ok(CompiledSubqueryKind::In { left: self.exprs(left)?.into(), negated: all });
         }
         match (left, operators) {
             ([left], [operator]) => {
-                Ok(SubqueryQuestion::Quantified { left: self.expr(left)?, operator: operator.clone(), all })
+                Ok(CompiledSubqueryKind::Quantified { left: self.expr(left)?, operator: operator.clone(), all })
             }
             _ => Err(SqlError::unsupported(format!(
                 "operator {} between a row and a subquery",

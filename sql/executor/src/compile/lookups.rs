@@ -13,7 +13,7 @@ use crate::operators::{Factory, FilterCode, LookAheadCode, Lookup, Node};
 use crate::read_ahead::FIRST_ROWS_IF_LIMITED;
 
 /// Filters that one condition is split into, at most.
-const MOST_STAGES: usize = 8;
+const MAX_STAGES: usize = 8;
 
 /// An index scan whose keys read the outer row.
 struct Candidate<'p> {
@@ -75,7 +75,7 @@ impl Compiler {
             Expr::And(terms) => terms,
             other => std::slice::from_ref(other),
         };
-        let starts: Vec<usize> = (0..terms.len()).filter(|at| has_candidates(&terms[*at])).take(MOST_STAGES).collect();
+        let starts: Vec<usize> = (0..terms.len()).filter(|at| has_candidates(&terms[*at])).take(MAX_STAGES).collect();
         let Some(&first) = starts.first().filter(|_| !is_single(plan)) else { return Ok(None) };
         let early = (first > 0).then(|| Expr::And(terms[..first].to_vec()));
         let (mut factory, mut is_pure) = self.pure(|inner| inner.with_condition(plan, early))?;

@@ -20,7 +20,7 @@ use crate::row_writer::{Assignments, EarlyValues, WriteForecast};
 use crate::table::{Exclusion, TableAccess, UniqueKey};
 
 /// A longer list of VALUES is inserted like the rows of a query, in the order of its keys.
-const MOST_VALUES_ONE_BY_ONE: usize = 16;
+const MAX_VALUES_ONE_BY_ONE: usize = 16;
 
 /// The expressions of the rows that a statement writes: see [`WriteForecast`].
 #[derive(Default)]
@@ -70,7 +70,7 @@ impl Compiler {
         let command = InsertCode {
             values: self.exprs(&insert.values)?,
             conflict: insert.on_conflict.as_ref().map(|action| self.conflict(&access, action)).transpose()?,
-            many: !matches!(&insert.input.node, plan::Node::Values { rows } if rows.len() <= MOST_VALUES_ONE_BY_ONE),
+            many: !matches!(&insert.input.node, plan::Node::Values { rows } if rows.len() <= MAX_VALUES_ONE_BY_ONE),
         };
         let updating = command.conflict.as_ref().filter(|conflict| conflict.update.is_some());
         let arbiters = updating.map(|conflict| conflict.arbiters.clone()).unwrap_or_default();

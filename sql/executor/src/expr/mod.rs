@@ -20,7 +20,7 @@ use alluvium_types::{DataType, Datum, RowType};
 pub(crate) use compare::compare;
 pub(crate) use integer::IntegerTree;
 pub(crate) use list::{ConstantList, ListSource};
-pub(super) use subquery::{SubqueryCode, SubqueryQuestion, SubqueryState};
+pub(super) use subquery::{CompiledSubqueryKind, SubqueryCode, SubqueryState};
 
 /// One compiled expression.
 pub(crate) enum CompiledExpr {

@@ -19,10 +19,10 @@ use crate::spill::{RowBuffer, RowCursor};
 /// Answers of a correlated subquery that are remembered at most.
 const REMEMBERED_ANSWERS: usize = 100_000;
 /// The most memory of the result of `ARRAY(…)`, which is one value and cannot spill.
-const MOST_ARRAY_BYTES: usize = 1 << 30;
+const MAX_ARRAY_BYTES: usize = 1 << 30;
 
 /// The kind of a compiled subquery.
-pub(crate) enum SubqueryQuestion {
+pub(crate) enum CompiledSubqueryKind {
     Scalar,
     Exists {
         negated: bool,
@@ -46,7 +46,7 @@ pub(crate) enum SubqueryQuestion {
 /// A compiled subquery.
 pub(crate) struct SubqueryCode {
     pub(crate) slot: usize,
-    pub(crate) question: SubqueryQuestion,
+    pub(crate) question: CompiledSubqueryKind,
     pub(crate) node: Node,
     /// Its rows are the same whenever it is run in this execution.
     pub(crate) constant: bool,
@@ -76,7 +76,7 @@ fn boolean(value: Option<bool>) -> Datum {
 impl SubqueryCode {
     pub(super) fn eval(&self, row: &[Datum], cx: &Context) -> Result<Datum> {
         match &self.question {
-            SubqueryQuestion::In { left, negated } => {
+            CompiledSubqueryKind::In { left, negated } => {
                 let key = left.iter().map(|code| code.eval(row, cx)).collect::<Result<Row>>()?;
                 let found = if self.constant {
                     self.constant_set(cx)?;
@@ -87,7 +87,7 @@ impl SubqueryCode {
                 };
                 Ok(boolean(found.map(|found| found != *negated)))
             }
-            SubqueryQuestion::Quantified { left, operator, all } => {
+            CompiledSubqueryKind::Quantified { left, operator, all } => {
                 let left = left.eval(row, cx)?;
                 self.quantified(&left, operator, *all, row, cx)
             }
@@ -99,7 +99,7 @@ impl SubqueryCode {
                 cx.subquery(self.slot).borrow_mut().answer = Some(answer.clone());
                 Ok(answer)
             }
-            SubqueryQuestion::Exists { negated } => {
+            CompiledSubqueryKind::Exists { negated } => {
                 if let Some((set, after)) = &self.hashed
                     && cx.subquery(self.slot).borrow().runs >= *after
                 {
@@ -156,7 +156,7 @@ impl SubqueryCode {
     /// Scalar, EXISTS and ARRAY.
     fn ask(&self, row: &[Datum], cx: &Context) -> Result<Datum> {
         match &self.question {
-            SubqueryQuestion::Exists { negated } => {
+            CompiledSubqueryKind::Exists { negated } => {
                 let mut exists = false;
                 self.run(row, cx, |_| {
                     exists = true;
@@ -164,7 +164,7 @@ impl SubqueryCode {
                 })?;
                 Ok(Datum::Bool(exists != *negated))
             }
-            SubqueryQuestion::Array { element } => {
+            CompiledSubqueryKind::Array { element } => {
                 let (mut values, mut memory, mut total_bytes) = (Vec::new(), cx.hash_table_memory(), 0);
                 self.run(row, cx, |found| {
                     let bytes = size_of::<Datum>() + found[0].heap_bytes();
@@ -172,8 +172,8 @@ impl SubqueryCode {
                         memory.grow(bytes);
                     }
                     total_bytes += bytes;
-                    if total_bytes > MOST_ARRAY_BYTES {
-                        let message = format!("array size exceeds the maximum allowed ({MOST_ARRAY_BYTES})");
+                    if total_bytes > MAX_ARRAY_BYTES {
+                        let message = format!("array size exceeds the maximum allowed ({MAX_ARRAY_BYTES})");
                         return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
                     }
                     values.push(std::mem::take(&mut found[0]));

@@ -11,7 +11,7 @@ use super::scans::index_scan::Searched;
 use super::scans::scan::RowOutput;
 use super::{Factory, Node, Operator};
 use crate::Context;
-use crate::read_ahead::RowsAhead;
+use crate::read_ahead::LookAheadBuffer;
 
 /// A subquery is read ahead if it runs for this part (1/n) of the rows. CASE, OR and remembered answers can make it rarer.
 const LEAST_SHARE: usize = 8;
@@ -46,7 +46,7 @@ struct Mark {
 struct LookAhead {
     code: Arc<LookAheadCode>,
     input: Box<dyn Operator>,
-    ahead: RowsAhead,
+    ahead: LookAheadBuffer,
     rows: usize,
     /// One for each lookup, from the first load on.
     marks: Vec<Mark>,
@@ -58,7 +58,13 @@ impl Factory for LookAheadCode {
         if !cx.allows_read_ahead {
             return input;
         }
-        Box::new(LookAhead { input, ahead: RowsAhead::new(self.is_limited), code: self, rows: 0, marks: Vec::new() })
+        Box::new(LookAhead {
+            input,
+            ahead: LookAheadBuffer::new(self.is_limited),
+            code: self,
+            rows: 0,
+            marks: Vec::new(),
+        })
     }
 }
 

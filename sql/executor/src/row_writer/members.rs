@@ -290,7 +290,7 @@ impl RowWriter {
             return Ok(false);
         }
         cx.statement().note_move(tree, &target.key, &[]);
-        writer.access.delete(cx.write_context(), &target.key, (old, target.long_values))?;
+        writer.access.delete(cx.write_context(), &target.key, (old, target.out_of_line))?;
         cx.note_deleted(&writer.access, old)?;
         writer.after_row(TriggerEvent::Delete, Some(old), None, cx)?;
         let routed = self.propose_to(to, new, PolicyCheck::Updated, cx)?;

@@ -34,7 +34,7 @@ use super::hierarchy::{Members, PartitionLevel};
 use super::trigger::Triggers;
 use super::{CompiledExpr, Context};
 use crate::table::{
-    ColumnDecoder, ForeignKeyAccess, LoadFailure, LongValues, RowBatch, TableAccess, TableLoader, check_not_null,
+    ColumnDecoder, ForeignKeyAccess, LoadFailure, OutOfLineValues, RowBatch, TableAccess, TableLoader, check_not_null,
     decode_columns, row_check_violation,
 };
 
@@ -68,7 +68,7 @@ impl<'a> ProposedRow<'a> {
 /// The stored row that an update or a deletion replaces. The transaction holds its lock.
 pub(super) struct TargetRow {
     pub(super) key: Bytes,
-    pub(super) long_values: LongValues,
+    pub(super) out_of_line: OutOfLineValues,
     /// Present if it is stored in a descendant.
     pub(super) member: Option<Box<MemberRow>>,
 }
@@ -287,7 +287,7 @@ impl RowWriter {
         if self.is_view {
             return Ok(TargetState::Unchanged(TargetRow {
                 key: Bytes::new(),
-                long_values: LongValues::default(),
+                out_of_line: OutOfLineValues::default(),
                 member: None,
             }));
         }
@@ -302,19 +302,19 @@ impl RowWriter {
                 let bytes = bytes.ok_or_else(|| SqlError::internal("a locked row no longer exists"))?;
                 TargetState::Unchanged(TargetRow {
                     key,
-                    long_values: access.codec().long_values(&bytes)?,
+                    out_of_line: access.codec().out_of_line(&bytes)?,
                     member: None,
                 })
             }
             LockedRow::Unchanged => {
-                TargetState::Unchanged(TargetRow { key, long_values: LongValues::default(), member: None })
+                TargetState::Unchanged(TargetRow { key, out_of_line: OutOfLineValues::default(), member: None })
             }
             LockedRow::Changed(bytes) => {
                 let mut latest = Row::new();
                 decode_columns(&access.codec().reader(&bytes)?, decoders, statement, &mut latest)?;
                 row.iter_mut().zip(latest).for_each(|(old, new)| *old = new);
                 row[decoders.len()] = access.locator(&key, is_long);
-                TargetState::Updated(TargetRow { key, long_values: access.codec().long_values(&bytes)?, member: None })
+                TargetState::Updated(TargetRow { key, out_of_line: access.codec().out_of_line(&bytes)?, member: None })
             }
             LockedRow::Deleted => TargetState::Deleted,
             LockedRow::WrittenByThisStatement => TargetState::AlreadyWritten,
@@ -398,7 +398,7 @@ impl RowWriter {
         }
         cx.record_deleted_keys(&self.referenced, old, Some(new))?;
         let changes = |column| assignments.changes(access, column) || triggers.is_some() && differs(&column);
-        let key = access.update(cx.write_context(), &target.key, (old, target.long_values), new, changes)?;
+        let key = access.update(cx.write_context(), &target.key, (old, target.out_of_line), new, changes)?;
         cx.note_written(&self.access, key);
         self.record_keys(Some(old), new, cx)?;
         self.after_row(TriggerEvent::Update, Some(old), Some(new), cx)?;
@@ -419,7 +419,7 @@ impl RowWriter {
         }
         if !self.is_view {
             cx.record_deleted_keys(&self.referenced, old, None)?;
-            self.access.delete(cx.write_context(), &target.key, (old, target.long_values))?;
+            self.access.delete(cx.write_context(), &target.key, (old, target.out_of_line))?;
             cx.note_deleted(&self.access, old)?;
         }
         self.after_row(TriggerEvent::Delete, Some(old), None, cx).map(|()| true)
@@ -515,7 +515,7 @@ impl RowWriter {
     #[cold]
     fn whole_row(&self, target: &TargetRow, assignments: &Assignments, new: &[Datum], cx: &Context) -> Result<Row> {
         let mut whole = new.to_vec();
-        self.access.codec().read_long(&target.long_values, cx.statement(), &mut whole)?;
+        self.access.codec().read_long(&target.out_of_line, cx.statement(), &mut whole)?;
         for column in (0..new.len()).filter(|column| assignments.changes(&self.access, *column)) {
             whole[column].clone_from(&new[column]);
         }

@@ -117,7 +117,7 @@ impl RowWriter {
             }
         }
         let table = self.access.table();
-        let long_columns: Vec<usize> = (0..table.columns.len()).filter(|_| table.long_values.is_some()).collect();
+        let long_columns: Vec<usize> = (0..table.columns.len()).filter(|_| table.out_of_line.is_some()).collect();
         let batch_pages = cx.exec().store.batch_pages();
         RowLoader { statement, access: &self.access, long_columns: &long_columns, batch_pages }.load_rows(&rows)?;
         let Some(values) = &forecast.on_conflict else { return Ok(()) };
@@ -126,7 +126,7 @@ impl RowWriter {
             let Some(stored) = peek(tree, row_key)? else { continue };
             let mut old = Row::new();
             // This transaction may have replaced the long values of the committed row.
-            let is_inline = codec.long_values(&stored).is_ok_and(|values| values.is_empty());
+            let is_inline = codec.out_of_line(&stored).is_ok_and(|values| values.is_empty());
             if !is_inline || codec.decode_all(&stored, statement, &mut old).is_err() {
                 continue;
             }

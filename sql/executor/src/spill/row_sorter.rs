@@ -14,7 +14,7 @@ use crate::operators::SortOrder;
 use crate::{Context, Reservation};
 
 /// The most rows that are sorted without being encoded.
-const MOST_PLAIN_ROWS: usize = 1 << 15;
+const MAX_PLAIN_ROWS: usize = 1 << 15;
 
 /// Sorts rows that have been extended by [`SortOrder::extend`], within `work_mem`.
 pub(crate) struct RowSorter {
@@ -56,7 +56,7 @@ impl RowSorter {
         if let Some(encoded) = &mut self.encoded {
             return encoded.push(row, &self.order, self.width);
         }
-        if self.rows.len() < MOST_PLAIN_ROWS && self.memory.try_grow(owned_bytes(row)) {
+        if self.rows.len() < MAX_PLAIN_ROWS && self.memory.try_grow(owned_bytes(row)) {
             self.rows.push(std::mem::take(row));
             return Ok(());
         }

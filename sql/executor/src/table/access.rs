@@ -19,7 +19,7 @@ use super::computed::GeneratedColumns;
 use super::constraint::unique_violation;
 use super::index::{Entry, IndexAccess, KeyColumn, primary_key_columns};
 use super::long_key::{MAX_FULL_KEY_BYTES, abbreviate};
-use super::long_value::LongValues;
+use super::out_of_line::OutOfLineValues;
 use super::row_id::RowIds;
 
 #[derive(Clone, Copy)]
@@ -126,7 +126,7 @@ impl TableAccess {
     }
 
     /// The row as stored. `kept` are long values that stay as they are.
-    fn stored(&self, mut context: WriteContext<'_>, row: &[Datum], kept: &LongValues) -> Result<Bytes> {
+    fn stored(&self, mut context: WriteContext<'_>, row: &[Datum], kept: &OutOfLineValues) -> Result<Bytes> {
         let mut bytes = Vec::new();
         self.codec.encode(row, kept, &mut context, &mut RowEncoder::new(), &mut bytes)?;
         Ok(bytes.into())
@@ -135,13 +135,13 @@ impl TableAccess {
     /// A row's key as scans hand it to what changes the row. Where the table can have long values, a byte behind it tells
     /// whether the row has any.
     #[inline]
-    pub(crate) fn locator(&self, key: &[u8], has_long_values: bool) -> Datum {
-        if self.table.long_values.is_none() {
+    pub(crate) fn locator(&self, key: &[u8], has_out_of_line: bool) -> Datum {
+        if self.table.out_of_line.is_none() {
             return Datum::Bytea(Bytes::copy_from_slice(key));
         }
         let mut locator = Vec::with_capacity(key.len() + 1);
         locator.extend_from_slice(key);
-        locator.push(has_long_values.into());
+        locator.push(has_out_of_line.into());
         Datum::Bytea(locator.into())
     }
 
@@ -149,7 +149,7 @@ impl TableAccess {
     #[inline]
     pub fn locate(&self, locator: &Datum) -> Result<(Bytes, bool)> {
         match locator {
-            Datum::Bytea(key) if self.table.long_values.is_none() => Ok((key.clone(), false)),
+            Datum::Bytea(key) if self.table.out_of_line.is_none() => Ok((key.clone(), false)),
             Datum::Bytea(locator) if !locator.is_empty() => {
                 let end = locator.len() - 1;
                 Ok((locator.slice(..end), locator[end] != 0))
@@ -168,7 +168,7 @@ impl TableAccess {
             key.extend_from_slice(&id.to_be_bytes());
         }
         let key = Bytes::from(key);
-        context.statement.put(self.table.tree, &key, self.stored(context, row, &LongValues::default())?)?;
+        context.statement.put(self.table.tree, &key, self.stored(context, row, &OutOfLineValues::default())?)?;
         for position in 0..self.indexes.len() {
             self.insert_entry(context, position, row, &key)?;
         }
@@ -181,13 +181,13 @@ impl TableAccess {
         &self,
         context: WriteContext<'_>,
         key: &[u8],
-        (old, mut long): (&[Datum], LongValues),
+        (old, mut long): (&[Datum], OutOfLineValues),
         new: &[Datum],
         assigned: impl Fn(usize) -> bool,
     ) -> Result<Bytes> {
         if !long.is_empty() {
             let gone = |column: usize| assigned(column) || self.table.columns[column].dropped;
-            long.release(self.table.long_values, context.statement, gone)?;
+            long.release(self.table.out_of_line, context.statement, gone)?;
         }
         let mut new_key = Vec::with_capacity(key.len());
         if !self.primary_key(new, &mut new_key)? {
@@ -232,9 +232,14 @@ impl TableAccess {
     }
 
     /// Deletes the row at `key`, which the caller has locked and which is `row`.
-    pub fn delete(&self, context: WriteContext<'_>, key: &[u8], (row, mut long): (&[Datum], LongValues)) -> Result<()> {
+    pub fn delete(
+        &self,
+        context: WriteContext<'_>,
+        key: &[u8],
+        (row, mut long): (&[Datum], OutOfLineValues),
+    ) -> Result<()> {
         context.statement.delete(self.table.tree, key)?;
-        long.release(self.table.long_values, context.statement, |_| true)?;
+        long.release(self.table.out_of_line, context.statement, |_| true)?;
         let mut entry = Vec::new();
         for index in &self.indexes {
             index.for_each_entry(context.eval, row, key, &mut entry, &mut |stands, entry| {

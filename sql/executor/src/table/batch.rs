@@ -16,7 +16,7 @@ use bytes::Bytes;
 use super::access::{TableAccess, WriteContext};
 use super::index::Entry as IndexEntry;
 use super::loader::LoadFailure;
-use super::long_value::LongValues;
+use super::out_of_line::OutOfLineValues;
 
 /// Bytes that gather at most, and the row that makes them more.
 const BATCH_BYTES: usize = 1 << 20;
@@ -106,7 +106,7 @@ impl RowBatch {
         let key_start = bytes.len();
         bytes.extend_from_slice(&self.key);
         let key = key_start..bytes.len();
-        self.access.codec().encode(row, &LongValues::default(), &mut context, &mut self.encoder, bytes)?;
+        self.access.codec().encode(row, &OutOfLineValues::default(), &mut context, &mut self.encoder, bytes)?;
         self.rows.entries.push(Entry { value: key.end..bytes.len(), key: key.clone(), exclusive });
         for (index, entries) in self.access.indexes().iter().zip(&mut self.indexes) {
             if index.is_inverted() {

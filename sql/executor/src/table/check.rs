@@ -48,7 +48,7 @@ pub fn check_table(
     let mut expected = vec![Tally::default(); access.indexes().len()];
     let (mut entry, mut numbers) = (Vec::new(), Tally::default());
     each_row(&access, statement, found, &mut |row, key, stored| {
-        access.codec().long_values(stored)?.numbers().for_each(|number| numbers.add(&number.to_be_bytes(), &[]));
+        access.codec().out_of_line(stored)?.numbers().for_each(|number| numbers.add(&number.to_be_bytes(), &[]));
         for (index, tally) in access.indexes().iter().zip(&mut expected) {
             index.for_each_entry(eval, row, key, &mut entry, &mut |stands, entry| {
                 tally.add(entry, if stands.holds_row_key() { key } else { &[] });
@@ -57,7 +57,7 @@ pub fn check_table(
         }
         Ok(())
     })?;
-    if let Some(tree) = table.long_values {
+    if let Some(tree) = table.out_of_line {
         let mut stored = Tally::default();
         let mut cursor = statement.scan(tree, KeyRange::ALL, Direction::Forward)?;
         while cursor.advance()? {

@@ -10,7 +10,7 @@ use alluvium_storage::row::{Field, MalformedRow, RowEncoder, RowLayout, RowReade
 use alluvium_types::codec::{Shape, column_width, decode_shaped, encode_shaped};
 use alluvium_types::{DataType, Datum, MAX_ROW_BYTES, Row};
 
-use super::long_value::{self, LongValueSink, LongValues, UNREAD};
+use super::out_of_line::{self, OutOfLineSink, OutOfLineValues, UNREAD};
 
 /// How one column is read.
 #[derive(Clone, Debug)]
@@ -22,7 +22,7 @@ pub struct ColumnDecoder {
     missing: Datum,
     dropped: bool,
     /// The table's tree of long values.
-    long_values: Option<TreeId>,
+    out_of_line: Option<TreeId>,
     /// A long value is given as [`UNREAD`]: nothing asks for it.
     unread: bool,
 }
@@ -35,7 +35,7 @@ pub struct RowCodec {
     /// By position: whether long values are kept apart from the row. Not those of keys and indexes, which every change
     /// of the row reads.
     apart: Vec<bool>,
-    long_values: Option<TreeId>,
+    out_of_line: Option<TreeId>,
 }
 
 impl RowCodec {
@@ -48,17 +48,17 @@ impl RowCodec {
             shape: column.shape.clone(),
             missing: column.missing.clone(),
             dropped: column.dropped,
-            long_values: table.long_values,
+            out_of_line: table.out_of_line,
             unread: column.dropped,
         });
         let apart = table.columns.iter().enumerate().map(|(position, column)| {
-            table.long_values.is_some() && column.may_be_long() && !table.is_indexed(position)
+            table.out_of_line.is_some() && column.may_be_long() && !table.is_indexed(position)
         });
         Self {
             layout: RowLayout::new(widths),
             columns: columns.collect(),
             apart: apart.collect(),
-            long_values: table.long_values,
+            out_of_line: table.out_of_line,
         }
     }
 
@@ -67,8 +67,8 @@ impl RowCodec {
     pub fn encode(
         &self,
         row: &[Datum],
-        kept: &LongValues,
-        sink: &mut dyn LongValueSink,
+        kept: &OutOfLineValues,
+        sink: &mut dyn OutOfLineSink,
         encoder: &mut RowEncoder,
         out: &mut Vec<u8>,
     ) -> Result<()> {
@@ -96,10 +96,10 @@ impl RowCodec {
                 }
                 encoder.push(&self.layout, |out| encode_shaped(datum, shape, out));
                 if self.apart[column.column]
-                    && long_value::is_long(encoder.last_variable_bytes(&self.layout))
-                    && let Some(tree) = self.long_values
+                    && out_of_line::is_long(encoder.last_variable_bytes(&self.layout))
+                    && let Some(tree) = self.out_of_line
                 {
-                    let stored = long_value::put_away(encoder.take_last(), tree, sink)?;
+                    let stored = out_of_line::put_away(encoder.take_last(), tree, sink)?;
                     encoder.push_long(&self.layout, &stored);
                 }
             }
@@ -123,16 +123,16 @@ impl RowCodec {
     }
 
     /// The long values of a row.
-    pub fn long_values(&self, bytes: &[u8]) -> Result<LongValues> {
-        Ok(LongValues::of(&self.reader(bytes)?))
+    pub fn out_of_line(&self, bytes: &[u8]) -> Result<OutOfLineValues> {
+        Ok(OutOfLineValues::of(&self.reader(bytes)?))
     }
 
     /// Adds the keys of a row's long values in some columns to a batch, and returns their pages at most.
-    pub(crate) fn add_long_values(&self, bytes: &[u8], columns: &[usize], keys: &mut KeyBatch) -> usize {
-        let (Some(tree), Ok(reader)) = (self.long_values, self.reader(bytes)) else { return 0 };
+    pub(crate) fn add_out_of_line(&self, bytes: &[u8], columns: &[usize], keys: &mut KeyBatch) -> usize {
+        let (Some(tree), Ok(reader)) = (self.out_of_line, self.reader(bytes)) else { return 0 };
         let wanted = reader.long_fields().filter(|(column, _)| columns.contains(column));
         let mut pages = 0;
-        for (key, value_pages) in wanted.filter_map(|(_, stored)| long_value::place(stored)) {
+        for (key, value_pages) in wanted.filter_map(|(_, stored)| out_of_line::place(stored)) {
             keys.push(tree, &key);
             pages += value_pages;
         }
@@ -140,7 +140,7 @@ impl RowCodec {
     }
 
     /// Whether a decoder may have to read the tree of long values.
-    pub(crate) fn reads_long_values(&self, decoder: &ColumnDecoder) -> bool {
+    pub(crate) fn reads_out_of_line(&self, decoder: &ColumnDecoder) -> bool {
         self.apart[decoder.column] && !decoder.unread
     }
 
@@ -165,7 +165,7 @@ impl RowCodec {
     }
 
     /// Puts into `row` what [`UNREAD`] stands for there: the long values of the stored row.
-    pub(crate) fn read_long(&self, values: &LongValues, statement: &Statement, row: &mut [Datum]) -> Result<()> {
+    pub(crate) fn read_long(&self, values: &OutOfLineValues, statement: &Statement, row: &mut [Datum]) -> Result<()> {
         for (column, stored) in values.iter() {
             row[column] = self.columns[column].read_stored(stored, statement)?;
         }
@@ -188,7 +188,7 @@ impl ColumnDecoder {
 
     #[cold]
     fn read_stored(&self, stored: &[u8], statement: &Statement) -> Result<Datum> {
-        decode_shaped(self.data_type, self.shape.as_deref(), &long_value::read(self.long_values, stored, statement)?)
+        decode_shaped(self.data_type, self.shape.as_deref(), &out_of_line::read(self.out_of_line, stored, statement)?)
     }
 }
 

@@ -15,7 +15,7 @@ use bytes::Bytes;
 
 use super::access::{TableAccess, UniqueKey, WriteContext};
 use super::long_key::{indexed_columns, is_abbreviated};
-use super::long_value::{LoadingLongValues, LongValueLoader, LongValues};
+use super::out_of_line::{LoadingOutOfLine, OutOfLineLoader, OutOfLineValues};
 use crate::entry_sorter::{EntrySorter, SortedEntries};
 
 /// Fills a table made or truncated by the running transaction and still empty.
@@ -38,7 +38,7 @@ pub struct TableLoader {
     entries: Vec<EntrySorter>,
     /// Where the next row id comes from, once one was needed.
     row_ids: Option<Arc<AtomicU64>>,
-    long_values: LongValueLoader,
+    out_of_line: OutOfLineLoader,
     encoder: RowEncoder,
     key: Vec<u8>,
     value: Vec<u8>,
@@ -110,7 +110,7 @@ impl TableLoader {
             rows_limit_bytes: share,
             entries: access.indexes().iter().map(|_| EntrySorter::new(share, spill_space)).collect(),
             row_ids: None,
-            long_values: LongValueLoader::default(),
+            out_of_line: OutOfLineLoader::default(),
             encoder: RowEncoder::new(),
             key: Vec::new(),
             value: Vec::new(),
@@ -129,9 +129,9 @@ impl TableLoader {
             };
             self.key.extend_from_slice(&counter.fetch_add(1, Ordering::Relaxed).to_be_bytes());
         }
-        let mut sink = LoadingLongValues { loader: &mut self.long_values, context };
+        let mut sink = LoadingOutOfLine { loader: &mut self.out_of_line, context };
         let codec = self.access.codec();
-        codec.encode(row, &LongValues::default(), &mut sink, &mut self.encoder, &mut self.value)?;
+        codec.encode(row, &OutOfLineValues::default(), &mut sink, &mut self.encoder, &mut self.value)?;
         self.pushed += 1;
         self.push_row()?;
         for (index, entries) in self.access.indexes().iter().zip(&mut self.entries) {
@@ -174,7 +174,7 @@ impl TableLoader {
     /// Writes what is left. 23505 when a key turns out not to be unique.
     pub fn finish(mut self, context: WriteContext<'_>) -> Result<(), LoadFailure> {
         let mut loader = self.loader.take().expect("taken here only");
-        std::mem::take(&mut self.long_values).finish()?;
+        std::mem::take(&mut self.out_of_line).finish()?;
         let empty = EntrySorter::new(0, &self.space);
         let rows = std::mem::replace(&mut self.rows, empty);
         if self.way == Way::InOrder {

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! table tree   key   = primary key columns (ASC NULLS LAST), or the row id, 8 bytes big endian
-//!              value = all columns, dropped ones as NULL; long values may be apart, see [`long_value`]
+//!              value = all columns, dropped ones as NULL; long values may be apart, see [`out_of_line`]
 //! index tree   key   = indexed columns, then the row's key (left out in a unique index without NULLs)
 //!              value = the row's key in a unique index's entries without NULL, else empty
 //!              a key that is too long for the tree is abbreviated, see [`long_key`]
@@ -30,7 +30,7 @@ mod index;
 mod key_order;
 mod loader;
 mod long_key;
-mod long_value;
+mod out_of_line;
 mod row_id;
 mod term_search;
 
@@ -54,6 +54,6 @@ pub(crate) use key_order::scan_in_key_order;
 pub use loader::{LoadFailure, TableLoader};
 pub use long_key::RunContext;
 pub(crate) use long_key::{IndexCursor, stored_key};
-pub use long_value::{LoadingLongValues, LongValueLoader, LongValueSink, LongValues};
+pub use out_of_line::{LoadingOutOfLine, OutOfLineLoader, OutOfLineSink, OutOfLineValues};
 pub use row_id::RowIds;
 pub(crate) use term_search::{RowKeys, TermReader};

@@ -13,13 +13,13 @@ use alluvium_types::functions::EvalContext;
 use alluvium_types::{DataType, Datum, Row};
 use bytes::Bytes;
 
-use super::long_value::{LongValueSink, LongValues};
+use super::out_of_line::{OutOfLineSink, OutOfLineValues};
 use super::{RowIds, TableAccess};
 
 /// Refuses long values.
 struct Short;
 
-impl LongValueSink for Short {
+impl OutOfLineSink for Short {
     fn write(&mut self, _: TreeId, _: Vec<u8>) -> Result<u64> {
         Err(SqlError::internal("a long value"))
     }
@@ -29,7 +29,7 @@ impl TableAccess {
     /// A row of short values as stored.
     pub(crate) fn encode(&self, row: &[Datum]) -> Result<Bytes> {
         let mut bytes = Vec::new();
-        self.codec().encode(row, &LongValues::default(), &mut Short, &mut RowEncoder::new(), &mut bytes)?;
+        self.codec().encode(row, &OutOfLineValues::default(), &mut Short, &mut RowEncoder::new(), &mut bytes)?;
         Ok(bytes.into())
     }
 }
@@ -102,7 +102,7 @@ fn row_ids_go_on_behind_the_last_key() {
 #[test]
 fn long_values_leave_their_rows() {
     struct Numbered(Vec<Vec<u8>>);
-    impl LongValueSink for Numbered {
+    impl OutOfLineSink for Numbered {
         fn write(&mut self, tree: TreeId, value: Vec<u8>) -> Result<u64> {
             assert_eq!(tree, TreeId(alluvium_storage::PageNo(9)));
             self.0.push(value);
@@ -111,7 +111,7 @@ fn long_values_leave_their_rows() {
     }
     let columns = ["id", "a", "b", "c", "d"].map(|name| Column::new(name, DataType::BYTEA));
     let mut table = Table::clone(&table(columns.into()));
-    table.long_values = Some(TreeId(alluvium_storage::PageNo(9)));
+    table.out_of_line = Some(TreeId(alluvium_storage::PageNo(9)));
     let access = TableAccess::new(&Arc::new(table), &EvalContext::detached());
     // Nothing to compress, half of it, all of it; and one that is not long.
     let mut state = 1u32;
@@ -127,8 +127,8 @@ fn long_values_leave_their_rows() {
     let row: Vec<Datum> = std::iter::once(Datum::Bytea(Bytes::new())).chain(values.iter().map(datum)).collect();
     let (mut sink, mut bytes) = (Numbered(Vec::new()), Vec::new());
     let codec = access.codec();
-    codec.encode(&row, &LongValues::default(), &mut sink, &mut RowEncoder::new(), &mut bytes).expect("encodes");
-    let found = codec.long_values(&bytes).expect("decodes");
+    codec.encode(&row, &OutOfLineValues::default(), &mut sink, &mut RowEncoder::new(), &mut bytes).expect("encodes");
+    let found = codec.out_of_line(&bytes).expect("decodes");
     assert_eq!(found.get(1), Some(&[0, 0xB8, 0x0B, 0, 0, 3, 1, 0, 0, 0, 0, 0, 0][..]));
     assert_eq!(found.get(2), Some(&[1, 0x70, 0x17, 0, 0, 4, 1, 0, 0, 0, 0, 0, 0][..]));
     assert_eq!(found.get(3).map(|stored| &stored[..5]), Some(&[2, 0xB8, 0x0B, 0, 0][..]));

@@ -16,7 +16,7 @@ use alluvium_types::functions::{
 use alluvium_types::{DataType, Datum, Row};
 
 use crate::table::RowIds;
-use crate::{ExecContext, Execution, HashMemory, Prepared};
+use crate::{ExecContext, Execution, OperatorMemory, Prepared};
 
 pub(crate) struct NoSession;
 
@@ -49,7 +49,7 @@ pub(crate) struct Bed {
     pub(crate) store: MemoryStore,
     row_ids: Arc<RowIds>,
     pub(crate) work_mem_bytes: usize,
-    pub(crate) hash_memory: Arc<HashMemory>,
+    pub(crate) operator_memory: Arc<OperatorMemory>,
     next_oid: std::cell::Cell<u32>,
 }
 
@@ -59,7 +59,7 @@ impl Bed {
             store: MemoryStore::new(),
             row_ids: Arc::default(),
             work_mem_bytes: 4 << 20,
-            hash_memory: Arc::default(),
+            operator_memory: Arc::default(),
             next_oid: std::cell::Cell::new(20_000),
         }
     }
@@ -138,7 +138,7 @@ impl Bed {
             eval: eval_context(),
             row_ids: Arc::clone(&self.row_ids),
             work_mem_bytes: self.work_mem_bytes,
-            hash_memory: Arc::clone(&self.hash_memory),
+            operator_memory: Arc::clone(&self.operator_memory),
             spill_space: alluvium_storage::spill::SpillSpace::unlimited("/tmp"),
             spread: EngineUse::Off,
         }

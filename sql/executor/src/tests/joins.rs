@@ -6,7 +6,7 @@ use alluvium_planner::plan::{Expr, IndexRange, JoinKind, Node, Plan, RangeEnd};
 use alluvium_types::{Datum, Row};
 
 use super::bed::*;
-use crate::HashMemory;
+use crate::OperatorMemory;
 
 /// A small generator: the tests are the same every time.
 fn random(seed: &mut u64) -> u64 {
@@ -66,7 +66,7 @@ fn hash_and_nested_loop_joins_give_what_the_definition_gives() {
     for round in 0..30 {
         bed.work_mem_bytes = if round % 2 == 0 { 512 } else { 1 << 20 };
         // In some rounds most hash tables are set aside, once or more often.
-        bed.hash_memory = Arc::new(HashMemory::new(if round % 4 == 0 { 3000 } else { 1 << 30 }));
+        bed.operator_memory = Arc::new(OperatorMemory::new(if round % 4 == 0 { 3000 } else { 1 << 30 }));
         let (left, right) = (rows(round * 2 % 23, &mut seed), rows(round * 3 % 19, &mut seed));
         let left_plan = || Box::new(plan(values(&left).node, 3));
         let right_plan = || Box::new(plan(values(&right).node, 3));

@@ -7,7 +7,7 @@ use alluvium_types::{DataType, Datum, Row};
 
 use super::bed::*;
 use crate::spill::{RowBuffer, RowCursor};
-use crate::{HashMemory, Reservation};
+use crate::{OperatorMemory, Reservation};
 
 /// So many rows: a number below `keys` in no order, NULL now and then, and a number of its own.
 fn rows(count: usize, keys: usize) -> Vec<Row> {
@@ -61,10 +61,10 @@ fn hash_tables_that_spill_give_the_same_rows() {
             let run = |work_mem_bytes: usize, limit_bytes: usize| {
                 let mut bed = Bed::new();
                 bed.work_mem_bytes = work_mem_bytes;
-                bed.hash_memory = Arc::new(HashMemory::new(limit_bytes));
+                bed.operator_memory = Arc::new(OperatorMemory::new(limit_bytes));
                 let (name, plan) = plans(&left, &right).swap_remove(number);
                 let rows = bed.run(plan).map(|(rows, _)| sorted(rows));
-                assert_eq!(bed.hash_memory.taken_bytes(), 0, "{name}: everything is given back");
+                assert_eq!(bed.operator_memory.taken_bytes(), 0, "{name}: everything is given back");
                 (name, rows)
             };
             let (name, expected) = run(4 << 20, 1 << 30);
@@ -80,7 +80,7 @@ fn hash_tables_that_spill_give_the_same_rows() {
 
 #[test]
 fn a_reservation_gets_its_share_whatever_another_has_taken() {
-    let memory = Arc::new(HashMemory::new(64 << 20));
+    let memory = Arc::new(OperatorMemory::new(64 << 20));
     let fill = |mut reservation: Reservation| {
         let kib = std::iter::repeat_with(|| reservation.try_grow(1 << 10)).take_while(|grown| *grown).count();
         (reservation, kib)
@@ -115,7 +115,7 @@ fn a_buffer_is_read_while_it_grows_and_after_it_is_cut() {
 #[test]
 fn a_set_knows_the_rows_that_it_has_spilled() {
     let mut bed = Bed::new();
-    (bed.work_mem_bytes, bed.hash_memory) = (1 << 10, Arc::new(HashMemory::new(0)));
+    (bed.work_mem_bytes, bed.operator_memory) = (1 << 10, Arc::new(OperatorMemory::new(0)));
     // Each round finds the rows of the round before it again, and one new row for each.
     let scan = || Box::new(plan(Node::CteScan { id: 0 }, 1));
     let step = |by| plan(Node::Project { input: scan(), exprs: vec![add(col(0), int(by))] }, 1);

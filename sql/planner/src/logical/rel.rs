@@ -298,7 +298,7 @@ impl Scan {
     /// The arguments from which [`alluvium_types::functions::ROW_POSITION`] computes `ctid`.
     pub fn position_arguments(&self) -> Vec<Scalar> {
         let key = Scalar::Column { id: self.key(), data_type: DataType::BYTEA };
-        vec![key, Scalar::bool(self.table.long_values.is_some()), Scalar::bool(self.table.has_integer_key())]
+        vec![key, Scalar::bool(self.table.out_of_line.is_some()), Scalar::bool(self.table.has_integer_key())]
     }
 
     /// Ids of all columns, the key's excluded.

@@ -19,7 +19,7 @@ use crate::rewrite::leakproof::is_leakproof;
 use crate::rewrite::simplify::conjuncts;
 
 /// An OR of more branches than this is not answered by a search for each.
-const MOST_SEARCHES: usize = 16;
+const MAX_SEARCHES: usize = 16;
 
 /// Bytes that a column takes in an index, as a guess.
 const ENTRY_BYTES: f64 = 16.0;
@@ -129,7 +129,7 @@ impl Planner<'_> {
         for (at, predicate) in predicates.iter().enumerate() {
             let Scalar::Or(branches) = predicate else { continue };
             alluvium_base::supervision::poll()?;
-            if branches.len() > MOST_SEARCHES {
+            if branches.len() > MAX_SEARCHES {
                 continue;
             }
             let mut searched: Vec<Vec<Scalar>> = Vec::with_capacity(branches.len());
@@ -325,7 +325,7 @@ fn covers(scan: &Scan, path: &IndexPath, predicates: &[Scalar], demand: &Demand<
             })
     };
     // A change of the row needs to know whether it has long values, which only the row tells.
-    let locates = scan.table.long_values.is_some() && demand.columns.contains(&scan.key());
+    let locates = scan.table.out_of_line.is_some() && demand.columns.contains(&scan.key());
     let mut covered =
         path.index.is_some() && !path.is_hashed() && !locates && demand.columns.iter().all(|id| holds(*id));
     for (at, predicate) in predicates.iter().enumerate() {

@@ -22,7 +22,7 @@ use crate::paths::cost;
 use crate::plan::{BULK_COST, Expr, Node, PartOptions, PartPlanner, Plan, SortKey};
 
 /// Deeper subtrees stay with the row engine, because each level plans everything below it twice more.
-const MOST_DEPTH: usize = 48;
+const MAX_DEPTH: usize = 48;
 /// The levels that a subquery counts for. A part that falls back runs its subqueries again, which doubles with each nesting.
 const SUBQUERY_DEPTH: usize = 10;
 
@@ -112,7 +112,7 @@ impl<'c> Planner<'c> {
             _ => {}
         }
         // A correlated subtree runs once for each outer row.
-        if self.choice.depth >= MOST_DEPTH || !ColumnSet::free(rel).is_empty() {
+        if self.choice.depth >= MAX_DEPTH || !ColumnSet::free(rel).is_empty() {
             return self.by_rows(|planner| planner.plan_operator(rel, demand));
         }
         let rows = self.trial(self.scans, |planner| planner.plan_operator(rel, demand))?;

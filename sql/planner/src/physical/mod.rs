@@ -21,7 +21,7 @@ use crate::logical::scalar::{Aggregate, ColumnId, Order, Scalar};
 use crate::plan::{self, JoinKind, Node, OutputColumn, Plan, ProjectSetItem, SetOperation};
 
 /// So many of `min` and `max` in one query are looked up one by one.
-const MOST_EXTREMA: usize = 4;
+const MAX_EXTREMA: usize = 4;
 
 /// The requirements of the parent operator.
 #[derive(Clone, Copy)]
@@ -453,7 +453,7 @@ impl Planner<'_> {
             sets: sets.map(<[_]>::to_vec),
         };
         let planned = self.physical(node, layout, rows, startup, startup + rows * cost::ROW);
-        if keys.is_empty() && sets.is_none() && (2..=MOST_EXTREMA).contains(&needed.len()) {
+        if keys.is_empty() && sets.is_none() && (2..=MAX_EXTREMA).contains(&needed.len()) {
             let apart = self.extrema_apart(whole, &needed)?;
             return Ok(apart.filter(|apart| apart.plan.total_cost < planned.plan.total_cost).unwrap_or(planned));
         }

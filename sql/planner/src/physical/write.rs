@@ -254,7 +254,7 @@ impl Planner<'_> {
     /// index reads: scans leave their long values where they are.
     pub(crate) fn mark_unread(&mut self, target: &Scan, input: &Rel, others: &[ColumnId]) -> Vec<usize> {
         let table = &target.table;
-        if table.long_values.is_none() || target.inherit {
+        if table.out_of_line.is_none() || target.inherit {
             return Vec::new();
         }
         let mut read: ColumnSet = others.iter().copied().collect();

@@ -7,11 +7,11 @@ use alluvium_catalog::{Index, Table};
 use super::{Expr, IndexRange, Node, Plan, SubqueryKind};
 
 /// More rows of VALUES than this are not point work.
-const MOST_ROWS: usize = 64;
+const MAX_ROWS: usize = 64;
 /// Maximum estimated cost of a point query: some hundred rows in key order, or ten index lookups.
-const MOST_COST: f64 = 3.0;
+const MAX_COST: f64 = 3.0;
 /// Longer constants are not point work.
-const MOST_BYTES: usize = 8 << 10;
+const MAX_BYTES: usize = 8 << 10;
 
 impl Plan {
     /// Whether it may fire a trigger, whose work has no bound.
@@ -25,7 +25,7 @@ impl Plan {
 
     /// Whether it touches a handful of rows and calls nothing that waits, apart from its triggers.
     pub fn is_point(&self) -> bool {
-        let (mut point, cheap) = (true, self.total_cost <= MOST_COST);
+        let (mut point, cheap) = (true, self.total_cost <= MAX_COST);
         self.for_each_node(&mut |plan| {
             point &= plan.node_is_point() || cheap && plan.searches();
             plan.for_each_expr(&mut |expr| point &= !waits(expr));
@@ -53,8 +53,8 @@ impl Plan {
     fn node_is_point(&self) -> bool {
         match &self.node {
             Node::Append { pruning, .. } => pruning.as_ref().is_some_and(|pruning| pruning.is_single),
-            Node::Values { rows } => rows.len() <= MOST_ROWS,
-            Node::Constant { rows } => rows.len() <= MOST_ROWS,
+            Node::Values { rows } => rows.len() <= MAX_ROWS,
+            Node::Constant { rows } => rows.len() <= MAX_ROWS,
             Node::IndexScan { table, index, range, .. } | Node::IndexJoin { table, index, range, .. } => {
                 finds_one_row(table, index.as_deref(), range)
             }
@@ -108,7 +108,7 @@ fn waits(expr: &Expr) -> bool {
         Expr::Subquery(subquery) => matches!(&subquery.kind, SubqueryKind::Quantified { operators, .. }
             if operators.iter().any(|operator| !operator.is_quick())),
         // What was folded may be long, however short the statement is.
-        Expr::Literal { value, .. } => value.heap_bytes() > MOST_BYTES,
+        Expr::Literal { value, .. } => value.heap_bytes() > MAX_BYTES,
         _ => false,
     };
     let mut below = false;

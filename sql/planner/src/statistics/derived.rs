@@ -12,7 +12,7 @@ use crate::plan::SetOperation;
 use crate::rewrite::simplify::column;
 
 /// Derivations that are followed for one column. A column of a grouping set may be derived from itself.
-const MOST_STEPS: usize = 64;
+const MAX_STEPS: usize = 64;
 
 /// The source of a column's values.
 #[derive(Clone, Copy)]
@@ -93,7 +93,7 @@ impl Planner<'_> {
     /// The table column whose statistics describe a column. Both have the same type.
     pub(crate) fn source_column(&self, mut id: ColumnId) -> Option<(&Arc<Table>, usize)> {
         let data_type = self.columns.infos[id].data_type;
-        for _ in 0..MOST_STEPS {
+        for _ in 0..MAX_STEPS {
             if let Some(found) = self.columns.table_column(id) {
                 return Some(found);
             }
@@ -111,7 +111,7 @@ impl Planner<'_> {
 
     /// Distinct values of a column that is not a table's.
     pub(crate) fn derived_distinct(&self, id: ColumnId) -> f64 {
-        let mut steps = MOST_STEPS;
+        let mut steps = MAX_STEPS;
         self.traced_distinct(id, &mut steps)
     }
 

@@ -8,7 +8,7 @@ use crate::logical::scalar::Scalar;
 use crate::paths::cost;
 
 /// Larger estimates change no plan, and their products could overflow.
-const MOST_ROWS: f64 = 1e15;
+const MAX_ROWS: f64 = 1e15;
 
 impl Planner<'_> {
     /// The rows of one call: the ROWS of a routine, or the length of a series whose arguments are known.
@@ -18,7 +18,7 @@ impl Planner<'_> {
             None if function.intrinsic() == Some(Intrinsic::Series) => self.series_rows(args),
             None => None,
         };
-        rows.map_or(cost::FUNCTION_ROWS, |rows| rows.clamp(1.0, MOST_ROWS))
+        rows.map_or(cost::FUNCTION_ROWS, |rows| rows.clamp(1.0, MAX_ROWS))
     }
 
     fn series_rows(&self, args: &[Scalar]) -> Option<f64> {

@@ -109,7 +109,7 @@ impl Server {
             for table in catalog.tables().filter(|table| !table.is_partitioned()) {
                 let schema = catalog.schema_name(table.schema).unwrap_or_default();
                 let name = |kind: &str, name: &str| format!("{kind} {database}.{schema}.{name}");
-                let own = std::iter::once(table.tree).chain(table.long_values);
+                let own = std::iter::once(table.tree).chain(table.out_of_line);
                 trees.extend(own.map(|tree| (tree, name("table", &table.name))));
                 trees.extend(table.indexes.iter().map(|index| (index.tree(), name("index", &index.name))));
             }
@@ -143,7 +143,7 @@ fn table_size(catalog: &Catalog, table: &Table, transaction: &dyn Transaction) -
         name: table.name.clone(),
         owner: catalog.role(table.owner).map_or_else(String::new, |role| role.name.clone()),
         rows: transaction.estimated_rows(table.tree)?.unwrap_or(0.0) as u64,
-        table_bytes: bytes(table.tree)? + table.long_values.map_or(Ok(0), bytes)?,
+        table_bytes: bytes(table.tree)? + table.out_of_line.map_or(Ok(0), bytes)?,
         index_bytes: table.indexes.iter().map(|index| bytes(index.tree())).sum::<Result<u64>>()?,
     })
 }

@@ -67,7 +67,7 @@ impl Runner {
             eval: &eval,
             work_mem_bytes,
             row_ids: &self.context.server.row_ids,
-            hash_memory: &self.context.server.hash_memory,
+            operator_memory: &self.context.server.operator_memory,
             spill_space,
             notices: &notices,
             random: &|bytes| rand::rng().fill_bytes(bytes),

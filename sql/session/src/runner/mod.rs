@@ -164,7 +164,7 @@ impl Runner {
             row_ids: server.row_ids.clone(),
             work_mem_bytes,
             spread,
-            hash_memory: server.hash_memory.clone(),
+            operator_memory: server.operator_memory.clone(),
             spill_space,
         })
     }

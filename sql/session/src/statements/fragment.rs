@@ -50,7 +50,7 @@ impl Server {
             params: Arc::from([]),
             row_ids: self.row_ids.clone(),
             work_mem_bytes: WORK_MEM_BYTES,
-            hash_memory: self.hash_memory.clone(),
+            operator_memory: self.operator_memory.clone(),
             spill_space: self.new_spill_space(),
             spread: EngineUse::Off,
         })

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlState};
 use alluvium_base::store::{Direction, KeyRange};
 use alluvium_base::testing::MemoryStore;
-use alluvium_executor::table::{LongValueSink, LongValues};
+use alluvium_executor::table::{OutOfLineSink, OutOfLineValues};
 use alluvium_planner::plan::OutputColumn;
 use alluvium_types::Datum;
 use alluvium_types::functions::EvalContext;
@@ -427,7 +427,7 @@ fn the_check_names_rows_and_entries_that_do_not_fit() {
     let access = alluvium_executor::table::TableAccess::new(&table, &EvalContext::detached());
     let row = [Datum::Int4(1000), Datum::text("new"), Datum::Null];
     let (mut bytes, mut encoder) = (Vec::new(), alluvium_storage::row::RowEncoder::new());
-    access.codec().encode(&row, &LongValues::default(), &mut Short, &mut encoder, &mut bytes).expect("encodes");
+    access.codec().encode(&row, &OutOfLineValues::default(), &mut Short, &mut encoder, &mut bytes).expect("encodes");
     store.put_immediate(table.tree, b"\x01\x80\x00\x00\xff", bytes.into()).expect("put");
     let found = problems(&mut session);
     assert!(found.contains("t|row \\x01800000ff is stored under the wrong key"), "{found}");
@@ -488,7 +488,7 @@ fn long_values_go_with_their_rows() {
         assert_eq!(query(&mut session, "SELECT problem FROM alluvium_check('doc')"), "SELECT 0", "{statement}");
         let server = &session.context.server;
         let catalog = server.catalogs.committed(alluvium_catalog::POSTGRES_DATABASE_OID).expect("readable");
-        let tree = catalog.tables().find_map(|table| table.long_values).expect("the table can have long values");
+        let tree = catalog.tables().find_map(|table| table.out_of_line).expect("the table can have long values");
         let transaction = server.store.begin(Default::default(), Default::default()).expect("begins");
         let query = transaction.begin_query().expect("begins");
         let mut cursor = query.scan(tree, KeyRange::ALL, Direction::Forward).expect("opens");
@@ -731,7 +731,7 @@ fn indexes_may_be_on_parts_of_dates_but_not_in_a_zone() {
 /// Refuses long values.
 struct Short;
 
-impl LongValueSink for Short {
+impl OutOfLineSink for Short {
     fn write(&mut self, _: alluvium_storage::TreeId, _: Vec<u8>) -> Result<u64> {
         Err(alluvium_base::error::SqlError::internal("a long value"))
     }

@@ -129,7 +129,7 @@ fn names<'t>(database: &str, catalog: &Catalog, tables: impl Iterator<Item = &'t
             named.push(Named { tree, database: database.to_owned(), relation: format!("{schema}.{name}") });
         };
         add(table.tree, &table.name);
-        table.long_values.iter().for_each(|tree| add(*tree, &format!("{} (long values)", table.name)));
+        table.out_of_line.iter().for_each(|tree| add(*tree, &format!("{} (long values)", table.name)));
         table.indexes.iter().for_each(|index| add(index.tree(), &index.name));
     }
     named

@@ -89,7 +89,7 @@ impl Server {
             temporary: &TemporaryObjects::new(0),
             eval: &Arc::new(EvalContext::detached()),
             work_mem_bytes: WORK_MEM_BYTES,
-            hash_memory: &self.hash_memory,
+            operator_memory: &self.operator_memory,
             spill_space: self.new_spill_space(),
             row_ids: &self.row_ids,
             notices: &Mutex::default(),

@@ -10,8 +10,8 @@ use alluvium_storage::{BranchId, Lsn};
 use super::{BranchState, Plane};
 use crate::world::MAIN;
 
-const MOST_BRANCHES: usize = 4;
-const MOST_SHARDS: u32 = 8;
+const MAX_BRANCHES: usize = 4;
+const MAX_SHARDS: u32 = 8;
 
 /// Makes and deletes until the faults end.
 pub async fn operate(plane: Arc<Plane>, number: u64) {
@@ -31,7 +31,7 @@ pub async fn operate(plane: Arc<Plane>, number: u64) {
             if let Some(branch) = sim.random(|random| random.one_of(&children)) {
                 delete(&plane, &admin, branch).await;
             }
-        } else if live.len() < MOST_BRANCHES
+        } else if live.len() < MAX_BRANCHES
             && let Some(parent) = sim.random(|random| random.one_of(&live))
         {
             made += 1;
@@ -55,7 +55,7 @@ pub async fn split(plane: Arc<Plane>) {
         let Some(branch) = sim.random(|random| random.one_of(&live)) else { continue };
         let Ok(snapshot) = plane.directory.load().await else { continue };
         let shards = snapshot.branches.get(&branch).map_or(0, |record| record.layout.shards());
-        if (1..=MOST_SHARDS / 2).contains(&shards) {
+        if (1..=MAX_SHARDS / 2).contains(&shards) {
             let done = admin.split(&branch.to_string()).await;
             sim.note("split", &[branch.0, done.as_ref().map_or(0, |shards| u64::from(*shards))]);
             sim.count("Split");

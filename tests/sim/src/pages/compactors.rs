@@ -8,7 +8,7 @@ use std::time::Duration;
 use alluvium_pageserver::client::PageError;
 use alluvium_pageserver::cluster::directory::Directory;
 use alluvium_pageserver::compactors::{
-    Assignment, Discovery, JobQueue, JobSource, LeaseId, OfferSeen, SourceError, Worker, WorkerSeen,
+    Assignment, CompactorInfo, Discovery, JobQueue, JobSource, LeaseId, QueuedJobStatus, SourceError, Worker,
 };
 use alluvium_storage::layer::LayerDescriptor;
 use async_trait::async_trait;
@@ -119,7 +119,7 @@ impl JobSource for Jobs {
         Ok(taken)
     }
 
-    async fn list(&self) -> Result<(Vec<WorkerSeen>, Vec<OfferSeen>), SourceError> {
+    async fn list(&self) -> Result<(Vec<CompactorInfo>, Vec<QueuedJobStatus>), SourceError> {
         self.ask(|offers| async move { offers.list().await }).await
     }
 }

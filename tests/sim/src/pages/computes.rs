@@ -26,7 +26,7 @@ use super::log::SimLog;
 use super::process::Process;
 use super::servers::connect;
 use super::sessions::SessionThreads;
-use super::tables::{ACCOUNT, Fetched, ITEM, LISTS, MOST_ACCOUNTS, NODE, NODES, Rows, TREE, begun, key, number, value};
+use super::tables::{ACCOUNT, Fetched, ITEM, LISTS, MAX_ACCOUNTS, NODE, NODES, Rows, TREE, begun, key, number, value};
 use super::{Plane, tables};
 use crate::threads::{block_on, spawn};
 use crate::world::{MAIN, World};
@@ -489,7 +489,7 @@ impl Running<'_> {
     }
 
     fn account(&self) -> Result<(Vec<u8>, Option<i64>)> {
-        let row = key(ACCOUNT, self.below(MOST_ACCOUNTS), 0);
+        let row = key(ACCOUNT, self.below(MAX_ACCOUNTS), 0);
         let balance = self.locked(&row)?;
         Ok((row, balance))
     }

@@ -39,7 +39,7 @@ enum Fault {
     Outage,
 }
 
-const MOST_SERVERS: usize = 4;
+const MAX_SERVERS: usize = 4;
 const HOUR_US: u64 = 3_600_000_000;
 
 /// Injects faults until the end.
@@ -120,7 +120,7 @@ pub async fn inject(plane: Arc<Plane>) {
                     server.stop.send_replace(true);
                 });
             }
-            Fault::Join if running.len() < MOST_SERVERS => plane.add_server(),
+            Fault::Join if running.len() < MAX_SERVERS => plane.add_server(),
             Fault::Join => {}
             Fault::ClockJump => {
                 let ahead_us = sim.random(|random| if random.percent(30) { 0 } else { random.below(HOUR_US) });

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use alluvium_logstore::client::filter::{Filtering, Pieces, StreamFilter, filtered, unfiltered};
 use alluvium_logstore::client::{
-    Asker, BranchStatus, EpochGrant, LogChunk, LogClient, LogError, MetadataClient, MetadataSnapshot, MetadataValue,
-    SwapOutcome,
+    BranchStatus, EpochGrant, LogChunk, LogClient, LogError, MetadataClient, MetadataSnapshot, MetadataValue,
+    StatusCaller, SwapOutcome,
 };
 use alluvium_logstore::state_machine::Outcome;
 use alluvium_logstore::state_machine::command::Command;
@@ -214,10 +214,10 @@ impl LogClient for SimLog {
     }
 
     async fn status(&self, branch: BranchId) -> Result<BranchStatus, LogError> {
-        self.status_for(branch, &Asker::Other).await
+        self.status_for(branch, &StatusCaller::Other).await
     }
 
-    async fn status_for(&self, branch: BranchId, asker: &Asker) -> Result<BranchStatus, LogError> {
+    async fn status_for(&self, branch: BranchId, asker: &StatusCaller) -> Result<BranchStatus, LogError> {
         match self.ask(Ask::Status(branch, asker.clone()), true).await? {
             Asked::Status(status) => Ok(status),
             _ => panic!("a status was asked for, something else was answered"),

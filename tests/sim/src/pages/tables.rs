@@ -21,7 +21,7 @@ use crate::random::Random;
 
 pub const TREE: alluvium_storage::TreeId = CATALOG_TREE;
 const ACCOUNTS: u32 = 30;
-pub const MOST_ACCOUNTS: u32 = 90;
+pub const MAX_ACCOUNTS: u32 = 90;
 pub const NODES: u32 = 15;
 pub const LISTS: u32 = 3;
 const SUM: i64 = 1_000 * ACCOUNTS as i64;
@@ -138,7 +138,7 @@ impl Tables {
 
     fn account(&self, random: &mut Random) -> (Vec<u8>, i64) {
         loop {
-            let key = key(ACCOUNT, random.below(u64::from(MOST_ACCOUNTS)) as u32, 0);
+            let key = key(ACCOUNT, random.below(u64::from(MAX_ACCOUNTS)) as u32, 0);
             if let Some(balance) = self.read(&key) {
                 return (key, balance);
             }
@@ -156,7 +156,7 @@ impl Tables {
 
     /// An account begins with nothing, or one gives all it has to another and goes.
     fn open_or_close(&self, random: &mut Random, writes: &mut Writes) {
-        let new = key(ACCOUNT, random.below(u64::from(MOST_ACCOUNTS)) as u32, 0);
+        let new = key(ACCOUNT, random.below(u64::from(MAX_ACCOUNTS)) as u32, 0);
         match self.read(&new) {
             None => drop(writes.insert(new, Some(value(0, 0, random)))),
             Some(left) => {

@@ -34,7 +34,7 @@ const FIRST_CACHE: u64 = 300;
 /// The zone of a process or a log node is its number modulo this.
 pub const ZONES: u64 = 3;
 /// Pages that a cache node can be asked to hold.
-const MOST_NODE_PAGES: u64 = 512;
+const MAX_NODE_PAGES: u64 = 512;
 /// Time after which a caller gives up a lost message.
 const LOST_MS: u64 = 1_000;
 
@@ -164,7 +164,7 @@ impl Plane {
             (TierFault::CacheCrash, .., Some(node)) => node.end(),
             (TierFault::CachePause, .., Some(node)) => node.pause_until(sim.now() + below(3_000)),
             (TierFault::CacheResize, .., Some(node)) => {
-                let (directory, pages) = (directory(&self.client), [0, 8, 64, MOST_NODE_PAGES][below(4) as usize]);
+                let (directory, pages) = (directory(&self.client), [0, 8, 64, MAX_NODE_PAGES][below(4) as usize]);
                 let name = format!("cache-{}", node.id);
                 tokio::spawn(async move { directory.resize_cache_node(&name, pages * ENTRY_BYTES).await });
             }
@@ -202,7 +202,7 @@ async fn supervise(plane: Arc<Plane>, id: u64) {
     let sim = plane.sim.clone();
     loop {
         sim.sleep(sim.random(|random| random.between(20, 1_500))).await;
-        let (process, memory_bytes) = (Process::new(&sim, id), MOST_NODE_PAGES * ENTRY_BYTES);
+        let (process, memory_bytes) = (Process::new(&sim, id), MAX_NODE_PAGES * ENTRY_BYTES);
         let node = Arc::new(CacheNode::new(memory_bytes));
         let (address, zone) = (id.to_string(), plane.zone_of(id));
         let record = CacheRecord { address, zone, memory_bytes, max_memory_bytes: memory_bytes, used_bytes: 0 };

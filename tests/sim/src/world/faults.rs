@@ -7,7 +7,7 @@ use alluvium_logstore::cluster::members::Member;
 use alluvium_logstore::state_machine::command::Command;
 use alluvium_storage::BranchId;
 
-use super::{Event, MOST_NODES, World};
+use super::{Event, MAX_NODES, World};
 use crate::faults::Fault;
 use crate::machine::Machine;
 
@@ -172,7 +172,7 @@ impl World {
             self.order(at, &Command::RemoveMember { node_id: gone });
             return true;
         }
-        if members.is_empty() || members.len() >= MOST_NODES {
+        if members.is_empty() || members.len() >= MAX_NODES {
             return false;
         }
         // One that has not joined yet is told again, before there is another.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use alluvium_logstore::client::{LogChunk, LogError};
 use alluvium_logstore::cluster::identity::node_id;
-use alluvium_logstore::cluster::join::{Admission, Entrance, PeerAnswer, admit, enter};
+use alluvium_logstore::cluster::join::{Admission, JoinAction, PeerAnswer, admit, enter};
 use alluvium_logstore::cluster::members::Member;
 use alluvium_logstore::node::ClusterView;
 use alluvium_logstore::state_machine::command::Command;
@@ -33,7 +33,7 @@ const CLUSTER: &str = "simulated";
 const JOIN_EVERY_MS: u64 = 200;
 const CLIENT_EVERY_MS: u64 = 15;
 const OBSERVE_EVERY_MS: u64 = 250;
-const MOST_NODES: usize = 6;
+const MAX_NODES: usize = 6;
 /// Tells the seed of what is drawn apart from a seed.
 const FURTHER: u64 = 0x6675_7274_6865_7200;
 
@@ -644,9 +644,9 @@ impl World {
             answers.insert(peer, answer.ok_or_else(|| "does not answer".to_owned()));
         }
         match enter(CLUSTER, view.raft_id, &peers, &answers) {
-            Entrance::Begin(members) => self.deliver(id, Input::Begin(members)),
-            Entrance::Wait(_) => {}
-            Entrance::Present => {
+            JoinAction::Begin(members) => self.deliver(id, Input::Begin(members)),
+            JoinAction::Wait(_) => {}
+            JoinAction::Present => {
                 let address = id.to_string();
                 for leader in self.running() {
                     let Some(leading) = self.call(id, leader) else { continue };

@@ -9,7 +9,7 @@ use crate::machine::Machine;
 const CALM: u64 = 5;
 /// Writers of pages are twice, three times, … as slow when this much, twice as much, … of their log is still to be read.
 const RESTRAINED_BYTES: u64 = 64 << 10;
-const MOST_RESTRAINT: u64 = 30;
+const MAX_RESTRAINT: u64 = 30;
 
 impl World {
     /// By how much writers are slower than at the beginning. The longer the log, the slower: a run's memory has a bound.
@@ -30,6 +30,6 @@ impl World {
             Some((of_branch.end_lsn, state.trim_floor(of_branch)))
         };
         let (end, floor) = self.machines.values().filter_map(lag).max().unwrap_or_default();
-        (1 + end.0.saturating_sub(floor.0) / RESTRAINED_BYTES).min(MOST_RESTRAINT)
+        (1 + end.0.saturating_sub(floor.0) / RESTRAINED_BYTES).min(MAX_RESTRAINT)
     }
 }

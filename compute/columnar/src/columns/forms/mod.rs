@@ -14,7 +14,7 @@ use arrow::datatypes::DataType;
 
 use crate::columns::bounds::are_of_nulls;
 use crate::columns::numeric_bytes::{number_at, short_number};
-use crate::columns::values::{BYTES, Builder, MAX_PRECISION, Unfit, arrow_type, convert};
+use crate::columns::values::{BYTES, Builder, MAX_PRECISION, Unrepresentable, arrow_type, convert};
 
 /// Fractional digits that are assumed of a `numeric` column whose values are not known.
 const USUAL_SCALE: i32 = 2;
@@ -73,7 +73,7 @@ pub(crate) fn form_of_most(numbers: &BinaryViewArray, of: alluvium_types::DataTy
 
 /// The values of a segment in the [`common_form`] of it and others.
 pub(crate) fn converted(array: &ArrayRef, of: alluvium_types::DataType, form: &DataType) -> Result<ArrayRef> {
-    convert(array, of, form).map_err(|Unfit| SqlError::internal(format!("cannot convert a column to {form}")))
+    convert(array, of, form).map_err(|Unrepresentable| SqlError::internal(format!("cannot convert a column to {form}")))
 }
 
 /// The same values in the narrowest form.
@@ -129,7 +129,7 @@ impl ColumnBuilder {
         if let Builder::Bytes(bytes, _) = &mut self.values {
             bytes.append_array(converted(&before, self.of, &BYTES)?.as_binary_view());
         }
-        self.values.push(odd).map_err(|Unfit| SqlError::internal("cannot encode a value as bytes"))
+        self.values.push(odd).map_err(|Unrepresentable| SqlError::internal("cannot encode a value as bytes"))
     }
 
     pub(crate) fn finish(self) -> ArrayRef {

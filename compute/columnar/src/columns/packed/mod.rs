@@ -25,7 +25,7 @@ use crate::columns::values::compacted;
 use crate::operators::key_set::folded;
 
 /// Different values that a column may have to be stored as codes.
-const MOST_CODES: usize = 4096;
+const MAX_CODES: usize = 4096;
 /// Rows for each different number, at least, in a column that is stored as codes.
 const ROWS_PER_CODE: usize = 4;
 
@@ -132,11 +132,11 @@ fn values_of<T: ArrowPrimitiveType>(
 impl Column {
     pub(crate) fn new(mut array: ArrayRef) -> Column {
         let packed = match array.data_type() {
-            DataType::Utf8View => codes(&array, array.as_string_view(), MOST_CODES),
-            DataType::BinaryView => codes(&array, array.as_binary_view(), MOST_CODES),
+            DataType::Utf8View => codes(&array, array.as_string_view(), MAX_CODES),
+            DataType::BinaryView => codes(&array, array.as_binary_view(), MAX_CODES),
             // The positions of an enum's labels lie far apart, and so do uuids.
             of => Numbers::new(&array).map(Column::Numbers).or_else(|| {
-                let most = MOST_CODES.min(array.len() / ROWS_PER_CODE);
+                let most = MAX_CODES.min(array.len() / ROWS_PER_CODE);
                 match of {
                     DataType::Int64 => codes(&array, array.as_primitive::<Int64Type>(), most),
                     DataType::Decimal128(..) => codes(&array, array.as_primitive::<Decimal128Type>(), most),

@@ -33,7 +33,7 @@ use crate::copies::stored::StoredAs;
 /// Columns that could not be read are tried again after this time: the rows or the room may have changed.
 const RETRY_AFTER: Duration = Duration::from_secs(300);
 /// Failures that are remembered for each table.
-const MOST_FAILURES: usize = 32;
+const MAX_FAILURES: usize = 32;
 /// A query waits until a table of so many rows has been read: that takes less than to run it without.
 const QUICK_ROWS: f64 = 100_000.0;
 /// Characters of texts that are taken for small.
@@ -43,7 +43,7 @@ const SMALL_BYTES: usize = 4;
 /// Columns that are read ahead of any query may take this fraction of the room: 1 / `SPARE`.
 const SPARE: usize = 4;
 /// Paths into documents that a copy keeps beside those of the query at hand.
-const MOST_PATHS: usize = 64;
+const MAX_PATHS: usize = 64;
 
 /// See the module.
 pub(crate) struct Tables {
@@ -408,7 +408,7 @@ impl KnownTable {
     /// Notes that a query asks for columns. Applications may make up any number of paths: beyond a limit, the earlier ones are forgotten.
     fn want(&mut self, columns: &[ColumnId]) {
         self.wanted.extend(columns.iter().cloned());
-        if self.wanted.iter().filter(|column| column.path.is_some()).count() > MOST_PATHS {
+        if self.wanted.iter().filter(|column| column.path.is_some()).count() > MAX_PATHS {
             self.wanted.retain(|column| column.path.is_none() || columns.contains(column));
         }
     }
@@ -422,7 +422,7 @@ impl KnownTable {
             (columns, self.newest) = (tried, None);
         }
         self.wanted = &self.wanted - &columns;
-        if self.failures.len() == MOST_FAILURES {
+        if self.failures.len() == MAX_FAILURES {
             self.failures.remove(0);
         }
         self.failures.push(Failure { columns, reason: error.to_string(), at: Instant::now() });

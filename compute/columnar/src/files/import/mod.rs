@@ -36,11 +36,11 @@ use crate::execution::part::{Workers, wait};
 use crate::files::export::DIRECTORY;
 
 /// Most files of one statement.
-const MOST_FILES: usize = 100_000;
+const MAX_FILES: usize = 100_000;
 /// Files that are read at the same time.
 const OPEN_FILES: usize = 4;
 /// Requests that one statement has in flight at most.
-const MOST_REQUESTS: usize = 16;
+const MAX_REQUESTS: usize = 16;
 /// Input that is converted at a time, about.
 const PIECE_BYTES: usize = 128 << 10;
 /// Bytes that one request reads of a file in the text, csv or binary format.
@@ -79,7 +79,7 @@ pub(crate) fn run(
 ) -> Result<()> {
     let runtime = workers.handle();
     let found = wait(&runtime, interrupt, find(store, pattern))??;
-    let (progress, requests) = (copy.progress().clone(), Arc::new(Semaphore::new(MOST_REQUESTS)));
+    let (progress, requests) = (copy.progress().clone(), Arc::new(Semaphore::new(MAX_REQUESTS)));
     progress.bytes_total.add(found.iter().map(ForeignObject::bytes).sum());
     let (mut found, mut open) = (found.into_iter(), VecDeque::new());
     loop {
@@ -133,13 +133,13 @@ async fn find(store: &ObjectStore, pattern: &str) -> Result<Vec<ForeignObject>> 
                 case_sensitive: true,
             };
             let below = key[..wildcard].rsplit_once('/').map_or(DIRECTORY, |(below, _)| below);
-            store.find_all(below, &|key| glob.matches_with(key, options), MOST_FILES + 1).await
+            store.find_all(below, &|key| glob.matches_with(key, options), MAX_FILES + 1).await
         }
     };
     match found {
-        Ok(found) if found.len() > MOST_FILES => Err(SqlError::new(
+        Ok(found) if found.len() > MAX_FILES => Err(SqlError::new(
             SqlState::PROGRAM_LIMIT_EXCEEDED,
-            format!("more than {MOST_FILES} objects match \"{pattern}\""),
+            format!("more than {MAX_FILES} objects match \"{pattern}\""),
         )),
         Ok(found) if !found.is_empty() => Ok(found),
         Ok(_) | Err(ObjectError::NotFound { .. }) => {

@@ -30,7 +30,7 @@ use super::{PIECE_BYTES, Piece, Queue};
 /// The first request reads this much of a file's end: most footers, and all of a small file.
 const TAIL_BYTES: u64 = 256 << 10;
 /// Longest footer.
-const MOST_FOOTER_BYTES: u64 = 64 << 20;
+const MAX_FOOTER_BYTES: u64 = 64 << 20;
 /// The windows of all columns of a row group together. A smaller row group is read with one request.
 const GROUP_WINDOW_BYTES: u64 = 4 << 20;
 const LEAST_WINDOW_BYTES: u64 = 32 << 10;
@@ -96,8 +96,8 @@ fn footer(object: &Arc<Object>) -> Result<Bytes> {
     if length + 8 > object.bytes() {
         return Err(invalid("Its footer is longer than the file."));
     }
-    if length > MOST_FOOTER_BYTES {
-        let message = format!("the footer of a Parquet file is longer than {MOST_FOOTER_BYTES} bytes");
+    if length > MAX_FOOTER_BYTES {
+        let message = format!("the footer of a Parquet file is longer than {MAX_FOOTER_BYTES} bytes");
         return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
     }
     Ok(object.tail(length + 8)?.slice(..length as usize))

@@ -12,7 +12,7 @@ use parquet::errors::ParquetError;
 use parquet::schema::types::{ColumnDescriptor, Type, TypePtr};
 
 /// Deepest nesting of the groups of a schema. Values are converted recursively.
-const MOST_DEPTH: usize = 64;
+const MAX_DEPTH: usize = 64;
 
 /// The type of a column, or of a part of one.
 pub(super) enum Shape {
@@ -45,8 +45,8 @@ pub(super) enum Leaf {
 pub(super) fn as_bytes(of: &TypePtr, depth: usize) -> parquet::errors::Result<TypePtr> {
     let info = of.get_basic_info();
     if of.is_group() {
-        if depth > MOST_DEPTH {
-            return Err(ParquetError::General(format!("the schema has more than {MOST_DEPTH} levels")));
+        if depth > MAX_DEPTH {
+            return Err(ParquetError::General(format!("the schema has more than {MAX_DEPTH} levels")));
         }
         let fields = of.get_fields().iter().map(|field| as_bytes(field, depth + 1)).collect::<Result<_, _>>()?;
         return Ok(Arc::new(Type::GroupType { basic_info: info.clone(), fields }));

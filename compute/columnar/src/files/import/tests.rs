@@ -28,8 +28,8 @@ impl Bed {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().to_owned();
         let server = Server::open(Arc::new(MemoryStore::default()), path.clone(), Arc::new(|| 0)).unwrap();
-        let hash_memory = server.hash_memory.clone();
-        let limits = Limits { memory_bytes: MUCH, disk_bytes: MUCH, directory: path, hash_memory };
+        let operator_memory = server.operator_memory.clone();
+        let limits = Limits { memory_bytes: MUCH, disk_bytes: MUCH, directory: path, operator_memory };
         let engine = Columnar::new(limits, Some((objects.clone(), "columns".to_owned())), None).unwrap();
         let mut session = connect(&Arc::new(server.with_engine(Arc::new(engine))));
         run(&mut session, statements);

@@ -19,7 +19,7 @@ use super::World;
 
 /// Few enough that statements meet each other's keys.
 const KEYS: u8 = 24;
-const MOST_OPEN: usize = 5;
+const MAX_OPEN: usize = 5;
 
 /// Numbers of statements and savepoints are taken modulo how many there are.
 #[derive(Clone, Debug)]
@@ -52,13 +52,13 @@ fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         24 => prop::collection::vec(write, 1..6).prop_map(Step::Write),
         14 => prop::bool::weighted(0.6).prop_map(|writes| Step::Begin { writes }),
-        5 => (0..MOST_OPEN).prop_map(Step::Finish),
+        5 => (0..MAX_OPEN).prop_map(Step::Finish),
         12 => Just(Step::FinishNewest),
         2 => Just(Step::Discard),
         8 => Just(Step::Savepoint),
         4 => (0..8_usize).prop_map(Step::RollbackTo),
         2 => (0..8_usize).prop_map(Step::Release),
-        5 => (0..MOST_OPEN, 0..KEYS, 0..KEYS * 2, any::<bool>()).prop_map(|(of, from, to, up)| Step::Scan(of, from, to, up)),
+        5 => (0..MAX_OPEN, 0..KEYS, 0..KEYS * 2, any::<bool>()).prop_map(|(of, from, to, up)| Step::Scan(of, from, to, up)),
         8 => Just(Step::Advance),
         2 => any::<u16>().prop_map(Step::Concurrent),
         1 => prop::bool::weighted(0.8).prop_map(|commits| Step::End { commits }),
@@ -173,7 +173,7 @@ impl Model<'_> {
                     self.written.push(Written { time: self.time, writer: *writer, key, value });
                 }
             }
-            Step::Begin { writes } if self.open.len() < MOST_OPEN => self.begin_statement(writes),
+            Step::Begin { writes } if self.open.len() < MAX_OPEN => self.begin_statement(writes),
             Step::Finish(number) if !self.open.is_empty() => self.finish(number % self.open.len()),
             Step::FinishNewest if !self.open.is_empty() => self.finish(self.open.len() - 1),
             Step::Discard => {

@@ -9,7 +9,7 @@ use alluvium_types::{Datum, Row};
 use crate::operators::scans::index_scan::{Search, Searched};
 use crate::operators::scans::scan::RowOutput;
 use crate::operators::{Factory, Node, Operator, passes};
-use crate::read_ahead::{FIRST_ROWS_IF_LIMITED, RowsAhead};
+use crate::read_ahead::{FIRST_ROWS_IF_LIMITED, LookAheadBuffer};
 use crate::{CompiledExpr, Context};
 
 /// The compiled join. `output` has no filter of its own.
@@ -29,7 +29,7 @@ pub(crate) struct IndexJoinCode {
 struct IndexJoin {
     code: Arc<IndexJoinCode>,
     left: Box<dyn Operator>,
-    ahead: RowsAhead,
+    ahead: LookAheadBuffer,
     row: Row,
     /// The left row has a search under way.
     searching: bool,
@@ -41,7 +41,7 @@ impl Factory for IndexJoinCode {
     fn open(self: Arc<Self>, cx: &Context) -> Box<dyn Operator> {
         let left = self.left.open(cx);
         Box::new(IndexJoin {
-            ahead: RowsAhead::new(self.is_limited),
+            ahead: LookAheadBuffer::new(self.is_limited),
             code: self,
             left,
             row: Row::new(),

@@ -46,7 +46,7 @@ impl RowOutput {
         let key_first = output.with_key && reads.is_none_or(|reads| reads.contains(&all.len()));
         let always =
             all.iter().enumerate().filter(|(at, _)| filter.is_none() || early.iter().any(|(early, _)| early == at));
-        let long = always.filter(|(_, decoder)| access.codec().reads_long_values(decoder));
+        let long = always.filter(|(_, decoder)| access.codec().reads_out_of_line(decoder));
         let long_columns = long.map(|(_, decoder)| decoder.column).collect();
         Self { access, with_key: output.with_key, key_first, filter, early, late, all, long_columns }
     }
@@ -60,17 +60,17 @@ impl RowOutput {
     /// To be called on each row of a scan of the table: reads the long values of the coming rows ahead.
     #[inline]
     pub(crate) fn pass(&self, cursor: &dyn Cursor, window: &mut Window, cx: &Context) -> Result<()> {
-        if window.is_due() { self.load_long_values(cursor, window, cx) } else { Ok(()) }
+        if window.is_due() { self.load_out_of_line(cursor, window, cx) } else { Ok(()) }
     }
 
     #[cold]
-    fn load_long_values(&self, cursor: &dyn Cursor, window: &mut Window, cx: &Context) -> Result<()> {
+    fn load_out_of_line(&self, cursor: &dyn Cursor, window: &mut Window, cx: &Context) -> Result<()> {
         if self.long_columns.is_empty() {
             window.cover(usize::MAX);
         } else if !self.access.codec().reader(cursor.value())?.has_long_fields() {
             window.cover(ROWS_BETWEEN_CHECKS);
         } else if let Some(mut rows) = window.check(&*cx.exec().store) {
-            window.cover(self.loader(cx).load_long_values(|visit| {
+            window.cover(self.loader(cx).load_out_of_line(|visit| {
                 if !visit(cursor.value()) {
                     return Ok(());
                 }

@@ -156,7 +156,7 @@ impl ConflictAction {
         if update.reads_locator {
             let (table, locator) = (access.table(), access.locator(&target.key, true));
             both.push(match routed {
-                Some(_) => member_locator(table.oid, &locator, table.long_values.is_some(), table.has_integer_key())?,
+                Some(_) => member_locator(table.oid, &locator, table.out_of_line.is_some(), table.has_integer_key())?,
                 None => locator,
             });
         }
@@ -277,5 +277,5 @@ fn lock_existing(
     }
     let bytes = statement.get_latest(access.tree(), &key)?.ok_or_else(gone)?;
     access.codec().decode_all(&bytes, statement, row)?;
-    Ok(TargetRow { key, long_values: access.codec().long_values(&bytes)?, member: None })
+    Ok(TargetRow { key, out_of_line: access.codec().out_of_line(&bytes)?, member: None })
 }

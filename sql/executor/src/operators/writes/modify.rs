@@ -10,7 +10,7 @@ use alluvium_types::{Datum, Row};
 
 use crate::context::WrittenRow;
 use crate::operators::{Factory, Node, Operator, eval_into};
-use crate::read_ahead::RowsAhead;
+use crate::read_ahead::LookAheadBuffer;
 use crate::row_writer::WriteForecast;
 use crate::spill::{RowBuffer, RowPosition};
 use crate::{CompiledExpr, Context, RowWriter};
@@ -69,7 +69,7 @@ impl Changes<'_> {
 /// The input of a statement, read ahead to load the keys that its rows will look up.
 struct InputAhead<'a> {
     input: &'a mut dyn Operator,
-    ahead: RowsAhead,
+    ahead: LookAheadBuffer,
     writer: &'a RowWriter,
     forecast: &'a WriteForecast,
 }
@@ -85,7 +85,7 @@ impl Operator for InputAhead<'_> {
 fn with_locator(row: &[Datum], (at, names_member): (usize, bool), (access, key): WrittenRow) -> Result<Row> {
     let (table, mut locator) = (access.table(), access.locator(&key, true));
     if names_member {
-        locator = member_locator(table.oid, &locator, table.long_values.is_some(), table.has_integer_key())?;
+        locator = member_locator(table.oid, &locator, table.out_of_line.is_some(), table.has_integer_key())?;
     }
     let mut row = row.to_vec();
     row.resize(row.len().max(at + 1), Datum::Null);
@@ -120,7 +120,7 @@ impl<C: Command> Operator for Modify<C> {
             match forecast.as_ref().filter(|_| cx.allows_read_ahead) {
                 None => command.run(input, writer, &mut changes, cx)?,
                 Some(forecast) => {
-                    let mut input = InputAhead { input, ahead: RowsAhead::new(false), writer, forecast };
+                    let mut input = InputAhead { input, ahead: LookAheadBuffer::new(false), writer, forecast };
                     command.run(&mut input, writer, &mut changes, cx)?;
                 }
             }

@@ -13,7 +13,7 @@ use crate::table::RunContext;
 use crate::table::term_search::add_entry_ranges;
 
 /// Entries that are visited for one column of one search. A longer list is not used to find rows.
-const MOST_ENTRIES: usize = 256;
+const MAX_ENTRIES: usize = 256;
 
 /// The ranges of entries that a search reads, for each column. A row that it finds has an entry in each of these lists.
 type Search = Vec<Vec<KeyRange>>;
@@ -80,9 +80,9 @@ impl Exclusion {
                 let row_key = if self.classes.is_some() { terms::row_key(key) } else { self.index.row_key(key, value) };
                 keys.extend(row_key.map(<[u8]>::to_vec));
                 entries += 1;
-                entries <= MOST_ENTRIES
+                entries <= MAX_ENTRIES
             })?;
-            if entries > MOST_ENTRIES {
+            if entries > MAX_ENTRIES {
                 return Ok(None);
             }
         }

@@ -108,12 +108,12 @@ pub(super) fn place(stored: &[u8]) -> Option<([u8; 8], usize)> {
 }
 
 /// Takes values that go to a table's tree of long values.
-pub trait LongValueSink {
+pub trait OutOfLineSink {
     /// Writes a value; answers its number.
     fn write(&mut self, tree: TreeId, value: Vec<u8>) -> Result<u64>;
 }
 
-impl LongValueSink for WriteContext<'_> {
+impl OutOfLineSink for WriteContext<'_> {
     fn write(&mut self, tree: TreeId, value: Vec<u8>) -> Result<u64> {
         let number = self.row_ids.allocate(self.store, tree)?;
         self.statement.put(tree, &number.to_be_bytes(), value.into())?;
@@ -123,25 +123,25 @@ impl LongValueSink for WriteContext<'_> {
 
 /// Loads the long values of a table whose trees this transaction has made, bottom-up if they are empty.
 #[derive(Default)]
-pub struct LongValueLoader {
+pub struct OutOfLineLoader {
     loader: Option<Box<dyn BulkLoader>>,
     begun: bool,
 }
 
-/// A [`LongValueLoader`] with what it needs for a row.
-pub struct LoadingLongValues<'a> {
-    pub loader: &'a mut LongValueLoader,
+/// A [`OutOfLineLoader`] with what it needs for a row.
+pub struct LoadingOutOfLine<'a> {
+    pub loader: &'a mut OutOfLineLoader,
     pub context: WriteContext<'a>,
 }
 
-impl LongValueLoader {
+impl OutOfLineLoader {
     /// After the last row.
     pub fn finish(self) -> Result<()> {
         self.loader.map_or(Ok(()), |loader| loader.finish())
     }
 }
 
-impl LongValueSink for LoadingLongValues<'_> {
+impl OutOfLineSink for LoadingOutOfLine<'_> {
     fn write(&mut self, tree: TreeId, value: Vec<u8>) -> Result<u64> {
         if !self.loader.begun {
             self.loader.begun = true;
@@ -158,7 +158,7 @@ impl LongValueSink for LoadingLongValues<'_> {
 }
 
 /// Puts a value away if it is long: answers what stands for it in the row.
-pub(super) fn put_away(value: Vec<u8>, tree: TreeId, sink: &mut dyn LongValueSink) -> Result<Vec<u8>> {
+pub(super) fn put_away(value: Vec<u8>, tree: TreeId, sink: &mut dyn OutOfLineSink) -> Result<Vec<u8>> {
     let bytes = value.len();
     let compressed = lz4_flex::block::compress(&value);
     let mut stored = Vec::with_capacity(STORED_BYTES);
@@ -187,11 +187,11 @@ pub(super) fn is_long(bytes: usize) -> bool {
 /// The long values of one stored row: columns, and what stands for them. A change of the row keeps some and releases
 /// the others.
 #[derive(Debug, Default)]
-pub struct LongValues {
+pub struct OutOfLineValues {
     columns: Vec<(usize, Vec<u8>)>,
 }
 
-impl LongValues {
+impl OutOfLineValues {
     /// Those of a row.
     pub(super) fn of(row: &RowReader<'_>) -> Self {
         Self { columns: row.long_fields().map(|(column, stored)| (column, stored.to_vec())).collect() }
