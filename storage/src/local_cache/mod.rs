@@ -118,13 +118,13 @@ impl<K: Key, T: Copy> LocalCache<K, T> {
         self.index.lock().entries.peek(key)?.as_mut().map(|(_, tag)| visit(tag))
     }
 
-    /// At most `limit` keys, the more valuable first.
+    /// At most `limit` keys, the more valuable first. Some may have been removed: millions of lookups would hold up readers.
     pub fn keys(&self, limit: usize) -> Vec<K> {
-        self.index.lock().entries.iter().filter_map(|(key, entry)| entry.map(|_| key.clone())).take(limit).collect()
+        self.index.lock().entries.keys().take(limit).cloned().collect()
     }
 
     /// Fills `bytes` with the content of entries, by one read for those that are adjacent. `NotFound` if one has been evicted or
-    /// deleted; any other error is a fault of the disk.
+    /// deleted, or cannot be opened for now; any other error is a fault of the disk.
     pub fn read(&self, entries: &[(K, Location)], mut bytes: &mut [u8]) -> Result<()> {
         for run in entries
             .chunk_by(|(_, one), (_, next)| self.offset(one.slot) + u64::from(one.length) == self.offset(next.slot))
@@ -134,7 +134,11 @@ impl<K: Key, T: Copy> LocalCache<K, T> {
             };
             let length: usize = run.iter().map(|(_, at)| at.length as usize).sum();
             let stored = self.disk.read(run[0].0.name(), self.offset(run[0].1.slot), &mut bytes[..length]);
-            let stored = stored.map_err(|error| fail(&run[0], error))?;
+            let stored = stored.map_err(|error| match error.raw_os_error() {
+                // The entry is sound, and may be the only copy within reach.
+                Some(libc::EMFILE | libc::ENFILE) => ErrorKind::NotFound.into(),
+                _ => fail(&run[0], error),
+            })?;
             for entry @ (key, at) in run {
                 let content = bytes.split_off_mut(..at.length as usize).expect("it has been read");
                 if checksum(key, content) != stored.unwrap_or(at.checksum) {
@@ -231,5 +235,33 @@ impl<K: Key, T: Copy> LocalCache<K, T> {
     fn release(&self, index: &mut Index<K, T>, at: Location) {
         index.used_bytes -= self.space(at.length);
         index.free.push(at.slot);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[derive(Debug)]
+    struct Unreadable(i32);
+
+    impl Disk for Unreadable {
+        fn read(&self, _: &str, _: u64, _: &mut [u8]) -> Result<Option<u32>> {
+            Err(Error::from_raw_os_error(self.0))
+        }
+
+        fn write(&self, _: &str, _: u64, _: &[u8], _: u32) -> Result<()> {
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn a_shortage_of_file_descriptors_drops_no_entry() {
+        for (code, stays) in [(libc::EMFILE, true), (libc::EIO, false)] {
+            let cache = LocalCache::<u64>::new(Box::new(Unreadable(code)), 1, 1);
+            let at = cache.write(1, (), &[7], false).unwrap().unwrap();
+            assert!(cache.read(&[(1, at)], &mut [0]).is_err());
+            assert_eq!(cache.find(&1, false).is_some(), stays);
+        }
     }
 }

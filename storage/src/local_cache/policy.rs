@@ -107,8 +107,8 @@ impl<K: Clone + Eq + Hash, V> Replacement<K, V> {
         self.entries.iter_mut().map(|(key, entry)| (key.clone(), &mut entry.value))
     }
 
-    /// All entries: those of the main queue, then those on probation, the newest first in each.
-    pub fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
-        self.main.iter().rev().chain(self.probation.iter().rev()).map(|key| (key, &self.entries[key].value))
+    /// All keys: those of the main queue, then those on probation, the newest first in each.
+    pub fn keys(&self) -> impl Iterator<Item = &K> {
+        self.main.iter().rev().chain(self.probation.iter().rev())
     }
 }
