@@ -119,7 +119,7 @@ pub(crate) fn unframe(key: &str, mut bytes: Bytes) -> Result<Vec<Bytes>, BackupE
     bytes.advance(MAGIC.len());
     let version = bytes.get_u8();
     if version != VERSION {
-        let reason = format!("object {key:?} has format version {version}; this program knows {VERSION}");
+        let reason = format!("object {key:?} has format version {version}; this program reads {VERSION}");
         return Err(BackupError::Refused(reason));
     }
     let mut parts = Vec::new();

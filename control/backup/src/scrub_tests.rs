@@ -8,7 +8,7 @@ use alluvium_cluster::health::damage::record_reports;
 use alluvium_logstore::archive::{
     ArchiveConfig, Archiver, LogState, RECOVERY_OBJECT, RecoveryObject, Stage, mark_fence, request_check,
 };
-use alluvium_logstore::client::MetadataClient;
+use alluvium_logstore::client::{LogError, MetadataClient, MetadataSnapshot, MetadataValue, SwapOutcome};
 use alluvium_logstore::{LogStore, LogStoreConfig, findings};
 use alluvium_pageserver::cluster::agent::{MAIN_BRANCH, MAIN_NAME};
 use alluvium_pageserver::cluster::directory::Directory;
@@ -18,6 +18,7 @@ use alluvium_storage::manifest::Manifest;
 use alluvium_storage::object::{ObjectStore, RetryPolicy};
 use alluvium_storage::{Lsn, ShardId};
 use bytes::Bytes;
+use futures::stream::BoxStream;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
@@ -348,14 +349,50 @@ async fn a_request_to_the_leader_waits_for_an_earlier_one() {
     tokio::join!(request_check(&*metadata), leader).0.unwrap();
 }
 
+/// A map in which another process creates each key right after it was found absent.
+struct Contended(Arc<MemoryMetadata>);
+
+#[async_trait::async_trait]
+impl MetadataClient for Contended {
+    async fn get(&self, key: &str) -> Result<Option<MetadataValue>, LogError> {
+        let found = self.0.get(key).await;
+        self.0.compare_and_swap(key, None, Some("later".into())).await.and(found)
+    }
+
+    async fn list(&self, prefix: &str) -> Result<Vec<(String, MetadataValue)>, LogError> {
+        self.0.list(prefix).await
+    }
+
+    async fn watch(&self, prefix: &str) -> Result<BoxStream<'static, Result<MetadataSnapshot, LogError>>, LogError> {
+        self.0.watch(prefix).await
+    }
+
+    async fn compare_and_swap(&self, key: &str, old: Option<u64>, new: Option<Bytes>) -> Result<SwapOutcome, LogError> {
+        self.0.compare_and_swap(key, old, new).await
+    }
+}
+
 #[tokio::test]
 async fn a_request_for_a_pass_survives_a_concurrent_update_of_the_position() {
+    let metadata = MemoryMetadata::of(LogState::default()).0;
+    make_due(&Contended(metadata.clone())).await.unwrap();
+    assert_ne!(metadata.get("volatile/scrubber").await.unwrap().unwrap().bytes, "later");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_recheck_repairs_the_missing_successor_of_a_reported_piece() {
     let database = Database::new(0).await;
-    let (metadata, key) = (&*database.scrubber.metadata, "volatile/scrubber");
-    let (requested, updated) =
-        tokio::join!(make_due(metadata), metadata.compare_and_swap(key, None, Some("later".into())));
-    requested.and(updated).unwrap();
-    assert_ne!(metadata.get(key).await.unwrap().unwrap().bytes, "later");
+    let (log, metadata) = (&*database.scrubber.log, &*database.scrubber.metadata);
+    // The archive then has at least two pieces.
+    let epoch = log.acquire_epoch(MAIN_BRANCH).await.unwrap().epoch;
+    log.append(MAIN_BRANCH, epoch, database.end, vec![7; 6000].into()).await.unwrap();
+    wait_until_archived(log, metadata).await.unwrap();
+    database.back_up().await;
+    let pieces = database.pieces().await;
+    findings::report(metadata, &Finding::new(Outcome::Lasting, &pieces[0], "fault", "advice")).await;
+    damage(&database.store, &pieces[1], Fault::Deleted).await;
+    database.scrubber.recheck(u64::MAX).await.unwrap();
+    assert_eq!((database.pieces().await, database.lasting().await), (pieces, vec![]));
 }
 
 #[tokio::test]

@@ -286,6 +286,8 @@ impl Service {
         if !is_confirmed {
             return Ok(restore.summary);
         }
+        // The log may have come back while the plan read the archive.
+        self.inspector.confirm_no_leader().await?;
         // As a task: it goes on if the caller does not wait.
         let renewal = self.inspector.renewal();
         let run = tokio::spawn(async move { restore.run(renewal, &Progress::default()).await });

@@ -444,7 +444,7 @@ async fn copy_layer(
         tracing::warn!(
             key,
             fault,
-            "the backup has a damaged layer, and copies it again later: run `alluvium ctl repair --scrub`"
+            "a layer is damaged; a later backup will copy it again: run `alluvium ctl repair --scrub`"
         );
     }
     Ok(StoredObject { key, size_bytes, crc, piece: None, is_damaged: fault.is_some() })

@@ -64,7 +64,7 @@ impl Pass<'_> {
             Err(error) => return Err(error.into()),
         };
         let repaired = |key, is_there| {
-            Finding::repaired(&of_backups(key), if is_there { ALTERED } else { MISSING }, "it was written again")
+            Finding::repaired(&of_backups(key), if is_there { ALTERED } else { MISSING }, "it was rewritten")
         };
         if let Some(stored) = damaged_point {
             marker(self.lineage().await?).swap(store, stored.as_ref()).await?;
@@ -90,7 +90,7 @@ impl Pass<'_> {
             // A backup is taken off the list before its objects are deleted.
             if backups.lists(id).await? {
                 let remedy = format!(
-                    "backup {id} cannot be restored, and no old backup is collected. Run `alluvium ctl backup create`, then \
+                    "backup {id} cannot be restored, and old backups are not deleted. Run `alluvium ctl backup create`, then \
                      `alluvium ctl backup delete {id}`"
                 );
                 let fault = if found.is_some() { ALTERED } else { MISSING };
@@ -100,7 +100,7 @@ impl Pass<'_> {
         };
         if !has_both_copies(&found.bytes, &copy) {
             backups.objects().swap(key, Some(found), copy.repeat(2).into()).await?;
-            self.found(Finding::repaired(&of_backups(key), ALTERED, "it was written again from its sound half")).await;
+            self.found(Finding::repaired(&of_backups(key), ALTERED, "it was rewritten from its intact copy")).await;
         }
         self.pace(found.bytes.len() as u64).await;
         Ok(Some(copy))

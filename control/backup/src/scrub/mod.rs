@@ -40,14 +40,14 @@ use crate::error::BackupError;
 /// The longest wait for the leader's repair of the identity and the recovery point, and the interval at which they are read.
 const LEADER_REPAIRS_WITHIN: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(100);
-const NOT_REWRITTEN: &str = "the log's leader has not written it again, and a disaster recovery needs it. Check that all log nodes have this store, and read the leader's log";
-const REWRITTEN: &str = "the log's leader has written it again";
+const NOT_REWRITTEN: &str = "the log leader has not rewritten it, and disaster recovery needs it. Check that all log nodes have this store, and read the leader's log";
+const REWRITTEN: &str = "the log leader has rewritten it";
 
 /// Reports a finding, and records its event at once: a backup may run without a monitor.
 pub(crate) async fn publish(metadata: &dyn MetadataClient, now_us: u64, finding: &Finding) {
     findings::report(metadata, finding).await;
     if let Err(error) = record_reports(metadata, now_us).await {
-        tracing::debug!(%error, "reports of damage are left to the monitor");
+        tracing::debug!(%error, "cannot record damage reports; the monitor will retry");
     }
 }
 
@@ -168,13 +168,20 @@ impl Pass<'_> {
             let start_of =
                 |key: &String| parse_piece_key(key).filter(|at| *key == piece_key(range.archive, branch, *at));
             for start in reported.iter().filter_map(start_of).filter(|start| (branch, *start) < first) {
-                self.check_piece((branch, start)).await?;
+                // Only the first of several missing pieces has a report, so its successors are read up to an intact one.
+                let mut at = start;
+                while let Some((next, outcome)) = self.check_piece((branch, at)).await?
+                    && outcome.map_or(at == start, |outcome| outcome == Outcome::Repaired)
+                {
+                    self.pace(next.since(at)).await;
+                    at = next;
+                }
             }
             let mut at = range.begin.max(if branch == first.0 { first.1 } else { Lsn::ZERO });
             // Pieces that are added meanwhile are left to the next pass.
             while branch >= first.0
                 && at < range.end
-                && let Some(next) = self.check_piece((branch, at)).await?
+                && let Some((next, _)) = self.check_piece((branch, at)).await?
             {
                 *self.position.lock() = Some((branch, next));
                 self.pace(next.since(at)).await;
@@ -184,18 +191,19 @@ impl Pass<'_> {
         Ok(true)
     }
 
-    /// Returns the start of the next piece; `None` at the end of the stream.
-    async fn check_piece(&mut self, piece: Position) -> Result<Option<Lsn>, BackupError> {
+    /// Returns the start of the next piece, and the outcome if this one was damaged; `None` at the end of the stream.
+    async fn check_piece(&mut self, piece: Position) -> Result<Option<(Lsn, Option<Outcome>)>, BackupError> {
         let Scrubber { log, metadata, stores, backups, .. } = self.scrubber;
         let staged = (&stores.objects, STAGED_PREFIX);
         let copies: Vec<_> = backups.iter().map(|backups| (backups.objects(), "")).chain([staged]).collect();
         let Some(check) = check_piece((&**log, &**metadata), &stores.archive, piece, &copies).await? else {
             return Ok(None);
         };
+        let outcome = check.finding.as_ref().map(|finding| finding.outcome);
         if let Some(finding) = check.finding {
             self.found(finding).await;
         }
-        Ok(Some(check.next))
+        Ok(Some((check.next, outcome)))
     }
 
     /// Checks the archive's identity and the recovery point, which only the leader may write. Returns whether the store holds the

@@ -51,7 +51,7 @@ pub(crate) async fn make_due(metadata: &dyn MetadataClient) -> Result<(), LogErr
             return Ok(());
         }
     }
-    Err(LogError::Unavailable { reason: "the scrubber's schedule keeps changing".to_owned() })
+    Err(LogError::Unavailable { reason: "too many concurrent updates of the scrub schedule".to_owned() })
 }
 
 impl Scrubber {
@@ -61,7 +61,7 @@ impl Scrubber {
         loop {
             sleep(TICK).await;
             if let Err(error) = self.scrub_if_due(&mut has_failed).await {
-                tracing::debug!(%error, "the scrubber's schedule is not available");
+                tracing::debug!(%error, "cannot access the scrub schedule");
             }
             if rechecked.elapsed() >= Duration::from_micros(RETRY_US) {
                 if has_failed || findings::lasting(&*self.metadata).await.is_ok_and(|reports| !reports.is_empty()) {
