@@ -13,6 +13,7 @@ pub mod proxy;
 pub mod random;
 pub mod raw;
 pub mod s3;
+pub mod scripts;
 pub mod seeds;
 pub mod small_disk;
 pub mod tier;

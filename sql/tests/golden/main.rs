@@ -4,6 +4,9 @@
 //! written as `psql -At` writes them with `NULL` for NULL; other statements answer with their command tag,
 //! errors with `ERROR: <SQLSTATE>: <message>` and their detail. Lines that begin with `#` are comments.
 
+#[path = "../../../tests/harness/scripts.rs"]
+mod scripts;
+
 use std::fmt::Write as _;
 use std::path::Path;
 use std::sync::Arc;
@@ -212,14 +215,9 @@ fn check(script: &Path, work_mem_bytes: usize) -> String {
 #[test]
 fn scripts_answer_as_postgres_answers() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden");
-    let mut scripts: Vec<_> = std::fs::read_dir(directory)
-        .expect("the folder of scripts")
-        .map(|entry| entry.expect("a readable folder").path())
-        .filter(|path| path.extension().is_some_and(|extension| extension == "slt"))
-        .collect();
-    scripts.sort();
+    let scripts = scripts::find(&directory, "slt");
     // The second round sends every sort and every kept result through temporary files.
     let failures: String =
         scripts.iter().flat_map(|script| [4 << 20, 100].map(|work_mem| check(script, work_mem))).collect();
-    assert!(!scripts.is_empty() && failures.is_empty(), "\n{failures}");
+    assert!(failures.is_empty(), "\n{failures}");
 }

@@ -1,5 +1,5 @@
 //! Nothing that the planner knows of a built-in function is applied to a user-defined one of its name. The answers of such
-//! queries are in `sessions/routine_namesakes.slt`.
+//! queries are in `sessions/routines/routine_namesakes.slt`.
 
 use super::engine::Engine;
 

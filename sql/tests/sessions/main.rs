@@ -10,6 +10,9 @@
 mod frames;
 mod limits;
 
+#[path = "../../../tests/harness/scripts.rs"]
+mod scripts;
+
 use std::fmt::Write as _;
 use std::path::Path;
 use std::sync::Arc;
@@ -129,14 +132,9 @@ fn check(script: &Path) -> String {
 #[test]
 fn scripts_answer_as_postgres_answers() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/sessions");
-    let mut scripts: Vec<_> = std::fs::read_dir(directory)
-        .expect("the folder of scripts")
-        .map(|entry| entry.expect("a readable folder").path())
-        .filter(|path| path.extension().is_some_and(|extension| extension == "slt"))
-        .collect();
-    scripts.sort();
+    let scripts = scripts::find(&directory, "slt");
     let failures: String = scripts.iter().map(|script| check(script)).collect();
-    assert!(!scripts.is_empty() && failures.is_empty(), "\n{failures}");
+    assert!(failures.is_empty(), "\n{failures}");
 }
 
 /// One session has done `first` in a transaction block when another sends `second`: whether that waits, and what it answers

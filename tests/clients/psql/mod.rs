@@ -52,13 +52,8 @@ fn psql_prints_what_it_prints_on_postgresql() {
     psql_text(program.address, &["-q"], &setup);
     psql_text(postgres.address, &["-q"], &setup);
 
-    let mut scripts: Vec<_> = std::fs::read_dir(&folder)
-        .expect("the folder is there")
-        .map(|entry| entry.expect("readable").path())
-        .filter(|path| path.extension().is_some_and(|extension| extension == "sql") && !path.ends_with("setup.sql"))
-        .collect();
-    scripts.sort();
-    assert!(!scripts.is_empty(), "no scripts in {}", folder.display());
+    let mut scripts = crate::harness::scripts::find(&folder, "sql");
+    scripts.retain(|path| !path.ends_with("setup.sql"));
     let store = std::env::var_os("ALLUVIUM_PSQL_STORE").is_some();
     let mut failures = String::new();
     for script in scripts {

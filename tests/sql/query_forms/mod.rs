@@ -244,17 +244,15 @@ fn check(folder: &str, queries: usize, by_columns: usize) {
     let exemptions =
         std::fs::read_to_string(repository().join("tests/sql/query_forms/exemptions.txt")).expect("a readable list");
     let only = setting("ALLUVIUM_SCRIPT", String::new());
-    let entries = repository().join("sql/tests").join(folder).read_dir().expect("a folder of scripts");
-    let mut scripts: Vec<_> = entries.map(|entry| entry.expect("a readable folder")).collect();
-    scripts
-        .retain(|entry| entry.file_name().to_str().is_some_and(|name| name.ends_with(".slt") && name.contains(&only)));
+    let mut scripts = crate::harness::scripts::find(&repository().join("sql/tests").join(folder), "slt");
+    scripts.retain(|path| path.file_name().is_some_and(|name| name.to_string_lossy().contains(&only)));
     // The longest script starts first.
     scripts.sort_by_key(|entry| Reverse(entry.metadata().expect("a readable script").len()));
     let next = AtomicUsize::new(0);
     let work = || {
         let mut report = Report::default();
         while let Some(entry) = scripts.get(next.fetch_add(1, Ordering::Relaxed)) {
-            run_script(&entry.path(), &exemptions, &mut report);
+            run_script(entry, &exemptions, &mut report);
         }
         report
     };

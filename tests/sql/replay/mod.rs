@@ -1,4 +1,4 @@
-//! The scripts that claim PostgreSQL's answers, replayed on PostgreSQL 15: `sql/tests/*/*.slt` and `tests/sql/interleavings/`.
+//! The scripts that claim PostgreSQL's answers, replayed on PostgreSQL 15: `sql/tests/**/*.slt` and `tests/sql/interleavings/`.
 //!
 //! Rows, row counts and SQLSTATEs are compared, but not the texts of errors and notices. A step may differ only if it expects
 //! 0A000, if it follows a comment `# ours`, or if `tests/sql/replay/known_differences.txt` lists it. `BLESS=1` rewrites that list;
@@ -26,10 +26,7 @@ const DATABASE: &str = "replay";
 
 /// The files with an extension in the folders, sorted.
 fn scripts(folders: &[&str], extension: &str) -> BTreeSet<PathBuf> {
-    let entries =
-        folders.iter().flat_map(|folder| std::fs::read_dir(tools::repository().join(folder)).expect("a folder"));
-    let paths = entries.map(|entry| entry.expect("a readable folder").path());
-    paths.filter(|path| path.extension().is_some_and(|found| found == extension)).collect()
+    folders.iter().flat_map(|folder| crate::harness::scripts::find(&tools::repository().join(folder), extension)).collect()
 }
 
 /// The line of the list for a step.
