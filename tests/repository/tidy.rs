@@ -42,6 +42,9 @@ const CRATES: &[&str] = &[
 /// Lines that a file may have. Ours are far below; beyond it nobody finds their way.
 const MAX_LINES: usize = 800;
 
+/// Files and subfolders that a folder may have. TPC-H has 22 queries.
+const MAX_ENTRIES: usize = 22;
+
 /// Dependencies that the crates in a folder must not have: the absences that ARCHITECTURE.md promises. (Crates of our own that
 /// stand above are covered by their order.) The path of a manifest names one crate, without those nested in it.
 const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str])] = &[
@@ -71,16 +74,16 @@ const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str])] = &[
         ],
     ),
     ("sql/settings", &["planner", "executor"]),
-    ("compute/engine", &["sql", "object_store", "raft", "axum", "datafusion", "arrow"]),
+    ("compute/engine", &["syntax", "types", "catalog", "planner", "executor", "session", "object_store", "raft", "axum", "datafusion", "arrow"]),
     (
         "compute/failover",
         &[
             "base", "syntax", "types", "catalog", "planner", "executor", "settings", "ddl", "plpgsql", "session",
-            "sql", "rand",
+            "rand",
         ],
     ),
     ("compute/wire", &["compute", "storage", "logstore", "pageserver", "datafusion", "arrow"]),
-    ("control/api", &["storage", "logstore", "pageserver", "sql", "compute", "raft", "datafusion", "arrow"]),
+    ("control/api", &["storage", "logstore", "pageserver", "base", "session", "compute", "raft", "datafusion", "arrow"]),
     ("alluvium", &["raft", "datafusion", "arrow"]),
 ];
 
@@ -96,7 +99,6 @@ const FORBIDDEN_TEXT: &[(&str, &[&str], &str)] = &[
             "storage::page",
             "storage::btree",
             "storage::record",
-            "storage::redo",
             "storage::row",
             "storage::key",
             "storage::layer",
@@ -106,7 +108,7 @@ const FORBIDDEN_TEXT: &[(&str, &[&str], &str)] = &[
     ("logstore/src", &["SystemTime"], "the log service knows no wall clock"),
     ("logstore/src/core", &["std::fs", "std::thread", "tokio::", "Instant::now"], "the Raft core does no I/O"),
     (
-        "logstore/src/state_machine/mod.rs",
+        "logstore/src/state_machine",
         &["std::fs", "std::thread", "tokio::", "Instant::now"],
         "the state machine does no I/O",
     ),
@@ -218,16 +220,41 @@ fn dependencies(manifest: &str) -> BTreeMap<String, BTreeSet<String>> {
             section = name.trim_matches(['[', ']']).to_owned();
         } else if section.ends_with("dependencies") && !line.is_empty() && !line.starts_with('#') {
             let end = line.find(|character: char| !(character.is_alphanumeric() || "-_".contains(character)));
-            let name = &line[..end.unwrap_or(line.len())];
+            let name = line[..end.unwrap_or(line.len())].trim_start_matches("alluvium-");
             found.entry(section.clone()).or_default().insert(name.to_owned());
         }
     }
     found
 }
 
-/// The name under which the crate in a directory is imported.
+/// The name of the crate in a directory, without the prefix `alluvium-`.
 fn crate_name(path: &str) -> &str {
+    let path = path.trim_end_matches("/engine").trim_end_matches("/api");
     path.rsplit('/').next().unwrap_or(path)
+}
+
+#[test]
+fn folders_stay_small() {
+    let mut entries = BTreeMap::<PathBuf, BTreeSet<PathBuf>>::new();
+    for (path, _) in files() {
+        for (entry, folder) in Path::new(&path).ancestors().zip(Path::new(&path).ancestors().skip(1)) {
+            entries.entry(folder.to_owned()).or_default().insert(entry.to_owned());
+        }
+    }
+    // Tools prescribe the files of the root.
+    entries.retain(|folder, entries| entries.len() > MAX_ENTRIES && folder.parent().is_some());
+    let large = entries.iter().map(|(folder, entries)| format!("{}: {}", folder.display(), entries.len()));
+    report(&format!("a folder has at most {MAX_ENTRIES} entries"), &large.collect::<Vec<_>>());
+}
+
+#[test]
+fn each_crate_has_one_name() {
+    let aliases = ["extern crate ", "pub use alluvium_"];
+    let has_alias = |line: &str| aliases.iter().any(|alias| line.trim_start().starts_with(alias));
+    let sources = texts(&[".rs"]).into_iter().filter(|(_, text)| text.lines().any(has_alias));
+    let renames = |text: &str| text.contains("package = \"") || text.contains("[lib]\nname");
+    let manifests = texts(&["Cargo.toml"]).into_iter().filter(|(_, text)| renames(text));
+    report("no crate is renamed or re-exported", &sources.chain(manifests).map(|(path, _)| path).collect::<Vec<_>>());
 }
 
 #[test]
@@ -284,6 +311,8 @@ fn crates_lack_what_they_promise_to_lack() {
             }
         }
     }
+    let missing = FORBIDDEN_TEXT.iter().filter(|(folder, ..)| !root().join(folder).exists());
+    offenders.extend(missing.map(|(folder, ..)| format!("{folder}: has a rule and does not exist")));
     for (path, text) in texts(&[".rs"]).into_iter().filter(|(path, _)| !is_test(path)) {
         for (folder, forbidden, reason) in FORBIDDEN_TEXT {
             let is_supervision = path == "sql/base/src/supervision.rs" && *forbidden == ["thread_local!"];

@@ -1,7 +1,7 @@
-//! libFuzzer entry point for [`targets::binary_input`].
+//! libFuzzer entry point for [`alluvium_fuzz::binary_input`].
 
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {
-    targets::binary_input(input);
+    alluvium_fuzz::binary_input(input);
 });

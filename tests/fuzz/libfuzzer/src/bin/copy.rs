@@ -1,7 +1,7 @@
-//! libFuzzer entry point for [`targets::copy`].
+//! libFuzzer entry point for [`alluvium_fuzz::copy`].
 
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {
-    targets::copy(input);
+    alluvium_fuzz::copy(input);
 });

@@ -1,7 +1,7 @@
-//! libFuzzer entry point for [`targets::parser`].
+//! libFuzzer entry point for [`alluvium_fuzz::parser`].
 
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {
-    targets::parser(input);
+    alluvium_fuzz::parser(input);
 });

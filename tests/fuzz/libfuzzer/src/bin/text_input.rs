@@ -1,7 +1,7 @@
-//! libFuzzer entry point for [`targets::text_input`].
+//! libFuzzer entry point for [`alluvium_fuzz::text_input`].
 
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {
-    targets::text_input(input);
+    alluvium_fuzz::text_input(input);
 });

@@ -1,7 +1,7 @@
-//! libFuzzer entry point for [`targets::wire`].
+//! libFuzzer entry point for [`alluvium_fuzz::wire`].
 
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {
-    targets::wire(input);
+    alluvium_fuzz::wire(input);
 });
