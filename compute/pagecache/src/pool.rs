@@ -128,7 +128,7 @@ impl CachePool {
                 None => {
                     let client = (self.connect)(&record.address);
                     let client =
-                        client.inspect_err(|reason| tracing::warn!(name, reason, "cache node skipped")).ok()?;
+                        client.inspect_err(|reason| tracing::warn!(name, reason, "cannot use a cache node")).ok()?;
                     Arc::new(Link { client, address: record.address.clone(), breaker: CircuitBreaker::default() })
                 }
             };

@@ -73,13 +73,13 @@ pub async fn origin<S: AsyncRead + Unpin>(
     Policy { is_trusted, is_required }: Policy,
 ) -> Result<Option<Origin>, OpeningError> {
     let violation = |message: &str| OpeningError::Tell(SqlError::new(SqlState::PROTOCOL_VIOLATION, message));
-    let unknown = || violation("this server takes connections from a proxy that speaks the PROXY protocol, version 2");
+    let unknown = || violation("this server requires a PROXY protocol version 2 header");
     // A client that comes by itself sends less than a header at first, and waits for an answer.
     let header = loop {
         match Header::try_from(&input[..]) {
             Ok(header) if header.length() <= MAX_REST_BYTES => break header.to_owned(),
             Err(ParseError::Incomplete(_) | ParseError::Partial(_, ..=MAX_REST_BYTES)) => {}
-            Ok(_) | Err(ParseError::Partial(..)) => return Err(violation("the proxy's header is too long")),
+            Ok(_) | Err(ParseError::Partial(..)) => return Err(violation("the PROXY header is too long")),
             Err(ParseError::Prefix) if !is_required => {
                 return Ok(Some(Origin { client: peer, branch: None, is_local: peer.ip().is_loopback() }));
             }
@@ -100,18 +100,18 @@ pub async fn origin<S: AsyncRead + Unpin>(
         // Without an address family, `ppp` takes the fields for addresses.
         (_, Protocol::Unspecified, Addresses::Unspecified) => (peer, header.address_bytes()),
         (Command::Local, ..) => (peer, &[]),
-        _ => return Err(violation("the proxy's header names no address that this server knows")),
+        _ => return Err(violation("unsupported address family in the PROXY header")),
     };
     let (mut branch, mut needs_password) = (None, false);
     for field in TypeLengthValues::from(fields) {
-        let field = field.map_err(|_| violation("a field of the proxy's header is truncated"))?;
+        let field = field.map_err(|_| violation("a field of the PROXY header is truncated"))?;
         if let Some(name) = field.value.strip_prefix(BRANCH_PREFIX).filter(|_| field.kind == UNIQUE_ID) {
             branch = Some(String::from_utf8_lossy(name).into_owned());
         }
         needs_password |= field.kind == NEEDS_PASSWORD;
     }
     if !is_trusted && (is_required || branch.is_none()) {
-        return Err(violation("this server takes client addresses only from its --trusted-proxies"));
+        return Err(violation("this server accepts client addresses only from its --trusted-proxies"));
     }
     let client = if is_trusted { client } else { peer };
     Ok(Some(Origin {

@@ -74,7 +74,7 @@ impl Selector {
                     selector.max_lag_bytes = bytes(&size)
                         .ok_or_else(|| format!("{part}: expected a number of bytes, or a size such as 16MB\n"))?;
                 }
-                _ => return Err(format!("{part}: the parameters are branch=NAME, instance=NAME and lag=SIZE\n")),
+                _ => return Err(format!("invalid parameter {part}: use branch=NAME, instance=NAME or lag=SIZE\n")),
             }
         }
         if selector.instance.is_none() {

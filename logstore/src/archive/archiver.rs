@@ -127,7 +127,7 @@ impl From<crate::wire::Malformed> for ArchiveRoundError {
 }
 
 fn taken_over() -> ArchiveRoundError {
-    ArchiveRoundError::Log(LogError::Unavailable { reason: "another node archives this branch".to_owned() })
+    ArchiveRoundError::Log(LogError::Unavailable { reason: "another node is archiving this branch".to_owned() })
 }
 
 /// Takes the groups of one piece from a subscription that stands at the start of `wanted`, whose end is that of a group.

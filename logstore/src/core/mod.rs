@@ -67,7 +67,7 @@ pub enum ProposeError {
         leader: Option<u64>,
     },
     /// Too much is uncommitted, or leadership is being handed over: retry.
-    #[error("the leader is not accepting proposals now")]
+    #[error("the log leader is overloaded or is transferring leadership")]
     Busy,
 }
 

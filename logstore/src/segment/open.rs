@@ -471,7 +471,7 @@ impl Scan {
             return Err(format!("checkpoint goes back from {} to {}", self.checkpoint.index, checkpoint.index));
         }
         if self.terms.term(checkpoint.index) != Some(checkpoint.term) {
-            return Err(format!("checkpoint of {}, which is not in the log", checkpoint.index));
+            return Err(format!("checkpoint refers to missing log entry {}", checkpoint.index));
         }
         while self.tail.front().is_some_and(|(entry, _)| entry.index <= checkpoint.index) {
             self.tail.pop_front();

@@ -60,7 +60,7 @@ pub fn incoming(listener: TcpListener, store: &LogStore, credentials: Option<Cre
     let credentials = credentials.map(Arc::new);
     sorted(listener, tls, move |stream| match stream.detach() {
         Ok(stream) => adopt(Connection { stream, credentials: credentials.clone() }),
-        Err(error) => tracing::debug!(%error, "a connection cannot be handed over"),
+        Err(error) => tracing::debug!(%error, "cannot dispatch an incoming connection"),
     })
 }
 

@@ -28,7 +28,7 @@ pub fn check(assignment: &Assignment, layers: &[LayerDescriptor]) -> Result<(), 
     for layer in layers {
         let name = layer.name;
         if !assignment.owns(name) || !names.insert(name) {
-            return Err(format!("layer {name} is a duplicate, or does not belong to lease {lease}"));
+            return Err(format!("output file {name} is a duplicate, or is not from compaction job {lease}"));
         }
         if (layer.branch, layer.shard, layer.kind, layer.level) != (lease.branch, lease.shard, kind, job.level) {
             return Err(format!("layer {name} does not match the compaction job: {layer:?}"));
@@ -46,10 +46,10 @@ pub fn check(assignment: &Assignment, layers: &[LayerDescriptor]) -> Result<(), 
     }
     let last = layers.last().map(|layer| layer.last_page);
     if last.is_some_and(|last| last > *job.pages.end()) {
-        return Err(format!("the layers end at {last:?}, the job's pages at {}", job.pages.end()));
+        return Err(format!("compaction output ends at page {last:?}, expected {}", job.pages.end()));
     }
     if kind == LayerKind::Image && last != Some(*job.pages.end()) {
-        return Err(format!("the images end at {last:?}, the job's pages at {}", job.pages.end()));
+        return Err(format!("the image layers end at page {last:?}, expected {}", job.pages.end()));
     }
     let entries = |layers: &mut dyn Iterator<Item = &LayerDescriptor>| layers.map(|layer| layer.entries).sum::<u64>();
     let (read, made) = (entries(&mut job.runs.iter().flatten()), entries(&mut layers.iter()));

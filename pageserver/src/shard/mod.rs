@@ -381,14 +381,14 @@ impl Shard {
     pub fn note_full_spill(&self) {
         if !self.spill_is_full.swap(true, Ordering::Relaxed) {
             let (branch, shard) = (self.config.branch, self.config.shard);
-            tracing::warn!(%branch, %shard, "no disk space left to spill buffers; pausing log replay");
+            tracing::warn!(%branch, %shard, "no cache space left to spill buffers; pausing log replay");
         }
     }
 
     /// Handles an unreadable spilled buffer. Only the log has it now: the shard is given up, to be taken over anew.
     pub fn lose_spill(&self, error: &(dyn std::fmt::Display + Sync)) {
         let (branch, shard) = (self.config.branch, self.config.shard);
-        tracing::error!(%branch, %shard, %error, "a spilled buffer is damaged; detaching the shard to replay the log");
+        tracing::error!(%branch, %shard, %error, "a temporary file of log records is damaged; reloading the shard");
         self.lost.store(true, Ordering::Release);
         self.spill_due.notify_one();
         self.announce_change();
@@ -554,7 +554,7 @@ impl Shard {
     pub async fn update_manifest(&self, change: impl FnOnce(&mut Manifest)) -> Result<Manifest, OwnerError> {
         let Role::Owner(owner) = &self.role else { unreachable!("a secondary runs no task that writes") };
         let pause = |reason: String| async move {
-            tracing::warn!(branch = %self.config.branch, %reason, "cannot write the manifest");
+            tracing::warn!(branch = %self.config.branch, %reason, "cannot upload the shard's manifest; retrying");
             metrics::counter!(crate::metrics::BACKGROUND_FAILURES, "work" => "manifest").increment(1);
             self.note_store_failure();
             self.pause(self.config.retry_pause).await;
@@ -584,7 +584,7 @@ impl Shard {
             }
             Err(error) => {
                 let (branch, shard) = (self.config.branch, self.config.shard);
-                tracing::warn!(%branch, %shard, %error, "no longer the owner of the shard");
+                tracing::warn!(%branch, %shard, %error, "this page server no longer owns the shard");
                 self.lost.store(true, Ordering::Release);
             }
         }

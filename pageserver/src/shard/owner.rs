@@ -42,7 +42,7 @@ pub enum OwnerError {
     #[error("the branch begins at {branch_lsn}, but history before {horizon} is no longer kept")]
     BelowHorizon { branch_lsn: Lsn, horizon: Lsn },
     /// Pages would be looked for where they are not: tell the operator.
-    #[error("the shard has {found:?}, {expected:?} was expected")]
+    #[error("shard layout mismatch: found {found:?}, but {expected:?} was expected")]
     Layout { found: ShardLayout, expected: ShardLayout },
     /// The log could not be compared with the layers, or lacks some of their commands: retry or stop, as it says.
     #[error(transparent)]

@@ -17,19 +17,19 @@ use crate::varint::{DecodeError, Input};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
     /// Bytes are missing between what was fed and what came now.
-    #[error("log continues at {got}, {expected} was expected")]
+    #[error("unexpected LSN in the log: found {got}, expected {expected}")]
     Gap { expected: Lsn, got: Lsn },
     /// Bytes of an older writer came after those of a newer one.
-    #[error("log of epoch {got} at {at} follows epoch {current}")]
+    #[error("out-of-order writer epoch {got} at LSN {at}, after epoch {current}")]
     Epoch { at: Lsn, current: Epoch, got: Epoch },
     /// Checksum, length or flags are wrong.
-    #[error("batch at {at} is damaged: {reason}")]
+    #[error("log batch at LSN {at} is damaged: {reason}")]
     Damaged { at: Lsn, reason: &'static str },
     /// Written by a newer program.
-    #[error("batch at {at} has unsupported format version {version}")]
+    #[error("log batch at LSN {at} has unsupported format version {version}")]
     Version { at: Lsn, version: u8 },
     /// Longer than [`MAX_BATCH_BYTES`].
-    #[error("batch at {at} exceeds {MAX_BATCH_BYTES} bytes")]
+    #[error("log batch at LSN {at} exceeds {MAX_BATCH_BYTES} bytes")]
     TooLong { at: Lsn },
 }
 

@@ -285,7 +285,7 @@ pub fn decode_block(
     }
     let raw_bytes = (form & !SHORT_ENTRIES) as usize;
     if raw_bytes > MAX_BLOCK_BYTES {
-        return Err(format!("block {number} claims {raw_bytes} bytes"));
+        return Err(format!("block {number} has invalid uncompressed size {raw_bytes}"));
     }
     // Filled here, and not by the allocator: jemalloc gives pages of such a length back to the kernel to have them zeroed.
     memory.resize(raw_bytes + xor::SPARE_BYTES, 0);
@@ -484,7 +484,7 @@ fn decode_index(footer: &Footer, mut bytes: &[u8]) -> Result<LayerIndex, String>
         offset += u64::from(stored_bytes);
     }
     if offset != footer.index_offset {
-        return Err(format!("blocks end at {offset}, the index begins at {}", footer.index_offset));
+        return Err(format!("data ends at offset {offset}, but the block index begins at {}", footer.index_offset));
     }
     let holes = bytes.as_chunks::<HOLE_BYTES>().0.iter().map(Hole::decode).collect();
     Ok(LayerIndex { blocks, holes })

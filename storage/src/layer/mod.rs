@@ -156,7 +156,7 @@ pub enum LayerError {
     #[error("layer {name} is damaged: {reason}")]
     Damaged { name: LayerName, reason: String },
     /// Written by a newer program.
-    #[error("layer {name} has format version {version}; this program knows {known}")]
+    #[error("layer {name} has format version {version}; this program reads {known}")]
     Version { name: LayerName, version: u8, known: u8 },
 }
 

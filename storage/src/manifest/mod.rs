@@ -84,7 +84,7 @@ pub enum ManifestError {
     #[error("manifest is damaged: {0}")]
     Damaged(String),
     /// Use a newer program.
-    #[error("manifest has format version {version}; this program knows {VERSION}")]
+    #[error("manifest has format version {version}; this program reads {VERSION}")]
     Version { version: u8 },
     /// Tell the operator: there is no upgrade in place.
     #[error(

@@ -126,5 +126,5 @@ pub async fn create_bucket(url: &str, options: &S3Options) -> Result<(), String>
     let answer = client.execute(request.map_err(|error| error.to_string())?).await;
     let status = answer.map_err(|error| error.to_string())?.status();
     // Another process may have been faster.
-    if status.is_success() || status == http::StatusCode::CONFLICT { Ok(()) } else { Err(format!("answer {status}")) }
+    if status.is_success() || status == http::StatusCode::CONFLICT { Ok(()) } else { Err(format!("HTTP {status}")) }
 }

@@ -62,7 +62,7 @@ impl Access {
             let scope = match words.next() {
                 Some("read") => Scope::Read,
                 Some("operate") => Scope::Operate,
-                _ => return Err(format!("line {number}: the first word is neither read nor operate")),
+                _ => return Err(format!("line {number}: the permission must be read or operate")),
             };
             let hash = words.next().and_then(hash_of_digits);
             let hash = hash.ok_or_else(|| format!("line {number}: the second word is not a SHA-256 in 64 digits"))?;

@@ -44,7 +44,7 @@ impl Storage {
     async fn shard_state(&self, record: &BranchRecord, shard: ShardId, placement: &Placement) -> ShardState {
         let usage = match timeout(ANSWER_WITHIN, self.pages.usage(record.branch, shard)).await {
             Ok(answer) => answer.map_err(|error| error.to_string()),
-            Err(_) => Err(format!("no answer within {} s", ANSWER_WITHIN.as_secs())),
+            Err(_) => Err(format!("the page server did not respond within {} s", ANSWER_WITHIN.as_secs())),
         };
         let Placement { owner, moving_to } = placement.clone();
         ShardState { branch: record.name.clone(), shard: shard.0, owner, moving_to, usage }

@@ -1,4 +1,4 @@
-//! Tests of the stored form of sort keys. Their order is tested against PostgreSQL by `sql/tests/sessions/collation_*.slt`.
+//! Tests of the stored form of sort keys. Their order is tested against PostgreSQL by `sql/tests/sessions/text/collation_*.slt`.
 
 use super::{Collator, VERSION};
 use crate::Datum;
