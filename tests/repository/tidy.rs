@@ -83,7 +83,7 @@ const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str])] = &[
         ],
     ),
     ("compute/wire", &["compute", "storage", "logstore", "pageserver", "datafusion", "arrow"]),
-    ("control/api", &["storage", "logstore", "pageserver", "base", "session", "compute", "raft", "datafusion", "arrow"]),
+    ("control/api", &["logstore", "transport", "tonic", "base", "session", "compute", "raft", "datafusion", "arrow"]),
     ("alluvium", &["raft", "datafusion", "arrow"]),
 ];
 
@@ -120,6 +120,7 @@ const FORBIDDEN_TEXT: &[(&str, &[&str], &str)] = &[
     ),
     ("pageserver/src", &["std::fs::", "tokio::fs"], "a page server's disk is a cache, which storage::layer keeps"),
     ("compute/pagecache/src", &["std::fs::", "tokio::fs"], "the host has the disk cache's file"),
+    ("control/api/src", &["ObjectStore", "pageserver::client", "pageserver::grpc"], "the API calls no tier itself"),
     ("proto/src", &["fn ", "impl "], "proto holds no logic"),
 ];
 

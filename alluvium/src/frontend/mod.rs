@@ -29,7 +29,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::admin::observed;
-use crate::frontend::branches::Branches;
+use self::branches::Branches;
 use crate::options::certificates::TlsArguments;
 use crate::options::size;
 use crate::process::shell;

@@ -13,7 +13,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::BoxStream;
 
-use crate::client::filter::{Pieces, StreamFilter, unfiltered};
+use self::filter::{Pieces, StreamFilter, unfiltered};
 
 /// The right to write, and where to begin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -34,7 +34,7 @@ use tonic::transport::{Channel, Endpoint};
 use crate::archive::starting_state;
 use crate::client::LogError;
 use crate::client::filter::Filtering;
-use crate::cluster::join::{self, JoinAction, PeerAnswer};
+use self::join::{JoinAction, PeerAnswer};
 use crate::grpc::{LogServer, RaftServer, from_failure};
 use crate::node::ClusterView;
 use crate::store::{LogStore, LogStoreConfig, OpenError};

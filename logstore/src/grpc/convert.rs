@@ -8,16 +8,12 @@ use alluvium_storage::{BranchId, Epoch, LogPosition, Lsn};
 
 use crate::client::{LogError, MetadataValue, ReplicaReport, ReplicaStatus, StatusCaller};
 
-impl From<LogPosition> for Position {
-    fn from(LogPosition { term_id, index }: LogPosition) -> Position {
-        Position { term_id, index }
-    }
+pub(crate) fn to_position(LogPosition { term_id, index }: LogPosition) -> Position {
+    Position { term_id, index }
 }
 
-impl From<Position> for LogPosition {
-    fn from(Position { term_id, index }: Position) -> LogPosition {
-        LogPosition { term_id, index }
-    }
+pub(crate) fn from_position(Position { term_id, index }: Position) -> LogPosition {
+    LogPosition { term_id, index }
 }
 
 /// An error as a message.

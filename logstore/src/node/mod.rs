@@ -37,8 +37,8 @@ use crate::cluster::transport::Transport;
 use crate::core::{Core, CoreConfig, FetchRequest, LogIndex, ProposeError, Work};
 use crate::disk::Disk;
 use crate::history::{run_id, term_id};
-use crate::node::committed_tail::CommittedTail;
-use crate::node::metrics::NodeMetrics;
+use self::committed_tail::CommittedTail;
+use self::metrics::NodeMetrics;
 use crate::segment::{Checkpoint, SegmentConfig, SegmentLog, SegmentSet, Spare, StoreError, read_entries};
 use crate::state_machine::command::{
     Command, MAX_CONSUMER_BYTES, MAX_KEY_BYTES, MAX_VALUE_BYTES, split_term_id, with_term_id,

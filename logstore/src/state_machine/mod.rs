@@ -15,8 +15,8 @@ use crate::archive::{ARCHIVE_CONSUMER, ARCHIVE_KEY};
 use crate::client::{EpochGrant, LogError, MetadataValue};
 use crate::cluster::members::Members;
 use crate::history::History;
-use crate::state_machine::command::{Command, MAX_CONSUMER_BYTES, MAX_KEY_BYTES, MAX_VALUE_BYTES};
-use crate::state_machine::dropped::DroppedBranches;
+use self::command::{Command, MAX_CONSUMER_BYTES, MAX_KEY_BYTES, MAX_VALUE_BYTES};
+use self::dropped::DroppedBranches;
 use crate::wire::{Malformed, get_bytes, get_length, get_string, get_u8, get_u64, put_bytes, put_u64};
 
 /// Branches that one log cluster serves at a time. Bounds a checkpoint's size.

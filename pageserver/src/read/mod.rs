@@ -23,8 +23,8 @@ use crate::client::{GetPage, PageError, PageImage, Priority};
 use crate::ingest::buffer::RecordBuffer;
 use crate::ingest::spill::is_gone;
 use crate::metrics as names;
-use crate::read::page_cache::CachedPage;
-use crate::read::replay::{initializes_page, replay};
+use self::page_cache::CachedPage;
+use self::replay::{initializes_page, replay};
 use crate::shard::Shard;
 use crate::shard::version::ShardVersion;
 

@@ -33,9 +33,9 @@ use crate::metrics as names;
 use crate::read::ReadMetrics;
 use crate::read::caches::Caches;
 use crate::read::page_cache::PageCache;
-use crate::shard::owner::{ManifestOwner, OwnerError};
-use crate::shard::usage::{ShardUsage, size_for_split};
-use crate::shard::version::ShardVersion;
+use self::owner::{ManifestOwner, OwnerError};
+use self::usage::{ShardUsage, size_for_split};
+use self::version::ShardVersion;
 
 /// Shared by readers, the ingester, the flusher and the compactors.
 #[derive(Debug)]

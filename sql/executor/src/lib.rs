@@ -54,9 +54,6 @@
 // Tests may read clocks, sleep and draw at random.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
-#[cfg(test)]
-use alluvium_base::plan_options::EngineUse;
-
 mod actuals;
 mod compile;
 mod context;
@@ -80,6 +77,7 @@ pub(crate) mod tests;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::plan_options::EngineUse;
 use alluvium_base::store::{OpenStatement, Statement, Store};
 use alluvium_catalog::Catalog;
 use alluvium_planner::plan::{Actuals, Plan};

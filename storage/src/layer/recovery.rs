@@ -133,7 +133,7 @@ impl LayerReader {
             Err(error) if error.is_damage() => Some(reason(error)),
             Err(error) => return Err(error),
         };
-        let of_head = match self.compare_head(layer, &index).await {
+        let of_head = match self.check_head(layer).await {
             Err(error) if !error.is_damage() => return Err(error),
             compared => compared.err().map(reason),
         };
@@ -141,12 +141,8 @@ impl LayerReader {
         Ok(found)
     }
 
-    /// Checks a layer's header against its footer. No read depends on the header, so no read notices its damage.
+    /// Checks a layer's header against its descriptor. No read depends on the header, so no read notices its damage.
     pub async fn check_head(&self, layer: &LayerDescriptor) -> Result<(), LayerError> {
-        self.compare_head(layer, &*self.stored_index(layer).await?).await
-    }
-
-    async fn compare_head(&self, layer: &LayerDescriptor, index: &LayerIndex) -> Result<(), LayerError> {
         let stored = self.stored(layer, 0..format::HEAD_BYTES as u64).await?;
         if stored[..] != format::head(layer.kind) {
             return Err(self.damaged(layer, "its header differs from its footer"));

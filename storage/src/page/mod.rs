@@ -46,7 +46,7 @@ pub use overflow::{
 pub use slotted::EntryValue;
 
 use crate::ids::{BranchId, Lsn, PageNo, TreeId};
-use crate::page::prefetch::prefetch;
+use self::prefetch::prefetch;
 
 /// Bytes in a page.
 pub const PAGE_SIZE_BYTES: usize = 8192;

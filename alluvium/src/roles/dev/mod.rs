@@ -41,8 +41,8 @@ use crate::options::backup::BackupArguments;
 use crate::process::directory::DataDirectory;
 use crate::process::server_log::say;
 use crate::process::shell;
-use crate::roles::dev::primary::Primary;
-use crate::roles::dev::replicas::{MAX_REPLICAS, ReplicaSettings};
+use self::primary::Primary;
+use self::replicas::{MAX_REPLICAS, ReplicaSettings};
 
 /// Settings of `alluvium dev`.
 #[derive(Args)]

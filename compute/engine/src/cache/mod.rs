@@ -58,8 +58,8 @@ pub(crate) use statistics::thread_reads;
 use tokio::runtime::Handle;
 use working_set::WorkingSet;
 
-use crate::cache::reclamation::{self, Guard};
-use crate::cache::tiers::{MemoryScale, TierConfig};
+use self::reclamation::Guard;
+use self::tiers::{MemoryScale, TierConfig};
 use crate::log::positions::Positions;
 use crate::transaction::snapshot::{Snapshot, Snapshots};
 

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use crate::health::events::Severity;
+use self::events::Severity;
 use crate::instances::record::{InstanceType, NodeState};
 use crate::instances::view::{InstanceStatus, NodeStatus};
 use crate::storage::PageServerStatus;

@@ -22,12 +22,12 @@ use alluvium_types::text_search::objects::TextSearchObject;
 use super::collation::Collation;
 use super::dependents::{Dependents, referenced};
 use super::persistence::object::{Object, ObjectKey, ObjectKind, decode_row};
-use super::snapshot::version::{self, RowVersion};
+use self::version::RowVersion;
 use super::{
     CustomType, Database, Extension, ForeignKey, Oid, Relation, Role, Schema, Sequence, TEMPORARY_SCHEMA_PREFIX, Table,
     TableIndex, TableStatistics, View, system,
 };
-use crate::snapshot::shared_map::SharedMap;
+use self::shared_map::SharedMap;
 
 /// `pg_namespace.oid` of `pg_catalog`.
 pub const PG_CATALOG_OID: Oid = 11;

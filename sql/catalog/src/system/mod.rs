@@ -8,7 +8,7 @@ mod depend;
 mod empty;
 mod extended_statistics;
 mod extensions;
-mod information_schema;
+pub(crate) mod information_schema;
 mod inheritance;
 mod listings;
 mod operator_classes;

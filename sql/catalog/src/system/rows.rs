@@ -123,7 +123,7 @@ macro_rules! row {
 /// Declares system views: `oid name = function { column: TYPE, … }`.
 macro_rules! system_views {
     ($schema:literal $($oid:literal $name:ident = $fill:path { $($column:ident: $type:ident),* $(,)? })*) => {
-        pub(super) static VIEWS: &[crate::system::SystemView] = &[$({
+        pub(crate) static VIEWS: &[crate::system::SystemView] = &[$({
             const COLUMNS: &[(&str, alluvium_types::DataType)] =
                 &[$((stringify!($column), crate::system::rows::column::$type)),*];
             crate::system::SystemView {

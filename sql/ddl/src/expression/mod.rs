@@ -11,7 +11,7 @@ use alluvium_planner::binder::{Definer, ScalarColumns};
 use alluvium_syntax::ast::{Expr, ExprKind, Literal, Query};
 use alluvium_types::{BaseType, DataType};
 
-use super::expression::evaluate::scope;
+use self::evaluate::scope;
 use super::transaction::DdlTransaction;
 
 /// The row over which the checks of a domain are bound.

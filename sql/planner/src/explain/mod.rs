@@ -16,9 +16,8 @@ use alluvium_types::functions::EvalContext;
 use alluvium_types::text::quote_identifier;
 use serde_json::{Map, Value, json};
 
-use super::explain::buffers;
-use super::explain::deparse::{Names, aggregate, deparse, sort_key};
-use super::explain::format::ExplainFormat;
+use self::deparse::{Names, aggregate, deparse, sort_key};
+use self::format::ExplainFormat;
 use crate::plan::{Actuals, Expr, IndexRange, JoinKind, Node, Plan, ScanOutput, SetOperation};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

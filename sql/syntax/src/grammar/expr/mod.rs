@@ -8,7 +8,7 @@ pub(crate) mod window;
 
 use alluvium_base::error::Result;
 
-use super::expr::special::{NORMAL_FORMS, sql_call, text_constant};
+use self::special::{NORMAL_FORMS, sql_call, text_constant};
 use super::name::negated;
 use crate::ast::{Expr, ExprKind, JsonKind, LikeKind, OperatorName, QualifiedName, Test};
 use crate::keyword::Kw;
