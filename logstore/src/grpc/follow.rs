@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use tonic::Streaming;
 
 use super::attempts::Attempts;
-use super::convert::{from_failure, unavailable};
+use super::convert::{from_position, to_position, from_failure, unavailable};
 use super::endpoints::Endpoints;
 use crate::client::filter::{FilteredChunk, Pieces, StreamFilter, StreamPiece};
 use crate::client::{LogChunk, LogError};
@@ -81,7 +81,7 @@ impl Follower {
             for (address, mut client) in self.endpoints.readers() {
                 let (branch, from_lsn, filter) = (self.branch.0, self.position.0, filter.clone());
                 self.named = self.endpoints.seen.get();
-                let seen = self.named.map(Into::into);
+                let seen = self.named.map(to_position);
                 let request = wire::SubscribeRequest { branch, from_lsn, filter, filter_base_lsn, seen };
                 let subscribed = tokio::time::timeout_at(deadline, async {
                     let mut stream =
@@ -124,7 +124,7 @@ impl Follower {
             let mut has_failed = true;
             let ended = match stream.message().await {
                 Ok(Some(wire::SubscribeResponse { failure: None, position, .. }))
-                    if let Err(error) = self.endpoints.seen.accept(self.named, position.map(Into::into)) =>
+                    if let Err(error) = self.endpoints.seen.accept(self.named, position.map(from_position)) =>
                 {
                     // A healthy node, in a new term.
                     has_failed = false;

@@ -31,7 +31,7 @@ impl RaftServer {
 
     fn check(&self, introduction: Option<&wire::Introduction>) -> Result<(), Status> {
         let Some(introduction) = introduction else {
-            return Err(Status::unauthenticated("the sender did not identify itself"));
+            return Err(Status::unauthenticated("the Raft sender did not identify itself"));
         };
         self.credentials.check(introduction).map_err(Status::permission_denied)
     }

@@ -21,7 +21,7 @@ use tokio::runtime::Handle;
 use tonic::{Code, Status};
 
 use super::attempts::Attempts;
-use super::convert::{from_failure, from_replica, from_value, status_request};
+use super::convert::{from_position, to_position, from_failure, from_replica, from_value, status_request};
 use super::endpoints::{Endpoints, NodeClient};
 use super::follow::follow;
 use super::seen::Seen;
@@ -150,9 +150,9 @@ impl RemoteLog {
         loop {
             let (address, client) = endpoints.current();
             let seen = endpoints.seen.get();
-            let answered = tokio::time::timeout_at(attempts.deadline(), make(client, seen.map(Into::into))).await;
+            let answered = tokio::time::timeout_at(attempts.deadline(), make(client, seen.map(to_position))).await;
             let error = match answered {
-                Ok(Ok((answer, None, position))) => match endpoints.seen.accept(seen, position.map(Into::into)) {
+                Ok(Ok((answer, None, position))) => match endpoints.seen.accept(seen, position.map(from_position)) {
                     Err(error) if repeat == Repeat::Always => error,
                     accepted => return accepted.map(|()| answer),
                 },
@@ -371,7 +371,7 @@ impl LogClient for RemoteLog {
 
     async fn check_position(&self, position: LogPosition) -> Result<(), LogError> {
         self.call(Repeat::Always, |mut client, seen| async move {
-            let request = wire::CheckPositionRequest { wanted: Some(position.into()), seen };
+            let request = wire::CheckPositionRequest { wanted: Some(to_position(position)), seen };
             let answer = client.check_position(request).await?.into_inner();
             Ok(((), answer.failure, answer.position))
         })

@@ -9,7 +9,7 @@ use futures::stream::{BoxStream, Stream, StreamExt};
 use tonic::{Request, Response, Status};
 
 use super::MAX_MESSAGE_BYTES;
-use super::convert::{from_status_request, to_failure, to_replica, to_value};
+use super::convert::{from_position, to_position, from_status_request, to_failure, to_replica, to_value};
 use super::gather::gather;
 use super::versions::{Versioned, checking};
 use crate::LogStore;
@@ -43,8 +43,8 @@ impl LogServer {
         seen: Option<wire::Position>,
         work: impl Future<Output = Result<T, LogError>>,
     ) -> Result<(T, Option<wire::Position>), LogError> {
-        self.log.check_applied(seen.map(Into::into)).await?;
-        Ok((work.await?, self.log.applied().map(Into::into)))
+        self.log.check_applied(seen.map(from_position)).await?;
+        Ok((work.await?, self.log.applied().map(to_position)))
     }
 
     /// The same for each item of a stream.
@@ -56,7 +56,7 @@ impl LogServer {
         let log = self.log.clone();
         let check = move |item: Result<T, LogError>| {
             let log = log.clone();
-            async move { Ok((item?, log.applied_beside(seen.map(Into::into)).await?.map(Into::into))) }
+            async move { Ok((item?, log.applied_beside(seen.map(from_position)).await?.map(to_position))) }
         };
         items.then(check).boxed()
     }
@@ -177,7 +177,7 @@ impl LogService for LogServer {
         request: Request<wire::CheckPositionRequest>,
     ) -> Answered<wire::CheckPositionResponse> {
         let wire::CheckPositionRequest { wanted, seen } = request.into_inner();
-        let (failure, position) = parts(self.checked(seen, self.log.check_applied(wanted.map(Into::into))).await);
+        let (failure, position) = parts(self.checked(seen, self.log.check_applied(wanted.map(from_position))).await);
         Ok(Response::new(wire::CheckPositionResponse { failure, position }))
     }
 

@@ -9,7 +9,7 @@ use futures::stream::{BoxStream, StreamExt, unfold};
 use tonic::Streaming;
 
 use super::attempts::Attempts;
-use super::convert::{from_failure, from_value, unavailable};
+use super::convert::{from_position, to_position, from_failure, from_value, unavailable};
 use super::endpoints::Endpoints;
 use super::follow::{FIRST_PAUSE, LAST_PAUSE};
 use crate::client::{LogError, MetadataSnapshot};
@@ -84,7 +84,7 @@ impl Watcher {
                     return Err(LogError::Unavailable { reason: "no log node is known".to_owned() });
                 };
                 self.named = self.endpoints.seen.get();
-                let request = wire::WatchRequest { prefix: self.prefix.clone(), seen: self.named.map(Into::into) };
+                let request = wire::WatchRequest { prefix: self.prefix.clone(), seen: self.named.map(to_position) };
                 let opened = tokio::time::timeout(self.attempts.patience, client.watch(request)).await;
                 let opened =
                     opened.map_err(|_| LogError::Unavailable { reason: "a log node does not answer".to_owned() })?;
@@ -94,7 +94,7 @@ impl Watcher {
         match stream.message().await {
             Ok(Some(wire::WatchResponse { failure: Some(failure), .. })) => Err(from_failure(failure)),
             Ok(Some(wire::WatchResponse { index, values, position, .. })) => {
-                self.endpoints.seen.accept(self.named, position.map(Into::into))?;
+                self.endpoints.seen.accept(self.named, position.map(from_position))?;
                 Ok(MetadataSnapshot { index, values: values.into_iter().map(from_value).collect() })
             }
             Ok(None) => Err(LogError::Unavailable { reason: "lost the connection to the log node".to_owned() }),

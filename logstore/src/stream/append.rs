@@ -23,7 +23,7 @@ use super::peers::greet;
 use super::send_buffer::SendBuffer;
 use super::{CLIENT_VERSIONS, CONNECT_TIMEOUT, HELLO_TIMEOUT, open};
 use crate::client::LogError;
-use crate::grpc::{Seen, from_failure};
+use crate::grpc::{Seen, from_failure, from_position, to_position};
 
 /// Appends that are not answered yet hold this much together; more wait for their turn.
 const IN_FLIGHT_BYTES: usize = 64 << 20;
@@ -189,7 +189,7 @@ impl Shared {
             epoch: epoch.0,
             start_lsn: start_lsn.0,
             bytes,
-            seen: named.map(Into::into),
+            seen: named.map(to_position),
         };
         let mut state = self.state.lock();
         if let Some(ended) = &state.ended {
@@ -307,7 +307,7 @@ impl Shared {
             let outcome = match outcome {
                 // These come from the state machine. A gap may mean that an earlier attempt has succeeded.
                 Ok(_) | Err(LogError::Gap { .. } | LogError::Fenced { .. }) => {
-                    self.seen.accept(named, answer.position.map(Into::into)).and(outcome)
+                    self.seen.accept(named, answer.position.map(from_position)).and(outcome)
                 }
                 refused => refused,
             };

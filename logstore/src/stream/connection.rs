@@ -20,7 +20,7 @@ use crate::client::local::LocalClient;
 use crate::client::{LogClient, LogError};
 use crate::cluster::identity::node_id;
 use crate::cluster::leader_placement::Writers;
-use crate::grpc::to_failure;
+use crate::grpc::{to_failure, from_position, to_position};
 
 /// Appends of one connection that wait for their answer; more wait in the network.
 const MAX_APPENDS_IN_FLIGHT: usize = 1024;
@@ -108,7 +108,7 @@ fn put_answer(answers: &mut Vec<u8>, client: &LocalClient, request_id: u64, outc
         Ok(end) => (end.0, None),
         Err(error) => (0, Some(to_failure(error))),
     };
-    let position = client.applied().map(Into::into);
+    let position = client.applied().map(to_position);
     put_message(answers, Kind::Answer, &wire::AppendResponse { request_id, end_lsn, failure, position });
 }
 
@@ -135,7 +135,7 @@ async fn serve_writer(
                     let wire::AppendRequest { request_id, branch, epoch, start_lsn, bytes, seen } = append;
                     writer.wrote(bytes.len());
                     let append = move || client.append(BranchId(branch), Epoch(epoch), Lsn(start_lsn), bytes);
-                    let seen = seen.map(Into::into);
+                    let seen = seen.map(from_position);
                     let outcome = match client.has_applied(seen) {
                         // Queued by the call itself, so that the order of the frames is kept.
                         true => append(),

@@ -52,15 +52,15 @@ const UNACKNOWLEDGED: Duration = Duration::from_secs(4);
 /// An idle connection is probed after this.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
 
-/// What comes to a log node. Connections of writers, and of nodes that know `credentials`, are served by the store itself as
-/// long as it runs. Ends with the stream that it returns. To be called within a tokio runtime.
+/// The incoming connections of a log node. The store itself serves those of writers, and of nodes that know
+/// `credentials`, as long as it runs. Ends with the stream that it returns. To be called within a tokio runtime.
 pub fn incoming(listener: TcpListener, store: &LogStore, credentials: Option<Credentials>) -> Incoming {
     let adopt = store.adopter();
     let tls = credentials.as_ref().and_then(|own| own.token.tls().cloned());
     let credentials = credentials.map(Arc::new);
     sorted(listener, tls, move |stream| match stream.detach() {
         Ok(stream) => adopt(Connection { stream, credentials: credentials.clone() }),
-        Err(error) => tracing::debug!(%error, "cannot dispatch an incoming connection"),
+        Err(error) => tracing::debug!(%error, "this log node cannot serve an incoming connection"),
     })
 }
 
