@@ -4,7 +4,7 @@ use bytes::{Buf, Bytes};
 
 /// The bytes are not what their format says. Carries what was being read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("malformed {0}")]
+#[error("malformed {0} in a log service message")]
 pub struct Malformed(pub &'static str);
 
 /// Reads one `u8`.

@@ -5,7 +5,7 @@
 
 /// The bytes end early or hold a value that the format does not have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("undecodable bytes: {0}")]
+#[error("cannot decode stored data: {0}")]
 pub struct DecodeError(pub &'static str);
 
 /// Appends `value`.

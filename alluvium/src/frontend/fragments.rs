@@ -45,7 +45,7 @@ pub async fn listen(
     let serving = serve_calls(Server::builder(), Routes::new(service), incoming_calls(listener, secret));
     tokio::spawn(async move {
         if let Err(error) = serving.await {
-            tracing::error!(%error, "the query fragment service has stopped");
+            tracing::error!(%error, "the service for distributed queries has stopped");
         }
     });
     Ok(address)
@@ -86,7 +86,7 @@ impl AnalyticsService for Fragments {
         let RunFragmentRequest { branch, request } = request.into_inner();
         let served = self.served.borrow().clone();
         let server = served.server.filter(|_| served.branch.0 == branch);
-        let server = server.ok_or_else(|| Status::unavailable("the compute does not serve the branch"))?;
+        let server = server.ok_or_else(|| Status::unavailable("this compute does not serve the requested branch"))?;
         let interrupt = Arc::new(Interrupt::default());
         let stop = Stop(interrupt.clone());
         let (begun, begins) = oneshot::channel();
@@ -111,7 +111,7 @@ impl AnalyticsService for Fragments {
         thread.map_err(|error| Status::resource_exhausted(format!("cannot start a thread: {error}")))?;
         let begun = match begins.await {
             Ok(begun) => begun.map_err(|error| failed(&error)),
-            Err(_) => Err(Status::internal("the fragment's thread panicked")),
+            Err(_) => Err(Status::internal("a distributed query worker panicked")),
         };
         counter!("alluvium_fragments_total", "begun" => if begun.is_ok() { "yes" } else { "no" }).increment(1);
         begun?;
@@ -121,7 +121,7 @@ impl AnalyticsService for Fragments {
                 Some(Said::Batch(Ok(batch))) => (Ok(RunFragmentResponse { batch, is_end: false }), Some((said, stop))),
                 Some(Said::Batch(Err(error))) => (Err(failed(&error)), None),
                 Some(Said::End) => (Ok(RunFragmentResponse { batch: Bytes::new(), is_end: true }), None),
-                None => (Err(Status::internal("the fragment's thread panicked")), None),
+                None => (Err(Status::internal("a distributed query worker panicked")), None),
             })
         });
         Ok(Response::new(answers.boxed()))

@@ -52,7 +52,7 @@ impl Peers {
         let found = match self.computes.instances().await {
             Ok((instances, _)) => instances,
             Err(error) => {
-                tracing::warn!(%error, "cannot list the computes that run query fragments");
+                tracing::warn!(%error, "cannot list the computes available for distributed queries");
                 return Vec::new();
             }
         };

@@ -96,7 +96,7 @@ impl Cluster {
             }
             match observer.knows_leader(address).await {
                 Ok(false) => is_known = true,
-                Ok(true) => return Err(format!("the log is running: {address} knows a leader")),
+                Ok(true) => return Err(format!("the log is running: log node {address} reports a Raft leader")),
                 Err(error) => {
                     return Err(format!(
                         "the log may be running: {address} accepts connections, but its status request failed ({error}). Check the token and \

@@ -39,7 +39,7 @@ pub async fn send(request: RequestBuilder, max_bytes: usize) -> Result<(StatusCo
     let (mut response, mut body) = (request.send().await.map_err(cause)?, Vec::new());
     while let Some(chunk) = response.chunk().await.map_err(cause)? {
         if body.len() + chunk.len() > max_bytes {
-            return Err(format!("the response exceeds {max_bytes} bytes"));
+            return Err(format!("the HTTP response exceeds {max_bytes} bytes"));
         }
         body.extend_from_slice(&chunk);
     }

@@ -145,7 +145,7 @@ async fn serve(command: BenchCommand) -> Result<(), String> {
     let report = once(&command, &server.url).await?;
     if let Some(other) = &other {
         if other.workload != report.workload {
-            return Err(format!("{} cannot be compared with {}", report.workload, other.workload));
+            return Err(format!("workload {} cannot be compared with {}", report.workload, other.workload));
         }
         println!("{}", report.beside(other));
     }

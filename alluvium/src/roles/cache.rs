@@ -104,6 +104,6 @@ async fn serve(arguments: CacheArguments) -> Result<(), String> {
     }
     let _ = timeout(LEAVE_TIMEOUT, directory.deregister_cache_node(&name)).await;
     serving.abort();
-    tracing::info!("stopped");
+    tracing::info!("cache node stopped");
     Ok(())
 }

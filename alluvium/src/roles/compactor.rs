@@ -68,7 +68,7 @@ pub async fn serve(arguments: PageServerArguments) -> Result<(), String> {
     // Whatever is left undone, the page servers do themselves.
     let _ = tokio::time::timeout(END_WITHIN, async { while running.join_next().await.is_some() {} }).await;
     looking.abort();
-    tracing::info!("stopped");
+    tracing::info!("compactor stopped");
     Ok(())
 }
 

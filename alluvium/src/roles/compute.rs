@@ -287,7 +287,7 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
         outcome = node.run(stopped) => outcome.map_err(|error| error.to_string())?,
         reason = alluvium_failover::timeline::left(&*log, crate::frontend::timeline::joined()) => return Err(reason),
     }
-    tracing::info!("stopped");
+    tracing::info!("compute stopped");
     Ok(())
 }
 

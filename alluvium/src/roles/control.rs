@@ -149,7 +149,7 @@ async fn serve(arguments: ControlArguments) -> Result<(), String> {
             _ = stop.wait_for(Option::is_some) => return Ok(()),
             () = tokio::time::sleep(SETTLE_EVERY) => {
                 if let Err(error) = computes.operations().await {
-                    tracing::warn!(%error, "cannot check the pending operations");
+                    tracing::warn!(%error, "cannot check the admin API's pending operations");
                 }
                 if let Err(error) = computes.scale_pools(&mut scaler).await {
                     tracing::warn!(%error, "cannot autoscale the read pools");

@@ -220,7 +220,7 @@ async fn serve(arguments: PageServerArguments) -> Result<(), String> {
         ended = &mut serving => return Err(format!("the page service has stopped: {ended:?}")),
         ended = &mut taking_part => return match ended {
             Ok(Err(error)) => Err(error.to_string()),
-            ended => Err(format!("the cluster agent of this page server has stopped: {ended:?}")),
+            ended => Err(format!("this page server's shard assignment task has stopped: {ended:?}")),
         },
     }
     stop.send_replace(true);
@@ -230,6 +230,6 @@ async fn serve(arguments: PageServerArguments) -> Result<(), String> {
     }
     // Computes keep their streams open as long as they live: these are cut off.
     serving.abort();
-    tracing::info!("stopped");
+    tracing::info!("page server stopped");
     Ok(())
 }

@@ -40,7 +40,7 @@ impl<'a> Election<'a> {
                 match self.claim(status.epoch).await {
                     Ok(true) => return,
                     Ok(false) => {}
-                    Err(error) => tracing::warn!(%error, "cannot claim the next writer epoch"),
+                    Err(error) => tracing::warn!(%error, "cannot register as the new primary with the log service"),
                 }
             }
             sleep(POLL_INTERVAL).await;

@@ -28,7 +28,7 @@ pub enum NodeError {
     #[error("{0}")]
     Host(String),
     /// The task of the cluster agent has ended.
-    #[error("the cluster agent has stopped, so this node cannot be assigned a role")]
+    #[error("the cluster membership task has stopped, so this node cannot become a primary or a replica")]
     AgentEnded,
     /// The replicas of a [`crate::LocalPool`] took too long to start.
     #[error("the read replicas did not become ready")]

@@ -40,7 +40,7 @@ pub struct Assessment {
 async fn ask<T, E: ToString>(request: impl Future<Output = Result<T, E>>) -> Result<T, String> {
     match timeout(ANSWER_WITHIN, request).await {
         Ok(answer) => answer.map_err(|error| error.to_string()),
-        Err(_) => Err(format!("timed out after {} s", ANSWER_WITHIN.as_secs())),
+        Err(_) => Err(format!("health check timed out after {} s", ANSWER_WITHIN.as_secs())),
     }
 }
 

@@ -74,7 +74,9 @@ pub(crate) async fn hold(compute: Arc<Compute>, clients: Clients, config: Comput
             Some(Change::Release) => branches.release(&name, &branch).await,
         };
         if let Err(error) = outcome {
-            tracing::warn!(%error, "cannot update the history lease; long transactions may lose their snapshots");
+            tracing::warn!(
+                %error, "cannot renew the hold on old page versions; long transactions may lose their snapshots"
+            );
             policy.failed();
         }
     }

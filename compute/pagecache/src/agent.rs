@@ -53,7 +53,7 @@ impl CacheAgent {
             if let Err(error) = &outcome
                 && !has_failed
             {
-                tracing::warn!(%error, "cannot access the cluster directory; retrying");
+                tracing::warn!(%error, "this cache node cannot access the cluster metadata; retrying");
             }
             has_failed = outcome.is_err();
             let (hits, misses) = self.node.hits_and_misses();

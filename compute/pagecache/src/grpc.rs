@@ -66,13 +66,14 @@ impl CacheService for Service {
         let RenewRequest { keyspace, since, through, first_page, end_page, changed_pages, changed_lsns } =
             request.into_inner();
         if changed_pages.len() != changed_lsns.len() {
-            return Err(Status::invalid_argument("each changed page needs an LSN"));
+            return Err(Status::invalid_argument("invalid cache request: each changed page needs an LSN"));
         }
         let changed = changed_pages.into_iter().map(PageNo).zip(changed_lsns.into_iter().map(Lsn)).collect();
         let renewal = Renewal { since: Lsn(since), through: Lsn(through), pages: first_page..end_page, changed };
         let node = self.0.clone();
         let done = alluvium_storage::blocking::blocking(move || node.extend(Keyspace(keyspace), &renewal)).await;
-        done.map(|()| Response::new(RenewResponse {})).ok_or_else(|| Status::unavailable("the node is shutting down"))
+        done.map(|()| Response::new(RenewResponse {})).ok_or_else(|| Status::unavailable("the cache node is shutting \
+            down"))
     }
 
     async fn renewed_through(

@@ -222,7 +222,7 @@ impl Work {
                 }
                 // Changes of the leader are no failure.
                 Err(ArchiveRoundError::Log(error)) => {
-                    tracing::debug!(%error, "archiving is interrupted");
+                    tracing::debug!(%error, "log archiving is interrupted");
                     self.config.pause
                 }
                 Err(ArchiveRoundError::Store(reason)) => {

@@ -43,7 +43,7 @@ pub enum PieceError {
     #[error("unknown archive file version {0}")]
     Version(u8),
     /// The checksum does not match: damaged, or another piece, or another archive's.
-    #[error("checksum mismatch")]
+    #[error("checksum mismatch in a log archive file")]
     Checksum,
 }
 

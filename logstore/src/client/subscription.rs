@@ -153,7 +153,9 @@ impl Subscription {
         let Some(archive) = archive else { return Err(error) };
         let Ok(chunks) = archive.read(self.position).await else { return Err(error) };
         metrics::counter!("alluvium_log_damage_bridged_total").increment(1);
-        tracing::error!(%error, branch = %self.branch, position = %self.position, "falling back to the log archive");
+        tracing::error!(
+            %error, branch = %self.branch, position = %self.position, "the log is damaged; reading the log archive"
+        );
         self.buffered = chunks.into();
         Ok(())
     }

@@ -24,6 +24,6 @@ pub struct NoPeers;
 
 impl Transport for NoPeers {
     fn send(&mut self, message: Message) {
-        tracing::warn!(to = message.to, "no transport to this peer: message dropped");
+        tracing::warn!(to = message.to, "no connection to a peer log node: Raft message dropped");
     }
 }

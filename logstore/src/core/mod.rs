@@ -61,7 +61,7 @@ pub struct CoreConfig {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
     /// Ask `leader`, or wait if there is none.
-    #[error("this node is not the leader")]
+    #[error("this log node is not the leader")]
     NotLeader {
         /// The leader, as far as this node knows.
         leader: Option<u64>,

@@ -272,7 +272,7 @@ impl Node {
     pub fn step(&mut self, message: Message) {
         if message.to != self.raft_id() {
             // Meant for an earlier incarnation, whose promises this one does not know.
-            tracing::debug!(to = message.to, "message for another node dropped");
+            tracing::debug!(to = message.to, "dropped a Raft message addressed to another log node");
             return;
         }
         if message.get_msg_type() == MessageType::MsgHeartbeat && message.commit > self.core.last_index() {
@@ -286,7 +286,7 @@ impl Node {
             return;
         }
         if let Err(error) = self.core.step(message) {
-            tracing::debug!(%error, "message from a peer ignored");
+            tracing::debug!(%error, "ignored a Raft message from another log node");
         }
     }
 

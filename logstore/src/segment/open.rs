@@ -468,7 +468,7 @@ impl Scan {
 
     fn checkpoint(&mut self, checkpoint: Checkpoint) -> Result<(), String> {
         if checkpoint.index < self.checkpoint.index {
-            return Err(format!("checkpoint goes back from {} to {}", self.checkpoint.index, checkpoint.index));
+            return Err(format!("Raft checkpoint goes back from {} to {}", self.checkpoint.index, checkpoint.index));
         }
         if self.terms.term(checkpoint.index) != Some(checkpoint.term) {
             return Err(format!("checkpoint refers to missing log entry {}", checkpoint.index));
@@ -496,10 +496,10 @@ impl Scan {
             format!("entry {index} does not follow the log, which ends at {}", self.terms.last_index())
         })?;
         if term < before {
-            return Err(format!("entry {index} of term {term} follows one of term {before}"));
+            return Err(format!("Raft entry {index} of term {term} follows one of term {before}"));
         }
         if index <= self.terms.last_index() && self.terms.term(index) == Some(term) {
-            return Err(format!("duplicate entry {index} of term {term}"));
+            return Err(format!("duplicate Raft log entry {index} of term {term}"));
         }
         while self.tail.back().is_some_and(|(last, _)| last.index >= index) {
             self.tail.pop_back();

@@ -162,7 +162,7 @@ impl Descendants for RegisteredDescendants {
         };
         let told = self.directory.change_horizon(branch, shard, &tell).await;
         told.inspect_err(
-            |error| tracing::warn!(%error, "cannot publish the garbage collection horizon; keeping all history"),
+            |error| tracing::warn!(%error, "cannot record the oldest LSN to keep; skipping garbage collection"),
         )
         .is_ok()
     }

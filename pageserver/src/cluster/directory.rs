@@ -49,7 +49,7 @@ pub enum DirectoryError {
     #[error("{0}")]
     Mismatch(String),
     /// Retry: others keep changing it.
-    #[error("too many concurrent updates of the record of {0}")]
+    #[error("too many concurrent updates of the cluster metadata of {0}")]
     Busy(String),
 }
 

@@ -121,7 +121,7 @@ pub struct HorizonRecord {
 
 /// The bytes are not a record that this program can use.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a record of the page servers' directory is damaged or of another version: {0}")]
+#[error("a page server record in the cluster metadata is damaged or of another version: {0}")]
 pub struct RecordError(pub &'static str);
 
 fn put_text(bytes: &mut BytesMut, text: &str) {

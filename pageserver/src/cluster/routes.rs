@@ -239,7 +239,7 @@ impl PageClient for RoutedPages {
                 break;
             }
             if let Err(error) = self.refresh().await {
-                tracing::warn!(%error, "the directory of page servers cannot be read");
+                tracing::warn!(%error, "cannot read the list of page servers");
                 break;
             }
             let part: Vec<_> = again.iter().map(|&number| requests[number]).collect();

@@ -98,7 +98,8 @@ impl Shard {
             Ok(probes) => probes,
             // A damaged time layer must not hold history for ever. The descriptors give a result that keeps more.
             Err(error) => {
-                tracing::warn!(branch = %self.config.branch, %error, "cannot read commit times; keeping extra history");
+                tracing::warn!(branch = %self.config.branch, %error,
+                    "cannot read commit timestamps; keeping old page versions longer");
                 let old = view.times().layers.iter().take_while(|layer| layer.last_page.0 <= limit_us);
                 return old.last().map_or(Lsn::ZERO, |layer| layer.visible_lsn);
             }

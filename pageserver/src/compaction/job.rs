@@ -49,7 +49,7 @@ pub enum JobError {
     #[error("compaction panicked: {0}")]
     Panicked(String),
     /// The server stops.
-    #[error("stopped")]
+    #[error("compaction stopped because the server is shutting down")]
     Stopped,
 }
 

@@ -37,10 +37,10 @@ pub fn check(assignment: &Assignment, layers: &[LayerDescriptor]) -> Result<(), 
             return Err(format!("layer {name} does not match LSN range {lsns:?}: {layer:?}"));
         }
         if layer.first_page > layer.last_page || next.is_none_or(|next| layer.first_page < next) {
-            return Err(format!("layer {name} overlaps another one: {layer:?}"));
+            return Err(format!("compaction output {name} overlaps another file: {layer:?}"));
         }
         if kind == LayerKind::Image && next != Some(layer.first_page) {
-            return Err(format!("there is a gap before image {name}: {layer:?}"));
+            return Err(format!("compaction output skips pages before file {name}: {layer:?}"));
         }
         next = layer.last_page.0.checked_add(1).map(alluvium_storage::PageNo);
     }
@@ -49,7 +49,7 @@ pub fn check(assignment: &Assignment, layers: &[LayerDescriptor]) -> Result<(), 
         return Err(format!("compaction output ends at page {last:?}, expected {}", job.pages.end()));
     }
     if kind == LayerKind::Image && last != Some(*job.pages.end()) {
-        return Err(format!("the image layers end at page {last:?}, expected {}", job.pages.end()));
+        return Err(format!("compaction's page images end at page {last:?}, expected {}", job.pages.end()));
     }
     let entries = |layers: &mut dyn Iterator<Item = &LayerDescriptor>| layers.map(|layer| layer.entries).sum::<u64>();
     let (read, made) = (entries(&mut job.runs.iter().flatten()), entries(&mut layers.iter()));

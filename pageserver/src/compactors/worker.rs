@@ -167,7 +167,7 @@ impl Worker {
         let prefix = alluvium_storage::layer::shard_prefix(lease.branch, lease.shard);
         for name in written {
             if let Err(error) = self.store.delete(&alluvium_storage::layer::layer_key(&prefix, name)).await {
-                tracing::warn!(%lease, %error, "cannot delete an unused layer");
+                tracing::warn!(%lease, %error, "cannot delete an unused compaction output file");
                 return;
             }
         }

@@ -58,7 +58,7 @@ struct State {
 impl State {
     fn add_repaired(&mut self, damage: Damage, remedy: &str, now_us: u64) {
         metrics::counter!(names::DAMAGED_OBJECTS, "outcome" => "repaired").increment(1);
-        tracing::warn!(object = damage.object, remedy, "repaired a damaged object");
+        tracing::warn!(object = damage.object, remedy, "repaired a damaged file in the object store");
         if self.repaired.len() == MAX_REPAIRS {
             self.repaired.pop_front();
         }
@@ -120,7 +120,9 @@ impl Findings {
                 Some(known) => damage.found_us = known.found_us,
                 None => {
                     metrics::counter!(names::DAMAGED_OBJECTS, "outcome" => "found").increment(1);
-                    tracing::error!(object = damage.object, fault = damage.fault, "an object is damaged");
+                    tracing::error!(
+                        object = damage.object, fault = damage.fault, "a file in the object store is damaged"
+                    );
                 }
             }
         }

@@ -41,7 +41,7 @@ pub struct ScrubReport {
 impl ScrubReport {
     fn note(&mut self, damage: String) {
         metrics::counter!(names::SCRUB_DAMAGES).increment(1);
-        tracing::error!(damage, "the scrubber found damage");
+        tracing::error!(damage, "the storage integrity check found damage");
         self.damages += 1;
         if self.damaged.len() < MAX_LISTED {
             self.damaged.push(damage);
@@ -67,7 +67,7 @@ pub(crate) async fn scrub(shard: &Shard, bytes_per_second: u64) -> Result<ScrubR
         Ok(()) => {}
         Err(error) if report.damages == 0 => return Err(error),
         // A missing layer, for example, also keeps its pages from being made.
-        Err(error) => tracing::warn!(%error, "scrubbing was not finished: there may be more damage"),
+        Err(error) => tracing::warn!(%error, "the storage integrity check did not finish: there may be more damage"),
     }
     Ok(report)
 }

@@ -127,7 +127,7 @@ async fn distribute(mut incoming: Streaming<GetPagesResponse>, waiting: Waiting)
             }
             Ok(None) => break,
             Err(error) => {
-                tracing::warn!(%error, "page stream failed");
+                tracing::warn!(%error, "the connection to a page server failed");
                 break;
             }
         }

@@ -195,7 +195,7 @@ impl page_service_server::PageService for PageService {
 
     async fn commit_at(&self, request: Request<CommitAtRequest>) -> Result<Response<CommitAtResponse>, Status> {
         let CommitAtRequest { branch, moment } = request.into_inner();
-        let moment = match moment.ok_or_else(|| Status::invalid_argument("a time or an LSN is needed"))? {
+        let moment = match moment.ok_or_else(|| Status::invalid_argument("commit lookup needs a time or an LSN"))? {
             commit_at_request::Moment::TimeUs(time_us) => Moment::Time(time_us),
             commit_at_request::Moment::Lsn(lsn) => Moment::Lsn(alluvium_storage::Lsn(lsn)),
         };

@@ -28,7 +28,9 @@ impl Caches {
             let opened = DiskCache::open(directory, config.cache_disk_bytes);
             opened
                 .inspect_err(|error| {
-                    tracing::warn!(directory = %directory.display(), %error, "running without a disk cache for layers");
+                    tracing::warn!(
+                        directory = %directory.display(), %error, "this page server runs without a disk cache"
+                    );
                 })
                 .ok()
         });

@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 /// Why a page cannot be made.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("page {page}: {reason}")]
+#[error("cannot reconstruct page {page}: {reason}")]
 pub struct ReplayError {
     pub page: PageNo,
     pub reason: String,

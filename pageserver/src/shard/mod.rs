@@ -371,7 +371,7 @@ impl Shard {
         };
         if begins {
             let (branch, shard) = (self.config.branch, self.config.shard);
-            tracing::warn!(%branch, %shard, "cannot upload layers to the object store; spilling buffers to local disk");
+            tracing::warn!(%branch, %shard, "cannot upload to the object store; keeping page changes on local disk");
         }
         self.set_spill_gauges(&self.view());
         self.announce_change();
@@ -381,7 +381,9 @@ impl Shard {
     pub fn note_full_spill(&self) {
         if !self.spill_is_full.swap(true, Ordering::Relaxed) {
             let (branch, shard) = (self.config.branch, self.config.shard);
-            tracing::warn!(%branch, %shard, "no cache space left to spill buffers; pausing log replay");
+            tracing::warn!(
+                %branch, %shard, "no local disk space for page changes that await upload; pausing log replay"
+            );
         }
     }
 
@@ -554,7 +556,9 @@ impl Shard {
     pub async fn update_manifest(&self, change: impl FnOnce(&mut Manifest)) -> Result<Manifest, OwnerError> {
         let Role::Owner(owner) = &self.role else { unreachable!("a secondary runs no task that writes") };
         let pause = |reason: String| async move {
-            tracing::warn!(branch = %self.config.branch, %reason, "cannot upload the shard's manifest; retrying");
+            tracing::warn!(
+                branch = %self.config.branch, %reason, "cannot upload the shard's manifest (its file list); retrying"
+            );
             metrics::counter!(crate::metrics::BACKGROUND_FAILURES, "work" => "manifest").increment(1);
             self.note_store_failure();
             self.pause(self.config.retry_pause).await;
@@ -577,7 +581,7 @@ impl Shard {
                 self.spill_is_full.store(false, Ordering::Relaxed);
                 if ends {
                     let (branch, shard) = (self.config.branch, self.config.shard);
-                    tracing::info!(%branch, %shard, "uploaded all spilled buffers to the object store");
+                    tracing::info!(%branch, %shard, "uploaded the page changes kept on local disk to the object store");
                 }
                 self.publish();
                 self.announce_change();

@@ -19,24 +19,25 @@ use crate::shard::branch_history::{self, BranchHistory};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OwnerError {
     /// Stop: another page server owns the shard now.
-    #[error("shard was taken over by generation {generation} of writer {writer}")]
+    #[error("shard was taken over by another page server process ({writer}, generation {generation})")]
     Lost { generation: Generation, writer: Uuid },
     /// Stop: the manifest was deleted, perhaps with its branch. Otherwise the shard is attached again.
     #[error(
-        "object {key} is missing: the shard is being attached again, from the newest kept version of that manifest"
+        "object {key} is missing: reloading the shard from the newest saved version of that manifest (file list)"
     )]
     Missing { key: String },
     /// Stop: the database was restored, and this server belongs to the cluster from before.
-    #[error("the shard belongs to timeline {timeline}: the database was restored, and this cluster is fenced")]
+    #[error("the shard belongs to timeline {timeline}: the database was restored, so this cluster is fenced (cannot \
+        write)")]
     Fenced { timeline: u32 },
     /// The server stops, and it is not known whether the change was made.
-    #[error("the manifest update was cancelled")]
+    #[error("the update of the shard's manifest (its file list) was cancelled")]
     Abandoned,
     /// Tell the operator: what is stored cannot be used.
     #[error(transparent)]
     Manifest(#[from] ManifestError),
     /// The manifest belongs to another shard.
-    #[error("the manifest found belongs to shard {shard} of branch {branch}")]
+    #[error("wrong manifest (file list) in the object store: it belongs to shard {shard} of branch {branch}")]
     Misplaced { branch: BranchId, shard: ShardId },
     /// The branch point lies before what its parent keeps.
     #[error("the branch begins at {branch_lsn}, but history before {horizon} is no longer kept")]

@@ -74,8 +74,8 @@ async fn due_horizon(shard: &Shard, manifest: &Manifest, kept: &Kept, now_us: u6
 /// what the new owner is about to drop. What one that has been overtaken is about to drop it cannot drop, because its change of the
 /// manifest fails; what it dropped before, the new owner has found in the manifest.
 ///
-/// What is told may lie above the horizon in the end: then the horizon itself is told afterwards, but only by an owner that knows
-/// what became of its change. Until then, less is promised than is there.
+/// The published horizon may end up above the actual one. The actual one is then published, but only by an owner that
+/// knows the outcome of its manifest update. Until then, less history is promised than is kept.
 pub(super) async fn drop_due_history(shard: &Shard) -> bool {
     let manifest = shard.manifest().await;
     // An earlier owner may have told of more than it dropped in the end.
@@ -232,5 +232,5 @@ async fn check_is_newest(shard: &Shard, log: &dyn LogClient) -> Result<(), Sweep
             missing.remove(&key);
         }
     }
-    missing.first().map_or(Ok(()), |key| Err(format!("layer {key} of the manifest is missing").into()))
+    missing.first().map_or(Ok(()), |key| Err(format!("the shard's data file {key} is missing").into()))
 }

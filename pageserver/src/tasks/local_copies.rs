@@ -1,7 +1,7 @@
 //! Copies of layers on local disk, as space allows, for reads during an object store outage.
 //!
-//! What this server writes is copied before the manifest names it: an outage may begin at any moment, and then the manifest does
-//! not change any more. It is copied as it is uploaded. What others wrote (the owner before, compactors, a parent branch) is fetched.
+//! Layers that this server writes are copied during upload, before the manifest names them: an outage may begin at any
+//! moment and freeze the manifest. Layers from others (the previous owner, compactors, a parent branch) are fetched.
 //!
 //! A secondary leaves out the layers of a bulk load, which images replace within seconds, unless they are still needed after [`SETTLE`].
 

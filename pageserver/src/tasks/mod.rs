@@ -61,7 +61,7 @@ async fn next_review(shard: &Shard, changes: &mut watch::Receiver<u64>, seen: u6
 
 /// Work that failed, for the log line and the pause before the next trial.
 pub(crate) async fn after_failure(shard: &Shard, work: &'static str, error: &(dyn std::fmt::Display + Sync)) {
-    tracing::warn!(branch = %shard.config.branch, work, %error, "background work failed; trying again");
+    tracing::warn!(branch = %shard.config.branch, work, %error, "a page server background task failed; retrying");
     metrics::counter!(names::BACKGROUND_FAILURES, "work" => work).increment(1);
     shard.pause(shard.config.retry_pause).await;
 }

@@ -116,7 +116,7 @@ async fn repair_layer(shard: &Arc<Shard>, layer: &LayerDescriptor) -> Result<boo
         Ok::<_, JobError>(is_mended || is_replaced)
     };
     Ok(repaired.await.unwrap_or_else(|error| {
-        tracing::warn!(layer = layer.key(), %error, "cannot repair a damaged layer now");
+        tracing::warn!(layer = layer.key(), %error, "cannot repair a damaged data file yet");
         false
     }))
 }

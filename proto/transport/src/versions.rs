@@ -9,7 +9,7 @@ use std::fmt;
 /// The versions of a protocol that a program speaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Versions {
-    /// What it writes, and the newest that it reads.
+    /// The version that it writes, and the newest that it reads.
     pub newest: u32,
     /// The oldest that it reads.
     pub lowest: u32,

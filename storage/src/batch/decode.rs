@@ -20,7 +20,7 @@ pub enum BatchError {
     #[error("unexpected LSN in the log: found {got}, expected {expected}")]
     Gap { expected: Lsn, got: Lsn },
     /// Bytes of an older writer came after those of a newer one.
-    #[error("out-of-order writer epoch {got} at LSN {at}, after epoch {current}")]
+    #[error("log record at LSN {at} is out of order: its primary has epoch {got}, the preceding one {current}")]
     Epoch { at: Lsn, current: Epoch, got: Epoch },
     /// Checksum, length or flags are wrong.
     #[error("log batch at LSN {at} is damaged: {reason}")]

@@ -40,10 +40,10 @@ pub struct PageFilter {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FilterError {
     /// Of a newer program.
-    #[error("unknown filter version {0}")]
+    #[error("unknown log subscription filter version {0}")]
     Version(u8),
     /// Not a filter.
-    #[error("malformed filter: {0}")]
+    #[error("malformed log subscription filter: {0}")]
     Malformed(&'static str),
 }
 

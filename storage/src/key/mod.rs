@@ -38,7 +38,7 @@ impl KeyOrder {
 
 /// The bytes are not a key of the expected shape.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("malformed key: {0}")]
+#[error("malformed B-tree key: {0}")]
 pub struct MalformedKey(pub &'static str);
 
 const NULL_FIRST: u8 = 0x00;

@@ -277,7 +277,7 @@ pub fn decode_block(
     mut memory: BytesMut,
 ) -> Result<Bytes, String> {
     if stored.len() < BLOCK_HEAD_BYTES {
-        return Err(format!("block {number} has {} bytes", stored.len()));
+        return Err(format!("data block {number} is truncated: it has {} bytes", stored.len()));
     }
     let (crc, form) = (stored.get_u32_le(), stored.get_u32_le());
     if block_crc(identity, number, first_page, form, stored) != crc {
@@ -297,7 +297,7 @@ pub fn decode_block(
     memory.truncate(raw_bytes);
     let length = lz4_flex::block::decompress_into(stored, &mut memory).map_err(|e| format!("block {number}: {e}"))?;
     if length != raw_bytes {
-        return Err(format!("block {number} has {length} bytes, not {raw_bytes}"));
+        return Err(format!("data block {number} decompresses to {length} bytes, not {raw_bytes}"));
     }
     Ok(memory.freeze())
 }
@@ -384,7 +384,7 @@ impl Entries {
             }
             None => {
                 self.at = self.raw.len();
-                Some(Err(format!("an entry after page {} at {} is truncated", self.page, self.lsn)))
+                Some(Err(format!("the data file entry after page {} at LSN {} is truncated", self.page, self.lsn)))
             }
         }
     }
@@ -484,7 +484,7 @@ fn decode_index(footer: &Footer, mut bytes: &[u8]) -> Result<LayerIndex, String>
         offset += u64::from(stored_bytes);
     }
     if offset != footer.index_offset {
-        return Err(format!("data ends at offset {offset}, but the block index begins at {}", footer.index_offset));
+        return Err(format!("the file's data ends at offset {offset}, but its index begins at {}", footer.index_offset));
     }
     let holes = bytes.as_chunks::<HOLE_BYTES>().0.iter().map(Hole::decode).collect();
     Ok(LayerIndex { blocks, holes })

@@ -81,10 +81,10 @@ pub struct Manifest {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ManifestError {
     /// XX001.
-    #[error("manifest is damaged: {0}")]
+    #[error("the shard's manifest is damaged: {0}")]
     Damaged(String),
     /// Use a newer program.
-    #[error("manifest has format version {version}; this program reads {VERSION}")]
+    #[error("the shard's manifest has format version {version}; this program reads {VERSION}")]
     Version { version: u8 },
     /// Tell the operator: there is no upgrade in place.
     #[error(
@@ -361,7 +361,7 @@ fn get_layer(body: &mut &[u8]) -> Result<LayerDescriptor, String> {
         1 => LayerKind::Delta,
         2 => LayerKind::Image,
         3 => LayerKind::Times,
-        other => return Err(format!("layer {name} is of unknown kind {other}")),
+        other => return Err(format!("data file {name} is of unknown kind {other}")),
     };
     let level = body.get_u8();
     let (first_page, last_page) = (PageNo(body.get_u64_le()), PageNo(body.get_u64_le()));
@@ -370,7 +370,8 @@ fn get_layer(body: &mut &[u8]) -> Result<LayerDescriptor, String> {
     let (branch, visible_lsn) = (BranchId(body.get_u64_le()), Lsn(body.get_u64_le()));
     let shard = ShardId(body.get_u64_le());
     if first_page > last_page || start_lsn > visible_lsn || visible_lsn > end_lsn {
-        return Err(format!("layer {name} spans {first_page}..={last_page}, {start_lsn}..{visible_lsn} of {end_lsn}"));
+        return Err(format!("data file {name} has an invalid range: pages {first_page}..={last_page}, LSNs \
+            {start_lsn}..{visible_lsn} of {end_lsn}"));
     }
     Ok(LayerDescriptor {
         branch,

@@ -20,7 +20,7 @@ const RACERS: usize = 8;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProbeError {
     /// Never use it: shards on it could have two owners.
-    #[error("conditional PUT is not honoured: {0}")]
+    #[error("unsafe object store: conditional PUT is not honoured: {0}")]
     Dishonest(String),
     /// Nothing was found out. Retry, or tell the operator.
     #[error(transparent)]

@@ -72,7 +72,7 @@ impl S3Credentials {
             }
         }
         if !seen {
-            return Err(format!("there is no section [{profile}]"));
+            return Err(format!("the S3 credentials file has no section [{profile}]"));
         }
         let missing = |name: &str| format!("section [{profile}] has no {name}");
         Ok(S3Credentials {

@@ -321,7 +321,7 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
     pages.shutdown().await;
     tokio::task::block_in_place(|| log.shutdown());
     flushed?;
-    tracing::info!("stopped");
+    tracing::info!("server stopped");
     Ok(())
 }
 

@@ -284,7 +284,7 @@ impl PageCache {
         // SAFETY: taken by the caller and not published yet.
         let loaded = unsafe { self.pool.page_mut(frame) };
         let damaged = |damage: PageDamage| {
-            tracing::error!(%page, %at, %damage, "damaged page");
+            tracing::error!(%page, %at, %damage, "a page server returned a damaged page");
             CacheError::Damaged { page, reason: "the page server returned a corrupt page" }
         };
         let checked = loaded.load(&image.bytes, self.branch, page).map_err(damaged);

@@ -216,9 +216,9 @@ impl Pauses {
         counter!("alluvium_compute_log_pauses_total").increment(u64::from(begins));
         if begins {
             self.since = Some(contact.confirmed() + limit);
-            tracing::warn!(?silence, "the log has not confirmed this primary: new statements wait");
+            tracing::warn!(?silence, "the log service has not confirmed this primary is current: new statements wait");
         } else if let Some(since) = self.since.take_if(|_| silence <= limit) {
-            tracing::warn!(pause = ?since.elapsed(), "the log has confirmed this primary again");
+            tracing::warn!(pause = ?since.elapsed(), "the log service confirmed this primary: statements resume");
         }
     }
 }

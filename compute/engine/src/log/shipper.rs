@@ -420,7 +420,7 @@ fn ended(error: &LogError) -> SqlError {
         tracing::info!(%error, "{EPOCH_ENDED}");
         FENCED
     } else {
-        tracing::error!(%error, "the log refuses this compute's writes");
+        tracing::error!(%error, "the log service refuses this compute's writes");
         CANNOT_WRITE
     };
     SqlError::new(SqlState::ADMIN_SHUTDOWN, text)

@@ -108,7 +108,7 @@ impl<'a, H: Host> RoleMachine<'a, H> {
             };
             let next = match outcome {
                 Err(error) if self.is_of_pool() => {
-                    tracing::warn!(%error, "restarting this node's role");
+                    tracing::warn!(%error, "restarting this read replica after an error");
                     self.pause().await
                 }
                 outcome => outcome?,

@@ -47,7 +47,7 @@ const REWRITTEN: &str = "the log leader has rewritten it";
 pub(crate) async fn publish(metadata: &dyn MetadataClient, now_us: u64, finding: &Finding) {
     findings::report(metadata, finding).await;
     if let Err(error) = record_reports(metadata, now_us).await {
-        tracing::debug!(%error, "cannot record damage reports; the monitor will retry");
+        tracing::debug!(%error, "cannot record the corruption found in storage; the health monitor will retry");
     }
 }
 

@@ -61,12 +61,13 @@ impl Scrubber {
         loop {
             sleep(TICK).await;
             if let Err(error) = self.scrub_if_due(&mut has_failed).await {
-                tracing::debug!(%error, "cannot access the scrub schedule");
+                tracing::debug!(%error, "cannot access the schedule of storage integrity checks");
             }
             if rechecked.elapsed() >= Duration::from_micros(RETRY_US) {
                 if has_failed || findings::lasting(&*self.metadata).await.is_ok_and(|reports| !reports.is_empty()) {
                     let outcome = self.recheck(BYTES_PER_SECOND).await;
-                    has_failed = outcome.inspect_err(|error| tracing::warn!(%error, "scrubbing has failed")).is_err();
+                    has_failed = outcome.inspect_err(|error| tracing::warn!(%error,
+                        "recheck of damaged objects failed")).is_err();
                 }
                 rechecked = Instant::now();
             }
@@ -97,7 +98,7 @@ impl Scrubber {
             let Some(renewed) = unfinished().store(metadata, Some(version)).await? else { return Ok(()) };
             version = renewed;
         };
-        *has_failed = outcome.inspect_err(|error| tracing::warn!(%error, "scrubbing has failed")).is_err();
+        *has_failed = outcome.inspect_err(|error| tracing::warn!(%error, "storage integrity check failed")).is_err();
         let is_archive_read = *position.lock() == Some(END);
         let next =
             if is_archive_read { Schedule { due_us: now_us() + PAUSE_US, position: None } } else { unfinished() };

@@ -86,7 +86,9 @@ pub async fn record(metadata: &dyn MetadataClient, time_us: u64, event: Event) {
         Ok(Err(error)) => error.to_string(),
         Err(_) => "the log service does not answer".to_owned(),
     };
-    tracing::warn!(error, kind = event.kind, event = event.message, "an event may not have been recorded");
+    tracing::warn!(
+        error, kind = event.kind, event = event.message, "a cluster health event may not have been recorded"
+    );
 }
 
 async fn store(metadata: &dyn MetadataClient, event: &Event) -> Result<(), LogError> {

@@ -169,7 +169,7 @@ impl Monitor {
         }
         // Without a timeout, which could come between the removal of a report and its event. The log has just answered.
         if let Err(error) = record_reports(&*self.metadata, begun_us).await {
-            tracing::debug!(%error, "cannot record damage reports; retrying in the next round");
+            tracing::debug!(%error, "the health monitor cannot record corruption reports; retrying");
         }
     }
 

@@ -80,7 +80,7 @@ impl Agent {
                 }
             };
             if let Err(error) = outcome {
-                tracing::warn!(%error, "cannot access the cluster directory");
+                tracing::warn!(%error, "this compute cannot access the cluster metadata");
                 tokio::time::sleep(RETRY).await;
                 continue;
             }
@@ -89,7 +89,7 @@ impl Agent {
             if let Some(step) = seen.step(&self.name, &self.takes, &gone)
                 && let Err(error) = self.act(&step, &seen, &gone).await
             {
-                tracing::warn!(%error, ?step, "cannot claim or release an instance slot");
+                tracing::warn!(%error, ?step, "this compute cannot join or leave a database instance");
             }
         }
     }

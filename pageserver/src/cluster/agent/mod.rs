@@ -81,7 +81,7 @@ fn usurped(id: &str) -> DirectoryError {
 
 fn failed(error: &DirectoryError) {
     metrics::counter!(names::BACKGROUND_FAILURES, "work" => "cluster").increment(1);
-    tracing::warn!(%error, "cannot access the page server directory; retrying");
+    tracing::warn!(%error, "this page server cannot access the cluster metadata; retrying");
 }
 
 fn rounds() -> tokio::time::Interval {
@@ -161,7 +161,7 @@ impl Agent {
             let outcome = self.take_part(layout, stop).await;
             if let Err(DirectoryError::Mismatch(reason)) = &outcome {
                 if let Err(error) = self.refusals.set_refusal(Some(reason)).await {
-                    tracing::warn!(%error, "cannot publish the reason for refusing the log");
+                    tracing::warn!(%error, "cannot report that the log does not match this page server's data");
                 }
                 // The buffers may hold the only copy of the last commits.
                 self.host.shutdown().await;
@@ -489,7 +489,7 @@ impl Agent {
         let me = self.identity.id.clone();
         match *step {
             Step::Detach(key) => {
-                tracing::info!(branch = %key.0, shard = %key.1, "detaching a shard");
+                tracing::info!(branch = %key.0, shard = %key.1, "no longer serving a shard");
                 self.targets.remove(&key);
                 // New branches wait for this step. If a deletion is taken back, the log still has what was not flushed.
                 let stays = snapshot.branches.get(&key.0).is_some_and(BranchRecord::is_served);
@@ -546,7 +546,7 @@ impl Agent {
         let (&Step::Claim(key) | &Step::Attach(key)) = step else { return None };
         let record = snapshot.branches.get(&key.0)?;
         let Some(branch_history) = snapshot.branch_history(key.0) else {
-            tracing::error!(branch = %key.0, "an ancestor of the branch is missing from the directory");
+            tracing::error!(branch = %key.0, "an ancestor of the branch is missing from the cluster metadata");
             return None;
         };
         // An ancestor that is being deleted stays, or this branch goes too: until that is decided nothing may be written that
@@ -562,13 +562,13 @@ impl Agent {
                 }
             };
             if let Err(error) = self.change(key, claim).await {
-                tracing::warn!(branch = %key.0, shard = %key.1, %error, "a shard could not be claimed");
+                tracing::warn!(branch = %key.0, shard = %key.1, %error, "cannot take ownership of a shard");
                 return None;
             }
             // Whether the claim was first shows in the next round; attaching already saves that time. Two that attach
             // are two owners, of which the generation makes one.
         }
-        tracing::info!(branch = %key.0, shard = %key.1, "attaching a shard");
+        tracing::info!(branch = %key.0, shard = %key.1, "starting to serve a shard");
         let status = self.host.log_of(&branch_history).status(key.0).await;
         let target = status.map_or(Lsn::ZERO, |status| status.durable_lsn);
         match self.host.attach(&branch_history, key.1, record.layout).await {
@@ -577,7 +577,7 @@ impl Agent {
             Err(error) => {
                 metrics::counter!(names::BACKGROUND_FAILURES, "work" => "attach").increment(1);
                 self.host.note_attach_failure(key, error.to_string());
-                tracing::warn!(branch = %key.0, shard = %key.1, %error, "a shard could not be attached; trying again");
+                tracing::warn!(branch = %key.0, shard = %key.1, %error, "cannot start serving a shard; retrying");
                 None
             }
         }

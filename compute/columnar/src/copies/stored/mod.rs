@@ -148,13 +148,13 @@ pub(crate) enum StoredError {
     Object(#[from] ObjectError),
     #[error(transparent)]
     Swap(#[from] SwapError),
-    #[error("object {key}: {error}")]
+    #[error("columnar copy object {key}: {error}")]
     Format { key: String, error: FormatError },
     #[error(transparent)]
     Columns(#[from] SqlError),
-    #[error("it exceeds --columnar-disk")]
+    #[error("the columnar copy exceeds --columnar-disk")]
     TooLarge,
-    #[error("the column types have changed")]
+    #[error("the column types have changed since the columnar copy was saved")]
     OtherTypes,
     #[error("the object store timed out")]
     Slow,

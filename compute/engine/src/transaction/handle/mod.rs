@@ -221,7 +221,7 @@ impl EngineTransaction {
             // The tree stays, its loaded rows go. A failure leaves rows of an aborted load readable by this
             // transaction alone; it cannot commit them, since what failed is this compute's log.
             if let Err(error) = self.engine.sequencer.reset_tree(own.tree) {
-                tracing::error!(%error, tree = %own.tree, "cannot empty a tree after an aborted load");
+                tracing::error!(%error, tree = %own.tree, "cannot empty a B-tree after an aborted bulk load");
             }
             (own.load, own.loaded) = (None, None);
             let runs = own.runs.split_off(1);
