@@ -2,7 +2,7 @@
 //!
 //! A setting that concerns security, integrity or locking, or that changes a result, does not belong in this list.
 
-use super::definitions::{Definition, Effect, Kind, Unit, integer, of_server};
+use super::setting::{Definition, Effect, Kind, Unit, integer, of_server};
 
 const fn accepted(name: &'static str, kind: Kind, default: &'static str) -> Definition {
     Definition::new(name, kind, default, Effect::None, "Accepted, no effect.")

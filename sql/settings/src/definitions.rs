@@ -7,132 +7,7 @@ use hashbrown::HashMap;
 use super::accepted::ACCEPTED;
 use super::limited::LIMITED;
 use super::server::SERVER;
-
-/// The value type of a setting.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs)]
-pub enum Kind {
-    Bool,
-    /// A whole number, stored in `unit`.
-    Integer {
-        min: i64,
-        max: i64,
-        unit: Unit,
-    },
-    /// A number that may have a fraction.
-    Real,
-    /// One of these words.
-    Enum(&'static [&'static str]),
-    Text,
-    /// A position in the log, or nothing.
-    Lsn,
-    /// Checked and normalised by name in `values.rs`.
-    Encoding,
-    TimeZone,
-    DateStyle,
-    SearchPath,
-}
-
-/// Units of whole numbers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs)]
-pub enum Unit {
-    None,
-    Milliseconds,
-    Kilobytes,
-    Seconds,
-    /// Of 8 kB.
-    Pages,
-}
-
-impl Unit {
-    /// As in `pg_settings.unit`.
-    pub fn as_str(self) -> Option<&'static str> {
-        match self {
-            Unit::None => None,
-            Unit::Milliseconds => Some("ms"),
-            Unit::Kilobytes => Some("kB"),
-            Unit::Seconds => Some("s"),
-            Unit::Pages => Some("8kB"),
-        }
-    }
-}
-
-/// The context required to change a setting.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Context {
-    /// Not by SET: it describes the server.
-    Internal,
-    /// Not by SET: PostgreSQL takes it from its configuration file.
-    Sighup,
-    /// Superusers only.
-    Superuser,
-    /// Any session.
-    User,
-}
-
-impl Context {
-    /// As in `pg_settings.context`.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Context::Internal => "internal",
-            Context::Sighup => "sighup",
-            Context::Superuser => "superuser",
-            Context::User => "user",
-        }
-    }
-}
-
-/// The effect of a setting. Every setting declares one, and the reference page is grouped by it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Effect {
-    /// Every value does what the description says.
-    Full,
-    /// Only these values are implemented; other valid ones are refused with 0A000.
-    Limited(&'static [&'static str]),
-    /// A tuning hint that is accepted and has no effect. Never for security, integrity or locking.
-    None,
-}
-
-/// One setting.
-#[derive(Clone, Copy, Debug)]
-pub struct Definition {
-    /// Name, as `SHOW` prints it.
-    pub name: &'static str,
-    /// Values.
-    pub kind: Kind,
-    /// Value at connection.
-    pub default: &'static str,
-    pub context: Context,
-    pub effect: Effect,
-    /// Told to the client by ParameterStatus.
-    pub report: bool,
-    /// One sentence.
-    pub description: &'static str,
-}
-
-impl Definition {
-    /// A setting that any session may change, and that is not reported.
-    pub(super) const fn new(
-        name: &'static str,
-        kind: Kind,
-        default: &'static str,
-        effect: Effect,
-        description: &'static str,
-    ) -> Self {
-        Self { name, kind, default, context: Context::User, effect, report: false, description }
-    }
-
-    /// The setting of this name, compared without case.
-    pub fn find(name: &str) -> Option<&'static Self> {
-        position(name).map(|position| &DEFINITIONS[position])
-    }
-
-    /// Whether it is a mode of the current transaction rather than state of the session.
-    pub fn is_transaction_mode(&self) -> bool {
-        matches!(self.name, "transaction_isolation" | "transaction_read_only" | "transaction_deferrable")
-    }
-}
+use super::setting::{Context, Definition, Effect, Kind, LOG_LEVELS, Unit, integer, of_server, reported, superuser};
 
 const MAX_MILLISECONDS: i64 = i32::MAX as i64;
 
@@ -144,29 +19,10 @@ const fn user(name: &'static str, kind: Kind, default: &'static str, description
     Definition::new(name, kind, default, Effect::Full, description)
 }
 
-pub(super) const fn superuser(definition: Definition) -> Definition {
-    Definition { context: Context::Superuser, ..definition }
-}
-
-pub(super) const fn of_server(definition: Definition) -> Definition {
-    Definition { context: Context::Sighup, ..definition }
-}
-
-pub(super) const fn integer(min: i64, max: i64, unit: Unit) -> Kind {
-    Kind::Integer { min, max, unit }
-}
-
-pub(super) const fn reported(definition: Definition) -> Definition {
-    Definition { report: true, ..definition }
-}
-
 const fn timeout(name: &'static str, description: &'static str) -> Definition {
     user(name, Kind::Integer { min: 0, max: MAX_MILLISECONDS, unit: Unit::Milliseconds }, "0", description)
 }
 
-pub(super) const LOG_LEVELS: Kind = Kind::Enum(&[
-    "debug5", "debug4", "debug3", "debug2", "debug1", "info", "notice", "warning", "error", "log", "fatal", "panic",
-]);
 const INTERVAL_STYLES: Kind = Kind::Enum(&["postgres", "postgres_verbose", "sql_standard", "iso_8601"]);
 const ISOLATION: Kind = Kind::Enum(&["read committed", "repeatable read", "serializable", "read uncommitted"]);
 
@@ -448,4 +304,11 @@ pub fn position(name: &str) -> Option<usize> {
         DEFINITIONS.iter().enumerate().map(|(at, definition)| (definition.name.to_ascii_lowercase(), at)).collect()
     });
     POSITIONS.get(name).or_else(|| POSITIONS.get(&name.to_ascii_lowercase())).copied()
+}
+
+impl Definition {
+    /// The setting of this name, compared without case.
+    pub fn find(name: &str) -> Option<&'static Self> {
+        position(name).map(|position| &DEFINITIONS[position])
+    }
 }

@@ -19,6 +19,7 @@ mod limited;
 mod logging;
 mod saved;
 mod server;
+mod setting;
 mod values;
 
 #[cfg(test)]
@@ -33,10 +34,11 @@ use alluvium_storage::Lsn;
 use alluvium_types::datetime::{DateFormat, IntervalStyle};
 use alluvium_types::functions::DateOrder;
 use alluvium_types::text::encoding::Encoding;
-pub use definitions::{AS_OF, Context, DEFINITIONS, Definition, Effect, Kind, Unit};
+pub use definitions::{AS_OF, DEFINITIONS};
 use hashbrown::HashMap;
 pub use logging::{LogSettings, StatementClass};
 pub use saved::SavedSetting;
+pub use setting::{Context, Definition, Effect, Kind, Unit};
 pub use values::isolation;
 
 /// The settings of one session.

@@ -1,6 +1,6 @@
 //! Settings of PostgreSQL of which only some values are implemented. The other valid values are refused with 0A000.
 
-use super::definitions::{Definition, Effect, Kind, LOG_LEVELS, Unit, integer, reported, superuser};
+use super::setting::{Definition, Effect, Kind, LOG_LEVELS, Unit, integer, reported, superuser};
 
 /// The first of `supported` is the default.
 const fn limited(

@@ -1,6 +1,6 @@
 //! Read-only settings that describe the server. Programs read them to size their pools and to check their requirements.
 
-use super::definitions::{Context, Definition, Effect, Kind, Unit, integer};
+use super::setting::{Context, Definition, Effect, Kind, Unit, integer};
 
 const fn fact(name: &'static str, kind: Kind, value: &'static str, description: &'static str) -> Definition {
     Definition { context: Context::Internal, ..Definition::new(name, kind, value, Effect::Full, description) }

@@ -159,7 +159,7 @@ fn encode_entries(page: &Page, first_key: &[u8], prefix_len: usize) -> Result<Ve
             page.read_key(slot, &mut key);
         }
         let (value, out_of_line) = page.raw_value(slot);
-        put_entry(&mut run, super::write::entry_for(prefix_len, &key, value, out_of_line)?);
+        put_entry(&mut run, super::split::entry_for(prefix_len, &key, value, out_of_line)?);
     }
     Ok(run)
 }

@@ -5,7 +5,6 @@
 //! and log little. Elsewhere the right half moves to a new page, and the log carries it.
 
 use super::prepare::Path;
-use super::write::entry_for;
 use super::{PageWriter, TreeError};
 use crate::ids::{PageNo, TreeId};
 use crate::page::{BODY_BYTES, EntryBytes, Fit, Page, common_prefix_len};
@@ -275,4 +274,15 @@ impl SplitPlan {
 /// Length of the shortest beginning of `right` that is above `left`, which lies below `right`.
 pub(crate) fn separator_len(left: &[u8], right: &[u8]) -> usize {
     (common_prefix_len(left, right) + 1).min(right.len())
+}
+
+/// An entry as a record carries it into a page with a prefix of that length.
+pub(super) fn entry_for<'e>(
+    prefix_len: usize,
+    key: &'e [u8],
+    value: &'e [u8],
+    out_of_line: bool,
+) -> Result<EntryBytes<'e>, TreeError> {
+    let suffix = key.get(prefix_len..).ok_or(TreeError::Inconsistent("key is shorter than its page's prefix"))?;
+    Ok(EntryBytes { suffix, value, out_of_line })
 }

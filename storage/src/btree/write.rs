@@ -1,12 +1,12 @@
 //! Changing trees: rows put and deleted in key order.
 
+use super::PageWriter;
 use super::merge::settle_leaf;
 use super::overflow::{free_overflow, write_overflow};
 use super::prepare::{Located, Prepared, covers, is_inline, locate_leaf, prepare};
 use super::split::{NewEntry, insert_entry};
-use super::{PageWriter, TreeError};
 use crate::ids::TreeId;
-use crate::page::{EntryBytes, EntryValue, FLAG_OVERFLOW, OverflowRef, Page, common_prefix_len};
+use crate::page::{EntryValue, FLAG_OVERFLOW, OverflowRef, Page, common_prefix_len};
 use crate::record::RedoOp;
 
 /// Applies the writes that `prepared` was made from: the same, in the same order. A value of `None`
@@ -193,15 +193,4 @@ fn update_op<'v>(slot: usize, old: &[u8], new: &'v [u8]) -> RedoOp<'v> {
         return RedoOp::Update { slot, value: new, out_of_line: false };
     }
     RedoOp::Splice { slot, keep_front: front as u16, keep_back: back as u16, middle }
-}
-
-/// An entry as a record carries it into a page with a prefix of that length.
-pub(super) fn entry_for<'e>(
-    prefix_len: usize,
-    key: &'e [u8],
-    value: &'e [u8],
-    out_of_line: bool,
-) -> Result<EntryBytes<'e>, TreeError> {
-    let suffix = key.get(prefix_len..).ok_or(TreeError::Inconsistent("key is shorter than its page's prefix"))?;
-    Ok(EntryBytes { suffix, value, out_of_line })
 }

@@ -10,7 +10,7 @@ use arrow::compute::interleave;
 use crate::columns::forms::{common_form, converted, narrowed};
 use crate::columns::packed::Rows;
 use crate::columns::values::compacted;
-use crate::copies::copy::Layout;
+use crate::copies::layout::Layout;
 use crate::copies::segment::{Range, SEGMENT_BYTES, SEGMENT_ROWS, Segment};
 
 /// See the module. Cheap to clone.

@@ -3,6 +3,7 @@
 pub(crate) mod cache;
 pub(crate) mod changed;
 pub(crate) mod copy;
+pub(crate) mod layout;
 pub(crate) mod masked;
 pub(crate) mod segment;
 pub(crate) mod stored;

@@ -17,7 +17,7 @@ use crate::columns::bounds::bounds;
 use crate::columns::forms::ColumnBuilder;
 use crate::columns::packed::Column;
 use crate::copies::cache::{CachedColumn, ColumnCache};
-use crate::copies::copy::{Layout, refused};
+use crate::copies::layout::{Layout, refused};
 
 /// Most rows of a segment. Tests would have to make long tables for several.
 pub(crate) const SEGMENT_ROWS: usize = if cfg!(test) { 4_096 } else { 65_536 };

@@ -18,7 +18,7 @@ use arrow::ipc::reader::StreamReader;
 use arrow::ipc::writer::StreamWriter;
 
 use crate::columns::values::{arrow_type, datum};
-use crate::copies::copy::refused;
+use crate::copies::layout::refused;
 use crate::copies::stored::unshared;
 use crate::execution::spill::{Reader, SpillStream, Writer};
 

@@ -30,7 +30,7 @@ use bytes::Bytes;
 use datafusion_common::{DataFusionError, exec_err};
 
 use super::Snapshot;
-use crate::copies::copy::refused;
+use crate::copies::layout::refused;
 use crate::copies::segment::Range;
 
 /// Computes of other versions are not understood.

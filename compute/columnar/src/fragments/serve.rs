@@ -7,7 +7,7 @@ use alluvium_storage::Lsn;
 
 use super::{Request, encode_batch};
 use crate::Columnar;
-use crate::copies::copy::refused;
+use crate::copies::layout::refused;
 use crate::execution::part::Batches;
 use crate::execution::yielding::with_yields;
 use crate::operators::join_filters::push_down;

@@ -42,7 +42,7 @@ impl Peer for Other {
             let mut batches: Vec<_> = tokio::task::spawn_blocking(work).await.expect("no panic")?;
             if let Does::Some(count) = does {
                 batches.truncate(count);
-                batches.push(Err(crate::copies::copy::refused("it has ended")));
+                batches.push(Err(crate::copies::layout::refused("it has ended")));
             }
             Ok(stream::iter(batches).map(|batch| batch.map_err(|error| error.to_string())).boxed())
         })

@@ -126,7 +126,7 @@ impl Translator<'_> {
         wanted: &BTreeSet<usize>,
     ) -> Result<Groups> {
         if keys.len() > MAX_KEYS {
-            return Err(crate::copies::copy::refused("too many grouping keys"));
+            return Err(crate::copies::layout::refused("too many grouping keys"));
         }
         let schema = piece.operator.schema();
         let values = self.operands(keys, &piece.outputs, &schema)?;

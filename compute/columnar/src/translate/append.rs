@@ -9,7 +9,7 @@ use arrow::datatypes::DataType;
 use super::branches::{Branches, common_forms};
 use super::{Piece, Source, Translator, has_one_value};
 use crate::columns::values::BYTES;
-use crate::copies::copy::refused;
+use crate::copies::layout::refused;
 
 /// The forms that the most rows have. Each input is given with its rows.
 fn prevailing(inputs: &[(Vec<DataType>, f64)]) -> Option<Vec<DataType>> {

@@ -14,7 +14,7 @@ use super::expression::exprs_of;
 use super::forms::{Operand, cast_to, decimal, digits};
 use super::{Output, Physical, Translator, is_text};
 use crate::columns::values::BYTES;
-use crate::copies::copy::refused;
+use crate::copies::layout::refused;
 use crate::expressions::decimal::DecimalArithmetic;
 use crate::expressions::function::{float, number};
 

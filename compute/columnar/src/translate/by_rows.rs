@@ -12,7 +12,7 @@ use arrow::datatypes::{DataType, SchemaRef};
 use super::paths::path_column;
 use super::{Output, Physical, Translator, column, expr_depth, has_one_value};
 use crate::columns::values::{BYTES, arrow_type, comes_back};
-use crate::copies::copy::refused;
+use crate::copies::layout::refused;
 use crate::expressions::row_function::RowFunction;
 use crate::operators::scan::is_by_rows;
 

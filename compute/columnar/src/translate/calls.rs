@@ -18,7 +18,7 @@ use super::forms::{Operand, cast_to, literal, type_of};
 use super::sort::options;
 use super::{Output, Physical, Translator, column, has_one_value, is_same, untranslated};
 use crate::columns::values::{BYTES, comes_back};
-use crate::copies::copy::refused;
+use crate::copies::layout::refused;
 use crate::expressions::function::{float, number};
 use crate::operators::aggregates::Primitive;
 use crate::operators::aggregates::finish::{self, Replay};

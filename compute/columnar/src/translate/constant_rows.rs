@@ -19,7 +19,7 @@ use super::by_rows::result_form;
 use super::{Output, Piece, Source, Translator, reads_outer_cte, untranslated};
 use crate::columns::forms::narrowed;
 use crate::columns::values::{BYTES, Builder};
-use crate::copies::copy::refused;
+use crate::copies::layout::refused;
 use crate::execution::part::withheld;
 use crate::operators::streaming::StreamingExec;
 

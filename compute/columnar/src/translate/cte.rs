@@ -12,7 +12,7 @@ use datafusion_physical_plan::materialized_cte::{MaterializedCteBuffer, Material
 
 use super::branches::Branches;
 use super::{Output, Piece, Source, Translator};
-use crate::copies::copy::refused;
+use crate::copies::layout::refused;
 
 /// How the references to a CTE are translated.
 pub(super) enum Reference {

@@ -16,7 +16,7 @@ use super::forms::{Keep, Operand, alike, literal, literal_as};
 use super::paths::path_column;
 use super::{Output, Physical, Translator, column, columns_of, has_one_value, is_constant, is_text, untranslated};
 use crate::columns::values::{BYTES, null, scalar};
-use crate::copies::copy::refused;
+use crate::copies::layout::refused;
 use crate::expressions::function::{coalesce, number, text};
 use crate::expressions::stoppable::stoppable;
 use crate::operators::scan::is_by_rows;

@@ -12,7 +12,7 @@ use datafusion_physical_expr::expressions::{CastExpr, Literal};
 
 use super::untranslated;
 use crate::columns::values::{BYTES, comes_back, convert};
-use crate::copies::copy::refused;
+use crate::copies::layout::refused;
 use crate::expressions::function::{Function, Physical, no_result, number, time};
 
 /// A translated expression with its types.

@@ -20,7 +20,7 @@ use super::expression::comparable;
 use super::forms::type_of;
 use super::sort::sorted;
 use super::{FEW_ROWS, Output, Physical, Piece, Translator, columns_of, extended, gathered, untranslated};
-use crate::copies::copy::refused;
+use crate::copies::layout::refused;
 use crate::expressions::stoppable::{stoppable, stoppable_key};
 use crate::operators::streaming::in_small_batches;
 

@@ -41,7 +41,7 @@ use datafusion_physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 
 use crate::columns::id::ColumnId;
 use crate::columns::values::{BYTES, comes_back};
-use crate::copies::copy::refused;
+use crate::copies::layout::refused;
 use crate::copies::segment::Range;
 use crate::copies::tables::Tables;
 use crate::execution::part::{Workers, withheld};

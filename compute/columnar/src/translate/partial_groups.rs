@@ -11,7 +11,7 @@ use super::aggregate::Groups;
 use super::forms::Operand;
 use super::{column, untranslated};
 use crate::columns::values::{BYTES, comes_back};
-use crate::copies::copy::refused;
+use crate::copies::layout::refused;
 use crate::operators::aggregates::Primitive;
 use crate::operators::aggregates::finish::listed_number_keys;
 use crate::operators::append::AppendExec;

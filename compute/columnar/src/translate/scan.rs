@@ -18,7 +18,8 @@ use crate::columns::bounds::are_of_nulls;
 use crate::columns::forms::{common_form, usual_form};
 use crate::columns::id::ColumnId;
 use crate::columns::values::{BYTES, has_odd_times};
-use crate::copies::copy::{TableCopy, refused};
+use crate::copies::copy::TableCopy;
+use crate::copies::layout::refused;
 use crate::copies::segment::Range;
 use crate::operators::scan::{Input, ScanExec, is_by_rows};
 

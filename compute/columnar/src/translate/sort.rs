@@ -22,7 +22,7 @@ use super::forms::literal;
 use super::{
     FEW_ROWS, Physical, Piece, Translator, column, columns_of, extended, has_one_value, is_same, untranslated,
 };
-use crate::copies::copy::refused;
+use crate::copies::layout::refused;
 use crate::operators::streaming::in_small_batches;
 use crate::operators::window::ranks::Rank;
 use crate::operators::window::{Call, Window};

@@ -20,7 +20,7 @@ use super::{
     FEW_ROWS, Output, Physical, Piece, Translator, column, columns_of, conjuncts, gathered, has_one_value, is_same,
     projected, untranslated,
 };
-use crate::copies::copy::refused;
+use crate::copies::layout::refused;
 use crate::operators::window::frame::{Bound, Frame};
 use crate::operators::window::ranks::Rank;
 use crate::operators::window::{Call, Window};

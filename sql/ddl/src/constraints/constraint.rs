@@ -8,11 +8,9 @@ use alluvium_syntax::ast::{self, ConstraintAttributes, Expr, Ident};
 use alluvium_types::functions::EvalContext;
 
 use super::foreign_key::NewForeignKey;
+use super::key_columns::{MAX_KEY_COLUMNS, names};
 use crate::tables::options::require_default_tablespace;
 use crate::transaction::DdlTransaction;
-
-/// Most columns of a key, as Postgres' `INDEX_MAX_KEYS`.
-pub(crate) const MAX_KEY_COLUMNS: usize = 32;
 
 /// A constraint as written.
 #[derive(Clone, Debug)]
@@ -99,11 +97,6 @@ impl NewConstraint {
         };
         Ok(Self { name, kind })
     }
-}
-
-/// The names of identifiers.
-pub(crate) fn names(idents: &[Ident]) -> Vec<String> {
-    idents.iter().map(|ident| ident.name.clone()).collect()
 }
 
 /// Merges each UNIQUE constraint of a new table into an earlier key that is the same. An unnamed key takes its name.

@@ -12,7 +12,7 @@ use alluvium_types::cast::{CastContext, can_cast};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{BaseType, DataType, Row};
 
-use super::constraint::{MAX_KEY_COLUMNS, names};
+use super::key_columns::{MAX_KEY_COLUMNS, names};
 use crate::transaction::{DdlTransaction, qualified, system_relation, undefined_relation};
 
 /// A FOREIGN KEY as written.

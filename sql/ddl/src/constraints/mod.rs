@@ -4,4 +4,5 @@ pub(crate) mod constraint;
 pub(crate) mod exclusion;
 pub(crate) mod foreign_key;
 pub(crate) mod invalidate;
+pub(crate) mod key_columns;
 pub(crate) mod using_index;

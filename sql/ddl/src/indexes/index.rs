@@ -9,7 +9,7 @@ use alluvium_syntax::ast::{CreateIndex, ExprKind, Ident, IndexElement};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{BaseType, DataType};
 
-use crate::constraints::constraint::MAX_KEY_COLUMNS;
+use crate::constraints::key_columns::MAX_KEY_COLUMNS;
 use crate::tables::options::{self, OptionTarget};
 use crate::transaction::{DdlTransaction, duplicate_relation, qualified};
 

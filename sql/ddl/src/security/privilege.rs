@@ -10,7 +10,7 @@ use alluvium_catalog::{
 };
 use alluvium_syntax::ast::{self, GrantTarget, Ident, ObjectAddress, ObjectClass, ObjectKind, RoleSpec};
 
-use crate::constraints::constraint::names;
+use crate::constraints::key_columns::names;
 use crate::name_of;
 use crate::routines::routine::{Found, signature_of};
 use crate::transaction::{DdlTransaction, QualifiedName, qualified, undefined_relation};

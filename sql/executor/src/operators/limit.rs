@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_types::{Datum, Row};
+use alluvium_types::Row;
 
-use super::sort::SortOrder;
+use super::sort::{SortOrder, row_count};
 use super::{Factory, Node, Operator};
 use crate::{CompiledExpr, Context};
 
@@ -84,23 +84,5 @@ impl Limit {
         }
         self.last = None;
         Ok(false)
-    }
-}
-
-/// Value of a LIMIT or OFFSET; `None` is NULL, which means none.
-pub(super) fn row_count(code: &CompiledExpr, cx: &Context, offset: bool) -> Result<Option<u64>> {
-    let count = match code.eval(&[], cx)? {
-        Datum::Null => return Ok(None),
-        Datum::Int8(count) => count,
-        Datum::Int4(count) => i64::from(count),
-        Datum::Int2(count) => i64::from(count),
-        other => return Err(SqlError::internal(format!("LIMIT of {other:?}"))),
-    };
-    match u64::try_from(count) {
-        Ok(count) => Ok(Some(count)),
-        Err(_) if offset => {
-            Err(SqlError::new(SqlState::INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE, "OFFSET must not be negative"))
-        }
-        Err(_) => Err(SqlError::new(SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE, "LIMIT must not be negative")),
     }
 }

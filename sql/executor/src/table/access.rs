@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
-use alluvium_base::store::{Statement, Store};
 use alluvium_catalog::Table;
 use alluvium_storage::TreeId;
 use alluvium_storage::page::MAX_KEY_BYTES;
@@ -20,18 +19,7 @@ use super::constraint::unique_violation;
 use super::index::{Entry, IndexAccess, KeyColumn, primary_key_columns};
 use super::long_key::{MAX_FULL_KEY_BYTES, abbreviate};
 use super::out_of_line::OutOfLineValues;
-use super::row_id::RowIds;
-
-#[derive(Clone, Copy)]
-pub struct WriteContext<'a> {
-    /// The running transaction.
-    pub statement: &'a Statement,
-    pub store: &'a dyn Store,
-    /// Row ids of the store.
-    pub row_ids: &'a RowIds,
-    /// For the text of values in errors.
-    pub eval: &'a EvalContext,
-}
+use super::write_context::WriteContext;
 
 /// A table with codecs for its rows, its key and its indexes. Made once per plan or COPY.
 #[derive(Debug)]

@@ -13,10 +13,11 @@ use alluvium_storage::row::RowEncoder;
 use alluvium_types::{Datum, Row};
 use bytes::Bytes;
 
-use super::access::{TableAccess, WriteContext};
+use super::access::TableAccess;
 use super::index::Entry as IndexEntry;
 use super::loader::LoadFailure;
 use super::out_of_line::OutOfLineValues;
+use super::write_context::WriteContext;
 
 /// Bytes that gather at most, and the row that makes them more.
 const BATCH_BYTES: usize = 1 << 20;

@@ -13,9 +13,10 @@ use alluvium_types::codec::decode_key;
 use alluvium_types::{Datum, Row};
 use bytes::Bytes;
 
-use super::access::{TableAccess, UniqueKey, WriteContext};
+use super::access::{TableAccess, UniqueKey};
 use super::long_key::{indexed_columns, is_abbreviated};
 use super::out_of_line::{LoadingOutOfLine, OutOfLineLoader, OutOfLineValues};
+use super::write_context::WriteContext;
 use crate::entry_sorter::{EntrySorter, SortedEntries};
 
 /// Fills a table made or truncated by the running transaction and still empty.

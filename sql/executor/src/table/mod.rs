@@ -33,11 +33,12 @@ mod long_key;
 mod out_of_line;
 mod row_id;
 mod term_search;
+mod write_context;
 
 #[cfg(test)]
 mod tests;
 
-pub use access::{TableAccess, UniqueKey, WriteContext};
+pub use access::{TableAccess, UniqueKey};
 pub use batch::RowBatch;
 pub use check::check_table;
 pub use codec::{ColumnDecoder, RowCodec, decode_columns};
@@ -57,3 +58,4 @@ pub(crate) use long_key::{IndexCursor, stored_key};
 pub use out_of_line::{LoadingOutOfLine, OutOfLineLoader, OutOfLineSink, OutOfLineValues};
 pub use row_id::RowIds;
 pub(crate) use term_search::{RowKeys, TermReader};
+pub use write_context::WriteContext;

@@ -23,7 +23,7 @@ use alluvium_storage::TreeId;
 use alluvium_storage::row::RowReader;
 use alluvium_types::Datum;
 
-use super::access::WriteContext;
+use super::write_context::WriteContext;
 
 /// Form, length and number.
 const STORED_BYTES: usize = 13;

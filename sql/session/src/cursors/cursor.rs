@@ -10,8 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_catalog::Oid;
-use alluvium_executor::{Execution, Keep, Scroll, Scrolled};
+use alluvium_executor::{Execution, Keep};
 use alluvium_planner::plan::OutputColumn;
 use alluvium_syntax::ast::{DeclareCursor, Dml, FetchDirection, Ident, ParsedStatement, Statement};
 use alluvium_types::functions::EvalContext;
@@ -20,10 +19,11 @@ use alluvium_types::{Datum, Row};
 use parking_lot::Mutex;
 
 use super::current_of::CursorTable;
-use super::open_cursors::Cursor;
+use super::open_cursors::{Cursor, missing_cursor};
+use super::rows::{CursorRows, Walk};
 use crate::nested::Parameters;
 use crate::runner::{Runner, Source};
-use crate::statements::portal::{State, cannot_run, missing_portal};
+use crate::statements::portal::{State, cannot_run};
 use crate::utility::Utility;
 use crate::{Prepared, Session};
 
@@ -47,22 +47,6 @@ pub(crate) struct CursorQuery {
     pub locks_rows: bool,
 }
 
-/// The rows of a cursor, and where it stands.
-pub(crate) struct CursorRows {
-    scroll: Scroll,
-    /// The row that it is on, counted from 1: 0 is before the first, one more than there are after the last.
-    at: u64,
-    eval: Arc<EvalContext>,
-    /// The tables that its query keeps in use.
-    tables: Option<Arc<[Oid]>>,
-    /// A fetch has failed: the execution cannot go on.
-    failed: bool,
-    /// The last columns of each row, which are not given: the key of its table's row.
-    key_columns: usize,
-    /// The key of the row that it is on.
-    key: Option<Vec<Datum>>,
-}
-
 /// A FETCH or MOVE that is going on.
 pub(crate) struct Fetching {
     pub cursor: Arc<Mutex<CursorRows>>,
@@ -81,149 +65,6 @@ impl Fetching {
     /// Puts the next row into `row`; false at the end.
     pub fn next(&mut self, row: &mut Row) -> Result<bool> {
         self.cursor.try_lock().ok_or_else(|| cannot_run(&self.name))?.step(&mut self.walk, row)
-    }
-}
-
-/// Where a cursor goes.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Walk {
-    /// So many rows on.
-    Forward(u64),
-    /// So many rows back.
-    Backward(u64),
-    /// To one row, from the first (1) or the last (-1).
-    Absolute(i64),
-    /// To one row, seen from here.
-    Relative(i64),
-}
-
-/// How a walk ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Walked {
-    /// The client is to be written to first.
-    Paused,
-    /// All rows asked for have been given, or there are no more.
-    End,
-}
-
-impl CursorRows {
-    /// `at`: the rows that `source` has given already.
-    pub fn new(source: Source, at: u64, keep: Keep, eval: Arc<EvalContext>, tables: Option<Arc<[Oid]>>) -> Self {
-        let scroll = match source {
-            Source::Execution(execution) => Scroll::new(execution, at, keep),
-            Source::Finished(finished) => Scroll::finished(finished),
-        };
-        Self { scroll, at, eval, tables, failed: false, key_columns: 0, key: None }
-    }
-
-    /// Computes and shows further rows with the settings of the statement that fetches them.
-    fn follow_settings(&mut self, eval: &Arc<EvalContext>) {
-        if !Arc::ptr_eq(&self.eval, eval) {
-            self.scroll.follow_settings(eval);
-            self.eval = eval.clone();
-        }
-    }
-
-    /// Reads the remaining rows, and ends the query.
-    pub fn finish(&mut self) -> Result<()> {
-        self.tables = None;
-        self.scroll.finish().map(drop).inspect_err(|_| self.failed = true)
-    }
-
-    /// Goes to the next row of a walk, and puts it into `row`; false at the end.
-    pub fn step(&mut self, walk: &mut Walk, row: &mut Row) -> Result<bool> {
-        let walked = self.walk(walk, &mut |found, _| {
-            found.clone_into(row);
-            Ok(false)
-        })?;
-        Ok(walked == Walked::Paused)
-    }
-
-    /// The key of the table's row that it is on.
-    pub fn key(&self) -> Option<Vec<Datum>> {
-        self.key.clone()
-    }
-
-    /// Goes where `walk` says, which keeps what is left to go.
-    pub fn walk(
-        &mut self,
-        walk: &mut Walk,
-        give: &mut dyn FnMut(&[Datum], &EvalContext) -> Result<bool>,
-    ) -> Result<Walked> {
-        self.try_walk(walk, give).inspect_err(|_| (self.failed, self.key, self.tables) = (true, None, None))
-    }
-
-    fn try_walk(
-        &mut self,
-        walk: &mut Walk,
-        give: &mut dyn FnMut(&[Datum], &EvalContext) -> Result<bool>,
-    ) -> Result<Walked> {
-        let mut row = Row::new();
-        loop {
-            let to = match walk {
-                Walk::Forward(0) | Walk::Backward(0) => return Ok(Walked::End),
-                Walk::Forward(left) => {
-                    *left -= 1;
-                    self.at.saturating_add(1)
-                }
-                Walk::Backward(left) => {
-                    *left -= 1;
-                    self.at.saturating_sub(1)
-                }
-                Walk::Absolute(number) => {
-                    let to = match u64::try_from(*number) {
-                        Ok(number) => number,
-                        Err(_) => (self.scroll.finish()? + 1).saturating_sub(number.unsigned_abs()),
-                    };
-                    *walk = Walk::Forward(0);
-                    to
-                }
-                Walk::Relative(distance) => {
-                    let to = self.at.saturating_add_signed(*distance);
-                    *walk = Walk::Forward(0);
-                    to
-                }
-            };
-            self.key = None;
-            if !self.go_to(to, &mut row)? {
-                return Ok(Walked::End);
-            }
-            if self.key_columns > 0 {
-                self.key = Some(row.split_off(row.len() - self.key_columns));
-            }
-            if !give(&row, &self.eval)? {
-                return Ok(Walked::Paused);
-            }
-        }
-    }
-
-    /// Whether there is a row `to`; the cursor stands there, or before or after all rows.
-    fn go_to(&mut self, to: u64, row: &mut Row) -> Result<bool> {
-        if to == 0 && (self.at == 0 || self.scroll.is_scrollable()) {
-            self.at = 0;
-            return Ok(false);
-        }
-        match self.scroll.row(to, row)? {
-            Scrolled::Row => self.at = to,
-            Scrolled::End => {
-                self.at = self.scroll.finish()? + 1;
-                return Ok(false);
-            }
-            Scrolled::Gone => {
-                let message = "cursor can only scan forward";
-                return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
-                    .with_hint("Declare it with SCROLL option to enable backward scan."));
-            }
-        }
-        Ok(true)
-    }
-
-    pub fn has_failed(&self) -> bool {
-        self.failed
-    }
-
-    pub fn is_scrollable(&self) -> bool {
-        self.scroll.is_scrollable()
     }
 }
 
@@ -302,7 +143,8 @@ impl Runner {
             }
         }
         let key_columns = table.as_ref().map_or(0, CursorTable::key_columns);
-        let rows = CursorRows { key_columns, ..CursorRows::new(source, 0, keep, eval, tables) };
+        let mut rows = CursorRows::new(source, 0, keep, eval, tables);
+        rows.key_columns = key_columns;
         let columns = prepared.columns.as_deref().unwrap_or_default();
         let cursor = Arc::new(Cursor {
             columns: Arc::from(&columns[..columns.len() - key_columns]),
@@ -364,7 +206,7 @@ impl Session {
     fn cursor(&mut self, name: &str) -> Result<Arc<Mutex<CursorRows>>> {
         let portal = self.portals.get(name).ok_or_else(|| missing_cursor(name))?;
         if let State::Cursor(rows) = &portal.state {
-            return if rows.lock().failed { Err(cannot_run(name)) } else { Ok(rows.clone()) };
+            return if rows.lock().has_failed() { Err(cannot_run(name)) } else { Ok(rows.clone()) };
         }
         if portal.columns.is_none() || !portal.prepared.has_plan() {
             return Err(cannot_run(name));
@@ -460,11 +302,6 @@ fn check_options(declare: &DeclareCursor) -> Result<()> {
 
 fn duplicate_cursor(name: &str) -> SqlError {
     SqlError::new(SqlState::DUPLICATE_CURSOR, format!("cursor \"{name}\" already exists"))
-}
-
-pub(crate) fn missing_cursor(name: &str) -> SqlError {
-    let portal = missing_portal(name);
-    SqlError::new(portal.state(), format!("cursor \"{name}\" does not exist"))
 }
 
 /// A negative count goes the other way, and none at all asks for the row that the cursor is on.

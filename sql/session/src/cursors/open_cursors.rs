@@ -10,9 +10,9 @@ use hashbrown::HashMap;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::current_of::CursorTable;
-use super::cursor::{CursorRows, missing_cursor};
+use super::rows::CursorRows;
 use crate::Prepared;
-use crate::statements::portal::cannot_run;
+use crate::statements::portal::{cannot_run, missing_portal};
 
 /// A cursor that DECLARE or OPEN has made.
 pub(crate) struct Cursor {
@@ -159,4 +159,9 @@ impl Cursors {
         };
         self.open.lock().values().map(entry).collect()
     }
+}
+
+pub(crate) fn missing_cursor(name: &str) -> SqlError {
+    let portal = missing_portal(name);
+    SqlError::new(portal.state(), format!("cursor \"{name}\" does not exist"))
 }

@@ -17,7 +17,8 @@ use alluvium_types::{Datum, Row};
 use parking_lot::Mutex;
 
 use super::prepared::{CachedPlan, PlanRuns, is_plannable, tag_of};
-use crate::cursors::cursor::{CursorRows, Fetching, Walk, Walked};
+use crate::cursors::cursor::Fetching;
+use crate::cursors::rows::{CursorRows, Walk, Walked};
 use crate::nested::Nested;
 use crate::runner::Source;
 use crate::{Format, Prepared, Session, SessionContext};

@@ -12,7 +12,7 @@ use super::analyzer::Analyzer;
 use super::dictionary::Outcome;
 use super::matching::{Document, matches};
 use super::parser::TokenType as T;
-use super::vector::Position;
+use super::position::Position;
 use super::{Operand, Query, invalid_parameter};
 use crate::functions::EvalContext;
 use crate::functions::framework::define::int4;

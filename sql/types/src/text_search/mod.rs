@@ -12,6 +12,7 @@ mod lexeme_counts;
 mod matching;
 pub mod objects;
 pub mod parser;
+mod position;
 pub(crate) mod query;
 pub(crate) mod query_parser;
 mod rank;

@@ -12,7 +12,7 @@ use std::fmt::Write;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::stack;
 
-use super::vector::WEIGHTS;
+use super::position::WEIGHTS;
 use super::{MAX_VALUE_BYTES, quote, take, take_lexeme};
 
 const OPERAND: u8 = 0;

@@ -2,8 +2,8 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 
+use super::position::{Position, weight_of};
 use super::query::negate;
-use super::vector::{Position, weight_of};
 use super::{MAX_LEXEME_BYTES, Operand, Operator, invalid_parameter};
 use crate::functions::EvalContext;
 

@@ -6,7 +6,8 @@ use alluvium_base::supervision::poll;
 use smallvec::SmallVec;
 
 use super::matching::{Document, matches};
-use super::vector::{Entry, Position};
+use super::position::Position;
+use super::vector::Entry;
 use super::{Node, Operand, Operator, Query, Vector};
 
 /// The value of an occurrence of each weight, D to A.

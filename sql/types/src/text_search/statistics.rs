@@ -3,7 +3,7 @@
 use alluvium_base::error::Result;
 
 use super::lexeme_counts::LexemeCounts;
-use super::vector::weight_of;
+use super::position::weight_of;
 use super::{Query, Vector, invalid_parameter, rewrite};
 use crate::extension::text_search::{TSQUERY, TSVECTOR};
 use crate::functions::framework::define::string;

@@ -9,42 +9,12 @@ use std::fmt::Write;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 
+use super::position::{Position, WEIGHTS, weight_of};
 use super::query_parser::{Notation, Scanner};
 use super::{MAX_LEXEME_BYTES, MAX_VALUE_BYTES, Operand, quote, take, take_lexeme};
 
 /// The most positions that a lexeme has.
 pub(super) const MAX_POSITIONS: usize = 256;
-
-/// The letters of the weights 0 to 3.
-pub(super) const WEIGHTS: [char; 4] = ['D', 'C', 'B', 'A'];
-
-/// The weight that a letter of either case names.
-pub(super) fn weight_of(letter: char) -> Option<usize> {
-    WEIGHTS.iter().position(|known| known.eq_ignore_ascii_case(&letter))
-}
-
-/// A word's number in its document, from 1, in the low 14 bits, and its weight in the high two.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Position(u16);
-
-impl Position {
-    /// The highest number, which all later words share.
-    pub const MAX: usize = (1 << 14) - 1;
-    /// The mark of a lexeme without positions.
-    pub const NONE: Self = Self(0);
-
-    pub fn new(number: usize, weight: usize) -> Self {
-        Self((weight << 14 | number.min(Self::MAX)) as u16)
-    }
-
-    pub fn number(self) -> usize {
-        usize::from(self.0) & Self::MAX
-    }
-
-    pub fn weight(self) -> usize {
-        usize::from(self.0 >> 14)
-    }
-}
 
 /// A lexeme of a vector.
 #[derive(Clone, Copy)]

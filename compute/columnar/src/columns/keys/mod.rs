@@ -21,7 +21,7 @@ pub(crate) use number::number_keys;
 
 use crate::columns::forms::is_number;
 use crate::columns::values::{BYTES, datum};
-use crate::copies::copy::refused;
+use crate::copies::layout::refused;
 use crate::expressions::function::arrays_of;
 
 type Physical = Arc<dyn PhysicalExpr>;

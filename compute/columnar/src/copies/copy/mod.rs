@@ -14,26 +14,17 @@ mod tests;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::error::Result;
 use alluvium_base::store::Statement;
 use alluvium_catalog::Table;
 use bytes::Bytes;
 
-use crate::columns::id::{ColumnId, ColumnType};
-use crate::copies::cache::ColumnCache;
+use crate::copies::layout::Layout;
 use crate::copies::masked::{Masked, merge};
 use crate::copies::segment::{Range, SEGMENT_BYTES, SEGMENT_ROWS, Segment, SegmentWriter};
 
 /// A segment with more changed rows than one in so many is rebuilt.
 const REBUILT_FROM: usize = 32;
-
-/// Which columns a copy has, and where they are kept. Copies that derive from one reading of a table share it.
-pub(crate) struct Layout {
-    /// Ascending.
-    pub(crate) columns: Vec<ColumnId>,
-    pub(crate) types: Vec<ColumnType>,
-    pub(crate) cache: Arc<ColumnCache>,
-}
 
 /// See the module. A clone shares all values.
 #[derive(Clone)]
@@ -43,31 +34,6 @@ pub(crate) struct TableCopy {
     pub(crate) segments: Vec<Masked>,
     /// Oldest first. Each has live rows.
     pub(crate) patches: Vec<Masked>,
-}
-
-/// An error that keeps a statement with the row engine.
-pub(crate) fn refused(reason: impl Into<String>) -> SqlError {
-    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, reason)
-}
-
-impl Layout {
-    /// An error if a column has been dropped, or its type has no columnar form.
-    pub(crate) fn new(table: &Table, columns: Vec<ColumnId>, cache: &Arc<ColumnCache>) -> Result<Layout> {
-        let types: Option<Vec<ColumnType>> = columns.iter().map(|column| column.type_in(table)).collect();
-        let types = types.ok_or_else(|| refused("a column's type has no columnar representation"))?;
-        Ok(Layout { columns, types, cache: cache.clone() })
-    }
-
-    /// The place of a column among its own. Panics if it has no such column.
-    pub(crate) fn place(&self, column: &ColumnId) -> usize {
-        self.columns.binary_search(column).expect("the copy was chosen for this column")
-    }
-
-    /// Whether it has these columns, and all of its columns have the types that the table has.
-    pub(crate) fn has(&self, table: &Table, columns: &[ColumnId]) -> bool {
-        columns.iter().all(|column| self.columns.contains(column))
-            && self.columns.iter().zip(&self.types).all(|(column, of)| column.type_in(table).as_ref() == Some(of))
-    }
 }
 
 impl TableCopy {

@@ -6,6 +6,7 @@ use arrow::array::{ArrayRef, AsArray, BinaryArray, StringViewArray};
 
 use super::*;
 use crate::columns::packed::Rows;
+use crate::copies::cache::ColumnCache;
 
 type Model = BTreeMap<u32, Option<String>>;
 

@@ -23,7 +23,7 @@ use serde::de::DeserializeOwned;
 
 use crate::columns::packed::Column;
 use crate::columns::values::copied;
-use crate::copies::copy::Layout;
+use crate::copies::layout::Layout;
 use crate::copies::segment::Segment;
 use crate::execution::supervised::reserve_copy;
 

@@ -33,7 +33,8 @@ use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use crate::columns::id::{ColumnId, ColumnType};
-use crate::copies::copy::{Layout, TableCopy};
+use crate::copies::copy::TableCopy;
+use crate::copies::layout::Layout;
 use crate::copies::segment::Segment;
 
 /// A state that is so far behind the log is stored anew. The log keeps several times as much.

@@ -27,7 +27,8 @@ use crate::columns::id::ColumnId;
 use crate::columns::values::{BYTES, arrow_type};
 use crate::copies::cache::ColumnCache;
 use crate::copies::changed::{Version, ranges_of};
-use crate::copies::copy::{Layout, TableCopy, refused};
+use crate::copies::copy::TableCopy;
+use crate::copies::layout::{Layout, refused};
 use crate::copies::stored::StoredAs;
 
 /// Columns that could not be read are tried again after this time: the rows or the room may have changed.

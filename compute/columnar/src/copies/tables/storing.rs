@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout};
 use super::{TableSource, Tables};
 use crate::columns::id::ColumnId;
 use crate::copies::changed::{Version, ranges_of};
-use crate::copies::copy::Layout;
+use crate::copies::layout::Layout;
 use crate::copies::stored::{Loaded, STORE_EVERY_BYTES, StoredAs, StoredCopies};
 use crate::execution::part::{INTERRUPT_POLL, wait};
 

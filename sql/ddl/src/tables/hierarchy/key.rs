@@ -7,7 +7,7 @@ use alluvium_syntax::ast::{self, ExprKind, IndexElement, PartitionBy};
 use alluvium_types::functions::has_partition_hash;
 
 use super::{error, invalid, wrong_kind};
-use crate::constraints::constraint::MAX_KEY_COLUMNS;
+use crate::constraints::key_columns::MAX_KEY_COLUMNS;
 use crate::indexes::index::{operator_class, require_indexable};
 use crate::tables::create_table::refuse_system_column;
 use crate::transaction::DdlTransaction;

@@ -5,7 +5,6 @@ use alluvium_types::DataType;
 use alluvium_types::functions::Overloads;
 use alluvium_types::functions::aggregates::ordered_set::ORDERED_SET;
 
-use super::window::plain_function;
 use crate::plan::WindowFunction;
 
 /// The tag of such a function.
@@ -57,4 +56,22 @@ impl BuiltinForm {
             _ => VIEW_FUNCTIONS.iter().find(|(function, _)| *function == name).map(|(_, view)| Self::View(view)),
         }
     }
+}
+
+/// Window functions that are no aggregates, with their result; `None`: the type of the first argument.
+fn plain_function(name: &str) -> Option<(WindowFunction, Option<DataType>)> {
+    Some(match name {
+        "row_number" => (WindowFunction::RowNumber, Some(DataType::INT8)),
+        "rank" => (WindowFunction::Rank, Some(DataType::INT8)),
+        "dense_rank" => (WindowFunction::DenseRank, Some(DataType::INT8)),
+        "percent_rank" => (WindowFunction::PercentRank, Some(DataType::FLOAT8)),
+        "cume_dist" => (WindowFunction::CumeDist, Some(DataType::FLOAT8)),
+        "ntile" => (WindowFunction::Ntile, Some(DataType::INT4)),
+        "lag" => (WindowFunction::Lag, None),
+        "lead" => (WindowFunction::Lead, None),
+        "first_value" => (WindowFunction::FirstValue, None),
+        "last_value" => (WindowFunction::LastValue, None),
+        "nth_value" => (WindowFunction::NthValue, None),
+        _ => return None,
+    })
 }

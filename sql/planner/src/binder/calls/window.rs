@@ -182,24 +182,6 @@ impl Binder<'_> {
     }
 }
 
-/// Window functions that are no aggregates, with their result; `None`: the type of the first argument.
-pub(crate) fn plain_function(name: &str) -> Option<(Plain, Option<DataType>)> {
-    Some(match name {
-        "row_number" => (Plain::RowNumber, Some(DataType::INT8)),
-        "rank" => (Plain::Rank, Some(DataType::INT8)),
-        "dense_rank" => (Plain::DenseRank, Some(DataType::INT8)),
-        "percent_rank" => (Plain::PercentRank, Some(DataType::FLOAT8)),
-        "cume_dist" => (Plain::CumeDist, Some(DataType::FLOAT8)),
-        "ntile" => (Plain::Ntile, Some(DataType::INT4)),
-        "lag" => (Plain::Lag, None),
-        "lead" => (Plain::Lead, None),
-        "first_value" => (Plain::FirstValue, None),
-        "last_value" => (Plain::LastValue, None),
-        "nth_value" => (Plain::NthValue, None),
-        _ => return None,
-    })
-}
-
 /// Whether an expression reads a column or a computed value of the query level of `scope`. Those of outer queries are constant for it.
 fn reads_own_level(scalar: &Scalar, scope: &Scope<'_>) -> bool {
     let (mut columns, level) = (Vec::new(), scope.level);

@@ -19,8 +19,7 @@ use hashbrown::{HashMap, HashSet};
 use super::{Definer, entry_number, number};
 use crate::binder::Binder;
 use crate::binder::names::{Found, Item, ItemColumns, Namespace, Scope};
-use crate::binder::queries::output_names::output_name;
-use crate::binder::queries::select;
+use crate::binder::queries::output_names::{self, output_name};
 use crate::logical::rel::Rel;
 use crate::logical::scalar::{ColumnId, Scalar};
 
@@ -498,7 +497,7 @@ impl Binder<'_> {
     }
 
     /// Notes the columns of `*` or `relation.*`.
-    pub(in crate::binder) fn record_star(&mut self, pos: Pos, items: &[select::Item]) -> Result<()> {
+    pub(in crate::binder) fn record_star(&mut self, pos: Pos, items: &[output_names::Item]) -> Result<()> {
         let (Some(recorder), Some(number)) = (&mut self.recorder, number(pos)) else { return Ok(()) };
         let columns = items.iter().map(|item| Ok((item.name.clone(), recorder.column(&item.scalar)?)));
         let columns = columns.collect::<Result<_>>()?;

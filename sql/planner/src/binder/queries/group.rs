@@ -6,7 +6,7 @@ use alluvium_types::functions::Intrinsic;
 use alluvium_types::{DataType, Datum};
 
 use super::order;
-use super::select::Item;
+use super::output_names::Item;
 use crate::binder::Binder;
 use crate::binder::names::{Clause, ItemColumns, Namespace, Scope};
 use crate::logical::rel::{Cte, Rel, WindowCall};

@@ -1,6 +1,14 @@
-//! Names of output columns without an alias.
+//! The items of a select list, and the names of output columns without an alias.
 
 use alluvium_syntax::ast::{Expr, ExprKind, Query, QueryBody, Step};
+
+use crate::logical::scalar::Scalar;
+
+/// An item of a select list, bound.
+pub(crate) struct Item {
+    pub name: String,
+    pub scalar: Scalar,
+}
 
 /// Name of an output column, as Postgres chooses it.
 pub(crate) fn output_name(expr: &Expr) -> String {

@@ -7,7 +7,7 @@ use alluvium_syntax::ast::{self, ColumnRef, ExprKind, LockStrength, LockWait, Se
 use super::derived_locks::Recheck;
 use super::group::ungrouped_arguments;
 use super::order;
-use super::output_names::output_name;
+use super::output_names::{Item, output_name};
 use crate::binder::names::{Clause, ItemColumns, Level, Namespace, Scope};
 use crate::binder::{Binder, Output, Query};
 use crate::logical::rel::{LockItem, Rel, SetCall};
@@ -23,12 +23,6 @@ pub(crate) fn check_width(columns: usize) -> Result<()> {
         return Ok(());
     }
     Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, format!("target lists can have at most {MAX_TARGETS} entries")))
-}
-
-/// An item of a select list, bound.
-pub(crate) struct Item {
-    pub name: String,
-    pub scalar: Scalar,
 }
 
 /// The target of an ORDER BY or DISTINCT ON item.
