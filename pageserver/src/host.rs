@@ -23,7 +23,7 @@ use crate::damage::{Damage, ShardCheck, branch_objects};
 use crate::read::caches::Caches;
 use crate::server::{PageServer, StartError};
 use crate::shard::branch_history::BranchHistory;
-use crate::shard::owner::{OwnerError, of_timeline};
+use crate::shard::error::{OwnerError, of_timeline};
 use crate::shard::secondary::Secondaries;
 use crate::shard::usage::ShardUsage;
 use crate::tasks::consumer_name;

@@ -21,7 +21,7 @@ use crate::damage::scrub::{self, ScrubReport};
 use crate::damage::{Damage, ShardCheck};
 use crate::read::caches::Caches;
 use crate::shard::Shard;
-use crate::shard::owner::OwnerError;
+use crate::shard::error::OwnerError;
 use crate::shard::usage::ShardUsage;
 use crate::tasks::{self, Compactor};
 

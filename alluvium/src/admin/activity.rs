@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use alluvium_cluster::{Computes, NodeState};
 use alluvium_control::status::{ActivityStatus, ColumnarStatus, StatementStatus};
-use alluvium_pageserver::cluster::agent::MAIN_NAME;
+use alluvium_pageserver::cluster::record::MAIN_NAME;
 use alluvium_session::Server;
 use alluvium_transport::secret::Secret;
 

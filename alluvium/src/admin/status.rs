@@ -14,7 +14,7 @@ use alluvium_failover::health::Assessment;
 use alluvium_failover::{Branch, Clients};
 use alluvium_logstore::client::LogClient;
 use alluvium_pageserver::client::PageClient;
-use alluvium_pageserver::cluster::agent::MAIN_NAME;
+use alluvium_pageserver::cluster::record::MAIN_NAME;
 use alluvium_session::Server;
 use alluvium_storage::BranchId;
 use alluvium_transport::secret::Secret;

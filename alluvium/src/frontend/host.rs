@@ -9,7 +9,7 @@ use alluvium_catalog::is_initialized;
 use alluvium_cluster::Computes;
 use alluvium_compute::Compute;
 use alluvium_failover::{Clients, Host};
-use alluvium_pageserver::cluster::agent::MAIN_NAME;
+use alluvium_pageserver::cluster::record::MAIN_NAME;
 use alluvium_pageserver::config::WallClock;
 use alluvium_storage::BranchId;
 use alluvium_storage::object::ObjectStore;

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_cluster::check_address;
-use alluvium_pageserver::cluster::agent::{Agent, Identity};
+use alluvium_pageserver::cluster::agent::Agent;
 use alluvium_pageserver::cluster::descendants::RegisteredDescendants;
 use alluvium_pageserver::cluster::directory::Directory;
-use alluvium_pageserver::cluster::record::MAX_TEXT_BYTES;
+use alluvium_pageserver::cluster::record::{Identity, MAX_TEXT_BYTES};
 use alluvium_pageserver::compaction::{CompactionSettings, Retention};
 use alluvium_pageserver::compactors::JobQueue;
 use alluvium_pageserver::damage::LayerCopies;

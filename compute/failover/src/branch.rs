@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use alluvium_logstore::client::LogClient;
-use alluvium_pageserver::cluster::agent::{MAIN_BRANCH, MAIN_NAME};
 use alluvium_pageserver::cluster::branches::log_of;
 use alluvium_pageserver::cluster::directory::{Directory, DirectoryError};
+use alluvium_pageserver::cluster::record::{MAIN_BRANCH, MAIN_NAME};
 use alluvium_storage::BranchId;
 
 use crate::{Clients, NodeError};

@@ -8,7 +8,7 @@ use alluvium_cluster::{Computes, InstanceType, NodeState};
 use alluvium_compute::Compute;
 use alluvium_logstore::client::BranchStatus;
 use alluvium_pageserver::client::{PageClient, PageServerStatus};
-use alluvium_pageserver::cluster::agent::MAIN_NAME;
+use alluvium_pageserver::cluster::record::MAIN_NAME;
 use tokio::time::timeout;
 
 use crate::Served;

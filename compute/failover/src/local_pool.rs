@@ -7,7 +7,7 @@ use alluvium_cluster::instances::agent::Agent;
 use alluvium_cluster::{Computes, Instance, InstanceType, Node, RefusalKind, Request, Verb};
 use alluvium_compute::{Compute, ComputeConfig};
 use alluvium_logstore::client::{LogClient, MetadataClient};
-use alluvium_pageserver::cluster::agent::MAIN_NAME;
+use alluvium_pageserver::cluster::record::MAIN_NAME;
 use alluvium_pageserver::config::WallClock;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};

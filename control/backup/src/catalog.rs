@@ -25,6 +25,7 @@ use crate::chunks;
 use crate::copy::{SMALL_REQUESTS, concurrently};
 use crate::descriptor::{DESCRIPTORS, Descriptor, descriptor_key, frame, sound_copy, unframe};
 use crate::error::BackupError;
+use crate::record::{BackupKind, BackupRecord};
 
 const CATALOG: &str = "backup/catalog";
 /// The suffix of this store's objects in findings.
@@ -51,37 +52,6 @@ const DELETIONS_END_WITHIN: Duration = Duration::from_secs(75);
 const DELETERS_GONE_AFTER: Duration = Duration::from_secs(120);
 /// Between two looks at the catalog while objects are deleted.
 const DELETERS_POLL: Duration = Duration::from_millis(500);
-
-/// The way in which a backup was made.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
-pub enum BackupKind {
-    /// By a command. It is kept for the whole retention.
-    OnDemand,
-    /// As one of a series that follows the archive.
-    Continuous,
-}
-
-/// A backup as the catalog lists it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BackupRecord {
-    /// Its number, never used again in this store.
-    pub id: u64,
-    /// How it was made.
-    pub kind: BackupKind,
-    /// Wall clock at its start, in microseconds since 1970 UTC.
-    pub created_us: u64,
-    /// It has the commits that were acknowledged before this time.
-    pub recovery_us: u64,
-    /// Bytes of all its objects.
-    pub size_bytes: u64,
-    /// Bytes that were copied for it. It shares the rest with earlier backups.
-    pub copied_bytes: u64,
-    /// Number of its objects.
-    pub objects: u64,
-    /// Names of its branches.
-    pub branches: Vec<String>,
-}
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Catalog {

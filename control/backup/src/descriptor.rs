@@ -14,10 +14,10 @@ use alluvium_storage::object::duplicated;
 use bytes::{Buf, Bytes};
 use serde::{Deserialize, Serialize};
 
-use crate::catalog::BackupRecord;
 use crate::copy::Expected;
 use crate::error::BackupError;
 use crate::image::Image;
+use crate::record::BackupRecord;
 
 const MAGIC: [u8; 4] = *b"ALBK";
 const VERSION: u8 = 2;

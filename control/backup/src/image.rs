@@ -6,9 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use alluvium_logstore::archive::RecoveryPoint;
-use alluvium_pageserver::cluster::agent::{MAIN_BRANCH, MAIN_NAME};
 use alluvium_pageserver::cluster::directory::Snapshot;
-use alluvium_pageserver::cluster::record::BranchRecord;
+use alluvium_pageserver::cluster::record::{BranchRecord, MAIN_BRANCH, MAIN_NAME};
 use alluvium_pageserver::cluster::restored::consumer_name;
 use alluvium_pageserver::shard::branch_history::BranchHistory;
 use alluvium_pageserver::shard::owner::ManifestOwner;

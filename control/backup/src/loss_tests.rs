@@ -7,8 +7,7 @@ use alluvium_logstore::archive::{Lineage, LogState, RECOVERY_OBJECT, RecoveryObj
 use alluvium_logstore::client::MetadataClient;
 use alluvium_logstore::survivor::Survivor;
 use alluvium_logstore::{LogStore, LogStoreConfig};
-use alluvium_pageserver::cluster::agent::{MAIN_BRANCH, MAIN_NAME};
-use alluvium_pageserver::cluster::record::{BranchRecord, LeaseRecord};
+use alluvium_pageserver::cluster::record::{BranchRecord, LeaseRecord, MAIN_BRANCH, MAIN_NAME};
 use alluvium_pageserver::cluster::restored::{IDENTITY_OBJECT, is_paired};
 use alluvium_storage::layer::format::LayerIdentity;
 use alluvium_storage::layer::{LayerKind, LayerName, RunSettings, RunWriter};

@@ -7,7 +7,7 @@ use alluvium_logstore::archive::{
     LINEAGE_KEY, Lineage, RECOVERY_OBJECT, RecoveryObject, RecoveryPoint, Stage, mark_fence,
 };
 use alluvium_logstore::survivor::Survivor;
-use alluvium_pageserver::cluster::agent::MAIN_BRANCH;
+use alluvium_pageserver::cluster::record::MAIN_BRANCH;
 use alluvium_pageserver::cluster::restored::{IDENTITY_OBJECT, first_unused_number, is_paired};
 use alluvium_pageserver::damage::branch_objects;
 use alluvium_storage::batch::BatchDecoder;

@@ -10,9 +10,8 @@ use alluvium_logstore::archive::{
 };
 use alluvium_logstore::client::{LogError, MetadataClient, MetadataSnapshot, MetadataValue, SwapOutcome};
 use alluvium_logstore::{LogStore, LogStoreConfig, findings};
-use alluvium_pageserver::cluster::agent::{MAIN_BRANCH, MAIN_NAME};
 use alluvium_pageserver::cluster::directory::Directory;
-use alluvium_pageserver::cluster::record::BranchRecord;
+use alluvium_pageserver::cluster::record::{BranchRecord, MAIN_BRANCH, MAIN_NAME};
 use alluvium_storage::layout::ShardLayout;
 use alluvium_storage::manifest::Manifest;
 use alluvium_storage::object::{ObjectStore, RetryPolicy};

@@ -15,10 +15,11 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::Stores;
-use crate::catalog::{BackupKind, BackupRecord, BackupStore};
+use crate::catalog::BackupStore;
 use crate::copy::Progress;
 use crate::error::BackupError;
 use crate::install::Renewal;
+use crate::record::{BackupKind, BackupRecord};
 use crate::restore::{Restore, Source, Summary};
 use crate::scrub::{Scrubber, make_due, publish};
 use crate::status::{ArchiveStatus, archive_status, refuse_running_log, wait_until_archived};

@@ -10,10 +10,11 @@ use alluvium_storage::manifest::Manifest;
 use alluvium_storage::{BranchId, Epoch, Lsn, ShardId};
 use bytes::Bytes;
 
-use crate::catalog::{BackupKind, BackupRecord, Catalog};
+use crate::catalog::Catalog;
 use crate::chunks;
 use crate::descriptor::{Descriptor, StoredObject};
 use crate::image::Image;
+use crate::record::{BackupKind, BackupRecord};
 
 fn point() -> RecoveryPoint {
     let stream = BranchState { epoch: Epoch(3), end_lsn: Lsn(900), consumers: [("shard".to_owned(), Lsn(7))].into() };

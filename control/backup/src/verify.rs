@@ -2,10 +2,11 @@
 
 use alluvium_storage::object::{ObjectError, ObjectStore};
 
-use crate::catalog::{BackupRecord, BackupStore, MORE_SUSPECTS};
+use crate::catalog::{BackupStore, MORE_SUSPECTS};
 use crate::copy::{COPIES, Progress, concurrently};
 use crate::descriptor::Descriptor;
 use crate::error::BackupError;
+use crate::record::BackupRecord;
 
 /// Damaged objects that an error names.
 const MAX_NAMED: usize = 20;

@@ -21,12 +21,13 @@ use alluvium_storage::{BranchId, Lsn};
 use metrics::counter;
 use tokio::time::Instant;
 
-use crate::catalog::{BackupKind, BackupRecord, BackupStore, Catalog, MORE_SUSPECTS};
+use crate::catalog::{BackupStore, Catalog, MORE_SUSPECTS};
 use crate::copy::{COPIES, Expected, Progress, concurrently};
 use crate::descriptor::{Descriptor, StoredObject, descriptor_key};
 use crate::error::BackupError;
 use crate::image::{Image, KnownManifests, Reading};
 use crate::log_source::range_with;
+use crate::record::{BackupKind, BackupRecord};
 use crate::scrub::publish;
 use crate::{Stores, chunks};
 

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use alluvium_logstore::client::{LogClient, MetadataClient};
 use alluvium_pageserver::client::PageClient;
-use alluvium_pageserver::cluster::agent::{DEAD_AFTER, MAIN_NAME};
+use alluvium_pageserver::cluster::agent::DEAD_AFTER;
 use alluvium_pageserver::cluster::branches::{BranchPoint, Branches, NewBranch};
 use alluvium_pageserver::cluster::directory::{Directory, DirectoryError, Snapshot};
-use alluvium_pageserver::cluster::record::BranchRecord;
+use alluvium_pageserver::cluster::record::{BranchRecord, MAIN_NAME};
 use alluvium_pageserver::cluster::times::{CLOCKS_DIFFER_US, Located};
 use alluvium_pageserver::compaction::Retention;
 use alluvium_storage::commit::Moment;

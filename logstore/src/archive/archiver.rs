@@ -5,7 +5,6 @@
 //! back everything catches up by itself.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::time::Duration;
 
 use alluvium_storage::object::finding::{ALTERED, MISSING};
@@ -13,7 +12,7 @@ use alluvium_storage::object::{Finding, ObjectError, ProbeError, SwapError};
 use alluvium_storage::{BranchId, Lsn};
 use bytes::Bytes;
 use futures::StreamExt;
-use futures::stream::{BoxStream, FuturesUnordered};
+use futures::stream::FuturesUnordered;
 use metrics::{Counter, Gauge, counter, gauge};
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
@@ -26,18 +25,17 @@ use super::recorder::{Recorder, Sample, check_fence, measure_lag};
 use super::relief::relieve_leader;
 use super::repair::serve_request;
 use super::retention::delete_old_pieces;
+use super::round::{ArchiveRoundError, next_piece};
 use super::{
     ARCHIVE_CONSUMER, ARCHIVE_KEY, ArchiveConfig, ArchiveId, ArchivedRange, Piece, RANGE_PREFIX, RecoveryObject,
     archived_ranges, identity_key, piece_key, range_key,
 };
 use crate::LogStore;
 use crate::client::local::LocalClient;
-use crate::client::{LogChunk, LogClient, LogError, MetadataClient, SwapOutcome};
+use crate::client::{LogClient, LogError, MetadataClient, SwapOutcome};
 use crate::findings::report;
 use crate::node::Read;
 
-/// Charged for a group beside its bytes, so that tiny ones do not make a piece with millions of them.
-const GROUP_OVERHEAD_BYTES: usize = 64;
 /// Branches that are archived concurrently. A recovery point waits for all of them.
 const BRANCHES_AT_ONCE: usize = 4;
 
@@ -97,59 +95,8 @@ impl Drop for Archiver {
     }
 }
 
-/// Why a round ended early.
-#[derive(Debug)]
-pub(super) enum ArchiveRoundError {
-    /// The log does not answer or this node does not lead any more: the next round will see.
-    Log(LogError),
-    /// The object store does not do its work, or holds what it should not.
-    Store(String),
-    /// The node must stop: the store breaks its contract, or a restore has fenced this log.
-    Fatal(String),
-}
-
-impl From<LogError> for ArchiveRoundError {
-    fn from(error: LogError) -> ArchiveRoundError {
-        ArchiveRoundError::Log(error)
-    }
-}
-
-impl From<ObjectError> for ArchiveRoundError {
-    fn from(error: ObjectError) -> ArchiveRoundError {
-        ArchiveRoundError::Store(error.to_string())
-    }
-}
-
-impl From<crate::wire::Malformed> for ArchiveRoundError {
-    fn from(error: crate::wire::Malformed) -> ArchiveRoundError {
-        ArchiveRoundError::Store(error.to_string())
-    }
-}
-
 fn taken_over() -> ArchiveRoundError {
     ArchiveRoundError::Log(LogError::Unavailable { reason: "another node is archiving this branch".to_owned() })
-}
-
-/// Takes the groups of one piece from a subscription that stands at the start of `wanted`, whose end is that of a group.
-pub(super) async fn next_piece(
-    groups: &mut BoxStream<'static, Result<LogChunk, LogError>>,
-    branch: BranchId,
-    wanted: Range<Lsn>,
-    config: &ArchiveConfig,
-) -> Result<Piece, LogError> {
-    let (mut chunks, mut bytes, mut position) = (Vec::new(), 0, wanted.start);
-    while position < wanted.end && bytes < config.piece_bytes {
-        let Some(chunk) = groups.next().await.transpose()? else { break };
-        position = chunk.start_lsn.advance(chunk.bytes.len() as u64);
-        bytes += chunk.bytes.len() + GROUP_OVERHEAD_BYTES;
-        chunks.push(chunk);
-    }
-    if chunks.is_empty() {
-        return Err(LogError::Unavailable { reason: "the log has stopped".to_owned() });
-    }
-    let piece = Piece { branch, chunks };
-    assert_eq!(piece.start_lsn(), wanted.start, "archive files must be contiguous");
-    Ok(piece)
 }
 
 struct Metrics {

@@ -5,7 +5,7 @@
 use alluvium_storage::BranchId;
 use futures::future::try_join_all;
 
-use super::archiver::ArchiveRoundError;
+use super::round::ArchiveRoundError;
 use super::{ArchiveConfig, ArchiveId, branch_folder, range_key};
 use crate::client::MetadataClient;
 use crate::client::local::LocalClient;

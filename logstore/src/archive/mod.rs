@@ -32,6 +32,7 @@ mod recovery_point;
 mod relief;
 mod repair;
 mod retention;
+mod round;
 mod scrub;
 
 use std::time::Duration;

@@ -14,11 +14,11 @@ use metrics::gauge;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::archiver::ArchiveRoundError;
 use super::hedge::hedged;
 use super::notes::{LATE_KEY, POINT_KEY, decode_end, encode_end, end_key};
 use super::recovery_point::fence_key;
 use super::relief::{REACHED_WITHIN, UNREACHABLE, reaches_store};
+use super::round::ArchiveRoundError;
 use super::{
     ArchiveConfig, ArchiveId, ArchiveLagRecord, ArchivedRange, LINEAGE_KEY, Lineage, LogState, RECOVERY_OBJECT,
     RecoveryError, RecoveryObject, RecoveryPoint, RecoveryPointRecord, Stage, identity_key,

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use alluvium_storage::{BranchId, Lsn};
 
-use super::archiver::{ArchiveRoundError, next_piece};
 use super::reader::{ReadError, listed_after, walk_to};
+use super::round::{ArchiveRoundError, next_piece};
 use super::{ArchiveConfig, ArchivedRange, piece_key};
 use crate::client::local::LocalClient;
 use crate::client::{LogError, MetadataClient, SwapOutcome};

@@ -9,7 +9,7 @@ use alluvium_storage::{BranchId, Lsn};
 use metrics::Counter;
 use tokio::time::Instant;
 
-use super::archiver::ArchiveRoundError;
+use super::round::ArchiveRoundError;
 use super::{
     ARCHIVE_CONSUMER, ArchiveConfig, ArchivedRange, RANGE_PREFIX, archived_ranges, branch_folder, parse_piece_key,
     range_key,

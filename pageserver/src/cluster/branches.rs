@@ -11,9 +11,8 @@ use alluvium_storage::layout::MAX_SHARDS;
 use alluvium_storage::{BranchId, Lsn};
 use tokio::time::timeout;
 
-use super::agent::MAIN_NAME;
 use super::directory::{Directory, DirectoryError, Snapshot};
-use super::record::{BranchRecord, LeaseRecord, MAX_TEXT_BYTES, Placement};
+use super::record::{BranchRecord, LeaseRecord, MAIN_NAME, MAX_TEXT_BYTES, Placement};
 use super::times::{CLOCKS_DIFFER_US, Located, find_commit, state_at};
 use crate::client::{PageClient, PageError};
 use crate::compaction::Retention;

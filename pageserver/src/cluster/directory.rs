@@ -9,12 +9,10 @@ use alluvium_storage::object::ObjectError;
 use alluvium_storage::{BranchId, Lsn, ShardId};
 use bytes::Bytes;
 
-use super::names::NAMES;
 use super::record::{
     BranchRecord, HorizonRecord, LeaseRecord, Placement, RecordError, ServerRecord, ZoneRecord, decode_names,
     decode_number, encode_number,
 };
-use super::store_identity::{REFUSAL, STORE, text};
 use crate::shard::branch_history::BranchHistory;
 
 const PREFIX: &str = "pages/";
@@ -26,6 +24,11 @@ const LEASES: &str = "pages/leases/";
 const HORIZONS: &str = "pages/horizons/";
 const INHERITED: &str = "pages/inherited/";
 const DAMAGE: &str = "pages/damage/";
+pub(super) const NAMES: &str = "pages/names";
+/// Metadata key of the identity.
+pub(super) const STORE: &str = "pages/store";
+/// Metadata key of the reason why a server was refused. Servers that work remove it.
+pub(super) const REFUSAL: &str = "pages/refusal";
 pub(super) const NEXT_BRANCH: &str = "pages/next-branch";
 /// Trials of a change that others make impossible meanwhile.
 const TRIALS: usize = 16;
@@ -371,4 +374,8 @@ impl Directory {
         }
         Err(DirectoryError::Busy(key.to_owned()))
     }
+}
+
+pub(super) fn text(bytes: &Bytes) -> String {
+    String::from_utf8_lossy(bytes).into_owned()
 }

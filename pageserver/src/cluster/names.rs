@@ -12,11 +12,9 @@ use std::time::Duration;
 use alluvium_storage::BranchId;
 use futures::StreamExt;
 
-use super::agent::{MAIN_BRANCH, MAIN_NAME};
-use super::directory::{Directory, DirectoryError, Snapshot};
-use super::record::{BranchRecord, decode_names, encode_names};
+use super::directory::{Directory, DirectoryError, NAMES, Snapshot};
+use super::record::{BranchRecord, MAIN_BRANCH, MAIN_NAME, decode_names, encode_names};
 
-pub(super) const NAMES: &str = "pages/names";
 /// Pause before a broken watch is opened again.
 pub(super) const WATCH_AGAIN: Duration = Duration::from_millis(250);
 

@@ -27,6 +27,27 @@ use uuid::Uuid;
 
 use crate::compaction::Retention;
 
+/// The branch that a new database begins with.
+pub const MAIN_BRANCH: BranchId = BranchId(1);
+pub const MAIN_NAME: &str = "main";
+
+/// A server's identity.
+#[derive(Clone, Debug)]
+pub struct Identity {
+    /// Name that no other server has.
+    pub id: String,
+    /// Where it answers computes.
+    pub address: String,
+    /// Of this process.
+    pub incarnation: Uuid,
+}
+
+impl Identity {
+    pub(super) fn record(&self, beat: u64) -> ServerRecord {
+        ServerRecord { incarnation: self.incarnation, beat, address: self.address.clone() }
+    }
+}
+
 /// Version written.
 pub const VERSION: u8 = 1;
 /// Version of branches written.

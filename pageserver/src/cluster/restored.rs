@@ -7,9 +7,8 @@ use alluvium_logstore::archive::{Lineage, RecoveryPointRecord, recoverable_end};
 use alluvium_storage::{BranchId, Lsn, ShardId};
 use bytes::Bytes;
 
-use super::directory::{BRANCHES, Directory, DirectoryError, NEXT_BRANCH, Snapshot};
+use super::directory::{BRANCHES, Directory, DirectoryError, NEXT_BRANCH, STORE, Snapshot};
 use super::record::encode_number;
-use super::store_identity::STORE;
 pub use super::store_identity::{CURRENT as IDENTITY_OBJECT, SUPERSEDED, first_unused_number, identity_key, is_paired};
 
 /// Name of a shard as a consumer of the stream of its own branch, or of an ancestor.

@@ -28,15 +28,11 @@ use bytes::Bytes;
 use futures::future::try_join_all;
 use uuid::Uuid;
 
-use super::agent::MAIN_BRANCH;
-use super::directory::{Directory, DirectoryError, Snapshot};
+use super::directory::{Directory, DirectoryError, REFUSAL, STORE, Snapshot, text};
+use super::record::MAIN_BRANCH;
 use crate::shard::branch_history::BranchHistory;
 use crate::shard::owner::check_log_position;
 
-/// Metadata key of the identity.
-pub(super) const STORE: &str = "pages/store";
-/// Metadata key of the reason why a server was refused. Servers that work remove it.
-pub(super) const REFUSAL: &str = "pages/refusal";
 /// The object that holds the identity which the store's log has recorded.
 pub const CURRENT: &str = "identity/current";
 /// Unused branch numbers that are looked up in the store. More than one, as deleted branches leave gaps.
@@ -70,10 +66,6 @@ pub async fn is_paired(store: &ObjectStore, current: Option<&[u8]>, identity: &s
 fn is_other_identity(stored: &[u8], identity: &str) -> bool {
     Uuid::try_parse_ascii(stored).is_ok()
         && (stored.len() != identity.len() || stored.iter().zip(identity.bytes()).filter(|(a, b)| *a != b).count() > 1)
-}
-
-pub(super) fn text(bytes: &Bytes) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
 }
 
 fn other_store(reason: &str) -> DirectoryError {

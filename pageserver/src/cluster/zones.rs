@@ -11,10 +11,9 @@ use alluvium_storage::layout::ShardLayout;
 use futures::future::join_all;
 use tokio::time::timeout;
 
-use super::agent::Identity;
 use super::directory::{Directory, DirectoryError, Snapshot};
 use super::plan::ShardKey;
-use super::record::{MAX_SECONDARIES, ZoneRecord};
+use super::record::{Identity, MAX_SECONDARIES, ZoneRecord};
 use crate::host::PageHost;
 use crate::metrics as names;
 use crate::shard::secondary::Secondary;

@@ -4,6 +4,7 @@
 //! the pages lie in it. That is what makes scans cheap; a single page is a batch of one.
 
 pub mod caches;
+pub(crate) mod meters;
 pub(crate) mod page_cache;
 pub mod replay;
 
@@ -17,14 +18,12 @@ use alluvium_storage::{BranchId, Lsn, PageNo};
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::try_join_all;
-use metrics::{Counter, Histogram};
 
+use self::page_cache::CachedPage;
+use self::replay::{initializes_page, replay};
 use crate::client::{GetPage, PageError, PageImage, Priority};
 use crate::ingest::buffer::RecordBuffer;
 use crate::ingest::spill::is_gone;
-use crate::metrics as names;
-use self::page_cache::CachedPage;
-use self::replay::{initializes_page, replay};
 use crate::shard::Shard;
 use crate::shard::version::ShardVersion;
 
@@ -34,31 +33,6 @@ const READ_TRIALS: usize = 4;
 const PAGES_TOGETHER: usize = 64;
 
 type Answer = Result<PageImage, PageError>;
-
-/// Metrics of reads. Looked up once: a lookup costs as much as a page from the cache.
-pub(crate) struct ReadMetrics {
-    seconds: Histogram,
-    layers: Histogram,
-    hits: Counter,
-    misses: Counter,
-}
-
-impl ReadMetrics {
-    pub fn new() -> ReadMetrics {
-        ReadMetrics {
-            seconds: metrics::histogram!(names::GET_PAGE_SECONDS),
-            layers: metrics::histogram!(names::LAYERS_PER_READ),
-            hits: metrics::counter!(names::PAGE_CACHE_HITS),
-            misses: metrics::counter!(names::PAGE_CACHE_MISSES),
-        }
-    }
-}
-
-impl std::fmt::Debug for ReadMetrics {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("ReadMetrics")
-    }
-}
 
 /// A page on its way: what is at hand, and what its layers are asked for.
 struct Making {

@@ -8,7 +8,7 @@ use alluvium_storage::manifest::{Manifest, StoredManifest};
 use alluvium_storage::object::ObjectStore;
 use alluvium_storage::{BranchId, Generation, Lsn, ShardId};
 
-use crate::shard::owner::{OwnerError, of_timeline};
+use crate::shard::error::{OwnerError, of_timeline};
 
 /// A store, and the lowest generation of the timeline whose manifests count.
 pub type Manifests<'a> = (&'a ObjectStore, Generation);

@@ -1,6 +1,7 @@
 //! One shard being served: its view, its manifest, and what readers and background tasks share.
 
 pub mod branch_history;
+pub mod error;
 pub mod owner;
 pub(crate) mod secondary;
 pub mod usage;
@@ -22,6 +23,10 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, watch};
 use uuid::Uuid;
 
+use self::error::OwnerError;
+use self::owner::ManifestOwner;
+use self::usage::{ShardUsage, size_for_split};
+use self::version::ShardVersion;
 use crate::admission::Admission;
 use crate::compaction::{Demand, Job, JobContext, Throttle, ThrottleBudget};
 use crate::compactors::{Assignment, LeaseId, NAMES_OF_LEASE};
@@ -30,12 +35,9 @@ use crate::damage::Findings;
 use crate::ingest::decode::LogDecoder;
 use crate::ingest::spill::{Spill, SpilledBuffer};
 use crate::metrics as names;
-use crate::read::ReadMetrics;
 use crate::read::caches::Caches;
+use crate::read::meters::ReadMetrics;
 use crate::read::page_cache::PageCache;
-use self::owner::{ManifestOwner, OwnerError};
-use self::usage::{ShardUsage, size_for_split};
-use self::version::ShardVersion;
 
 /// Shared by readers, the ingester, the flusher and the compactors.
 #[derive(Debug)]

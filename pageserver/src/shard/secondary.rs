@@ -22,7 +22,8 @@ use crate::config::PageServerConfig;
 use crate::read::caches::Caches;
 use crate::server::LocalPageClient;
 use crate::shard::Shard;
-use crate::shard::owner::{OwnerError, check_log_position, of_timeline};
+use crate::shard::error::{OwnerError, of_timeline};
+use crate::shard::owner::check_log_position;
 use crate::tasks;
 
 /// Interval at which the manifest is read. The owner deletes a replaced layer 5 s after the change.

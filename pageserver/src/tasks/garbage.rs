@@ -16,7 +16,7 @@ use crate::commit_times::expire;
 use crate::compaction::{Garbage, keep_from, plan_garbage};
 use crate::damage::STAGED_PREFIX;
 use crate::shard::Shard;
-use crate::shard::owner::OwnerError;
+use crate::shard::error::OwnerError;
 
 /// Reads that still use replaced layers get this long before the layers are deleted; later ones begin anew.
 const DELETE_DELAY: Duration = Duration::from_secs(5);

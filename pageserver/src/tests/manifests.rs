@@ -171,7 +171,7 @@ async fn an_overtaken_owner_does_not_take_damage_for_its_own() {
     flip(&fixture.store).await;
     assert_eq!(old.is_current().await, Ok(false));
     let outcome = old.update(|_| {}, |_| async { false }, |_| {}).await;
-    assert!(matches!(outcome, Err(crate::shard::owner::OwnerError::Lost { .. })), "{outcome:?}");
+    assert!(matches!(outcome, Err(crate::shard::error::OwnerError::Lost { .. })), "{outcome:?}");
     let server = fixture.start(config()).await;
     fixture.check(server.client().as_ref(), 200).await;
 }

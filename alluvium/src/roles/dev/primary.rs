@@ -6,7 +6,7 @@ use std::time::Duration;
 use alluvium_cluster::instances::agent::PRIMARY;
 use alluvium_compute::{Compute, ComputeConfig};
 use alluvium_failover::{Branch, FrontEnd, Host, start_local_primary};
-use alluvium_pageserver::cluster::agent::MAIN_NAME;
+use alluvium_pageserver::cluster::record::MAIN_NAME;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 

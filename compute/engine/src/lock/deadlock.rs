@@ -13,19 +13,8 @@ use std::sync::atomic::Ordering;
 use alluvium_base::error::{SqlError, SqlState};
 use hashbrown::{HashMap, HashSet};
 
-use super::table::{Lock, LockTable, WaitKind, Waiter, Waits};
+use super::table::{Lock, LockTable, Search, WaitKind, Waiter, Waits};
 use super::{LockModes, LockName, OwnerId};
-
-/// The outcome of a search.
-#[derive(Debug)]
-pub(super) enum Search {
-    /// The waiter is in no cycle, and need not search again.
-    NoCycle,
-    /// A cycle passed through a queue. It or another may remain.
-    Again,
-    /// The waiter is the victim.
-    Deadlock(SqlError),
-}
 
 /// One edge of the graph: `waiter` wants `name` in `modes`, and `blocker` is in the way.
 #[derive(Clone, Copy)]

@@ -9,25 +9,8 @@ use std::sync::atomic::Ordering;
 
 use alluvium_storage::TreeId;
 
-use super::table::LockTable;
+use super::table::{Escalated, EscalationOutcome, LockTable};
 use super::{LockModes, LockName, OwnerId};
-
-/// The owner's lock of a whole tree.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Escalated {
-    owner: OwnerId,
-    modes: LockModes,
-}
-
-/// The effect of an escalated tree lock on a row lock request.
-pub(super) enum EscalationOutcome {
-    /// Nothing: go on with the row's own lock.
-    Free,
-    /// The tree's lock says it all.
-    Held,
-    /// Wait for the tree's lock, then ask again.
-    Behind(LockName),
-}
 
 impl LockTable {
     /// Puts a lock of the tree in place of all of `owner`'s row locks in it; answers its name. None, and nothing is

@@ -15,8 +15,6 @@ use smallvec::SmallVec;
 use tokio::time::Instant;
 
 use super::commit_lsns::CommitLsns;
-use super::deadlock::Search;
-use super::escalation::{Escalated, EscalationOutcome};
 use super::{LockModes, LockName, OwnerId};
 use crate::blocking::blocking;
 use crate::threads;
@@ -27,6 +25,34 @@ const SHARDS: usize = 64;
 const NEXT_DEADLOCK_CHECK: Duration = Duration::from_millis(100);
 /// The longest sleep of a waiter that has nothing to do until it is woken.
 const LONGEST_SLEEP: Duration = Duration::from_secs(3600);
+
+/// The owner's lock of a whole tree.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Escalated {
+    pub(super) owner: OwnerId,
+    pub(super) modes: LockModes,
+}
+
+/// The effect of an escalated tree lock on a row lock request.
+pub(super) enum EscalationOutcome {
+    /// Nothing: go on with the row's own lock.
+    Free,
+    /// The tree's lock says it all.
+    Held,
+    /// Wait for the tree's lock, then ask again.
+    Behind(LockName),
+}
+
+/// The outcome of a search.
+#[derive(Debug)]
+pub(super) enum Search {
+    /// The waiter is in no cycle, and need not search again.
+    NoCycle,
+    /// A cycle passed through a queue. It or another may remain.
+    Again,
+    /// The waiter is the victim.
+    Deadlock(SqlError),
+}
 
 /// All locks of one compute.
 pub(crate) struct LockTable {

@@ -233,10 +233,7 @@ fn who_looks_before_the_victim_has_left_is_none() {
     // On a busy machine they may have looked themselves.
     let found: Vec<_> =
         [0, 1].map(waiter).into_iter().flatten().map(|(name, waiter)| table.find_deadlock(name, &waiter)).collect();
-    assert!(
-        found.iter().filter(|found| matches!(found, super::deadlock::Search::Deadlock(_))).count() <= 1,
-        "{found:?}"
-    );
+    assert!(found.iter().filter(|found| matches!(found, super::table::Search::Deadlock(_))).count() <= 1, "{found:?}");
     assert_eq!(table.deadlocks(), 1);
     interrupts.iter().for_each(|interrupt| interrupt.raise(InterruptReason::UserCancel));
     waiting.into_iter().for_each(|thread| assert!(thread.join().expect("no panic").is_err()));
@@ -373,7 +370,7 @@ fn a_queue_without_a_cycle_is_searched_without_the_other_shards() {
     let interrupt = Arc::new(Interrupt::default());
     let waiting = begin_waiting(&table, 1, name, EXCLUSIVE, interrupt);
     let (_, waiter) = table.waits.lock()[&OwnerId(1)].clone();
-    assert!(matches!(table.find_deadlock(name, &waiter), super::deadlock::Search::NoCycle));
+    assert!(matches!(table.find_deadlock(name, &waiter), super::table::Search::NoCycle));
     drop(other);
     table.release(OwnerId(0), [name]);
     assert!(waiting.join().expect("no panic").is_ok());

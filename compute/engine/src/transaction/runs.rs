@@ -7,8 +7,10 @@ use alluvium_base::error::Result;
 use alluvium_storage::TreeId;
 use alluvium_storage::spill::{Merge, Run, RunWriter, SpillSpace};
 
-use super::overlay::Sequence;
 use super::writes::{Write, spill_failed, spilled_key};
+
+/// A position in a transaction.
+pub(super) type Sequence = u64;
 
 /// So many runs of one size are merged into one: a lookup asks few runs, and a write is written again but as often
 /// as the size can grow that many times.

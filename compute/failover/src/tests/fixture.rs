@@ -8,7 +8,7 @@ use alluvium_cluster::{Computes, InstanceType, Node, NodeState, Role, RoleKind};
 use alluvium_compute::testing::BareCommit;
 use alluvium_compute::{Compute, ComputeConfig};
 use alluvium_logstore::{LogStore, LogStoreConfig};
-use alluvium_pageserver::cluster::agent::{MAIN_BRANCH, MAIN_NAME};
+use alluvium_pageserver::cluster::record::{MAIN_BRANCH, MAIN_NAME};
 use alluvium_pageserver::config::WallClock;
 use alluvium_pageserver::{PageServer, PageServerConfig};
 use alluvium_storage::object::{ObjectStore, RetryPolicy};

@@ -39,9 +39,8 @@ use query::Query;
 pub(crate) use query::decoded;
 pub use resource::{
     Availability, Branch, Cluster, InstanceResource, Node, OperationMetadata, OperationResource, PageServer,
-    ReadPoolConfig,
+    ReadPoolConfig, Retention,
 };
-pub use retention::Retention;
 use serde::Serialize;
 
 /// Page that shows the OpenAPI document.

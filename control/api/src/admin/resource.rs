@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::error::ErrorBody;
-use super::retention::Retention;
 
 /// A cluster: one log service, its page servers, and the computes that use them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
@@ -57,6 +56,23 @@ impl PageServer {
             secondary_shards,
             state: if is_present { "READY" } else { "GONE" }.to_owned(),
         }
+    }
+}
+
+/// The history that a branch keeps. History is removed only when it exceeds both limits. A request has both fields, or neither
+/// for the page servers' default.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields, default)]
+pub struct Retention {
+    /// The amount of log.
+    pub(super) bytes: Option<u64>,
+    /// Time in seconds, such as `604800s`.
+    pub(super) time: Option<String>,
+}
+
+impl Retention {
+    fn of(found: alluvium_pageserver::compaction::Retention) -> Retention {
+        Retention { bytes: Some(found.bytes), time: Some(format!("{}s", found.time_us / 1_000_000)) }
     }
 }
 

@@ -9,25 +9,8 @@ use utoipa::ToSchema;
 use super::branches::{body, position, seconds};
 use super::error::ErrorBody;
 use super::query::Query;
-use super::resource::{Branch, time};
+use super::resource::{Branch, Retention, time};
 use super::{Answer, Scope, Shared, json, openapi};
-
-/// The history that a branch keeps. History is removed only when it exceeds both limits. A request has both fields, or neither
-/// for the page servers' default.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields, default)]
-pub struct Retention {
-    /// The amount of log.
-    bytes: Option<u64>,
-    /// Time in seconds, such as `604800s`.
-    time: Option<String>,
-}
-
-impl Retention {
-    pub(super) fn of(found: alluvium_pageserver::compaction::Retention) -> Retention {
-        Retention { bytes: Some(found.bytes), time: Some(format!("{}s", found.time_us / 1_000_000)) }
-    }
-}
 
 /// A lease, which keeps the history of a branch readable from an LSN onward, regardless of retention. Output fields are ignored
 /// in requests.

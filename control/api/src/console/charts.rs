@@ -5,7 +5,7 @@ use axum::http::HeaderMap;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::drawing::{self, Frame};
+use super::drawing::{self, Chart, Frame, Series, Unit};
 use super::insights::{CACHE_TIERS, hit_rate, page_reads, summarize, ticks};
 use super::parameters::Parameters;
 use super::{Answer, INTERVAL_SECONDS, Interval, Load, Shared, invalid, time_text};
@@ -20,48 +20,6 @@ const COLORS: [u32; 7] = [0x14a88b, 0xe5604d, 0x4c8dee, 0xe9a23b, 0xa472e6, 0xd9
 const WAITS: [&str; 7] = ["CPU", "Lock", "PageRead", "Log", "Backpressure", "Client", "Sleep"];
 const NAMES: [&str; 10] =
     ["load", "statements", "transactions", "latency", "sessions", "log", "lag", "hitRate", "pageReads", "workingSet"];
-
-/// The unit of a chart's values.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
-#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
-pub(super) enum Unit {
-    Count,
-    PerSecond,
-    Milliseconds,
-    Percent,
-    Bytes,
-    BytesPerSecond,
-}
-
-/// One line or area of a chart.
-#[derive(Debug, Serialize, ToSchema)]
-pub(super) struct Series {
-    /// The series name.
-    name: String,
-    /// The colour in the drawing, as 0xRRGGBB.
-    pub(super) color: u32,
-    /// A value for each step; null where there is no history.
-    pub(super) values: Vec<Option<f64>>,
-}
-
-/// One chart.
-#[derive(Debug, Serialize, ToSchema)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct Chart {
-    /// The chart's name in the parameter `charts`.
-    name: String,
-    /// The title.
-    title: String,
-    /// The unit of its values.
-    pub(super) unit: Unit,
-    /// Whether the series add up to a total.
-    pub(super) stacked: bool,
-    /// The series.
-    pub(super) series: Vec<Series>,
-    /// The drawing, with axes and without a legend, if `width` was given.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    svg: Option<String>,
-}
 
 /// Charts for one time range.
 #[derive(Serialize, ToSchema)]

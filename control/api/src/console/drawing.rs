@@ -2,8 +2,9 @@
 
 use axum::http::StatusCode;
 use plotters::prelude::*;
+use serde::Serialize;
+use utoipa::ToSchema;
 
-use super::charts::{Chart, Unit};
 use crate::admin::ErrorBody;
 
 const HEIGHT: u32 = 180;
@@ -11,6 +12,48 @@ const HEIGHT: u32 = 180;
 pub(super) const MARGINS: [u32; 2] = [62, 18];
 /// Legible on a light and on a dark background.
 const GREY: RGBColor = RGBColor(0x84, 0x8d, 0x9a);
+
+/// The unit of a chart's values.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+pub(super) enum Unit {
+    Count,
+    PerSecond,
+    Milliseconds,
+    Percent,
+    Bytes,
+    BytesPerSecond,
+}
+
+/// One line or area of a chart.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct Series {
+    /// The series name.
+    pub(super) name: String,
+    /// The colour in the drawing, as 0xRRGGBB.
+    pub(super) color: u32,
+    /// A value for each step; null where there is no history.
+    pub(super) values: Vec<Option<f64>>,
+}
+
+/// One chart.
+#[derive(Debug, Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Chart {
+    /// The chart's name in the parameter `charts`.
+    pub(super) name: String,
+    /// The title.
+    pub(super) title: String,
+    /// The unit of its values.
+    pub(super) unit: Unit,
+    /// Whether the series add up to a total.
+    pub(super) stacked: bool,
+    /// The series.
+    pub(super) series: Vec<Series>,
+    /// The drawing, with axes and without a legend, if `width` was given.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) svg: Option<String>,
+}
 
 /// The size and the time axis of a drawing.
 pub(super) struct Frame {

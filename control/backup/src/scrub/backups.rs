@@ -10,10 +10,11 @@ use alluvium_storage::object::finding::{ALTERED, MISSING, Outcome};
 use bytes::Bytes;
 
 use super::Pass;
-use crate::catalog::{BACKUPS_IDENTITY, BackupRecord, BackupStore, marker, of_backups};
+use crate::catalog::{BACKUPS_IDENTITY, BackupStore, marker, of_backups};
 use crate::chunks;
 use crate::descriptor::{descriptor_key, sound_copy};
 use crate::error::BackupError;
+use crate::record::BackupRecord;
 
 impl Pass<'_> {
     pub(super) async fn check_backups(&mut self) -> Result<(), BackupError> {

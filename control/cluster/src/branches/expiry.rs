@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 
 use alluvium_logstore::client::{MetadataClient, SwapOutcome};
-use alluvium_pageserver::cluster::agent::MAIN_NAME;
 use alluvium_pageserver::cluster::directory::Directory;
+use alluvium_pageserver::cluster::record::MAIN_NAME;
 use alluvium_storage::BranchId;
 
 use crate::branches::restore_points::cancel_point_expiries;

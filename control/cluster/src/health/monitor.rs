@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_logstore::client::{MetadataClient, SwapOutcome};
-use alluvium_pageserver::cluster::agent::MAIN_NAME;
+use alluvium_pageserver::cluster::record::MAIN_NAME;
 use alluvium_pageserver::config::WallClock;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};

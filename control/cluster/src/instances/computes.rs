@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_logstore::client::{LogClient, MetadataClient, StatusCaller, SwapOutcome};
-use alluvium_pageserver::cluster::agent::{MAIN_BRANCH, MAIN_NAME};
 use alluvium_pageserver::cluster::directory::{Directory, Snapshot as BranchDirectory};
+use alluvium_pageserver::cluster::record::{MAIN_BRANCH, MAIN_NAME};
 use alluvium_pageserver::config::WallClock;
 use alluvium_storage::BranchId;
 use alluvium_storage::object::FindingSink;

@@ -20,39 +20,18 @@ use self::retire::Retirements;
 use super::directory::{BRANCHES, Directory, DirectoryError, Snapshot};
 use super::names::WATCH_AGAIN;
 use super::plan::{PlacementView, ShardKey, Step, steps};
-use super::record::{BranchRecord, Placement, ServerRecord, ZoneRecord};
+use super::record::{BranchRecord, Identity, MAIN_BRANCH, MAIN_NAME, Placement, ServerRecord, ZoneRecord};
 use super::store_identity::other_log;
 use super::zones::Zoning;
 use crate::host::PageHost;
 use crate::metrics as names;
 use crate::server::StartError;
-use crate::shard::owner::OwnerError;
+use crate::shard::error::OwnerError;
 
 /// How often a server tells that it lives, and looks at the others.
 pub const BEAT: Duration = Duration::from_millis(500);
 /// A server that has told nothing for so long is thought dead, and its shards are served by others.
 pub const DEAD_AFTER: Duration = Duration::from_millis(2_500);
-
-/// The branch that a new database begins with.
-pub const MAIN_BRANCH: BranchId = BranchId(1);
-pub const MAIN_NAME: &str = "main";
-
-/// A server's identity.
-#[derive(Clone, Debug)]
-pub struct Identity {
-    /// Name that no other server has.
-    pub id: String,
-    /// Where it answers computes.
-    pub address: String,
-    /// Of this process.
-    pub incarnation: Uuid,
-}
-
-impl Identity {
-    fn record(&self, beat: u64) -> ServerRecord {
-        ServerRecord { incarnation: self.incarnation, beat, address: self.address.clone() }
-    }
-}
 
 /// The agent of one server.
 pub struct Agent {

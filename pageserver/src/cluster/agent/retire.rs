@@ -19,10 +19,10 @@ use alluvium_storage::{BranchId, Generation, Lsn, ShardId};
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::{Agent, DEAD_AFTER, MAIN_NAME};
+use super::{Agent, DEAD_AFTER};
 use crate::cluster::descendants::{DependentShards, manifests_of};
 use crate::cluster::directory::{DirectoryError, Snapshot};
-use crate::cluster::record::BranchRecord;
+use crate::cluster::record::{BranchRecord, MAIN_NAME};
 use crate::damage::{STAGED_PREFIX, branch_objects};
 
 /// The progress of one server with each hidden branch.

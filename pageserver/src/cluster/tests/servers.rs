@@ -17,10 +17,10 @@ use tokio::sync::watch;
 use uuid::Uuid;
 
 use crate::client::{CommitAt, GetPage, PageClient, PageError, PageImage, PageServerStatus};
-use crate::cluster::agent::{Agent, Identity};
+use crate::cluster::agent::Agent;
 use crate::cluster::descendants::RegisteredDescendants;
 use crate::cluster::directory::Directory;
-use crate::cluster::record::BranchRecord;
+use crate::cluster::record::{BranchRecord, Identity};
 use crate::cluster::routes::RoutedPages;
 use crate::config::PageServerConfig;
 use crate::host::PageHost;

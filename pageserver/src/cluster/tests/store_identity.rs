@@ -11,9 +11,8 @@ use alluvium_storage::{BranchId, Epoch, Generation, Lsn, ShardId};
 use uuid::Uuid;
 
 use super::servers::Metadata;
-use crate::cluster::agent::MAIN_BRANCH;
 use crate::cluster::directory::{Directory, DirectoryError};
-use crate::cluster::record::BranchRecord;
+use crate::cluster::record::{BranchRecord, MAIN_BRANCH};
 use crate::tests::fake_log::FakeLog;
 
 fn store() -> ObjectStore {

@@ -5,9 +5,10 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use alluvium_pageserver::client::{CommitAt, GetPage, PageClient, PageError, PageImage, PageServerStatus};
-use alluvium_pageserver::cluster::agent::{Agent, Identity};
+use alluvium_pageserver::cluster::agent::Agent;
 use alluvium_pageserver::cluster::descendants::RegisteredDescendants;
 use alluvium_pageserver::cluster::directory::Directory;
+use alluvium_pageserver::cluster::record::Identity;
 use alluvium_pageserver::compaction::{CompactionSettings, Retention};
 use alluvium_pageserver::compactors::JobQueue;
 use alluvium_pageserver::{PageHost, PageServerConfig};

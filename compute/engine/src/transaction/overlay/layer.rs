@@ -8,8 +8,7 @@ use alluvium_storage::TreeId;
 use alluvium_storage::spill::SpillSpace;
 use hashbrown::HashMap;
 
-use super::Sequence;
-use crate::transaction::runs::SpilledRun;
+use crate::transaction::runs::{Sequence, SpilledRun};
 use crate::transaction::writes::{TreeWrites, Write};
 
 /// The cost of an entry besides its key and value: its part of map nodes, allocation, hash of its row lock.

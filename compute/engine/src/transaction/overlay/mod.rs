@@ -33,12 +33,9 @@ use hashbrown::HashMap;
 use smallvec::SmallVec;
 
 use self::layer::{Layer, entry_bytes};
-use super::runs::Runs;
+use super::runs::{Runs, Sequence};
 use super::spilling::{Charge, Spilling};
 use super::writes::{TreeWrites, Write, Writes, spilled_key};
-
-/// A position in a transaction.
-pub(super) type Sequence = u64;
 
 /// The starts of all segments.
 const ALL: Range<Sequence> = 0..Sequence::MAX;

@@ -18,8 +18,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use alluvium_cluster::Source;
 use alluvium_pageserver::client::PageClient;
-use alluvium_pageserver::cluster::agent::{MAIN_BRANCH, MAIN_NAME};
 use alluvium_pageserver::cluster::branches::BranchPoint;
+use alluvium_pageserver::cluster::record::{MAIN_BRANCH, MAIN_NAME};
 use alluvium_storage::{BranchId, Lsn};
 use tokio::time::Instant;
 
