@@ -28,8 +28,8 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::admin::observed;
 use self::branches::Branches;
+use crate::admin::observed;
 use crate::options::certificates::TlsArguments;
 use crate::options::size;
 use crate::process::shell;

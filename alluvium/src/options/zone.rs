@@ -53,7 +53,9 @@ pub fn check_name(text: &str) -> Result<String, String> {
     let is_plain = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
     match is_plain && (1..=MAX_NAME_BYTES).contains(&text.len()) {
         true => Ok(text.to_owned()),
-        false => Err(format!("a zone or node name must have 1 to {MAX_NAME_BYTES} letters, digits, hyphens, \
-            underscores and dots")),
+        false => Err(format!(
+            "a zone or node name must have 1 to {MAX_NAME_BYTES} letters, digits, hyphens, \
+            underscores and dots"
+        )),
     }
 }

@@ -181,7 +181,7 @@ async fn serve(arguments: PageServerArguments) -> Result<(), String> {
     }
     crate::options::tokens::report(
         log.clone(),
-        ::cluster::processes::PAGES,
+        alluvium_cluster::health::processes::PAGES,
         identity.id.clone(),
         cluster.secret.clone(),
     );

@@ -72,8 +72,12 @@ impl CacheService for Service {
         let renewal = Renewal { since: Lsn(since), through: Lsn(through), pages: first_page..end_page, changed };
         let node = self.0.clone();
         let done = alluvium_storage::blocking::blocking(move || node.extend(Keyspace(keyspace), &renewal)).await;
-        done.map(|()| Response::new(RenewResponse {})).ok_or_else(|| Status::unavailable("the cache node is shutting \
-            down"))
+        done.map(|()| Response::new(RenewResponse {})).ok_or_else(|| {
+            Status::unavailable(
+                "the cache node is shutting \
+            down",
+            )
+        })
     }
 
     async fn renewed_through(

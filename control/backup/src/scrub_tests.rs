@@ -14,6 +14,7 @@ use alluvium_pageserver::cluster::directory::Directory;
 use alluvium_pageserver::cluster::record::{BranchRecord, MAIN_BRANCH, MAIN_NAME};
 use alluvium_storage::layout::ShardLayout;
 use alluvium_storage::manifest::Manifest;
+use alluvium_storage::object::finding::{Finding, Outcome};
 use alluvium_storage::object::{ObjectStore, RetryPolicy};
 use alluvium_storage::{Lsn, ShardId};
 use bytes::Bytes;

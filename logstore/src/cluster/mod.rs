@@ -31,10 +31,10 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tonic::transport::{Channel, Endpoint};
 
+use self::join::{JoinAction, PeerAnswer};
 use crate::archive::starting_state;
 use crate::client::LogError;
 use crate::client::filter::Filtering;
-use self::join::{JoinAction, PeerAnswer};
 use crate::grpc::{LogServer, RaftServer, from_failure};
 use crate::node::ClusterView;
 use crate::store::{LogStore, LogStoreConfig, OpenError};

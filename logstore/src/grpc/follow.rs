@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use tonic::Streaming;
 
 use super::attempts::Attempts;
-use super::convert::{from_position, to_position, from_failure, unavailable};
+use super::convert::{from_failure, from_position, to_position, unavailable};
 use super::endpoints::Endpoints;
 use crate::client::filter::{FilteredChunk, Pieces, StreamFilter, StreamPiece};
 use crate::client::{LogChunk, LogError};

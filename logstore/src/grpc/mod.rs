@@ -14,7 +14,7 @@ mod server;
 pub(crate) mod versions;
 mod watch;
 
-pub(crate) use convert::{from_position, to_position, from_failure, to_failure};
+pub(crate) use convert::{from_failure, from_position, to_failure, to_position};
 pub use operator::{ClusterStatus, NodeStatus, Operator};
 pub use raft_server::RaftServer;
 pub use remote::{RemoteConfig, RemoteLog};

@@ -21,7 +21,7 @@ use tokio::runtime::Handle;
 use tonic::{Code, Status};
 
 use super::attempts::Attempts;
-use super::convert::{from_position, to_position, from_failure, from_replica, from_value, status_request};
+use super::convert::{from_failure, from_position, from_replica, from_value, status_request, to_position};
 use super::endpoints::{Endpoints, NodeClient};
 use super::follow::follow;
 use super::seen::Seen;

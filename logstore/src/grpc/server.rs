@@ -9,7 +9,7 @@ use futures::stream::{BoxStream, Stream, StreamExt};
 use tonic::{Request, Response, Status};
 
 use super::MAX_MESSAGE_BYTES;
-use super::convert::{from_position, to_position, from_status_request, to_failure, to_replica, to_value};
+use super::convert::{from_position, from_status_request, to_failure, to_position, to_replica, to_value};
 use super::gather::gather;
 use super::versions::{Versioned, checking};
 use crate::LogStore;

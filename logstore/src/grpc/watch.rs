@@ -9,7 +9,7 @@ use futures::stream::{BoxStream, StreamExt, unfold};
 use tonic::Streaming;
 
 use super::attempts::Attempts;
-use super::convert::{from_position, to_position, from_failure, from_value, unavailable};
+use super::convert::{from_failure, from_position, from_value, to_position, unavailable};
 use super::endpoints::Endpoints;
 use super::follow::{FIRST_PAUSE, LAST_PAUSE};
 use crate::client::{LogError, MetadataSnapshot};

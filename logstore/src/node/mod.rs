@@ -29,6 +29,8 @@ pub use sync::SyncRequest;
 use sync::Syncs;
 use tokio::sync::oneshot;
 
+use self::committed_tail::CommittedTail;
+use self::metrics::NodeMetrics;
 use crate::client::subscription::subscribe;
 use crate::client::{LogChunk, LogError};
 use crate::cluster::identity::node_id;
@@ -37,8 +39,6 @@ use crate::cluster::transport::Transport;
 use crate::core::{Core, CoreConfig, FetchRequest, LogIndex, ProposeError, Work};
 use crate::disk::Disk;
 use crate::history::{run_id, term_id};
-use self::committed_tail::CommittedTail;
-use self::metrics::NodeMetrics;
 use crate::segment::{Checkpoint, SegmentConfig, SegmentLog, SegmentSet, Spare, StoreError, read_entries};
 use crate::state_machine::command::{
     Command, MAX_CONSUMER_BYTES, MAX_KEY_BYTES, MAX_VALUE_BYTES, split_term_id, with_term_id,

@@ -11,12 +11,12 @@ use std::collections::BTreeMap;
 use alluvium_storage::{BranchId, Epoch, LogPosition, Lsn};
 use bytes::Bytes;
 
+use self::command::{Command, MAX_CONSUMER_BYTES, MAX_KEY_BYTES, MAX_VALUE_BYTES};
+use self::dropped::DroppedBranches;
 use crate::archive::{ARCHIVE_CONSUMER, ARCHIVE_KEY};
 use crate::client::{EpochGrant, LogError, MetadataValue};
 use crate::cluster::members::Members;
 use crate::history::History;
-use self::command::{Command, MAX_CONSUMER_BYTES, MAX_KEY_BYTES, MAX_VALUE_BYTES};
-use self::dropped::DroppedBranches;
 use crate::wire::{Malformed, get_bytes, get_length, get_string, get_u8, get_u64, put_bytes, put_u64};
 
 /// Branches that one log cluster serves at a time. Bounds a checkpoint's size.

@@ -20,7 +20,7 @@ use crate::client::local::LocalClient;
 use crate::client::{LogClient, LogError};
 use crate::cluster::identity::node_id;
 use crate::cluster::leader_placement::Writers;
-use crate::grpc::{to_failure, from_position, to_position};
+use crate::grpc::{from_position, to_failure, to_position};
 
 /// Appends of one connection that wait for their answer; more wait in the network.
 const MAX_APPENDS_IN_FLIGHT: usize = 1024;

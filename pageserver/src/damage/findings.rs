@@ -121,7 +121,9 @@ impl Findings {
                 None => {
                     metrics::counter!(names::DAMAGED_OBJECTS, "outcome" => "found").increment(1);
                     tracing::error!(
-                        object = damage.object, fault = damage.fault, "a file in the object store is damaged"
+                        object = damage.object,
+                        fault = damage.fault,
+                        "a file in the object store is damaged"
                     );
                 }
             }

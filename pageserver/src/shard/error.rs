@@ -14,13 +14,13 @@ pub enum OwnerError {
     #[error("shard was taken over by another page server process ({writer}, generation {generation})")]
     Lost { generation: Generation, writer: Uuid },
     /// Stop: the manifest was deleted, perhaps with its branch. Otherwise the shard is attached again.
-    #[error(
-        "object {key} is missing: reloading the shard from the newest saved version of that manifest (file list)"
-    )]
+    #[error("object {key} is missing: reloading the shard from the newest saved version of that manifest (file list)")]
     Missing { key: String },
     /// Stop: the database was restored, and this server belongs to the cluster from before.
-    #[error("the shard belongs to timeline {timeline}: the database was restored, so this cluster is fenced (cannot \
-        write)")]
+    #[error(
+        "the shard belongs to timeline {timeline}: the database was restored, so this cluster is fenced (cannot \
+        write)"
+    )]
     Fenced { timeline: u32 },
     /// The server stops, and it is not known whether the change was made.
     #[error("the update of the shard's manifest (its file list) was cancelled")]

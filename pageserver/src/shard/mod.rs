@@ -384,7 +384,7 @@ impl Shard {
         if !self.spill_is_full.swap(true, Ordering::Relaxed) {
             let (branch, shard) = (self.config.branch, self.config.shard);
             tracing::warn!(
-                %branch, %shard, "no local disk space for page changes that await upload; pausing log replay"
+                %branch, %shard, "no cache space for page changes that await upload; pausing log replay"
             );
         }
     }

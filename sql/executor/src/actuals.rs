@@ -1,7 +1,6 @@
 //! Instrumentation of operators, for EXPLAIN ANALYZE.
 
 use alluvium_base::error::Result;
-use alluvium_planner::plan::identity;
 use alluvium_types::Row;
 
 use super::context::Context;

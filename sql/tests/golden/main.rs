@@ -19,7 +19,7 @@ use alluvium_catalog::{CatalogChanges, CatalogManager, POSTGRES_DATABASE_OID, Te
 use alluvium_ddl::DdlContext;
 use alluvium_executor::table::RowIds;
 use alluvium_executor::{ExecContext, Execution, Prepared};
-use alluvium_planner::{PlanContext, StatementKind};
+use alluvium_planner::{PlanContext, StatementKind, plan};
 use alluvium_storage::spill::SpillSpace;
 use alluvium_syntax::ast::{ParsedStatement, Statement, TransactionControl};
 use alluvium_syntax::parse;

@@ -10,7 +10,7 @@ use alluvium_catalog::{Catalog, CatalogChanges, CatalogManager, POSTGRES_DATABAS
 use alluvium_ddl::DdlContext;
 use alluvium_executor::table::RowIds;
 use alluvium_executor::{ExecContext, Execution, Prepared};
-use alluvium_planner::{PlanContext, PlannedStatement};
+use alluvium_planner::{PlanContext, PlannedStatement, plan};
 use alluvium_syntax::ast::{ParsedStatement, Statement};
 use alluvium_syntax::parse;
 use alluvium_types::functions::EvalContext;

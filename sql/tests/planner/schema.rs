@@ -8,7 +8,7 @@ use alluvium_base::store::{Interrupt, Store, TransactionOptions};
 use alluvium_base::testing::MemoryStore;
 use alluvium_catalog::{Catalog, CatalogChanges, CatalogManager, POSTGRES_DATABASE_OID, Table, TemporaryObjects};
 use alluvium_ddl::DdlContext;
-use alluvium_planner::{ExplainFormat, ExplainOptions, PlanContext, PlannedStatement, explain};
+use alluvium_planner::{ExplainFormat, ExplainOptions, PlanContext, PlannedStatement, explain, plan};
 use alluvium_syntax::ast::Statement;
 use alluvium_syntax::parse;
 use alluvium_types::DataType;

@@ -484,7 +484,10 @@ fn decode_index(footer: &Footer, mut bytes: &[u8]) -> Result<LayerIndex, String>
         offset += u64::from(stored_bytes);
     }
     if offset != footer.index_offset {
-        return Err(format!("the file's data ends at offset {offset}, but its index begins at {}", footer.index_offset));
+        return Err(format!(
+            "the file's data ends at offset {offset}, but its index begins at {}",
+            footer.index_offset
+        ));
     }
     let holes = bytes.as_chunks::<HOLE_BYTES>().0.iter().map(Hole::decode).collect();
     Ok(LayerIndex { blocks, holes })

@@ -370,8 +370,10 @@ fn get_layer(body: &mut &[u8]) -> Result<LayerDescriptor, String> {
     let (branch, visible_lsn) = (BranchId(body.get_u64_le()), Lsn(body.get_u64_le()));
     let shard = ShardId(body.get_u64_le());
     if first_page > last_page || start_lsn > visible_lsn || visible_lsn > end_lsn {
-        return Err(format!("data file {name} has an invalid range: pages {first_page}..={last_page}, LSNs \
-            {start_lsn}..{visible_lsn} of {end_lsn}"));
+        return Err(format!(
+            "data file {name} has an invalid range: pages {first_page}..={last_page}, LSNs \
+            {start_lsn}..{visible_lsn} of {end_lsn}"
+        ));
     }
     Ok(LayerDescriptor {
         branch,

@@ -45,8 +45,8 @@ pub use overflow::{
 };
 pub use slotted::EntryValue;
 
-use crate::ids::{BranchId, Lsn, PageNo, TreeId};
 use self::prefetch::prefetch;
+use crate::ids::{BranchId, Lsn, PageNo, TreeId};
 
 /// Bytes in a page.
 pub const PAGE_SIZE_BYTES: usize = 8192;

@@ -26,7 +26,10 @@ const DATABASE: &str = "replay";
 
 /// The files with an extension in the folders, sorted.
 fn scripts(folders: &[&str], extension: &str) -> BTreeSet<PathBuf> {
-    folders.iter().flat_map(|folder| crate::harness::scripts::find(&tools::repository().join(folder), extension)).collect()
+    folders
+        .iter()
+        .flat_map(|folder| crate::harness::scripts::find(&tools::repository().join(folder), extension))
+        .collect()
 }
 
 /// The line of the list for a step.

@@ -28,6 +28,8 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use uuid::Uuid;
 
+use self::primary::Primary;
+use self::replicas::{MAX_REPLICAS, ReplicaSettings};
 use crate::admin;
 use crate::admin::console::{ClusterTiers, Reach};
 use crate::admin::status::{Served, Tiers};
@@ -41,8 +43,6 @@ use crate::options::backup::BackupArguments;
 use crate::process::directory::DataDirectory;
 use crate::process::server_log::say;
 use crate::process::shell;
-use self::primary::Primary;
-use self::replicas::{MAX_REPLICAS, ReplicaSettings};
 
 /// Settings of `alluvium dev`.
 #[derive(Args)]

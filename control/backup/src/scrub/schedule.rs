@@ -66,8 +66,12 @@ impl Scrubber {
             if rechecked.elapsed() >= Duration::from_micros(RETRY_US) {
                 if has_failed || findings::lasting(&*self.metadata).await.is_ok_and(|reports| !reports.is_empty()) {
                     let outcome = self.recheck(BYTES_PER_SECOND).await;
-                    has_failed = outcome.inspect_err(|error| tracing::warn!(%error,
-                        "recheck of damaged objects failed")).is_err();
+                    has_failed = outcome
+                        .inspect_err(|error| {
+                            tracing::warn!(%error,
+                        "recheck of damaged objects failed")
+                        })
+                        .is_err();
                 }
                 rechecked = Instant::now();
             }

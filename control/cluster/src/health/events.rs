@@ -87,7 +87,10 @@ pub async fn record(metadata: &dyn MetadataClient, time_us: u64, event: Event) {
         Err(_) => "the log service does not answer".to_owned(),
     };
     tracing::warn!(
-        error, kind = event.kind, event = event.message, "a cluster health event may not have been recorded"
+        error,
+        kind = event.kind,
+        event = event.message,
+        "a cluster health event may not have been recorded"
     );
 }
 

@@ -19,15 +19,15 @@ use alluvium_storage::TreeId;
 use alluvium_types::text::{quote_identifier, split_qualified_name};
 use alluvium_types::text_search::objects::TextSearchObject;
 
+use self::shared_map::SharedMap;
+use self::version::RowVersion;
 use super::collation::Collation;
 use super::dependents::{Dependents, referenced};
 use super::persistence::object::{Object, ObjectKey, ObjectKind, decode_row};
-use self::version::RowVersion;
 use super::{
     CustomType, Database, Extension, ForeignKey, Oid, Relation, Role, Schema, Sequence, TEMPORARY_SCHEMA_PREFIX, Table,
     TableIndex, TableStatistics, View, system,
 };
-use self::shared_map::SharedMap;
 
 /// `pg_namespace.oid` of `pg_catalog`.
 pub const PG_CATALOG_OID: Oid = 11;

@@ -10,9 +10,10 @@ use alluvium_executor::table::RowIds;
 use alluvium_syntax::ast::Statement;
 use alluvium_types::Datum;
 use alluvium_types::functions::EvalContext;
+use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 use parking_lot::Mutex;
 
-use crate::{self as ddl, DdlContext, Notice};
+use crate::{DdlContext, Notice};
 
 /// A running transaction, its catalog changes and its savepoints.
 type Running = (Arc<dyn Transaction>, Mutex<CatalogChanges>, Vec<(SavepointId, usize)>);

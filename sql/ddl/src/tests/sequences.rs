@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::*;
+use alluvium_types::functions::system::information::SequencePosition;
 
 struct Sequences {
     session: Session,

@@ -21,7 +21,7 @@ pub const CURSOR_LOCATOR: [&str; 2] = ["\0ctid", "\0tableoid"];
 
 /// One entry of FROM.
 #[derive(Clone, Debug)]
-pub(super) struct Item {
+pub(crate) struct Item {
     /// Alias, or the relation's name. Empty: cannot be named.
     pub alias: String,
     /// Schema, when it may be named with it (no alias given).
@@ -48,7 +48,7 @@ pub(super) struct Item {
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum ItemColumns {
+pub(crate) enum ItemColumns {
     /// A table under its own column names.
     Table(Scan),
     /// Anything else: names and what they stand for.
@@ -57,7 +57,7 @@ pub(super) enum ItemColumns {
 
 /// The names that FROM brings into scope.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Namespace {
+pub(crate) struct Namespace {
     pub items: Vec<Item>,
     /// Columns by unqualified name in `*` order, once JOIN USING has merged some; none: those of all items.
     pub merged: Option<Vec<(String, Scalar)>>,
@@ -65,7 +65,7 @@ pub(super) struct Namespace {
 
 /// Which clause an expression stands in: it decides what may be called there, and what messages call it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Clause {
+pub(crate) enum Clause {
     Select,
     Where,
     On,
@@ -128,7 +128,7 @@ impl Clause {
 
 /// Binder state of one query level.
 #[derive(Default)]
-pub(super) struct Level {
+pub(crate) struct Level {
     pub aggregates: RefCell<Vec<(ColumnId, Aggregate)>>,
     pub windows: RefCell<Vec<(ColumnId, WindowCall)>>,
     pub sets: RefCell<Vec<SetCall>>,
@@ -143,7 +143,7 @@ pub(super) struct Level {
 
 /// Where an expression is bound: the names of its query level, and those around it.
 #[derive(Clone, Copy)]
-pub(super) struct Scope<'a> {
+pub(crate) struct Scope<'a> {
     pub namespace: &'a Namespace,
     pub parent: Option<&'a Scope<'a>>,
     pub level: &'a Level,
@@ -342,7 +342,7 @@ impl Namespace {
 }
 
 /// A resolved column name.
-pub(super) enum Found {
+pub(crate) enum Found {
     Column(Scalar),
     /// A whole row of FROM.
     Row(Scalar),

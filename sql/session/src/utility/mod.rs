@@ -18,11 +18,11 @@ use alluvium_syntax::ast::{
 };
 use alluvium_types::{DataType, Datum, Row};
 
+use self::constraint_update::constraint_update;
 use super::cursors::current_of::current_of;
 use super::nested::{Nested, NestedStatement, Parameters, in_source};
 use super::runner::Runner;
 use super::statements::prepared::{duplicate_statement, is_plannable, text_column};
-use self::constraint_update::constraint_update;
 use super::{Columns, Fetched, Prepared, Session, SessionContext, Severity};
 
 /// The result of a utility statement.

@@ -2,7 +2,7 @@
 
 pub(crate) mod ageing;
 #[cfg(test)]
-mod latency;
+pub(crate) mod latency;
 pub(crate) mod outage;
 pub(crate) mod pauses;
 pub(crate) mod restore;
