@@ -117,9 +117,13 @@ impl Columnar {
         peers: Option<Arc<dyn Peers>>,
     ) -> std::io::Result<Columnar> {
         let workers = Arc::new(execution::part::Workers::new(&limits, peers)?);
+        let disk_bytes = limits.disk_bytes.min(copies::cache::max_disk_bytes(limits.memory_bytes));
+        if disk_bytes < limits.disk_bytes {
+            tracing::warn!(disk_bytes, "--columnar-memory is too small to index all of --columnar-disk");
+        }
         // The other half is for copies under construction and for replaced ones that queries still read.
-        let copies_bytes = limits.memory_bytes.max(limits.disk_bytes) / 2;
-        let cache = copies::cache::ColumnCache::new(limits.memory_bytes, limits.directory, limits.disk_bytes);
+        let copies_bytes = limits.memory_bytes.max(disk_bytes) / 2;
+        let cache = copies::cache::ColumnCache::new(limits.memory_bytes, limits.directory, disk_bytes);
         let storing =
             objects.clone().map(|(objects, prefix)| Storing::new(objects, prefix, copies_bytes, workers.handle()));
         let tables = Arc::new(Tables::new(cache, copies_bytes, storing));

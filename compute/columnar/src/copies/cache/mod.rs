@@ -24,6 +24,15 @@ use crate::columns::packed::Column;
 use crate::copies::stored::{decode_column, encode_column};
 
 const BLOCK_BYTES: usize = 16 << 10;
+/// Memory for each block on disk: its entries in the index and in an [`Extent`], with their spare capacity.
+const INDEX_BYTES_PER_BLOCK: usize = 200;
+/// The index counts against the limit of memory beyond this size, so that a very small cache still holds columns.
+const UNCOUNTED_INDEX_BYTES: usize = 64 << 10;
+
+/// The largest file for a cache of `limit_bytes`. Its index takes at most four fifths of these, or 13 MB.
+pub(crate) fn max_disk_bytes(limit_bytes: usize) -> usize {
+    limit_bytes.saturating_mul(64).max(1 << 30)
+}
 
 /// The blocks of a column on disk. They are never evicted, because they may be its only copy.
 type Extent = Vec<(u64, Location)>;
@@ -32,6 +41,8 @@ type Extent = Vec<(u64, Location)>;
 pub(crate) struct ColumnCache {
     limit_bytes: usize,
     resident_bytes: AtomicUsize,
+    /// The counted memory of the index of `blocks`, which keeps its largest size.
+    index_bytes: AtomicUsize,
     /// The columns in memory; the first is the next candidate for eviction.
     queue: Mutex<VecDeque<Weak<CachedColumn>>>,
     directory: PathBuf,
@@ -64,6 +75,7 @@ impl ColumnCache {
         Arc::new(ColumnCache {
             limit_bytes,
             resident_bytes: AtomicUsize::new(0),
+            index_bytes: AtomicUsize::new(0),
             queue: Mutex::default(),
             directory,
             disk_bytes: disk_bytes as u64,
@@ -124,6 +136,8 @@ impl ColumnCache {
             extent.push((key, at.inspect_err(|_| self.free(&extent))?));
             gauge!("alluvium_columnar_disk_bytes").increment(BLOCK_BYTES as f64);
         }
+        let index_bytes = blocks.usage().0 as usize / BLOCK_BYTES * INDEX_BYTES_PER_BLOCK;
+        self.index_bytes.fetch_max(index_bytes.saturating_sub(UNCOUNTED_INDEX_BYTES), Ordering::Relaxed);
         Ok(extent)
     }
 
@@ -135,7 +149,9 @@ impl ColumnCache {
 
     /// Evicts columns until `bytes` more fit.
     fn make_room(&self, bytes: usize) -> Result<()> {
-        while self.resident_bytes.load(Ordering::Relaxed) + bytes > self.limit_bytes {
+        while self.resident_bytes.load(Ordering::Relaxed) + self.index_bytes.load(Ordering::Relaxed) + bytes
+            > self.limit_bytes
+        {
             let Some(entry) = self.queue.lock().pop_front() else { break };
             let Some(column) = entry.upgrade() else { continue };
             if column.is_referenced.swap(false, Ordering::Relaxed) {

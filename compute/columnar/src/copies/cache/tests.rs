@@ -42,3 +42,12 @@ fn a_damaged_file_gives_an_error_and_no_values() {
     assert_eq!(columns[0].get().err().map(|error| error.state()), Some(SqlState::IO_ERROR));
     assert!(cache.take_loss());
 }
+
+#[test]
+fn the_index_of_the_file_counts_against_the_limit_of_memory() {
+    let cache = ColumnCache::new(5 * COLUMN_BYTES, std::env::temp_dir(), 16 << 20);
+    let columns = [fill(&cache), fill(&cache)].concat();
+    // The index of about 590 blocks displaces two columns.
+    assert_eq!((columns.len(), cache.resident_bytes.load(Ordering::Relaxed)), (200, 3 * COLUMN_BYTES));
+    assert!(max_disk_bytes(16 << 20) / BLOCK_BYTES * INDEX_BYTES_PER_BLOCK < 16 << 20);
+}
