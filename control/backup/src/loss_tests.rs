@@ -1,10 +1,11 @@
 //! Sequences in which a backup or a restore could lose data.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use alluvium_logstore::archive::{Lineage, LogState, RECOVERY_OBJECT, RecoveryObject, RecoveryPoint, Stage};
-use alluvium_logstore::client::MetadataClient;
+use alluvium_logstore::client::{LogError, MetadataClient, MetadataSnapshot, MetadataValue, SwapOutcome};
 use alluvium_logstore::survivor::Survivor;
 use alluvium_logstore::{LogStore, LogStoreConfig};
 use alluvium_pageserver::cluster::record::{BranchRecord, LeaseRecord, MAIN_BRANCH, MAIN_NAME};
@@ -16,6 +17,8 @@ use alluvium_storage::manifest::Manifest;
 use alluvium_storage::object::{ObjectStore, RetryPolicy};
 use alluvium_storage::{BranchId, Generation, Lsn, PageNo, ShardId};
 use bytes::Bytes;
+use futures::future::pending;
+use futures::stream::BoxStream;
 use object_store::memory::InMemory;
 use object_store::throttle::{ThrottleConfig, ThrottledStore};
 use serde_json::{Value, json};
@@ -415,4 +418,63 @@ async fn a_restore_marks_the_old_identity_as_superseded() {
     restore(&store, Source::Own).await.unwrap();
     assert_eq!(is_paired(&store.objects, None, "database").await, Ok(false));
     assert_eq!(is_paired(&store.objects, None, &RENEWAL.identity.to_string()).await, Ok(true));
+}
+
+/// A log that answers no request, and has a leader again after some checks.
+struct SilentLog {
+    checks: AtomicUsize,
+    leaderless_checks: usize,
+}
+
+#[async_trait::async_trait]
+impl MetadataClient for SilentLog {
+    async fn get(&self, _: &str) -> Result<Option<MetadataValue>, LogError> {
+        pending().await
+    }
+
+    async fn list(&self, _: &str) -> Result<Vec<(String, MetadataValue)>, LogError> {
+        pending().await
+    }
+
+    async fn watch(&self, _: &str) -> Result<BoxStream<'static, Result<MetadataSnapshot, LogError>>, LogError> {
+        pending().await
+    }
+
+    async fn compare_and_swap(&self, _: &str, _: Option<u64>, _: Option<Bytes>) -> Result<SwapOutcome, LogError> {
+        pending().await
+    }
+}
+
+#[async_trait::async_trait]
+impl Inspector for SilentLog {
+    async fn inspect(&self, _: u64) -> Result<(), BackupError> {
+        unreachable!("a recovery inspects no backup")
+    }
+
+    async fn confirm_no_leader(&self) -> Result<(), BackupError> {
+        match self.checks.fetch_add(1, Ordering::Relaxed) < self.leaderless_checks {
+            true => Ok(()),
+            false => Err(BackupError::Refused("a leader".to_owned())),
+        }
+    }
+
+    fn renewal(&self) -> Renewal {
+        RENEWAL
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_log_that_returns_while_a_recovery_is_planned_is_not_fenced() {
+    let (store, directory) = (database(&[]).await, tempfile::tempdir().unwrap());
+    let config = LogStoreConfig::new(directory.path());
+    let log = LogStore::open(LogStoreConfig { segment_bytes: 1 << 20, max_append_bytes: 1 << 10, ..config }).unwrap();
+    let before = store.archive.get(RECOVERY_OBJECT).await.unwrap();
+    for (leaderless_checks, error) in [(1, Some(BackupError::Refused("a leader".to_owned()))), (usize::MAX, None)] {
+        let silent = Arc::new(SilentLog { checks: AtomicUsize::new(0), leaderless_checks });
+        let metadata: Arc<dyn MetadataClient> = silent.clone();
+        let service = Service::new((log.client(), metadata), Some(store.clone()), None, silent);
+        assert_eq!(service.restore(true).await.err(), error);
+        assert_eq!(store.archive.get(RECOVERY_OBJECT).await.unwrap() == before, error.is_some());
+        assert_eq!(store.archive.list("log/fences").await.unwrap().is_empty(), error.is_some());
+    }
 }
