@@ -404,3 +404,24 @@ async fn a_store_of_backups_that_has_become_a_database_keeps_its_identity() {
     database.scrub().await;
     assert_eq!(database.backups.get("identity/current").await.unwrap(), "live");
 }
+
+#[tokio::test]
+async fn a_pass_that_skips_the_pieces_is_resumed_within_the_hour() {
+    let database = Database::new(0).await;
+    // The log's own thread does not follow a paused clock.
+    let metadata = MemoryMetadata::of(LogState::default()).0;
+    for (key, value) in database.scrubber.metadata.list("").await.unwrap() {
+        metadata.set(&key, value.bytes);
+    }
+    drop(database._archiver);
+    tokio::time::pause();
+    let stores = Stores { objects: database.store.clone(), archive: memory() };
+    let scrubber = Scrubber { metadata, stores, ..database.scrubber };
+    make_due(&*scrubber.metadata).await.unwrap();
+    assert!(tokio::time::timeout(Duration::from_secs(300), scrubber.run()).await.is_err());
+    assert!(!findings::lasting(&*scrubber.metadata).await.unwrap().is_empty());
+    let stored = scrubber.metadata.get("volatile/scrubber").await.unwrap().unwrap();
+    let schedule: serde_json::Value = serde_json::from_slice(&stored.bytes).unwrap();
+    assert!(schedule["due_us"].as_u64().unwrap() < 3_600_000_000, "{schedule}");
+    assert!(schedule["position"].is_null(), "{schedule}");
+}

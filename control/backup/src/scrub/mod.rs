@@ -104,7 +104,9 @@ impl Scrubber {
         // A store that is away does not keep the other from being checked.
         let of_backups = pass.check_backups().await;
         let is_archive_checked = pass.check_archive().await?;
-        *position.lock() = Some(END);
+        if is_archive_checked {
+            *position.lock() = Some(END);
+        }
         let is_checked = |report: &&Report| match report.finding.object.ends_with(OF_BACKUPS) {
             true => self.backups.is_some() && of_backups.is_ok(),
             false => is_archive_checked,
