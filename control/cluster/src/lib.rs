@@ -40,13 +40,14 @@ mod tier_client;
 pub use branches::expiry::cancel_expiries;
 pub use branches::restore_points::RestorePoint;
 pub use branches::retention::Lease;
+pub use health::PageServerStatus;
 pub use instances::computes::Computes;
 pub use instances::operation::{Operation, Progress, Refusal, RefusalKind, Request, Verb};
 pub use instances::record::{AutoScaling, Instance, InstanceType, Node, NodeState, Order, OrderKind};
 pub use instances::role::{Role, RoleKind};
 pub use instances::view::{InstanceStatus, NodeStatus};
 pub use shards::ShardPlacement;
-pub use storage::{BranchStatus, PageServerStatus, Source, Storage};
+pub use storage::{BranchStatus, Source, Storage};
 pub use tier_client::{TierClient, check_address};
 
 #[cfg(test)]

@@ -17,8 +17,8 @@ use alluvium_storage::{BranchId, Lsn};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::health::Problem;
 use crate::health::events::{self, Event, Severity};
+use crate::health::{PageServerStatus, Problem};
 use crate::instances::operation::{Refusal, RefusalKind};
 use crate::instances::record::Instance;
 use crate::metadata::{INSTANCES, decode};
@@ -55,21 +55,6 @@ pub struct BranchStatus {
     pub expires_us: Option<u64>,
     /// Its own retention; none: that of the page servers' options.
     pub retention: Option<Retention>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PageServerStatus {
-    pub id: String,
-    /// Where it answers computes: host:port.
-    pub address: String,
-    /// Shards that are assigned to it, of all branches.
-    pub shards: usize,
-    /// Its zone; empty: none.
-    pub zone: String,
-    /// Shards of other zones of which it has a secondary.
-    pub secondary_shards: usize,
-    /// Whether it has shown itself of late. Known of those that have been looked at for some seconds.
-    pub is_present: bool,
 }
 
 /// The branches and page servers of a cluster.

@@ -14,7 +14,6 @@ use serde::{Deserialize, Serialize};
 use self::events::Severity;
 use crate::instances::record::{InstanceType, NodeState};
 use crate::instances::view::{InstanceStatus, NodeStatus};
-use crate::storage::PageServerStatus;
 
 /// A replica that is further behind is a problem.
 const MAX_LAG_SECONDS: f64 = 10.0;
@@ -61,6 +60,22 @@ pub struct Process {
     pub state: String,
     /// A remark for people, such as its instance or its lag.
     pub detail: String,
+}
+
+/// One page server.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PageServerStatus {
+    pub id: String,
+    /// Where it answers computes: host:port.
+    pub address: String,
+    /// Shards that are assigned to it, of all branches.
+    pub shards: usize,
+    /// Its zone; empty: none.
+    pub zone: String,
+    /// Shards of other zones of which it has a secondary.
+    pub secondary_shards: usize,
+    /// Whether it has shown itself of late. Known of those that have been looked at for some seconds.
+    pub is_present: bool,
 }
 
 /// Something that an operator should look at.
