@@ -2,7 +2,7 @@
 //!
 //! The list belongs to the process, like its metrics: computes come and go with roles, read pools and branches.
 
-use std::sync::{Arc, LazyLock, Once};
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use alluvium_base::error::{SqlError, SqlState};
@@ -21,7 +21,6 @@ use axum::http::StatusCode;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-use crate::admin::sampler;
 use crate::process::shell;
 
 /// A control process that restarts gets this much history back.
@@ -68,8 +67,6 @@ pub fn register(
     server: &Arc<Server>,
     other_branches: Option<Arc<dyn OtherBranches>>,
 ) -> Registration {
-    static SAMPLER: Once = Once::new();
-    SAMPLER.call_once(sampler::start);
     let observed = Arc::new(Observed {
         branch: branch.into(),
         node: compute.name().into(),

@@ -4,7 +4,7 @@
 //! it. Every five seconds the samples and the change of the counters become an [`Interval`].
 
 use std::collections::HashMap;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Once, Weak};
 use std::time::Duration;
 
 use alluvium_base::store::Store;
@@ -37,11 +37,14 @@ struct Sampled {
     database_names: HashMap<u32, String>,
 }
 
-/// Starts the thread, which runs until the process ends.
+/// Starts the thread, which runs until the process ends. Later calls do nothing.
 pub fn start() {
-    if let Err(error) = std::thread::Builder::new().name("sampler".to_owned()).spawn(run) {
-        tracing::warn!(%error, "cannot start the session sampler: query insights and session metrics are disabled");
-    }
+    static STARTED: Once = Once::new();
+    STARTED.call_once(|| {
+        if let Err(error) = std::thread::Builder::new().name("sampler".to_owned()).spawn(run) {
+            tracing::warn!(%error, "cannot start the session sampler: query insights and session metrics are disabled");
+        }
+    });
 }
 
 fn run() {

@@ -18,6 +18,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 
 use crate::admin::observed::{self, Registration};
+use crate::admin::sampler;
 use crate::frontend::history::BranchHistory;
 use crate::frontend::{Columns, Front, FrontArguments};
 
@@ -86,6 +87,7 @@ impl BranchHost for SqlHost {
         };
         let (temporary, hash_bytes) = (self.settings.temporary(branch.id), self.settings.memory_bytes() / 4);
         let server = Front::open_server(front, compute.clone(), temporary, hash_bytes, columns, false)?;
+        sampler::start();
         self.observed.lock().insert(branch.id, observed::register(&branch.name, compute, &server, None));
         Ok(Hosted::new(server))
     }

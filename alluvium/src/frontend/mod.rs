@@ -29,7 +29,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use self::branches::Branches;
-use crate::admin::observed;
+use crate::admin::{observed, sampler};
 use crate::options::certificates::TlsArguments;
 use crate::options::size;
 use crate::process::shell;
@@ -251,6 +251,7 @@ impl Front {
             trusted_proxies: arguments.trusted_proxies(),
             ..wire
         };
+        sampler::start();
         let _observed = observed::register(&wire.branch, &compute, &server, wire.other_branches.clone());
         let serving = tokio::spawn(alluvium_wire::serve(listener, server.clone(), wire, stopped));
         Ok(Front { server, stop, serving, _observed, branches: None })

@@ -1,5 +1,6 @@
 //! `alluvium pageserver --role compactor`: a stateless compaction worker.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,9 +13,10 @@ use tokio::task::JoinSet;
 
 use crate::admin;
 use crate::admin::status::Tiers;
+use crate::options::remote::ClusterArguments;
+use crate::options::store::StoreArguments;
 use crate::process::server_log::say;
 use crate::process::shell;
-use crate::roles::pageserver::PageServerArguments;
 
 /// Maximum memory of one compaction job, including uploads in flight.
 const JOB_MEMORY_BYTES: u64 = 64 << 20;
@@ -22,19 +24,25 @@ const JOB_MEMORY_BYTES: u64 = 64 << 20;
 const END_WITHIN: Duration = Duration::from_secs(10);
 
 /// Runs until Ctrl-C or SIGTERM.
-pub async fn serve(arguments: PageServerArguments) -> Result<(), String> {
+pub async fn serve(
+    id: Option<String>,
+    admin_listen: SocketAddr,
+    cluster: ClusterArguments,
+    store: StoreArguments,
+    memory: u64,
+) -> Result<(), String> {
     let metrics = alluvium_control::metrics::install()?;
-    let admin_listener = shell::bind(arguments.admin_listen, "--admin-listen").await?;
+    let admin_listener = shell::bind(admin_listen, "--admin-listen").await?;
     let admin_address = shell::local_address(&admin_listener)?;
-    let cluster = arguments.cluster.cluster()?;
+    let cluster = cluster.cluster()?;
     cluster.renew_certificates()?;
     let access = admin::tier_access(&cluster.secret, admin_address);
     let log = cluster.log()?;
-    let store = arguments.store.open().await?;
+    let store = store.open().await?;
     let processors = std::thread::available_parallelism().map_or(1, |count| count.get() as u64);
-    let jobs = (arguments.memory / JOB_MEMORY_BYTES).clamp(1, processors);
+    let jobs = (memory / JOB_MEMORY_BYTES).clamp(1, processors);
     #[expect(clippy::disallowed_methods, reason = "names this process among its like")]
-    let name = arguments.id.unwrap_or_else(|| format!("compactor-{:08x}", rand::random::<u32>()));
+    let name = id.unwrap_or_else(|| format!("compactor-{:08x}", rand::random::<u32>()));
     if name.is_empty() || name.len() > MAX_TEXT_BYTES {
         return Err(format!("--id must have 1 to {MAX_TEXT_BYTES} bytes"));
     }

@@ -53,7 +53,7 @@ pub struct PageServerArguments {
 
     /// Unique name of this page server, which may be reused after a restart. Default: its address.
     #[arg(long, env = "ALLUVIUM_PAGESERVER_ID")]
-    pub id: Option<String>,
+    id: Option<String>,
 
     /// Number of shards of a new database. They are balanced over all page servers, and `alluvium ctl shard split` doubles
     /// them.
@@ -63,13 +63,13 @@ pub struct PageServerArguments {
 
     /// Address for /metrics and the health checks, which need no token, and for the status, which needs the cluster token.
     #[arg(long, env = "ALLUVIUM_PAGESERVER_ADMIN_LISTEN", default_value = "127.0.0.1:8433")]
-    pub admin_listen: SocketAddr,
+    admin_listen: SocketAddr,
 
     #[command(flatten)]
-    pub cluster: ClusterArguments,
+    cluster: ClusterArguments,
 
     #[command(flatten)]
-    pub store: StoreArguments,
+    store: StoreArguments,
 
     /// Backup store of the database. It is only read, to repair damaged layers.
     #[arg(long, env = "ALLUVIUM_BACKUP_TO")]
@@ -109,7 +109,7 @@ pub struct PageServerArguments {
     /// Memory for buffers and caches, such as 512MiB or 4GiB.
     /// `auto` is two thirds of the container's limit, or 512MiB without one.
     #[arg(long, env = "ALLUVIUM_PAGESERVER_MEMORY", default_value = "auto", value_parser = crate::process::memory::parse_for_pages)]
-    pub memory: u64,
+    memory: u64,
 }
 
 /// The role of an `alluvium pageserver` process.
@@ -129,7 +129,10 @@ pub fn run(arguments: PageServerArguments) -> Result<(), String> {
     shell::check_memory(arguments.memory, LEAST_MEMORY_BYTES)?;
     match arguments.role {
         Role::Pages => shell::run(64, serve(arguments)),
-        Role::Compactor => shell::run(64, compactor::serve(arguments)),
+        Role::Compactor => {
+            let PageServerArguments { id, admin_listen, cluster, store, memory, .. } = arguments;
+            shell::run(64, compactor::serve(id, admin_listen, cluster, store, memory))
+        }
     }
 }
 
