@@ -10,9 +10,8 @@ use std::sync::Arc;
 use alluvium_base::error::Result;
 use alluvium_planner::plan::{AggregateCall, Expr, Plan};
 use arrow::array::{ArrayRef, Int32Array, RecordBatch, new_null_array};
-use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
+use arrow::datatypes::{DataType, Field, Schema};
 use datafusion_physical_expr::Partitioning;
-use datafusion_physical_expr::aggregate::{AggregateExprBuilder, AggregateFunctionExpr};
 use datafusion_physical_expr::expressions::Column;
 use datafusion_physical_plan::ExecutionPlan;
 use datafusion_physical_plan::aggregates::{AggregateExec, AggregateMode, PhysicalGroupBy};
@@ -22,9 +21,9 @@ use futures::{StreamExt, TryStreamExt, stream};
 use super::branches::Branches;
 use super::calls::Calls;
 use super::expression::{is_not_null, only_if};
-use super::forms::{Operand, type_of};
-use super::partial_groups::partial_groups;
-use super::{FEW_ROWS, Output, Physical, Piece, Translator, column, columns_of, gathered, projected, untranslated};
+use super::forms::type_of;
+use super::partial_groups::{Functions, Groups, functions, partial_groups};
+use super::{FEW_ROWS, Output, Piece, Translator, column, columns_of, gathered, projected, untranslated};
 use crate::execution::supervised::counted_key;
 use crate::fragments::GatherExec;
 use crate::operators::aggregates::Primitive;
@@ -43,32 +42,6 @@ pub(super) struct Grouping<'p> {
     pub(super) aggregates: &'p [AggregateCall],
     /// Positions in `keys`.
     pub(super) sets: Option<&'p [Vec<usize>]>,
-}
-
-type Functions = Vec<Arc<AggregateFunctionExpr>>;
-
-/// The translated input, keys and calls of an operator.
-pub(super) struct Groups {
-    input: Arc<dyn ExecutionPlan>,
-    /// The values that it groups by, and their keys.
-    pub(super) values: Vec<Operand>,
-    by: PhysicalGroupBy,
-    pub(super) calls: Calls,
-    /// The wanted columns of the plan, as expressions over the keys and calls.
-    results: Vec<(usize, Physical)>,
-    /// For each of these, the calls that it has added.
-    pub(super) uses: Vec<(usize, Vec<usize>)>,
-}
-
-impl Groups {
-    /// The groups of each thread: the keys, then a state for each call.
-    pub(super) fn partial(&self) -> Result<Arc<dyn ExecutionPlan>> {
-        let (input, schema) = (self.input.clone(), self.input.schema());
-        let (functions, filters) = functions(&self.calls, &schema)?;
-        let partial =
-            AggregateExec::try_new(AggregateMode::Partial, self.by.clone(), functions, filters, input, schema);
-        Ok(Arc::new(partial.map_err(untranslated)?))
-    }
 }
 
 impl Translator<'_> {
@@ -214,17 +187,6 @@ impl Translator<'_> {
 /// Whether there are so many groups that partial ones save little.
 fn has_small_groups(aggregate: &Plan, input_rows: f64) -> bool {
     aggregate.rows > FEW_ROWS && input_rows < aggregate.rows * SMALL_GROUP_ROWS
-}
-
-/// DataFusion's aggregates for the calls, and their filters.
-fn functions(calls: &Calls, schema: &SchemaRef) -> Result<(Functions, Vec<Option<Physical>>)> {
-    let built = calls.calls.iter().enumerate().map(|(at, call)| {
-        let builder = AggregateExprBuilder::new(call.primitive.function(&call.form), call.arguments.clone());
-        let builder = builder.schema(schema.clone()).alias(calls.name(at));
-        let function = builder.with_distinct(call.primitive == Primitive::CountDistinct).build();
-        Ok((Arc::new(function.map_err(untranslated)?), call.filter.clone()))
-    });
-    built.collect()
 }
 
 /// The column with the number of a grouping set. It follows the keys.

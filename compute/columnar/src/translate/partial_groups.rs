@@ -3,19 +3,58 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
-use arrow::datatypes::{DataType, Schema};
+use arrow::datatypes::{DataType, Schema, SchemaRef};
+use datafusion_physical_expr::aggregate::{AggregateExprBuilder, AggregateFunctionExpr};
 use datafusion_physical_plan::ExecutionPlan;
+use datafusion_physical_plan::aggregates::{AggregateExec, AggregateMode, PhysicalGroupBy};
 use datafusion_physical_plan::projection::{ProjectionExec, ProjectionExpr};
 
-use super::aggregate::Groups;
+use super::calls::Calls;
 use super::forms::Operand;
-use super::{column, untranslated};
+use super::{Physical, column, untranslated};
 use crate::columns::values::{BYTES, comes_back};
 use crate::copies::layout::refused;
 use crate::operators::aggregates::Primitive;
 use crate::operators::aggregates::finish::listed_number_keys;
 use crate::operators::append::AppendExec;
 use crate::operators::streaming::unordered;
+
+pub(super) type Functions = Vec<Arc<AggregateFunctionExpr>>;
+
+/// The translated input, keys and calls of an operator.
+pub(super) struct Groups {
+    pub(super) input: Arc<dyn ExecutionPlan>,
+    /// The values that it groups by, and their keys.
+    pub(super) values: Vec<Operand>,
+    pub(super) by: PhysicalGroupBy,
+    pub(super) calls: Calls,
+    /// The wanted columns of the plan, as expressions over the keys and calls.
+    pub(super) results: Vec<(usize, Physical)>,
+    /// For each of these, the calls that it has added.
+    pub(super) uses: Vec<(usize, Vec<usize>)>,
+}
+
+impl Groups {
+    /// The groups of each thread: the keys, then a state for each call.
+    pub(super) fn partial(&self) -> Result<Arc<dyn ExecutionPlan>> {
+        let (input, schema) = (self.input.clone(), self.input.schema());
+        let (functions, filters) = functions(&self.calls, &schema)?;
+        let partial =
+            AggregateExec::try_new(AggregateMode::Partial, self.by.clone(), functions, filters, input, schema);
+        Ok(Arc::new(partial.map_err(untranslated)?))
+    }
+}
+
+/// DataFusion's aggregates for the calls, and their filters.
+pub(super) fn functions(calls: &Calls, schema: &SchemaRef) -> Result<(Functions, Vec<Option<Physical>>)> {
+    let built = calls.calls.iter().enumerate().map(|(at, call)| {
+        let builder = AggregateExprBuilder::new(call.primitive.function(&call.form), call.arguments.clone());
+        let builder = builder.schema(schema.clone()).alias(calls.name(at));
+        let function = builder.with_distinct(call.primitive == Primitive::CountDistinct).build();
+        Ok((Arc::new(function.map_err(untranslated)?), call.filter.clone()))
+    });
+    built.collect()
+}
 
 /// The partial groups of both, with the columns of `odd`. Fails if a state cannot be converted.
 pub(super) fn partial_groups(ordinary: &Groups, odd: &Groups, partitions: usize) -> Result<Arc<dyn ExecutionPlan>> {
