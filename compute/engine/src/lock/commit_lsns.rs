@@ -6,18 +6,19 @@
 //!
 //! Lock names share slots by hash. A collision causes an unnecessary wait, as long as a group takes to become durable.
 
+use std::hash::BuildHasher;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use alluvium_storage::Lsn;
+use foldhash::fast::FixedState;
 
-use super::table::LockTable;
 use super::{LockModes, LockName};
 
 /// A power of two. Some hundred are in use at a time, those of commits that are not durable.
 const PLACES: usize = 1 << 14;
 
 /// See the module.
-pub(super) struct CommitLsns {
+pub(crate) struct CommitLsns {
     places: Box<[AtomicU64]>,
     /// Of locks of all rows of a tree, which stand for any row.
     trees: AtomicU64,
@@ -32,19 +33,17 @@ impl CommitLsns {
     fn place(&self, hash: u64, strong: bool) -> &AtomicU64 {
         &self.places[hash.wrapping_add(u64::from(strong)) as usize % PLACES]
     }
-}
 
-impl LockTable {
     /// Before a commit that ends at `lsn` gives back a lock.
     pub(crate) fn note_release(&self, name: LockName, modes: LockModes, lsn: Lsn) {
         if name.whole_tree().is_some() {
-            self.commit_lsns.trees.fetch_max(lsn.0, Ordering::AcqRel);
+            self.trees.fetch_max(lsn.0, Ordering::AcqRel);
             return;
         }
-        let hash = self.hash(name);
-        self.commit_lsns.place(hash, false).fetch_max(lsn.0, Ordering::AcqRel);
+        let hash = FixedState::default().hash_one(name);
+        self.place(hash, false).fetch_max(lsn.0, Ordering::AcqRel);
         if name.is_table() && modes.keeps_writers_out() {
-            self.commit_lsns.place(hash, true).fetch_max(lsn.0, Ordering::AcqRel);
+            self.place(hash, true).fetch_max(lsn.0, Ordering::AcqRel);
         }
     }
 
@@ -53,7 +52,7 @@ impl LockTable {
     pub(crate) fn released_at(&self, name: LockName, modes: LockModes) -> Lsn {
         // Writers of a table do not mind each other.
         let strong = name.is_table() && !modes.keeps_writers_out();
-        let released = self.commit_lsns.place(self.hash(name), strong).load(Ordering::Acquire);
-        Lsn(if name.is_table() { released } else { released.max(self.commit_lsns.trees.load(Ordering::Acquire)) })
+        let released = self.place(FixedState::default().hash_one(name), strong).load(Ordering::Acquire);
+        Lsn(if name.is_table() { released } else { released.max(self.trees.load(Ordering::Acquire)) })
     }
 }

@@ -66,7 +66,7 @@ pub(crate) struct LockTable {
     pub(super) escalated_count: AtomicUsize,
     waited: AtomicU64,
     pub(super) deadlocks: AtomicU64,
-    pub(super) commit_lsns: CommitLsns,
+    pub(crate) commit_lsns: CommitLsns,
 }
 
 /// The request of each waiting session.
@@ -261,10 +261,6 @@ impl LockTable {
 
     pub(super) fn shard(&self, name: LockName) -> &Mutex<Shard> {
         &self.shards[self.shard_index(name)]
-    }
-
-    pub(super) fn hash(&self, name: LockName) -> u64 {
-        self.hasher.hash_one(name)
     }
 
     /// Takes a lock for `owner`, waiting as the policy and the interrupt's lock_timeout allow.
@@ -499,7 +495,7 @@ impl LockTable {
     }
 
     pub(super) fn shard_index(&self, name: LockName) -> usize {
-        self.hash(name) as usize % SHARDS
+        self.hasher.hash_one(name) as usize % SHARDS
     }
 
     /// Locks that are held or awaited now.

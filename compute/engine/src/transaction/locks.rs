@@ -148,5 +148,5 @@ fn note_release(table: &LockTable, rows: &[LockName], tables: &TableLocks, lsn: 
     let Some(lsn) = lsn else { return };
     let rows = rows.iter().map(|name| (*name, LockModes::NONE));
     let tables = tables.iter().map(|(table, modes)| (LockName::table(*table), *modes));
-    rows.chain(tables).for_each(|(name, modes)| table.note_release(name, modes, lsn));
+    rows.chain(tables).for_each(|(name, modes)| table.commit_lsns.note_release(name, modes, lsn));
 }

@@ -167,7 +167,7 @@ impl EngineTransaction {
 
     /// A lock was granted.
     fn build_on(&self, name: LockName, modes: LockModes) {
-        let released = self.engine.locks.released_at(name, modes);
+        let released = self.engine.locks.commit_lsns.released_at(name, modes);
         if released.0 > self.builds_on.load(Ordering::Relaxed) {
             self.builds_on.fetch_max(released.0, Ordering::AcqRel);
         }
