@@ -232,7 +232,7 @@ async fn every_command_works_against_a_cluster() {
     let pages = |id: &str| tier(format!("pageserver --id {id} --shards 1 {store} --data-dir {root}/{id}"));
     let (one, cache) = (pages("one"), tier("cache --id memory".to_owned()));
     let compute =
-        |name| tier(format!("compute --pool --node-name {name} --takeover-after 2s --temp-dir {root}/{name}"));
+        |name| tier(format!("compute --pool --node-name {name} --takeover-after 5s --temp-dir {root}/{name}"));
     let _computes = ["a", "b", "c"].map(compute);
     let backups = format!("{store} --backup-to file://{root}/backups");
     let control = start(format!("control --cluster-id {CLUSTER} --tokens {secrets}/tokens {backups}"));
