@@ -1,6 +1,6 @@
 //! The disk cache, cache nodes, resizing, warm-up and zones, with processes and under the history checker.
 //!
-//! The simulator holds the pauses to their targets (`sim/src/zones.rs`). Here they are printed, and held to the targets only in
+//! The simulator holds the pauses to their targets (`tests/sim/src/scenarios/zones.rs`). Here they are printed, and held to the targets only in
 //! an optimised build.
 
 use std::net::SocketAddr;

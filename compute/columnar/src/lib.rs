@@ -11,20 +11,21 @@
 //! ```
 //!
 //! - Answers are exact at any snapshot, with the transaction's own writes. Where anything is in the way, the row engine answers. A part
-//!   is computed to its end before its first row goes out (`result`), so that this is always possible.
-//! - Columns that do not fit in memory go to local disk (`cache`).
-//! - Operators over arrays run only what means the same in both engines (`function`, `aggregates`, `window`). All other expressions over
-//!   columns are computed by the row engine, once for each distinct value where there are few (`memo`). Floating-point numbers are added in any
+//!   is computed to its end before its first row goes out (`execution::result`), so that this is always possible.
+//! - Columns that do not fit in memory go to local disk (`copies::cache`).
+//! - Operators over arrays run only what means the same in both engines (`expressions::function`, `operators::aggregates`,
+//!   `operators::window`). All other expressions over columns are computed by the row engine, once for each distinct
+//!   value where there are few (`expressions::memo`). Floating-point numbers are added in any
 //!   order, as in PostgreSQL's parallel plans.
 //! - Sorts and groups spill. A part whose joins do not fit in memory runs again with merge joins, which spill too.
-//! - A part's memory counts against the limit of statements (`supervised`).
+//! - A part's memory counts against the limit of statements (`execution::supervised`).
 //! - Operators run on threads of a lower priority, so that transactions go first.
 //!
-//! COPY in Parquet is written (`parquet.rs`) and read (`import`) here, too, because Arrow is.
+//! COPY in Parquet is written (`files::parquet`) and read (`files::import`) here, too, because Arrow is.
 //!
 //! Other computes of the branch may run a fragment of a large query (`fragments`).
 //!
-//! Copies are kept in the object store, too (`stored`), so that the first queries after a start need not wait for them.
+//! Copies are kept in the object store, too (`copies::stored`), so that the first queries after a start need not wait for them.
 //!
 //! **Absent:** SQL text, DataFusion's planner, durable local state.
 //!
@@ -40,9 +41,9 @@
 //!   these are unknown, as on a replica, the changed leaves are read again (`compute/columnar/src/copies/changed.rs`).
 //! - Copies are built from committed definitions only. A transaction's own writes are one more patch; such a copy is
 //!   never kept, and its queries are not distributed.
-//! - Each segment holds a column in the narrowest form that fits, and otherwise as bytes (`forms`). Rows with irregular
+//! - Each segment holds a column in the narrowest form that fits, and otherwise as bytes (`columns::forms`). Rows with irregular
 //!   values take a separate branch of the plan (`operators::scan::odd`, `translate::branches`).
-//! - Values are compared, hashed and sorted only through their keys (`keys`), whose equality and order are those of
+//! - Values are compared, hashed and sorted only through their keys (`columns::keys`), whose equality and order are those of
 //!   SQL.
 //! - An expression gives decimals only if all its results have one scale; otherwise the row engine's arithmetic
 //!   computes it. Sums of decimals have 128 bits and are checked.

@@ -30,7 +30,7 @@ use crate::node::Read;
 
 /// Points within [`ArchiveConfig::max_lag`]. The rest of the lag is for slow requests and a change of the leader.
 const POINTS_IN_MAX_LAG: u32 = 3;
-/// Longest reason in a [`ArchiveLagRecord`], in characters.
+/// Longest reason in an [`ArchiveLagRecord`], in characters.
 const MAX_REASON: usize = 500;
 
 /// A state, and when it was read.

@@ -1,4 +1,4 @@
-//! What the steps of an archiver's round share: their error, and cutting the log into pieces.
+//! The error of an archiver's round, and the cutting of the log into pieces.
 
 use std::ops::Range;
 

@@ -1,11 +1,11 @@
 //! The planner: turns a bound statement into a [`Plan`].
 //!
-//! 1. CTEs that are read once are merged into their reader (`ctes`).
-//! 2. Predicates move down, outer joins become inner ones, subqueries become joins (`pushdown`,
-//!    `decorrelate`).
+//! 1. CTEs that are read once are merged into their reader (`rewrite::ctes`).
+//! 2. Predicates move down, outer joins become inner ones, subqueries become joins (`rewrite::pushdown`,
+//!    `rewrite::decorrelate`).
 //! 3. From the top down every operator asks its input for columns (and an order), and picks the cheapest
-//!    way to give them: access paths (`access`), join orders (`join_order`), the engine (`columnar`).
-//! 4. Column ids become positions (`lower`).
+//!    way to give them: access paths (`paths::access`), join orders (`paths::join_order`), the engine (`physical::columnar`).
+//! 4. Column ids become positions (`physical::lower`).
 //!
 //! # Invariants
 //!

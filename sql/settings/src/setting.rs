@@ -1,4 +1,4 @@
-//! What describes one setting: its values, who may change it, and its effect.
+//! The definition of one setting: its values, who may change it, and its effect.
 
 /// The value type of a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

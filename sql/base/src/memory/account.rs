@@ -121,7 +121,7 @@ impl Account {
         super::is_beyond_guarantee() && self.unexamined_bytes.fetch_add(bytes, Relaxed) + bytes >= LARGE_BYTES
     }
 
-    /// Takes back a [`Account::charge`].
+    /// Takes back an [`Account::charge`].
     pub fn credit(&self, bytes: usize) {
         self.key().credit((bytes >> GRANULE_BITS) as u32);
     }

@@ -228,8 +228,8 @@ impl Statement {
         self.transaction.get(self.id, tree, key)
     }
 
-    /// Rows of a range, in key order. A tree that did not exist at the snapshot reads as empty (`catalog::older_snapshot` keeps plans
-    /// away from such trees).
+    /// Rows of a range, in key order. A tree that did not exist at the snapshot reads as empty
+    /// (`sql/catalog/src/snapshot/older_snapshot.rs` keeps plans away from such trees).
     #[inline]
     pub fn scan(&self, tree: TreeId, range: KeyRange, direction: Direction) -> Result<Box<dyn Cursor>> {
         self.transaction.scan(self.id, tree, range, direction)

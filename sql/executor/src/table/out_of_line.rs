@@ -128,7 +128,7 @@ pub struct OutOfLineLoader {
     begun: bool,
 }
 
-/// A [`OutOfLineLoader`] with what it needs for a row.
+/// An [`OutOfLineLoader`] with what it needs for a row.
 pub struct LoadingOutOfLine<'a> {
     pub loader: &'a mut OutOfLineLoader,
     pub context: WriteContext<'a>,

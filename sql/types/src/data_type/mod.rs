@@ -143,7 +143,7 @@ pub struct DataType {
     pub array: bool,
     /// PostgreSQL's `atttypmod`: -1 is none; n + 4 for varchar(n) and char(n);
     /// ((precision << 16) | (scale & 0x7ff)) + 4 for numeric; fractional digits for time types; fields and digits
-    /// for interval (`types/interval_fields.rs`); bits for bit and bit varying.
+    /// for interval (`datetime/interval_fields.rs`); bits for bit and bit varying.
     pub modifier: i32,
     /// OID of the outermost user-defined type of the value or of its elements; 0: a built-in type.
     #[serde(default, skip_serializing_if = "is_default")]

@@ -2,7 +2,7 @@
 //!
 //! A value is its stored bytes. Input and output, rows, keys, sorts, hash tables, arrays and casts reach the type only
 //! through its table, so a new type is one file in this directory. Its name goes into [`BaseType`] and into the list
-//! `extensions` in `type_info.rs`. `macaddr.rs` is an example.
+//! `extensions` in `data_type/info.rs`. `macaddr.rs` is an example.
 
 pub(crate) mod cid;
 pub(crate) mod ltree;

@@ -1,4 +1,4 @@
-//! Functions and operators of ranges and multiranges. Both are lists of spans (`types/range.rs`), so most serve both.
+//! Functions and operators of ranges and multiranges. Both are lists of spans (`crate::range`), so most serve both.
 
 use std::ops::Bound;
 use std::sync::Arc;
