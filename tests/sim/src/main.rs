@@ -68,7 +68,7 @@ fn main() -> ExitCode {
     match arguments.seed.or((arguments.outage || arguments.branch_computes).then_some(1)) {
         Some(seed) => {
             if arguments.verbose > 0 {
-                let levels = if arguments.verbose > 1 { "info,sim=debug" } else { "info" };
+                let levels = if arguments.verbose > 1 { "info,alluvium_sim=debug" } else { "info" };
                 let to_stderr = tracing_subscriber::fmt().with_writer(std::io::stderr).without_time();
                 to_stderr.with_env_filter(levels).with_ansi(false).init();
             }
