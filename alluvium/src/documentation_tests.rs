@@ -186,3 +186,13 @@ fn the_page_of_settings_is_current() {
     let present = std::fs::read_to_string(&path).unwrap_or_default();
     assert!(present == page, "docs/reference/settings.md is not current: BLESS=1 regenerates it");
 }
+
+#[test]
+fn no_heading_of_a_server_has_more_than_ten_options() {
+    for role in crate::command().get_subcommands().filter(|role| !role.has_subcommands()) {
+        let headings: Vec<_> = role.get_arguments().map(|option| option.get_help_heading()).collect();
+        for heading in &headings {
+            assert!(headings.iter().filter(|other| *other == heading).count() <= 10, "{role}: {heading:?}");
+        }
+    }
+}

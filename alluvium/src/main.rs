@@ -75,7 +75,9 @@ enum Command {
 
 /// The definition of the command line.
 fn command() -> clap::Command {
-    Arguments::command().mut_subcommands(|one| if one.get_name() == "ctl" { ctl::arrange(one) } else { one })
+    Arguments::command().mut_subcommands(|one| {
+        if one.get_name() == "ctl" { ctl::arrange(one) } else { one.mut_args(options::headings::group) }
+    })
 }
 
 fn print_completions(shell: clap_complete::Shell) -> Result<(), String> {

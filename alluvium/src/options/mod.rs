@@ -4,6 +4,7 @@ pub mod archive;
 pub mod backpressure;
 pub mod backup;
 pub mod certificates;
+pub mod headings;
 pub mod log;
 pub mod remote;
 pub mod size;
