@@ -4,6 +4,7 @@
 //! that draw from a sequence, and foreign keys that refer to a table, stop the DROP (2BP01) or, with CASCADE, go too.
 
 pub(crate) mod absent;
+mod target;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::TableLockMode;
@@ -14,94 +15,9 @@ use alluvium_syntax::ast::{DropObjects, ObjectKind as Kind};
 use alluvium_types::DataType;
 use alluvium_types::text_search::dictionary::Template;
 
+pub(crate) use self::target::Target;
 use super::tables::alter_table::reads_column;
 use super::transaction::{DdlTransaction, QualifiedName, qualified, system_relation};
-
-/// Something that a DROP takes away.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Target {
-    Schema(Oid),
-    Table(Oid),
-    View(Oid),
-    Sequence(Oid),
-    /// A type that users have made.
-    Type(Oid),
-    Extension(Oid),
-    /// A function, procedure or aggregate.
-    Function(Oid),
-    Operator(Oid),
-    Cast(Oid),
-    Collation(Oid),
-    /// A text search configuration or dictionary.
-    TextSearch(Oid),
-    /// An index that belongs to no constraint, by table and index.
-    Index(Oid, Oid),
-    /// A column, by table and position.
-    Column(Oid, usize),
-    /// An attribute, by composite type and position.
-    Attribute(Oid, usize),
-    /// A CHECK constraint, by table and constraint.
-    Check(Oid, Oid),
-    /// A CHECK constraint, by domain and constraint.
-    DomainCheck(Oid, Oid),
-    /// A policy, by table and policy.
-    Policy(Oid, Oid),
-    /// A statistics object, by table and object.
-    Statistics(Oid, Oid),
-    /// A trigger, by table or view and trigger.
-    Trigger(Oid, Oid),
-    /// The default of a column.
-    Default(Oid, usize),
-    /// A foreign key, by table and constraint.
-    ForeignKey(Oid, Oid),
-}
-
-impl Target {
-    /// A table, view or sequence.
-    pub fn of(relation: &Relation) -> Option<Self> {
-        match relation {
-            Relation::Table(table) => Some(Target::Table(table.oid)),
-            Relation::View(view) => Some(Target::View(view.oid)),
-            Relation::Sequence(sequence) => Some(Target::Sequence(sequence.oid)),
-            Relation::Index(_) | Relation::System(_) => None,
-        }
-    }
-
-    /// OID of the object, or of its table.
-    pub fn oid(self) -> Oid {
-        match self {
-            Target::Schema(oid) | Target::Table(oid) | Target::View(oid) | Target::Sequence(oid) => oid,
-            Target::Function(oid) | Target::Operator(oid) | Target::Cast(oid) => oid,
-            Target::TextSearch(oid) | Target::Collation(oid) => oid,
-            Target::Type(oid) | Target::Extension(oid) | Target::Index(_, oid) => oid,
-            Target::ForeignKey(_, oid)
-            | Target::Policy(_, oid)
-            | Target::Statistics(_, oid)
-            | Target::Trigger(_, oid)
-            | Target::Check(_, oid)
-            | Target::DomainCheck(_, oid)
-            | Target::Default(oid, _)
-            | Target::Attribute(oid, _)
-            | Target::Column(oid, _) => oid,
-        }
-    }
-
-    /// The table, view or composite type that it is a part of.
-    pub fn table(self) -> Option<Oid> {
-        match self {
-            Target::Default(table, _)
-            | Target::ForeignKey(table, _)
-            | Target::Check(table, _)
-            | Target::Policy(table, _)
-            | Target::Statistics(table, _)
-            | Target::Trigger(table, _)
-            | Target::Index(table, _)
-            | Target::Attribute(table, _)
-            | Target::Column(table, _) => Some(table),
-            _ => None,
-        }
-    }
-}
 
 /// Whether it is the array type of a user-defined type, as opposed to a domain over an array.
 fn is_array(data_type: DataType) -> bool {
