@@ -68,7 +68,7 @@ mod tests {
         let length = async |limit| send(plain().get(&url), limit).await.map(|(_, body)| body.len());
         assert_eq!(length(BYTES).await, Ok(BYTES));
         for limit in [BYTES - 1, BYTES / 10] {
-            assert_eq!(length(limit).await, Err(format!("the response exceeds {limit} bytes")));
+            assert_eq!(length(limit).await, Err(format!("the HTTP response exceeds {limit} bytes")));
         }
     }
 }

@@ -241,7 +241,8 @@ async fn messages_reach_a_peer_in_order_however_slowly_it_reads() {
     let hello: wire::StreamHello = decode(hello.1).expect("a hello");
     assert_eq!(hello.introduction, Some(credentials("c", "t").introduction()));
     let mut welcome = Vec::new();
-    put_message(&mut welcome, Kind::Welcome, &wire::StreamWelcome::default());
+    let (version, lowest_version) = (PEER_VERSIONS.newest, PEER_VERSIONS.lowest);
+    put_message(&mut welcome, Kind::Welcome, &wire::StreamWelcome { version, lowest_version, refusal: String::new() });
     write.write_all(&welcome).await.expect("open");
     for expected in 0..COUNT {
         let (kind, payload) = frames.next().await.expect("readable").expect("a message");

@@ -119,7 +119,7 @@ fn damage_is_told_by_tree_and_page_and_does_not_end_the_check() {
     assert!(root.slot_count() > 3 && root.level() == 1, "the tree has leaves below its root");
     let (second, third) = (root.child(1), root.child(2));
     for (fault, wanted) in [
-        (Fault::Flipped(second), "damaged"),
+        (Fault::Flipped(second), "corrupt page"),
         (Fault::Swapped(second, third), "outside the parent's bounds"),
         (Fault::Missing(third), "never written"),
     ] {
