@@ -44,7 +44,7 @@ impl Report {
 pub async fn report(metadata: &dyn MetadataClient, finding: &Finding) {
     tracing::warn!("{finding}");
     if !matches!(tokio::time::timeout(REPORT_WITHIN, store(metadata, finding)).await, Ok(Ok(true))) {
-        tracing::warn!(object = finding.object, "cannot confirm that the health monitor was told of a damaged object");
+        tracing::warn!(object = finding.object, "cannot save the corruption report; cluster health may not show it");
     }
 }
 

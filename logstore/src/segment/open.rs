@@ -496,7 +496,7 @@ impl Scan {
             format!("entry {index} does not follow the log, which ends at {}", self.terms.last_index())
         })?;
         if term < before {
-            return Err(format!("Raft entry {index} of term {term} follows one of term {before}"));
+            return Err(format!("corrupt Raft log: term goes back from {before} to {term} at entry {index}"));
         }
         if index <= self.terms.last_index() && self.terms.term(index) == Some(term) {
             return Err(format!("duplicate Raft log entry {index} of term {term}"));

@@ -49,7 +49,7 @@ pub fn check(assignment: &Assignment, layers: &[LayerDescriptor]) -> Result<(), 
         return Err(format!("compaction output ends at page {last:?}, expected {}", job.pages.end()));
     }
     if kind == LayerKind::Image && last != Some(*job.pages.end()) {
-        return Err(format!("compaction's page images end at page {last:?}, expected {}", job.pages.end()));
+        return Err(format!("incomplete compaction output: last page is {last:?}, expected {}", job.pages.end()));
     }
     let entries = |layers: &mut dyn Iterator<Item = &LayerDescriptor>| layers.map(|layer| layer.entries).sum::<u64>();
     let (read, made) = (entries(&mut job.runs.iter().flatten()), entries(&mut layers.iter()));

@@ -149,7 +149,7 @@ pub(crate) enum StoredError {
     Object(#[from] ObjectError),
     #[error(transparent)]
     Swap(#[from] SwapError),
-    #[error("columnar copy object {key}: {error}")]
+    #[error("cannot read columnar data from object {key}: {error}")]
     Format { key: String, error: FormatError },
     #[error(transparent)]
     Columns(#[from] SqlError),
