@@ -250,6 +250,7 @@ struct StoredTable {
     owner: Oid,
     tree: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "long_values")]
     out_of_line: Option<u64>,
     columns: Vec<StoredColumn>,
     primary_key: Option<PrimaryKey>,
