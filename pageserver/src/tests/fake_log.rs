@@ -65,7 +65,9 @@ impl FakeLog {
         let stream = self.stream(branch);
         let end = start_lsn.advance(bytes.len() as u64);
         assert_eq!(*stream.end.borrow(), start_lsn, "appends leave no gap");
-        stream.chunks.lock().push(LogChunk { start_lsn, epoch, bytes });
+        // Held until the end has moved, so that no reader sees a chunk beyond it.
+        let mut chunks = stream.chunks.lock();
+        chunks.push(LogChunk { start_lsn, epoch, bytes });
         stream.end.send_replace(end);
     }
 
