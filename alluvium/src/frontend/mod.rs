@@ -176,7 +176,7 @@ pub struct Front {
 }
 
 impl Front {
-    /// Opens the catalog. Sorts spill into `temporary`, which is emptied; the hash tables of all statements together may take
+    /// Opens the catalog. Sorts spill into `temporary`; the hash tables of all statements together may take
     /// `operator_memory_bytes`. The limits of the columnar engine in `arguments` are those of the process's own compute.
     pub fn open_server(
         arguments: &FrontArguments,

@@ -53,7 +53,13 @@ impl DataDirectory {
     /// The same without what an earlier process has left in it.
     pub fn emptied(&self, name: &str) -> Result<PathBuf, String> {
         let path = self.sub(name)?;
-        std::fs::remove_dir_all(&path).map_err(|error| format!("cannot empty {}: {error}", path.display()))?;
-        self.sub(name)
+        let failed = |error: std::io::Error| format!("cannot empty {}: {error}", path.display());
+        // The directory itself stays: it may be a mount point or a link.
+        for entry in std::fs::read_dir(&path).map_err(failed)? {
+            let entry = entry.map_err(failed)?.path();
+            let removed = if entry.is_dir() { std::fs::remove_dir_all(entry) } else { std::fs::remove_file(entry) };
+            removed.map_err(failed)?;
+        }
+        Ok(path)
     }
 }

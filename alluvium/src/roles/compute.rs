@@ -173,7 +173,7 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
     let mut stop = shell::Signals::noted()?;
     // Some of it is headroom for sessions.
     let memory = usize::try_from(arguments.memory / 4 * 3).map_err(|_| "--memory is too large".to_owned())?;
-    let temporary = directory.sub("spilled")?;
+    let temporary = directory.emptied("spilled")?;
     let name = arguments.node_name.clone().unwrap_or_else(|| shell::own_name(address));
     crate::options::tokens::report(
         log.clone(),

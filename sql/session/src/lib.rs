@@ -69,7 +69,7 @@ mod tests;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use alluvium_base::error::{ErrorFields, Result, SqlError, SqlState};
+use alluvium_base::error::{ErrorFields, Result, SqlError};
 use alluvium_base::store::Store;
 use alluvium_catalog::{CatalogManager, POSTGRES_DATABASE_OID};
 use alluvium_executor::OperatorMemory;
@@ -128,21 +128,12 @@ pub struct Server {
 
 impl Server {
     /// Opens the catalog, writing its first objects into an empty store. `clock` gives microseconds since
-    /// 2000-01-01 UTC; `temporary_directory` is where sorts and hashes spill, and is emptied.
+    /// 2000-01-01 UTC; `temporary_directory` is where sorts and hashes spill.
     pub fn open(
         store: Arc<dyn Store>,
         temporary_directory: PathBuf,
         clock: Arc<dyn Fn() -> i64 + Send + Sync>,
     ) -> Result<Self> {
-        let failed = |error: std::io::Error| {
-            let shown = temporary_directory.display();
-            SqlError::new(SqlState::IO_ERROR, format!("cannot empty the temporary directory {shown}: {error}"))
-        };
-        for left_over in std::fs::read_dir(&temporary_directory).map_err(failed)? {
-            let path = left_over.map_err(failed)?.path();
-            let removed = if path.is_dir() { std::fs::remove_dir_all(path) } else { std::fs::remove_file(path) };
-            removed.map_err(failed)?;
-        }
         let server = Self {
             catalogs: CatalogManager::open(store.clone())?,
             row_ids: Arc::default(),

@@ -244,7 +244,11 @@ fn an_older_catalog_is_refused_untouched() {
     rows.iter_mut().filter(|(tree, ..)| *tree == catalog_tree).for_each(|(.., value)| value[0] -= 1);
     let store = store_of(&rows);
     let before = dump(&store);
-    let error = Server::open(Arc::new(store.clone()), std::env::temp_dir(), Arc::new(|| 0)).err().expect("refused");
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    std::fs::write(directory.path().join("foreign"), "").expect("a file");
+    let error =
+        Server::open(Arc::new(store.clone()), directory.path().to_owned(), Arc::new(|| 0)).err().expect("refused");
     assert!(error.to_string().contains("dump it"), "{error}");
     assert!(before == dump(&store), "the store has changed");
+    assert!(directory.path().join("foreign").exists(), "the spill directory was emptied");
 }

@@ -196,7 +196,7 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
     step("page server attached");
 
     let compute_memory = usize::try_from(arguments.memory / 16 * 7).map_err(|_| "--memory is too large".to_owned())?;
-    let temporary = directory.sub("tmp")?;
+    let temporary = directory.emptied("tmp")?;
     let compute_config = ComputeConfig {
         spill_directory: Some(temporary.clone()),
         spill_bound: arguments.front.spill_bound(),

@@ -85,7 +85,7 @@ impl ReplicaSettings {
         directory: &DataDirectory,
         address: SocketAddr,
     ) -> Result<ComputeNode<PostgresHost>, String> {
-        let temporary = directory.sub(&format!("tmp-{name}"))?;
+        let temporary = directory.emptied(&format!("tmp-{name}"))?;
         let memory = usize::try_from(self.memory_bytes).map_err(|_| "--memory is too large".to_owned())?;
         let config = NodeConfig {
             compute: ComputeConfig {
