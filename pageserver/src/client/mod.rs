@@ -64,7 +64,7 @@ pub struct GetPage {
 /// A page's bytes and the interval for which they hold.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PageImage {
-    /// [`storage`]'s page, CRC filled in and checked by the receiver.
+    /// The page, CRC filled in and checked by the receiver.
     pub bytes: Bytes,
     /// LSN of its last record.
     pub page_lsn: Lsn,
