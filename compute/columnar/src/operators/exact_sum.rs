@@ -3,11 +3,12 @@
 use std::sync::{Arc, LazyLock};
 
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Decimal128Array};
-use arrow::compute::cast;
 use arrow::datatypes::{DataType, Decimal128Type, Field, FieldRef};
 use datafusion_common::{Result, ScalarValue, exec_datafusion_err};
 use datafusion_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, EmitTo, GroupsAccumulator, Signature, Volatility};
+
+use crate::expressions::function::cast::cast;
 
 /// Digits of sums.
 const PRECISION: u8 = 38;

@@ -8,11 +8,12 @@ use alluvium_base::error::Result;
 use arrow::array::RecordBatch;
 use arrow::datatypes::{DataType, SchemaRef};
 use datafusion_common::ScalarValue;
-use datafusion_physical_expr::expressions::{CastExpr, Literal};
+use datafusion_physical_expr::expressions::Literal;
 
 use super::untranslated;
 use crate::columns::values::{BYTES, comes_back, convert};
 use crate::copies::layout::refused;
+use crate::expressions::function::cast::cast;
 use crate::expressions::function::{Function, Physical, no_result, number, time};
 
 /// A translated expression with its types.
@@ -36,7 +37,11 @@ pub(super) fn type_of(expr: &Physical, schema: &SchemaRef) -> Result<DataType> {
 }
 
 pub(super) fn cast_to(expr: Physical, from: &DataType, to: &DataType) -> Physical {
-    if from == to { expr } else { Arc::new(CastExpr::new(expr, to.clone(), None)) }
+    if from == to {
+        return expr;
+    }
+    let to = to.clone();
+    Function::total("cast", vec![expr], to.clone(), move |arrays| Ok(cast(&arrays[0], &to)?))
 }
 
 pub(super) fn literal(value: ScalarValue) -> Physical {

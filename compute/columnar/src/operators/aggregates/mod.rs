@@ -13,7 +13,7 @@ mod semigroups;
 use std::sync::{Arc, LazyLock};
 
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int64Array, StringViewArray};
-use arrow::compute::{cast, is_not_null, nullif};
+use arrow::compute::{is_not_null, nullif};
 use arrow::datatypes::{
     DataType, Date32Type, Decimal128Type, Field, FieldRef, Int16Type, Int32Type, Int64Type, TimeUnit,
     TimestampMicrosecondType,
@@ -28,6 +28,8 @@ use datafusion_functions_aggregate_common::aggregate::count_distinct::{
 use datafusion_functions_aggregate_common::aggregate::groups_accumulator::accumulate::accumulate_indices;
 use datafusion_functions_aggregate_common::aggregate::groups_accumulator::prim_op::PrimitiveGroupsAccumulator;
 use datafusion_functions_aggregate_common::min_max::{MaxAccumulator, MinAccumulator};
+
+use crate::expressions::function::cast::cast;
 pub(crate) use fold::Fold;
 pub(crate) use primitive::Primitive;
 

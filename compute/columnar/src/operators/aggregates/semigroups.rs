@@ -6,13 +6,13 @@ use std::sync::Arc;
 use alluvium_types::functions::add_intervals;
 use alluvium_types::{Datum, Numeric, compare_floats};
 use arrow::array::{Array, ArrayRef, AsArray, Decimal128Array, FixedSizeBinaryArray, Float64Array, Int64Array};
-use arrow::compute::cast;
 use arrow::datatypes::{DataType, Decimal128Type, Float64Type};
 use datafusion_common::Result;
 
 use super::fold::Semigroup;
 use crate::columns::numeric_bytes::ViewBuilder;
 use crate::columns::values::{Builder, datum};
+use crate::expressions::function::cast::cast;
 use crate::expressions::function::no_result;
 use crate::expressions::function::number::Numbers;
 
