@@ -183,7 +183,7 @@ async fn the_columnar_engine_does_not_run_on_after_a_timeout() {
     let mut server = Server::start().await;
     let table = "CREATE TABLE long AS SELECT 0 AS n, repeat('x', 4000000) AS s; GRANT SELECT ON long TO hostile";
     server.program.connect().await.batch_execute(table).await.expect("the table is made");
-    let prepare = "SET alluvium.columnar = force; SELECT max(n), min(length(s)), max(m) FROM long, many";
+    let prepare = "SET alluvium.columnar = force; SELECT max(n), min(length(s)) FROM long; SELECT max(m) FROM many";
     server.hostile.batch_execute(prepare).await.expect("the columns are read");
     let keys: Vec<_> = (0..1280).map(|key| format!("m + {key}")).collect();
     let join = |count: usize, key: &str| {

@@ -39,11 +39,9 @@ mod world;
 pub use options::Mixture;
 pub use pages::branch_computes::host_branches;
 pub use scenarios::ageing::{Ageing, age};
+pub use scenarios::latency::{Slow, with_a_slow_disk};
 pub use scenarios::outage::{Outage, away_for_an_hour};
 pub use scenarios::restore::{Restores, lose_and_restore};
 pub use scenarios::zones::{ZonePauses, lose_a_zone};
 pub use simulation::run;
 pub use world::Report;
-
-#[cfg(test)]
-mod tests;

@@ -1,7 +1,6 @@
 //! Scenarios that run beside the random faults of ordinary seeds.
 
 pub(crate) mod ageing;
-#[cfg(test)]
 pub(crate) mod latency;
 pub(crate) mod outage;
 pub(crate) mod pauses;

@@ -1,8 +1,8 @@
-//! Unit tests of the simulator. Whole seeds run in `tests/seeds.rs`.
+//! Commit latency beside a slow disk.
 
-use crate::scenarios::latency::{Slow, with_a_slow_disk};
+use alluvium_sim::{Slow, with_a_slow_disk};
 
-/// FAULTS 7. Whosever the slow disk is: a majority without it is there.
+/// FAULTS 7. Whichever disk is slow, the other two form a majority.
 #[test]
 fn one_slow_disk_of_three_does_not_slow_commits() {
     for slow in [Slow::Leader, Slow::Follower] {
