@@ -13,23 +13,26 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Requests carry tokens, so they go to the named address only. Each has a connection of its own: a pooled one may lead to a
 /// process that has been replaced.
 fn builder() -> ClientBuilder {
+    // Fails only if it is installed already.
+    let _ = rustls::crypto::ring::default_provider().install_default();
     let builder = Client::builder().no_proxy().redirect(Policy::none()).http1_only().pool_max_idle_per_host(0);
-    builder.connect_timeout(CONNECT_TIMEOUT).tls_built_in_root_certs(false)
+    builder.connect_timeout(CONNECT_TIMEOUT)
 }
 
 /// The client for `http` URLs.
 pub fn plain() -> &'static Client {
-    static CLIENT: LazyLock<Client> = LazyLock::new(|| builder().build().expect("it reads no certificates"));
+    static CLIENT: LazyLock<Client> =
+        LazyLock::new(|| builder().tls_certs_only([]).build().expect("it reads no certificates"));
     &CLIENT
 }
 
 /// A client for `https` URLs. It trusts the certificates in the PEM file `authority`, or else those of the system.
 pub fn encrypted(authority: Option<&Path>) -> Result<Client, String> {
-    let mut builder = builder().tls_built_in_root_certs(authority.is_none());
+    let mut builder = builder();
     if let Some(path) = authority {
         let certificates = Certificate::from_pem_bundle(&crate::options::certificates::read(path)?);
         let certificates = certificates.map_err(|error| format!("{}: {}", path.display(), cause(error)))?;
-        builder = certificates.into_iter().fold(builder, ClientBuilder::add_root_certificate);
+        builder = builder.tls_certs_only(certificates);
     }
     builder.build().map_err(cause)
 }

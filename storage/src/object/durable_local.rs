@@ -323,7 +323,7 @@ impl DurableLocal {
     async fn put_result(&self, location: &Path, lock: File) -> Result<PutResult> {
         let e_tag = self.files.head(location).await?.e_tag;
         drop(lock);
-        Ok(PutResult { e_tag, version: None })
+        Ok(PutResult { e_tag, version: None, extensions: Default::default() })
     }
 }
 
@@ -335,7 +335,7 @@ impl ObjectStore for DurableLocal {
         match options.mode {
             PutMode::Overwrite => {
                 self.place(destination, payload, true).await?;
-                Ok(PutResult { e_tag: None, version: None })
+                Ok(PutResult { e_tag: None, version: None, extensions: Default::default() })
             }
             PutMode::Create => {
                 let lock = self.lock().await?;

@@ -85,6 +85,8 @@ impl S3Credentials {
 
 /// A client of a bucket.
 pub(super) fn open(url: &str, bucket: &str, options: &S3Options) -> Result<AmazonS3, ObjectError> {
+    // Fails only if it is installed already.
+    let _ = rustls::crypto::ring::default_provider().install_default();
     // Our own policy retries; the client's long default would hide an outage for minutes.
     let retry =
         object_store::RetryConfig { max_retries: 2, retry_timeout: Duration::from_secs(20), ..Default::default() };
@@ -97,6 +99,12 @@ pub(super) fn open(url: &str, bucket: &str, options: &S3Options) -> Result<Amazo
         // Asked for by its scheme: inside a trusted network a store need not have TLS.
         let plain = endpoint.starts_with("http://");
         builder = builder.with_config(AmazonS3ConfigKey::S3Endpoint, endpoint).with_allow_http(plain);
+        // Loading the system's root certificates fails if it has none. Other sources of credentials may need them.
+        if plain
+            && (options.credentials.is_some() || builder.get_config_value(&AmazonS3ConfigKey::AccessKeyId).is_some())
+        {
+            builder = builder.with_config(AmazonS3ConfigKey::Client(ClientConfigKey::NoSystemCertificates), "true");
+        }
     }
     if let Some(region) = &options.region {
         builder = builder.with_region(region);
@@ -120,7 +128,8 @@ pub async fn create_bucket(url: &str, options: &S3Options) -> Result<(), String>
     // `object_store` knows objects only. The bucket itself is at the address of an object without a name.
     let signed = store.signed_url(http::Method::PUT, &Path::default(), SIGNED_FOR).await;
     let signed = signed.map_err(|error| error.to_string())?;
-    let client = ReqwestConnector::default().connect(&ClientOptions::new().with_allow_http(true));
+    let options = ClientOptions::new().with_allow_http(true).with_no_system_certificates(signed.scheme() == "http");
+    let client = ReqwestConnector::default().connect(&options);
     let client = client.map_err(|error| error.to_string())?;
     let request = http::Request::put(signed.as_str()).body(HttpRequestBody::empty());
     let answer = client.execute(request.map_err(|error| error.to_string())?).await;

@@ -140,7 +140,7 @@ impl object_store::ObjectStore for Scratch {
         };
         let stream = futures::stream::once(std::future::ready(Ok(content))).boxed();
         let (payload, attributes) = (GetResultPayload::Stream(stream), Default::default());
-        Ok(GetResult { payload, meta: meta(location, bytes), range, attributes })
+        Ok(GetResult { payload, meta: meta(location, bytes), range, attributes, extensions: Default::default() })
     }
 
     fn delete_stream(&self, locations: BoxStream<'static, Result<Path>>) -> BoxStream<'static, Result<Path>> {
@@ -204,7 +204,7 @@ impl MultipartUpload for ScratchUpload {
 
     async fn complete(&mut self) -> Result<PutResult> {
         self.scratch.objects.lock().insert(self.location.clone(), self.object.clone());
-        Ok(PutResult { e_tag: None, version: None })
+        Ok(PutResult { e_tag: None, version: None, extensions: Default::default() })
     }
 
     async fn abort(&mut self) -> Result<()> {
