@@ -37,7 +37,7 @@
 //!   row engine, and a part never fails its statement.
 //! - A copy shows a whole table at one LSN: immutable segments with masks over changed rows, and patches that hold
 //!   those rows. Each row is live in exactly one of them (`compute/columnar/src/copies/copy/mod.rs`).
-//! - A copy is moved to any snapshot by looking up the keys that commits wrote (`compute/engine/src/changed_keys.rs`). Where
+//! - A copy is moved to any snapshot by looking up the keys that commits wrote (`compute/engine/src/sequencer/changed_keys.rs`). Where
 //!   these are unknown, as on a replica, the changed leaves are read again (`compute/columnar/src/copies/changed.rs`).
 //! - Copies are built from committed definitions only. A transaction's own writes are one more patch; such a copy is
 //!   never kept, and its queries are not distributed.

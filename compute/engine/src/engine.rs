@@ -20,7 +20,7 @@ use crate::log::positions::Positions;
 use crate::log::shipper::Shipper;
 use crate::pages::gc::ReclaimQueue;
 use crate::sequencer::Sequencer;
-use crate::standby::Standby;
+use crate::standby::state::Standby;
 use crate::transaction::snapshot::Snapshots;
 use crate::transaction::{MovedRows, Spilling};
 

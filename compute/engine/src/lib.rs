@@ -40,7 +40,6 @@
 mod backpressure;
 pub mod blocking;
 mod cache;
-mod changed_keys;
 mod compute;
 mod config;
 mod engine;

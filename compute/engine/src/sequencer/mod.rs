@@ -15,6 +15,7 @@
 //! sealed boundary.
 
 mod attach;
+pub(crate) mod changed_keys;
 mod commit;
 mod rebuilt;
 mod standby;
@@ -38,8 +39,8 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 pub(crate) use rebuilt::{RebuiltLeaf, RebuiltLeaves};
 pub(crate) use trees::PageRun;
 
+use self::changed_keys::{ChangedKeys, Watcher};
 use crate::cache::{CacheError, Change, PageCache, ReplacedVersion};
-use crate::changed_keys::{ChangedKeys, Watcher};
 use crate::log::positions::Positions;
 use crate::log::shipper::{CANNOT_WRITE, Group, Shipper};
 use crate::serializable::WriteHistory;

@@ -10,8 +10,8 @@ use alluvium_base::store::{BulkLoader, BulkPush};
 use alluvium_storage::TreeId;
 use alluvium_storage::bulk::{BulkBuilder, Pushed};
 
-use super::handle::Shared;
 use super::sink::PageSink;
+use super::state::Shared;
 use crate::engine::Engine;
 
 const FILL_PERCENT: u8 = 90;

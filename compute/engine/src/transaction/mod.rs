@@ -19,6 +19,7 @@ mod runs;
 mod sink;
 pub(crate) mod snapshot;
 mod spilling;
+mod state;
 mod statements;
 #[cfg(test)]
 mod tests;

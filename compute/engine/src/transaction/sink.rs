@@ -13,7 +13,7 @@ use alluvium_storage::bulk::BulkSink;
 use alluvium_storage::record::{Record, RedoOp};
 use alluvium_storage::{Lsn, PageNo, TreeId};
 
-use super::handle::Shared;
+use super::state::Shared;
 use crate::cache::CacheError;
 use crate::engine::Engine;
 use crate::sequencer::{PageRun, SequencerError};

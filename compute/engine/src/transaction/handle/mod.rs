@@ -24,6 +24,7 @@ use super::locks::Locks;
 use super::moved_rows::Moves;
 use super::overlay::Overlay;
 use super::own_trees::{OwnTree, Trees, TreesMark};
+use super::state::{Shared, State};
 use super::statements::OpenStatements;
 use super::writes::{TreeWrites, Write, Writes};
 use super::{large, read};
@@ -32,7 +33,6 @@ use crate::lock::{Acquired, LockModes, LockName, OwnerId};
 use crate::log::group_commit::LastWrite;
 use crate::sequencer::{Commit, CommitTree, PageRun};
 use crate::serializable::ReadSet;
-use crate::standby::GatePass;
 use crate::transaction::snapshot::Snapshot;
 
 /// See the module.
@@ -55,78 +55,6 @@ pub(crate) struct EngineTransaction {
     /// Present under SERIALIZABLE, unless the transaction began read-only.
     reads: Option<Arc<Mutex<ReadSet>>>,
     shared: Arc<Shared>,
-}
-
-/// State shared by a transaction and its loaders.
-pub(super) struct Shared {
-    pub(super) interrupt: Arc<Interrupt>,
-    state: Mutex<State>,
-}
-
-struct State {
-    overlay: Overlay,
-    locks: Locks,
-    trees: Trees,
-    moves: Moves,
-    no_op_updates: Moves,
-    statements: OpenStatements,
-    /// Where `trees` stood at each savepoint.
-    savepoint_marks: Vec<(SavepointId, TreesMark)>,
-    /// Loads begun so far.
-    loads: u64,
-    /// REPEATABLE READ takes its snapshot with its first statement. A statement at the newest LSN has one of
-    /// its own.
-    transaction_snapshot: Option<Lsn>,
-    /// Keeps an earlier snapshot registered while statements read at later ones.
-    retained: Option<(Lsn, Snapshot)>,
-    last_write: LastWrite,
-    /// On a read replica, from the first table of a statement until its snapshot.
-    gate_pass: Option<GatePass>,
-    finished: bool,
-}
-
-impl Shared {
-    pub(super) fn add_run(&self, tree: TreeId, run: PageRun) {
-        self.with_own(tree, |own| own.runs.push(run));
-    }
-
-    pub(super) fn shorten_run(&self, tree: TreeId, run: PageRun, used: u64) {
-        self.with_own(tree, |own| {
-            own.runs.retain(|known| known.first != run.first || used > 0);
-            own.runs.iter_mut().filter(|known| known.first == run.first).for_each(|known| known.pages = used);
-        });
-    }
-
-    pub(super) fn set_loaded(&self, tree: TreeId, lsn: Lsn) {
-        let sequence = self.state.lock().overlay.sequence();
-        self.with_own(tree, |own| (own.loaded, own.loaded_at) = (Some(lsn), sequence));
-    }
-
-    fn with_own(&self, tree: TreeId, change: impl FnOnce(&mut OwnTree)) {
-        if let Some(own) = self.state.lock().trees.created.iter_mut().find(|own| own.tree == tree) {
-            change(own);
-        }
-    }
-}
-
-impl State {
-    fn mark(&self) -> TreesMark {
-        TreesMark {
-            created: self.trees.created.len(),
-            dropped: self.trees.dropped.len(),
-            adopted: self.trees.adopted.len(),
-            loads: self.loads,
-            moves: self.moves.mark(),
-            no_op_updates: self.no_op_updates.mark(),
-        }
-    }
-
-    /// Forgets the savepoints from this one on.
-    fn release(&mut self, savepoint: SavepointId) {
-        self.overlay.release(savepoint);
-        self.savepoint_marks.truncate(self.savepoint_marks.partition_point(|(id, _)| *id < savepoint));
-        self.locks.release_savepoint(savepoint);
-    }
 }
 
 impl EngineTransaction {

@@ -11,7 +11,7 @@ use alluvium_storage::{Lsn, TreeId};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 
-use crate::sequencer::Commit;
+use super::commit::Commit;
 use crate::transaction::TreeWrites;
 
 /// Writes of one tree that are kept, keys and values. Beyond it the copy has to be made anew.

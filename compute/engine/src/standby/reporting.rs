@@ -1,0 +1,61 @@
+//! [`Reporting`]: exchanges a read replica's position for the end of the log.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use alluvium_logstore::client::{LogClient, ReplicaReport, StatusCaller};
+use alluvium_storage::Lsn;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, timeout};
+
+use crate::engine::Engine;
+
+/// Between two reports to the log.
+pub(crate) const REPORT_EVERY: Duration = Duration::from_millis(100);
+/// How often a replica that is behind looks whether it still is.
+const LOOK_EVERY: Duration = Duration::from_millis(5);
+/// A report that has got no answer by then is lost.
+const ANSWER_WITHIN: Duration = Duration::from_secs(1);
+
+/// The task that reports to the log; ends when dropped.
+pub(crate) struct Reporting(JoinHandle<()>);
+
+impl Drop for Reporting {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+impl Reporting {
+    pub(crate) fn start(engine: &Arc<Engine>, log: Arc<dyn LogClient>) -> Self {
+        let engine = Arc::downgrade(engine);
+        Self(tokio::spawn(async move {
+            // An end of the log that is not applied yet, and when it was the end.
+            let mut ahead: Option<(Instant, Lsn)> = None;
+            while let Some(engine) = engine.upgrade() {
+                let Some(standby) = &engine.standby else { return };
+                let asked = Instant::now();
+                let (name, applied_lsn) = (engine.config.name.clone(), engine.positions.durable());
+                let lag = standby.lag.delay(ahead.map(|(since, _)| since));
+                let report = StatusCaller::Replica(ReplicaReport { name, applied_lsn, lag });
+                let answer = log.status_for(engine.config.branch, &report);
+                if let Ok(Ok(status)) = timeout(ANSWER_WITHIN, answer).await {
+                    standby.lag.heard(status.durable_lsn);
+                    ahead.get_or_insert((asked, status.durable_lsn));
+                }
+                while let Some((at, end)) = ahead {
+                    if standby.has_read(end) {
+                        standby.lag.reached(at);
+                        ahead = None;
+                    } else if asked.elapsed() < REPORT_EVERY {
+                        tokio::time::sleep(LOOK_EVERY).await;
+                    } else {
+                        break;
+                    }
+                }
+                drop(engine);
+                tokio::time::sleep(REPORT_EVERY.saturating_sub(asked.elapsed())).await;
+            }
+        }))
+    }
+}

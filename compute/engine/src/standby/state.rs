@@ -1,0 +1,41 @@
+//! [`Standby`]: the progress of a read replica's replay.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use alluvium_base::store::ReplayStatus;
+use alluvium_storage::Lsn;
+
+use super::gate::CatalogGate;
+use super::lag::Lag;
+
+/// State that only a read replica has.
+#[derive(Default)]
+pub(crate) struct Standby {
+    pub(crate) gate: CatalogGate,
+    /// End of the log that has come, the beginning of an unfinished batch included.
+    pub(super) fed: AtomicU64,
+    pub(crate) lag: Lag,
+    /// Time of the last applied commit, microseconds since 1970; 0 before the first one.
+    pub(super) last_commit_us: AtomicU64,
+}
+
+impl Standby {
+    /// See `Store::replay_status`.
+    pub(crate) fn status(&self, applied_lsn: Lsn) -> ReplayStatus {
+        const FROM_1970_TO_2000_US: i64 = 946_684_800_000_000;
+        let end = Lsn(applied_lsn.0 + self.lag.bytes(applied_lsn));
+        let commit_us = self.last_commit_us.load(Ordering::Acquire);
+        ReplayStatus {
+            applied_lsn,
+            // The log may end within a batch that its writer never finished.
+            log_end_lsn: if self.has_read(end) { applied_lsn } else { end },
+            last_commit_us: (commit_us > 0).then(|| commit_us.cast_signed() - FROM_1970_TO_2000_US),
+            silence: self.lag.silence(),
+        }
+    }
+
+    /// Whether everything that the log holds below `end` has come and been applied, as far as it is whole.
+    pub(crate) fn has_read(&self, end: Lsn) -> bool {
+        self.fed.load(Ordering::Acquire) >= end.0
+    }
+}

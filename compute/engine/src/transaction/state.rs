@@ -1,0 +1,89 @@
+//! The state of an open transaction.
+
+use std::sync::Arc;
+
+use alluvium_base::store::{Interrupt, SavepointId};
+use alluvium_storage::{Lsn, TreeId};
+use parking_lot::Mutex;
+
+use super::locks::Locks;
+use super::moved_rows::Moves;
+use super::overlay::Overlay;
+use super::own_trees::{OwnTree, Trees, TreesMark};
+use super::statements::OpenStatements;
+use crate::log::group_commit::LastWrite;
+use crate::sequencer::PageRun;
+use crate::standby::GatePass;
+use crate::transaction::snapshot::Snapshot;
+
+/// State shared by a transaction and its loaders.
+pub(super) struct Shared {
+    pub(super) interrupt: Arc<Interrupt>,
+    pub(super) state: Mutex<State>,
+}
+
+pub(super) struct State {
+    pub(super) overlay: Overlay,
+    pub(super) locks: Locks,
+    pub(super) trees: Trees,
+    pub(super) moves: Moves,
+    pub(super) no_op_updates: Moves,
+    pub(super) statements: OpenStatements,
+    /// Where `trees` stood at each savepoint.
+    pub(super) savepoint_marks: Vec<(SavepointId, TreesMark)>,
+    /// Loads begun so far.
+    pub(super) loads: u64,
+    /// REPEATABLE READ takes its snapshot with its first statement. A statement at the newest LSN has one of
+    /// its own.
+    pub(super) transaction_snapshot: Option<Lsn>,
+    /// Keeps an earlier snapshot registered while statements read at later ones.
+    pub(super) retained: Option<(Lsn, Snapshot)>,
+    pub(super) last_write: LastWrite,
+    /// On a read replica, from the first table of a statement until its snapshot.
+    pub(super) gate_pass: Option<GatePass>,
+    pub(super) finished: bool,
+}
+
+impl Shared {
+    pub(super) fn add_run(&self, tree: TreeId, run: PageRun) {
+        self.with_own(tree, |own| own.runs.push(run));
+    }
+
+    pub(super) fn shorten_run(&self, tree: TreeId, run: PageRun, used: u64) {
+        self.with_own(tree, |own| {
+            own.runs.retain(|known| known.first != run.first || used > 0);
+            own.runs.iter_mut().filter(|known| known.first == run.first).for_each(|known| known.pages = used);
+        });
+    }
+
+    pub(super) fn set_loaded(&self, tree: TreeId, lsn: Lsn) {
+        let sequence = self.state.lock().overlay.sequence();
+        self.with_own(tree, |own| (own.loaded, own.loaded_at) = (Some(lsn), sequence));
+    }
+
+    pub(super) fn with_own(&self, tree: TreeId, change: impl FnOnce(&mut OwnTree)) {
+        if let Some(own) = self.state.lock().trees.created.iter_mut().find(|own| own.tree == tree) {
+            change(own);
+        }
+    }
+}
+
+impl State {
+    pub(super) fn mark(&self) -> TreesMark {
+        TreesMark {
+            created: self.trees.created.len(),
+            dropped: self.trees.dropped.len(),
+            adopted: self.trees.adopted.len(),
+            loads: self.loads,
+            moves: self.moves.mark(),
+            no_op_updates: self.no_op_updates.mark(),
+        }
+    }
+
+    /// Forgets the savepoints from this one on.
+    pub(super) fn release(&mut self, savepoint: SavepointId) {
+        self.overlay.release(savepoint);
+        self.savepoint_marks.truncate(self.savepoint_marks.partition_point(|(id, _)| *id < savepoint));
+        self.locks.release_savepoint(savepoint);
+    }
+}
