@@ -1,13 +1,12 @@
 //! Reading layers through the caches: one page, or many at a time.
 
-use std::ops::{Range, RangeInclusive};
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use futures::{StreamExt, TryStreamExt};
 
 use super::format::{self, Entries, LayerIdentity, LayerIndex, Tail};
-use super::scan::LayerScan;
 use super::{DiskCache, Hole, LayerCache, LayerDescriptor, LayerEntry, LayerError, Recovery};
 use crate::object::{ObjectError, ObjectStore};
 use crate::{Lsn, PageNo};
@@ -351,13 +350,6 @@ impl LayerReader {
             most = most.saturating_mul(ROUND_GROWTH);
         }
         Ok((answers, holes))
-    }
-
-    /// All visible entries of a layer's `pages` in order, past the cache. With a recovery, a missing object is a hole.
-    pub async fn scan(&self, layer: &LayerDescriptor, pages: RangeInclusive<PageNo>) -> Result<LayerScan, LayerError> {
-        let reader = self.with_missing_as_lost();
-        let index = reader.index(layer).await?;
-        Ok(LayerScan::new(reader, layer.clone(), index, pages))
     }
 }
 

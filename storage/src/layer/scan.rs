@@ -36,8 +36,17 @@ pub struct LayerScan {
     holes: Vec<Hole>,
 }
 
+impl LayerReader {
+    /// All visible entries of a layer's `pages` in order, past the cache. With a recovery, a missing object is a hole.
+    pub async fn scan(&self, layer: &LayerDescriptor, pages: RangeInclusive<PageNo>) -> Result<LayerScan, LayerError> {
+        let reader = self.with_missing_as_lost();
+        let index = reader.index(layer).await?;
+        Ok(LayerScan::new(reader, layer.clone(), index, pages))
+    }
+}
+
 impl LayerScan {
-    pub(super) fn new(
+    fn new(
         reader: LayerReader,
         layer: LayerDescriptor,
         index: Arc<LayerIndex>,
