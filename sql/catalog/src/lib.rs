@@ -61,8 +61,8 @@ pub use dependents::{Dependent, Edge};
 pub use descriptor::derived::Derived;
 pub use descriptor::{
     Check, Column, ColumnStatistics, Database, Deferral, Extension, FIRST_USER_OID, ForeignKey, ForeignKeyAction,
-    Grant, Identity, Index, IndexColumn, IndexExpression, IndexMethod, Materialized, Oid, PrimaryKey, Privilege,
-    Schema, Sequence, Table, TableStatistics, View,
+    Grant, INFORMATION_SCHEMA_OID, Identity, Index, IndexColumn, IndexExpression, IndexMethod, Materialized, Oid,
+    PG_CATALOG_OID, PUBLIC_SCHEMA_OID, PrimaryKey, Privilege, Schema, Sequence, Table, TableStatistics, View,
 };
 pub use functions::definition::Constraint;
 pub use manager::{CatalogChanges, CatalogManager, POSTGRES_DATABASE_OID, TEMPLATE_DATABASE_OID, is_initialized};
@@ -89,10 +89,10 @@ pub use security::predefined::{
 };
 pub use security::rights::{Access, denied};
 pub use security::role::{DefaultPrivileges, Membership, Role};
+pub use snapshot::Catalog;
 pub use snapshot::footprint::{Charge, catalog_bytes};
 pub use snapshot::past::PastCatalog;
 pub use snapshot::version::RelationVersion;
-pub use snapshot::{Catalog, INFORMATION_SCHEMA_OID, PG_CATALOG_OID, PUBLIC_SCHEMA_OID};
 pub use system::{PREPARED_STATEMENTS_VIEW, SESSION_VIEWS, SystemContext, SystemView};
 pub use text_search::text_search_class;
 pub use types::custom_type::{CustomType, CustomTypeKind, Domain, RangeType};

@@ -54,7 +54,6 @@
 // Tests may read clocks, sleep and draw at random.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
-mod actuals;
 mod compile;
 mod context;
 pub mod copy;

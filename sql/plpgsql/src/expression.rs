@@ -14,40 +14,13 @@ use alluvium_types::functions::containers::assign::MAX_ELEMENTS;
 use alluvium_types::functions::{Volatility, field_function};
 use alluvium_types::{DataType, Datum, Row, RowType};
 
-use crate::Handle;
 use crate::convert::convert;
 use crate::frame::describe_query;
 use crate::interpreter::{Interpreter, Typed};
+use crate::planned::{Planned, Simple, Source};
 
 /// The OID of `array_append`, which is also the function of an operator `||`.
 const ARRAY_APPEND: u32 = 378;
-
-/// The origin of a parameter's value: a variable, or the field at a position in it.
-#[derive(Clone, Copy, PartialEq)]
-pub(crate) struct Source {
-    pub variable: PlVariableId,
-    pub field: Option<usize>,
-    pub data_type: DataType,
-}
-
-/// A piece of SQL, bound to the variables.
-pub(crate) struct Planned {
-    pub statement: Handle,
-    pub sources: Vec<Source>,
-    /// The record variables that it reads, with their shapes.
-    shapes: Vec<(PlVariableId, Option<Arc<RowType>>)>,
-    simple: Option<Simple>,
-}
-
-/// An expression without tables, compiled over the slots.
-struct Simple {
-    expr: SimpleExpr,
-    data_type: DataType,
-    /// Of `array_append(variable, element)`, the variable and the element.
-    appended: Option<(PlVariableId, SimpleExpr)>,
-    /// The plan that it was taken from.
-    plan: Handle,
-}
 
 impl Interpreter<'_> {
     /// The fields of a row variable; `None` for a record without a value, and for any other variable.

@@ -11,8 +11,8 @@ use alluvium_types::functions::strings::collation::{is_collatable, not_collatabl
 use alluvium_types::{BaseType, DataType, RowType};
 use parking_lot::Mutex;
 
-use crate::expression::Planned;
 use crate::interpreter::Options;
+use crate::planned::Planned;
 use crate::program::{RoutineKind, in_body};
 use crate::trigger::TRIGGER_VARIABLES;
 use crate::{Host, Program};

@@ -9,8 +9,8 @@ use alluvium_syntax::ast::{PlKind, PlPlace, PlProgram, PlStatement, RaiseLevel};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{DataType, Datum, RowType};
 
-use crate::expression::Planned;
 use crate::frame::Frame;
+use crate::planned::Planned;
 use crate::{Host, Instance};
 
 /// The receiver of the values of a set.

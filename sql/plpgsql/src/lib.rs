@@ -29,6 +29,7 @@ mod host;
 mod instance;
 mod interpreter;
 mod message;
+mod planned;
 mod program;
 mod result;
 mod sql;

@@ -17,6 +17,12 @@ use super::stored::{Definition, Deparser};
 /// Object identifier, as in Postgres. User objects begin at [`FIRST_USER_OID`].
 pub type Oid = u32;
 
+/// `pg_namespace.oid` of `pg_catalog`.
+pub const PG_CATALOG_OID: Oid = 11;
+/// `pg_namespace.oid` of `public`.
+pub const PUBLIC_SCHEMA_OID: Oid = 2200;
+/// `pg_namespace.oid` of `information_schema`.
+pub const INFORMATION_SCHEMA_OID: Oid = 13_000;
 /// OIDs below are Postgres' own, for system objects.
 pub const FIRST_USER_OID: Oid = 16_384;
 

@@ -25,16 +25,9 @@ use super::collation::Collation;
 use super::dependents::{Dependents, referenced};
 use super::persistence::object::{Object, ObjectKey, ObjectKind, decode_row};
 use super::{
-    CustomType, Database, Extension, ForeignKey, Oid, Relation, Role, Schema, Sequence, TEMPORARY_SCHEMA_PREFIX, Table,
-    TableIndex, TableStatistics, View, system,
+    CustomType, Database, Extension, ForeignKey, INFORMATION_SCHEMA_OID, Oid, PG_CATALOG_OID, Relation, Role, Schema,
+    Sequence, TEMPORARY_SCHEMA_PREFIX, Table, TableIndex, TableStatistics, View, system,
 };
-
-/// `pg_namespace.oid` of `pg_catalog`.
-pub const PG_CATALOG_OID: Oid = 11;
-/// `pg_namespace.oid` of `public`.
-pub const PUBLIC_SCHEMA_OID: Oid = 2200;
-/// `pg_namespace.oid` of `information_schema`.
-pub const INFORMATION_SCHEMA_OID: Oid = 13_000;
 
 /// One database's objects, plus all databases and roles. Immutable and shared.
 #[derive(Clone, Debug, Default)]

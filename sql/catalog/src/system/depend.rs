@@ -7,9 +7,16 @@ use alluvium_types::{row_array_oid, row_type_oid};
 
 use super::SystemContext;
 use super::relations::{defined_relations, derived_oid, indexes_of};
-use super::rows::{Rows, row};
+use super::rows::{Rows, row, system_views};
 use crate::stored::Dependency;
 use crate::{Catalog, CustomTypeKind, Dependent, Oid, Table, class};
+
+system_views! { "pg_catalog"
+    2608 pg_depend = pg_depend {
+        classid: OID, objid: OID, objsubid: INT4, refclassid: OID, refobjid: OID, refobjsubid: INT4,
+        deptype: INTERNAL_CHAR
+    }
+}
 
 /// Catalog, object and sub-object.
 type Address = (Oid, Oid, i32);
@@ -93,7 +100,7 @@ fn referenced(catalog: &Catalog, dependent: Dependent, dependency: &Dependency) 
     Some((address, "n"))
 }
 
-pub(super) fn pg_depend(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+fn pg_depend(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     let (catalog, mut seen) = (context.catalog, hashbrown::HashSet::new());
     let mut add = |from: Address, to: Address, deptype: &'static str| {
         if seen.insert((from, to, deptype)) {

@@ -39,8 +39,7 @@ pub(super) use rows::text_array_or_null;
 pub(super) use types::{LANGUAGES, PSEUDO_TYPES};
 pub use wanted::{RelationKey, wanted_relations};
 
-use super::snapshot::{INFORMATION_SCHEMA_OID, PG_CATALOG_OID};
-use super::{Catalog, Oid};
+use super::{Catalog, INFORMATION_SCHEMA_OID, Oid, PG_CATALOG_OID};
 
 /// A relation of `pg_catalog` or `information_schema`.
 pub struct SystemView {
@@ -131,6 +130,7 @@ pub const PREPARED_STATEMENTS_VIEW: Oid = 12095;
 /// All system views.
 static VIEWS: &[&[SystemView]] = &[
     relations::VIEWS,
+    depend::VIEWS,
     inheritance::VIEWS,
     types::VIEWS,
     cluster::VIEWS,

@@ -4,7 +4,6 @@ use alluvium_base::error::Result;
 use alluvium_types::{BaseType, DataType, Datum, row_type_oid};
 
 use super::SystemContext;
-use super::depend::pg_depend;
 use super::operator_classes::{GIST, operator_class};
 use super::rows::{
     Rows, ToDatum, acl_items, int2_array, int2_vector, oid_vector, row, system_views, text_array_or_null,
@@ -64,10 +63,6 @@ system_views! { "pg_catalog"
     2618 pg_rewrite = pg_rewrite {
         oid: OID, rulename: NAME, ev_class: OID, ev_type: INTERNAL_CHAR, ev_enabled: INTERNAL_CHAR,
         is_instead: BOOL, ev_qual: NODE_TREE, ev_action: NODE_TREE
-    }
-    2608 pg_depend = pg_depend {
-        classid: OID, objid: OID, objsubid: INT4, refclassid: OID, refobjid: OID, refobjsubid: INT4,
-        deptype: INTERNAL_CHAR
     }
     2609 pg_description = pg_description {
         objoid: OID, classoid: OID, objsubid: INT4, description: TEXT

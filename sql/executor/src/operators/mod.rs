@@ -1,5 +1,6 @@
 //! The operators. Each file holds one: its compiled form (`…Code`, shared by executions) and its running one.
 
+mod actuals;
 mod aggregate;
 mod append;
 mod columnar;
@@ -48,7 +49,7 @@ pub(super) use writes::merge::{MergeActionCode, MergeClauseCode, MergeCode};
 pub(super) use writes::modify::{Command, ModifyCode};
 pub(super) use writes::update::UpdateCode;
 
-use super::actuals::Measured;
+use self::actuals::Measured;
 use super::{CompiledExpr, Context};
 
 /// A running operator.

@@ -24,7 +24,8 @@ use parking_lot::Mutex;
 
 use super::access::{TableAccess, UniqueKey};
 use super::constraint::{format_row_values, may_read_key};
-use super::index::{Entry, IndexAccess, KeyColumn, ValueRange, key_range};
+use super::index::{Entry, IndexAccess, ValueRange, key_range};
+use super::key_column::KeyColumn;
 use super::write_context::WriteContext;
 
 /// The suffix that turns a key into the name of its key lock. A row of that very key would share the lock: a wait that

@@ -4,73 +4,25 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::{Direction, KeyRange};
+use alluvium_base::store::{Direction, KeyRange, PeekVisitor, Statement};
 use alluvium_catalog::terms::{self, TermClass, put_term};
 use alluvium_catalog::{Index, IndexColumn, IndexMethod, Table};
 use alluvium_storage::TreeId;
 use alluvium_storage::key::{KeyOrder, KeyReader};
 use alluvium_storage::page::MAX_KEY_BYTES;
-use alluvium_types::codec::{decode_key, encode_key, skip_key};
-use alluvium_types::collation::{Collator, VERSION, key_type};
+use alluvium_types::collation::VERSION;
 use alluvium_types::functions::EvalContext;
-use alluvium_types::{DataType, Datum, Row};
+use alluvium_types::{Datum, Row};
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
 use super::codec::check_key_length;
 use super::computed::CompiledIndex;
 use super::constraint::unique_violation;
-use super::long_key::{IndexCursor, MAX_FULL_KEY_BYTES, RunContext, abbreviate, indexed_columns};
-
-#[derive(Clone, Debug)]
-pub struct KeyColumn {
-    /// Position in the table.
-    pub column: usize,
-    pub(crate) data_type: DataType,
-    pub(crate) order: KeyOrder,
-    /// Set where the key holds the sort key of the value.
-    pub(crate) collator: Option<Collator>,
-}
-
-impl KeyColumn {
-    /// Appends a value, or its sort key.
-    #[inline]
-    pub(crate) fn encode(&self, value: &Datum, out: &mut Vec<u8>) -> Result<()> {
-        match &self.collator {
-            None => encode_key(value, self.data_type, self.order, out),
-            Some(collator) => encode_key(&collator.index_key(value), key_type(self.data_type), self.order, out),
-        }
-    }
-
-    /// Reads a value. With a collator, only where [`alluvium_types::collation::key_holds_value`].
-    #[inline]
-    pub(crate) fn decode(&self, reader: &mut KeyReader<'_>) -> Result<Datum> {
-        if self.collator.is_none() {
-            return decode_key(reader, self.data_type, self.order);
-        }
-        let Datum::Bytea(key) = decode_key(reader, DataType::BYTEA, self.order)? else { return Ok(Datum::Null) };
-        let damaged = || SqlError::new(SqlState::DATA_CORRUPTED, "a sort key in an index has no text");
-        Collator::text_of_key(&key).map(Datum::text).ok_or_else(damaged)
-    }
-
-    #[inline]
-    pub(crate) fn skip(&self, reader: &mut KeyReader<'_>) -> Result<()> {
-        skip_key(reader, if self.collator.is_some() { key_type(self.data_type) } else { self.data_type }, self.order)
-    }
-}
-
-/// The columns of a primary key, in order.
-pub(super) fn primary_key_columns(table: &Table) -> Vec<KeyColumn> {
-    let columns = table.primary_key.iter().flat_map(|key| &key.columns);
-    columns
-        .map(|column| KeyColumn {
-            column: *column,
-            data_type: table.columns[*column].data_type,
-            order: KeyOrder::ASCENDING,
-            collator: None,
-        })
-        .collect()
-}
+use super::key_column::KeyColumn;
+use super::long_key::{
+    MAX_FULL_KEY_BYTES, PREFIX_BYTES, RunContext, Runs, abbreviate, full_primary_key, is_abbreviated, some_columns,
+};
 
 /// How a row stands in an index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -419,4 +371,50 @@ fn after(prefix: Bytes) -> Bound<Bytes> {
         // Only 0xFF bytes: impossible behind the marker of a column, which is at most 2.
         other => other,
     }
+}
+
+/// A scan of a secondary index that returns full keys, in their order.
+pub(crate) struct IndexCursor(Runs);
+
+impl IndexCursor {
+    /// Opens a scan of a range of full keys.
+    pub(crate) fn open(
+        statement: &Statement,
+        index: &IndexAccess,
+        range: KeyRange,
+        direction: Direction,
+    ) -> Result<Self> {
+        Runs::open(statement, index.tree(), range, direction).map(Self)
+    }
+
+    /// [`alluvium_base::store::Cursor::peek`] at the stored entries.
+    pub(crate) fn peek(&self, visit: &mut PeekVisitor<'_>) -> Result<()> {
+        self.0.peek(visit)
+    }
+
+    /// The next entry's full key and its value.
+    #[inline]
+    pub(crate) fn next(&mut self, index: &IndexAccess, context: &RunContext<'_>) -> Result<Option<(&[u8], &[u8])>> {
+        let found = self.0.advance(context, &|key, value| full_key(index, key, value, context))?;
+        Ok(found.then(|| self.0.entry()))
+    }
+}
+
+/// The full key of an abbreviated entry. If it ends with the row's key, that is in full too.
+fn full_key(index: &IndexAccess, key: &[u8], value: &[u8], context: &RunContext<'_>) -> Result<Vec<u8>> {
+    let RunContext { statement, table, eval, .. } = context;
+    let damaged = || {
+        let message = format!("index \"{}\" has an entry without a matching row", index.index().name);
+        SqlError::new(SqlState::DATA_CORRUPTED, message)
+    };
+    let stored = statement.get(table.tree, value)?.ok_or_else(damaged)?;
+    let row_key = if is_abbreviated(value) { full_primary_key(table, &stored, statement)? } else { value.to_vec() };
+    let mut full = Vec::new();
+    index.full_key(eval, &indexed_columns(index, table, &stored, statement)?, &row_key, &mut full)?;
+    if full.starts_with(&key[..PREFIX_BYTES]) { Ok(full) } else { Err(damaged()) }
+}
+
+/// Decodes the columns of a stored row that an index reads. The others are NULL.
+pub(super) fn indexed_columns(index: &IndexAccess, table: &Table, stored: &[u8], statement: &Statement) -> Result<Row> {
+    some_columns(table, stored, statement, |column| index.reads(column))
 }

@@ -14,7 +14,8 @@ use alluvium_types::{Datum, Row};
 use bytes::Bytes;
 
 use super::access::{TableAccess, UniqueKey};
-use super::long_key::{indexed_columns, is_abbreviated};
+use super::index::indexed_columns;
+use super::long_key::is_abbreviated;
 use super::out_of_line::{LoadingOutOfLine, OutOfLineLoader, OutOfLineValues};
 use super::write_context::WriteContext;
 use crate::entry_sorter::{EntrySorter, SortedEntries};

@@ -14,7 +14,7 @@ use std::borrow::Cow;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
-use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::error::Result;
 use alluvium_base::store::{Cursor, Direction, KeyRange, PeekVisitor, Statement};
 use alluvium_catalog::Table;
 use alluvium_storage::TreeId;
@@ -24,8 +24,8 @@ use alluvium_types::{Datum, Row};
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
-use super::index::primary_key_columns;
-use super::{IndexAccess, RowCodec};
+use super::RowCodec;
+use super::key_column::primary_key_columns;
 use crate::entry_sorter::{EntrySorter, SortedEntries};
 
 /// The longest key before abbreviation.
@@ -36,7 +36,7 @@ pub(super) const MAX_FULL_KEY_BYTES: usize = 1 << 20;
 const MARKER: &[u8] = [[0x00, 0x80, 0xFF, 0x80]; 16].as_flattened();
 
 const HASH_BYTES: usize = 32;
-const PREFIX_BYTES: usize = 2404;
+pub(super) const PREFIX_BYTES: usize = 2404;
 const _: () = assert!(PREFIX_BYTES + MARKER.len() + HASH_BYTES == MAX_KEY_BYTES);
 
 /// A full key as the index stores it.
@@ -64,33 +64,6 @@ pub struct RunContext<'a> {
     pub spill_space: &'a Arc<SpillSpace>,
     /// Called for each entry of a run. Its error ends the scan.
     pub on_entry: &'a dyn Fn() -> Result<()>,
-}
-
-/// A scan of a secondary index that returns full keys, in their order.
-pub(crate) struct IndexCursor(Runs);
-
-impl IndexCursor {
-    /// Opens a scan of a range of full keys.
-    pub(crate) fn open(
-        statement: &Statement,
-        index: &IndexAccess,
-        range: KeyRange,
-        direction: Direction,
-    ) -> Result<Self> {
-        Runs::open(statement, index.tree(), range, direction).map(Self)
-    }
-
-    /// [`Cursor::peek`] at the stored entries.
-    pub(crate) fn peek(&self, visit: &mut PeekVisitor<'_>) -> Result<()> {
-        self.0.peek(visit)
-    }
-
-    /// The next entry's full key and its value.
-    #[inline]
-    pub(crate) fn next(&mut self, index: &IndexAccess, context: &RunContext<'_>) -> Result<Option<(&[u8], &[u8])>> {
-        let found = self.0.advance(context, &|key, value| full_key(index, key, value, context))?;
-        Ok(found.then(|| self.0.entry()))
-    }
 }
 
 /// Computes the full key of an abbreviated one, given it and its value.
@@ -207,20 +180,6 @@ fn directed(key: &[u8], backward: bool) -> Vec<u8> {
     if backward { key.iter().map(|byte| !byte).collect() } else { key.to_vec() }
 }
 
-/// The full key of an abbreviated entry. If it ends with the row's key, that is in full too.
-fn full_key(index: &IndexAccess, key: &[u8], value: &[u8], context: &RunContext<'_>) -> Result<Vec<u8>> {
-    let RunContext { statement, table, eval, .. } = context;
-    let damaged = || {
-        let message = format!("index \"{}\" has an entry without a matching row", index.index().name);
-        SqlError::new(SqlState::DATA_CORRUPTED, message)
-    };
-    let stored = statement.get(table.tree, value)?.ok_or_else(damaged)?;
-    let row_key = if is_abbreviated(value) { full_primary_key(table, &stored, statement)? } else { value.to_vec() };
-    let mut full = Vec::new();
-    index.full_key(eval, &indexed_columns(index, table, &stored, statement)?, &row_key, &mut full)?;
-    if full.starts_with(&key[..PREFIX_BYTES]) { Ok(full) } else { Err(damaged()) }
-}
-
 /// The primary key of a stored row, not abbreviated.
 pub(super) fn full_primary_key(table: &Table, stored: &[u8], statement: &Statement) -> Result<Vec<u8>> {
     let (columns, mut key) = (primary_key_columns(table), Vec::new());
@@ -229,12 +188,12 @@ pub(super) fn full_primary_key(table: &Table, stored: &[u8], statement: &Stateme
     Ok(key)
 }
 
-/// Decodes the columns of a stored row that an index reads. The others are NULL.
-pub(super) fn indexed_columns(index: &IndexAccess, table: &Table, stored: &[u8], statement: &Statement) -> Result<Row> {
-    some_columns(table, stored, statement, |column| index.reads(column))
-}
-
-fn some_columns(table: &Table, stored: &[u8], statement: &Statement, is_read: impl Fn(usize) -> bool) -> Result<Row> {
+pub(super) fn some_columns(
+    table: &Table,
+    stored: &[u8],
+    statement: &Statement,
+    is_read: impl Fn(usize) -> bool,
+) -> Result<Row> {
     let columns: Vec<usize> = (0..table.columns.len()).filter(|column| is_read(*column)).collect();
     let codec = RowCodec::new(table);
     let reader = codec.reader(stored)?;

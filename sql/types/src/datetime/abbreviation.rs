@@ -1,9 +1,10 @@
-//! Zone abbreviations that input and AT TIME ZONE accept, as in PostgreSQL's default set.
+//! Zone abbreviations that input and AT TIME ZONE accept, as in PostgreSQL's default set, and zone names that may be one.
 
-use jiff::tz::TimeZone;
+use alluvium_base::error::Result;
+use jiff::tz::{Offset, TimeZone};
 
 use super::calendar::SECOND_US;
-use super::zone::{instant_of, named_zone, offset_at, utc_from_local};
+use super::zone::{instant_of, named_zone, offset_at, parse_offset, unknown_zone, utc_from_local};
 
 /// Minutes east of UTC.
 #[rustfmt::skip]
@@ -100,3 +101,51 @@ impl Abbreviation {
 
 /// Zones with daylight saving have changes without end.
 const LOOKED_AHEAD: usize = 512;
+
+/// The moment that a zone is asked for: what an abbreviation means can depend on it.
+#[derive(Clone, Copy, Debug)]
+pub enum When {
+    /// A UTC timestamp.
+    Utc(i64),
+    /// A timestamp of the zone itself.
+    Local(i64),
+}
+
+/// A zone as AT TIME ZONE names it: of the database, an abbreviation, or a POSIX offset (whose sign is turned: `UTC+3`
+/// lies west). 22023 when there is none.
+pub fn parse_zone(name: &str, when: When) -> Result<TimeZone> {
+    let trimmed = name.trim();
+    let lower = trimmed.to_ascii_lowercase();
+    let fixed = |seconds: i32| Offset::from_seconds(seconds).ok().map(TimeZone::fixed);
+    let posix = || {
+        let at = lower.find(['+', '-'])?;
+        lower[..at].bytes().all(|byte| byte.is_ascii_alphabetic()).then(|| parse_offset(&lower[at..]))?
+    };
+    let zone = if matches!(lower.as_str(), "utc" | "gmt" | "z" | "zulu") {
+        Some(TimeZone::UTC)
+    } else {
+        let offset = Abbreviation::find(&lower).map(|found| match when {
+            When::Utc(utc_us) => found.offset_at(utc_us),
+            When::Local(local_us) => found.offset_at_local(local_us),
+        });
+        offset.and_then(fixed).or_else(|| named_zone(trimmed))
+    };
+    zone.or_else(|| posix().and_then(|seconds| fixed(-seconds))).ok_or_else(|| unknown_zone(name))
+}
+
+/// A zone for arithmetic on calendar fields: as [`parse_zone`], but an abbreviation whose offset has changed stands for
+/// its whole zone, with daylight saving.
+pub fn calendar_zone(name: &str) -> Result<TimeZone> {
+    match Abbreviation::find(&name.trim().to_ascii_lowercase()) {
+        Some(Abbreviation::Dated(_, zone)) => Ok(zone),
+        _ => parse_zone(name, When::Utc(0)),
+    }
+}
+
+/// A zone as `make_timestamptz` takes it: an offset counts east of Greenwich.
+pub fn zone_east(name: &str, when: When) -> Result<TimeZone> {
+    match parse_offset(name.trim()).and_then(|seconds| Offset::from_seconds(seconds).ok()) {
+        Some(offset) => Ok(TimeZone::fixed(offset)),
+        None => parse_zone(name, when),
+    }
+}

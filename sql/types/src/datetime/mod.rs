@@ -13,6 +13,7 @@ mod parse;
 mod tokens;
 mod zone;
 
+pub use abbreviation::{When, calendar_zone, parse_zone, zone_east};
 pub use arithmetic::{add_interval, add_interval_in_zone, check_date, check_timestamp, is_infinite};
 pub use calendar::{
     CivilDate, DAY_US, HOUR_US, MAX_DATE_DAYS, MAX_TIMESTAMP_US, MIN_DATE_DAYS, MIN_TIMESTAMP_US, MINUTE_US, SECOND_US,
@@ -25,7 +26,4 @@ pub use format::{
 pub use interval::parse_interval;
 pub use interval_format::{IntervalStyle, format_interval};
 pub use parse::{parse_date, parse_time, parse_timestamp, parse_timestamptz, parse_timetz};
-pub use zone::{
-    When, calendar_zone, is_always_utc, local_from_utc, offset_at, parse_zone, setting_zone, utc_from_local,
-    zone_abbreviation, zone_east,
-};
+pub use zone::{is_always_utc, local_from_utc, offset_at, setting_zone, utc_from_local, zone_abbreviation};

@@ -3,12 +3,11 @@
 //! The zone database covers the years -9999 to 9999. Other years are taken as the year at the same place of the
 //! 400-year cycle, whose weekdays are the same.
 
-use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::error::{SqlError, SqlState};
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
 
-use super::abbreviation::Abbreviation;
 use super::calendar::{DAY_US, SECOND_US, civil_from_timestamp};
 
 /// Seconds from the Unix epoch to 2000-01-01.
@@ -104,54 +103,6 @@ pub(super) fn parse_offset(text: &str) -> Option<i32> {
     }
     let total = hours * 3_600 + minutes * 60 + seconds;
     Some(if negative { -total } else { total })
-}
-
-/// The moment that a zone is asked for: what an abbreviation means can depend on it.
-#[derive(Clone, Copy, Debug)]
-pub enum When {
-    /// A UTC timestamp.
-    Utc(i64),
-    /// A timestamp of the zone itself.
-    Local(i64),
-}
-
-/// A zone as AT TIME ZONE names it: of the database, an abbreviation, or a POSIX offset (whose sign is turned: `UTC+3`
-/// lies west). 22023 when there is none.
-pub fn parse_zone(name: &str, when: When) -> Result<TimeZone> {
-    let trimmed = name.trim();
-    let lower = trimmed.to_ascii_lowercase();
-    let fixed = |seconds: i32| Offset::from_seconds(seconds).ok().map(TimeZone::fixed);
-    let posix = || {
-        let at = lower.find(['+', '-'])?;
-        lower[..at].bytes().all(|byte| byte.is_ascii_alphabetic()).then(|| parse_offset(&lower[at..]))?
-    };
-    let zone = if matches!(lower.as_str(), "utc" | "gmt" | "z" | "zulu") {
-        Some(TimeZone::UTC)
-    } else {
-        let offset = Abbreviation::find(&lower).map(|found| match when {
-            When::Utc(utc_us) => found.offset_at(utc_us),
-            When::Local(local_us) => found.offset_at_local(local_us),
-        });
-        offset.and_then(fixed).or_else(|| named_zone(trimmed))
-    };
-    zone.or_else(|| posix().and_then(|seconds| fixed(-seconds))).ok_or_else(|| unknown_zone(name))
-}
-
-/// A zone for arithmetic on calendar fields: as [`parse_zone`], but an abbreviation whose offset has changed stands for
-/// its whole zone, with daylight saving.
-pub fn calendar_zone(name: &str) -> Result<TimeZone> {
-    match Abbreviation::find(&name.trim().to_ascii_lowercase()) {
-        Some(Abbreviation::Dated(_, zone)) => Ok(zone),
-        _ => parse_zone(name, When::Utc(0)),
-    }
-}
-
-/// A zone as `make_timestamptz` takes it: an offset counts east of Greenwich.
-pub fn zone_east(name: &str, when: When) -> Result<TimeZone> {
-    match parse_offset(name.trim()).and_then(|seconds| Offset::from_seconds(seconds).ok()) {
-        Some(offset) => Ok(TimeZone::fixed(offset)),
-        None => parse_zone(name, when),
-    }
 }
 
 /// The TimeZone setting: its text as SHOW prints it, and the zone. Hours and `INTERVAL '…'` count east of Greenwich;

@@ -1,23 +1,12 @@
 //! Escapes and bracket expressions.
 
-use std::sync::Arc;
-
 use alluvium_base::error::{Result, SqlError};
 use alluvium_base::supervision::poll;
 
 use super::classes::{Set, cases, class_of};
 use super::invalid;
 use super::syntax::Parser;
-use super::tree::{Anchor, Kind};
-
-/// The meaning of an escape, or of a member of a bracket expression.
-pub(super) enum Escape {
-    Char(char),
-    /// A named class, and whether it is negated.
-    Class(&'static Arc<Set>, bool),
-    Anchor(Anchor),
-    BackReference(usize),
-}
+use super::tree::{Anchor, Escape, Kind};
 
 fn bad_escape() -> SqlError {
     invalid("invalid escape \\ sequence")

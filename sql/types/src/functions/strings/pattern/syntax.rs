@@ -6,8 +6,7 @@ use alluvium_base::error::{Result, SqlError};
 use alluvium_base::supervision::descend;
 
 use super::classes::{Set, cases, class_of};
-use super::escapes::Escape;
-use super::tree::{Anchor, Bounds, Direction, Kind, Node};
+use super::tree::{Anchor, Bounds, Direction, Escape, Kind, Node};
 use super::{Options, invalid, too_complex};
 
 /// The deepest nesting of parentheses. A cached pattern may be dropped on a thread with a small stack.

@@ -21,6 +21,15 @@ pub(super) enum Anchor {
     NoWordBoundary,
 }
 
+/// The meaning of an escape, or of a member of a bracket expression.
+pub(super) enum Escape {
+    Char(char),
+    /// A named class, and whether it is negated.
+    Class(&'static Arc<Set>, bool),
+    Anchor(Anchor),
+    BackReference(usize),
+}
+
 /// The direction in which text is read. It also indexes the two ends of an edge.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Direction {

@@ -3,8 +3,8 @@
 use alluvium_base::error::Result;
 use alluvium_types::Row;
 
-use super::context::Context;
-use super::operators::Operator;
+use super::Operator;
+use crate::context::Context;
 
 /// An operator with its counters.
 pub(super) struct Measured {
