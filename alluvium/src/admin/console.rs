@@ -8,7 +8,7 @@ use alluvium_cluster::health::monitor::Monitor;
 use alluvium_cluster::health::{Health, Problem};
 use alluvium_cluster::{Refusal, RefusalKind, TierClient};
 use alluvium_control::admin::{Admin, ErrorBody};
-use alluvium_control::console::{Backend, Console, Question, SqlAnswer, SqlRequest, SqlTarget};
+use alluvium_control::console::{Backend, Console, Question, SqlStream, SqlTarget};
 use alluvium_control::status::{Assignment, ClusterStatus, Role, StatusSource};
 use alluvium_logstore::LogStore;
 use alluvium_logstore::client::{LogError, MetadataClient};
@@ -22,7 +22,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::admin::status::Tiers;
-use crate::admin::{node_api, observed, sql_client};
+use crate::admin::{node_api, observed, sql_transport};
 use crate::options::remote::Cluster;
 
 /// A tier that takes longer is left out of an inspection. The status names it.
@@ -158,8 +158,8 @@ impl Backend for ClusterTiers {
         }
     }
 
-    async fn run_sql(&self, target: &SqlTarget, request: &SqlRequest) -> SqlAnswer {
-        sql_client::run(target, request).await
+    async fn connect(&self, target: &SqlTarget, max_read_bytes: u64) -> std::io::Result<Box<dyn SqlStream>> {
+        sql_transport::connect(target, max_read_bytes).await
     }
 }
 

@@ -7,7 +7,7 @@ pub mod observed;
 pub mod process_metrics;
 pub mod readiness;
 pub mod sampler;
-pub mod sql_client;
+pub mod sql_transport;
 pub mod status;
 
 use std::net::SocketAddr;

@@ -18,6 +18,7 @@ mod parameters;
 mod sessions;
 mod shards;
 mod sql;
+mod sql_client;
 mod tables;
 mod usage;
 
@@ -41,6 +42,7 @@ use parking_lot::Mutex;
 use serde_json::Value;
 pub use sessions::{Lock, Session, Sessions, Signal};
 pub use sql::{Explain, SqlAnswer, SqlFailure, SqlRequest, SqlResult, SqlTarget};
+pub use sql_client::SqlStream;
 pub use tables::{Table, Tables};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -69,8 +71,8 @@ pub trait Backend: TierClient {
     /// The answer of the compute process at an admin address, as [`Question`] describes it.
     async fn ask(&self, admin_address: &str, question: &Question) -> Result<Value, ErrorBody>;
 
-    /// Logs in as the request's role and runs its SQL. Dropping the future ends the session.
-    async fn run_sql(&self, target: &SqlTarget, request: &SqlRequest) -> SqlAnswer;
+    /// A connection to a compute on which the start-up packet comes next. It ends after `max_read_bytes` from the server.
+    async fn connect(&self, target: &SqlTarget, max_read_bytes: u64) -> std::io::Result<Box<dyn SqlStream>>;
 }
 
 /// The state of the console's routes.

@@ -15,7 +15,7 @@ use serde_json::Value;
 use utoipa::ToSchema;
 
 use super::node::unavailable;
-use super::{Answer, Console, Shared, invalid};
+use super::{Answer, Console, Shared, invalid, sql_client};
 use crate::admin::{Access, ErrorBody, Failures, Scope, json};
 
 /// SQL, and the role that runs it.
@@ -165,7 +165,7 @@ pub(super) async fn run_sql(
     let client = peer.map_or(SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)), |Extension(ConnectInfo(peer))| peer);
     let is_local = matches!(console.access, Access::Open) && client.ip().is_loopback();
     let target = console.sql_target(&branch, client, is_local).await?;
-    Ok(json(&console.backend.run_sql(&target, &request).await))
+    Ok(json(&sql_client::run(&*console.backend, &target, &request).await))
 }
 
 /// Returns the address for read-only clients. Each branch has its own connection string for writes.

@@ -9,7 +9,7 @@ use utoipa::ToSchema;
 
 use super::node::unavailable;
 use super::parameters::Parameters;
-use super::{Answer, Console, Question, Shared, SqlRequest};
+use super::{Answer, Console, Question, Shared, SqlRequest, sql_client};
 use crate::admin::{ErrorBody, Failures, Scope, json};
 
 /// A table. The numbers are estimates from the upper levels of its trees.
@@ -61,7 +61,8 @@ impl Console {
     /// Resumes the suspended instance that serves a branch, by a connection that ends when it is asked for a password.
     async fn wake(&self, branch: &str) -> Result<(), ErrorBody> {
         let target = self.sql_target(branch, SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)), false).await?;
-        self.backend.run_sql(&target, &SqlRequest { user: "postgres".to_owned(), ..SqlRequest::default() }).await;
+        sql_client::run(&*self.backend, &target, &SqlRequest { user: "postgres".to_owned(), ..SqlRequest::default() })
+            .await;
         Ok(())
     }
 }

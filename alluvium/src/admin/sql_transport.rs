@@ -6,33 +6,26 @@
 use std::io;
 use std::sync::Arc;
 
-use alluvium_control::console::SqlTarget;
+use alluvium_control::console::{SqlStream, SqlTarget};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-/// The connection ends after so many bytes from the server. This bounds the memory for a row, which is read whole.
-pub const MAX_READ_BYTES: u64 = 64 << 20;
 const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 0x04, 0xd2, 0x16, 0x2f];
 
-/// A connection with or without TLS.
-pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
-
-impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
-
 /// A connection on which the start-up packet comes next.
-pub async fn connect(target: &SqlTarget) -> io::Result<Box<dyn Stream>> {
+pub async fn connect(target: &SqlTarget, max_read_bytes: u64) -> io::Result<Box<dyn SqlStream>> {
     let mut socket = TcpStream::connect(&target.address).await?;
     socket.set_nodelay(true)?;
     let header = alluvium_wire::proxy_header(target.client, &target.port_branch, target.is_local);
     socket.write_all(&[&header[..], &SSL_REQUEST].concat()).await?;
     let (answer, name) = (socket.read_u8().await?, ServerName::from(socket.peer_addr()?.ip()));
     let (reading, writing) = socket.into_split();
-    let limited = tokio::io::join(reading.take(MAX_READ_BYTES), writing);
+    let limited = tokio::io::join(reading.take(max_read_bytes), writing);
     match answer {
         b'N' => Ok(Box::new(limited)),
         b'S' => {

@@ -1,18 +1,19 @@
 //! The Postgres client behind the console's SQL editor.
 
-mod transport;
-
 use std::pin::pin;
 use std::time::Duration;
 
-use alluvium_control::admin::branch_option;
-use alluvium_control::console::{Explain, SqlAnswer, SqlFailure, SqlRequest, SqlResult, SqlTarget};
 use futures::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, timeout};
 use tokio_postgres::config::SslMode;
 use tokio_postgres::error::{ErrorPosition, SqlState};
 use tokio_postgres::{AsyncMessage, Client, Config, NoTls, SimpleQueryMessage};
+
+use super::Backend;
+use super::sql::{Explain, SqlAnswer, SqlFailure, SqlRequest, SqlResult, SqlTarget};
+use crate::admin::branch_option;
 
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
 const RUN_TIMEOUT: Duration = Duration::from_secs(300);
@@ -22,6 +23,13 @@ const MAX_RESULTS: usize = 100;
 const MAX_NOTICES: usize = 100;
 const MAX_ANSWER_BYTES: usize = 4 << 20;
 const MAX_NOTICE_BYTES: usize = 4096;
+/// The connection ends after so many bytes from the server. This bounds the memory for a row, which is read whole.
+const MAX_READ_BYTES: u64 = 64 << 20;
+
+/// A connection with or without TLS.
+pub trait SqlStream: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<S: AsyncRead + AsyncWrite + Unpin + Send> SqlStream for S {}
 
 fn failure(sqlstate: &str, message: String) -> SqlFailure {
     SqlFailure { sqlstate: sqlstate.to_owned(), message, ..SqlFailure::default() }
@@ -30,7 +38,7 @@ fn failure(sqlstate: &str, message: String) -> SqlFailure {
 /// `prefix` is the number of characters that were put before the request's text.
 fn failure_of(error: &tokio_postgres::Error, prefix: usize) -> SqlFailure {
     let Some(told) = error.as_db_error() else {
-        let limit = transport::MAX_READ_BYTES >> 20;
+        let limit = MAX_READ_BYTES >> 20;
         let details = vec![format!(
             "COPY to or from the client, and results above {limit} MiB, also close the connection. A commit may or may not have happened."
         )];
@@ -53,16 +61,21 @@ fn failure_of(error: &tokio_postgres::Error, prefix: usize) -> SqlFailure {
 }
 
 /// Runs a request in a session of its own. Dropping the future closes the connection, which cancels the statement.
-pub async fn run(target: &SqlTarget, request: &SqlRequest) -> SqlAnswer {
+pub(super) async fn run(backend: &dyn Backend, target: &SqlTarget, request: &SqlRequest) -> SqlAnswer {
     let mut answer = SqlAnswer::default();
-    answer.failure = session(target, request, &mut answer).await.err();
+    answer.failure = session(backend, target, request, &mut answer).await.err();
     answer
 }
 
-async fn session(target: &SqlTarget, request: &SqlRequest, answer: &mut SqlAnswer) -> Result<(), SqlFailure> {
+async fn session(
+    backend: &dyn Backend,
+    target: &SqlTarget,
+    request: &SqlRequest,
+    answer: &mut SqlAnswer,
+) -> Result<(), SqlFailure> {
     let mut config = Config::new();
     config.user(&request.user).dbname(request.database.as_deref().unwrap_or("postgres"));
-    // The transport has negotiated TLS already.
+    // The backend has negotiated TLS already.
     config.application_name("Alluvium console").ssl_mode(SslMode::Disable);
     if let Some(password) = &request.password {
         config.password(password);
@@ -71,7 +84,7 @@ async fn session(target: &SqlTarget, request: &SqlRequest, answer: &mut SqlAnswe
         config.options(branch_option(&target.branch));
     }
     let login = async {
-        let stream = transport::connect(target).await;
+        let stream = backend.connect(target, MAX_READ_BYTES).await;
         let stream =
             stream.map_err(|error| failure("08001", format!("cannot connect to {}: {error}", target.address)))?;
         config.connect_raw(stream, NoTls).await.map_err(|error| match error.as_db_error() {
