@@ -13,7 +13,6 @@ pub mod status;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use alluvium_cluster::{Computes, Storage};
 use alluvium_control::admin::{Access, Admin, CurrentAccess, Scope};
@@ -30,9 +29,6 @@ use tokio::sync::watch;
 
 use crate::options::tokens;
 use crate::process::shell;
-
-/// Interval at which expired branches and restore points are deleted.
-const EXPIRE_EVERY: Duration = Duration::from_secs(1);
 
 /// Access to the admin port of a tier: reading only, with the cluster token or [`status_token`]. A cluster without a token is open
 /// to its own machine anyway, so there a loopback port needs none, and any other port accepts none.
@@ -80,16 +76,6 @@ pub fn api(
     let backups = crate::options::backup::without_stores((log.clone(), metadata.clone()));
     let storage = Arc::new(Storage::new(log, metadata, pages, shell::clock_since_1970));
     Admin { cluster: cluster.to_owned(), computes: Arc::new(computes), storage, backups, access, write_address: None }
-}
-
-/// Deletes branches and restore points when they expire, without end.
-pub async fn expire(storage: Arc<Storage>) {
-    loop {
-        tokio::time::sleep(EXPIRE_EVERY).await;
-        if let Err(error) = storage.expire().await {
-            tracing::warn!(%error, "cannot delete expired branches and restore points; retrying");
-        }
-    }
 }
 
 /// Serves the status routes and `routes` until the process ends. Without it the database goes on, unseen.

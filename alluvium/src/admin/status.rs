@@ -11,10 +11,8 @@ use alluvium_control::status::{
     StatusSource,
 };
 use alluvium_failover::health::Assessment;
-use alluvium_failover::{Branch, Clients};
 use alluvium_logstore::client::LogClient;
 use alluvium_pageserver::client::PageClient;
-use alluvium_pageserver::cluster::record::MAIN_NAME;
 use alluvium_session::Server;
 use alluvium_storage::BranchId;
 use alluvium_transport::secret::Secret;
@@ -55,24 +53,6 @@ impl Tiers {
     fn compute(&self) -> Option<Arc<Compute>> {
         self.served.borrow().compute.clone()
     }
-}
-
-/// The branch that is named `main`, through all restores in place.
-pub fn follow_main(clients: Clients) -> watch::Receiver<Served> {
-    let (served, receiver) = watch::channel(Served::new(MAIN_BRANCH, clients.log.clone()));
-    tokio::spawn(async move {
-        while !served.is_closed() {
-            match Branch::find(MAIN_NAME, &clients).await {
-                Ok(branch) => {
-                    served.send_replace(Served::new(branch.id, branch.log.clone()));
-                    branch.renamed().await;
-                }
-                // The status reports the outage of the log service.
-                Err(_) => tokio::time::sleep(ANSWER_WITHIN).await,
-            }
-        }
-    });
-    receiver
 }
 
 #[async_trait]

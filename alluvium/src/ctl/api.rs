@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use alluvium_cluster::check_address;
 use alluvium_control::admin::{Access, Admin};
-use alluvium_failover::Clients;
+use alluvium_failover::{Clients, follow_main};
 use alluvium_transport::secret::Secret;
 use axum::Router;
 use axum::body::{Body, to_bytes};
@@ -19,7 +19,7 @@ use tower::ServiceExt;
 use super::output::Output;
 use crate::admin;
 use crate::admin::console::{ClusterTiers, Reach};
-use crate::admin::status::{Tiers, follow_main};
+use crate::admin::status::Tiers;
 use crate::options::log::SecretOptions;
 use crate::options::remote::{Cluster, ClusterArguments};
 use crate::options::tokens;

@@ -10,6 +10,7 @@ use alluvium_backup::{BackupStore, Progress, Restore, Source, Stores};
 use alluvium_base::error::SqlError;
 use alluvium_compute::{Compute, ComputeConfig};
 use alluvium_failover::{Branch, Clients};
+use alluvium_logstore::archive::begin_alone;
 use alluvium_logstore::{LogStore, LogStoreConfig};
 use alluvium_pageserver::PageServerConfig;
 use alluvium_pageserver::client::PageError;
@@ -22,7 +23,6 @@ use alluvium_types::functions::EvalContext;
 use tokio::task::block_in_place;
 use tokio::time::{Instant, sleep};
 
-use crate::options::archive;
 use crate::options::backup::renewal;
 use crate::process::shell;
 use crate::roles::dev::pages;
@@ -77,7 +77,7 @@ pub async fn inspect(backups: &BackupStore, id: u64, temporary: &Path) -> Result
         ..LogStoreConfig::new(scratch.0.join("log"))
     };
     let log = block_in_place(|| LogStore::open(config)).map_err(text)?;
-    archive::begin_alone(&log, Some(&objects)).await?;
+    begin_alone(&log, Some(&objects)).await?;
     log.set_archive(objects.clone());
     let config = PageServerConfig { repairs_damage: false, ..PageServerConfig::new(shell::MAIN_BRANCH, MEMORY_BYTES) };
     let (pages, placing) = pages::start(config, &objects, &log).await?;

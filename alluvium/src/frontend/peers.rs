@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alluvium_cluster::{Computes, InstanceType, NodeState};
+use alluvium_cluster::Computes;
 use alluvium_columnar::{Fragment, Peer};
 use alluvium_proto::analytics::analytics_service_client::AnalyticsServiceClient;
 use alluvium_proto::analytics::{RunFragmentRequest, RunFragmentResponse};
@@ -47,34 +47,15 @@ pub struct Known {
     clients: HashMap<String, Client>,
 }
 
-impl Peers {
-    async fn find(&self) -> Vec<(String, String)> {
-        let found = match self.computes.instances().await {
-            Ok((instances, _)) => instances,
-            Err(error) => {
-                tracing::warn!(%error, "cannot list the computes available for distributed queries");
-                return Vec::new();
-            }
-        };
-        let pools = found
-            .into_iter()
-            .filter(|found| found.instance.instance_type == InstanceType::ReadPool && found.branch == self.branch);
-        let nodes = pools.flat_map(|pool| pool.nodes).filter(|node| {
-            let address = &node.node.peer_address;
-            node.is_present
-                && node.node.state == NodeState::Replica
-                && !address.is_empty()
-                && *address != self.own_address
-        });
-        nodes.map(|node| (node.name, node.node.peer_address)).collect()
-    }
-}
-
 impl alluvium_columnar::Peers for Peers {
     fn list(&self) -> BoxFuture<'_, Vec<Arc<dyn Peer>>> {
         Box::pin(async {
             if self.known.lock().asked.is_none_or(|asked| asked.elapsed() > ASK_EVERY) {
-                let nodes = self.find().await;
+                let mut nodes = self.computes.query_peers(self.branch).await.unwrap_or_else(|error| {
+                    tracing::warn!(%error, "cannot list the computes available for distributed queries");
+                    Vec::new()
+                });
+                nodes.retain(|(_, address)| *address != self.own_address);
                 let mut known = self.known.lock();
                 known.clients.retain(|address, _| nodes.iter().any(|(_, known)| known == address));
                 (known.nodes, known.asked) = (nodes, Some(Instant::now()));

@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use alluvium_backup::{Stores, VOLATILE_PREFIXES};
 use alluvium_logstore::LogStore;
-use alluvium_logstore::archive::{ARCHIVE_KEY, ArchiveConfig, Archiver, starting_state};
-use alluvium_logstore::cluster::members::Members;
+use alluvium_logstore::archive::{ARCHIVE_KEY, ArchiveConfig, Archiver};
 use alluvium_storage::object::ObjectStore;
 use clap::Args;
 use futures::future::BoxFuture;
@@ -143,18 +142,6 @@ impl Archive {
             tracing::warn!(reason, "the last commits are only in the data directory, not in {}", self.url);
         }
     }
-}
-
-/// Begins a log of one node that was opened without peers and is still blank: with the state of a restore, if `archive` has one.
-pub async fn begin_alone(log: &LogStore, archive: Option<&ObjectStore>) -> Result<(), String> {
-    if log.view().await.map_err(|error| error.to_string())?.is_blank {
-        let restored = match archive {
-            Some(archive) => starting_state(archive, log.raft_id()).await?,
-            None => None,
-        };
-        log.bootstrap(Members::default(), restored).await.map_err(|error| error.to_string())?;
-    }
-    Ok(())
 }
 
 /// Lets subscriptions read from the archive. To be called before subscriptions are accepted: a request for trimmed log

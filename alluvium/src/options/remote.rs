@@ -84,32 +84,15 @@ impl Cluster {
         Operator::new(id.to_owned(), self.secret.clone(), self.log.clone())
     }
 
-    /// Fails unless a log node says that it knows no leader, and none says otherwise. Silence proves nothing: the route, the
-    /// addresses or the certificates may be wrong. `is_known`: the caller holds a stopped node of this log, so none has to answer.
-    pub async fn confirm_no_leader(&self, mut is_known: bool) -> Result<(), String> {
+    /// Fails unless the log is known to be down. For `is_known`, see [`alluvium_backup::confirm_no_leader`].
+    pub async fn confirm_no_leader(&self, is_known: bool) -> Result<(), String> {
         alluvium_backup::refuse_running_log(&*self.log()?).await.map_err(|error| error.to_string())?;
-        let observer = self.log_operator("");
-        for address in &self.log {
-            let listens = tokio::time::timeout(CONNECT_WITHIN, tokio::net::TcpStream::connect(address)).await;
-            if !matches!(listens, Ok(Ok(_))) {
-                continue;
-            }
-            match observer.knows_leader(address).await {
-                Ok(false) => is_known = true,
-                Ok(true) => return Err(format!("the log is running: log node {address} reports a Raft leader")),
-                Err(error) => {
-                    return Err(format!(
-                        "the log may be running: {address} accepts connections, but its status request failed ({error}). Check the token and \
-                         the options for TLS"
-                    ));
-                }
-            }
-        }
-        is_known.then_some(()).ok_or_else(|| {
-            "the log may be running: no node of --log answers. Check the addresses, and start the lost nodes with empty \
-             directories first"
-                .to_owned()
-        })
+        let observer = &self.log_operator("");
+        let ask = |address: String| async move {
+            tokio::time::timeout(CONNECT_WITHIN, tokio::net::TcpStream::connect(address.as_str())).await.ok()?.ok()?;
+            Some(observer.knows_leader(&address).await)
+        };
+        alluvium_backup::confirm_no_leader(&self.log, is_known, ask).await
     }
 
     /// The same for a writer. It prefers the log node on its own machine as the leader, if there is one.

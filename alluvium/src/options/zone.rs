@@ -1,16 +1,8 @@
 //! The option `--zone`.
 
-use std::sync::Arc;
-use std::time::Duration;
-
-use alluvium_logstore::LogStore;
-use alluvium_logstore::grpc::RemoteLog;
 use clap::Args;
 
 const MAX_NAME_BYTES: usize = 63;
-/// Interval at which a log node publishes its zone, and the same until it has succeeded.
-const PUBLISH_EVERY: Duration = Duration::from_secs(30);
-const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// The zone of a process.
 #[derive(Args, Clone)]
@@ -31,21 +23,6 @@ impl ZoneArguments {
 /// An empty name is none: Kubernetes gives that for a label that a pod lacks.
 fn check_zone(text: &str) -> Result<String, String> {
     if text.is_empty() { Ok(String::new()) } else { check_name(text) }
-}
-
-/// Keeps the zone of a log node published, without end.
-pub async fn publish_of_log_node(node: u64, zone: ZoneArguments, store: Arc<LogStore>, log: RemoteLog) {
-    let mut pause = RETRY_AFTER;
-    loop {
-        tokio::time::sleep(pause).await;
-        let Ok(view) = store.view().await else { return };
-        let members = view.members.nodes().keys().copied().collect();
-        // A node that has not joined yet knows no members.
-        let is_done = view.leader.is_some()
-            && view.members.nodes().contains_key(&node)
-            && alluvium_cluster::log_zones::publish(&log, node, zone.name(), &members).await.is_ok();
-        pause = if is_done { PUBLISH_EVERY } else { RETRY_AFTER };
-    }
 }
 
 /// Checks the name of a zone or a cache node.

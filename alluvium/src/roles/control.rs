@@ -3,17 +3,15 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
 use alluvium_cluster::check_address;
-use alluvium_cluster::instances::scaling::Scaler;
 use alluvium_control::admin::Admin;
-use alluvium_failover::Clients;
+use alluvium_failover::{Clients, follow_main};
 use clap::Args;
 
 use crate::admin;
 use crate::admin::console::{ClusterTiers, Reach};
-use crate::admin::status::{Tiers, follow_main};
+use crate::admin::status::Tiers;
 use crate::options::archive::StoreOptions;
 use crate::options::backup::BackupArguments;
 use crate::options::certificates::{TlsArguments, TlsListener};
@@ -71,9 +69,6 @@ pub struct ControlArguments {
     check_write_address: Option<String>,
 }
 
-/// Interval at which unfinished operations are completed and read pools scaled.
-const SETTLE_EVERY: Duration = Duration::from_secs(1);
-
 /// Runs until Ctrl-C or SIGTERM.
 pub fn run(arguments: ControlArguments) -> Result<(), String> {
     shell::run_with(1, 4, serve(arguments))
@@ -95,7 +90,7 @@ async fn serve(arguments: ControlArguments) -> Result<(), String> {
     let backups =
         arguments.backups.serve((log.clone(), log.clone()), stores, &arguments.stores.s3, Some(remote.clone()))?;
     let api = Admin { write_address: arguments.write_address, backups, ..api };
-    tokio::spawn(admin::expire(api.storage.clone()));
+    tokio::spawn(api.storage.clone().keep_expiring());
     let computes = api.computes.clone();
     let tiers = Tiers {
         served: follow_main(Clients { log: log.clone(), metadata: log.clone(), pages: pages.clone() }),
@@ -143,18 +138,6 @@ async fn serve(arguments: ControlArguments) -> Result<(), String> {
     say!("    api    {scheme}://{address}/v1/reference");
     say!("    watch  {scheme}://{address}/");
     say!("");
-    let mut scaler = Scaler::default();
-    loop {
-        tokio::select! {
-            _ = stop.wait_for(Option::is_some) => return Ok(()),
-            () = tokio::time::sleep(SETTLE_EVERY) => {
-                if let Err(error) = computes.operations().await {
-                    tracing::warn!(%error, "cannot check the admin API's pending operations");
-                }
-                if let Err(error) = computes.scale_pools(&mut scaler).await {
-                    tracing::warn!(%error, "cannot autoscale the read pools");
-                }
-            }
-        }
-    }
+    computes.keep_settling(async move { drop(stop.wait_for(Option::is_some).await) }).await;
+    Ok(())
 }

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
+use alluvium_cluster::log_zones;
 use alluvium_control::status::{ClusterStatus, StatusSource};
 use alluvium_logstore::cluster::{LogMember, MemberConfig};
 use alluvium_logstore::grpc::{RemoteConfig, RemoteLog};
@@ -136,11 +137,9 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
     };
     let nodes = peers.len();
     let all = RemoteConfig { secret: token.clone(), ..RemoteConfig::new(peers.values().cloned().collect()) };
-    let leader = RemoteLog::open(all).map_err(|error| format!("--peers: {error}"))?;
-    crate::options::tokens::report(Arc::new(leader), "log", node_id.to_string(), token.clone());
+    let leader = RemoteLog::open(all).map(Arc::new).map_err(|error| format!("--peers: {error}"))?;
+    crate::options::tokens::report(leader.clone(), "log", node_id.to_string(), token.clone());
     let access = admin::tier_access(&token, admin_address);
-    let to_peers = RemoteConfig { secret: token.clone(), ..RemoteConfig::new(peers.values().cloned().collect()) };
-    let to_peers = RemoteLog::open(to_peers).map_err(|error| format!("--peers: {error}"))?;
     let credentials = Credentials { cluster: cluster.cluster_id, token, node_id };
     let config = MemberConfig {
         store,
@@ -155,7 +154,7 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
 
     archive::read_from(member.store(), archive.as_ref());
     let serving = tokio::spawn(serve_grpc(member.incoming(listener), member.services()));
-    tokio::spawn(crate::options::zone::publish_of_log_node(node_id, zone, member.store().clone(), to_peers));
+    tokio::spawn(log_zones::keep_published(node_id, zone.name().to_owned(), member.store().clone(), leader));
     let routes = readiness::of_log_node(member.store().clone(), credentials);
     admin::serve(admin_listener, metrics, LogNode { store: member.store().clone() }, access, routes);
     let mut signals = shell::Signals::listen()?;

@@ -43,7 +43,7 @@ pub use error::NodeError;
 pub use host::{FrontEnd, Host, Sessions};
 pub use local_pool::{LocalPool, register_local_primary, start_local_primary};
 pub use node::{Clients, ComputeNode, NodeConfig, RoleSource};
-pub use served::Served;
+pub use served::{Served, follow_main};
 
 #[cfg(test)]
 mod tests;

@@ -1,10 +1,17 @@
 //! The state that a node publishes within its process, for health checks and the status.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use alluvium_compute::Compute;
 use alluvium_logstore::client::LogClient;
+use alluvium_pageserver::cluster::record::{MAIN_BRANCH, MAIN_NAME};
 use alluvium_storage::BranchId;
+use tokio::sync::watch;
+
+use crate::{Branch, Clients};
+
+const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// The branch that a node serves, and the compute that serves it. `S` is [`crate::FrontEnd::Server`].
 #[derive(Clone)]
@@ -40,4 +47,22 @@ impl<S> Served<S> {
             is_suspended: false,
         }
     }
+}
+
+/// The branch that is named `main`, through all restores in place.
+pub fn follow_main<S: Send + Sync + 'static>(clients: Clients) -> watch::Receiver<Served<S>> {
+    let (served, receiver) = watch::channel(Served::new(MAIN_BRANCH, clients.log.clone()));
+    tokio::spawn(async move {
+        while !served.is_closed() {
+            match Branch::find(MAIN_NAME, &clients).await {
+                Ok(branch) => {
+                    served.send_replace(Served::new(branch.id, branch.log.clone()));
+                    branch.renamed().await;
+                }
+                // The status reports the outage of the log service.
+                Err(_) => tokio::time::sleep(RETRY_AFTER).await,
+            }
+        }
+    });
+    receiver
 }

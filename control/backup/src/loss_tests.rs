@@ -478,3 +478,24 @@ async fn a_log_that_returns_while_a_recovery_is_planned_is_not_fenced() {
         assert_eq!(store.archive.list("log/fences").await.unwrap().is_empty(), error.is_some());
     }
 }
+
+#[tokio::test]
+async fn silence_does_not_confirm_that_a_log_is_down() {
+    let ask = |node: String| async move {
+        match node.as_str() {
+            "silent" => None,
+            "failing" => Some(Err(LogError::Unavailable { reason: "a wrong token".to_owned() })),
+            other => Some(Ok(other == "led")),
+        }
+    };
+    for (nodes, is_known, is_down) in [
+        (["silent", "silent"], false, false),
+        (["silent", "silent"], true, true),
+        (["silent", "leaderless"], false, true),
+        (["leaderless", "led"], true, false),
+        (["leaderless", "failing"], true, false),
+    ] {
+        let outcome = crate::confirm_no_leader(&nodes.map(str::to_owned), is_known, ask).await;
+        assert_eq!(outcome.is_ok(), is_down, "{nodes:?}: {outcome:?}");
+    }
+}

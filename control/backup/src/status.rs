@@ -103,3 +103,31 @@ pub async fn refuse_running_log(metadata: &dyn MetadataClient) -> Result<(), Bac
         Ok(Err(error)) => Err(BackupError::Refused(format!("the log may be running: {error}"))),
     }
 }
+
+/// Fails unless a log node says that it knows no leader, and none says otherwise. Silence proves nothing: the route, the
+/// addresses or the certificates may be wrong. `is_known`: the caller holds a stopped node of this log, so none has to answer.
+/// `ask` tells whether the node at an address knows a leader; `None`: it accepts no connection.
+pub async fn confirm_no_leader<F: Future<Output = Option<Result<bool, LogError>>>>(
+    addresses: &[String],
+    mut is_known: bool,
+    ask: impl Fn(String) -> F,
+) -> Result<(), String> {
+    for address in addresses {
+        let Some(answer) = ask(address.clone()).await else { continue };
+        match answer {
+            Ok(false) => is_known = true,
+            Ok(true) => return Err(format!("the log is running: log node {address} reports a Raft leader")),
+            Err(error) => {
+                return Err(format!(
+                    "the log may be running: {address} accepts connections, but its status request failed ({error}). Check the token and \
+                     the options for TLS"
+                ));
+            }
+        }
+    }
+    is_known.then_some(()).ok_or_else(|| {
+        "the log may be running: no node of --log answers. Check the addresses, and start the lost nodes with empty \
+         directories first"
+            .to_owned()
+    })
+}

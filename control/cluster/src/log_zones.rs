@@ -1,7 +1,10 @@
 //! Zones of log nodes, which they publish for the cluster's status: `volatile/log-zones/<node number>`, as [`LogZone`].
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
 
+use alluvium_logstore::LogStore;
 use alluvium_logstore::client::MetadataClient;
 use serde::{Deserialize, Serialize};
 
@@ -9,6 +12,9 @@ use crate::instances::operation::Refusal;
 use crate::metadata::{change, decode};
 
 const PREFIX: &str = "volatile/log-zones/";
+/// Interval at which a log node publishes its zone, and the same until it has succeeded.
+const PUBLISH_EVERY: Duration = Duration::from_secs(30);
+const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// The record of a log node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,13 +35,23 @@ pub async fn load(metadata: &dyn MetadataClient) -> Result<BTreeMap<u64, LogZone
     Ok(zones)
 }
 
+/// Keeps the zone of a log node published, without end.
+pub async fn keep_published(node: u64, zone: String, store: Arc<LogStore>, log: Arc<dyn MetadataClient>) {
+    let mut pause = RETRY_AFTER;
+    loop {
+        tokio::time::sleep(pause).await;
+        let Ok(view) = store.view().await else { return };
+        let members = view.members.nodes().keys().copied().collect();
+        // A node that has not joined yet knows no members.
+        let is_done = view.leader.is_some()
+            && view.members.nodes().contains_key(&node)
+            && publish(&*log, node, &zone, &members).await.is_ok();
+        pause = if is_done { PUBLISH_EVERY } else { RETRY_AFTER };
+    }
+}
+
 /// Publishes a node's zone (empty: none), and removes those of nodes that are no longer members.
-pub async fn publish(
-    metadata: &dyn MetadataClient,
-    node: u64,
-    zone: &str,
-    members: &BTreeSet<u64>,
-) -> Result<(), Refusal> {
+async fn publish(metadata: &dyn MetadataClient, node: u64, zone: &str, members: &BTreeSet<u64>) -> Result<(), Refusal> {
     let own = (!zone.is_empty() && members.contains(&node))
         .then(|| LogZone { zone: zone.to_owned(), members: members.len() });
     change(metadata, &format!("{PREFIX}{node}"), |_| own.clone()).await?;

@@ -52,7 +52,9 @@ pub use recovery_point::{
 pub use repair::{request_check, request_repair};
 pub use scrub::{PieceCheck, check_piece};
 
+use crate::LogStore;
 use crate::client::{LogClient, LogError, MetadataClient};
+use crate::cluster::members::Members;
 
 /// The archive's name among the consumers of a branch.
 pub const ARCHIVE_CONSUMER: &str = "archive";
@@ -158,6 +160,18 @@ pub async fn give_up(log: &dyn LogClient, metadata: &dyn MetadataClient) -> Resu
         let (branch, _, version) = found.map_err(|error| LogError::Corrupt { reason: error.to_string() })?;
         log.report_consumer(branch, ARCHIVE_CONSUMER, Lsn::MAX).await?;
         metadata.compare_and_swap(&range_key(branch), Some(version), None).await?;
+    }
+    Ok(())
+}
+
+/// Begins a log of one node that was opened without peers and is still blank: with the state of a restore, if `archive` has one.
+pub async fn begin_alone(log: &LogStore, archive: Option<&ObjectStore>) -> Result<(), String> {
+    if log.view().await.map_err(|error| error.to_string())?.is_blank {
+        let restored = match archive {
+            Some(archive) => starting_state(archive, log.raft_id()).await?,
+            None => None,
+        };
+        log.bootstrap(Members::default(), restored).await.map_err(|error| error.to_string())?;
     }
     Ok(())
 }

@@ -16,7 +16,7 @@ use alluvium_cluster::{Computes, Node, NodeState, Storage};
 use alluvium_compute::ComputeConfig;
 use alluvium_control::admin::{Access, Admin};
 use alluvium_failover::{Clients, register_local_primary};
-use alluvium_logstore::archive::give_up;
+use alluvium_logstore::archive::{begin_alone, give_up};
 use alluvium_logstore::{LogStore, LogStoreConfig};
 use alluvium_pageserver::PageServerConfig;
 use alluvium_pageserver::cluster::directory::Directory;
@@ -156,7 +156,7 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
     }
     let log = tokio::task::block_in_place(|| LogStore::open(log_config).map(Arc::new))
         .map_err(|error| format!("cannot open the log: {error}"))?;
-    archive::begin_alone(&log, archive.as_ref().map(Archive::store)).await?;
+    begin_alone(&log, archive.as_ref().map(Archive::store)).await?;
     crate::frontend::timeline::join(&*log.metadata()).await;
     #[expect(clippy::disallowed_methods, reason = "the shell is where randomness comes from")]
     let identity = Uuid::new_v4();
@@ -274,7 +274,7 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
         ..api
     };
     crate::options::tokens::report(log.client(), "dev", "dev".to_owned(), Secret::default());
-    let expiring = tokio::spawn(admin::expire(api.storage.clone()));
+    let expiring = tokio::spawn(api.storage.clone().keep_expiring());
     let tiers = ClusterTiers {
         tiers: Arc::new(tiers),
         metadata: log.metadata(),

@@ -5,6 +5,8 @@
 //! time either prevents the deletion or is refused.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
 
 use alluvium_logstore::client::{MetadataClient, SwapOutcome};
 use alluvium_pageserver::cluster::directory::Directory;
@@ -20,6 +22,8 @@ use crate::storage::{BranchStatus, Storage, live};
 const EXPIRY: &str = "branches/expiry/";
 /// The time of a branch whose deletion has been decided.
 const EXPIRED: u64 = 0;
+/// Interval at which expired branches and restore points are deleted.
+const EXPIRE_EVERY: Duration = Duration::from_secs(1);
 
 fn key(branch: BranchId) -> String {
     format!("{EXPIRY}{branch}")
@@ -93,6 +97,16 @@ impl Storage {
         }
         self.store_expiry(record.branch, expires_us).await?;
         self.branch(name).await
+    }
+
+    /// Deletes branches and restore points when they expire, without end.
+    pub async fn keep_expiring(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(EXPIRE_EVERY).await;
+            if let Err(error) = self.expire().await {
+                tracing::warn!(%error, "cannot delete expired branches and restore points; retrying");
+            }
+        }
     }
 
     /// Deletes the branches and restore points whose time has passed. A branch stays while it has descendants, an instance or a

@@ -26,6 +26,8 @@ const DEADLINE: Duration = Duration::from_secs(120);
 const MAX_OPERATIONS: usize = 100;
 /// Longest name that a caller gives a request.
 const MAX_REQUEST_ID_BYTES: usize = 64;
+/// Interval at which unfinished operations are completed and read pools scaled.
+const SETTLE_EVERY: Duration = Duration::from_secs(1);
 
 /// The cluster's computes.
 pub struct Computes {
@@ -290,9 +292,37 @@ impl Computes {
         Ok(branch)
     }
 
+    /// Completes unfinished operations and scales read pools, until `stopped` resolves.
+    pub async fn keep_settling(&self, stopped: impl Future<Output = ()>) {
+        let mut stopped = std::pin::pin!(stopped);
+        let mut scaler = Scaler::default();
+        loop {
+            tokio::select! {
+                () = &mut stopped => return,
+                () = tokio::time::sleep(SETTLE_EVERY) => {
+                    if let Err(error) = self.operations().await {
+                        tracing::warn!(%error, "cannot check the admin API's pending operations");
+                    }
+                    if let Err(error) = self.scale_pools(&mut scaler).await {
+                        tracing::warn!(%error, "cannot autoscale the read pools");
+                    }
+                }
+            }
+        }
+    }
+
+    /// The serving nodes of a branch's read pools that run fragments of queries: their names and peer addresses.
+    pub async fn query_peers(&self, branch: BranchId) -> Result<Vec<(String, String)>, Refusal> {
+        let (mut pools, _) = self.instances().await?;
+        pools.retain(|found| found.instance.instance_type == InstanceType::ReadPool && found.branch == branch);
+        let nodes = pools.into_iter().flat_map(|pool| pool.nodes).filter(|node| !node.node.peer_address.is_empty());
+        let serving = nodes.filter(|node| node.is_present && node.node.state == NodeState::Replica);
+        Ok(serving.map(|node| (node.name, node.node.peer_address)).collect())
+    }
+
     /// Changes the size of pools that follow their load, as `scaler` says. One process of a cluster is enough to do so; of several, the
     /// first one changes it.
-    pub async fn scale_pools(&self, scaler: &mut Scaler) -> Result<(), Refusal> {
+    async fn scale_pools(&self, scaler: &mut Scaler) -> Result<(), Refusal> {
         let now = Instant::now();
         for InstanceStatus { id, instance, nodes, etag, .. } in self.instances().await?.0 {
             let Some(limits) = instance.auto_scaling else { continue };
