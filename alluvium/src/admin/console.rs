@@ -61,12 +61,12 @@ impl ClusterTiers {
         Console::new(api, monitor, Box::new(self), read_address)
     }
 
-    /// Starts the console's monitor. Returns the status with the monitor's problems, and the console's routes.
-    pub fn start(self, api: &Admin, read_address: Option<String>) -> (Monitored, axum::Router) {
+    /// Starts the console's monitor. Returns the status with the monitor's problems, and the routes of console and API.
+    pub fn start(self, api: Admin, read_address: Option<String>) -> (Monitored, axum::Router) {
         let tiers = self.tiers.clone();
-        let console = self.console(api, read_address);
+        let console = self.console(&api, read_address);
         tokio::spawn(console.clone().run());
-        let routes = console.router();
+        let routes = console.router().merge(alluvium_control::admin::router(api));
         (Monitored { tiers, console }, routes)
     }
 }

@@ -1,22 +1,20 @@
 //! Metrics that every process has: the role of its compute, the memory of its sessions, and the space on the disk of its directory.
 
-use std::ffi::CString;
-use std::os::unix::ffi::OsStrExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use alluvium_control::status::{Role, StatusSource};
 
+use crate::process::disk_cache::file_system;
+
 const PUBLISH_EVERY: Duration = Duration::from_secs(1);
 
-static DIRECTORY: OnceLock<CString> = OnceLock::new();
+static DIRECTORY: OnceLock<PathBuf> = OnceLock::new();
 
 /// Names the directory whose disk is reported. A process has one.
 pub fn watch_disk(directory: &Path) {
-    if let Ok(path) = CString::new(directory.as_os_str().as_bytes()) {
-        let _ = DIRECTORY.set(path);
-    }
+    let _ = DIRECTORY.set(directory.to_owned());
 }
 
 /// Publishes the metrics until it is dropped.
@@ -52,11 +50,7 @@ pub async fn publish(source: Arc<dyn StatusSource>) {
 }
 
 fn publish_disk() {
-    let Some(path) = DIRECTORY.get() else { return };
-    // SAFETY: all zeros is a valid value of this structure of numbers.
-    let mut found: libc::statvfs = unsafe { std::mem::zeroed() };
-    // SAFETY: the path ends with a zero, and the pointer is to a structure of the right type.
-    if unsafe { libc::statvfs(path.as_ptr(), &mut found) } == 0 {
+    if let Some(found) = DIRECTORY.get().and_then(|directory| file_system(directory)) {
         metrics::gauge!("alluvium_disk_size_bytes").set(found.f_blocks as f64 * found.f_frsize as f64);
         metrics::gauge!("alluvium_disk_available_bytes").set(found.f_bavail as f64 * found.f_frsize as f64);
     }

@@ -101,7 +101,7 @@ fn publish_sessions(all: &[Arc<Observed>]) {
 impl Sampled {
     fn new(observed: &Arc<Observed>) -> Sampled {
         // A standby that is promoted keeps its compute, with counters that were reported before.
-        let (durable_lsn, page_reads) = (observed.compute.durable_lsn().0, page_reads(observed));
+        let (durable_lsn, page_reads) = (observed.compute.durable_lsn().0, observed.compute.total_page_reads().pages);
         Sampled { observed: Arc::downgrade(observed), durable_lsn, page_reads, ..Sampled::default() }
     }
 
@@ -122,7 +122,7 @@ impl Sampled {
         let (compute, activity) = (&observed.compute, &observed.server.activity);
         let (sessions, transactions) = (activity.sessions(), activity.all_transactions());
         let before = std::mem::replace(&mut self.transactions, transactions);
-        let (durable_lsn, reads) = (compute.durable_lsn().0, page_reads(observed));
+        let (durable_lsn, reads) = (compute.durable_lsn().0, compute.total_page_reads().pages);
         let log_bytes = durable_lsn.saturating_sub(std::mem::replace(&mut self.durable_lsn, durable_lsn));
         let reads_before = std::mem::replace(&mut self.page_reads, reads);
         let holds_transaction = |state| !matches!(state, ActivityState::Active | ActivityState::Idle);
@@ -200,8 +200,4 @@ impl Sampled {
         });
         interval.statements = costs.collect();
     }
-}
-
-fn page_reads(observed: &Observed) -> [u64; 4] {
-    observed.compute.total_page_reads().pages
 }

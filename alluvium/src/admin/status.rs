@@ -13,6 +13,7 @@ use alluvium_control::status::{
 use alluvium_failover::health::Assessment;
 use alluvium_logstore::client::LogClient;
 use alluvium_pageserver::client::PageClient;
+use alluvium_pageserver::cluster::record::MAIN_BRANCH;
 use alluvium_session::Server;
 use alluvium_storage::BranchId;
 use alluvium_transport::secret::Secret;
@@ -21,7 +22,6 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::admin::activity;
-use crate::process::shell::MAIN_BRANCH;
 
 /// A tier that has not answered by then is left out.
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use super::api::{Api, ApiArguments, count, list, short_time, text};
 use super::backup_inspect::{Inspection, inspect};
 use super::disaster_recovery::time;
-use super::output::{Consent, Output, cell, show_progress, size, table, with_progress};
+use super::output::{Consent, Output, cell, message, show_progress, size, table, with_progress};
 use crate::options::archive::StoreOptions;
 use crate::options::backup::{BackupTarget, open_backups, renewal};
 use crate::process::shell;
@@ -70,10 +70,6 @@ enum BackupCommand {
     },
 }
 
-fn told(error: impl std::fmt::Display) -> String {
-    error.to_string()
-}
-
 /// Does one thing and ends; a continuous backup runs until it is stopped.
 pub async fn run(arguments: BackupCommandArguments, api: &ApiArguments, output: Output) -> Result<(), String> {
     if let BackupCommand::Delete { id, consent } = arguments.command {
@@ -87,7 +83,7 @@ pub async fn run(arguments: BackupCommandArguments, api: &ApiArguments, output: 
     match &arguments.command {
         BackupCommand::Create { continuous } => create(&arguments, api, writable().await?, *continuous, output).await?,
         BackupCommand::List => {
-            let records = open_backups(&s3, url)?.list().await.map_err(told)?;
+            let records = open_backups(&s3, url)?.list().await.map_err(message)?;
             let resources: Vec<_> = records.iter().rev().map(|record| BackupResource::of("", record)).collect();
             output.show(&json!({ "store": url, "backups": resources }), print);
         }
@@ -114,7 +110,7 @@ pub async fn run(arguments: BackupCommandArguments, api: &ApiArguments, output: 
             });
         }
         BackupCommand::Delete { id, .. } => {
-            writable().await?.delete(*id).await.map_err(told)?;
+            writable().await?.delete(*id).await.map_err(message)?;
             output.show(&json!({}), |_| println!("backup {id} is deleted"));
         }
     }
@@ -133,7 +129,7 @@ async fn create(
     if let Some(cluster) = api.cluster()? {
         let log = cluster.log()?;
         if !continuous {
-            wait_until_archived(&*log, &*log).await.map_err(told)?;
+            wait_until_archived(&*log, &*log).await.map_err(message)?;
         }
         writer = writer.with_log(log);
     }
@@ -147,7 +143,7 @@ async fn create(
         let outcome = match writer.source_point().await {
             Ok(point) if point.time_us == copied_us => continue,
             Ok(_) => back_up(&mut writer, BackupKind::Continuous, output).await,
-            Err(error) => Err(told(error)),
+            Err(error) => Err(message(error)),
         };
         match outcome {
             Ok(recovery_us) => copied_us = recovery_us,

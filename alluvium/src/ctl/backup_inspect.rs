@@ -15,6 +15,7 @@ use alluvium_logstore::{LogStore, LogStoreConfig};
 use alluvium_pageserver::PageServerConfig;
 use alluvium_pageserver::client::PageError;
 use alluvium_pageserver::cluster::directory::Directory;
+use alluvium_pageserver::cluster::record::MAIN_BRANCH;
 use alluvium_planner::plan::OutputColumn;
 use alluvium_session::{ConnectionRequest, Format, RowSink, Server};
 use alluvium_storage::object::ObjectStore;
@@ -23,6 +24,7 @@ use alluvium_types::functions::EvalContext;
 use tokio::task::block_in_place;
 use tokio::time::{Instant, sleep};
 
+use super::output::message;
 use crate::options::backup::renewal;
 use crate::process::shell;
 use crate::roles::dev::pages;
@@ -55,31 +57,27 @@ impl Drop for Scratch {
     }
 }
 
-fn text(error: impl std::fmt::Display) -> String {
-    error.to_string()
-}
-
 /// Opens a backup below `temporary`, and checks every page, table and index of every branch.
 pub async fn inspect(backups: &BackupStore, id: u64, temporary: &Path) -> Result<Inspection, String> {
     let renewal = renewal();
-    let path = std::path::absolute(temporary.join(format!("alluvium-verify-{}", renewal.identity))).map_err(text)?;
+    let path = std::path::absolute(temporary.join(format!("alluvium-verify-{}", renewal.identity))).map_err(message)?;
     std::fs::create_dir_all(path.join("tmp"))
         .map_err(|error| format!("cannot create {}: {error}; see --temp-dir", path.display()))?;
     let scratch = Scratch(path);
     let objects = ObjectStore::open(&format!("file://{}/objects", scratch.0.display()), shell::retry_policy());
-    let objects = objects.map_err(text)?.with_fallback(backups.objects().clone());
+    let objects = objects.map_err(message)?.with_fallback(backups.objects().clone());
     let restore = Restore::plan(Stores::single(objects.clone()), Source::View(backups.clone(), Some(id))).await;
-    restore.map_err(text)?.run(renewal, &Progress::default()).await.map_err(text)?;
+    restore.map_err(message)?.run(renewal, &Progress::default()).await.map_err(message)?;
 
     let config = LogStoreConfig {
         peers: Vec::new(),
         segment_bytes: SEGMENT_BYTES,
         ..LogStoreConfig::new(scratch.0.join("log"))
     };
-    let log = block_in_place(|| LogStore::open(config)).map_err(text)?;
+    let log = block_in_place(|| LogStore::open(config)).map_err(message)?;
     begin_alone(&log, Some(&objects)).await?;
     log.set_archive(objects.clone());
-    let config = PageServerConfig { repairs_damage: false, ..PageServerConfig::new(shell::MAIN_BRANCH, MEMORY_BYTES) };
+    let config = PageServerConfig { repairs_damage: false, ..PageServerConfig::new(MAIN_BRANCH, MEMORY_BYTES) };
     let (pages, placing) = pages::start(config, &objects, &log).await?;
     let clients = Clients { log: log.client(), metadata: log.metadata(), pages: pages.clone() };
     let checked = tokio::select! {
@@ -103,7 +101,7 @@ async fn first_problem(pages: &alluvium_pageserver::PageHost) -> String {
 }
 
 async fn check_branches(clients: &Clients, scratch: &Path) -> Result<Inspection, String> {
-    let snapshot = Directory::new(clients.metadata.clone()).load().await.map_err(text)?;
+    let snapshot = Directory::new(clients.metadata.clone()).load().await.map_err(message)?;
     let mut inspection = Inspection { branches: 0, pages: 0 };
     for record in snapshot.branches.values().filter(|record| record.is_live()) {
         let of_branch = |reason: String| format!("branch {}: {reason}", record.name);
@@ -114,7 +112,7 @@ async fn check_branches(clients: &Clients, scratch: &Path) -> Result<Inspection,
                     Err(PageError::NotServed { .. }) if Instant::now() < deadline => {
                         sleep(Duration::from_millis(50)).await;
                     }
-                    report => break report.map_err(text).map_err(of_branch)?,
+                    report => break report.map_err(message).map_err(of_branch)?,
                 }
             };
             if report.damages > 0 {
@@ -122,13 +120,13 @@ async fn check_branches(clients: &Clients, scratch: &Path) -> Result<Inspection,
             }
             inspection.pages += report.pages;
         }
-        let branch = Branch::find(&record.branch.to_string(), clients).await.map_err(text).map_err(of_branch)?;
+        let branch = Branch::find(&record.branch.to_string(), clients).await.map_err(message).map_err(of_branch)?;
         let config = ComputeConfig::new(branch.id, MEMORY_BYTES as usize);
         let compute = Compute::start(config, branch.log.clone(), clients.pages.clone()).await;
-        let compute = compute.map_err(text).map_err(of_branch)?;
+        let compute = compute.map_err(message).map_err(of_branch)?;
         let problems = block_in_place(|| check_tables(compute.clone(), scratch.join("tmp")));
-        compute.shutdown().await.map_err(text).map_err(of_branch)?;
-        let problems = problems.map_err(text).map_err(of_branch)?;
+        compute.shutdown().await.map_err(message).map_err(of_branch)?;
+        let problems = problems.map_err(message).map_err(of_branch)?;
         if !problems.is_empty() {
             return Err(of_branch(problems.join("; ")));
         }

@@ -15,7 +15,7 @@ use clap::{ArgMatches, Args};
 use serde_json::json;
 
 use super::api::{self, Api, HttpArguments, list};
-use super::output::{Consent, Output, with_progress};
+use super::output::{Consent, Output, message, with_progress};
 use crate::options::archive::StoreOptions;
 use crate::options::backup::{BackupS3Arguments, open_backups, renewal};
 use crate::options::log::SecretOptions;
@@ -89,13 +89,9 @@ pub struct RecoveryArguments {
     http: HttpArguments,
 }
 
-fn text(error: impl std::fmt::Display) -> String {
-    error.to_string()
-}
-
 /// A time in microseconds since 1970, to the millisecond.
 pub fn time(us: u64) -> String {
-    jiff::Timestamp::from_microsecond(us as i64).map_or_else(text, |time| format!("{time:.3}"))
+    jiff::Timestamp::from_microsecond(us as i64).map_or_else(message, |time| format!("{time:.3}"))
 }
 
 /// The log in a data directory, which stays locked for as long as the first value lives.
@@ -104,7 +100,7 @@ fn open_log(directory: &Path) -> Result<(DataDirectory, Arc<Survivor>), String> 
         return Err(format!("{} is not a data directory with a log", directory.display()));
     }
     let locked = DataDirectory::open(directory)?;
-    Ok((locked, Arc::new(Survivor::open(&directory.join("log")).map_err(text)?)))
+    Ok((locked, Arc::new(Survivor::open(&directory.join("log")).map_err(message)?)))
 }
 
 /// Refuses to fence a log that has a leader, or that cannot be asked.
@@ -163,7 +159,7 @@ pub async fn run(arguments: RecoveryArguments, matches: &ArgMatches, output: Out
     let source = match (&log, &arguments.from_dev, &arguments.from) {
         (Some((locked, survivor)), Some(_), _) => {
             let url = format!("file://{}", locked.sub("objects")?.display());
-            Source::Directory(ObjectStore::open(&url, shell::retry_policy()).map_err(text)?, survivor.clone())
+            Source::Directory(ObjectStore::open(&url, shell::retry_policy()).map_err(message)?, survivor.clone())
         }
         (Some((_, survivor)), None, _) => Source::Survivor(survivor.clone()),
         (None, _, Some(url)) => {
@@ -175,7 +171,7 @@ pub async fn run(arguments: RecoveryArguments, matches: &ArgMatches, output: Out
     if let Some(url) = &arguments.repair_from {
         check_log_is_down(&arguments).await?;
         let backups = open_backups(&arguments.backup_s3.or(&arguments.stores.s3), url)?;
-        for key in repair_archive(&target.archive, &backups).await.map_err(text)? {
+        for key in repair_archive(&target.archive, &backups).await.map_err(message)? {
             output.note(format!("Object {key:?} is repaired from the backup."));
         }
     }

@@ -126,3 +126,8 @@ impl Consent {
         if matches!(answer.trim(), "y" | "yes") { Ok(()) } else { Err("nothing was changed".to_owned()) }
     }
 }
+
+/// The message of an error.
+pub fn message(error: impl std::fmt::Display) -> String {
+    error.to_string()
+}

@@ -6,7 +6,6 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use alluvium_base::error::{SqlError, SqlState};
-use alluvium_cluster::Computes;
 use alluvium_compute::{Compute, ComputeConfig};
 use alluvium_failover::{Branch, BranchComputes, BranchHost, BranchLimits, Clients, OpenError};
 use alluvium_pageserver::config::WallClock;
@@ -19,7 +18,6 @@ use parking_lot::Mutex;
 
 use crate::admin::observed::{self, Registration};
 use crate::admin::sampler;
-use crate::frontend::history::BranchHistory;
 use crate::frontend::{Columns, Front, FrontArguments};
 
 const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
@@ -78,10 +76,9 @@ impl BranchHost for SqlHost {
     fn open(&self, compute: &Arc<Compute>, branch: &Branch) -> Result<Hosted, String> {
         let BranchSettings { front, clients, objects, secret, .. } = &self.settings;
         let columns = Columns {
-            history: Arc::new(BranchHistory::new(clients, branch.id)),
+            clients: clients.clone(),
             branch: branch.id,
             objects: objects.clone(),
-            computes: Computes::new(clients.log.clone(), clients.metadata.clone(), WallClock::default()),
             secret: secret.clone(),
             own_address: String::new(),
         };

@@ -36,8 +36,7 @@ pub async fn listen(
     served: watch::Receiver<Served>,
 ) -> Result<SocketAddr, String> {
     let ip = if secret.is_empty() { IpAddr::V4(Ipv4Addr::LOCALHOST) } else { ip };
-    let listener = shell::bind(address.unwrap_or(SocketAddr::new(ip, 0)), "--peer-listen").await?;
-    let address = shell::local_address(&listener)?;
+    let (listener, address) = shell::bind(address.unwrap_or(SocketAddr::new(ip, 0)), "--peer-listen").await?;
     if secret.is_empty() && !address.ip().is_loopback() {
         return Err(format!("--peer-listen {address} is not a loopback address: it needs --cluster-token-file"));
     }

@@ -13,8 +13,6 @@ use tokio::runtime::Handle;
 
 use crate::process::shell;
 
-/// 2000-01-01 in microseconds since 1970.
-const POSTGRES_EPOCH_US: i64 = 946_684_800_000_000;
 /// `snapshot_too_old`
 const SNAPSHOT_TOO_OLD: SqlState = SqlState::new("72000");
 
@@ -58,7 +56,7 @@ fn failed(refusal: Refusal) -> SqlError {
 
 impl History for BranchHistory {
     fn lsn_at(&self, time_us: i64) -> Result<Lsn> {
-        let time_us = u64::try_from(time_us.saturating_add(POSTGRES_EPOCH_US)).unwrap_or(0);
+        let time_us = u64::try_from(time_us.saturating_add(shell::POSTGRES_EPOCH_US)).unwrap_or(0);
         block_on(&self.runtime, async {
             match self.storage.state_at(&self.branch, time_us).await {
                 Ok(state) => Ok(state.lsn),

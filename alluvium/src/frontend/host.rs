@@ -6,11 +6,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use alluvium_catalog::is_initialized;
-use alluvium_cluster::Computes;
 use alluvium_compute::Compute;
 use alluvium_failover::{Clients, Host};
 use alluvium_pageserver::cluster::record::MAIN_NAME;
-use alluvium_pageserver::config::WallClock;
 use alluvium_storage::BranchId;
 use alluvium_storage::object::ObjectStore;
 use alluvium_transport::secret::Secret;
@@ -20,9 +18,10 @@ use parking_lot::Mutex;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 use tokio::net::TcpListener;
+use tokio::sync::watch;
 
+use crate::admin::{observed, sampler};
 use crate::frontend::branches::{BranchSettings, Branches};
-use crate::frontend::history::BranchHistory;
 use crate::frontend::{Columns, Front, FrontArguments};
 use crate::process::shell;
 
@@ -74,32 +73,44 @@ impl Host for PostgresHost {
         // One place for each branch: two would fence each other.
         let branches = self.branches.clone().filter(|_| branch_name == MAIN_NAME && !compute.is_replica());
         let branches = branches.map(Branches::start);
+        let columns = Columns {
+            clients: self.clients.clone(),
+            branch,
+            objects: self.objects.clone(),
+            secret: self.secret.clone(),
+            own_address: self.peer_address.clone(),
+        };
+        let (listener, temporary) = (self.port.take_listener()?, self.temporary.clone());
+        let arguments = &self.arguments;
+        let server =
+            Front::open_server(arguments, compute.clone(), temporary, self.operator_memory_bytes, columns, true)?;
+        if let Some(password) = arguments.initial_password()?.filter(|_| !server.store.is_standby()) {
+            match tokio::task::block_in_place(|| server.set_first_password(&password)) {
+                Ok(true) => tracing::info!("set the initial password of the role postgres"),
+                Ok(false) => {}
+                Err(error) => return Err(format!("cannot set the initial password: {error}")),
+            }
+        }
+        let asks = self.authentication == Authentication::ScramSha256 && !server.store.is_standby();
+        if asks && server.verifier("postgres").is_ok_and(|verifier| verifier.is_none()) {
+            tracing::warn!("the role postgres has no password and cannot log in: start with --initial-password-file");
+        }
+        let (stop, stopped) = watch::channel(None);
         let wire = WireConfig {
+            max_connections: arguments.max_connections,
+            tls: arguments.tls.load()?,
+            requires_tls: arguments.require_tls,
+            proxy_protocol: arguments.proxy_protocol,
+            trusted_proxies: arguments.trusted_proxies(),
             authentication: self.authentication,
             branch: branch_name.to_owned(),
             other_branches: branches.clone().map(|branches| branches as Arc<dyn OtherBranches>),
             ..WireConfig::default()
         };
-        let columns = Columns {
-            history: Arc::new(BranchHistory::new(&self.clients, branch)),
-            branch,
-            objects: self.objects.clone(),
-            computes: Computes::new(self.clients.log.clone(), self.clients.metadata.clone(), WallClock::default()),
-            secret: self.secret.clone(),
-            own_address: self.peer_address.clone(),
-        };
-        let (listener, temporary) = (self.port.take_listener()?, self.temporary.clone());
-        let mut front = Front::start(
-            &self.arguments,
-            listener,
-            compute.clone(),
-            temporary,
-            self.operator_memory_bytes,
-            wire,
-            columns,
-        )?;
-        front.branches = branches;
-        Ok(front)
+        sampler::start();
+        let _observed = observed::register(&wire.branch, compute, &server, wire.other_branches.clone());
+        let serving = tokio::spawn(alluvium_wire::serve(listener, server.clone(), wire, stopped));
+        Ok(Front { server, stop, serving, _observed, branches })
     }
 
     fn listen(&self) -> Result<(), String> {

@@ -14,22 +14,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_base::store::Store;
-use alluvium_cluster::Computes;
-use alluvium_compute::{Compute, SpillBound};
-use alluvium_failover::{FrontEnd, Sessions};
-use alluvium_session::{History, Server};
+use alluvium_compute::SpillBound;
+use alluvium_failover::{Clients, FrontEnd, Sessions};
+use alluvium_session::Server;
 use alluvium_storage::BranchId;
 use alluvium_storage::object::ObjectStore;
 use alluvium_transport::secret::Secret;
-use alluvium_wire::{Authentication, OtherBranches, TrustedProxy, WireConfig};
+use alluvium_wire::{OtherBranches, TrustedProxy};
 use async_trait::async_trait;
 use clap::Args;
-use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use self::branches::Branches;
-use crate::admin::{observed, sampler};
+use crate::admin::observed;
 use crate::options::certificates::TlsArguments;
 use crate::options::size;
 use crate::process::shell;
@@ -141,12 +139,9 @@ impl FrontArguments {
 #[cfg_attr(not(feature = "columnar"), expect(dead_code))]
 pub struct Columns {
     pub branch: BranchId,
-    /// The branch's past, which the row engine reads.
-    pub history: Arc<dyn History>,
+    pub clients: Clients,
     /// Keeps copies of tables, in the branch's part.
     pub objects: Option<ObjectStore>,
-    /// Finds the branch's read replicas, which run fragments of queries.
-    pub computes: Computes,
     /// The secret that peers require.
     pub secret: Secret,
     /// Where this compute runs fragments itself; empty: nowhere.
@@ -156,7 +151,8 @@ pub struct Columns {
 #[cfg(feature = "columnar")]
 impl Columns {
     fn engine(self, limits: alluvium_columnar::Limits) -> std::io::Result<alluvium_columnar::Columnar> {
-        let Columns { branch, objects, computes, secret, own_address, .. } = self;
+        let Columns { branch, clients, objects, secret, own_address } = self;
+        let computes = alluvium_cluster::Computes::new(clients.log, clients.metadata, Default::default());
         let objects = objects.map(|objects| objects.with_sink(computes.finding_sink()));
         let peers = crate::frontend::peers::Peers { computes, branch, own_address, secret, known: Default::default() };
         let prefix = alluvium_storage::stored_columns::prefix(branch, timeline::joined().timeline);
@@ -172,7 +168,7 @@ pub struct Front {
     /// Shows it in the console.
     _observed: observed::Registration,
     /// The computes that it starts for other branches.
-    pub branches: Option<Arc<Branches>>,
+    branches: Option<Arc<Branches>>,
 }
 
 impl Front {
@@ -188,7 +184,7 @@ impl Front {
     ) -> Result<Arc<Server>, String> {
         let server = tokio::task::block_in_place(|| Server::open(store, temporary, Arc::new(shell::clock)))
             .map_err(|error| format!("cannot open the catalog: {error}"))?
-            .with_history(columns.history.clone())
+            .with_history(Arc::new(history::BranchHistory::new(&columns.clients, columns.branch)))
             .with_free_bytes(crate::process::disk_cache::free_bytes)
             .with_operator_memory(usize::try_from(operator_memory_bytes).unwrap_or(usize::MAX));
         #[cfg(feature = "columnar")]
@@ -218,43 +214,6 @@ impl Front {
             Some(ms) => server.with_default("log_min_duration_statement", ms.to_string()),
             None => server,
         }))
-    }
-
-    /// [`Front::open_server`], and serves. `wire` supplies the settings that `arguments` lack.
-    pub fn start(
-        arguments: &FrontArguments,
-        listener: TcpListener,
-        compute: Arc<Compute>,
-        temporary: PathBuf,
-        operator_memory_bytes: u64,
-        wire: WireConfig,
-        columns: Columns,
-    ) -> Result<Front, String> {
-        let server = Front::open_server(arguments, compute.clone(), temporary, operator_memory_bytes, columns, true)?;
-        if let Some(password) = arguments.initial_password()?.filter(|_| !server.store.is_standby()) {
-            match tokio::task::block_in_place(|| server.set_first_password(&password)) {
-                Ok(true) => tracing::info!("set the initial password of the role postgres"),
-                Ok(false) => {}
-                Err(error) => return Err(format!("cannot set the initial password: {error}")),
-            }
-        }
-        let asks = wire.authentication == Authentication::ScramSha256 && !server.store.is_standby();
-        if asks && server.verifier("postgres").is_ok_and(|verifier| verifier.is_none()) {
-            tracing::warn!("the role postgres has no password and cannot log in: start with --initial-password-file");
-        }
-        let (stop, stopped) = watch::channel(None);
-        let wire = WireConfig {
-            max_connections: arguments.max_connections,
-            tls: arguments.tls.load()?,
-            requires_tls: arguments.require_tls,
-            proxy_protocol: arguments.proxy_protocol,
-            trusted_proxies: arguments.trusted_proxies(),
-            ..wire
-        };
-        sampler::start();
-        let _observed = observed::register(&wire.branch, &compute, &server, wire.other_branches.clone());
-        let serving = tokio::spawn(alluvium_wire::serve(listener, server.clone(), wire, stopped));
-        Ok(Front { server, stop, serving, _observed, branches: None })
     }
 }
 

@@ -4,15 +4,11 @@ use std::future::Future;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use alluvium_storage::BranchId;
 use alluvium_storage::object::RetryPolicy;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 use tonic::transport::Endpoint;
-
-/// The branch that a new database begins with.
-pub const MAIN_BRANCH: BranchId = BranchId(1);
 
 /// Log that `alluvium dev` retains after the page server has stored it: the default of `--log-retention`.
 pub const LOG_RETENTION_BYTES: u64 = 256 << 20;
@@ -101,14 +97,16 @@ pub fn clock_since_1970() -> u64 {
     since_1970.as_micros() as u64
 }
 
-/// Listens, or says which option to change.
-pub async fn bind(address: SocketAddr, option: &str) -> Result<TcpListener, String> {
-    TcpListener::bind(address).await.map_err(|error| match error.kind() {
+/// Listens, or says which option to change. The returned address has the assigned port in place of 0.
+pub async fn bind(address: SocketAddr, option: &str) -> Result<(TcpListener, SocketAddr), String> {
+    let listener = TcpListener::bind(address).await.map_err(|error| match error.kind() {
         std::io::ErrorKind::AddrInUse => {
             format!("{address} is in use by another server; stop it or choose another address with {option}")
         }
         _ => format!("cannot listen on {address}: {error}"),
-    })
+    })?;
+    let address = listener.local_addr().map_err(|error| format!("no local address: {error}"))?;
+    Ok((listener, address))
 }
 
 /// The default name of a process: its listen address, with the host name in place of a local address.
@@ -156,11 +154,6 @@ fn socket_at(address: SocketAddr, is_shared: bool) -> std::io::Result<TcpSocket>
     socket.set_reuseport(is_shared)?;
     socket.bind(address)?;
     Ok(socket)
-}
-
-/// The address that a listener got, which differs from the one asked for when that had port 0.
-pub fn local_address(listener: &TcpListener) -> Result<SocketAddr, String> {
-    listener.local_addr().map_err(|error| format!("no local address: {error}"))
 }
 
 /// Another tier's address (`host:port`), to be connected to when first used and again after each failure.

@@ -69,9 +69,8 @@ async fn serve(arguments: CacheArguments) -> Result<(), String> {
         return Err("--max-memory must not be less than --memory".to_owned());
     }
     let metrics = alluvium_control::metrics::install()?;
-    let listener = shell::bind(arguments.listen, "--listen").await?;
-    let admin_listener = shell::bind(arguments.admin_listen, "--admin-listen").await?;
-    let (address, admin_address) = (shell::local_address(&listener)?, shell::local_address(&admin_listener)?);
+    let (listener, address) = shell::bind(arguments.listen, "--listen").await?;
+    let (admin_listener, admin_address) = shell::bind(arguments.admin_listen, "--admin-listen").await?;
     let address = arguments.advertise.unwrap_or_else(|| shell::reachable(address));
     let cluster = arguments.cluster.serving_at(&[address.clone(), arguments.listen.to_string()])?;
     cluster.renew_certificates()?;
@@ -90,12 +89,9 @@ async fn serve(arguments: CacheArguments) -> Result<(), String> {
     let access = admin::tier_access(&cluster.secret, admin_address);
     admin::serve(admin_listener, metrics, Tiers::without_compute(log), access, axum::Router::new());
     let mut signals = shell::Signals::listen()?;
-    say!("");
-    say!("  Alluvium cache node {} is ready.", env!("CARGO_PKG_VERSION"));
-    say!("");
+    say!("\n  Alluvium cache node {} is ready.\n", env!("CARGO_PKG_VERSION"));
     say!("    cache  {address}");
-    say!("    watch  http://{admin_address}/");
-    say!("");
+    say!("    watch  http://{admin_address}/\n");
 
     tokio::select! {
         signal = signals.next() => tracing::info!("{signal}: stopping"),

@@ -32,8 +32,7 @@ pub async fn serve(
     memory: u64,
 ) -> Result<(), String> {
     let metrics = alluvium_control::metrics::install()?;
-    let admin_listener = shell::bind(admin_listen, "--admin-listen").await?;
-    let admin_address = shell::local_address(&admin_listener)?;
+    let (admin_listener, admin_address) = shell::bind(admin_listen, "--admin-listen").await?;
     let cluster = cluster.cluster()?;
     cluster.renew_certificates()?;
     let access = admin::tier_access(&cluster.secret, admin_address);
@@ -60,13 +59,10 @@ pub async fn serve(
     let tiers = Tiers::without_compute(log);
     admin::serve(admin_listener, metrics, tiers, access, axum::Router::new());
     let mut signals = shell::Signals::listen()?;
-    say!("");
-    say!("  Alluvium compactor {} is ready.", env!("CARGO_PKG_VERSION"));
-    say!("");
+    say!("\n  Alluvium compactor {} is ready.\n", env!("CARGO_PKG_VERSION"));
     say!("    name   {name}");
     say!("    jobs   {jobs}");
-    say!("    watch  http://{admin_address}/");
-    say!("");
+    say!("    watch  http://{admin_address}/\n");
 
     tokio::select! {
         signal = signals.next() => tracing::info!("{signal}: stopping"),

@@ -5,12 +5,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alluvium_cluster::health::processes;
 use alluvium_cluster::memory::{MIN_COMPUTE_BYTES, MemoryDirectory};
 use alluvium_cluster::{InstanceType, Node, NodeState, Role, RoleKind};
 use alluvium_compute::ComputeConfig;
 use alluvium_failover::{Clients, ComputeNode, NodeConfig, RoleSource};
 use alluvium_pageserver::client::PageClient;
 use alluvium_pageserver::cluster::directory::{Directory, DirectoryError};
+use alluvium_pageserver::cluster::record::MAIN_BRANCH;
 use alluvium_storage::object::ObjectStore;
 use alluvium_wire::Authentication;
 use clap::Args;
@@ -158,9 +160,8 @@ pub fn run(arguments: ComputeArguments) -> Result<(), String> {
 
 async fn serve(arguments: ComputeArguments) -> Result<(), String> {
     let metrics = alluvium_control::metrics::install()?;
-    let listener = shell::bind(arguments.front.listen, "--listen").await?;
-    let admin_listener = shell::bind(arguments.admin_listen, "--admin-listen").await?;
-    let (address, admin_address) = (shell::local_address(&listener)?, shell::local_address(&admin_listener)?);
+    let (listener, address) = shell::bind(arguments.front.listen, "--listen").await?;
+    let (admin_listener, admin_address) = shell::bind(arguments.admin_listen, "--admin-listen").await?;
     let directory = DataDirectory::open(&arguments.temp_dir)?;
     let roles = arguments.roles();
     let remote = arguments.cluster.cluster()?;
@@ -175,12 +176,7 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
     let memory = usize::try_from(arguments.memory / 4 * 3).map_err(|_| "--memory is too large".to_owned())?;
     let temporary = directory.emptied("spilled")?;
     let name = arguments.node_name.clone().unwrap_or_else(|| shell::own_name(address));
-    crate::options::tokens::report(
-        log.clone(),
-        alluvium_cluster::health::processes::COMPUTE,
-        name.clone(),
-        remote.secret.clone(),
-    );
+    crate::options::tokens::report(log.clone(), processes::COMPUTE, name.clone(), remote.secret.clone());
     let sizes = MemoryDirectory::new(log.clone(), log.clone());
     let compute = ComputeConfig {
         name,
@@ -189,9 +185,9 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
         spill_bound: arguments.front.spill_bound(),
         backpressure: arguments.backpressure.config(),
         silence_limit: Some(arguments.log_silence.max(LEAST_SILENCE)),
-        ..ComputeConfig::new(shell::MAIN_BRANCH, memory)
+        ..ComputeConfig::new(MAIN_BRANCH, memory)
     };
-    let served = watch::Sender::new(Served::new(shell::MAIN_BRANCH, log.clone()));
+    let served = watch::Sender::new(Served::new(MAIN_BRANCH, log.clone()));
     let peer_address =
         fragments::listen(arguments.peer_listen, address.ip(), &remote.secret, served.subscribe()).await?;
     let advertised = |address: SocketAddr| match &arguments.advertise_host {
@@ -314,10 +310,7 @@ async fn banner(mut node: watch::Receiver<Node>, address: SocketAddr, admin_addr
         NodeState::Primary => "compute is ready.",
         _ => "replica is ready.",
     };
-    say!("");
-    say!("  Alluvium {} {is_ready}", env!("CARGO_PKG_VERSION"));
-    say!("");
+    say!("\n  Alluvium {} {is_ready}\n", env!("CARGO_PKG_VERSION"));
     say!("    psql   postgresql://postgres@{address}/postgres");
-    say!("    watch  http://{admin_address}/");
-    say!("");
+    say!("    watch  http://{admin_address}/\n");
 }

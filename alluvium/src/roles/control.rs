@@ -77,15 +77,14 @@ pub fn run(arguments: ControlArguments) -> Result<(), String> {
 async fn serve(arguments: ControlArguments) -> Result<(), String> {
     let metrics = alluvium_control::metrics::install()?;
     let access = admin::read_tokens(&arguments.tokens)?;
-    let listener = shell::bind(arguments.listen, "--listen").await?;
-    let address = shell::local_address(&listener)?;
+    let (listener, address) = shell::bind(arguments.listen, "--listen").await?;
     let mut stop = shell::Signals::noted()?;
     let remote = arguments.cluster.cluster()?;
     remote.renew_certificates()?;
     let log = remote.log()?;
     crate::options::tokens::report(log.clone(), "control", shell::own_name(address), remote.secret.clone());
     let pages = Arc::new(remote.pages(log.clone()));
-    let api = admin::api(&arguments.cluster_name, (log.clone(), log.clone()), pages.clone(), access);
+    let api = admin::api(&arguments.cluster_name, (log.clone(), log.clone()), pages.clone(), access.clone());
     let stores = arguments.stores.open_without_waiting()?;
     let backups =
         arguments.backups.serve((log.clone(), log.clone()), stores, &arguments.stores.s3, Some(remote.clone()))?;
@@ -104,27 +103,15 @@ async fn serve(arguments: ControlArguments) -> Result<(), String> {
         reach: Reach::Remote { cluster: remote.clone(), log_id: arguments.cluster_id },
         checked_address: arguments.check_write_address,
     };
-    let (tiers, console) = tiers.start(&api, arguments.read_address);
+    let (tiers, routes) = tiers.start(api, arguments.read_address);
     let scheme = match arguments.tls.load()? {
         None => {
-            admin::serve(
-                listener,
-                metrics,
-                tiers,
-                api.access.clone(),
-                console.merge(alluvium_control::admin::router(api)),
-            );
+            admin::serve(listener, metrics, tiers, access, routes);
             "http"
         }
         Some(certificate) => {
             let listener = TlsListener::new(listener, certificate).map_err(|error| error.to_string())?;
-            admin::serve(
-                listener,
-                metrics,
-                tiers,
-                api.access.clone(),
-                console.merge(alluvium_control::admin::router(api)),
-            );
+            admin::serve(listener, metrics, tiers, access, routes);
             "https"
         }
     };
@@ -132,12 +119,9 @@ async fn serve(arguments: ControlArguments) -> Result<(), String> {
         () = remote.wait_for_log(&log) => {}
         _ = stop.wait_for(Option::is_some) => return Ok(()),
     }
-    say!("");
-    say!("  Alluvium control {} is ready.", env!("CARGO_PKG_VERSION"));
-    say!("");
+    say!("\n  Alluvium control {} is ready.\n", env!("CARGO_PKG_VERSION"));
     say!("    api    {scheme}://{address}/v1/reference");
-    say!("    watch  {scheme}://{address}/");
-    say!("");
+    say!("    watch  {scheme}://{address}/\n");
     computes.keep_settling(async move { drop(stop.wait_for(Option::is_some).await) }).await;
     Ok(())
 }

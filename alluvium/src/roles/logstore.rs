@@ -117,9 +117,8 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
         Some(listen) => listen,
         None => resolve(&own)?,
     };
-    let listener = shell::bind(listen, "--listen").await?;
-    let admin_listener = shell::bind(admin_listen, "--admin-listen").await?;
-    let admin_address = shell::local_address(&admin_listener)?;
+    let (listener, _) = shell::bind(listen, "--listen").await?;
+    let (admin_listener, admin_address) = shell::bind(admin_listen, "--admin-listen").await?;
     let directory = DataDirectory::open(&data_dir)?;
 
     #[expect(clippy::disallowed_methods, reason = "the shell is where randomness comes from")]
@@ -158,14 +157,11 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
     let routes = readiness::of_log_node(member.store().clone(), credentials);
     admin::serve(admin_listener, metrics, LogNode { store: member.store().clone() }, access, routes);
     let mut signals = shell::Signals::listen()?;
-    say!("");
     let others =
         if nodes > 1 { format!(" It serves once a majority of the {nodes} nodes is running.") } else { String::new() };
-    say!("  Alluvium log node {node_id} has started.{others}");
-    say!("");
+    say!("\n  Alluvium log node {node_id} has started.{others}\n");
     say!("    log    {listen}");
-    say!("    watch  http://{admin_address}/");
-    say!("");
+    say!("    watch  http://{admin_address}/\n");
 
     let ended = tokio::select! {
         signal = signals.next() => {
@@ -211,10 +207,7 @@ impl StatusSource for LogNode {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             healthy: reasons.is_empty(),
             reasons,
-            compute: None,
-            activity: None,
-            log: None,
-            page_server: None,
+            ..ClusterStatus::default()
         }
     }
 }

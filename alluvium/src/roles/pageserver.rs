@@ -6,10 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_cluster::check_address;
+use alluvium_cluster::health::processes;
 use alluvium_pageserver::cluster::agent::Agent;
 use alluvium_pageserver::cluster::descendants::RegisteredDescendants;
 use alluvium_pageserver::cluster::directory::Directory;
-use alluvium_pageserver::cluster::record::{Identity, MAX_TEXT_BYTES};
+use alluvium_pageserver::cluster::record::{Identity, MAIN_BRANCH, MAX_TEXT_BYTES};
 use alluvium_pageserver::compaction::{CompactionSettings, Retention};
 use alluvium_pageserver::compactors::JobQueue;
 use alluvium_pageserver::damage::LayerCopies;
@@ -144,9 +145,8 @@ async fn serve(arguments: PageServerArguments) -> Result<(), String> {
         ));
     }
     let metrics = alluvium_control::metrics::install()?;
-    let listener = shell::bind(arguments.listen, "--listen").await?;
-    let admin_listener = shell::bind(arguments.admin_listen, "--admin-listen").await?;
-    let (address, admin_address) = (shell::local_address(&listener)?, shell::local_address(&admin_listener)?);
+    let (listener, address) = shell::bind(arguments.listen, "--listen").await?;
+    let (admin_listener, admin_address) = shell::bind(arguments.admin_listen, "--admin-listen").await?;
     let address = arguments.advertise.unwrap_or_else(|| address.to_string());
     let cluster = arguments.cluster.serving_at(&[address.clone(), arguments.listen.to_string()])?;
     cluster.renew_certificates()?;
@@ -155,7 +155,7 @@ async fn serve(arguments: PageServerArguments) -> Result<(), String> {
     let directory = DataDirectory::open(&arguments.data_dir)?;
     let directory_of_servers = Directory::new(log.clone());
     let descendants = RegisteredDescendants::new(directory_of_servers.clone(), store.clone());
-    let defaults = PageServerConfig::new(shell::MAIN_BRANCH, arguments.memory / 4 * 3);
+    let defaults = PageServerConfig::new(MAIN_BRANCH, arguments.memory / 4 * 3);
     let retention = Retention { bytes: arguments.retention, time_us: arguments.retention_time.as_micros() as u64 };
     let offers = Arc::new(JobQueue::default());
     let mut copies: Vec<Arc<dyn LayerCopies>> = vec![Arc::new(cluster.pages(log.clone()))];
@@ -182,12 +182,7 @@ async fn serve(arguments: PageServerArguments) -> Result<(), String> {
     if identity.id.is_empty() || identity.id.len() > MAX_TEXT_BYTES || address.len() > MAX_TEXT_BYTES {
         return Err(format!("--id and --advertise must have 1 to {MAX_TEXT_BYTES} bytes"));
     }
-    crate::options::tokens::report(
-        log.clone(),
-        alluvium_cluster::health::processes::PAGES,
-        identity.id.clone(),
-        cluster.secret.clone(),
-    );
+    crate::options::tokens::report(log.clone(), processes::PAGES, identity.id.clone(), cluster.secret.clone());
     let pages = Arc::new(PageHost::new(config, store, log.clone()));
     let mut agent = Agent::new(identity, directory_of_servers, pages.clone())
         .publishing_refusals_to(Directory::new(cluster.log()?));
@@ -211,12 +206,9 @@ async fn serve(arguments: PageServerArguments) -> Result<(), String> {
     let api = admin::api(shell::CLUSTER, (log.clone(), log.clone()), Arc::new(cluster.pages(log)), access);
     admin::serve(admin_listener, metrics, tiers, api.access.clone(), alluvium_control::admin::router(api));
     let mut signals = shell::Signals::listen()?;
-    say!("");
-    say!("  Alluvium page server {} is ready.", env!("CARGO_PKG_VERSION"));
-    say!("");
+    say!("\n  Alluvium page server {} is ready.\n", env!("CARGO_PKG_VERSION"));
     say!("    pages  {address}");
-    say!("    watch  http://{admin_address}/");
-    say!("");
+    say!("    watch  http://{admin_address}/\n");
 
     tokio::select! {
         signal = signals.next() => tracing::info!("{signal}: stopping"),

@@ -20,6 +20,7 @@ use alluvium_logstore::archive::{begin_alone, give_up};
 use alluvium_logstore::{LogStore, LogStoreConfig};
 use alluvium_pageserver::PageServerConfig;
 use alluvium_pageserver::cluster::directory::Directory;
+use alluvium_pageserver::cluster::record::MAIN_BRANCH;
 use alluvium_pageserver::config::WallClock;
 use alluvium_transport::secret::Secret;
 use alluvium_wire::Authentication;
@@ -118,9 +119,8 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
     let started = Instant::now();
     let step = |what: &str| tracing::info!("{what} ({:.0} ms)", started.elapsed().as_secs_f64() * 1e3);
     let metrics = alluvium_control::metrics::install()?;
-    let listener = shell::bind(arguments.front.listen, "--listen").await?;
-    let admin_listener = shell::bind(arguments.admin_listen, "--admin-listen").await?;
-    let (address, admin_address) = (shell::local_address(&listener)?, shell::local_address(&admin_listener)?);
+    let (listener, address) = shell::bind(arguments.front.listen, "--listen").await?;
+    let (admin_listener, admin_address) = shell::bind(arguments.admin_listen, "--admin-listen").await?;
     let access = match &arguments.tokens {
         Some(path) => admin::read_tokens(path)?,
         None if admin_address.ip().is_loopback() => Access::Open,
@@ -183,7 +183,7 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
     let source = archive.as_ref().map(|archive| Stores { objects: objects.clone(), archive: archive.store().clone() });
     let backups = arguments.backups.serve((log.client(), log.metadata()), source, &stores.s3, None)?;
 
-    let mut page_config = PageServerConfig::new(shell::MAIN_BRANCH, arguments.memory / 4);
+    let mut page_config = PageServerConfig::new(MAIN_BRANCH, arguments.memory / 4);
     if let Some(backups) = backups.settings() {
         page_config.copies.push(Arc::new(backups.store.objects().clone()));
     }
@@ -202,7 +202,7 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
         spill_bound: arguments.front.spill_bound(),
         backpressure: arguments.backpressure.config(),
         name: "dev".to_owned(),
-        ..ComputeConfig::new(shell::MAIN_BRANCH, compute_memory)
+        ..ComputeConfig::new(MAIN_BRANCH, compute_memory)
     };
     let authentication = arguments.authentication();
     // The replicas run fragments of queries at ports of this machine, which are for this process alone.
@@ -234,7 +234,7 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
         branches: Some(branches),
     };
     let listener = listener.into_std().map_err(|error| format!("cannot use {address}: {error}"))?;
-    let served = watch::Sender::new(Served::new(shell::MAIN_BRANCH, log.client()));
+    let served = watch::Sender::new(Served::new(MAIN_BRANCH, log.client()));
     let primary = Primary { host, config: compute_config, listener, served };
     // Both before the first client is answered: its commits must be archived, and a signal must end its session in good order.
     let mut archiving = archive::start(&log, archive.clone());
@@ -264,7 +264,7 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
         page_problems: Some(Box::new(move || own.problems())),
         computes: None,
     };
-    let api = admin::api("dev", (log.client(), log.metadata()), pages.clone(), access);
+    let api = admin::api("dev", (log.client(), log.metadata()), pages.clone(), access.clone());
     let storage = Storage::new(log.client(), log.metadata(), pages.clone(), shell::clock_since_1970);
     let api = Admin {
         computes: Arc::new(computes().of_one_process(MAX_REPLICAS)),
@@ -281,14 +281,8 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
         reach: Reach::Local(Arc::downgrade(&log)),
         checked_address: None,
     };
-    let (tiers, console) = tiers.start(&api, replicas.reserved.map(shell::reachable));
-    admin::serve(
-        admin_listener,
-        metrics,
-        tiers,
-        api.access.clone(),
-        console.merge(alluvium_control::admin::router(api)),
-    );
+    let (tiers, routes) = tiers.start(api, replicas.reserved.map(shell::reachable));
+    admin::serve(admin_listener, metrics, tiers, access, routes);
     let started =
         Event::info("primary.started", "dev", format!("alluvium dev {} has started", env!("CARGO_PKG_VERSION")));
     events::record(&*log.metadata(), shell::clock_since_1970(), started).await;
@@ -326,16 +320,12 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
 }
 
 fn banner(data_dir: &Path, address: SocketAddr, reads: Option<SocketAddr>, admin: SocketAddr) {
-    say!("");
-    say!("  Alluvium {} is ready.", env!("CARGO_PKG_VERSION"));
-    say!("");
+    say!("\n  Alluvium {} is ready.\n", env!("CARGO_PKG_VERSION"));
     say!("    psql   postgresql://postgres@{address}/postgres");
     if let Some(reads) = reads {
         say!("    reads  postgresql://postgres@{reads}/postgres");
     }
     say!("    data   {}", data_dir.display());
-    say!("    watch  http://{admin}/");
-    say!("");
-    say!("  Ctrl-C stops it.");
-    say!("");
+    say!("    watch  http://{admin}/\n");
+    say!("  Ctrl-C stops it.\n");
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use alluvium_cluster::{Computes, InstanceType, Node, NodeState};
 use alluvium_compute::ComputeConfig;
 use alluvium_failover::{Clients, ComputeNode, LocalPool, NodeConfig, RoleSource};
+use alluvium_pageserver::cluster::record::MAIN_BRANCH;
 use alluvium_storage::object::ObjectStore;
 use alluvium_transport::secret::Secret;
 use alluvium_wire::Authentication;
@@ -92,14 +93,14 @@ impl ReplicaSettings {
                 name,
                 spill_directory: Some(temporary.clone()),
                 spill_bound: self.front.spill_bound(),
-                ..ComputeConfig::new(shell::MAIN_BRANCH, memory)
+                ..ComputeConfig::new(MAIN_BRANCH, memory)
             },
             roles: RoleSource::Pool { takes: vec![InstanceType::ReadPool], primary_nodes: 1 },
             takeover_after: Duration::MAX,
             drain_timeout: Duration::ZERO,
             owns_process: false,
         };
-        let served = watch::Sender::new(Served::new(shell::MAIN_BRANCH, self.clients.log.clone()));
+        let served = watch::Sender::new(Served::new(MAIN_BRANCH, self.clients.log.clone()));
         let loopback = IpAddr::V4(Ipv4Addr::LOCALHOST);
         let peer_address = fragments::listen(None, loopback, &self.secret, served.subscribe()).await?.to_string();
         let record =
