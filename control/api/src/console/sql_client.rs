@@ -1,18 +1,21 @@
 //! The Postgres client behind the console's SQL editor.
 
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, timeout};
 use tokio_postgres::config::SslMode;
 use tokio_postgres::error::{ErrorPosition, SqlState};
 use tokio_postgres::{AsyncMessage, Client, Config, NoTls, SimpleQueryMessage};
+use utoipa::ToSchema;
 
 use super::Backend;
-use super::sql::{Explain, SqlAnswer, SqlFailure, SqlRequest, SqlResult, SqlTarget};
 use crate::admin::branch_option;
 
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
@@ -25,6 +28,91 @@ const MAX_ANSWER_BYTES: usize = 4 << 20;
 const MAX_NOTICE_BYTES: usize = 4096;
 /// The connection ends after so many bytes from the server. This bounds the memory for a row, which is read whole.
 const MAX_READ_BYTES: u64 = 64 << 20;
+
+/// SQL, and the role that runs it.
+#[derive(Clone, Default, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct SqlRequest {
+    /// The role.
+    pub user: String,
+    /// The role's password. It is optional only in `alluvium dev` without tokens.
+    pub password: Option<String>,
+    /// The database; postgres by default.
+    pub database: Option<String>,
+    /// One or more statements. A transaction that they leave open is rolled back.
+    pub sql: String,
+    /// Return the plan of one statement instead of its rows.
+    pub explain: Option<Explain>,
+}
+
+/// `PLAN` only plans a statement. `ANALYZE` runs it, in a transaction that is rolled back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, ToSchema)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+#[allow(missing_docs)]
+pub enum Explain {
+    Plan,
+    Analyze,
+}
+
+/// The result of one statement.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct SqlResult {
+    /// The column names.
+    pub columns: Vec<String>,
+    /// The first rows, as text: at most 1,000 per statement, and 4 MiB in total.
+    pub rows: Vec<Vec<Option<String>>>,
+    /// The number of rows that it returned or changed.
+    pub row_count: u64,
+}
+
+/// An error from the database.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct SqlFailure {
+    /// The SQLSTATE.
+    pub sqlstate: String,
+    /// The message.
+    pub message: String,
+    /// The detail and hint.
+    pub details: Vec<String>,
+    /// The character of `sql` that it refers to, counted from 1.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub position: Option<u32>,
+}
+
+/// The result of a SQL request. Database errors, including a failed login, are reported here and not as HTTP errors.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct SqlAnswer {
+    /// A result for each statement that completed, up to 100.
+    pub results: Vec<SqlResult>,
+    /// The plan, as `EXPLAIN (FORMAT JSON)` gives it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Object>)]
+    pub plan: Option<Value>,
+    /// Notices and warnings, up to 100.
+    pub notices: Vec<String>,
+    /// The error that ended the request.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failure: Option<SqlFailure>,
+    /// The execution time, excluding the login.
+    pub duration_ms: f64,
+}
+
+/// The compute that runs a request, and the client that it runs for.
+pub struct SqlTarget {
+    /// Its Postgres port: host:port.
+    pub address: String,
+    /// The branch that this port belongs to.
+    pub port_branch: String,
+    /// The branch that is asked for. If it is another one, the primary of `main` hosts it.
+    pub branch: String,
+    /// The address of the API's caller.
+    pub client: SocketAddr,
+    /// The caller is on this machine and has shown no token, so it has the rights of any other client on loopback.
+    pub is_local: bool,
+}
 
 /// A connection with or without TLS.
 pub trait SqlStream: AsyncRead + AsyncWrite + Unpin + Send {}
