@@ -12,7 +12,7 @@
 //! with [`crate::client::LogError::RolledBack`] by a log that lacks it. The check therefore does not depend on timing.
 //!
 //! A client that has seen nothing since the copy was made passes that check. But a copy can only begin with nodes that start from
-//! their disks. So terms form *runs*: a leader continues the run that its process has seen at work, and otherwise begins a new one. In
+//! their disks. So terms form *runs*: a leader continues the run that it and its voters have seen at work, and otherwise begins a new one. In
 //! a new run, a writer waits for another client to pass the check ([`crate::grpc::RemoteConfig::witnesses`]).
 
 use std::collections::VecDeque;

@@ -14,6 +14,7 @@
 
 mod coalesce;
 mod index;
+mod live_run;
 mod log_drain;
 mod quorum_first;
 mod terms;
@@ -104,6 +105,7 @@ pub struct Core {
     /// The followers were told that this is committed, or soon will be.
     told_commit: u64,
     quorum_first: QuorumFirst,
+    pub(crate) live_run: live_run::LiveRun,
     /// Appends that were held long enough.
     released: Vec<Message>,
     /// Term, role and leader when the election timeout was last drawn.
@@ -164,6 +166,7 @@ impl Core {
             max_message_bytes: config.max_message_bytes,
             told_commit: 0,
             quorum_first: QuorumFirst::default(),
+            live_run: live_run::LiveRun::default(),
             released: Vec::new(),
             timeout_for: (0, 0, 0),
             timeout_ticks: 0,
@@ -198,6 +201,7 @@ impl Core {
     pub fn tick(&mut self) {
         self.release();
         self.node.tick();
+        self.live_run.tick(self.node.raft.state == StateRole::Leader);
         self.set_timeout();
     }
 
@@ -210,6 +214,9 @@ impl Core {
 
     /// Takes a peer's message. Errors concern only this message (unknown peer, local message): drop it.
     pub fn step(&mut self, message: Message) -> raft::Result<()> {
+        if !self.live_run.admit(&message, self.election_ticks) {
+            return Ok(());
+        }
         if message.get_msg_type() == MessageType::MsgAppendResponse && !message.reject {
             self.quorum_first.acknowledged(message.from, message.index);
         }
@@ -272,7 +279,8 @@ impl Core {
         let number = ready.number();
         let mut messages = ready.take_messages();
         // An answer to a heartbeat promises nothing that the disk must hold: a slow disk does not delay it.
-        let promises: Vec<Message> = ready.take_persisted_messages();
+        let mut promises: Vec<Message> = ready.take_persisted_messages();
+        messages.iter_mut().chain(&mut promises).for_each(|message| self.live_run.mark(message));
         let (at_once, promises): (Vec<Message>, Vec<Message>) =
             promises.into_iter().partition(|message| message.get_msg_type() == MessageType::MsgHeartbeatResponse);
         messages.extend(at_once);

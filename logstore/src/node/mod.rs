@@ -115,8 +115,6 @@ pub struct Node {
     owes_entry: bool,
     /// The last term in which this node has proposed a command. The first one carries the id of the term.
     named_term: u64,
-    /// The run that this process has seen at work: see [`crate::history`].
-    live_run: Option<u32>,
     metrics: NodeMetrics,
 }
 
@@ -188,7 +186,6 @@ impl Node {
             membership_index: 0,
             owes_entry: false,
             named_term: 0,
-            live_run: None,
             metrics: NodeMetrics::new(node_id(config.core.node_id)),
             config,
         };
@@ -317,7 +314,10 @@ impl Node {
         }
         let (mut context, data) = command.encode();
         if self.named_term != self.core.term() {
-            context = with_term_id(term_id(self.config.core.election_seed, self.core.term(), self.live_run), &context);
+            context = with_term_id(
+                term_id(self.config.core.election_seed, self.core.term(), self.core.live_run.id),
+                &context,
+            );
         }
         let bytes = SegmentLog::entry_bytes(context.len(), data.len());
         if let Err(error) = self.admit_command(command, bytes) {
@@ -467,7 +467,7 @@ impl Node {
                 self.committed_tail.history().push(position);
                 // A term ends with its leader's process, so this command does not come from a copy of a disk.
                 if command.is_some() && term == self.core.term() && self.core.leader().is_some() {
-                    self.live_run = Some(run_id(position));
+                    self.core.live_run.id = Some(run_id(position));
                 }
             }
             let location = self.log.take_location(index);

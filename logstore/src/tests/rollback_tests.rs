@@ -151,6 +151,40 @@ fn a_run_lasts_until_all_nodes_are_restarted() {
     assert_ne!(run_id(commit(&mut cluster).1), run_id(first));
 }
 
+/// The leader, and the run of a command that all reachable nodes then have applied.
+fn commit_in_run(cluster: &mut Cluster) -> (u64, u32) {
+    let leader = cluster.leader();
+    cluster.acquire(leader);
+    cluster.tick(5);
+    let newest = cluster.nodes[&leader].committed_tail().history().newest();
+    (leader, run_id(newest.expect("a command")))
+}
+
+#[test]
+fn a_node_that_is_elected_by_a_restarted_one_begins_a_new_run() {
+    let mut cluster = Cluster::new();
+    let (survivor, run) = commit_in_run(&mut cluster);
+    let restarted = survivor % 3 + 1;
+    cluster.nodes.remove(&restarted);
+    // The survivor gets the longer log, so only it can win.
+    commit_in_run(&mut cluster);
+    cluster.nodes.retain(|id, _| *id == survivor);
+    cluster.tick(25);
+    cluster.start(restarted);
+    let (leader, next) = commit_in_run(&mut cluster);
+    assert_eq!(leader, survivor);
+    assert_ne!(next, run);
+}
+
+#[test]
+fn a_leader_that_restarts_at_once_does_not_end_the_run() {
+    let mut cluster = Cluster::new();
+    let (leader, run) = commit_in_run(&mut cluster);
+    cluster.nodes.remove(&leader);
+    cluster.start(leader);
+    assert_eq!(commit_in_run(&mut cluster).1, run);
+}
+
 #[test]
 fn a_history_contains_its_own_commands_only() {
     let mut history = History::default();
