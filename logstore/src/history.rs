@@ -13,7 +13,8 @@
 //!
 //! A client that has seen nothing since the copy was made passes that check. But a copy can only begin with nodes that start from
 //! their disks. So terms form *runs*: a leader continues the run that it and its voters have seen at work, and otherwise begins a new one. In
-//! a new run, a writer waits for another client to pass the check ([`crate::grpc::RemoteConfig::witnesses`]).
+//! a new run, a writer waits for another client to pass the check ([`crate::grpc::RemoteConfig::witness_key`]).
+//! A leader that was paused and resumes its term holds no election, so it continues its run even with restarted followers.
 
 use std::collections::VecDeque;
 
@@ -95,6 +96,11 @@ pub(crate) fn term_id(seed: u64, term: u64, run: Option<u32>) -> u64 {
 }
 
 /// The run of a command: the upper half of its term's id.
-pub(crate) fn run_id(position: LogPosition) -> u32 {
+pub fn run_id(position: LogPosition) -> u32 {
     (position.term_id >> 32) as u32
+}
+
+/// The value with which a witness accepts the run of a command.
+pub fn witness_value(position: LogPosition) -> Bytes {
+    run_id(position).to_string().into()
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use alluvium_logstore::client::{LogError, MetadataClient};
 use alluvium_logstore::grpc::{Operator, RemoteConfig, RemoteLog};
 use alluvium_pageserver::client::{GetPage, PageClient, PageError, PageImage, PageServerStatus};
-use alluvium_pageserver::cluster::directory::{Directory, SERVERS};
+use alluvium_pageserver::cluster::directory::{ACCEPTED_RUN, Directory};
 use alluvium_pageserver::cluster::routes::RoutedPages;
 use alluvium_pageserver::compactors::JobSource;
 use alluvium_pageserver::grpc::{GrpcJobs, GrpcPageClient};
@@ -101,11 +101,10 @@ impl Cluster {
     }
 
     fn open_log(&self, near: String, detects_rollback: bool) -> Result<Arc<RemoteLog>, String> {
-        let witnesses = Some(SERVERS);
         let config = RemoteConfig {
             near,
             detects_rollback,
-            witnesses,
+            witness_key: Some(ACCEPTED_RUN),
             secret: self.secret.clone(),
             ..RemoteConfig::new(self.log.clone())
         };

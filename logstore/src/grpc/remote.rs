@@ -31,6 +31,7 @@ use crate::client::{
     BranchStatus, EpochGrant, LogChunk, LogClient, LogError, MetadataClient, MetadataSnapshot, MetadataValue,
     StatusCaller, StreamLengths, SwapOutcome,
 };
+use crate::history::witness_value;
 use crate::stream::{Append, AppendStream, Queued, Writer};
 
 /// See [`RemoteConfig::patience`].
@@ -52,10 +53,10 @@ pub struct RemoteConfig {
     /// Whether a log that lacks an earlier answer is refused ([`crate::history`]): for a process that keeps state derived from the log.
     /// Other clients continue with a restored log.
     pub detects_rollback: bool,
-    /// For a writer that detects a rollback: the prefix of metadata keys that other such clients keep writing. After a restart of the
-    /// whole log, appends are confirmed only once one of these keys has been written: the log may be a copy that lacks nothing
-    /// which this client has seen. Ordinary elections cause no wait.
-    pub witnesses: Option<&'static str>,
+    /// For a writer that detects a rollback: the metadata key in which another client accepts a run ([`witness_value`]). In a new
+    /// run, appends are confirmed only after that: the log may be a copy that lacks nothing which this client has seen. Ordinary
+    /// elections cause no wait.
+    pub witness_key: Option<&'static str>,
 }
 
 impl RemoteConfig {
@@ -67,7 +68,7 @@ impl RemoteConfig {
             near: String::new(),
             secret: Secret::default(),
             detects_rollback: false,
-            witnesses: None,
+            witness_key: None,
         }
     }
 }
@@ -82,7 +83,7 @@ struct Shared {
     /// Where the append stream's task runs.
     runtime: Handle,
     patience: Duration,
-    witnesses: Option<&'static str>,
+    witness_key: Option<&'static str>,
     next_request: AtomicU64,
     writer: Writer,
     appends: Mutex<Option<AppendStream>>,
@@ -107,13 +108,13 @@ impl RemoteLog {
 
     /// The same with other settings than the usual ones.
     pub fn open(config: RemoteConfig) -> Result<RemoteLog, LogError> {
-        let RemoteConfig { addresses, patience, near, secret, detects_rollback, witnesses } = config;
+        let RemoteConfig { addresses, patience, near, secret, detects_rollback, witness_key } = config;
         let seen = if detects_rollback { Seen::tracking() } else { Seen::default() };
         let shared = Shared {
             endpoints: Arc::new(Endpoints::new(addresses, secret.clone(), seen.clone())?),
             runtime: Handle::current(),
             patience,
-            witnesses,
+            witness_key,
             next_request: AtomicU64::new(1),
             writer: Writer { near, secret, seen },
             appends: Mutex::new(None),
@@ -122,17 +123,19 @@ impl RemoteLog {
         Ok(RemoteLog { shared: Arc::new(shared) })
     }
 
-    /// Waits until a witness has accepted the log that gave the answers so far: see [`RemoteConfig::witnesses`].
+    /// Waits until a witness has accepted the log that gave the answers so far: see [`RemoteConfig::witness_key`].
     async fn wait_for_witness(&self) -> Result<(), LogError> {
         let seen = &self.shared.endpoints.seen;
-        let Some((prefix, since)) = self.shared.witnesses.zip(seen.unwitnessed()) else { return Ok(()) };
+        let Some((key, _)) = self.shared.witness_key.zip(seen.unwitnessed()) else { return Ok(()) };
         let mut attempts = Attempts::new(self.shared.patience, FIRST_PAUSE, LAST_WITNESS_PAUSE);
-        // A key's version is the index of the command that wrote it.
-        while !self.list(prefix).await?.iter().any(|(_, value)| value.version > since.index) {
+        while let Some(position) = seen.unwitnessed() {
+            if self.get(key).await?.is_some_and(|value| value.bytes == witness_value(position)) {
+                seen.witnessed(position);
+                break;
+            }
             let reason = "the log was restarted, and no page server has accepted it yet".to_owned();
             attempts.pause(LogError::Unavailable { reason }).await?;
         }
-        seen.witnessed(since);
         Ok(())
     }
 

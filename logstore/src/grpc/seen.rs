@@ -31,12 +31,12 @@ impl Seen {
         self.0.as_ref()?.lock().newest
     }
 
-    /// The position after which a witness must write: see [`super::RemoteConfig::witnesses`].
+    /// A position of the run that a witness must accept: see [`super::RemoteConfig::witness_key`].
     pub(crate) fn unwitnessed(&self) -> Option<LogPosition> {
         self.0.as_ref()?.lock().unwitnessed
     }
 
-    /// Records that a witness has written after `position`.
+    /// Records that a witness has accepted the run of `position`.
     pub(crate) fn witnessed(&self, position: LogPosition) {
         if let Some(positions) = &self.0 {
             positions.lock().unwitnessed.take_if(|open| *open == position);

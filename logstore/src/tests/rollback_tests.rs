@@ -11,7 +11,7 @@ use super::node_tests::Cluster;
 use super::serve;
 use crate::client::{LogClient, LogError, MetadataClient};
 use crate::grpc::{RemoteConfig, RemoteLog, Seen};
-use crate::history::{History, MAX_RUNS, MAX_TERMS, run_id, term_id};
+use crate::history::{History, MAX_RUNS, MAX_TERMS, run_id, term_id, witness_value};
 use crate::segment::parse_file_name;
 use crate::{LogStore, LogStoreConfig};
 
@@ -100,14 +100,18 @@ async fn an_older_copy_is_refused_however_far_it_has_grown() {
 async fn a_restarted_log_confirms_appends_only_after_a_witness_has_written() {
     let (ours, older) = (tempfile::tempdir().expect("tempdir"), tempfile::tempdir().expect("tempdir"));
     let store = open(ours.path(), 1);
-    let beat = async |store: &LogStore, key| store.metadata().compare_and_swap(key, None, Some(Bytes::new())).await;
-    beat(&store, "witness/before").await.expect("swapped");
+    let accept = async |store: &LogStore, key: &str| {
+        let value = store.client().applied().map(witness_value);
+        let version = store.metadata().get(key).await.expect("answered").map(|found| found.version);
+        store.metadata().compare_and_swap(key, version, value).await
+    };
     store.client().acquire_epoch(BRANCH).await.expect("granted");
+    accept(&store, "witness").await.expect("swapped");
     copy_files(ours.path(), older.path());
     let copy = open(older.path(), 2);
     let config = RemoteConfig::new(vec![serve(&store, None).await.0, serve(&copy, None).await.0]);
-    let (witnesses, patience) = (Some("witness/"), Duration::from_secs(2));
-    let writer = RemoteLog::open(RemoteConfig { detects_rollback: true, witnesses, patience, ..config });
+    let (witness_key, patience) = (Some("witness"), Duration::from_secs(2));
+    let writer = RemoteLog::open(RemoteConfig { detects_rollback: true, witness_key, patience, ..config });
     let writer = writer.expect("addresses");
     writer.status(BRANCH).await.expect("answered");
     drop(store);
@@ -118,9 +122,9 @@ async fn a_restarted_log_confirms_appends_only_after_a_witness_has_written() {
             matches!(&outcome, Err(LogError::Unavailable { reason }) if reason.contains("restarted")),
             "{outcome:?}"
         );
-        beat(&copy, key).await.expect("swapped");
+        accept(&copy, key).await.expect("swapped");
     }
-    beat(&copy, "witness/after").await.expect("swapped");
+    accept(&copy, "witness").await.expect("swapped");
     assert_eq!(append(&writer, 10, 1, 10).await, Ok(Lsn(20)));
 }
 

@@ -16,8 +16,9 @@ use super::record::{
 use crate::shard::branch_history::BranchHistory;
 
 const PREFIX: &str = "pages/";
-/// Prefix of the servers' heartbeats. A server writes one only to a log that it has checked, and computes rely on that.
-pub const SERVERS: &str = "pages/servers/";
+/// The key of the newest run of the log that a server has checked against the object store.
+pub const ACCEPTED_RUN: &str = "volatile/accepted-run";
+const SERVERS: &str = "pages/servers/";
 pub(super) const BRANCHES: &str = "pages/branches/";
 const ZONES: &str = "pages/zones/";
 const LEASES: &str = "pages/leases/";

@@ -18,6 +18,7 @@ use std::sync::Arc;
 use alluvium_logstore::client::branch_offset::ShiftedLog;
 use alluvium_logstore::client::{LogClient, SwapOutcome};
 use alluvium_logstore::findings::report;
+use alluvium_logstore::history::witness_value;
 use alluvium_storage::layer::shard_prefix;
 use alluvium_storage::layout::ShardLayout;
 use alluvium_storage::manifest::{Head, Manifest, ManifestError, manifest_key};
@@ -28,7 +29,7 @@ use bytes::Bytes;
 use futures::future::try_join_all;
 use uuid::Uuid;
 
-use super::directory::{Directory, DirectoryError, REFUSAL, STORE, Snapshot, text};
+use super::directory::{ACCEPTED_RUN, Directory, DirectoryError, REFUSAL, STORE, Snapshot, text};
 use super::record::MAIN_BRANCH;
 use crate::shard::branch_history::BranchHistory;
 use crate::shard::owner::check_log_position;
@@ -192,6 +193,20 @@ impl Directory {
         self.find_store(store, &identity).await?;
         store.put(CURRENT, Bytes::from(identity.clone())).await?;
         Ok(identity)
+    }
+
+    /// Checks a new run of the log against the store, and then lets computes commit in it. This server's own position is not enough:
+    /// it may have been paused since before a copy of the log was made.
+    pub(super) async fn accept_run(&self, store: &ObjectStore, log: &Arc<dyn LogClient>) -> Result<(), DirectoryError> {
+        // In this order: the swap then replaces no later run, and the store is read after the run has begun.
+        let (version, accepted) =
+            self.metadata.get(ACCEPTED_RUN).await?.map(|found| (found.version, found.bytes)).unzip();
+        let run = log.position().map(witness_value);
+        if run != accepted {
+            self.check_positions(store, log, &self.load().await?).await?;
+            self.metadata.compare_and_swap(ACCEPTED_RUN, version, run).await?;
+        }
+        Ok(())
     }
 
     /// Writes the two objects of the identity again where they differ from the log's record. [`DirectoryError::Mismatch`] if the

@@ -36,6 +36,8 @@ pub struct FakeLog {
     pub delay: Mutex<Duration>,
     /// The index of the last command, for a log that has positions.
     pub newest_index: Mutex<Option<u64>>,
+    /// The run of that command.
+    pub run: Mutex<u32>,
     /// Requests for a status or for the lengths.
     pub requests: AtomicUsize,
     /// Sent to subscribers that wanted only some of it.
@@ -179,7 +181,7 @@ impl LogClient for FakeLog {
     }
 
     fn position(&self) -> Option<LogPosition> {
-        self.newest_index.lock().map(|index| LogPosition { term_id: 1, index })
+        self.newest_index.lock().map(|index| LogPosition { term_id: u64::from(*self.run.lock()) << 32 | 1, index })
     }
 
     async fn check_position(&self, position: LogPosition) -> Result<(), LogError> {

@@ -88,6 +88,29 @@ async fn beat(identity: Identity, directory: Directory) -> DirectoryError {
     unreachable!("half a second is long enough for 2^64 of them")
 }
 
+/// The error of a round if it shows that the log is not the store's. Other errors are logged.
+fn mismatch_of(outcome: Result<(), DirectoryError>) -> Option<DirectoryError> {
+    match outcome.err()? {
+        mismatch @ DirectoryError::Mismatch(_) => Some(mismatch),
+        DirectoryError::Log(error @ LogError::RolledBack { .. }) => Some(DirectoryError::Mismatch(error.to_string())),
+        error => {
+            failed(&error);
+            None
+        }
+    }
+}
+
+/// Accepts each new run of the log, until one does not match the store. Commits wait for this, so it waits for no other work.
+async fn witness(directory: Directory, host: Arc<PageHost>) -> DirectoryError {
+    let mut rounds = rounds();
+    loop {
+        rounds.tick().await;
+        if let Some(mismatch) = mismatch_of(directory.accept_run(host.store(), host.log()).await) {
+            return mismatch;
+        }
+    }
+}
+
 impl Agent {
     /// Of a server that is about to begin.
     pub fn new(identity: Identity, directory: Directory, host: Arc<PageHost>) -> Agent {
@@ -156,8 +179,11 @@ impl Agent {
         };
         // Apart from the work: a server that waits for a slow object store lives.
         let beating = beat(self.identity.clone(), self.directory.clone());
+        let witnessing = witness(self.directory.clone(), self.host.clone());
+        let has_runs = self.host.log().position().is_some();
         tokio::select! {
             refused = beating => return Err(refused),
+            mismatch = witnessing, if has_runs => return Err(mismatch),
             mismatch = self.work(&database) => return Err(mismatch),
             () = async { drop(stop.wait_for(|stop| *stop).await) } => {}
         }
@@ -176,13 +202,8 @@ impl Agent {
                 _ = rounds.tick() => {}
                 () = self.wake.notified() => {}
             }
-            match self.round(database).await {
-                Ok(()) => {}
-                Err(mismatch @ DirectoryError::Mismatch(_)) => return mismatch,
-                Err(DirectoryError::Log(error @ LogError::RolledBack { .. })) => {
-                    return DirectoryError::Mismatch(error.to_string());
-                }
-                Err(error) => failed(&error),
+            if let Some(mismatch) = mismatch_of(self.round(database).await) {
+                return mismatch;
             }
         }
     }

@@ -11,7 +11,7 @@ use alluvium_storage::{BranchId, Epoch, Generation, Lsn, ShardId};
 use uuid::Uuid;
 
 use super::servers::Metadata;
-use crate::cluster::directory::{Directory, DirectoryError};
+use crate::cluster::directory::{ACCEPTED_RUN, Directory, DirectoryError};
 use crate::cluster::record::{BranchRecord, MAIN_BRANCH};
 use crate::tests::fake_log::FakeLog;
 
@@ -74,7 +74,23 @@ async fn a_used_store_without_an_identity_is_not_paired() {
     check(&empty_directory(), &store, &[100], Some("the log has no record")).await;
 }
 
-/// Before the server's first heartbeat, which tells computes that the log was accepted.
+/// A server that was paused has seen nothing of what another one has flushed.
+#[tokio::test]
+async fn a_new_run_is_accepted_only_if_it_has_the_stores_positions() {
+    let (store, directory, fake) = (store(), empty_directory(), Arc::new(FakeLog::new()));
+    let log: Arc<dyn LogClient> = fake.clone();
+    let log_position = Some(alluvium_storage::LogPosition { term_id: 1, index: 20 });
+    let manifest = Manifest { log_position, ..Manifest::empty(MAIN_BRANCH, ShardId(0), two_shards()) };
+    store.put(&manifest_key(&shard_prefix(MAIN_BRANCH, ShardId(0))), manifest.encode()).await.unwrap();
+    // The second case shows that the store is not read within a run.
+    for (run, index, accepted) in [(1, 20, 1), (1, 19, 1), (2, 19, 1), (3, 21, 3)] {
+        *fake.run.lock() = run;
+        *fake.newest_index.lock() = Some(index);
+        assert_eq!(directory.accept_run(&store, &log).await.is_ok(), run == accepted, "run {run}");
+        assert_eq!(directory.metadata.get(ACCEPTED_RUN).await.unwrap().unwrap().bytes, accepted.to_string());
+    }
+}
+
 #[tokio::test]
 async fn a_log_that_lacks_a_manifests_position_is_not_joined() {
     let (store, directory) = (store(), empty_directory());
