@@ -4,13 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use alluvium_logstore::client::{LogClient, LogError};
+use alluvium_logstore::history::run_id;
 use alluvium_storage::layer::LayerDescriptor;
 use alluvium_storage::manifest::Manifest;
-use alluvium_storage::{BranchId, Lsn, ShardId};
+use alluvium_storage::{BranchId, LogPosition, Lsn, ShardId};
 
-use super::after_failure;
 use super::local_copies::copy_new;
 use super::write_buffer::write_buffer;
+use super::{AGING, after_failure};
 use crate::commit_times::StoredTimes;
 use crate::compaction::{ALL_PAGES, Job, JobError, JobKind, run_job};
 use crate::ingest::buffer::RecordBuffer;
@@ -116,8 +117,11 @@ pub(crate) async fn flush(shard: Arc<Shard>, log: Arc<dyn LogClient>) {
             if shard.stopping() {
                 return;
             }
+            // Read before the wait, so that the agent has time to refuse an older copy of the log.
+            let position = log.position();
             tokio::select! {
                 () = shard.frozen.notified() => {}
+                () = tokio::time::sleep(AGING) => renew_position(&shard, position).await,
                 () = shard.stopped() => {}
             }
             continue;
@@ -160,6 +164,16 @@ pub(crate) async fn flush(shard: Arc<Shard>, log: Arc<dyn LogClient>) {
             return;
         }
         report(&shard, log.as_ref(), durable_lsn).await;
+    }
+}
+
+/// Moves the position in an idle shard's manifest to a later run, because the log can check only a bounded number of runs.
+async fn renew_position(shard: &Shard, position: Option<LogPosition>) {
+    let Some(position) = position.filter(|_| !shard.is_lost()) else { return };
+    let stored = shard.manifest().await.log_position;
+    if stored.is_some_and(|stored| stored.index < position.index && run_id(stored) != run_id(position)) {
+        // It fails only if the shard is lost or stopping.
+        let _ = shard.update_manifest(|manifest| manifest.log_position = Some(position)).await;
     }
 }
 

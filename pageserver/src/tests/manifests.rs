@@ -278,3 +278,17 @@ async fn a_fenced_owner_does_not_change_the_log_position() {
     let refused = PageServer::start(config(), fixture.store.clone(), fixture.log.clone()).await;
     assert!(refused.is_err_and(|error| error.to_string().contains("rolled back")));
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_shard_renews_its_log_position_once_in_each_run() {
+    let mut fixture = Fixture::new(11, 30);
+    *fixture.log.newest_index.lock() = Some(20);
+    let server = fixture.start(config()).await;
+    flushed(&mut fixture, &server).await;
+    for (run, index, stored) in [(0, 30, 20), (1, 40, 40), (1, 50, 40)] {
+        *fixture.log.run.lock() = run;
+        *fixture.log.newest_index.lock() = Some(index);
+        tokio::time::sleep(Duration::from_secs(130)).await;
+        assert_eq!(server.manifest().await.log_position.map(|position| position.index), Some(stored));
+    }
+}
