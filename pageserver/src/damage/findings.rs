@@ -107,6 +107,13 @@ impl Findings {
         self.state.lock().lasting.values().flatten().cloned().collect()
     }
 
+    /// Moves times of discovery that lie in the future to `now_us`. They come from a clock that was ahead.
+    pub fn clamp_times(&self, now_us: u64) {
+        for damage in self.state.lock().lasting.values_mut().flatten() {
+            damage.found_us = damage.found_us.min(now_us);
+        }
+    }
+
     /// Whether a layer has holes that this object left. It is then kept, for a repair by hand.
     pub fn is_source(&self, object: &str) -> bool {
         self.state.lock().lasting.values().flatten().any(|damage| damage.object == object)

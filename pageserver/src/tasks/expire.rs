@@ -119,6 +119,8 @@ async fn given_up(shard: &Arc<Shard>, step: Duration) -> Result<Option<HashSet<S
     let mut now_us = shard.config.clock.now_us();
     if !shard.findings.lasting().is_empty() {
         let Some(kept) = kept(shard).await else { return Ok(None) };
+        // The later of the two clocks: one that is behind must not shorten the time for a repair.
+        shard.findings.clamp_times(shard.config.clock.raw_us().max(kept.log_time_us.unwrap_or(0)));
         now_us = kept.now_us(now_us);
     }
     let is_old = |damage: &Damage| Duration::from_micros(now_us.saturating_sub(damage.found_us) / STEPS) >= step;

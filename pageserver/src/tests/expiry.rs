@@ -228,3 +228,17 @@ async fn damage_that_is_found_during_a_jump_of_the_clock_gets_its_whole_window()
         assert_eq!(server.manifest().await.layers.iter().any(|layer| layer.kind == LayerKind::Delta), is_kept);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn damage_that_is_found_during_a_wrong_jump_delays_the_expiry_by_one_window() {
+    let mut aging = Aging::new(5, 20);
+    aging.damage_records().await;
+    aging.rest(1000 * WINDOW_US).await;
+    let server = aging.fixture.start(aging.config.clone()).await;
+    server.scrub(u64::MAX).await.unwrap();
+    assert_ne!(server.repair().await.unwrap(), []);
+    for (windows, is_kept) in [(2, true), (4, false)] {
+        aging.rest(windows * WINDOW_US).await;
+        assert_eq!(server.manifest().await.layers.iter().any(|layer| layer.kind == LayerKind::Delta), is_kept);
+    }
+}
