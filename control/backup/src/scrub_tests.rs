@@ -425,3 +425,18 @@ async fn a_pass_that_skips_the_pieces_is_resumed_within_the_hour() {
     assert!(schedule["due_us"].as_u64().unwrap() < 3_600_000_000, "{schedule}");
     assert!(schedule["position"].is_null(), "{schedule}");
 }
+
+#[tokio::test]
+async fn a_report_about_a_backup_ends_an_hour_after_its_store_is_removed() {
+    let database = Database::new(0).await;
+    drop(database._archiver);
+    tokio::time::pause();
+    let metadata = MemoryMetadata::of(LogState::default()).0;
+    let scrubber = Scrubber { metadata, backups: None, ..database.scrubber };
+    let finding = Finding::new(Outcome::Lasting, &of_backups("backup/descriptors/1"), "fault", "advice");
+    findings::report(&*scrubber.metadata, &finding).await;
+    for (seconds, reports) in [(3500, 1), (3700, 0)] {
+        assert!(tokio::time::timeout(Duration::from_secs(seconds), scrubber.run()).await.is_err());
+        assert_eq!(findings::lasting(&*scrubber.metadata).await.unwrap().len(), reports);
+    }
+}

@@ -9,7 +9,8 @@
 //! | descriptors and their chunks | their sound half |
 //! | the markers of a store of backups | its catalog |
 //!
-//! Each finding is reported at once ([`alluvium_logstore::findings`]). A report is withdrawn only by a pass that has checked its object.
+//! Each finding is reported at once ([`alluvium_logstore::findings`]). A report is withdrawn only by a pass that has checked its object,
+//! or when no process checks the backups any more.
 
 mod backups;
 mod schedule;

@@ -5,13 +5,14 @@ use std::pin::pin;
 use std::time::Duration;
 
 use alluvium_logstore::client::{LogError, MetadataClient, SwapOutcome};
-use alluvium_logstore::findings;
+use alluvium_logstore::findings::{self, Report};
 use alluvium_storage::{BranchId, Lsn};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{END, Scrubber};
+use crate::catalog::OF_BACKUPS;
 
 const SCHEDULE: &str = "volatile/scrubber";
 /// Between two passes.
@@ -20,6 +21,8 @@ const PAUSE_US: u64 = 24 * 3_600_000_000;
 const RETRY_US: u64 = 600_000_000;
 /// Between two looks at the schedule, and between two updates of the position.
 const TICK: Duration = Duration::from_secs(10);
+/// A report about a backup that no recheck has renewed for this long is of a store that is no longer used.
+const ABANDONED_AFTER: Duration = Duration::from_secs(3600);
 const BYTES_PER_SECOND: u64 = 8 << 20;
 /// Attempts to change the schedule while a pass updates its position.
 const SWAPS: usize = 8;
@@ -58,8 +61,15 @@ impl Scrubber {
     /// Scrubs whenever a pass is due, and rechecks while damage lasts or the store of backups fails, without end.
     pub(crate) async fn run(&self) {
         let (mut rechecked, mut has_failed) = (Instant::now(), false);
+        let (mut of_backups, mut abandoned_at) = (Vec::new(), Instant::now());
         loop {
             sleep(TICK).await;
+            if self.backups.is_none() && Instant::now() >= abandoned_at {
+                match self.withdraw_abandoned(&of_backups).await {
+                    Ok(left) => (of_backups, abandoned_at) = (left, Instant::now() + ABANDONED_AFTER),
+                    Err(error) => tracing::debug!(%error, "cannot withdraw old reports of damaged backups"),
+                }
+            }
             if let Err(error) = self.scrub_if_due(&mut has_failed).await {
                 tracing::debug!(%error, "cannot access the schedule of storage integrity checks");
             }
@@ -76,6 +86,15 @@ impl Scrubber {
                 rechecked = Instant::now();
             }
         }
+    }
+
+    /// Withdraws those of the `earlier` reports that were not renewed, and returns the remaining reports about backups.
+    async fn withdraw_abandoned(&self, earlier: &[Report]) -> Result<Vec<Report>, LogError> {
+        for report in earlier {
+            report.remove(&*self.metadata).await?;
+        }
+        let reports = findings::lasting(&*self.metadata).await?;
+        Ok(reports.into_iter().filter(|report| report.finding.object.ends_with(OF_BACKUPS)).collect())
     }
 
     async fn scrub_if_due(&self, has_failed: &mut bool) -> Result<(), LogError> {
