@@ -209,7 +209,11 @@ impl DiskCache {
             }
             let _permit = self.requests.acquire().await;
             let fetched = store.get_range(key, range).await?;
-            self.keep_piece(key, number, fetched.clone(), true).await;
+            // A piece that could not be opened is still here. Replacing it would fail as well, and drop it.
+            let kept = self.pieces.find(&piece_name(key, number), false);
+            if kept.is_none_or(|(at, ())| at.length as usize != fetched.len()) {
+                self.keep_piece(key, number, fetched.clone(), true).await;
+            }
             Ok(fetched)
         };
         let reads = piece_numbers(&range).map(|number| self.reads.run(piece_name(key, number), piece(number)));
@@ -259,5 +263,41 @@ impl WriteThrough {
 impl Drop for WriteThrough {
     fn drop(&mut self) {
         self.disk.forget(&self.key, 0..self.pieces * PIECE_BYTES);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io;
+    use std::sync::atomic::AtomicBool;
+
+    use super::*;
+    use crate::local_cache::Disk;
+    use crate::object::RetryPolicy;
+
+    /// A disk that has no file descriptors after its first write.
+    #[derive(Debug, Default)]
+    struct Exhausted(AtomicBool);
+
+    impl Disk for Exhausted {
+        fn read(&self, _: &str, _: u64, _: &mut [u8]) -> io::Result<Option<u32>> {
+            Err(io::Error::from_raw_os_error(libc::EMFILE))
+        }
+
+        fn write(&self, _: &str, _: u64, _: &[u8], _: u32) -> io::Result<()> {
+            if self.0.swap(true, Ordering::Relaxed) { Err(io::Error::from_raw_os_error(libc::EMFILE)) } else { Ok(()) }
+        }
+    }
+
+    #[tokio::test]
+    async fn a_piece_that_cannot_be_opened_survives_its_refetch() {
+        let (directory, store) = (tempfile::tempdir().unwrap(), ObjectStore::memory(RetryPolicy::none()));
+        store.put("layer", Bytes::from_static(b"piece")).await.unwrap();
+        let pieces = Arc::new(LocalCache::new(Box::<Exhausted>::default(), 0, 100));
+        let cache = DiskCache { pieces, ..DiskCache::open(directory.path(), 100).unwrap() };
+        for _ in 0..2 {
+            assert_eq!(cache.get_range(&store, "layer", 5, 0..5).await.unwrap(), "piece");
+            assert!(cache.pieces.find(&piece_name("layer", 0), false).is_some());
+        }
     }
 }
