@@ -163,6 +163,8 @@ async fn run_common_commands(ctl: &Ctl, primary: SocketAddr, secrets: &str) {
     let rotated = ctl.run(&format!("rotate-tokens {secrets} --token-file {secrets}/copy"));
     assert_ne!(rotated["operatorToken"], old_token.as_str());
     ctl.read("events", "tokens.rotated");
+    // The copy is revoked now, as after a run that was interrupted in its last step.
+    ctl.run(&format!("rotate-tokens {secrets} --step add --token-file {secrets}/copy"));
     ctl.run("log abandon-archive");
     ctl.read("events", "archive.abandoned");
 }

@@ -144,9 +144,13 @@ impl ApiArguments {
         self.http.api.is_some() || !self.log.is_empty()
     }
 
-    /// Sets the default of `--token-file`.
-    pub fn or_token_file(&mut self, path: &Path) {
-        self.http.token_file.get_or_insert_with(|| path.to_owned());
+    /// Uses `path` as `--token-file`, unless that names a token which is in `accepted`, the text of a file for `--tokens`.
+    pub fn or_token_file(&mut self, path: &Path, accepted: &str) -> Result<(), String> {
+        let given = self.http.token_file.as_deref().map(tokens::read).transpose()?;
+        if given.is_none_or(|token| !accepted.contains(&tokens::sha256(token.trim()))) {
+            self.http.token_file = Some(path.to_owned());
+        }
+        Ok(())
     }
 
     /// The cluster of `--log`, if that is given.

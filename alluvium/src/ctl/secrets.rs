@@ -245,9 +245,10 @@ pub async fn rotate(arguments: RotateArguments, mut api: ApiArguments, output: O
     }
     files.distribute()?;
     let operator_token = files.directory.join("operator-token");
-    api.or_token_file(&operator_token);
     let mut watcher = None;
     if api.is_given() {
+        // An interrupted run may have revoked the token of --token-file.
+        api.or_token_file(&operator_token, &files.read(API_TOKENS)?)?;
         let watcher = watcher.insert(Watcher { api: api.connect(output).await?, seen: BTreeSet::new() });
         watcher.wait_for(&files.cluster_tokens()?).await?;
         // --token-file may be a copy of the token that the last step revokes.
