@@ -6,7 +6,7 @@
 use raft::eraftpb::{Message, MessageType};
 
 /// Election timeouts without a leader, after which a node leaves its run for an election with other nodes.
-const LEAVE_AFTER_TIMEOUTS: usize = 4;
+const LEAVE_AFTER_TIMEOUTS: usize = 3;
 
 #[derive(Default)]
 pub(crate) struct LiveRun {

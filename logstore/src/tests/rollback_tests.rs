@@ -100,16 +100,18 @@ async fn an_older_copy_is_refused_however_far_it_has_grown() {
 async fn a_restarted_log_confirms_appends_only_after_a_witness_has_written() {
     let (ours, older) = (tempfile::tempdir().expect("tempdir"), tempfile::tempdir().expect("tempdir"));
     let store = open(ours.path(), 1);
-    let accept = async |store: &LogStore, key: &str| {
-        let value = store.client().applied().map(witness_value);
-        let version = store.metadata().get(key).await.expect("answered").map(|found| found.version);
-        store.metadata().compare_and_swap(key, version, value).await
+    let accept = async |address: &String, key: &str| {
+        let witness = client(&[address]);
+        let version = witness.get(key).await.expect("answered").map(|found| found.version);
+        witness.compare_and_swap(key, version, witness.position().map(witness_value)).await
     };
+    let first = serve(&store, None).await.0;
     store.client().acquire_epoch(BRANCH).await.expect("granted");
-    accept(&store, "witness").await.expect("swapped");
+    accept(&first, "witness").await.expect("swapped");
     copy_files(ours.path(), older.path());
     let copy = open(older.path(), 2);
-    let config = RemoteConfig::new(vec![serve(&store, None).await.0, serve(&copy, None).await.0]);
+    let second = serve(&copy, None).await.0;
+    let config = RemoteConfig::new(vec![first, second.clone()]);
     let (witness_key, patience) = (Some("witness"), Duration::from_secs(2));
     let writer = RemoteLog::open(RemoteConfig { detects_rollback: true, witness_key, patience, ..config });
     let writer = writer.expect("addresses");
@@ -122,9 +124,9 @@ async fn a_restarted_log_confirms_appends_only_after_a_witness_has_written() {
             matches!(&outcome, Err(LogError::Unavailable { reason }) if reason.contains("restarted")),
             "{outcome:?}"
         );
-        accept(&copy, key).await.expect("swapped");
+        accept(&second, key).await.expect("swapped");
     }
-    accept(&copy, "witness").await.expect("swapped");
+    accept(&second, "witness").await.expect("swapped");
     assert_eq!(append(&writer, 10, 1, 10).await, Ok(Lsn(20)));
 }
 
