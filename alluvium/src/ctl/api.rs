@@ -287,3 +287,16 @@ pub fn short_time(resource: &Value, field: &str) -> String {
 pub fn zone_suffix(resource: &Value) -> String {
     resource["zone"].as_str().filter(|zone| !zone.is_empty()).map(|zone| format!(", zone {zone}")).unwrap_or_default()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_response_within_the_process_is_bounded() {
+        let router = Router::new().fallback(|| async { vec![0_u8; MAX_RESPONSE_BYTES + 1] });
+        let transport = Transport::InProcess(router, Secret::default());
+        let api = Api { transport, cluster: String::new(), output: Output::default() };
+        assert_eq!(api.get("/large").await, Err("length limit exceeded".to_owned()));
+    }
+}

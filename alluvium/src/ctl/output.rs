@@ -13,7 +13,7 @@ use serde_json::Value;
 const PROGRESS_EVERY: Duration = Duration::from_secs(2);
 
 /// The form of a command's output.
-#[derive(Args, Clone, Copy)]
+#[derive(Args, Clone, Copy, Default)]
 pub struct Output {
     /// Print the result as one JSON document. Messages go to standard error.
     #[arg(long, global = true)]
