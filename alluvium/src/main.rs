@@ -83,7 +83,7 @@ fn command() -> clap::Command {
 fn print_completions(shell: clap_complete::Shell) -> Result<(), String> {
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut command(), "alluvium", &mut script);
-    std::io::stdout().write_all(&script).map_err(|error| format!("cannot write the script: {error}"))
+    std::io::stdout().write_all(&script).map_err(|error| format!("cannot write the shell completion script: {error}"))
 }
 
 fn main() -> ExitCode {

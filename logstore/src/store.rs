@@ -180,16 +180,16 @@ impl LogStoreConfig {
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// Change the settings.
-    #[error("invalid log settings: {reason}")]
+    #[error("invalid log node settings: {reason}")]
     Config {
         /// The rule that is broken.
         reason: String,
     },
     /// Stop the other process, or choose another directory.
-    #[error("log directory {directory} is in use by another process")]
+    #[error("WAL directory {directory} is in use by another process")]
     InUse { directory: PathBuf },
     /// The directory cannot be used.
-    #[error("log directory {directory}: {source}")]
+    #[error("cannot use WAL directory {directory}: {source}")]
     Directory { directory: PathBuf, source: std::io::Error },
     /// The files cannot be used.
     #[error(transparent)]
@@ -488,7 +488,7 @@ impl LogStore {
             }
         };
         if tokio::time::timeout(RESIGN_WITHIN, replaced).await.is_err() {
-            tracing::warn!("no other log node has taken over the leadership");
+            tracing::warn!("shutting down although no other log node has taken over as the leader");
         }
     }
 
@@ -625,7 +625,7 @@ impl Serving {
                 Ok(false) => {
                     guard.reason = LogError::Unavailable { reason: "the log node was shut down".into() };
                     if let Err(error) = node.close() {
-                        tracing::error!(%error, "closing the log failed");
+                        tracing::error!(%error, "cannot close the WAL cleanly");
                     }
                     return;
                 }

@@ -329,7 +329,7 @@ async fn hold(log: &dyn LogClient, branch: BranchId, stream: BranchId, consumer:
         log.report_consumer(stream, consumer, from).await
     };
     let unavailable = |error: LogError| {
-        let (key, reason) = (format!("log of branch {stream}"), error.to_string());
+        let (key, reason) = (format!("WAL of branch {stream}"), error.to_string());
         StartError { branch, source: ObjectError::Transient { key, reason }.into() }
     };
     held.await.map_err(unavailable)
@@ -354,7 +354,8 @@ where
         let answers = ask(key, part);
         async move { (numbers, answers.await) }
     });
-    let missing = Err(PageError::Unavailable { reason: "the page server returned too few pages".to_owned() });
+    let missing =
+        Err(PageError::Unavailable { reason: "the page server returned fewer pages than requested".to_owned() });
     let mut answers = vec![missing; requests.len()];
     for (numbers, part) in join_all(asked).await {
         for (number, answer) in numbers.into_iter().zip(part) {

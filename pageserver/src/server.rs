@@ -27,7 +27,7 @@ use crate::tasks::{self, Compactor};
 
 /// Why a page server does not start.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("page server of branch {branch} cannot take over its shard: {source}")]
+#[error("page server of branch {branch} cannot start serving its storage shard: {source}")]
 pub struct StartError {
     pub branch: BranchId,
     pub source: OwnerError,
@@ -149,7 +149,7 @@ impl PageServer {
         let shard = format!("shard {} of branch {}", config.shard, config.branch);
         match (self.is_lost(), self.is_stranded()) {
             (true, _) => vec![format!("another page server has taken {shard} over")],
-            (_, true) => vec![format!("{shard}: the log from {} on has been trimmed", self.ingested())],
+            (_, true) => vec![format!("{shard}: the WAL from {} on has been trimmed (removed)", self.ingested())],
             _ => Vec::new(),
         }
     }

@@ -88,7 +88,7 @@ async fn deleting_a_branch_logs_no_error() {
     assert!(client.batch_execute("CREATE TABLE t ()").await.is_err());
     server.stop();
     let logged = std::fs::read_to_string(log.path()).expect("the log is text");
-    assert!(logged.contains("the compute for the branch has stopped") && !logged.contains("ERROR"), "{logged}");
+    assert!(logged.contains("stopped serving a database branch") && !logged.contains("ERROR"), "{logged}");
 }
 
 #[tokio::test]

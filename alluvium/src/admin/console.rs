@@ -128,9 +128,10 @@ impl Backend for ClusterTiers {
         let late = timeout(ANSWER_WITHIN, alluvium_logstore::archive::ArchiveLagRecord::read(&*self.metadata));
         let (mut status, log, late) = tokio::join!(self.tiers.status(), others, late);
         if let Ok(Ok(Some(_))) = late {
-            status
-                .reasons
-                .push("the log archive is late: disaster recovery would lose more than --archive-within".to_owned());
+            status.reasons.push(
+                "the log archive is late: disaster recovery would lose more than --archive-within of commits"
+                    .to_owned(),
+            );
         }
         let severity = if status.healthy { Severity::Warning } else { Severity::Error };
         let problems = status.reasons.into_iter().map(|reason| Problem::of_reason(severity, reason)).collect();

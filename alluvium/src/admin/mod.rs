@@ -94,7 +94,7 @@ pub fn serve(
     let (listener, router) = (listener.tap_io(|_| ()), router.into_make_service_with_connect_info::<SocketAddr>());
     tokio::spawn(async move {
         if let Err(error) = axum::serve(listener, router).await {
-            tracing::error!(%error, "the admin port has stopped serving");
+            tracing::error!(%error, "the admin HTTP server has stopped");
         }
     });
 }

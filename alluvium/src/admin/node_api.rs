@@ -33,8 +33,9 @@ pub fn router(secret: Secret, access: Access) -> Router {
             false => Access::Tokens(secret.tokens().iter().map(|token| signer(token)).collect()),
         };
         access.check(&headers, Scope::Read)?;
-        let unknown =
-            |error| ErrorBody::new(StatusCode::BAD_REQUEST, "INVALID_ARGUMENT", format!("invalid request: {error}"));
+        let unknown = |error| {
+            ErrorBody::new(StatusCode::BAD_REQUEST, "INVALID_ARGUMENT", format!("invalid admin API request: {error}"))
+        };
         let answer = observed::answer(serde_json::from_slice(&body).map_err(unknown)?).await?;
         Ok::<Response, ErrorBody>(([(header::CONTENT_TYPE, "application/json")], answer.to_string()).into_response())
     };
@@ -44,7 +45,11 @@ pub fn router(secret: Secret, access: Access) -> Router {
 /// Asks the compute at an admin address. The caller limits the time.
 pub async fn ask(secret: &Secret, address: &str, question: &Question) -> Result<Value, ErrorBody> {
     let unavailable = |reason: String| {
-        ErrorBody::new(StatusCode::SERVICE_UNAVAILABLE, "UNAVAILABLE", format!("the compute at {address}: {reason}"))
+        ErrorBody::new(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "UNAVAILABLE",
+            format!("request to the compute node at {address} failed: {reason}"),
+        )
     };
     let body = serde_json::json!(question).to_string();
     let request = http::plain().post(format!("http://{address}{PATH}"));

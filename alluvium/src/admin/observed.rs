@@ -205,7 +205,13 @@ impl Observed {
         let pages: Vec<_> = pages.iter().map(|(first, last)| PageNo(*first)..=PageNo(*last)).collect();
         let until = tokio::time::Instant::now() + SEARCH_FOR;
         let is_late = || tokio::time::Instant::now() > until;
-        let interrupted = || if is_late() { Err(SqlError::internal("the search timed out")) } else { Ok(()) };
+        let interrupted = || {
+            if is_late() {
+                Err(SqlError::internal("timed out searching for the tables that use the damaged pages"))
+            } else {
+                Ok(())
+            }
+        };
         let mut trees = vec![
             (self.compute.catalog_tree(), "the catalog".to_owned()),
             (TreeId(alluvium_storage::page::meta::META_PAGE), "the list of free pages".to_owned()),

@@ -35,7 +35,7 @@ pub async fn connect(target: &SqlTarget, max_read_bytes: u64) -> io::Result<Box<
             let config = config.map_err(io::Error::other)?.dangerous().with_custom_certificate_verifier(verifier);
             Ok(Box::new(TlsConnector::from(Arc::new(config.with_no_client_auth())).connect(name, limited).await?))
         }
-        _ => Err(io::Error::other("the compute rejects this process: add it to the compute's --trusted-proxies")),
+        _ => Err(io::Error::other("the compute node rejects this process: add it to the compute's --trusted-proxies")),
     }
 }
 

@@ -201,7 +201,8 @@ async fn wait_for(api: &Api, started: &Value, verb: &str) -> Result<Value, Strin
         tokio::time::sleep(LOOK_EVERY).await;
         let found = api.get("backups").await?;
         let job = list(&found, "jobs").iter().find(is_ours);
-        let job = job.ok_or("the job no longer exists: the server has restarted, or another job has replaced it")?;
+        let job =
+            job.ok_or("the background job no longer exists: the server has restarted, or another job has replaced it")?;
         let number = |field: &str| count(job, field);
         match text(job, "state") {
             // A verification goes on after the last byte.

@@ -109,11 +109,10 @@ async fn check_log_is_down(arguments: &RecoveryArguments) -> Result<(), String> 
         return Ok(());
     }
     if arguments.log.is_empty() {
-        return Err(
-            "this fences the cluster that uses --store. List its log nodes with --log, to check that it is no \
-            longer running. For a lost `alluvium dev`, which has none, use --force. Nothing was changed."
-                .to_owned(),
-        );
+        return Err("this permanently disables (fences) the cluster that uses --store. List its log nodes with \
+             --log, to check that it is no longer running. For a lost `alluvium dev`, which has none, use \
+             --force. Nothing was changed."
+            .to_owned());
     }
     let cluster = ClusterArguments::new(arguments.log.clone(), arguments.secret.clone()).cluster()?;
     // A survivor is a stopped node of this log.
@@ -134,9 +133,10 @@ async fn through_api(arguments: &RecoveryArguments, output: Output) -> Result<()
     };
     let mut outcome = request(arguments.consent.yes).await?;
     if outcome["done"] == false && !arguments.dry_run {
-        arguments
-            .consent
-            .confirm("The old cluster is fenced, and other backups in its own store are lost. Restore?")?;
+        arguments.consent.confirm(
+            "The old cluster is fenced (permanently disabled), and other backups in its own store are \
+                 lost. Restore?",
+        )?;
         outcome = request(true).await?;
     }
     if outcome["done"] == true {
@@ -236,7 +236,7 @@ pub async fn run(arguments: RecoveryArguments, matches: &ArgMatches, output: Out
     if let Some(directory) = arguments.survivor.as_ref().filter(|_| !arguments.dry_run) {
         let aside = directory.join(format!("log.before-restore-{}", shell::clock_since_1970() / 1_000_000));
         std::fs::rename(directory.join("log"), &aside)
-            .map_err(|error| format!("cannot rename the surviving log: {error}"))?;
+            .map_err(|error| format!("cannot rename the surviving WAL directory: {error}"))?;
         output.note(format!("The surviving log is now {}. Delete it once the cluster runs.", aside.display()));
     }
     output.note(
@@ -281,7 +281,8 @@ fn warn(summary: &Summary, arguments: &RecoveryArguments, is_in_place: bool, out
         );
         if !arguments.verify {
             output.note(
-                "The content of the layers was NOT read. Add --verify to find damage while the other backups exist.",
+                "The content of the data files was NOT read. Add --verify to find damage while the other \
+                 backups exist.",
             );
         }
     } else if is_in_place {

@@ -53,8 +53,7 @@ pub async fn run(command: LogCommand, api: &Api) -> Result<(), String> {
         LogCommand::Archive => api.show("archive", print_archive).await,
         LogCommand::AbandonArchive(consent) => {
             consent.confirm_at_terminal("Abandon the archive? Disaster recovery and backups depend on it.")?;
-            api.change(Method::DELETE, "archive", Value::Null, "the log is now trimmed without its archive".into())
-                .await
+            api.change(Method::DELETE, "archive", Value::Null, "WAL is now removed without being archived".into()).await
         }
     }
 }

@@ -292,7 +292,11 @@ impl Watcher {
             let error = match self.api.get("processes").await.map(|found| self.late(&found, &wanted)) {
                 Ok(late) if late.is_empty() && !self.seen.is_empty() => return Ok(self.seen.len()),
                 Ok(late) => {
-                    format!("these processes do not report the tokens {}: {}", wanted.join(","), late.join(", "))
+                    format!(
+                        "these processes do not report the expected authentication tokens {}: {}",
+                        wanted.join(","),
+                        late.join(", ")
+                    )
                 }
                 Err(error) => error,
             };

@@ -135,7 +135,7 @@ impl Branches {
             }
             OpenError::TooMany => {
                 let limit = self.max_computes;
-                let message = format!("too many branches are in use: this compute serves {limit} besides its own");
+                let message = format!("too many branches are in use: this compute node serves {limit} besides its own");
                 SqlError::new(SqlState::TOO_MANY_CONNECTIONS, message).with_hint(
                     "Close the connections to another branch, raise --branch-computes, or give the branch an instance.",
                 )

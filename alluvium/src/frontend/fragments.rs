@@ -85,7 +85,8 @@ impl AnalyticsService for Fragments {
         let RunFragmentRequest { branch, request } = request.into_inner();
         let served = self.served.borrow().clone();
         let server = served.server.filter(|_| served.branch.0 == branch);
-        let server = server.ok_or_else(|| Status::unavailable("this compute does not serve the requested branch"))?;
+        let server =
+            server.ok_or_else(|| Status::unavailable("this compute node does not serve the requested branch"))?;
         let interrupt = Arc::new(Interrupt::default());
         let stop = Stop(interrupt.clone());
         let (begun, begins) = oneshot::channel();

@@ -237,6 +237,6 @@ impl FrontEnd for Front {
         if let Some(branches) = &self.branches {
             branches.stop().await;
         }
-        self.serving.await.map_err(|error| format!("the front end ended abnormally: {error}"))
+        self.serving.await.map_err(|error| format!("the listener for SQL connections ended abnormally: {error}"))
     }
 }

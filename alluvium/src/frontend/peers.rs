@@ -52,7 +52,7 @@ impl alluvium_columnar::Peers for Peers {
         Box::pin(async {
             if self.known.lock().asked.is_none_or(|asked| asked.elapsed() > ASK_EVERY) {
                 let mut nodes = self.computes.query_peers(self.branch).await.unwrap_or_else(|error| {
-                    tracing::warn!(%error, "cannot list the computes available for distributed queries");
+                    tracing::warn!(%error, "cannot list the compute nodes available for distributed queries");
                     Vec::new()
                 });
                 nodes.retain(|(_, address)| *address != self.own_address);
@@ -97,7 +97,7 @@ impl Peer for Replica {
                 match batches.message().await {
                     Ok(Some(RunFragmentResponse { is_end: true, .. })) => None,
                     Ok(Some(RunFragmentResponse { batch, .. })) => Some((Ok(batch), Some(batches))),
-                    Ok(None) => Some((Err("the response ended prematurely".to_owned()), None)),
+                    Ok(None) => Some((Err("the response of another compute node ended prematurely".to_owned()), None)),
                     Err(status) => Some((Err(status.message().to_owned()), None)),
                 }
             });

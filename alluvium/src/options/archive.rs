@@ -138,7 +138,7 @@ impl Archive {
     /// Archives the last commits of a log's only node, after the result of [`start`] has been dropped.
     pub async fn finish(self, log: &LogStore) {
         let finished = tokio::time::timeout(FINISH_WITHIN, Archiver::catch_up(log, self.config)).await;
-        if let Err(reason) = finished.unwrap_or_else(|_| Err("the store does not answer".to_owned())) {
+        if let Err(reason) = finished.unwrap_or_else(|_| Err("the object store does not answer".to_owned())) {
             tracing::warn!(reason, "the last commits are only in the data directory, not in {}", self.url);
         }
     }
@@ -156,7 +156,7 @@ pub fn read_from(store: &LogStore, archive: Option<&Archive>) {
 pub fn start(store: &LogStore, archive: Option<Archive>) -> BoxFuture<'_, String> {
     let Some(Archive { url, config }) = archive else { return Box::pin(watch_for_an_archive(store)) };
     let mut archiver = Archiver::start(store, config);
-    Box::pin(async move { format!("archiving to {url}: {}", archiver.ended().await) })
+    Box::pin(async move { format!("archiving WAL to {url}: {}", archiver.ended().await) })
 }
 
 /// Without an archiver on the leader the log of a cluster that has an archive grows until it reaches its budget.
@@ -167,7 +167,7 @@ async fn watch_for_an_archive(store: &LogStore) -> String {
         // Answered by the leader only.
         if let Ok(Some(_)) = metadata.get(ARCHIVE_KEY).await {
             tracing::warn!(
-                "the log has an archive, but the leader is not archiving, so the log cannot be trimmed; set --store"
+                "WAL is accumulating: an archive exists, but the leading log node is not archiving to it; set --store"
             );
         }
     }

@@ -137,13 +137,15 @@ struct ChildInspector {
 #[async_trait]
 impl Inspector for ChildInspector {
     async fn confirm_no_leader(&self) -> Result<(), BackupError> {
-        let is_own = || "the log is in this process: stop it, and run `alluvium ctl disaster-recovery`".to_owned();
+        let is_own =
+            || "the log service runs in this process: stop it, and run `alluvium ctl disaster-recovery`".to_owned();
         let cluster = self.cluster.as_ref().ok_or_else(is_own).map_err(BackupError::Refused)?;
         cluster.confirm_no_leader(false).await.map_err(BackupError::Refused)
     }
 
     async fn inspect(&self, id: u64) -> Result<(), BackupError> {
-        let failed = |error: std::io::Error| BackupError::Unavailable(format!("cannot run the verification: {error}"));
+        let failed =
+            |error: std::io::Error| BackupError::Unavailable(format!("cannot run the backup verification: {error}"));
         let (url, s3) = self.backups.as_ref().expect("only a service with a store of backups verifies");
         let mut command = Command::new(std::env::current_exe().map_err(failed)?);
         command.args(["ctl", "backup", "verify", &id.to_string(), "--only-open", "--backup-to", url]);

@@ -43,9 +43,9 @@ pub fn at_hangups(
         while hangups.recv().await.is_some() {
             match renew() {
                 ControlFlow::Break(()) => return,
-                ControlFlow::Continue(Ok(())) => tracing::info!("reloaded the certificate"),
+                ControlFlow::Continue(Ok(())) => tracing::info!("reloaded the TLS certificate"),
                 ControlFlow::Continue(Err(error)) => {
-                    tracing::error!(error, "cannot reload the certificate; keeping the old one")
+                    tracing::error!(error, "cannot reload the TLS certificate; keeping the old one")
                 }
             }
         }

@@ -119,11 +119,11 @@ fn is_loopback(address: &str) -> bool {
 pub fn parse_peers(text: &str) -> Result<BTreeMap<u64, String>, String> {
     let mut peers = BTreeMap::new();
     for part in text.split(',') {
-        let wrong = || format!("{part:?} is not of the form 1=host:port");
+        let wrong = || format!("invalid log node list: {part:?} is not of the form 1=host:port");
         let (node, address) = part.trim().split_once('=').ok_or_else(wrong)?;
         let node: u64 = node.trim().parse().map_err(|_| wrong())?;
         if peers.insert(node, check_address(address.trim())?).is_some() {
-            return Err(format!("node {node} is listed twice"));
+            return Err(format!("log node {node} is listed twice"));
         }
     }
     Ok(peers)

@@ -117,7 +117,7 @@ impl Resizer {
                 }
                 let replace = |node: &mut Node| std::mem::replace(&mut node.memory_bytes, memory_bytes) != memory_bytes;
                 if self.record.send_if_modified(replace) {
-                    tracing::info!(memory_bytes, "resized this compute");
+                    tracing::info!(memory_bytes, "changed the memory size of this compute node");
                 }
             }
             tokio::time::sleep(SIZE_POLL).await;

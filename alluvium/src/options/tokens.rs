@@ -45,7 +45,7 @@ pub fn cluster_tokens(text: &str, path: &Path) -> Result<Vec<String>, String> {
         return Err(format!("the secret in {} must have at least {LEAST_TOKEN_BYTES} characters", path.display()));
     }
     if tokens.len() > MAX_TOKENS {
-        return Err(format!("{} has more than {MAX_TOKENS} tokens", path.display()));
+        return Err(format!("token file {} has more than {MAX_TOKENS} tokens", path.display()));
     }
     Ok(tokens)
 }
@@ -70,8 +70,10 @@ pub fn follow(path: PathBuf, kind: &'static str, apply: impl Fn(&str) -> Result<
                 let applied = text.as_deref().map_err(String::clone).and_then(&apply);
                 match &applied {
                     Ok(()) if last.is_none() => {}
-                    Ok(()) => tracing::info!("reloaded the tokens from {}", path.display()),
-                    Err(error) => tracing::error!(error, "cannot reload the tokens; keeping the old ones"),
+                    Ok(()) => tracing::info!("reloaded the authentication tokens from {}", path.display()),
+                    Err(error) => {
+                        tracing::error!(error, "cannot reload the authentication tokens; keeping the old ones")
+                    }
                 }
                 (last, is_valid) = (Some(text), applied.is_ok());
             }

@@ -105,7 +105,7 @@ pub async fn bind(address: SocketAddr, option: &str) -> Result<(TcpListener, Soc
         }
         _ => format!("cannot listen on {address}: {error}"),
     })?;
-    let address = listener.local_addr().map_err(|error| format!("no local address: {error}"))?;
+    let address = listener.local_addr().map_err(|error| format!("cannot determine the listening address: {error}"))?;
     Ok((listener, address))
 }
 
@@ -198,7 +198,7 @@ impl Signals {
         let receiver = noted.subscribe();
         tokio::spawn(async move {
             let signal = signals.next().await;
-            tracing::info!("{signal}: stopping");
+            tracing::info!("received {signal}: shutting down");
             noted.send_replace(Some(signal));
             noted.closed().await;
         });

@@ -219,7 +219,7 @@ async fn once(command: &BenchCommand, url: &str) -> Result<Report, String> {
             println!("condition {condition}: violated by {rows} rows");
         }
         if !broken.is_empty() {
-            return Err("the data is inconsistent".to_owned());
+            return Err("the benchmark data is inconsistent".to_owned());
         }
     }
     Ok(report)
@@ -228,7 +228,7 @@ async fn once(command: &BenchCommand, url: &str) -> Result<Report, String> {
 fn same_size(is_same: bool) -> Result<(), String> {
     match is_same {
         true => Ok(()),
-        false => Err("the tables exist with another scale: drop them, or use that scale".to_owned()),
+        false => Err("the benchmark tables exist with another scale: drop them, or use that scale".to_owned()),
     }
 }
 

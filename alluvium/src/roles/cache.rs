@@ -94,7 +94,7 @@ async fn serve(arguments: CacheArguments) -> Result<(), String> {
     say!("    watch  http://{admin_address}/\n");
 
     tokio::select! {
-        signal = signals.next() => tracing::info!("{signal}: stopping"),
+        signal = signals.next() => tracing::info!("received {signal}: shutting down"),
         ended = &mut serving => return Err(format!("the cache service has stopped: {ended:?}")),
         () = agent.run() => {}
     }

@@ -65,14 +65,14 @@ pub async fn serve(
     say!("    watch  http://{admin_address}/\n");
 
     tokio::select! {
-        signal = signals.next() => tracing::info!("{signal}: stopping"),
+        signal = signals.next() => tracing::info!("received {signal}: shutting down"),
         ended = running.join_next() => return Err(format!("a compaction worker has stopped: {ended:?}")),
     }
     stop.send_replace(true);
     // Whatever is left undone, the page servers do themselves.
     let _ = tokio::time::timeout(END_WITHIN, async { while running.join_next().await.is_some() {} }).await;
     looking.abort();
-    tracing::info!("compactor stopped");
+    tracing::info!("compaction worker stopped");
     Ok(())
 }
 
@@ -81,7 +81,7 @@ async fn wait_for_servers(directory: &Directory, store: &ObjectStore) -> Result<
     loop {
         match directory.is_store(store).await {
             Ok(true) => return Ok(()),
-            Ok(false) => tracing::info!("waiting for the first page server"),
+            Ok(false) => tracing::info!("waiting for a page server to initialize the database"),
             Err(error @ DirectoryError::Mismatch(_)) => return Err(error.to_string()),
             Err(error) => tracing::warn!(%error, "waiting for the log service and the object store"),
         }

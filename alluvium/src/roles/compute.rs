@@ -283,7 +283,7 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
         outcome = node.run(stopped) => outcome.map_err(|error| error.to_string())?,
         reason = alluvium_failover::timeline::left(&*log, crate::frontend::timeline::joined()) => return Err(reason),
     }
-    tracing::info!("compute stopped");
+    tracing::info!("compute node stopped");
     Ok(())
 }
 
@@ -294,7 +294,7 @@ fn open_without_waiting(s3: &S3Arguments, url: &str) -> Result<ObjectStore, Stri
         let objects = objects.clone();
         tokio::spawn(async move {
             if let Err(error) = objects.probe(&key).await {
-                tracing::warn!(%error, "the object store check failed; columnar copies may not be saved");
+                tracing::warn!(%error, "the object store check failed; columnar copies of tables may not be saved");
             }
         });
     }

@@ -109,7 +109,7 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
     let archive = archive.archive(None)?;
     if archive.is_none() && is_unintended {
         tracing::warn!(
-            "without --store the log is not archived: the database does not survive the loss of the log's disks"
+            "without --store WAL is not archived: the database does not survive the loss of the log nodes' disks"
         );
     }
     let metrics = alluvium_control::metrics::install()?;
@@ -149,7 +149,7 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
         archive: archive.as_ref().map(|archive| archive.store().clone()),
     };
     let member = tokio::task::block_in_place(|| LogMember::start(config))
-        .map_err(|error| format!("cannot open the log: {error}"))?;
+        .map_err(|error| format!("cannot open the WAL: {error}"))?;
 
     archive::read_from(member.store(), archive.as_ref());
     let serving = tokio::spawn(serve_grpc(member.incoming(listener), member.services()));
@@ -165,16 +165,16 @@ async fn serve(arguments: LogstoreArguments) -> Result<(), String> {
 
     let ended = tokio::select! {
         signal = signals.next() => {
-            tracing::info!("{signal}: stopping");
+            tracing::info!("received {signal}: shutting down");
             member.store().resign().await;
             Ok(())
         }
         reason = archive::start(member.store(), archive) => Err(reason),
         reason = member.ended() => Err(format!("stopping the log node: {reason}")),
         served = serving => Err(match served {
-            Ok(Ok(())) => "the log node has stopped serving".to_owned(),
-            Ok(Err(error)) => format!("the log node cannot serve: {error}"),
-            Err(error) => format!("serving ended abnormally: {error}"),
+            Ok(Ok(())) => "the log node has stopped serving requests".to_owned(),
+            Ok(Err(error)) => format!("the log node cannot serve requests: {error}"),
+            Err(error) => format!("the log node's listener ended abnormally: {error}"),
         }),
     };
     tokio::task::block_in_place(|| member.shutdown());

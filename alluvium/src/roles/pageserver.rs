@@ -211,11 +211,11 @@ async fn serve(arguments: PageServerArguments) -> Result<(), String> {
     say!("    watch  http://{admin_address}/\n");
 
     tokio::select! {
-        signal = signals.next() => tracing::info!("{signal}: stopping"),
-        ended = &mut serving => return Err(format!("the page service has stopped: {ended:?}")),
+        signal = signals.next() => tracing::info!("received {signal}: shutting down"),
+        ended = &mut serving => return Err(format!("the page server has stopped serving requests: {ended:?}")),
         ended = &mut taking_part => return match ended {
             Ok(Err(error)) => Err(error.to_string()),
-            ended => Err(format!("this page server's shard assignment task has stopped: {ended:?}")),
+            ended => Err(format!("stopping the page server: its cluster membership task has ended: {ended:?}")),
         },
     }
     stop.send_replace(true);

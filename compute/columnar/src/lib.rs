@@ -120,7 +120,10 @@ impl Columnar {
         let workers = Arc::new(execution::part::Workers::new(&limits, peers)?);
         let disk_bytes = limits.disk_bytes.min(copies::cache::max_disk_bytes(limits.memory_bytes));
         if disk_bytes < limits.disk_bytes {
-            tracing::warn!(disk_bytes, "--columnar-memory is too small to index all of --columnar-disk");
+            tracing::warn!(
+                disk_bytes,
+                "only a part of --columnar-disk is used, because --columnar-memory is too small"
+            );
         }
         // The other half is for copies under construction and for replaced ones that queries still read.
         let copies_bytes = limits.memory_bytes.max(disk_bytes) / 2;

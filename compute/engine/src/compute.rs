@@ -143,7 +143,7 @@ pub enum StartError {
     #[error("cannot become the primary: {0}")]
     Log(#[from] LogError),
     /// The log has lost commits, or is that of another database.
-    #[error("the log is behind the database: there are pages up to {pages_lsn}, but the log ends at {end_lsn}")]
+    #[error("the log is behind the database: there are pages up to LSN {pages_lsn}, but the log ends at {end_lsn}")]
     LogBehind {
         /// End of the branch's log.
         end_lsn: Lsn,
@@ -154,7 +154,7 @@ pub enum StartError {
     #[error("cannot start a thread: {0}")]
     Thread(#[from] std::io::Error),
     /// The branch's first batch could not be written.
-    #[error("cannot initialize the branch: {0}")]
+    #[error("cannot initialize the database branch: {0}")]
     Initialize(SqlError),
 }
 
@@ -258,8 +258,8 @@ impl Compute {
             match &answer {
                 Ok(reached) if reached.ingested_lsn > Lsn::ZERO => break reached.ingested_lsn,
                 _ if !trials.is_multiple_of(SAY_EVERY) => {}
-                Ok(_) => tracing::info!("waiting for page servers to read the log"),
-                Err(error) => tracing::info!(%error, "waiting for page servers"),
+                Ok(_) => tracing::info!("waiting for page servers to replay WAL"),
+                Err(error) => tracing::info!(%error, "waiting for page servers to become available"),
             }
             trials += 1;
             tokio::time::sleep(LOOK_FOR_PAGES_EVERY).await;
@@ -332,7 +332,7 @@ impl Compute {
         drop(running.reporting.take());
         let applied = self.engine.positions.applied();
         let outcome = self.engine.shipper.wait_durable(applied).await;
-        self.engine.shipper.fail(SqlError::new(SqlState::ADMIN_SHUTDOWN, "this compute is shutting down"));
+        self.engine.shipper.fail(SqlError::new(SqlState::ADMIN_SHUTDOWN, "this compute node is shutting down"));
         running.driver.abort();
         // A standby need not wait until it notices. If this gets lost, it does.
         let leaving = match &running.writing {

@@ -96,7 +96,7 @@ pub(crate) async fn stop(owner: impl Send + 'static) {
     if scheduler().is_some() {
         drop(owner);
     } else if tokio::task::spawn_blocking(move || drop(owner)).await.is_err() {
-        tracing::error!("a compute thread panicked during shutdown");
+        tracing::error!("a background thread panicked during shutdown");
     }
 }
 

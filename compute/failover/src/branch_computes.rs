@@ -142,7 +142,7 @@ impl<H: BranchHost> BranchComputes<H> {
             return Ok(server);
         }
         let (reply, opened) = oneshot::channel();
-        let stopping = || unavailable("this compute is stopping");
+        let stopping = || unavailable("this compute node is stopping");
         self.logins.send((name.to_owned(), reply)).await.map_err(|_| stopping())?;
         opened.await.map_err(|_| stopping())?
     }
@@ -213,7 +213,7 @@ impl<H: BranchHost> Shared<H> {
         self.stop_where(|id, running| id == branch.id || running.name == name).await;
         self.make_room().await?;
         let running = self.start(&branch).await?;
-        tracing::info!(branch = name, "a compute for the branch has started");
+        tracing::info!(branch = name, "started serving a database branch");
         counter!("alluvium_branch_computes_started_total").increment(1);
         let server = running.server.clone();
         self.running.lock().insert(branch.id, running);
@@ -301,7 +301,7 @@ impl<H: BranchHost> Shared<H> {
         let Running { name, compute, server, .. } = running;
         // Commits that are not durable by then have not been acknowledged.
         let _ = timeout(STOP_TIMEOUT, compute.shutdown()).await;
-        tracing::info!(branch = name, "the compute for the branch has stopped");
+        tracing::info!(branch = name, "stopped serving a database branch");
         // Dropping either may join threads.
         alluvium_compute::blocking::blocking(|| {
             drop(compute);

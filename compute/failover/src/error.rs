@@ -13,10 +13,10 @@ pub enum NodeError {
     #[error(transparent)]
     Cluster(#[from] Refusal),
     /// The compute did not start.
-    #[error("cannot start the compute: {0}")]
+    #[error("cannot start the compute node: {0}")]
     Start(#[from] StartError),
     /// The standby was elected and did not become the primary.
-    #[error("this compute cannot take over: {0}")]
+    #[error("this compute node cannot take over as the primary: {0}")]
     Promotion(StartError),
     /// The primary accepts no more writes, most often because another one has fenced it.
     #[error("{0}")]

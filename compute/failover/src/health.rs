@@ -99,7 +99,7 @@ impl Assessment {
             self.warnings.push(format!("the page server is {} bytes behind the log", self.ingest_lag_bytes));
         }
         if self.flush_lag_bytes > LAG_WARNING_BYTES {
-            self.warnings.push(format!("{} bytes of log are not on the object store yet", self.flush_lag_bytes));
+            self.warnings.push(format!("{} bytes of WAL are not on the object store yet", self.flush_lag_bytes));
         }
     }
 

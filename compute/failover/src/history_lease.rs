@@ -75,7 +75,8 @@ pub(crate) async fn hold(compute: Arc<Compute>, clients: Clients, config: Comput
         };
         if let Err(error) = outcome {
             tracing::warn!(
-                %error, "cannot renew the hold on old page versions; long transactions may lose their snapshots"
+                %error, "cannot extend the retention of old page versions; long transactions may fail with \
+                     \"snapshot too old\""
             );
             policy.failed();
         }

@@ -13,7 +13,7 @@ pub async fn current(metadata: &dyn MetadataClient) -> Lineage {
     loop {
         match Lineage::read(metadata).await {
             Ok(lineage) => return lineage,
-            Err(error) => tracing::warn!(%error, "cannot read the log's timeline; retrying"),
+            Err(error) => tracing::warn!(%error, "cannot read the current timeline from the log service; retrying"),
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -26,7 +26,9 @@ pub async fn left(metadata: &dyn MetadataClient, own: &Lineage) -> String {
         match Lineage::read(metadata).await {
             Ok(now) if (now.timeline, now.restored_us) != (own.timeline, own.restored_us) => {
                 let timeline = now.timeline;
-                return format!("the database was restored as timeline {timeline}: restart this compute to join it");
+                return format!(
+                    "the database was restored as timeline {timeline}: restart this compute node to join it"
+                );
             }
             Err(error @ LogError::RolledBack { .. }) => return error.to_string(),
             _ => {}

@@ -70,7 +70,7 @@ impl CacheAgent {
         let memory_bytes = wanted.map_or(self.record.memory_bytes, |wanted| wanted.min(self.record.max_memory_bytes));
         let is_resized = memory_bytes != self.record.memory_bytes;
         if is_resized {
-            tracing::info!(memory_bytes, "resized this cache node");
+            tracing::info!(memory_bytes, "changed the memory size of this cache node");
             let node = self.node.clone();
             alluvium_storage::blocking::blocking(move || node.resize(memory_bytes)).await;
             self.record.memory_bytes = memory_bytes;

@@ -54,7 +54,9 @@ impl CacheService for Service {
         let PutRequest { keyspace, pages } = request.into_inner();
         for OfferedPage { page, page_lsn, valid_through, bytes } in pages {
             if bytes.len() != PAGE_SIZE_BYTES || page_lsn > valid_through {
-                return Err(Status::invalid_argument(format!("page {page} has an invalid size or LSN range")));
+                return Err(Status::invalid_argument(format!(
+                    "invalid cache request: page {page} has an invalid size or LSN range"
+                )));
             }
             let validity = Validity { page_lsn: Lsn(page_lsn), valid_through: Lsn(valid_through) };
             self.0.store(Keyspace(keyspace), CachedPage { page: PageNo(page), validity, bytes });

@@ -127,8 +127,11 @@ impl CachePool {
                 Some(link) => link.clone(),
                 None => {
                     let client = (self.connect)(&record.address);
-                    let client =
-                        client.inspect_err(|reason| tracing::warn!(name, reason, "cannot use a cache node")).ok()?;
+                    let client = client
+                        .inspect_err(|reason| {
+                            tracing::warn!(name, reason, "cannot use a node of the shared page cache")
+                        })
+                        .ok()?;
                     Arc::new(Link { client, address: record.address.clone(), breaker: CircuitBreaker::default() })
                 }
             };

@@ -234,5 +234,5 @@ impl SharedCache {
 }
 
 fn too_few() -> PageError {
-    PageError::Unavailable { reason: "the page server returned too few pages".to_owned() }
+    PageError::Unavailable { reason: "the page server returned fewer pages than requested".to_owned() }
 }

@@ -218,7 +218,7 @@ pub async fn serve(
         stop: stop.clone(),
     });
     if let Err(error) = watchdog::start(Arc::downgrade(&front.watchers)) {
-        tracing::error!(%error, "cannot start the session watchdog thread");
+        tracing::error!(%error, "cannot start the watchdog thread that monitors sessions");
     }
     let watching = {
         let front = front.clone();
@@ -424,7 +424,7 @@ impl Front {
             _ if branch == self.config.branch => Ok(None),
             Some(others) => Ok(Some(&**others)),
             None => {
-                let message = format!("this compute does not serve branch {branch:?}");
+                let message = format!("this compute node does not serve branch {branch:?}");
                 Err(SqlError::new(SqlState::CANNOT_CONNECT_NOW, message)
                     .with_hint("Other branches are reached through the primary of the branch main."))
             }

@@ -59,7 +59,7 @@ impl Origin {
     /// Refuses a connection that was meant for another branch than `served`.
     pub fn check_branch(&self, served: &str) -> Result<(), SqlError> {
         let Some(wanted) = self.branch.as_ref().filter(|wanted| *wanted != served) else { return Ok(()) };
-        let message = format!("this compute does not serve branch {wanted:?}: connect again");
+        let message = format!("this compute node does not serve branch {wanted:?}: connect again");
         Err(SqlError::new(SqlState::CANNOT_CONNECT_NOW, message))
     }
 }

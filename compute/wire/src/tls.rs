@@ -27,7 +27,7 @@ impl Tls {
     pub fn new(certificates: &[u8], key: &[u8]) -> Result<Tls, String> {
         let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(certificates).collect();
         let chain = chain.map_err(|_| "the certificate is damaged or not in PEM format")?;
-        let first = chain.first().ok_or("there is no certificate")?;
+        let first = chain.first().ok_or("there is no certificate in the TLS certificate file")?;
         let binding = end_point(first);
         let key = PrivateKeyDer::from_pem_slice(key).map_err(|error| {
             format!("the private key cannot be read (keys with a passphrase are not supported): {error}")

@@ -223,7 +223,7 @@ impl BackupStore {
                 Err(error) => return Err(error.into()),
             }
         }
-        Err(BackupError::Unavailable(format!("object {CATALOG:?} keeps changing")))
+        Err(BackupError::Unavailable(format!("cannot update the backup catalog: object {CATALOG:?} keeps changing")))
     }
 
     /// Makes an empty store that of the backups of `lineage`. Refuses one that holds anything else.

@@ -71,7 +71,7 @@ impl Descriptor {
     pub(crate) fn decode(key: &str, bytes: Bytes) -> Result<Descriptor, BackupError> {
         let parts = unframe(key, bytes)?;
         let [record, objects, point, manifests @ ..] = &parts[..] else {
-            return Err(BackupError::damaged(key, "it is not a backup descriptor"));
+            return Err(BackupError::damaged(key, "it is not a backup description file"));
         };
         let record = serde_json::from_slice(record).map_err(|error| BackupError::damaged(key, error))?;
         let objects = serde_json::from_slice(objects).map_err(|error| BackupError::damaged(key, error))?;

@@ -120,7 +120,8 @@ impl Image {
                 let rewound = manifest.rewound(lsn).ok_or_else(|| {
                     let horizon = manifest.horizon;
                     BackupError::Damaged(format!(
-                        "object {key:?} keeps no history before {horizon}, but the remaining log ends at {lsn}"
+                        "cannot recover to LSN {lsn}, where the remaining WAL ends: object {key:?} keeps \
+                         no history before {horizon}"
                     ))
                 })?;
                 scratch.put(&key, Manifest { generation: Generation(0), ..rewound }.encode()).await?;
@@ -239,7 +240,7 @@ async fn read_shard(
         });
         let Some(Found { manifest, object, damage, .. }) = found? else { return Ok(None) };
         if (manifest.branch, manifest.shard) != (branch, shard) {
-            return Err(BackupError::damaged(&key, "it is the manifest of another shard"));
+            return Err(BackupError::damaged(&key, "it is the file list (manifest) of another shard"));
         }
         // Left by a cluster that an earlier restore has fenced.
         if manifest.generation.timeline() < timeline {
@@ -259,7 +260,7 @@ async fn read_shard(
             Err(error) => return Err(error.into()),
         }
     }
-    Err(BackupError::Unavailable(format!("object {key:?} keeps changing")))
+    Err(BackupError::Unavailable(format!("object {key:?} keeps changing: another process is writing it")))
 }
 
 /// Replaces a shard's manifest, whatever an earlier timeline has stored there.
@@ -282,7 +283,7 @@ pub(crate) async fn write_manifest(
             Err(error) => return Err(error.into()),
         }
     }
-    Err(BackupError::Unavailable(format!("object {key:?} keeps changing")))
+    Err(BackupError::Unavailable(format!("object {key:?} keeps changing: another process is writing it")))
 }
 
 fn refuse_later(key: &str, found: &Manifest, generation: Generation) -> Result<(), BackupError> {

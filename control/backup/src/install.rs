@@ -135,7 +135,9 @@ async fn renewed_state(image: &Image, point: &RecoveryPoint, renewal: Renewal) -
     let cancelled =
         alluvium_cluster::cancel_expiries(&*metadata, &directory, renewal.now_us.saturating_add(EXPIRY_MARGIN_US))
             .await;
-    cancelled.map_err(|error| BackupError::Damaged(format!("cannot cancel scheduled expiries: {error}")))?;
+    cancelled.map_err(|error| {
+        BackupError::Damaged(format!("cannot cancel the expiry of restored branches and restore points: {error}"))
+    })?;
     let message = format!("the database was restored from its object store as timeline {}", point.lineage.timeline);
     events::record(&*metadata, renewal.now_us, Event::warning("cluster.restored", "cluster", message)).await;
     Ok(metadata.state())

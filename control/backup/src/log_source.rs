@@ -36,8 +36,8 @@ pub(crate) fn range_with(point: &RecoveryPoint, stream: BranchId, position: Lsn)
     let range = point.ranges.get(&stream).filter(|range| range.begin <= position && position < range.end);
     range.copied().ok_or_else(|| {
         BackupError::Damaged(format!(
-            "the log of branch {stream} is needed from position {position}, which is not archived: a manifest below \
-             \"branches/{stream}/shards\" is missing, or older than the archive"
+            "the WAL of branch {stream} is needed from position {position}, which is not archived: a file \
+             list (manifest) below \"branches/{stream}/shards\" is missing, or older than the archive"
         ))
     })
 }
@@ -66,7 +66,7 @@ impl LogSource {
                 return Ok(LogSource::archived(archive, point.clone()));
             }
         }
-        let malformed = |error| BackupError::Damaged(format!("cannot read the surviving log: {error}"));
+        let malformed = |error| BackupError::Damaged(format!("cannot read the WAL of the surviving log node: {error}"));
         let own = state.metadata.get(LINEAGE_KEY).map(|found| Lineage::decode(found.bytes.clone()));
         let lineage = own.transpose().map_err(malformed)?.or(archived.as_ref().map(|point| point.lineage));
         let entries: Vec<_> = state.metadata.clone().into_iter().collect();
@@ -116,7 +116,7 @@ fn last_batch_start(
             position = end_of(&chunk);
         }
     }
-    let reason = || format!("the surviving log of branch {stream} holds only a part of one transaction");
+    let reason = || format!("the surviving WAL of branch {stream} holds only a part of one transaction");
     found.ok_or_else(|| BackupError::Refused(reason()))
 }
 

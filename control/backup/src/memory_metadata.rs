@@ -46,7 +46,9 @@ impl MetadataClient for MemoryMetadata {
     }
 
     async fn watch(&self, _: &str) -> Result<BoxStream<'static, Result<MetadataSnapshot, LogError>>, LogError> {
-        Err(LogError::Invalid { reason: "the metadata of a recovery point cannot be watched".to_owned() })
+        Err(LogError::Invalid {
+            reason: "changes of the cluster metadata cannot be watched during a restore".to_owned(),
+        })
     }
 
     async fn compare_and_swap(

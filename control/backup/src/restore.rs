@@ -311,7 +311,8 @@ async fn check_covered(prepared: &RecoveryPoint, survivor: &Survivor) -> Result<
     let (committed, state) = survivor.states(0)?;
     if let Some(found) = state.metadata.get(LINEAGE_KEY) {
         let own = Lineage::decode(found.bytes.clone());
-        let own = own.map_err(|error| BackupError::Damaged(format!("cannot read the surviving log: {error}")))?;
+        let own = own
+            .map_err(|error| BackupError::Damaged(format!("cannot read the WAL of the surviving log node: {error}")))?;
         // A restore in place keeps the log's number, and takes a higher timeline.
         if (own.log != 0 && own.log != prepared.lineage.log) || own.timeline >= prepared.lineage.timeline {
             return refused("the store was already restored, from another log than the surviving one: keep that log");
@@ -441,7 +442,9 @@ async fn summarize(image: &Image, log: &LogSource, ahead: &BTreeMap<BranchId, Ls
         while let Some(chunks) = reader.next().await? {
             for chunk in chunks {
                 let fed = decoder.feed(chunk.start_lsn.advance(begin), chunk.epoch, chunk.bytes);
-                fed.map_err(|error| BackupError::Damaged(format!("the log of branch {branch}: {error}")))?;
+                fed.map_err(|error| {
+                    BackupError::Damaged(format!("cannot restore the WAL of branch {branch}: {error}"))
+                })?;
                 while let Some(batch) = decoder.next_batch() {
                     last_commit_us = Some(batch.commit_time_us);
                 }

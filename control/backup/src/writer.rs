@@ -120,7 +120,7 @@ impl BackupWriter {
                     self.reported = None;
                     if let Err(error) = self.collect_garbage(kind).await {
                         counter!("alluvium_backup_failures_total").increment(1);
-                        tracing::warn!(%error, "cannot delete the objects of old backups");
+                        tracing::warn!(%error, "cannot delete the files of old backups");
                         // A damaged chunk of a descriptor may be the cause. The next backup writes its chunks again.
                         self.inventory.iter_mut().for_each(|inventory| inventory.chunks.clear());
                     }
@@ -139,7 +139,7 @@ impl BackupWriter {
             }
             tokio::time::sleep(ROUND_PAUSE).await;
         }
-        Err(BackupError::Unavailable("compaction replaces layers faster than the backup can copy them".to_owned()))
+        Err(BackupError::Unavailable("compaction replaces data files faster than the backup can copy them".to_owned()))
     }
 
     async fn report_failure(&mut self, reason: &str, now_us: u64) {
@@ -330,7 +330,7 @@ impl Copier<'_> {
             (_, found) => return Ok(found?),
         };
         if let Err(error) = request_repair(log, stream, position).await {
-            tracing::warn!(%error, "cannot request a repair of the log archive");
+            tracing::warn!(%error, "cannot request a repair of the WAL archive");
         }
         let piece = find().await?;
         let key = piece_key(range.archive, stream, piece.start_lsn());
@@ -445,7 +445,8 @@ async fn copy_layer(
         tracing::warn!(
             key,
             fault,
-            "a layer is damaged; a later backup will copy it again: run `alluvium ctl repair --scrub`"
+            "the backup found a damaged data file; run `alluvium ctl repair --scrub` so that a later \
+             backup can copy it"
         );
     }
     Ok(StoredObject { key, size_bytes, crc, piece: None, is_damaged: fault.is_some() })

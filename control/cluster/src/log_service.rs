@@ -110,7 +110,7 @@ impl Health {
                 !node.is_active && self.problems.iter().any(|problem| problem.message.contains(&node.address));
             let id = node.node_id.to_string();
             if !is_silent && !matches!(node.role, "leader" | "voter") {
-                let message = format!("log node {id} has no vote yet: it is {} entries behind", node.lag_entries);
+                let message = format!("log node {id} has no vote yet: it is {} Raft entries behind", node.lag_entries);
                 self.problems.push(Problem::new(Severity::Warning, "log.no_vote", &format!("log/{id}"), message));
             }
             self.processes.push(Process {

@@ -26,8 +26,9 @@ impl From<LogError> for Refusal {
 }
 
 pub(crate) fn decode<T: DeserializeOwned>(key: &str, value: &MetadataValue) -> Result<T, Refusal> {
-    serde_json::from_slice(&value.bytes)
-        .map_err(|error| Refusal::new(RefusalKind::Internal, format!("invalid metadata value for {key}: {error}")))
+    serde_json::from_slice(&value.bytes).map_err(|error| {
+        Refusal::new(RefusalKind::Internal, format!("invalid cluster metadata value for {key}: {error}"))
+    })
 }
 
 pub(crate) fn encode<T: Serialize>(value: &T) -> Bytes {
@@ -52,7 +53,7 @@ pub(crate) async fn change<T: Serialize + DeserializeOwned>(
             SwapOutcome::Conflict { current } => found = current,
         }
     }
-    Err(Refusal::new(RefusalKind::Aborted, format!("too many concurrent updates of {key}")))
+    Err(Refusal::new(RefusalKind::Aborted, format!("too many concurrent updates of cluster metadata key {key}")))
 }
 
 /// Decodes all values below [`ALL`].

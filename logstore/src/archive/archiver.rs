@@ -84,7 +84,7 @@ impl Archiver {
     pub async fn ended(&mut self) -> String {
         match (&mut self.task).await {
             Ok(reason) => reason,
-            Err(error) => format!("the log archiver has stopped: {error}"),
+            Err(error) => format!("the WAL archiver has stopped: {error}"),
         }
     }
 }
@@ -96,7 +96,9 @@ impl Drop for Archiver {
 }
 
 fn taken_over() -> ArchiveRoundError {
-    ArchiveRoundError::Log(LogError::Unavailable { reason: "another node is archiving this branch".to_owned() })
+    ArchiveRoundError::Log(LogError::Unavailable {
+        reason: "another log node is archiving the WAL of this branch".to_owned(),
+    })
 }
 
 struct Metrics {
@@ -169,12 +171,12 @@ impl Work {
                 }
                 // Changes of the leader are no failure.
                 Err(ArchiveRoundError::Log(error)) => {
-                    tracing::debug!(%error, "log archiving is interrupted");
+                    tracing::debug!(%error, "WAL archiving was interrupted; retrying");
                     self.config.pause
                 }
                 Err(ArchiveRoundError::Store(reason)) => {
                     self.metrics.failures.increment(1);
-                    tracing::warn!(reason, "the log is not being archived, and cannot be trimmed");
+                    tracing::warn!(reason, "WAL archiving failed; old WAL cannot be removed until it resumes");
                     self.recorder.progress.lock().failure = Some(reason);
                     failures += 1;
                     self.pause_after(failures)
@@ -283,12 +285,12 @@ impl Work {
                 self.config.store.put(&identity_key(new), new.encode()).await?;
                 match self.log.compare_and_swap(ARCHIVE_KEY, None, Some(new.encode())).await? {
                     SwapOutcome::Swapped { .. } => {
-                        tracing::info!(archive = %new, "started archiving the log");
+                        tracing::info!(archive = %new, "started archiving WAL");
                         new
                     }
                     SwapOutcome::Conflict { current: Some(current) } => ArchiveId::decode(current.bytes)?,
                     SwapOutcome::Conflict { current: None } => {
-                        return Err(ArchiveRoundError::Store("the archive was abandoned concurrently".to_owned()));
+                        return Err(ArchiveRoundError::Store("the WAL archive was abandoned concurrently".to_owned()));
                     }
                 }
             }
@@ -340,8 +342,10 @@ impl Work {
             other => {
                 if let Some(known) = other {
                     let end = known.range.end;
-                    tracing::warn!(%branch, %end, %first_lsn, "starting a new archive: the log was trimmed past the \
-                        end of the old one");
+                    tracing::warn!(
+                        %branch, %end, %first_lsn,
+                        "starting a new WAL archive: the WAL that would continue the old one has been removed"
+                    );
                 }
                 let range = ArchivedRange { archive, begin: first_lsn, end: first_lsn };
                 self.note(branch, range, other.map(|known| known.version)).await?
@@ -383,7 +387,7 @@ impl Work {
                 let common = there.chunks.len().min(piece.chunks.len());
                 if there.chunks[..common] != piece.chunks[..common] {
                     return Err(ArchiveRoundError::Store(format!(
-                        "object {key:?} of the archive differs from the log"
+                        "WAL archive file {key:?} differs from the log node's WAL"
                     )));
                 }
                 Ok(there.end_lsn())

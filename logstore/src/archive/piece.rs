@@ -37,13 +37,13 @@ pub struct Piece {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PieceError {
     /// Not the beginning of a piece, or cut short.
-    #[error("invalid archive file: {0}")]
+    #[error("invalid WAL archive file: {0}")]
     Malformed(&'static str),
     /// Written by a newer version of this program.
-    #[error("unknown archive file version {0}")]
+    #[error("unknown WAL archive file version {0}")]
     Version(u8),
     /// The checksum does not match: damaged, or another piece, or another archive's.
-    #[error("checksum mismatch in a log archive file")]
+    #[error("checksum mismatch in a WAL archive file")]
     Checksum,
 }
 

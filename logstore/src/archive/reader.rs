@@ -66,9 +66,9 @@ impl ArchiveReader {
     async fn newest_range(&self, position: Lsn) -> Result<ArchivedRange, LogError> {
         let key = range_key(self.branch);
         let found = self.log.get(&key).await.map_err(|error| match error {
-            LogError::NotLeader { .. } => {
-                LogError::Unavailable { reason: "only the leader can look up trimmed log in the archive".to_owned() }
-            }
+            LogError::NotLeader { .. } => LogError::Unavailable {
+                reason: "only the leading log node can read old WAL from the archive".to_owned(),
+            },
             error => error,
         })?;
         let found: Vec<_> = found.into_iter().map(|value| (key.clone(), value)).collect();
@@ -93,7 +93,7 @@ impl ArchiveReader {
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
     /// The object is not there.
-    #[error("object {0:?} of the log's archive is missing")]
+    #[error("object {0:?} of the WAL archive is missing")]
     Missing(String),
     /// The store does not answer, or not for us.
     #[error(transparent)]
@@ -107,10 +107,12 @@ impl ReadError {
     pub(super) fn into_log_error(self, branch: BranchId) -> LogError {
         match self {
             ReadError::Missing(key) => {
-                LogError::Corrupt { reason: format!("the archive of branch {branch} lacks {key:?}") }
+                LogError::Corrupt { reason: format!("the WAL archive of branch {branch} lacks {key:?}") }
             }
             ReadError::Damaged(reason) => LogError::Corrupt { reason },
-            ReadError::Object(error) => LogError::Unavailable { reason: format!("the log's archive: {error}") },
+            ReadError::Object(error) => {
+                LogError::Unavailable { reason: format!("cannot read the WAL archive: {error}") }
+            }
         }
     }
 }
@@ -129,7 +131,7 @@ pub(super) async fn read_piece(
         Err(error) => return Err(ReadError::Object(error)),
     };
     Piece::decode(archive, branch, start, bytes)
-        .map_err(|error| ReadError::Damaged(format!("object {key:?} of the log's archive: {error}")))
+        .map_err(|error| ReadError::Damaged(format!("object {key:?} of the WAL archive: {error}")))
 }
 
 /// Reads the piece that holds `position`, which lies in `range`. `hint`: a piece starts here.

@@ -247,7 +247,7 @@ async fn write_notes(
         let expected = noted.get(&key).map(|found| found.version);
         if let SwapOutcome::Conflict { .. } = log.compare_and_swap(&key, expected, value).await? {
             return Err(ArchiveRoundError::Log(LogError::Unavailable {
-                reason: "another node is archiving".to_owned(),
+                reason: "another log node is archiving WAL".to_owned(),
             }));
         }
     }

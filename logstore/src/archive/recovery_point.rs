@@ -234,7 +234,8 @@ impl RecoveryObject {
 /// The state that a blank log begins with: `None` beside a store without a database, else that of a completed restore, which
 /// `claimant` (a Raft id) takes for itself. An error tells the operator why the log must not begin yet.
 pub async fn starting_state(store: &ObjectStore, claimant: u64) -> Result<Option<LogState>, String> {
-    let found = RecoveryObject::read(store).await.map_err(|error| format!("the archive cannot be read: {error}"))?;
+    let found =
+        RecoveryObject::read(store).await.map_err(|error| format!("the WAL archive cannot be read: {error}"))?;
     let Some((found, version)) = found else { return Ok(None) };
     let reason = match found.stage {
         Stage::Claimed(by) if by == claimant => return Ok(Some(found.point.state)),

@@ -47,7 +47,10 @@ pub(super) async fn relieve_leader(log: LocalClient, config: ArchiveConfig) {
         // A store that is back for all gives the leader time to notice. Followers ask one after another.
         sleep(REACHED_WITHIN * (2 + 2 * rank)).await;
         if reaches_store(&config).await && leader_in_need(&log).await == Some((term, rank)) {
-            tracing::warn!("requesting leadership: this node can reach the object store, and the leader cannot");
+            tracing::warn!(
+                "requesting Raft leadership to archive WAL: this log node can reach the object store, and \
+                 the leader cannot"
+            );
             log.inbox.push(Request::TakeOver);
         }
     }

@@ -84,7 +84,7 @@ async fn repair(
         Err(damaged) => damaged,
     };
     if start < log.first_lsn(branch) {
-        tracing::warn!(%damage, "cannot repair an archive file: the log was trimmed past it");
+        tracing::warn!(%damage, "cannot repair a WAL archive file: the log nodes no longer have that WAL");
         return Ok(());
     }
     // Any later piece will do, so a listing that lacks some only makes more work.
@@ -95,6 +95,6 @@ async fn repair(
         config.store.put(&piece_key(range.archive, branch, start), piece.encode(range.archive)).await?;
         start = piece.end_lsn();
     }
-    tracing::warn!(%damage, "rewrote an archive file from the log");
+    tracing::warn!(%damage, "repaired a WAL archive file from the log node's copy");
     Ok(())
 }

@@ -31,7 +31,7 @@ pub(super) async fn delete_old_pieces(log: LocalClient, config: ArchiveConfig, f
             Ok(()) | Err(ArchiveRoundError::Log(_)) => retention.config.pause,
             Err(ArchiveRoundError::Store(reason) | ArchiveRoundError::Fatal(reason)) => {
                 failures.increment(1);
-                tracing::warn!(reason, "cannot delete expired log from the archive");
+                tracing::warn!(reason, "cannot delete expired WAL from the archive");
                 retention.config.longest_pause
             }
         };

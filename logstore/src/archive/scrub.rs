@@ -21,7 +21,7 @@ pub struct PieceCheck {
 }
 
 fn unavailable(error: ObjectError) -> LogError {
-    LogError::Unavailable { reason: format!("the log's archive: {error}") }
+    LogError::Unavailable { reason: format!("cannot read the WAL archive: {error}") }
 }
 
 async fn current_range(metadata: &dyn MetadataClient, branch: BranchId) -> Result<Option<ArchivedRange>, LogError> {

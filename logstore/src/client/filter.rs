@@ -109,7 +109,7 @@ pub fn filtered(
     from_lsn: Lsn,
 ) -> Result<Pieces, LogError> {
     let base = filter.base_lsn;
-    let invalid = |reason: String| LogError::Invalid { reason: format!("invalid subscription filter: {reason}") };
+    let invalid = |reason: String| LogError::Invalid { reason: format!("invalid WAL subscription filter: {reason}") };
     if filter.bytes.len() > MAX_FILTER_BYTES {
         return Err(invalid(format!("{} bytes exceed the limit of {MAX_FILTER_BYTES}", filter.bytes.len())));
     }
@@ -129,7 +129,8 @@ pub fn filtered(
             let outcome = if length < LONG_CHUNK_BYTES {
                 filter.filter(chunk)
             } else {
-                let given_up = || LogError::Unavailable { reason: "log filtering was cancelled".to_owned() };
+                let given_up =
+                    || LogError::Unavailable { reason: "filtering of the WAL stream was cancelled".to_owned() };
                 match blocking(move || (filter.filter(chunk), filter)).await {
                     Some((outcome, back)) => {
                         filter = back;
@@ -145,7 +146,7 @@ pub fn filtered(
                     return Some((Ok(piece.moved(|lsn| Lsn(lsn.since(base)))), Some((chunks, filter))));
                 }
                 Err(reason) => {
-                    let reason = format!("log of branch {branch}: {reason}");
+                    let reason = format!("WAL of branch {branch}: {reason}");
                     return Some((Err(LogError::Corrupt { reason }), None));
                 }
             }

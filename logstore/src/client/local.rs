@@ -106,9 +106,11 @@ impl LocalClient {
         let index = position.index;
         let reason = match self.committed_tail.history().may_have_forgotten(position) {
             true => {
-                format!("entry {index} cannot be checked, because the log was restarted over {MAX_RUNS} times since")
+                format!(
+                    "Raft entry {index} cannot be checked, because the log was restarted over {MAX_RUNS} times since"
+                )
             }
-            false => format!("it lacks the command that was committed as entry {index}"),
+            false => format!("it lacks the command that was committed as Raft entry {index}"),
         };
         Err(LogError::RolledBack { reason })
     }
@@ -122,7 +124,7 @@ impl LocalClient {
         }
         match self.check_applied(seen).await {
             Err(LogError::NotLeader { .. }) => {
-                Err(LogError::Unavailable { reason: "this log node is lagging".to_owned() })
+                Err(LogError::Unavailable { reason: "this log node is lagging behind the leader".to_owned() })
             }
             checked => checked.map(|()| self.applied()),
         }
@@ -167,7 +169,7 @@ impl LocalClient {
 }
 
 fn unexpected(outcome: &Outcome) -> LogError {
-    LogError::Unavailable { reason: format!("unexpected outcome {outcome:?}") }
+    LogError::Unavailable { reason: format!("unexpected result of a request to the log service: {outcome:?}") }
 }
 
 #[async_trait]

@@ -101,16 +101,19 @@ pub struct LogChunk {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LogError {
     /// Stop writing: another epoch owns the branch.
-    #[error("epoch {epoch} of branch {branch} was fenced by epoch {current}; the stream ends at {end_lsn}")]
+    #[error(
+        "WAL write to branch {branch} refused: this primary (epoch {epoch}) was fenced by a newer one \
+         (epoch {current}); the WAL ends at {end_lsn}"
+    )]
     Fenced { branch: BranchId, epoch: Epoch, current: Epoch, end_lsn: Lsn },
     /// Resend from `end_lsn`. If it lies past the group and the epoch is ours, the group is in.
-    #[error("cannot append at {start_lsn} to branch {branch}: its log ends at {end_lsn}")]
+    #[error("cannot write WAL at {start_lsn}: the WAL of branch {branch} ends at {end_lsn}")]
     Gap { branch: BranchId, start_lsn: Lsn, end_lsn: Lsn },
     /// Read from `first_lsn`, or rebuild from pages: what was asked for is no longer in the log.
-    #[error("log of branch {branch} before {first_lsn} has been trimmed; {asked} was requested")]
+    #[error("WAL of branch {branch} before {first_lsn} has been trimmed (removed); {asked} was requested")]
     Trimmed { branch: BranchId, asked: Lsn, first_lsn: Lsn },
     /// Send smaller pieces.
-    #[error("append of {bytes} bytes to branch {branch} exceeds the limit of {limit_bytes} bytes")]
+    #[error("WAL write of {bytes} bytes to branch {branch} exceeds the limit of {limit_bytes} bytes")]
     TooLarge { branch: BranchId, bytes: usize, limit_bytes: usize },
     /// Ask the leader; nothing was done. Only between nodes and their clients: [`crate::grpc::RemoteLog`] follows it.
     #[error("this log node is not the leader; leader: {}", leader.as_deref().unwrap_or("none is known"))]
@@ -125,7 +128,7 @@ pub enum LogError {
     #[error("log service is out of space: {reason}")]
     NoSpace { reason: String },
     /// Tell the operator: bytes of the log do not match their checksum. Names the file and the offset.
-    #[error("log is damaged: {reason}")]
+    #[error("write-ahead log is damaged: {reason}")]
     Corrupt { reason: String },
     /// Stop, and tell the operator: the log lacks a command that it had committed. Nothing was done.
     #[error(
@@ -251,6 +254,8 @@ pub trait LogClient: Send + Sync {
     /// Fails with [`LogError::RolledBack`] if the log lacks a position that any client has seen. Only for a client that has a
     /// [`LogClient::position`].
     async fn check_position(&self, position: LogPosition) -> Result<(), LogError> {
-        Err(LogError::Invalid { reason: format!("this client cannot check {position:?}") })
+        Err(LogError::Invalid {
+            reason: format!("this client cannot check that the log service has position {position:?}"),
+        })
     }
 }

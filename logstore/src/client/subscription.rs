@@ -116,7 +116,7 @@ impl Subscription {
         let (branch, position) = (self.branch, self.position);
         let (cursor, segments) = (self.cursor.take(), self.segments.clone());
         let read = blocking(move || read_portion(cursor, &segments, branch, position, durable)).await;
-        let read = read.ok_or_else(|| LogError::Unavailable { reason: "the log read was cancelled".into() })?;
+        let read = read.ok_or_else(|| LogError::Unavailable { reason: "the WAL read was cancelled".into() })?;
         match read {
             Ok((chunks, cursor)) => {
                 // Trimmed under us: what is left begins further on, and must not be taken for what comes next.
@@ -154,7 +154,8 @@ impl Subscription {
         let Ok(chunks) = archive.read(self.position).await else { return Err(error) };
         metrics::counter!("alluvium_log_damage_bridged_total").increment(1);
         tracing::error!(
-            %error, branch = %self.branch, position = %self.position, "the log is damaged; reading the log archive"
+            %error, branch = %self.branch, position = %self.position,
+            "the WAL on this log node is damaged; reading the WAL archive instead"
         );
         self.buffered = chunks.into();
         Ok(())

@@ -11,7 +11,7 @@ const INCARNATION_BITS: u32 = 46;
 
 /// The node's ID in Raft. Incarnation zero is that of a cluster whose members were named when it was begun.
 pub fn raft_id(node_id: u64, incarnation: u64) -> u64 {
-    assert!(node_id > 0 && node_id <= MAX_NODE_ID, "node ID must be 1 to {MAX_NODE_ID}, not {node_id}");
+    assert!(node_id > 0 && node_id <= MAX_NODE_ID, "log node ID must be 1 to {MAX_NODE_ID}, not {node_id}");
     (incarnation & ((1 << INCARNATION_BITS) - 1)) << NODE_BITS | node_id
 }
 

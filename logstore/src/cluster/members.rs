@@ -65,7 +65,7 @@ impl Members {
             return invalid(format!("{node} is not a valid log node ID"));
         }
         if self.nodes.is_empty() {
-            return invalid("the membership of this log is fixed".to_owned());
+            return invalid("log nodes cannot be added or removed: the membership of this log is fixed".to_owned());
         }
         if self.nodes.get(&node).map(|member| member.raft_id) != expected {
             return invalid(match self.nodes.get(&node) {

@@ -243,7 +243,12 @@ impl Joining {
                 };
                 let restored = restored.map_err(|reason| LogError::Unavailable { reason })?;
                 let (nodes, is_restored) = (members.nodes().len(), restored.is_some());
-                tracing::info!(nodes, cluster = members.cluster(), is_restored, "bootstrapping a new log cluster");
+                tracing::info!(
+                    nodes,
+                    cluster = members.cluster(),
+                    is_restored,
+                    "initializing a new cluster of log nodes (WAL storage)"
+                );
                 store.bootstrap(members, restored).await.map(|_| ())
             }
             JoinAction::Wait(reason) => Err(LogError::Unavailable { reason }),
@@ -281,7 +286,7 @@ impl Joining {
                     {
                         addresses.insert(position + 1, leader);
                     }
-                    last = LogError::Unavailable { reason: "no leader was found".to_owned() };
+                    last = LogError::Unavailable { reason: "no leader was found among the log nodes".to_owned() };
                 }
                 Err(error @ LogError::Invalid { .. }) => return Err(error),
                 Err(error) => last = error,

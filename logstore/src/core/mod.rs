@@ -68,7 +68,7 @@ pub enum ProposeError {
         leader: Option<u64>,
     },
     /// Too much is uncommitted, or leadership is being handed over: retry.
-    #[error("the log leader is overloaded or is transferring leadership")]
+    #[error("the leading log node is overloaded or is transferring leadership")]
     Busy,
 }
 

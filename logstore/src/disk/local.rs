@@ -41,7 +41,7 @@ impl LocalDisk {
             Err(TryLockError::WouldBlock) => {
                 return Err(io::Error::new(
                     io::ErrorKind::WouldBlock,
-                    format!("log directory {} is in use by another process", directory.display()),
+                    format!("WAL directory {} is in use by another process", directory.display()),
                 ));
             }
             Err(TryLockError::Error(error)) => return Err(error),

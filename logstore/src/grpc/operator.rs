@@ -114,7 +114,7 @@ impl Operator {
             }
             tokio::time::sleep(HAND_OVER_PAUSE).await;
         }
-        Err(LogError::Unavailable { reason: format!("node {node_id} did not transfer its leadership") })
+        Err(LogError::Unavailable { reason: format!("log node {node_id} did not transfer its leadership") })
     }
 
     async fn remove_at_leader(&self, node_id: u64) -> Result<(), LogError> {

@@ -31,7 +31,7 @@ impl RaftServer {
 
     fn check(&self, introduction: Option<&wire::Introduction>) -> Result<(), Status> {
         let Some(introduction) = introduction else {
-            return Err(Status::unauthenticated("the Raft sender did not identify itself"));
+            return Err(Status::unauthenticated("the sender of a Raft request did not give its log node ID"));
         };
         self.credentials.check(introduction).map_err(Status::permission_denied)
     }

@@ -59,7 +59,9 @@ impl Seen {
                 *seen = answered;
             }
             (Some(_), _) => {
-                return Err(LogError::Unavailable { reason: "the log's leader changed during the request".to_owned() });
+                return Err(LogError::Unavailable {
+                    reason: "the leading log node changed during the request".to_owned(),
+                });
             }
             (None, _) => *seen = answered,
         }

@@ -38,11 +38,9 @@ fn tell(mut request: Request<()>) -> Result<Request<()>, Status> {
 fn check(request: Request<()>) -> Result<Request<()>, Status> {
     let told = match request.metadata().get(HEADER) {
         None => Versions::told(0, 0),
-        Some(value) => value
-            .to_str()
-            .ok()
-            .and_then(Versions::parse)
-            .ok_or_else(|| Status::invalid_argument(format!("header {HEADER} is not a valid version range")))?,
+        Some(value) => value.to_str().ok().and_then(Versions::parse).ok_or_else(|| {
+            Status::invalid_argument(format!("request header {HEADER} is not a valid range of protocol versions"))
+        })?,
     };
     CLIENT_VERSIONS.check(told, NODE_AND_CLIENT).map_err(Status::failed_precondition)?;
     Ok(request)

@@ -205,7 +205,7 @@ impl Node {
                 _ => {}
             }
             if self.core.propose_step(step) {
-                tracing::info!(?step, "changing the membership of the log cluster");
+                tracing::info!(?step, "changing the set of log nodes in the Raft cluster");
             }
             return;
         }
@@ -226,7 +226,7 @@ impl Node {
         }
         self.slow_writes = 0;
         if let Some(successor) = self.hand_over(|_| true) {
-            tracing::warn!(ms, to = node_id(successor), "this node's disk is slow; transferring leadership");
+            tracing::warn!(ms, to = node_id(successor), "this log node's disk is slow; transferring Raft leadership");
         }
     }
 
@@ -242,14 +242,21 @@ impl Node {
             return;
         };
         if let Some(successor) = self.hand_over(|peer| peer == near) {
-            tracing::info!(to = node_id(successor), "transferring leadership to the node nearest the busiest writer");
+            tracing::info!(
+                to = node_id(successor),
+                "transferring Raft leadership to the log node nearest the busiest primary"
+            );
         }
     }
 
     /// Begins to hand leadership over because this node is about to stop. False if it does not lead, or has no successor.
     pub(crate) fn resign(&mut self) -> bool {
         let successor = self.core.is_leader().then(|| self.hand_over(|_| true)).flatten();
-        successor.inspect(|to| tracing::info!(to = node_id(*to), "transferring leadership before shutdown")).is_some()
+        successor
+            .inspect(|to| {
+                tracing::info!(to = node_id(*to), "transferring Raft leadership to another log node before shutdown")
+            })
+            .is_some()
     }
 
     /// Asks the leader to hand over to this follower, which then keeps the leadership for a while.

@@ -140,7 +140,7 @@ impl Node {
         if recovered.torn_bytes > 0 {
             tracing::warn!(
                 bytes = recovered.torn_bytes,
-                "truncated an unacknowledged torn write at the end of the log"
+                "truncated an unacknowledged torn write at the end of the WAL"
             );
         }
         let damaged = |reason: String| StoreError::Io {
@@ -349,7 +349,7 @@ impl Node {
                     return Err(LogError::TooLarge { branch: *branch, bytes: bytes.len(), limit_bytes });
                 }
                 if bytes.is_empty() {
-                    return invalid("an append must not be empty");
+                    return invalid("a WAL write must not be empty");
                 }
                 // Epochs only grow, so what is fenced by an applied one stays fenced.
                 if let Some(state) = self.machine.branch(*branch)
@@ -361,7 +361,7 @@ impl Node {
                 Ok(())
             }
             Command::ReportConsumer { consumer, .. } if consumer.len() > MAX_CONSUMER_BYTES => {
-                invalid("the consumer's name is too long")
+                invalid("the WAL consumer's name is too long")
             }
             Command::CompareAndSwap { key, .. } if key.is_empty() || key.len() > MAX_KEY_BYTES => {
                 invalid("metadata keys must have 1 to 1024 bytes")
@@ -399,7 +399,9 @@ impl Node {
         self.unwritten_bytes = 0;
         let leads = self.core.is_leader();
         if self.was_leader && !leads {
-            self.fail_pending(&unavailable("leadership was lost; the outcome is not known"));
+            self.fail_pending(&unavailable(
+                "the log node's leadership was lost; the outcome of the request is not known",
+            ));
         }
         self.was_leader = leads;
         let leader = Some((self.core.term(), self.core.leader()));

@@ -93,7 +93,7 @@ impl Node {
             let free: Vec<u64> = self.voters_at(Level::Free).collect();
             if let Some(successor) = self.hand_over(|peer| free.contains(&peer)) {
                 self.space.retry_at = now + RETRY_TIMEOUTS * timeout;
-                tracing::warn!(to = node_id(successor), "this node's disk is full; transferring leadership");
+                tracing::warn!(to = node_id(successor), "this log node's disk is full; transferring Raft leadership");
             }
         }
     }
@@ -147,7 +147,7 @@ impl Node {
         if let Command::Append { .. } = command {
             let limit_bytes = self.config.budget_bytes;
             if self.log.set().total_bytes() > limit_bytes {
-                let reason = format!("the log has reached its size limit of {limit_bytes} bytes");
+                let reason = format!("the WAL has reached its size limit of {limit_bytes} bytes");
                 return Err(LogError::NoSpace { reason });
             }
             if self.voters_at(Level::Exhausted).count() * 2 >= voters {

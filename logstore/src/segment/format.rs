@@ -79,25 +79,25 @@ pub struct RecordHeader {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Damage {
     /// Nothing was written here.
-    #[error("no record at this offset of the log segment")]
+    #[error("no record found at the expected offset of a WAL segment")]
     Empty,
     /// Not the beginning of a record.
-    #[error("bad magic number in a log record")]
+    #[error("bad magic number in a WAL record")]
     Magic,
     /// The header's checksum does not match.
-    #[error("log record header checksum mismatch")]
+    #[error("WAL record header checksum mismatch")]
     HeaderChecksum,
     /// Written by a newer version of this program.
-    #[error("unknown log record version {0}")]
+    #[error("unknown WAL record version {0}")]
     Version(u8),
     /// Unknown kind in a header whose checksum matches.
-    #[error("unknown log record kind {0}")]
+    #[error("unknown WAL record kind {0}")]
     Kind(u8),
     /// The length leads past the segment or the limit.
-    #[error("log record of {0} bytes exceeds its segment or the size limit")]
+    #[error("WAL record of {0} bytes exceeds its segment or the size limit")]
     Length(usize),
     /// The payload's checksum does not match.
-    #[error("log record payload checksum mismatch")]
+    #[error("WAL record payload checksum mismatch")]
     PayloadChecksum,
 }
 

@@ -52,14 +52,14 @@ pub const SEGMENT_ALIGNMENT_BYTES: u64 = 4096;
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
     /// No room for another segment; nothing was written.
-    #[error("no space for a log segment in {location}: {source}")]
+    #[error("no space for a WAL segment in {location}: {source}")]
     NoSpace {
         /// The log's directory.
         location: String,
         source: io::Error,
     },
     /// Bytes that had been durable are damaged.
-    #[error("{location}/{file} is damaged at offset {offset}: {reason}")]
+    #[error("WAL segment {location}/{file} is damaged at offset {offset}: {reason}")]
     Corrupt {
         /// The log's directory.
         location: String,
@@ -80,7 +80,7 @@ pub enum StoreError {
         version: u8,
     },
     /// A write or fsync failed: the state of the disk is unknown and the node must stop.
-    #[error("log I/O failed in {location} while {doing}: {source}")]
+    #[error("WAL I/O failed in {location} while {doing}: {source}")]
     Io {
         /// The log's directory.
         location: String,

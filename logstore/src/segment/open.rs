@@ -428,15 +428,21 @@ impl Scan {
                 RecordKind::Header => newest = index.checked_sub(1),
                 RecordKind::Seal => {
                     if let Some(end) = newest.filter(|end| *end != index) {
-                        return Err(corrupt(offset, format!("sealed at entry {index}, but entries end at {end}")));
+                        return Err(corrupt(
+                            offset,
+                            format!(
+                                "the segment's closing record names Raft entry {index}, but its entries end at {end}"
+                            ),
+                        ));
                     }
                     self.sealed = is_last;
                     self.end_offset = reader.offset();
                     return Ok(());
                 }
                 RecordKind::HardState => {
-                    let vote: [u8; 8] =
-                        record.payload[..].try_into().map_err(|_| corrupt(offset, "malformed hard state".into()))?;
+                    let vote: [u8; 8] = record.payload[..]
+                        .try_into()
+                        .map_err(|_| corrupt(offset, "malformed Raft vote record".into()))?;
                     self.hard_state =
                         HardState { term, commit: index, vote: u64::from_le_bytes(vote), ..HardState::default() };
                     if self.head_bytes == 0 {
@@ -468,10 +474,13 @@ impl Scan {
 
     fn checkpoint(&mut self, checkpoint: Checkpoint) -> Result<(), String> {
         if checkpoint.index < self.checkpoint.index {
-            return Err(format!("Raft checkpoint goes back from {} to {}", self.checkpoint.index, checkpoint.index));
+            return Err(format!(
+                "corrupt Raft log: the checkpoint goes back from entry {} to {}",
+                self.checkpoint.index, checkpoint.index
+            ));
         }
         if self.terms.term(checkpoint.index) != Some(checkpoint.term) {
-            return Err(format!("checkpoint refers to missing log entry {}", checkpoint.index));
+            return Err(format!("corrupt Raft log: checkpoint refers to missing log entry {}", checkpoint.index));
         }
         while self.tail.front().is_some_and(|(entry, _)| entry.index <= checkpoint.index) {
             self.tail.pop_front();
@@ -493,13 +502,15 @@ impl Scan {
             return Ok(());
         }
         let before = before.ok_or_else(|| {
-            format!("entry {index} does not follow the log, which ends at {}", self.terms.last_index())
+            format!("corrupt Raft log: entry {index} does not follow the last entry, {}", self.terms.last_index())
         })?;
         if term < before {
-            return Err(format!("corrupt Raft log: term goes back from {before} to {term} at entry {index}"));
+            return Err(format!(
+                "corrupt Raft log: the election term goes back from {before} to {term} at entry {index}"
+            ));
         }
         if index <= self.terms.last_index() && self.terms.term(index) == Some(term) {
-            return Err(format!("duplicate Raft log entry {index} of term {term}"));
+            return Err(format!("corrupt Raft log: duplicate entry {index} in election term {term}"));
         }
         while self.tail.back().is_some_and(|(last, _)| last.index >= index) {
             self.tail.pop_back();

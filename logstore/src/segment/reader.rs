@@ -147,7 +147,11 @@ impl EntryReader {
             if record.header.kind == RecordKind::Seal {
                 let next = self.segment.sequence() + 1;
                 self.segment = self.set.get(next).ok_or_else(|| {
-                    self.set.corrupt(self.segment.sequence(), record.offset, "sealed, but the next segment is missing")
+                    self.set.corrupt(
+                        self.segment.sequence(),
+                        record.offset,
+                        "the segment is complete, but the next segment is missing",
+                    )
                 })?;
                 self.reader = self.segment.reader_at(0);
                 continue;

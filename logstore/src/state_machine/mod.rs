@@ -193,7 +193,7 @@ impl StateMachine {
             return Err(LogError::Invalid { reason: format!("branch {branch} was deleted") });
         }
         if self.branches.len() >= MAX_BRANCHES && !self.branches.contains_key(&branch) {
-            return Err(LogError::Invalid { reason: format!("more than {MAX_BRANCHES} branches") });
+            return Err(LogError::Invalid { reason: format!("cannot have more than {MAX_BRANCHES} branches") });
         }
         let state = self.branches.entry(branch).or_default();
         state.epoch = Epoch(state.epoch.0 + 1);
@@ -216,11 +216,16 @@ impl StateMachine {
             return Ok(Outcome::Reported);
         }
         if durable_lsn > state.end_lsn {
-            let reason = format!("consumer {consumer} reports {durable_lsn}, past the end {}", state.end_lsn);
+            let reason = format!(
+                "WAL consumer {consumer} reports LSN {durable_lsn}, past the end of the WAL at {}",
+                state.end_lsn
+            );
             return Err(LogError::Invalid { reason });
         }
         if state.consumers.len() >= MAX_CONSUMERS && !state.consumers.contains_key(consumer) {
-            return Err(LogError::Invalid { reason: format!("more than {MAX_CONSUMERS} consumers") });
+            return Err(LogError::Invalid {
+                reason: format!("a branch cannot have more than {MAX_CONSUMERS} WAL consumers"),
+            });
         }
         let position = state.consumers.entry(consumer.to_owned()).or_default();
         *position = durable_lsn.max(*position);
@@ -242,7 +247,7 @@ impl StateMachine {
         let freed = current.map_or(0, |current| entry_bytes(&current.bytes));
         let added = value.map_or(0, entry_bytes);
         if self.metadata_bytes - freed + added > MAX_METADATA_BYTES {
-            return Err(LogError::Invalid { reason: format!("metadata exceeds {MAX_METADATA_BYTES} bytes") });
+            return Err(LogError::Invalid { reason: format!("cluster metadata exceeds {MAX_METADATA_BYTES} bytes") });
         }
         self.metadata_bytes = self.metadata_bytes - freed + added;
         match value {

@@ -128,8 +128,10 @@ impl AppendStream {
                 Ok(()) => broken(),
                 Err(error) => {
                     if error.kind() == std::io::ErrorKind::PermissionDenied {
-                        tracing::warn!(node = served.address, reason = %error, "a log node rejected the append \
-                            connection");
+                        tracing::warn!(
+                            node = served.address, reason = %error,
+                            "a log node rejected the connection for writing WAL"
+                        );
                     }
                     LogError::Unavailable { reason: format!("{}: {error}", served.address) }
                 }
@@ -197,7 +199,7 @@ impl Shared {
             return;
         }
         if !state.buffer.add(&self.help, |frames| put_message(frames, Kind::Append, &request)) {
-            let reason = format!("an append of {} bytes is too long", append.bytes.len());
+            let reason = format!("a WAL write of {} bytes is too long", append.bytes.len());
             let _ = answer.send(Err(LogError::Invalid { reason }));
             return;
         }

@@ -58,7 +58,7 @@ impl Connection {
         let (spoken, accepted) = match &hello.introduction {
             _ if preface != PREFACE => {
                 let spoken = PREFACE[PREFACE.len() - 1];
-                (CLIENT_VERSIONS, Err(format!("this log node speaks version {spoken} of the stream protocol")))
+                (CLIENT_VERSIONS, Err(format!("this log node speaks version {spoken} of the WAL stream protocol")))
             }
             Some(shown) => {
                 let no_peers = || Err("this log node has no peers".to_owned());
@@ -92,7 +92,7 @@ impl Connection {
 async fn serve_peer(client: &LocalClient, mut frames: FrameReader<ReadHalf>, sender: u64) -> std::io::Result<()> {
     while let Some((kind, payload)) = frames.next().await? {
         if kind != Kind::Raft {
-            return Err(std::io::Error::other(format!("unexpected frame of kind {kind:?} from a log node")));
+            return Err(std::io::Error::other(format!("unexpected protocol message of kind {kind:?} from a log node")));
         }
         let message = Message::parse_from_bytes(&payload).map_err(std::io::Error::other)?;
         if node_id(message.from) != sender {
@@ -147,7 +147,11 @@ async fn serve_writer(
                     running.push(outcome.map(move |outcome| (request_id, outcome)));
                 }
                 Kind::Ping => drop(put_frame(&mut answers, Kind::Pong, |_| true)),
-                _ => return Err(std::io::Error::other(format!("unexpected frame of kind {kind:?} from a writer"))),
+                _ => {
+                    return Err(std::io::Error::other(format!(
+                        "unexpected protocol message of kind {kind:?} from a primary"
+                    )));
+                }
             }
         }
         while let Some(Some((request_id, outcome))) = running.next().now_or_never() {

@@ -71,7 +71,7 @@ pub(super) fn put_message(buffer: &mut Vec<u8>, kind: Kind, message: &impl Messa
 
 /// A message in a frame's payload.
 pub(super) fn decode<M: Message + Default>(payload: Bytes) -> std::io::Result<M> {
-    M::decode(payload).map_err(|error| invalid(format!("cannot decode a frame: {error}")))
+    M::decode(payload).map_err(|error| invalid(format!("cannot decode a log service message: {error}")))
 }
 
 /// Cuts what comes into frames.
@@ -99,7 +99,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         let number = |at: usize| u32::from_le_bytes(self.buffer[at..at + 4].try_into().expect("four bytes"));
         let (length, crc) = (number(0) as usize, number(4));
         if length == 0 || length > self.limit_bytes + 1 {
-            return Err(invalid(format!("invalid frame length: {length} bytes")));
+            return Err(invalid(format!("invalid length of a log service message: {length} bytes")));
         }
         if self.buffer.len() < HEADER_BYTES + length {
             // Room grows with what comes, not with what is announced.
@@ -113,9 +113,9 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             self.buffer.split_to(HEADER_BYTES + length).freeze().split_off(HEADER_BYTES)
         };
         if crc32fast::hash(&body) != crc {
-            return Err(invalid("a frame's checksum does not match"));
+            return Err(invalid("the checksum of a log service message does not match"));
         }
-        let kind = Kind::of(body.get_u8()).ok_or_else(|| invalid("unknown frame kind"))?;
+        let kind = Kind::of(body.get_u8()).ok_or_else(|| invalid("unknown kind of log service message"))?;
         Ok(Some((kind, body)))
     }
 

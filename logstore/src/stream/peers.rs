@@ -154,7 +154,10 @@ impl PeerTransport {
 impl Transport for PeerTransport {
     fn send(&mut self, message: Message) {
         let Some(peer) = self.peers.get(&node_id(message.to)) else {
-            tracing::debug!(to = node_id(message.to), "unknown log node address: message dropped");
+            tracing::debug!(
+                to = node_id(message.to),
+                "dropped a Raft message: the address of the receiving log node is unknown"
+            );
             return;
         };
         let mut queue = peer.outgoing.queue.lock();
@@ -215,7 +218,10 @@ impl Sender {
         let connection = match tokio::time::timeout(CONNECT_TIMEOUT + HELLO_TIMEOUT, self.connect()).await {
             Ok(Ok(connection)) => connection,
             Ok(Err(error)) if error.kind() == std::io::ErrorKind::PermissionDenied => {
-                tracing::warn!(node = self.node, reason = %error, "log node refuses our messages");
+                tracing::warn!(
+                    node = self.node, reason = %error,
+                    "another log node refuses Raft messages from this one"
+                );
                 return false;
             }
             Ok(Err(error)) => {

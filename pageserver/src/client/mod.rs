@@ -74,19 +74,19 @@ pub struct PageImage {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PageError {
     /// Never written as of that LSN.
-    #[error("page {page} does not exist as of {at}")]
+    #[error("page {page} does not exist as of LSN {at}")]
     NotFound { page: PageNo, at: Lsn },
     /// History below `horizon` has been dropped.
-    #[error("cannot read page {page} as of {at}: history before {horizon} is no longer kept")]
+    #[error("cannot read page {page} as of LSN {at}: history before {horizon} is no longer kept")]
     BelowHorizon { page: PageNo, at: Lsn, horizon: Lsn },
     /// The log has not reached the server in time. Retry.
-    #[error("cannot read page {page} as of {at}: the page server has only replayed up to {reached}")]
+    #[error("cannot read page {page} as of LSN {at}: the page server has only replayed WAL up to {reached}")]
     Behind { page: PageNo, at: Lsn, reached: Lsn },
     /// XX001. Stored bytes fail their checksum or cannot be replayed.
     #[error("page {page} is damaged: {reason}")]
     Damaged { page: PageNo, reason: String },
     /// Look up the shard's server, and ask there.
-    #[error("shard {shard} of branch {branch} is not served here")]
+    #[error("storage shard {shard} of branch {branch} is not served by this page server")]
     NotServed { branch: BranchId, shard: ShardId },
     /// Retry, here or elsewhere.
     #[error("page server unavailable: {reason}")]

@@ -68,7 +68,7 @@ pub fn log_of(
 ) -> Result<Arc<dyn LogClient>, DirectoryError> {
     match snapshot.branch_history(branch) {
         Some(branch_history) => Ok(Arc::new(ShiftedLog::new(log, branch_history.begins()))),
-        None => refused(format!("an ancestor of branch {branch} is missing from the directory")),
+        None => refused(format!("an ancestor of branch {branch} is missing from the cluster metadata")),
     }
 }
 
@@ -164,7 +164,7 @@ impl Branches {
         now_us: u64,
     ) -> Result<(), DirectoryError> {
         if until_us > now_us.saturating_add(MAX_LEASE_US) {
-            return refused(format!("a lease lasts {} hours at most", MAX_LEASE_US / 3_600_000_000));
+            return refused(format!("a lease (hold on history) lasts {} hours at most", MAX_LEASE_US / 3_600_000_000));
         }
         self.hold(name, branch, lsn, until_us, now_us).await
     }
@@ -217,7 +217,10 @@ impl Branches {
         let snapshot = self.directory.load().await?;
         let Some(record) = snapshot.branch(name) else { return refused(format!("there is no branch {name:?}")) };
         let Some(layout) = record.layout.split() else {
-            return refused(format!("branch {name:?} has {} shards, {MAX_SHARDS} are allowed", record.layout.shards()));
+            return refused(format!(
+                "cannot split further: branch {name:?} has {} shards, {MAX_SHARDS} are allowed",
+                record.layout.shards()
+            ));
         };
         self.directory.split_branch(record.branch, layout).await?;
         // Also those that were made meanwhile. Should this end before it is through, page servers go on with it.

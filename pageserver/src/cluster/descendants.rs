@@ -60,7 +60,8 @@ impl Kept {
             let seconds = (own_us - now_us) / 1_000_000;
             tracing::warn!(
                 seconds,
-                "this server's clock is ahead of a log node's; using the earlier time for history retention"
+                "this server's clock is ahead of a log node's; using the earlier time for the retention \
+                 of old page versions"
             );
             metrics::counter!(crate::metrics::BACKGROUND_FAILURES, "work" => "clock").increment(1);
         }
@@ -103,7 +104,7 @@ impl RegisteredDescendants {
 
     async fn load(&self) -> Option<Snapshot> {
         let loaded = self.directory.load().await;
-        loaded.inspect_err(|error| tracing::warn!(%error, "cannot list branches; skipping garbage collection")).ok()
+        loaded.inspect_err(|error| tracing::warn!(%error, "cannot list branches; keeping old page versions")).ok()
     }
 }
 
@@ -155,14 +156,15 @@ impl Descendants for RegisteredDescendants {
             Some(found) if found.generation > generation => {
                 let later = found.generation;
                 Err(DirectoryError::Refused(format!(
-                    "newer generation {later} of shard {shard} of branch {branch} has published its horizon"
+                    "cannot remove old page versions: shard {shard} of branch {branch} was taken over by \
+                     another page server process (generation {later})"
                 )))
             }
             _ => Ok(Some(ours)),
         };
         let told = self.directory.change_horizon(branch, shard, &tell).await;
         told.inspect_err(
-            |error| tracing::warn!(%error, "cannot record the oldest LSN to keep; skipping garbage collection"),
+            |error| tracing::warn!(%error, "cannot record the oldest LSN needed; keeping old page versions"),
         )
         .is_ok()
     }

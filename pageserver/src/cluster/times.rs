@@ -40,7 +40,8 @@ pub async fn find_commit(
             return Ok(found);
         }
         if Instant::now() >= deadline {
-            let reason = format!("page servers have read the log up to {} only, and it ends at {end}", found.read_lsn);
+            let reason =
+                format!("page servers have replayed the WAL up to {} only, and it ends at {end}", found.read_lsn);
             return Err(DirectoryError::Refused(reason));
         }
         sleep(LOOK_AGAIN).await;

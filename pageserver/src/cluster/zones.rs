@@ -95,7 +95,7 @@ impl Zoning {
         }
         for (key, secondary) in &running {
             if secondary.is_lost() || wanted.get(key) != Some(&secondary.layout()) {
-                tracing::info!(branch = %key.0, shard = %key.1, "stopping a shard replica");
+                tracing::info!(branch = %key.0, shard = %key.1, "stopping a read-only copy of a storage shard");
                 host.secondaries().remove(*key);
                 self.targets.remove(key);
             }
@@ -133,13 +133,16 @@ async fn start(host: &PageHost, snapshot: &Snapshot, key: ShardKey, layout: Shar
     match started.await.unwrap_or_else(|_| Err("timed out".to_owned())) {
         Ok(started) => {
             let (secondary, target) = started?;
-            tracing::info!(branch = %key.0, shard = %key.1, "started a shard replica");
+            tracing::info!(branch = %key.0, shard = %key.1, "started a read-only copy of a storage shard");
             host.secondaries().insert(key, secondary);
             Some((key, target))
         }
         Err(error) => {
             metrics::counter!(names::BACKGROUND_FAILURES, "work" => "secondary").increment(1);
-            tracing::warn!(branch = %key.0, shard = %key.1, %error, "cannot start a shard replica; retrying");
+            tracing::warn!(
+                branch = %key.0, shard = %key.1, %error,
+                "cannot start a read-only copy of a storage shard; retrying"
+            );
             None
         }
     }

@@ -36,13 +36,16 @@ impl Offsets {
         }
         let (since, least_us) = self.jump.get_or_insert_with(|| {
             let seconds = ahead_us / 1_000_000;
-            tracing::warn!(seconds, "the clock has jumped ahead; history retention ignores the jump for one day");
+            tracing::warn!(
+                seconds,
+                "the system clock has jumped ahead; the retention of old page versions ignores the jump for one day"
+            );
             metrics::counter!(names::BACKGROUND_FAILURES, "work" => "clock").increment(1);
             (Instant::now(), offset_us)
         });
         *least_us = offset_us.min(*least_us);
         if since.elapsed() >= ACCEPT_AFTER {
-            tracing::warn!("the clock has stayed ahead for a day; history retention now uses it");
+            tracing::warn!("the system clock has stayed ahead for a day; old page versions now expire by the new time");
             (self.accepted_us, self.jump) = (*least_us, None);
         }
         self.accepted_us

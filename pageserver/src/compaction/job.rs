@@ -46,10 +46,10 @@ pub enum JobError {
     #[error(transparent)]
     Replay(#[from] ReplayError),
     /// A broken invariant, already printed. Repeating the job may give the same.
-    #[error("compaction panicked: {0}")]
+    #[error("data file compaction panicked: {0}")]
     Panicked(String),
     /// The server stops.
-    #[error("compaction stopped because the server is shutting down")]
+    #[error("data file compaction stopped because the server is shutting down")]
     Stopped,
 }
 

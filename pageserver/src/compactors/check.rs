@@ -28,25 +28,25 @@ pub fn check(assignment: &Assignment, layers: &[LayerDescriptor]) -> Result<(), 
     for layer in layers {
         let name = layer.name;
         if !assignment.owns(name) || !names.insert(name) {
-            return Err(format!("output file {name} is a duplicate, or is not from compaction job {lease}"));
+            return Err(format!("invalid compaction output: file {name} is a duplicate, or is not from job {lease}"));
         }
         if (layer.branch, layer.shard, layer.kind, layer.level) != (lease.branch, lease.shard, kind, job.level) {
-            return Err(format!("layer {name} does not match the compaction job: {layer:?}"));
+            return Err(format!("invalid compaction output: file {name} does not match its job: {layer:?}"));
         }
         if (layer.start_lsn, layer.end_lsn) != lsns || layer.visible_lsn != layer.end_lsn {
-            return Err(format!("layer {name} does not match LSN range {lsns:?}: {layer:?}"));
+            return Err(format!("invalid compaction output: file {name} does not match LSN range {lsns:?}: {layer:?}"));
         }
         if layer.first_page > layer.last_page || next.is_none_or(|next| layer.first_page < next) {
-            return Err(format!("compaction output {name} overlaps another file: {layer:?}"));
+            return Err(format!("invalid compaction output: file {name} overlaps another file: {layer:?}"));
         }
         if kind == LayerKind::Image && next != Some(layer.first_page) {
-            return Err(format!("compaction output skips pages before file {name}: {layer:?}"));
+            return Err(format!("incomplete compaction output: pages are missing before file {name}: {layer:?}"));
         }
         next = layer.last_page.0.checked_add(1).map(alluvium_storage::PageNo);
     }
     let last = layers.last().map(|layer| layer.last_page);
     if last.is_some_and(|last| last > *job.pages.end()) {
-        return Err(format!("compaction output ends at page {last:?}, expected {}", job.pages.end()));
+        return Err(format!("invalid compaction output: last page is {last:?}, expected at most {}", job.pages.end()));
     }
     if kind == LayerKind::Image && last != Some(*job.pages.end()) {
         return Err(format!("incomplete compaction output: last page is {last:?}, expected {}", job.pages.end()));
@@ -54,7 +54,7 @@ pub fn check(assignment: &Assignment, layers: &[LayerDescriptor]) -> Result<(), 
     let entries = |layers: &mut dyn Iterator<Item = &LayerDescriptor>| layers.map(|layer| layer.entries).sum::<u64>();
     let (read, made) = (entries(&mut job.runs.iter().flatten()), entries(&mut layers.iter()));
     if kind == LayerKind::Delta && made > read {
-        return Err(format!("compaction wrote {made} records from {read} input records"));
+        return Err(format!("invalid compaction output: {made} WAL records were written, but {read} were read"));
     }
     // Nothing may be left out of a layer that lies above the floors, is seen as a whole and holds no other shard's pages: with several
     // shards, layers from before a split may.
@@ -64,7 +64,9 @@ pub fn check(assignment: &Assignment, layers: &[LayerDescriptor]) -> Result<(), 
     };
     let least = entries(&mut job.runs.iter().flatten().filter(|layer| above_floors(layer)));
     if kind == LayerKind::Delta && made < least {
-        return Err(format!("compaction kept {made} of {read} records, but must keep at least {least}"));
+        return Err(format!(
+            "incomplete compaction output: {made} of {read} WAL records were kept, expected at least {least}"
+        ));
     }
     Ok(())
 }

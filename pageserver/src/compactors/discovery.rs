@@ -67,7 +67,7 @@ impl Discovery {
     pub async fn keep_looking(self: Arc<Self>) {
         loop {
             if let Err(error) = self.look().await {
-                tracing::warn!(%error, "this compactor cannot list the page servers; retrying");
+                tracing::warn!(%error, "this compaction worker cannot list the page servers; retrying");
             }
             tokio::time::sleep(LOOK).await;
         }

@@ -67,7 +67,7 @@ impl State {
         match self.workers.get_mut(worker) {
             Some(heard) => *heard = now,
             None => {
-                tracing::info!(worker, "a compactor has connected");
+                tracing::info!(worker, "a compaction worker has connected to this page server");
                 self.workers.insert(worker.to_owned(), now);
             }
         }

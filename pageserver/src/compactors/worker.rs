@@ -97,7 +97,7 @@ impl Worker {
                 (Ok(layers), "done")
             }
             Err(error) => {
-                tracing::warn!(%lease, %error, "a compaction job failed");
+                tracing::warn!(%lease, %error, "a data file compaction job failed");
                 (Err(error.to_string()), "failed")
             }
         };
@@ -107,7 +107,7 @@ impl Worker {
             false => "too late",
         };
         metrics::counter!(names::COMPACTOR_JOBS, "outcome" => label).increment(1);
-        if failed { Err(SourceError(format!("job {lease} failed"))) } else { Ok(true) }
+        if failed { Err(SourceError(format!("compaction job {lease} failed"))) } else { Ok(true) }
     }
 
     async fn do_job(

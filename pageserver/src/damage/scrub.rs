@@ -175,14 +175,17 @@ async fn check_layer(shard: &Shard, layer: &LayerDescriptor) -> Result<(), Layer
         last = Some((page, lsn));
         let in_range = layer.covers(page) && lsn <= layer.end_lsn;
         if !in_order || !in_range || (layer.kind != LayerKind::Image && lsn <= layer.start_lsn) {
-            return Err(damaged(format!("page {page} at {lsn} is out of order or outside the layer's range")));
+            return Err(damaged(format!("page {page} at {lsn} is out of order or outside the data file's range")));
         }
         match layer.kind {
             LayerKind::Image => {
                 let image =
                     Page::open_image_entry(bytes, layer.branch, page).map_err(|damage| damaged(damage.to_string()))?;
                 if image.lsn() != lsn {
-                    return Err(damaged(format!("page {page} has LSN {}, but its layer entry has {lsn}", image.lsn())));
+                    return Err(damaged(format!(
+                        "page {page} has LSN {}, but its data file entry has {lsn}",
+                        image.lsn()
+                    )));
                 }
             }
             LayerKind::Times => {}

@@ -39,7 +39,7 @@ fn job_kind(number: i32) -> Result<JobKind, Nonsense> {
     match wire::JobKind::try_from(number) {
         Ok(wire::JobKind::Merge) => Ok(JobKind::Merge),
         Ok(wire::JobKind::Image) => Ok(JobKind::Image),
-        Ok(wire::JobKind::Unknown) | Err(_) => Err("unknown job kind".to_owned()),
+        Ok(wire::JobKind::Unknown) | Err(_) => Err("unknown kind of compaction job".to_owned()),
     }
 }
 
@@ -50,7 +50,7 @@ fn wire_lease(lease: LeaseId) -> wire::Lease {
 }
 
 fn lease(lease: Option<wire::Lease>) -> Result<LeaseId, Nonsense> {
-    let wire::Lease { branch, shard, generation, first_sequence } = lease.ok_or("no lease")?;
+    let wire::Lease { branch, shard, generation, first_sequence } = lease.ok_or("the compaction job ID is missing")?;
     let first_name = LayerName { generation: Generation(generation), sequence: first_sequence };
     Ok(LeaseId { branch: BranchId(branch), shard: ShardId(shard), first_name })
 }
@@ -60,9 +60,9 @@ fn layers(bytes: &[u8]) -> Result<Vec<LayerDescriptor>, Nonsense> {
 }
 
 fn one_layer(bytes: &[u8]) -> Result<LayerDescriptor, Nonsense> {
-    let [layer] = layers(bytes)?
-        .try_into()
-        .map_err(|layers: Vec<_>| format!("{} image layers for one page range", layers.len()))?;
+    let [layer] = layers(bytes)?.try_into().map_err(|layers: Vec<_>| {
+        format!("the compaction job has {} page image files for one page range, expected one", layers.len())
+    })?;
     Ok(layer)
 }
 
@@ -98,7 +98,7 @@ fn wire_assignment(assignment: &Assignment) -> wire::Assignment {
 
 fn assignment(assignment: wire::Assignment) -> Result<Assignment, Nonsense> {
     let wire::Assignment { lease: whose, job, layer_target_bytes, names } = assignment;
-    let (lease, job) = (lease(whose)?, job.ok_or("no job")?);
+    let (lease, job) = (lease(whose)?, job.ok_or("the compaction job is missing")?);
     let tile = |tile: &wire::Tile| {
         let image = tile.image.as_deref().map(one_layer).transpose()?;
         Ok(Tile { first_page: PageNo(tile.first_page), last_page: PageNo(tile.last_page), image })
@@ -118,7 +118,7 @@ fn assignment(assignment: wire::Assignment) -> Result<Assignment, Nonsense> {
         holds: (lease.shard, layout),
         start_lsn: Lsn(job.start_lsn),
         end_lsn: Lsn(job.end_lsn),
-        level: u8::try_from(job.level).map_err(|_| "level exceeds 255")?,
+        level: u8::try_from(job.level).map_err(|_| "compaction level exceeds 255")?,
     };
     Ok(Assignment { lease, job, layer_target_bytes, names })
 }
@@ -151,8 +151,9 @@ impl compaction_service_server::CompactionService for JobService {
     ) -> Result<Response<wire::TakeJobResponse>, Status> {
         let wire::TakeJobRequest { worker, version } = request.into_inner();
         if version != VERSION {
-            let message =
-                format!("job format mismatch: the page server has version {VERSION}, the compactor {version}");
+            let message = format!(
+                "compaction job format mismatch: the page server has version {VERSION}, the compactor {version}"
+            );
             return Err(Status::failed_precondition(message));
         }
         if worker.is_empty() || worker.len() > MAX_TEXT_BYTES {

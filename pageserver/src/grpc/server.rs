@@ -186,7 +186,9 @@ impl page_service_server::PageService for PageService {
     ) -> Result<Response<ReadLocalCopyResponse>, Status> {
         let ReadLocalCopyRequest { key, object_bytes, begin, end } = request.into_inner();
         if end.saturating_sub(begin) > MAX_COPY_BYTES {
-            return Err(Status::invalid_argument(format!("layer read exceeds {MAX_COPY_BYTES} bytes")));
+            return Err(Status::invalid_argument(format!(
+                "a read request for a data file exceeds {MAX_COPY_BYTES} bytes"
+            )));
         }
         Ok(Response::new(ReadLocalCopyResponse {
             bytes: self.pages.read_local_copy(&key, object_bytes, begin..end).await,

@@ -82,7 +82,7 @@ fn take_wanted<'a>(
     let mut records = batch.records();
     while let Some(next) = records.next_bytes() {
         let Ok((page, bytes)) = next else {
-            return Err(BatchError::Damaged { at: batch.start_lsn, reason: "cannot decode a log record" });
+            return Err(BatchError::Damaged { at: batch.start_lsn, reason: "cannot decode a WAL record" });
         };
         if keep(page) {
             wanted.push((page, bytes));

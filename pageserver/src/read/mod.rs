@@ -174,7 +174,9 @@ impl Shard {
                 return Err(Err(PageError::NotServed { branch, shard }));
             }
             if self.is_stranded() {
-                let reason = format!("the log from {ingested} on has been trimmed, and no layer holds it");
+                let reason = format!(
+                    "the WAL from {ingested} on has been trimmed (removed), and no data file holds its changes"
+                );
                 return Err(Err(PageError::Damaged { page, reason }));
             }
             return Err(Err(PageError::Behind { page, at, reached: ingested }));

@@ -54,7 +54,8 @@ impl Replay {
 
     /// Applies the next record.
     pub fn apply(&mut self, lsn: Lsn, record: &[u8]) -> Result<(), ReplayError> {
-        let failed = |reason: String| ReplayError { page: self.page_no, reason: format!("record at {lsn}: {reason}") };
+        let failed =
+            |reason: String| ReplayError { page: self.page_no, reason: format!("WAL record at {lsn}: {reason}") };
         let record = Record::decode_exact(record).map_err(|error| failed(error.to_string()))?;
         if record.page != self.page_no {
             return Err(failed(format!("belongs to page {}", record.page)));

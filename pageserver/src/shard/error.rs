@@ -11,31 +11,30 @@ use uuid::Uuid;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OwnerError {
     /// Stop: another page server owns the shard now.
-    #[error("shard was taken over by another page server process ({writer}, generation {generation})")]
+    #[error("storage shard was taken over by another page server process ({writer}, generation {generation})")]
     Lost { generation: Generation, writer: Uuid },
     /// Stop: the manifest was deleted, perhaps with its branch. Otherwise the shard is attached again.
-    #[error("object {key} is missing: reloading the shard from the newest saved version of that manifest (file list)")]
+    #[error(
+        "file list {key} is missing from the object store: reloading the storage shard from its newest saved version"
+    )]
     Missing { key: String },
     /// Stop: the database was restored, and this server belongs to the cluster from before.
-    #[error(
-        "the shard belongs to timeline {timeline}: the database was restored, so this cluster is fenced (cannot \
-        write)"
-    )]
+    #[error("the database was restored elsewhere as timeline {timeline}, so this cluster is fenced (cannot write)")]
     Fenced { timeline: u32 },
     /// The server stops, and it is not known whether the change was made.
-    #[error("the update of the shard's manifest (its file list) was cancelled")]
+    #[error("the update of a storage shard's file list (manifest) was cancelled")]
     Abandoned,
     /// Tell the operator: what is stored cannot be used.
     #[error(transparent)]
     Manifest(#[from] ManifestError),
     /// The manifest belongs to another shard.
-    #[error("wrong manifest (file list) in the object store: it belongs to shard {shard} of branch {branch}")]
+    #[error("wrong file list (manifest) in the object store: it belongs to shard {shard} of branch {branch}")]
     Misplaced { branch: BranchId, shard: ShardId },
     /// The branch point lies before what its parent keeps.
-    #[error("the branch begins at {branch_lsn}, but history before {horizon} is no longer kept")]
+    #[error("cannot start the branch at LSN {branch_lsn}: history before {horizon} is no longer kept")]
     BelowHorizon { branch_lsn: Lsn, horizon: Lsn },
     /// Pages would be looked for where they are not: tell the operator.
-    #[error("shard layout mismatch: found {found:?}, but {expected:?} was expected")]
+    #[error("storage is divided into shards as {found:?}, but {expected:?} was expected")]
     Layout { found: ShardLayout, expected: ShardLayout },
     /// The log could not be compared with the layers, or lacks some of their commands: retry or stop, as it says.
     #[error(transparent)]

@@ -384,7 +384,8 @@ impl Shard {
         if !self.spill_is_full.swap(true, Ordering::Relaxed) {
             let (branch, shard) = (self.config.branch, self.config.shard);
             tracing::warn!(
-                %branch, %shard, "no cache space for page changes that await upload; pausing log replay"
+                %branch, %shard,
+                "no local disk space for page changes that await upload to the object store; pausing WAL replay"
             );
         }
     }
@@ -392,7 +393,10 @@ impl Shard {
     /// Handles an unreadable spilled buffer. Only the log has it now: the shard is given up, to be taken over anew.
     pub fn lose_spill(&self, error: &(dyn std::fmt::Display + Sync)) {
         let (branch, shard) = (self.config.branch, self.config.shard);
-        tracing::error!(%branch, %shard, %error, "a temporary file of log records is damaged; reloading the shard");
+        tracing::error!(
+            %branch, %shard, %error,
+            "a temporary file of WAL records is damaged; reloading the storage shard"
+        );
         self.lost.store(true, Ordering::Release);
         self.spill_due.notify_one();
         self.announce_change();
@@ -559,7 +563,8 @@ impl Shard {
         let Role::Owner(owner) = &self.role else { unreachable!("a secondary runs no task that writes") };
         let pause = |reason: String| async move {
             tracing::warn!(
-                branch = %self.config.branch, %reason, "cannot upload the shard's manifest (its file list); retrying"
+                branch = %self.config.branch, %reason,
+                "cannot upload a storage shard's file list (manifest) to the object store; retrying"
             );
             metrics::counter!(crate::metrics::BACKGROUND_FAILURES, "work" => "manifest").increment(1);
             self.note_store_failure();
@@ -590,7 +595,10 @@ impl Shard {
             }
             Err(error) => {
                 let (branch, shard) = (self.config.branch, self.config.shard);
-                tracing::warn!(%branch, %shard, %error, "this page server no longer owns the shard");
+                tracing::warn!(
+                    %branch, %shard, %error,
+                    "this page server is no longer in charge of a storage shard"
+                );
                 self.lost.store(true, Ordering::Release);
             }
         }

@@ -164,7 +164,7 @@ async fn hand_over(shard: &Arc<Shard>, job: &Job) -> Result<Option<Vec<LayerDesc
         };
         let (reason, outcome) = match handed {
             Handed::Nobody => return Ok(None),
-            Handed::Lost => ("its lease expired".to_owned(), "lost"),
+            Handed::Lost => ("it did not report progress in time".to_owned(), "lost"),
             Handed::Failed(reason) => (reason, "failed"),
             Handed::Done(layers) => match checked(shard, &assignment, &layers).await {
                 Ok(()) => {
@@ -175,7 +175,7 @@ async fn hand_over(shard: &Arc<Shard>, job: &Job) -> Result<Option<Vec<LayerDesc
             },
         };
         ended("compactor", outcome);
-        tracing::warn!(lease = %assignment.lease, %reason, outcome, "a compactor did not complete its job");
+        tracing::warn!(lease = %assignment.lease, %reason, outcome, "a compaction worker did not complete its job");
         // What it has written, and may go on to write, is never named in a manifest.
         shard.note_stray_names(&assignment);
         if outcome != "lost" {

@@ -181,7 +181,10 @@ async fn renew_position(shard: &Shard, position: Option<LogPosition>) {
 pub(crate) async fn report(shard: &Shard, log: &dyn LogClient, durable_lsn: Lsn) {
     // Repeated with the next flush anyway: until then the log keeps more than it has to.
     if let Err(error) = try_report(shard, log, durable_lsn).await {
-        tracing::warn!(branch = %shard.config.branch, %error, "cannot report flush progress to the log service");
+        tracing::warn!(
+            branch = %shard.config.branch, %error,
+            "cannot report the flushed LSN to the log service; old WAL is kept longer"
+        );
     }
 }
 

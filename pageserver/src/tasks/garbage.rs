@@ -145,7 +145,10 @@ pub(crate) async fn delete_garbage(shard: Arc<Shard>, log: Arc<dyn LogClient>) {
             swept = Some(Instant::now());
             if let Err(error) = delete_strays(&shard, log.as_ref()).await {
                 // Costs space until the next trial.
-                tracing::warn!(branch = %shard.config.branch, %error, "cannot delete orphaned objects");
+                tracing::warn!(
+                    branch = %shard.config.branch, %error,
+                    "cannot delete unreferenced files from the object store"
+                );
                 shard.sweep_again();
             }
         }
@@ -221,7 +224,7 @@ async fn check_is_newest(shard: &Shard, log: &dyn LogClient) -> Result<(), Sweep
         let (consumer, status) = (consumer_name(stream, config.branch, config.shard), log.status(stream).await?);
         let reached = shard.manifest().await.durable_lsn.max(begin);
         if status.consumers.iter().any(|(name, reported)| *name == consumer && *reported > reached) {
-            return Err("the manifest is behind the position that was reported to the log".into());
+            return Err("the shard's file list (manifest) is older than the LSN already reported as flushed".into());
         }
     }
     let mut missing: BTreeSet<String> = shard.manifest().await.layers.iter().map(LayerDescriptor::key).collect();

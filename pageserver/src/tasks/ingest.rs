@@ -86,7 +86,7 @@ async fn ingest_stream(shard: &Shard, log: &dyn LogClient, stalls: &mut Stalls) 
     loop {
         tokio::select! {
             piece = pieces.next() => {
-                let Some(piece) = piece else { return Err("the log service closed the stream".to_owned()) };
+                let Some(piece) = piece else { return Err("the log service closed the WAL stream".to_owned()) };
                 let piece = piece.map_err(|error| error.to_string())?;
                 let piece_end = piece.end_lsn();
                 metrics::counter!(names::LOG_RECEIVED_BYTES).increment(piece.sent_bytes() as u64);
@@ -124,7 +124,7 @@ async fn ingest_stream(shard: &Shard, log: &dyn LogClient, stalls: &mut Stalls) 
                 if heard.elapsed() >= owed.map_or(silence, |_| stalls.patience()) {
                     if let Some(end) = owed {
                         *stalls = Stalls { count: stalls.count.saturating_add(1), owed: end };
-                        return Err(format!("the log stream is stalled at {read_until}, but the log ends at {end}"));
+                        return Err(format!("the WAL stream is stalled at {read_until}, but the WAL ends at {end}"));
                     }
                     let length = if silence == IDLE_SILENCE { shard.stream_lengths.of(log, stream).await } else { None };
                     if length.is_none() || length != read_length {

@@ -30,18 +30,19 @@ pub(crate) async fn scrub_again_and_again(shard: Arc<Shard>) {
         }
         let (branch, id, mut report) = (config.branch, config.shard, ScrubReport::default());
         if let Err(error) = shard.verify_manifest().await {
-            tracing::warn!(%branch, shard = %id, %error, "cannot verify the shard's file list");
+            tracing::warn!(%branch, shard = %id, %error, "cannot verify the list of data files of a storage shard");
         }
         let reached = |position| shard.findings.set_scrub_position(position);
         match check_shard(&shard, config.scrub_bytes_per_second, (position, &reached), &mut report).await {
             Ok(()) => {
                 tracing::info!(
-                    %branch, shard = %id, layers = report.layers, pages = report.pages, "shard integrity check finished"
+                    %branch, shard = %id, layers = report.layers, pages = report.pages,
+                    "integrity check of a storage shard finished"
                 );
                 reached(ScrubPosition::after(config.clock.now_us(), config.scrub_pause));
             }
             Err(error) => {
-                tracing::warn!(%branch, shard = %id, %error, "shard integrity check interrupted");
+                tracing::warn!(%branch, shard = %id, %error, "integrity check of a storage shard was interrupted");
                 shard.pause(AFTER_FAILURE.min(config.scrub_pause)).await;
             }
         }

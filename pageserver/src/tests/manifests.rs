@@ -50,7 +50,7 @@ async fn an_idle_owner_notices_a_missing_manifest_and_the_next_one_writes_it_aga
     let layers = server.manifest().await.layers;
     fixture.store.delete(KEY).await.unwrap();
     let error = server.scrub(u64::MAX).await.unwrap_err().to_string();
-    assert!(error.contains(&format!("object {KEY} is missing")), "{error}");
+    assert!(error.contains(&format!("file list {KEY} is missing")), "{error}");
     assert!(server.is_lost());
     assert_eq!(fixture.start(config()).await.manifest().await.layers, layers);
     assert!(Head::decode(&fixture.store.get(KEY).await.unwrap()).is_ok());

@@ -30,7 +30,7 @@ pub type Incoming = ReceiverStream<Result<TierStream>>;
 /// Incoming connections of a process that speaks only gRPC. To be called within a tokio runtime.
 pub fn incoming_calls(listener: TcpListener, secret: &Secret) -> Incoming {
     sorted(listener, secret.tls().cloned(), |_| {
-        tracing::debug!("received a log connection, but this process is not a log node")
+        tracing::debug!("received a connection meant for a log node, but this process is not a log node")
     })
 }
 
@@ -74,7 +74,10 @@ pub fn sorted(
                     Ok(Ok((stream, Protocol::Frames))) => framed(stream),
                     Ok(Ok((stream, Protocol::Grpc))) => drop(others.send(Ok(stream)).await),
                     Ok(Err(error)) if error.kind() == ErrorKind::UnexpectedEof => {}
-                    Ok(Err(error)) => tracing::warn!(%from, %error, "rejected a connection"),
+                    Ok(Err(error)) => tracing::warn!(
+                        %from, %error,
+                        "rejected a connection to the cluster's internal port"
+                    ),
                     Err(_) => {}
                 }
             });

@@ -161,7 +161,9 @@ impl Interceptor for SecretVerifier {
             Some(value) => value.to_str().ok().and_then(Versions::parse),
         };
         let told = told.ok_or_else(|| {
-            Status::invalid_argument(format!("header {VERSIONS_HEADER} is not a valid version range"))
+            Status::invalid_argument(format!(
+                "request header {VERSIONS_HEADER} is not a valid range of protocol versions"
+            ))
         })?;
         SERVICE_VERSIONS.check(told, SERVICE_AND_CALLER).map_err(Status::failed_precondition)?;
         Ok(request)

@@ -205,7 +205,7 @@ impl SessionContext {
             return Ok(number);
         }
         let (server, counters) = (&self.server, self.catalog()?.counters());
-        let outside = || SqlError::unsupported("a transaction number outside of a transaction");
+        let outside = || SqlError::unsupported("a transaction ID outside of a transaction");
         let transaction = self.transaction().ok_or_else(outside)?;
         let number = server.catalogs.transactions().allocate(&*transaction, &*server.store, counters)?;
         self.state.lock().transaction_number = Some(number);

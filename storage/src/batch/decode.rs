@@ -17,19 +17,21 @@ use crate::varint::{DecodeError, Input};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
     /// Bytes are missing between what was fed and what came now.
-    #[error("unexpected LSN in the log: found {got}, expected {expected}")]
+    #[error("unexpected LSN in the WAL: found {got}, expected {expected}")]
     Gap { expected: Lsn, got: Lsn },
     /// Bytes of an older writer came after those of a newer one.
-    #[error("log record at LSN {at} is out of order: its primary has epoch {got}, the preceding one {current}")]
+    #[error(
+        "WAL record at LSN {at} is from an older primary (epoch {got}) than the record before it (epoch {current})"
+    )]
     Epoch { at: Lsn, current: Epoch, got: Epoch },
     /// Checksum, length or flags are wrong.
-    #[error("log batch at LSN {at} is damaged: {reason}")]
+    #[error("the WAL of the transaction at LSN {at} is damaged: {reason}")]
     Damaged { at: Lsn, reason: &'static str },
     /// Written by a newer program.
-    #[error("log batch at LSN {at} has unsupported format version {version}")]
+    #[error("the WAL of the transaction at LSN {at} has unsupported format version {version}")]
     Version { at: Lsn, version: u8 },
     /// Longer than [`MAX_BATCH_BYTES`].
-    #[error("log batch at LSN {at} exceeds {MAX_BATCH_BYTES} bytes")]
+    #[error("the WAL of the transaction at LSN {at} exceeds {MAX_BATCH_BYTES} bytes")]
     TooLong { at: Lsn },
 }
 
@@ -225,7 +227,10 @@ impl BatchDecoder {
         let Part { length, flags, records, commit_time_us, payload } = part;
         let end_lsn = start_lsn.advance(length);
         if (flags & FLAG_CONTINUES != 0) != self.unfinished.is_some() {
-            return Err(BatchError::Damaged { at: start_lsn, reason: "parts of a batch are not contiguous" });
+            return Err(BatchError::Damaged {
+                at: start_lsn,
+                reason: "parts of the transaction's WAL are not contiguous",
+            });
         }
         let mut batch = self.unfinished.take().unwrap_or_else(|| Batch {
             start_lsn,
@@ -237,7 +242,10 @@ impl BatchDecoder {
             payloads: SmallVec::new(),
         });
         if batch.commit_time_us != commit_time_us {
-            return Err(BatchError::Damaged { at: start_lsn, reason: "parts of a batch differ in commit time" });
+            return Err(BatchError::Damaged {
+                at: start_lsn,
+                reason: "parts of the transaction's WAL differ in commit time",
+            });
         }
         batch.end_lsn = end_lsn;
         batch.record_count += u64::from(records);

@@ -40,10 +40,10 @@ pub struct PageFilter {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FilterError {
     /// Of a newer program.
-    #[error("unknown log subscription filter version {0}")]
+    #[error("the request to stream WAL has unknown filter version {0}")]
     Version(u8),
     /// Not a filter.
-    #[error("malformed log subscription filter: {0}")]
+    #[error("the request to stream WAL has a malformed filter: {0}")]
     Malformed(&'static str),
 }
 
@@ -141,7 +141,7 @@ impl BatchFilter {
         while !input.is_empty() {
             let before = input.rest();
             let page = Record::pass(&mut input)
-                .map_err(|_| BatchError::Damaged { at, reason: "cannot decode a log record" })?;
+                .map_err(|_| BatchError::Damaged { at, reason: "cannot decode a WAL record" })?;
             if self.filter.wants(page) {
                 kept.extend_from_slice(&before[..before.len() - input.rest().len()]);
                 records += 1;

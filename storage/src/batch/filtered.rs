@@ -95,7 +95,7 @@ impl FilteredLog {
     pub(super) fn parts(&self) -> Result<Vec<Part>, BatchError> {
         let FilteredLog { start_lsn: at, end_lsn, epoch, ref bytes } = *self;
         let damaged = |reason| BatchError::Damaged { at, reason };
-        let Some(header) = bytes.get(..FILTERED_HEADER_BYTES) else { return Err(damaged("filtered log ends early")) };
+        let Some(header) = bytes.get(..FILTERED_HEADER_BYTES) else { return Err(damaged("filtered WAL ends early")) };
         if header[0] != FILTERED_VERSION {
             return Err(BatchError::Version { at, version: header[0] });
         }
@@ -103,7 +103,7 @@ impl FilteredLog {
         let short = |DecodeError(reason)| damaged(reason);
         let (stored, mut time) = (fixed.u32().map_err(short)?, fixed.u64().map_err(short)?);
         if stored != checksum(at, end_lsn, epoch, bytes) {
-            return Err(damaged("checksum of filtered log does not match"));
+            return Err(damaged("checksum of filtered WAL does not match"));
         }
         let mut input = Input::new(&bytes[FILTERED_HEADER_BYTES..]);
         let (mut parts, mut total) = (Vec::new(), 0_u64);
@@ -137,7 +137,7 @@ impl FilteredLog {
             total = total.saturating_add(length);
         }
         if parts.is_empty() || at.0.checked_add(total) != Some(end_lsn.0) {
-            return Err(damaged("the parts of filtered log do not end at its end LSN"));
+            return Err(damaged("the parts of filtered WAL do not end at its end LSN"));
         }
         Ok(parts)
     }

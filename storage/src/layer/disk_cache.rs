@@ -218,7 +218,7 @@ impl DiskCache {
         };
         let reads = piece_numbers(&range).map(|number| self.reads.run(piece_name(key, number), piece(number)));
         joined(&try_join_all(reads).await?, &range).ok_or_else(|| {
-            let reason = format!("{range:?} asked for, the object has {object_bytes} bytes");
+            let reason = format!("cannot read bytes {range:?} of a file of {object_bytes} bytes");
             ObjectError::Permanent { key: key.to_owned(), reason }
         })
     }

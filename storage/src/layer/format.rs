@@ -281,21 +281,22 @@ pub fn decode_block(
     }
     let (crc, form) = (stored.get_u32_le(), stored.get_u32_le());
     if block_crc(identity, number, first_page, form, stored) != crc {
-        return Err(format!("block {number} fails its checksum"));
+        return Err(format!("data block {number} fails its checksum"));
     }
     let raw_bytes = (form & !SHORT_ENTRIES) as usize;
     if raw_bytes > MAX_BLOCK_BYTES {
-        return Err(format!("block {number} has invalid uncompressed size {raw_bytes}"));
+        return Err(format!("data block {number} has invalid uncompressed size {raw_bytes}"));
     }
     // Filled here, and not by the allocator: jemalloc gives pages of such a length back to the kernel to have them zeroed.
     memory.resize(raw_bytes + xor::SPARE_BYTES, 0);
     if form & SHORT_ENTRIES > 0 {
-        xor::decode(stored, &mut memory).ok_or_else(|| format!("block {number}: cannot decode its entries"))?;
+        xor::decode(stored, &mut memory).ok_or_else(|| format!("cannot decode the entries of data block {number}"))?;
         memory.truncate(raw_bytes);
         return Ok(memory.freeze());
     }
     memory.truncate(raw_bytes);
-    let length = lz4_flex::block::decompress_into(stored, &mut memory).map_err(|e| format!("block {number}: {e}"))?;
+    let length = lz4_flex::block::decompress_into(stored, &mut memory)
+        .map_err(|e| format!("cannot decompress data block {number}: {e}"))?;
     if length != raw_bytes {
         return Err(format!("data block {number} decompresses to {length} bytes, not {raw_bytes}"));
     }
@@ -468,7 +469,7 @@ pub fn decode_tail(layer: &LayerDescriptor, bytes: &[u8]) -> Result<Tail, LayerE
 /// Checks an index, of the length that [`decode_footer`] has checked, against its footer.
 fn decode_index(footer: &Footer, mut bytes: &[u8]) -> Result<LayerIndex, String> {
     if crc32fast::hash(bytes) != footer.index_crc {
-        return Err("the index fails its checksum".to_owned());
+        return Err("the file's block index fails its checksum".to_owned());
     }
     let mut blocks = Vec::with_capacity(footer.blocks as usize);
     let mut offset = HEAD_BYTES as u64;
@@ -477,7 +478,9 @@ fn decode_index(footer: &Footer, mut bytes: &[u8]) -> Result<LayerIndex, String>
         let (first_page, last_page) = (PageNo(bytes.get_u64_le()), PageNo(bytes.get_u64_le()));
         let stored_bytes = bytes.get_u32_le();
         if first_page < previous || last_page < first_page || last_page > footer.last_page {
-            return Err(format!("block {number} of pages {first_page}..={last_page} is out of order"));
+            return Err(format!(
+                "corrupt data file: block {number} (pages {first_page} to {last_page}) is out of order"
+            ));
         }
         previous = last_page;
         blocks.push(BlockHandle { first_page, last_page, offset, stored_bytes });
@@ -485,7 +488,7 @@ fn decode_index(footer: &Footer, mut bytes: &[u8]) -> Result<LayerIndex, String>
     }
     if offset != footer.index_offset {
         return Err(format!(
-            "the file's data ends at offset {offset}, but its index begins at {}",
+            "corrupt data file: its data ends at offset {offset}, but its block index begins at {}",
             footer.index_offset
         ));
     }
@@ -516,7 +519,7 @@ fn decode_footer(layer: &LayerDescriptor, branch: BranchId, bytes: &[u8]) -> Res
     let name: LayerName = layer.name;
     let damaged = |reason: String| LayerError::Damaged { name, reason };
     if bytes.len() != FOOTER_BYTES || bytes[..4] != MAGIC {
-        return Err(damaged("invalid layer footer".to_owned()));
+        return Err(damaged("invalid data file footer".to_owned()));
     }
     // The same in all versions: a flipped bit must not pass for a newer program's file.
     let (content, mut crc) = bytes.split_at(FOOTER_BYTES - 4);
@@ -530,7 +533,7 @@ fn decode_footer(layer: &LayerDescriptor, branch: BranchId, bytes: &[u8]) -> Res
         1 => LayerKind::Delta,
         2 => LayerKind::Image,
         3 => LayerKind::Times,
-        other => return Err(damaged(format!("unknown kind {other}"))),
+        other => return Err(damaged(format!("unknown file kind {other}"))),
     };
     let mut rest = &content[HEAD_BYTES..];
     let branch_found = BranchId(rest.get_u64_le());
@@ -542,12 +545,15 @@ fn decode_footer(layer: &LayerDescriptor, branch: BranchId, bytes: &[u8]) -> Res
     let footer = Footer { identity, first_page, last_page, entries, index_offset, blocks, index_crc };
     let expected = LayerIdentity { branch, kind: layer.kind, start_lsn: layer.start_lsn, end_lsn: layer.end_lsn };
     if identity != expected || (first_page, last_page, entries) != (layer.first_page, layer.last_page, layer.entries) {
-        return Err(damaged(format!("footer {footer:?} does not match manifest entry {layer:?} of branch {branch}")));
+        return Err(damaged(format!("footer {footer:?} does not match file list entry {layer:?} of branch {branch}")));
     }
     let without_holes = COPIES as u64 * (u64::from(blocks) * INDEX_ENTRY_BYTES as u64 + FOOTER_BYTES as u64);
     let rest = layer.size_bytes.checked_sub(index_offset).and_then(|tail| tail.checked_sub(without_holes));
     if blocks as usize > MAX_BLOCKS || !rest.is_some_and(|rest| rest.is_multiple_of((COPIES * HOLE_BYTES) as u64)) {
-        return Err(damaged(format!("{blocks} blocks, index at {index_offset}, {} bytes in all", layer.size_bytes)));
+        return Err(damaged(format!(
+            "inconsistent footer: {blocks} blocks, index at {index_offset}, {} bytes in all",
+            layer.size_bytes
+        )));
     }
     Ok(footer)
 }

@@ -153,10 +153,10 @@ pub enum LayerError {
     #[error(transparent)]
     Object(#[from] ObjectError),
     /// The bytes are not what was written: XX001.
-    #[error("layer {name} is damaged: {reason}")]
+    #[error("data file (layer) {name} is damaged: {reason}")]
     Damaged { name: LayerName, reason: String },
     /// Written by a newer program.
-    #[error("layer {name} has format version {version}; this program reads {known}")]
+    #[error("data file (layer) {name} has format version {version}; this program reads {known}")]
     Version { name: LayerName, version: u8, known: u8 },
 }
 

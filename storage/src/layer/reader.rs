@@ -190,7 +190,7 @@ impl LayerReader {
     async fn fetch_index(&self, layer: &LayerDescriptor, guess_bytes: u64) -> Result<LayerIndex, LayerError> {
         let least = (format::HEAD_BYTES + format::FOOTER_BYTES) as u64;
         if layer.size_bytes < least {
-            return Err(self.damaged(layer, &format!("invalid layer size: {} bytes", layer.size_bytes)));
+            return Err(self.damaged(layer, &format!("invalid data file size: {} bytes", layer.size_bytes)));
         }
         let decode = |bytes: &Bytes| match (format::decode_tail(layer, bytes), &self.recovery) {
             (Err(LayerError::Damaged { reason, .. }), _) => Err(self.damaged(layer, &reason)),

@@ -142,7 +142,7 @@ impl<K: Key, T: Copy> LocalCache<K, T> {
             for entry @ (key, at) in run {
                 let content = bytes.split_off_mut(..at.length as usize).expect("it has been read");
                 if checksum(key, content) != stored.unwrap_or(at.checksum) {
-                    return Err(fail(entry, Error::other("wrong checksum")));
+                    return Err(fail(entry, Error::other("wrong checksum in the disk cache")));
                 }
             }
         }

@@ -81,10 +81,10 @@ pub struct Manifest {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ManifestError {
     /// XX001.
-    #[error("the shard's manifest is damaged: {0}")]
+    #[error("a storage shard's file list (manifest) is damaged: {0}")]
     Damaged(String),
     /// Use a newer program.
-    #[error("the shard's manifest has format version {version}; this program reads {VERSION}")]
+    #[error("a storage shard's file list (manifest) has format version {version}; this program reads {VERSION}")]
     Version { version: u8 },
     /// Tell the operator: there is no upgrade in place.
     #[error(
@@ -291,7 +291,7 @@ impl Manifest {
         let [layers, garbage, commits] = [(); 3].map(|()| body.get_u32_le() as usize);
         if layers * LAYER_BYTES + garbage * NAME_BYTES + commits * COMMIT_BYTES != body.len() {
             return Err(damaged(format!(
-                "{layers} layers, {garbage} names, {commits} commits in {} bytes",
+                "inconsistent length: {layers} data files, {garbage} obsolete files and {commits} commits in {} bytes",
                 body.len()
             )));
         }
@@ -316,12 +316,16 @@ pub fn encode_layers(layers: &[LayerDescriptor]) -> Bytes {
 
 /// Checks and reads what [`encode_layers`] gave.
 pub fn decode_layers(bytes: &[u8]) -> Result<Vec<LayerDescriptor>, ManifestError> {
-    let (version, mut body) = bytes.split_first().ok_or_else(|| ManifestError::Damaged("no layers".to_owned()))?;
+    let (version, mut body) =
+        bytes.split_first().ok_or_else(|| ManifestError::Damaged("the list of data files has no header".to_owned()))?;
     if *version != VERSION {
         return Err(ManifestError::Version { version: *version });
     }
     if !body.len().is_multiple_of(LAYER_BYTES) {
-        return Err(ManifestError::Damaged(format!("{} bytes of layers", body.len())));
+        return Err(ManifestError::Damaged(format!(
+            "the list of data files has an invalid length of {} bytes",
+            body.len()
+        )));
     }
     let layers = (0..body.len() / LAYER_BYTES).map(|_| get_layer(&mut body));
     layers.collect::<Result<_, _>>().map_err(ManifestError::Damaged)

@@ -24,10 +24,10 @@ pub struct Versioned {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SwapError {
     /// Another writer changed the object; this is what it holds now. Our change may have been applied before that.
-    #[error("object {key:?} was changed by another writer")]
+    #[error("object {key:?} was changed by another writer of the object store")]
     Conflict { key: String, current: Option<Versioned> },
     /// Not known whether it took effect, and it still may. Read the object before the next change.
-    #[error("object {key:?}: outcome of a conditional write unknown: {reason}")]
+    #[error("it is unknown whether the conditional write of {key:?} to the object store succeeded: {reason}")]
     Doubtful { key: String, reason: String },
     /// Not made, and retrying does not help.
     #[error(transparent)]

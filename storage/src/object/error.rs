@@ -4,16 +4,16 @@
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ObjectError {
     /// The URL of the store cannot be used: tell the operator.
-    #[error("object store {url:?}: {reason}")]
+    #[error("cannot use object store {url:?}: {reason}")]
     Url { url: String, reason: String },
     /// No such object.
-    #[error("object {key:?} does not exist")]
+    #[error("object {key:?} does not exist in the object store")]
     NotFound { key: String },
     /// Wait and retry. A write may or may not have taken effect.
-    #[error("object {key:?}: {reason}")]
+    #[error("cannot access stored object {key:?}: {reason}")]
     Transient { key: String, reason: String },
     /// Retrying does not help: permissions, configuration, or a damaged object.
-    #[error("object {key:?}: {reason}")]
+    #[error("cannot access stored object {key:?}: {reason}")]
     Permanent { key: String, reason: String },
 }
 

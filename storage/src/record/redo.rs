@@ -14,7 +14,7 @@ use crate::varint::DecodeError;
 ///
 /// The page's content is unspecified after an error, but its structure is sound.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("redo record cannot be replayed: {0}")]
+#[error("WAL record cannot be replayed: {0}")]
 pub struct RedoError(pub &'static str);
 
 impl From<DecodeError> for RedoError {

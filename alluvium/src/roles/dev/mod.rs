@@ -155,7 +155,7 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
         (log_config.peers, log_config.incarnation) = (Vec::new(), crate::options::backup::renewal().archive);
     }
     let log = tokio::task::block_in_place(|| LogStore::open(log_config).map(Arc::new))
-        .map_err(|error| format!("cannot open the log: {error}"))?;
+        .map_err(|error| format!("cannot open the WAL: {error}"))?;
     begin_alone(&log, archive.as_ref().map(Archive::store)).await?;
     crate::frontend::timeline::join(&*log.metadata()).await;
     #[expect(clippy::disallowed_methods, reason = "the shell is where randomness comes from")]
@@ -168,7 +168,7 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
                 "{shown} is fenced: the database in {store} was restored elsewhere as timeline {timeline}, and this log cannot be \
                  used again; connect to the restored database, or if that has not been started yet, start it with an empty --data-dir"
             ),
-            None => format!("cannot use log/ with {store} in {shown}: {error}"),
+            None => format!("cannot use the WAL directory log/ with {store} in {shown}: {error}"),
         });
     }
     archive::read_from(&log, archive.as_ref());
@@ -243,7 +243,7 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
         biased;
         reason = &mut archiving => return Err(reason),
         signal = signals.next() => {
-            tracing::info!("{signal}: stopping");
+            tracing::info!("received {signal}: shutting down");
             return Ok(());
         }
         serving = primary.open() => serving?,
@@ -293,7 +293,7 @@ async fn serve(arguments: DevArguments) -> Result<(), String> {
         tokio::pin!(log_stopped);
         loop {
             tokio::select! {
-                signal = signals.next() => break tracing::info!("{signal}: stopping"),
+                signal = signals.next() => break tracing::info!("received {signal}: shutting down"),
                 // After a disk failure the log acknowledges nothing more: end, and let a start find what is durable.
                 reason = &mut archiving => return Err(reason),
                 reason = &mut log_stopped => return Err(format!("the log service has stopped: {reason}")),

@@ -36,7 +36,7 @@ impl Primary {
         let (branch, compute) =
             start_local_primary(&self.host.clients, &self.config).await.map_err(|error| error.to_string())?;
         let listener = self.listener.try_clone().and_then(TcpListener::from_std);
-        *self.host.port.listener.lock() = Some(listener.map_err(|error| format!("cannot use the port: {error}"))?);
+        *self.host.port.listener.lock() = Some(listener.map_err(|error| format!("cannot use the SQL port: {error}"))?);
         let front = self.host.open(&compute, branch.id, MAIN_NAME)?;
         self.served.send_replace(Served {
             branch_name: MAIN_NAME.to_owned(),

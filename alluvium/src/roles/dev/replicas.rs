@@ -71,7 +71,7 @@ impl ReplicaSettings {
             nodes.push(self.node(format!("replica-{number}"), directory, address).await?);
         }
         let pool = LocalPool::start(computes, size, nodes).await;
-        let pool = pool.map_err(|error| format!("cannot start the read pool: {error}"))?;
+        let pool = pool.map_err(|error| format!("cannot start the read replicas: {error}"))?;
         Ok(Replicas {
             address: (size > 0).then_some(address),
             reserved: Some(address),

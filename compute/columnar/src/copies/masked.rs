@@ -113,7 +113,9 @@ fn merge_next(sources: &[&Masked], next_rows: &mut [usize], count: usize, layout
     }
     let mut taken = vec![0; open.len()];
     chosen.iter().for_each(|(of, row)| taken[*of] = row + 1);
-    let failed = |error: &dyn std::fmt::Display| SqlError::internal(format!("could not merge segments: {error}"));
+    let failed = |error: &dyn std::fmt::Display| {
+        SqlError::internal(format!("could not merge segments of a table's columnar copy: {error}"))
+    };
     let arrays = layout.types.iter().map(|of| of.data_type).enumerate().map(|(column, of)| {
         let form = common_form(of, open.iter().map(|(at, _)| &sources[*at].segment.bounds[column]));
         let parts = open.iter().zip(&taken).map(|((at, _), length)| {

@@ -108,7 +108,7 @@ impl Workers {
                 sleep_until(schedule.next()).await;
                 let Some(tables) = tables.upgrade() else { return };
                 let Ok(next) = spawn_blocking(move || schedule.run(&tables)).await else {
-                    tracing::error!("the maintenance task for columnar copies has stopped");
+                    tracing::error!("the background task that maintains columnar copies of tables has stopped");
                     return;
                 };
                 schedule = next;
@@ -143,7 +143,7 @@ pub(crate) fn withheld(state: SqlState) -> SqlError {
 }
 
 fn failed(error: DataFusionError) -> SqlError {
-    tracing::debug!(%error, "a columnar operator failed");
+    tracing::debug!(%error, "a plan node failed in the columnar engine");
     match error.find_root() {
         DataFusionError::ResourcesExhausted(_) => {
             SqlError::new(SqlState::OUT_OF_MEMORY, "its operators need more memory")
@@ -342,7 +342,7 @@ impl Batches {
                 Ok(())
             };
             // After a panic the closed channel would pass for the end of the result.
-            let panicked = |_| Err(DataFusionError::Internal("an operator panicked".to_owned()));
+            let panicked = |_| Err(DataFusionError::Internal("a plan node panicked in the columnar engine".to_owned()));
             if let Err(error) = AssertUnwindSafe(run).catch_unwind().await.unwrap_or_else(panicked) {
                 let _ = sender.send(Err(error)).await;
             }

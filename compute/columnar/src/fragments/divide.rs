@@ -70,7 +70,7 @@ impl Translator<'_> {
             match answer {
                 Ok(fragment) => others.push(fragment),
                 Err(reason) => {
-                    self.seen.push(format!("{} cannot run a query fragment: {reason}", peer.name()));
+                    self.seen.push(format!("{} cannot run its part of a distributed query: {reason}", peer.name()));
                     here.push(range);
                 }
             }

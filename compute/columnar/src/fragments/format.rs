@@ -117,7 +117,7 @@ impl Request {
 }
 
 fn damaged() -> SqlError {
-    SqlError::new(SqlState::PROTOCOL_VIOLATION, "malformed query fragment request")
+    SqlError::new(SqlState::PROTOCOL_VIOLATION, "malformed request for a part of a distributed query")
 }
 
 /// Whether a cast from one to the other means the same in all sessions.
@@ -579,12 +579,12 @@ pub(crate) fn encode_batch(batch: &RecordBatch) -> datafusion_common::Result<Byt
 /// The batch that another compute has encoded. It must have the columns that are expected of it.
 pub(crate) fn decode_batch(bytes: &Bytes, schema: &SchemaRef) -> datafusion_common::Result<RecordBatch> {
     let Some(batch) = StreamReader::try_new(Cursor::new(bytes), None)?.next() else {
-        return exec_err!("another compute has sent an empty batch");
+        return exec_err!("another compute node sent an empty row batch in a distributed query");
     };
     let batch = batch?;
     let types = |schema: &SchemaRef| schema.fields().iter().map(|field| field.data_type().clone()).collect::<Vec<_>>();
     if types(&batch.schema()) != types(schema) {
-        return exec_err!("a remote compute returned unexpected columns");
+        return exec_err!("another compute node returned unexpected columns in a distributed query");
     }
     RecordBatch::try_new(schema.clone(), batch.columns().to_vec()).map_err(DataFusionError::from)
 }

@@ -88,7 +88,9 @@ impl ExecutionPlan for GatherExec {
         let expected = schema.clone();
         let batches = fragment.map(move |batch| match batch {
             Ok(batch) => decode_batch(&batch, &expected),
-            Err(reason) => Err(DataFusionError::Execution(format!("a remote query fragment failed: {reason}"))),
+            Err(reason) => Err(DataFusionError::Execution(format!(
+                "a part of a distributed query failed on another compute node: {reason}"
+            ))),
         });
         Ok(Box::pin(RecordBatchStreamAdapter::new(schema, batches)))
     }

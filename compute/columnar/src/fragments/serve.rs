@@ -36,7 +36,8 @@ pub(crate) fn serve(
     let source = Source::Tables { tables, context: &context, waits: false, workers: None };
     let mut translator = Translator::new(source, workers.partitions);
     let operators = translator.fragment(&asked.plan, &asked.wanted, asked.range)?;
-    let failed = |error: &dyn std::fmt::Display| SqlError::internal(format!("query fragment failed: {error}"));
+    let failed =
+        |error: &dyn std::fmt::Display| SqlError::internal(format!("a part of a distributed query failed: {error}"));
     let operators = push_down(operators).and_then(with_yields).map_err(|error| failed(&error))?;
     let mut batches = Batches::start(operators, &translator, workers, &context);
     Ok(Box::new(std::iter::from_fn(move || {

@@ -94,7 +94,7 @@ fn several_computes_answer_as_one_whatever_becomes_of_them() {
     for (of_second, of_third, fragments) in [
         (Does::All, Does::All, "2 other computes read t"),
         (Does::All, Does::Nothing, "1 other computes read t"),
-        (Does::Nothing, Does::Nothing, "other cannot run a query fragment: it has no time"),
+        (Does::Nothing, Does::Nothing, "other cannot run its part of a distributed query: it has no time"),
         (Does::All, Does::Panic, "not used: "),
         (Does::All, Does::Some(0), "3 segments"),
         (Does::Some(1), Does::All, "3 segments"),

@@ -191,7 +191,7 @@ fn is_same<T: std::fmt::Debug>(one: &T, other: &T) -> bool {
 }
 
 fn untranslated(error: DataFusionError) -> SqlError {
-    refused(format!("the columnar engine: {error}"))
+    refused(format!("columnar engine error: {error}"))
 }
 
 /// Columns that an expression reads.

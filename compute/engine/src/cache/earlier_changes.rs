@@ -60,7 +60,7 @@ impl EarlierChanges {
             return Ok(());
         }
         let unknown = |reason: &dyn std::fmt::Display| {
-            let message = format!("cannot determine the pages changed since {since}: {reason}");
+            let message = format!("cannot determine the pages changed since LSN {since}: {reason}");
             SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
         };
         if self.until.0 - since.0 > MAX_BYTES {
@@ -71,7 +71,7 @@ impl EarlierChanges {
         let mut pages = HashMap::new();
         while decoder.fed_lsn() < self.until {
             let next = timeout(NEXT_WITHIN, chunks.next()).await.map_err(|_| unknown(&"the log does not answer"))?;
-            let ended = || LogError::Unavailable { reason: "unexpected end of the log".to_owned() };
+            let ended = || LogError::Unavailable { reason: "unexpected end of the WAL".to_owned() };
             let chunk = next.unwrap_or_else(|| Err(ended())).map_err(|error| unknown(&error))?;
             decoder.feed(chunk.start_lsn, chunk.epoch, chunk.bytes).map_err(|error| unknown(&error))?;
             while let Some(batch) = decoder.next_batch() {

@@ -9,7 +9,7 @@ use alluvium_storage::{Lsn, PageNo};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum CacheError {
     /// Raised by guarded readers only: fetch the page, then start over.
-    #[error("page {page} as of {at} is not in memory")]
+    #[error("page {page} as of LSN {at} is not in memory")]
     Missing { page: PageNo, at: Lsn },
     #[error(transparent)]
     Tree(#[from] TreeError),

@@ -143,7 +143,7 @@ impl PageCache {
         let pool = FramePool::new(scale.of(config.memory_bytes), scale.most_of(config.memory_bytes));
         let disk = config.tiers.disk.and_then(|disk| {
             let created = DiskCache::create(&disk, (pool.limit() as usize / 8).clamp(128, 4096));
-            created.inspect_err(|error| tracing::warn!(%error, "this compute runs without a disk cache")).ok()
+            created.inspect_err(|error| tracing::warn!(%error, "this compute node runs without a disk cache")).ok()
         });
         let lower = LowerTiers::new(config.branch, positions.clone(), config.client.clone(), disk);
         Self {
@@ -290,13 +290,13 @@ impl PageCache {
             Err(CacheError::Damaged { page, reason })
         };
         if newer.is_some_and(|newer| self.pool.header(newer).lsn() <= at) {
-            return contradicts("the page from the page server lacks a log record that was applied in memory");
+            return contradicts("the page from the page server lacks a WAL record that was applied in memory");
         }
         let last_known = self.last_known_change(slot.evicted_lsn.load(Ordering::Acquire));
         // The newest content there is, or only known to hold at the very LSN that was asked for.
         let is_current = newer.is_none() && at >= last_known;
         if is_current && lsn > last_known {
-            return contradicts("the page from the page server has a log record that this primary never wrote");
+            return contradicts("the page from the page server has a WAL record that this primary never wrote");
         }
         let end = if is_current { CURRENT } else { at.0 + 1 };
         if let Some(same) = next.filter(|older| self.pool.header(*older).lsn() == lsn) {
@@ -306,7 +306,7 @@ impl PageCache {
             return Ok(same);
         }
         if next.is_some_and(|older| self.pool.header(older).is_current()) {
-            return contradicts("the page from the page server has a log record that this primary never wrote");
+            return contradicts("the page from the page server has a WAL record that this primary never wrote");
         }
         let header = self.pool.header(frame);
         header.lsn.store(lsn.0, Ordering::Relaxed);

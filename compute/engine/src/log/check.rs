@@ -29,7 +29,7 @@ pub async fn check_log(log: &dyn LogClient, pages: &dyn PageClient, branch: Bran
             Err(_) => "no answer".to_owned(),
         };
         if warned.elapsed() >= WARN_EVERY {
-            tracing::warn!(reason, "waiting for page servers");
+            tracing::warn!(reason, "waiting for page servers to become available");
             warned = Instant::now();
         }
         sleep(ASK_EVERY).await;

@@ -196,7 +196,8 @@ async fn ask(log: &dyn LogClient, branch: BranchId, asker: &StatusCaller) -> Opt
 
 fn gone_back(status: &BranchStatus, epoch: Epoch, durable_lsn: Lsn) -> SqlError {
     let message = format!(
-        "the log is behind the database: it had confirmed {durable_lsn} in epoch {epoch}, and now ends at {} in epoch {}",
+        "the log is behind the database: WAL was durable up to {durable_lsn} (primary epoch {epoch}), but \
+         now ends at {} (epoch {})",
         status.durable_lsn, status.epoch
     );
     SqlError::new(SqlState::ADMIN_SHUTDOWN, message)
@@ -216,9 +217,15 @@ impl Pauses {
         counter!("alluvium_compute_log_pauses_total").increment(u64::from(begins));
         if begins {
             self.since = Some(contact.confirmed() + limit);
-            tracing::warn!(?silence, "the log service has not confirmed this primary is current: new statements wait");
+            tracing::warn!(
+                ?silence,
+                "cannot confirm with the log service that this node is still the primary; new statements wait"
+            );
         } else if let Some(since) = self.since.take_if(|_| silence <= limit) {
-            tracing::warn!(pause = ?since.elapsed(), "the log service confirmed this primary: statements resume");
+            tracing::warn!(
+                pause = ?since.elapsed(),
+                "the log service confirmed that this node is still the primary; statements resume"
+            );
         }
     }
 }

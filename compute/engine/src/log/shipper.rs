@@ -65,9 +65,9 @@ const UNKNOWN_WHILE_FULL_AFTER: Duration = Duration::from_secs(2);
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
 /// The error for commits after writing has stopped for a reason that needs an operator.
-pub(crate) const CANNOT_WRITE: &str = "this compute cannot write any more and must be restarted";
+pub(crate) const CANNOT_WRITE: &str = "this compute node cannot write any more and must be restarted";
 const FENCED: &str = "this compute is no longer the primary: another one has taken over";
-const EPOCH_ENDED: &str = "this compute stops writing: its branch was deleted or restored, or has another primary";
+const EPOCH_ENDED: &str = "this compute node stops writing: its branch was deleted or restored, or has another primary";
 
 /// Sealed batches: a contiguous piece of the log.
 #[derive(Debug)]
@@ -207,7 +207,7 @@ impl Shipper {
         self.group_size_bytes.record(group.bytes.len() as f64);
         if self.groups.try_send(group).is_err() {
             // The channel holds as many as may be under way: it can only be closed.
-            self.fail(SqlError::new(SqlState::ADMIN_SHUTDOWN, "this compute is shutting down"));
+            self.fail(SqlError::new(SqlState::ADMIN_SHUTDOWN, "this compute node is shutting down"));
         }
     }
 
@@ -420,7 +420,7 @@ fn ended(error: &LogError) -> SqlError {
         tracing::info!(%error, "{EPOCH_ENDED}");
         FENCED
     } else {
-        tracing::error!(%error, "the log service refuses this compute's writes");
+        tracing::error!(%error, "the log service refuses WAL from this compute node; writes stop");
         CANNOT_WRITE
     };
     SqlError::new(SqlState::ADMIN_SHUTDOWN, text)
@@ -492,11 +492,11 @@ async fn append_piece(
             // An earlier group is being resent.
             Err(LogError::Gap { end_lsn: end, .. }) if end <= start_lsn => {}
             Err(LogError::Unavailable { reason }) => {
-                tracing::warn!(%start_lsn, reason, "no response to a log append; retrying");
+                tracing::warn!(%start_lsn, reason, "the log service did not acknowledge a WAL write; retrying");
             }
             Err(LogError::NoSpace { reason }) => {
                 if !shipper.log_is_full.swap(true, Ordering::Relaxed) {
-                    tracing::error!(reason, "the log is full; commits are refused until space is available");
+                    tracing::error!(reason, "WAL storage is full; commits are refused until space is available");
                 }
             }
             Err(error) => return Err(error),

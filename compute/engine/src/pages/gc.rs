@@ -156,7 +156,9 @@ fn left_over(engine: &Arc<Engine>, at: alluvium_storage::Lsn) -> Result<Vec<Pend
     let mut on_row = cursor.seek_first()?;
     while on_row {
         let row = PendingFree::decode(cursor.key(), cursor.value());
-        rows.push(row.map_err(|error| SqlError::internal(format!("tree of pending frees: {error}")))?);
+        rows.push(row.map_err(|error| {
+            SqlError::internal(format!("cannot read the list of pages waiting to be freed: {error}"))
+        })?);
         on_row = cursor.next_row()?;
     }
     Ok(rows)
@@ -166,7 +168,10 @@ fn left_over(engine: &Arc<Engine>, at: alluvium_storage::Lsn) -> Result<Vec<Pend
 fn reclaim_unless_damaged(engine: &Arc<Engine>, row: PendingFree) -> Result<()> {
     match reclaim(engine, row) {
         Err(error) if error.state() == SqlState::DATA_CORRUPTED => {
-            tracing::warn!(%error, "cannot reclaim the pages of a dropped B-tree until it is repaired");
+            tracing::warn!(
+                %error,
+                "cannot free the pages of a dropped table or index until their corruption is repaired"
+            );
             engine.reclaim.state.lock().blocked.push(row);
             Ok(())
         }

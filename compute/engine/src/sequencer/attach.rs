@@ -103,7 +103,7 @@ impl Sequencer {
 fn too_large(bytes: usize) -> SqlError {
     SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "transaction is too large")
         .with_detail(format!(
-            "Its commit would take about {bytes} bytes of log at once; {BATCH_LIMIT_BYTES} are allowed."
+            "Its commit would take about {bytes} bytes of WAL at once; {BATCH_LIMIT_BYTES} are allowed."
         ))
         .with_hint("Split it into several transactions.")
 }

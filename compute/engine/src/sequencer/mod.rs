@@ -156,7 +156,7 @@ impl SequencerError {
                 SqlError::new(SqlState::OUT_OF_MEMORY, "transaction changes more pages than fit into memory")
                     .with_hint("Split it into several transactions.")
             }
-            Self::Stale => SqlError::internal("a leaf changed while a large commit was being prepared"),
+            Self::Stale => SqlError::internal("a B-tree leaf page changed while a large commit was being prepared"),
             Self::Refused(error) => error,
             Self::Broken(error) => crate::cache::tree_error(error),
         }
@@ -252,7 +252,7 @@ impl Sequencer {
     /// Ends this compute's writing for good.
     #[cold]
     fn stop(&self, cause: &SqlError) -> SqlError {
-        tracing::error!(%cause, "applying a commit failed; this compute stops writing");
+        tracing::error!(%cause, "applying a commit failed; this compute node stops writing");
         self.shipper.fail(SqlError::new(SqlState::ADMIN_SHUTDOWN, CANNOT_WRITE));
         cause.clone()
     }

@@ -66,5 +66,5 @@ impl Sequencer {
 }
 
 fn damaged(at: Lsn, reason: &str) -> SqlError {
-    SqlError::new(SqlState::DATA_CORRUPTED, format!("cannot replay the log batch at {at} on this replica: {reason}"))
+    SqlError::new(SqlState::DATA_CORRUPTED, format!("cannot replay the WAL at {at} on this replica: {reason}"))
 }

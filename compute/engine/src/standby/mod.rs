@@ -108,13 +108,13 @@ fn ended(error: &LogError) -> Option<SqlError> {
             None
         }
         LogError::Trimmed { .. } => {
-            let message = "this replica is too far behind: the log that it would need next has been trimmed";
+            let message = "this replica is too far behind: the WAL that it needs has been trimmed (removed)";
             Some(SqlError::new(SqlState::ADMIN_SHUTDOWN, message).with_detail(error.to_string()))
         }
-        other => Some(SqlError::new(SqlState::ADMIN_SHUTDOWN, format!("this replica cannot read the log: {other}"))),
+        other => Some(SqlError::new(SqlState::ADMIN_SHUTDOWN, format!("this replica cannot read the WAL: {other}"))),
     }
 }
 
 fn damaged(error: &dyn std::fmt::Display) -> SqlError {
-    SqlError::new(SqlState::DATA_CORRUPTED, format!("this replica cannot continue replay: {error}"))
+    SqlError::new(SqlState::DATA_CORRUPTED, format!("this replica cannot continue WAL replay: {error}"))
 }

@@ -177,7 +177,7 @@ pub(super) fn check_pages(
             }
             Ok(PendingFree::Dropped { tree }) => visit(tree, &mut space, &mut found)?,
             Err(error) => {
-                let problem = format!("tree of pending frees: {error}");
+                let problem = format!("cannot read the list of pages waiting to be freed: {error}");
                 found(PageProblem {
                     tree: Some(sequencer.pending_frees_tree),
                     page: sequencer.pending_frees_tree.0,

@@ -275,7 +275,7 @@ impl<'a> Work<'a> {
                 Attached::NoRoom(_) => {
                     return Err(SqlError::new(
                         SqlState::OUT_OF_MEMORY,
-                        "transaction changes more inner pages than fit into memory",
+                        "transaction changes more internal B-tree pages than fit into memory",
                     )
                     .with_hint("Split it into several transactions, or give the server more memory."));
                 }

@@ -335,7 +335,7 @@ impl<'a, H: Host> RoleMachine<'a, H> {
         }
         let Some(primary) = promoted? else { return Ok(None) };
         let primary = self.open(primary, role, branch)?;
-        tracing::info!("this compute is the primary now");
+        tracing::info!("this compute node is the primary now");
         Ok(Some(primary))
     }
 

@@ -55,7 +55,10 @@ impl<H: Host> RoleMachine<'_, H> {
     /// Stores whether the instance is suspended. After a failure the event that led here occurs again.
     pub(super) async fn set_suspended(&self, role: &Role, is_suspended: bool) {
         if let Err(error) = Agent::set_suspended(&*self.node.clients.metadata, &role.instance, is_suspended).await {
-            tracing::warn!(%error, is_suspended, "cannot record the suspension of the instance");
+            tracing::warn!(
+                %error, is_suspended,
+                "cannot record in the cluster metadata whether the instance is suspended"
+            );
         }
     }
 }

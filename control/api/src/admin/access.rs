@@ -68,7 +68,7 @@ impl Access {
             let hash = hash.ok_or_else(|| format!("line {number}: the second word is not a SHA-256 in 64 digits"))?;
             tokens.push((hash, scope));
         }
-        if tokens.is_empty() { Err("the file has no tokens".to_owned()) } else { Ok(Access::Tokens(tokens)) }
+        if tokens.is_empty() { Err("the token file has no tokens".to_owned()) } else { Ok(Access::Tokens(tokens)) }
     }
 
     /// Whether the sender of a request may do what needs this scope.

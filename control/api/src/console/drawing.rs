@@ -66,7 +66,9 @@ pub(super) struct Frame {
 
 pub(super) fn svg(chart: &Chart, frame: &Frame) -> Result<String, ErrorBody> {
     let mut text = String::new();
-    let failed = |error| ErrorBody::new(StatusCode::INTERNAL_SERVER_ERROR, "INTERNAL", format!("cannot draw: {error}"));
+    let failed = |error| {
+        ErrorBody::new(StatusCode::INTERNAL_SERVER_ERROR, "INTERNAL", format!("cannot draw the chart: {error}"))
+    };
     draw(chart, frame, &mut text).map_err(failed)?;
     Ok(text)
 }

@@ -65,7 +65,7 @@ impl Console {
         if let Ok(Ok(archive)) = archive
             && let Some(reason) = archive.problem
         {
-            let message = format!("the archive is {} s behind: {reason}", archive.lag.as_secs());
+            let message = format!("the WAL archive is {} s behind: {reason}", archive.lag.as_secs());
             known.problems.push(health::Problem::new(Severity::Warning, "archive.late", "archive", message));
         }
         if let Some(error) = self.backups.jobs().into_iter().find_map(|job| job.ended?.1.err()) {

@@ -71,7 +71,7 @@ pub(super) async fn get_log(State(console): Shared, Path(cluster): Path<String>,
     let silent = status.silent_nodes.iter().map(|address| format!("log node {address} is not responding"));
     let full = status.full_nodes.iter().map(|address| format!("log node {address} has a full disk"));
     let critical = log_zones::indispensable(&zones).into_iter();
-    let critical = critical.map(|zone| format!("without zone {zone} the log has no majority, and commits stop"));
+    let critical = critical.map(|zone| format!("without zone {zone} the log nodes have no majority, and commits stop"));
     let log = LogService {
         epoch: status.epoch.0,
         durable_lsn: status.durable_lsn.to_string(),

@@ -258,7 +258,7 @@ async fn statements(client: &Client, request: &SqlRequest, answer: &mut SqlAnswe
     };
     explained.await.map_err(|error| failure_of(&error, prefix.len()))?;
     let plan = results.first().and_then(|result| serde_json::from_str(result.rows.first()?.first()?.as_ref()?).ok());
-    let too_large = || failure(SqlState::PROGRAM_LIMIT_EXCEEDED.code(), "the plan is too large".to_owned());
+    let too_large = || failure(SqlState::PROGRAM_LIMIT_EXCEEDED.code(), "the query plan is too large".to_owned());
     answer.plan = Some(plan.ok_or_else(too_large)?);
     Ok(())
 }

@@ -54,7 +54,9 @@ pub(crate) async fn make_due(metadata: &dyn MetadataClient) -> Result<(), LogErr
             return Ok(());
         }
     }
-    Err(LogError::Unavailable { reason: "too many concurrent updates of the scrub schedule".to_owned() })
+    Err(LogError::Unavailable {
+        reason: "too many concurrent updates of the schedule of storage integrity checks".to_owned(),
+    })
 }
 
 impl Scrubber {
@@ -79,7 +81,7 @@ impl Scrubber {
                     has_failed = outcome
                         .inspect_err(|error| {
                             tracing::warn!(%error,
-                        "recheck of damaged objects failed")
+                        "cannot recheck the damaged files in the object store")
                         })
                         .is_err();
                 }

@@ -64,7 +64,10 @@ impl Storage {
             Ok::<_, Refusal>(())
         };
         if let Err(error) = discarded.await {
-            tracing::warn!(%error, branch = new.name, "cannot delete the branch of a failed restore");
+            tracing::warn!(
+                %error, branch = new.name,
+                "cannot delete the database branch left over from a failed restore"
+            );
         }
         error
     }

@@ -42,7 +42,7 @@ impl Storage {
         self.branches.retain(&number, retention).await?;
         let message = match retention {
             Some(Retention { bytes, time_us }) => {
-                format!("branch {name} keeps {bytes} bytes of log and {} s of history", time_us / 1_000_000)
+                format!("branch {name} keeps {bytes} bytes of WAL and {} s of history", time_us / 1_000_000)
             }
             None => format!("branch {name} has the default retention"),
         };
@@ -78,7 +78,10 @@ impl Storage {
         let found = self.directory.load().await?;
         let number = live(&found, branch)?.branch;
         if !found.leases.contains_key(&(number, name.to_owned())) {
-            return Err(Refusal::new(RefusalKind::NotFound, format!("branch {branch} has no lease {name:?}")));
+            return Err(Refusal::new(
+                RefusalKind::NotFound,
+                format!("branch {branch} has no lease {name:?} (hold on history)"),
+            ));
         }
         Ok(self.branches.release(name, &number.to_string()).await?)
     }

@@ -80,7 +80,7 @@ fn problem(name: &str, shard: ShardId, doubt: &Doubt, lasted: Duration) -> Optio
     let (kind, message) = match doubt {
         Doubt::Fails(reason) if lasted >= FAILS_AFTER => ("shard.unserved", format!("is not serving reads: {reason}")),
         Doubt::Behind(lsn) if lasted >= STALLS_AFTER => {
-            ("shard.stalled", format!("has not replayed the log past {lsn} for {} s", lasted.as_secs()))
+            ("shard.stalled", format!("has not replayed the WAL past {lsn} for {} s", lasted.as_secs()))
         }
         _ => return None,
     };

@@ -80,7 +80,7 @@ impl Agent {
                 }
             };
             if let Err(error) = outcome {
-                tracing::warn!(%error, "this compute cannot access the cluster metadata");
+                tracing::warn!(%error, "this compute node cannot access the cluster metadata");
                 tokio::time::sleep(RETRY).await;
                 continue;
             }
@@ -89,7 +89,10 @@ impl Agent {
             if let Some(step) = seen.step(&self.name, &self.takes, &gone)
                 && let Err(error) = self.act(&step, &seen, &gone).await
             {
-                tracing::warn!(%error, ?step, "this compute cannot join or leave a database instance");
+                tracing::warn!(
+                    %error, ?step,
+                    "this compute node cannot take up or give up its role as primary, standby or read replica"
+                );
             }
         }
     }

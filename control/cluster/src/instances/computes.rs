@@ -304,7 +304,7 @@ impl Computes {
                         tracing::warn!(%error, "cannot check the admin API's pending operations");
                     }
                     if let Err(error) = self.scale_pools(&mut scaler).await {
-                        tracing::warn!(%error, "cannot autoscale the read pools");
+                        tracing::warn!(%error, "cannot autoscale the pools of read replicas");
                     }
                 }
             }
@@ -329,7 +329,13 @@ impl Computes {
             let serving = nodes.iter().filter(|node| node.is_present && node.node.state.serves());
             let loads: Vec<f64> = serving.map(|node| node.node.load).collect();
             let Some(node_count) = scaler.decide(&id, limits, instance.node_count, &loads, now) else { continue };
-            tracing::info!(id, from = instance.node_count, to = node_count, ?loads, "autoscaling a read pool");
+            tracing::info!(
+                id,
+                from = instance.node_count,
+                to = node_count,
+                ?loads,
+                "autoscaling the number of read replicas"
+            );
             let request = Request {
                 verb: Verb::Update,
                 instance: id,

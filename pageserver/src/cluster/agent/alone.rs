@@ -19,7 +19,9 @@ impl Agent {
         let snapshot = self.directory.load().await?;
         let main = snapshot.main_branch();
         let (Some(record), Some(history)) = (snapshot.branches.get(&main), snapshot.branch_history(main)) else {
-            return Err(DirectoryError::Refused(format!("branch {main} or an ancestor is missing from the directory")));
+            return Err(DirectoryError::Refused(format!(
+                "branch {main} or an ancestor is missing from the cluster metadata"
+            )));
         };
         let own = Placement { owner: self.identity.id.clone(), moving_to: String::new() };
         for shard in record.layout.ids() {

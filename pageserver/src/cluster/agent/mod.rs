@@ -163,7 +163,10 @@ impl Agent {
             let outcome = self.take_part(layout, stop).await;
             if let Err(DirectoryError::Mismatch(reason)) = &outcome {
                 if let Err(error) = self.refusals.set_refusal(Some(reason)).await {
-                    tracing::warn!(%error, "cannot report that the log does not match this page server's data");
+                    tracing::warn!(
+                        %error,
+                        "the WAL does not match this page server's data, and reporting that to the cluster failed"
+                    );
                 }
                 // The buffers may hold the only copy of the last commits.
                 self.host.shutdown().await;
@@ -249,7 +252,7 @@ impl Agent {
         let change = |found: Option<ServerRecord>| Ok(found.filter(|found| found.incarnation != incarnation));
         // Otherwise the others find out by themselves, a little later.
         if let Err(error) = self.directory.change_server(&self.identity.id, &change).await {
-            tracing::warn!(%error, "cannot deregister the page server");
+            tracing::warn!(%error, "cannot deregister the page server from the cluster");
         } else if self.zoning.is_some() {
             let change = |found: Option<ZoneRecord>| Ok(found.filter(|found| found.incarnation != incarnation));
             // Without the server's record it means nothing.
@@ -340,7 +343,10 @@ impl Agent {
             if snapshot.branches.get(&branch).is_some_and(|record| record.layout == layout && record.is_served())
                 && let Some(split) = layout.split()
             {
-                tracing::info!(%branch, shards = split.shards(), "splitting the shards of a branch that has grown");
+                tracing::info!(
+                    %branch, shards = split.shards(),
+                    "a database branch has grown; splitting its storage into more shards"
+                );
                 self.directory.split_branch(branch, split).await?;
             }
         }
@@ -387,7 +393,10 @@ impl Agent {
             }
             // Making a branch and deleting its parent at the same time leaves one of them undone.
             if !record.swept && !snapshot.descendants(record.branch).is_empty() {
-                tracing::error!(branch = %record.branch, "cannot remove a deleted branch that has descendants");
+                tracing::error!(
+                    branch = %record.branch,
+                    "cannot remove the data of a deleted branch: other branches were created from it"
+                );
                 self.directory.keep_branch(record.branch).await?;
                 continue;
             }
@@ -407,7 +416,10 @@ impl Agent {
             match self.host.sweep(&branch_history, record.layout).await {
                 Ok(()) => self.directory.forget_branch(record.branch).await?,
                 Err(error) => {
-                    tracing::warn!(branch = %record.branch, %error, "cannot remove the objects of a deleted branch yet")
+                    tracing::warn!(
+                        branch = %record.branch, %error,
+                        "cannot remove the files of a deleted database branch yet"
+                    )
                 }
             }
         }
@@ -438,7 +450,9 @@ impl Agent {
         let removed = match record.deleting {
             true => self.host.remove_objects(branch).await,
             false => self.host.has_objects(branch).await.and_then(|has| match has {
-                true => Err("an ancestor is missing from the directory, but the branch still has objects".to_owned()),
+                true => {
+                    Err("an ancestor is missing from the cluster metadata, but the branch still has objects".to_owned())
+                }
                 false => Ok(()),
             }),
         };
@@ -448,7 +462,10 @@ impl Agent {
                 self.directory.forget_branch(branch).await
             }
             Err(error) => {
-                tracing::error!(%branch, %error, "cannot remove an orphaned branch");
+                tracing::error!(
+                    %branch, %error,
+                    "cannot remove a database branch whose parent branch no longer exists"
+                );
                 Ok(())
             }
         }
@@ -489,7 +506,7 @@ impl Agent {
         let me = self.identity.id.clone();
         match *step {
             Step::Detach(key) => {
-                tracing::info!(branch = %key.0, shard = %key.1, "no longer serving a shard");
+                tracing::info!(branch = %key.0, shard = %key.1, "this page server has stopped serving a storage shard");
                 self.targets.remove(&key);
                 // New branches wait for this step. If a deletion is taken back, the log still has what was not flushed.
                 let stays = snapshot.branches.get(&key.0).is_some_and(BranchRecord::is_served);
@@ -499,7 +516,10 @@ impl Agent {
                 if snapshot.is_gone(key.0)
                     && let Err(error) = self.host.remove_objects(key.0).await
                 {
-                    tracing::warn!(branch = %key.0, %error, "cannot remove the objects written for a deleted branch");
+                    tracing::warn!(
+                        branch = %key.0, %error,
+                        "cannot remove the files written for a deleted database branch"
+                    );
                 }
             }
             Step::Finish(key) => {
@@ -508,7 +528,10 @@ impl Agent {
                     .ingested(key.0, key.1)
                     .is_some_and(|reached| self.targets.get(&key).is_none_or(|target| reached >= *target));
                 if ready {
-                    tracing::info!(branch = %key.0, shard = %key.1, "taking over a shard that moved here");
+                    tracing::info!(
+                        branch = %key.0, shard = %key.1,
+                        "taking over a storage shard from another page server"
+                    );
                     self.targets.remove(&key);
                     let finish = |placement: &mut Placement| {
                         if placement.moving_to == me {
@@ -546,7 +569,10 @@ impl Agent {
         let (&Step::Claim(key) | &Step::Attach(key)) = step else { return None };
         let record = snapshot.branches.get(&key.0)?;
         let Some(branch_history) = snapshot.branch_history(key.0) else {
-            tracing::error!(branch = %key.0, "an ancestor of the branch is missing from the cluster metadata");
+            tracing::error!(
+                branch = %key.0,
+                "cannot serve a database branch: a branch that it derives from is missing from the cluster metadata"
+            );
             return None;
         };
         // An ancestor that is being deleted stays, or this branch goes too: until that is decided nothing may be written that
@@ -562,13 +588,16 @@ impl Agent {
                 }
             };
             if let Err(error) = self.change(key, claim).await {
-                tracing::warn!(branch = %key.0, shard = %key.1, %error, "cannot take ownership of a shard");
+                tracing::warn!(
+                    branch = %key.0, shard = %key.1, %error,
+                    "cannot assign a storage shard to this page server"
+                );
                 return None;
             }
             // Whether the claim was first shows in the next round; attaching already saves that time. Two that attach
             // are two owners, of which the generation makes one.
         }
-        tracing::info!(branch = %key.0, shard = %key.1, "starting to serve a shard");
+        tracing::info!(branch = %key.0, shard = %key.1, "this page server is starting to serve a storage shard");
         let status = self.host.log_of(&branch_history).status(key.0).await;
         let target = status.map_or(Lsn::ZERO, |status| status.durable_lsn);
         match self.host.attach(&branch_history, key.1, record.layout).await {
@@ -577,7 +606,10 @@ impl Agent {
             Err(error) => {
                 metrics::counter!(names::BACKGROUND_FAILURES, "work" => "attach").increment(1);
                 self.host.note_attach_failure(key, error.to_string());
-                tracing::warn!(branch = %key.0, shard = %key.1, %error, "cannot start serving a shard; retrying");
+                tracing::warn!(
+                    branch = %key.0, shard = %key.1, %error,
+                    "this page server cannot start serving a storage shard; retrying"
+                );
                 None
             }
         }

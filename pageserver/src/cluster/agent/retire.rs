@@ -72,7 +72,7 @@ impl Agent {
             let collected = match self.retire_one(snapshot, record, &heirs).await {
                 Ok(is_collected) => is_collected.then_some(heirs),
                 Err(error) => {
-                    tracing::warn!(%branch, %error, "cannot garbage-collect a deleted ancestor branch yet");
+                    tracing::warn!(%branch, %error, "cannot free the unused storage of a deleted parent branch yet");
                     None
                 }
             };
@@ -141,7 +141,7 @@ impl Agent {
         let before = match found.as_ref().map(|found| Head::decode(&found.bytes).map(|head| head.manifest)) {
             Some(Ok(before)) if before.generation.timeline() > first.timeline() => {
                 return Err(DirectoryError::Refused(
-                    "the database was restored, and this cluster is fenced".to_owned(),
+                    "the database was restored, and this cluster is fenced (cannot write)".to_owned(),
                 ));
             }
             Some(Ok(before)) if before.generation.timeline() == first.timeline() => before,

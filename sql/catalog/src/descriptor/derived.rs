@@ -31,7 +31,7 @@ impl Derived {
             Some(value) => value,
             None => fill(slot, Arc::new(compute()?)),
         };
-        value.downcast().map_err(|_| SqlError::internal("a descriptor caches a value of another type"))
+        value.downcast().map_err(|_| SqlError::internal("a catalog entry caches a value of another type"))
     }
 
     /// Drops the value.

@@ -94,10 +94,10 @@ impl ObjectKey {
 
     pub fn decode(bytes: &[u8]) -> Result<Self> {
         let kind = ObjectKind::ALL.into_iter().find(|kind| Some(&(*kind as u8)) == bytes.first());
-        let Some(kind) = kind else { return Err(corrupt(format!("kind of catalog key {bytes:02x?}"))) };
+        let Some(kind) = kind else { return Err(corrupt(format!("invalid kind of catalog key {bytes:02x?}"))) };
         let expected = if kind == ObjectKind::Comment { 17 } else { 9 };
         if bytes.len() != expected {
-            return Err(corrupt(format!("length {} of catalog key {bytes:02x?}", bytes.len())));
+            return Err(corrupt(format!("invalid length {} of catalog key {bytes:02x?}", bytes.len())));
         }
         let word = |at: usize| u32::from_be_bytes(bytes[at..at + 4].try_into().expect("the length was checked"));
         let (object, sub) = if kind == ObjectKind::Comment { (word(9), word(13).cast_signed()) } else { (0, 0) };

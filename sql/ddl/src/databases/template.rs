@@ -85,7 +85,7 @@ fn copy_tree(work: &DdlTransaction<'_>, from: TreeId, is_numbered: bool) -> Resu
     let last_id = loop {
         statement.interrupt().check()?;
         if loader.push(cursor.key(), cursor.value())? == BulkPush::OutOfOrder {
-            return Err(SqlError::internal("the keys of a template's tree are out of order"));
+            return Err(SqlError::internal("the keys of a B-tree of the template database are out of order"));
         }
         let id = cursor.key().try_into().map(u64::from_be_bytes).ok();
         if !cursor.advance()? {

@@ -114,7 +114,7 @@ pub(super) fn vacuum(work: &mut DdlTransaction<'_>, statement: &Vacuum) -> Resul
     if !statement.analyze_only {
         let message = "VACUUM has nothing to do: old row versions are never stored in tables";
         let error = SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message)
-            .with_detail("Pages are versioned by LSN; history is dropped with the layers that hold it.");
+            .with_detail("Old page versions are removed automatically after the retention period.");
         work.context.notices.lock().push(Notice { warning: false, error });
     }
     if analyzes { analyze_relations(work, &relations, &options) } else { Ok(()) }

@@ -91,7 +91,10 @@ impl Compiler {
     /// A column of an enclosing row, seen from here.
     fn note_outer(&mut self, depth: usize, index: usize) -> Result<()> {
         let Some(target) = self.level.checked_sub(depth) else {
-            return Err(SqlError::internal(format!("outer column {index} at depth {depth} of {}", self.level)));
+            return Err(SqlError::internal(format!(
+                "outer column {index} is referenced at depth {depth}, but there are {} query levels",
+                self.level
+            )));
         };
         for scope in self.scopes.iter_mut().filter(|scope| target < scope.level) {
             scope.reads.insert((scope.level - target, index));

@@ -64,7 +64,10 @@ impl RowIds {
             None => 1,
             Some(key) => {
                 let bytes: [u8; ROW_ID_BYTES] = key.as_ref().try_into().map_err(|_| {
-                    SqlError::new(SqlState::DATA_CORRUPTED, format!("key of {} bytes in a table of row ids", key.len()))
+                    SqlError::new(
+                        SqlState::DATA_CORRUPTED,
+                        format!("invalid row ID of {} bytes in a table without a primary key", key.len()),
+                    )
                 })?;
                 u64::from_be_bytes(bytes) + 1
             }

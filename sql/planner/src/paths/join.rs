@@ -154,10 +154,10 @@ impl Planner<'_> {
         wanted: &[ColumnId],
     ) -> Result<Physical> {
         let choice =
-            choices.get(&set).ok_or_else(|| SqlError::internal(format!("no join order for leaves {set:b}")))?;
+            choices.get(&set).ok_or_else(|| SqlError::internal(format!("no join order for relations {set:b}")))?;
         let Some((left_set, right_set, method)) = choice.split else {
             let plan = plans[set.trailing_zeros() as usize].take();
-            return plan.ok_or_else(|| SqlError::internal("a leaf of a join is used twice"));
+            return plan.ok_or_else(|| SqlError::internal("an input relation of a join is used twice"));
         };
         let left = self.build(left_set, graph, infos, choices, plans, wanted)?;
         let at = right_set.trailing_zeros() as usize;

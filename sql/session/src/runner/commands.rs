@@ -39,7 +39,7 @@ impl Runner {
             Statement::Notify { channel, payload } => {
                 self.context.announce(&channel.name, payload).map(|()| "NOTIFY")?
             }
-            _ => return Err(SqlError::internal("the statement is not one of the runner's commands")),
+            _ => return Err(SqlError::internal("unexpected kind of utility statement")),
         };
         Ok(tag.to_owned())
     }

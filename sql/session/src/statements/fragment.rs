@@ -24,14 +24,14 @@ impl Server {
     /// Runs a fragment of a query that another compute runs. `request`: as its engine has written it.
     pub fn run_fragment(&self, request: &[u8], interrupt: &Arc<Interrupt>) -> Result<FragmentBatches> {
         let Some(engine) = &self.engine else {
-            return Err(SqlError::unsupported("a query fragment on a compute without the columnar engine"));
+            return Err(SqlError::unsupported("a distributed query on a compute node without the columnar engine"));
         };
         engine.run_fragment(request, &|database, lsn| self.read_at(database, lsn, interrupt))
     }
 
     fn read_at(&self, database: Oid, lsn: Lsn, interrupt: &Arc<Interrupt>) -> Result<ExecContext> {
         if self.store.lag() > LONGEST_LAG {
-            let message = "this replica is too far behind";
+            let message = "this replica is too far behind the primary";
             return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
         }
         if lsn > self.store.durable_lsn() {

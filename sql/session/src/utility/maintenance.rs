@@ -14,7 +14,7 @@ impl Session {
         }
         let message = "CHECKPOINT has nothing to do: a restart replays nothing";
         let notice = SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message)
-            .with_detail("Commits are durable in the log; page servers apply it in the background.");
+            .with_detail("Commits are durable in the WAL; page servers apply it in the background.");
         self.notify(Severity::Notice, notice);
         done("CHECKPOINT")
     }

@@ -35,7 +35,7 @@ pub(crate) fn is_own_key(form: &DataType) -> bool {
 }
 
 fn form_of(value: &Physical, schema: &Schema) -> alluvium_base::error::Result<DataType> {
-    value.data_type(schema).map_err(|error| refused(format!("the columnar engine: {error}")))
+    value.data_type(schema).map_err(|error| refused(format!("columnar engine error: {error}")))
 }
 
 /// The key of values of a type: the same expression if it [is its own key](is_own_key).

@@ -132,7 +132,9 @@ impl ColumnCache {
         for block in bytes.chunks(BLOCK_BYTES) {
             let key = self.next_block.fetch_add(1, Ordering::Relaxed);
             let at = blocks.write(key, (), block, false).transpose();
-            let at = at.unwrap_or_else(|| Err(io::Error::other("--columnar-disk is used up")));
+            let at = at.unwrap_or_else(|| {
+                Err(io::Error::other("the disk space for columnar data (--columnar-disk) is used up"))
+            });
             extent.push((key, at.inspect_err(|_| self.free(&extent))?));
             gauge!("alluvium_columnar_disk_bytes").increment(BLOCK_BYTES as f64);
         }

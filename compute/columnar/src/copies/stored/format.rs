@@ -33,9 +33,9 @@ const LEAST: &str = "least";
 /// Why an object cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum FormatError {
-    #[error("the stored columnar copy is damaged")]
+    #[error("the stored columnar copy of a table is damaged")]
     Damaged,
-    #[error("the stored columnar copy has unsupported format version {0}")]
+    #[error("the stored columnar copy of a table has unsupported format version {0}")]
     Version(u8),
     #[error(transparent)]
     Header(#[from] serde_json::Error),

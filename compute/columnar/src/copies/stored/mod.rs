@@ -153,9 +153,9 @@ pub(crate) enum StoredError {
     Format { key: String, error: FormatError },
     #[error(transparent)]
     Columns(#[from] SqlError),
-    #[error("the columnar copy exceeds --columnar-disk")]
+    #[error("a table's columnar copy exceeds --columnar-disk")]
     TooLarge,
-    #[error("the column types have changed since the columnar copy was saved")]
+    #[error("the column types have changed since the table's columnar copy was saved")]
     OtherTypes,
     #[error("the object store timed out")]
     Slow,
@@ -195,7 +195,7 @@ impl StoredCopies {
                 Ok((manifest, _)) => manifest,
                 // Its tables are stored anew.
                 Err(error) => {
-                    tracing::warn!(key, %error, "cannot read the list of stored columnar copies");
+                    tracing::warn!(key, %error, "cannot read the list of columnar table copies in the object store");
                     Manifest::default()
                 }
             },
@@ -242,7 +242,7 @@ impl StoredCopies {
         }
         let (_, manifest) = self.change(|manifest| manifest.writer += 1).await?;
         if let Err(error) = self.sweep(&manifest).await {
-            tracing::debug!(%error, "cannot delete orphaned objects of columnar copies");
+            tracing::debug!(%error, "cannot delete unused columnar data files from the object store");
         }
         let mut known = self.known.lock();
         known.names.get_or_insert((manifest.writer, self.base_number));
@@ -319,7 +319,7 @@ impl StoredCopies {
         let (before, after) = self.change(change).await?;
         for (_, gone) in before.tables.iter().filter(|(tree, entry)| after.tables.get(tree) != Some(entry)) {
             if let Err(error) = self.delete(gone, &state.segments).await {
-                tracing::debug!(%error, "cannot delete an old version of a columnar copy");
+                tracing::debug!(%error, "cannot delete an old version of a table's columnar copy");
             }
         }
         Ok((StoredAs { name, at, columns, segments }, rebuilt))

@@ -340,7 +340,7 @@ impl Tables {
         match &outcome {
             Ok(version) => {
                 let (rows, bytes, ms) = (version.copy.rows(), version.copy.bytes(), began.elapsed().as_millis() as u64);
-                tracing::info!(table = table.name, rows, bytes, ms, "built a columnar copy");
+                tracing::info!(table = table.name, rows, bytes, ms, "built a columnar copy of a table");
                 self.install(source, version.clone(), None);
             }
             Err(error) if is_lasting(error) => {
@@ -387,7 +387,7 @@ impl Tables {
                     matches!(tables.load(&source, &wanted, &Arc::default()), Ok(Some(_)))
                 };
                 if !is_loaded && let Err(error) = tables.read(&source, &[], Arc::default()) {
-                    tracing::info!(table = source.table.name, %error, "cannot build a columnar copy");
+                    tracing::info!(table = source.table.name, %error, "cannot build a columnar copy of a table");
                 }
             });
         }

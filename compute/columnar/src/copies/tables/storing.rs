@@ -54,8 +54,8 @@ impl Storing {
         if is_due {
             match self.runtime.block_on(async { timeout(ANSWERS_WITHIN, self.copies.refresh()).await }) {
                 Ok(Ok(())) => {}
-                Ok(Err(error)) => tracing::warn!(%error, "cannot list the stored columnar copies"),
-                Err(_) => tracing::warn!("timed out listing the stored columnar copies"),
+                Ok(Err(error)) => tracing::warn!(%error, "cannot list the columnar table copies in the object store"),
+                Err(_) => tracing::warn!("timed out listing the columnar table copies in the object store"),
             }
         }
         self.copies.has(tree, columns)
@@ -88,7 +88,10 @@ impl Tables {
         }
         match self.load_now(storing, source, interrupt) {
             Err(error) if interrupt.check().is_ok() => {
-                tracing::info!(table = source.table.name, %error, "cannot use a stored columnar copy");
+                tracing::info!(
+                    table = source.table.name, %error,
+                    "cannot load a table's columnar copy from the object store"
+                );
                 storing.copies.give_up(tree);
                 Ok(None)
             }
@@ -119,7 +122,7 @@ impl Tables {
             segments = found.copy.segments.len(),
             changed_rows = found.copy.changed_rows(),
             ms = began.elapsed().as_millis() as u64,
-            "loaded a columnar copy from the object store"
+            "loaded a table's columnar copy from the object store"
         );
         self.install(source, found.clone(), None);
         if let Some(known) = self.known.lock().tables.get_mut(&table.tree) {

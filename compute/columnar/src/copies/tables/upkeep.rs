@@ -71,9 +71,12 @@ impl Tables {
             // Where it cannot be found out what has changed, the whole table is read.
             let renewed = self.renew(&source).or_else(|_| self.read(&source, &[], Arc::default()).map(drop));
             if let Err(error) = renewed {
-                tracing::debug!(table = source.table.name, %error, "cannot refresh a columnar copy");
+                tracing::debug!(table = source.table.name, %error, "cannot bring a table's columnar copy up to date");
             } else if let Err(error) = self.store(&source) {
-                tracing::warn!(table = source.table.name, %error, "cannot save a columnar copy to the object store");
+                tracing::warn!(
+                    table = source.table.name, %error,
+                    "cannot save a table's columnar copy to the object store"
+                );
             }
             if let Some(known) = self.known.lock().tables.get_mut(&tree) {
                 known.older.take_if(|_| known.pause_rounds > 1);

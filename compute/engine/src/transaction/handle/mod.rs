@@ -149,7 +149,7 @@ impl EngineTransaction {
             // The tree stays, its loaded rows go. A failure leaves rows of an aborted load readable by this
             // transaction alone; it cannot commit them, since what failed is this compute's log.
             if let Err(error) = self.engine.sequencer.reset_tree(own.tree) {
-                tracing::error!(%error, tree = %own.tree, "cannot empty a B-tree after an aborted bulk load");
+                tracing::error!(%error, tree = %own.tree, "cannot remove the rows of an aborted bulk load");
             }
             (own.load, own.loaded) = (None, None);
             let runs = own.runs.split_off(1);
@@ -554,7 +554,7 @@ impl Transaction for EngineTransaction {
             let number = state.loads;
             let own = state.trees.created.iter_mut().find(|own| own.tree == tree);
             let Some(own) = own.filter(|own| own.load.is_none() && !written) else {
-                return Err(SqlError::internal("bulk load into a tree that is not new and empty"));
+                return Err(SqlError::internal("bulk load into a B-tree that is not new and empty"));
             };
             own.load = Some(number);
             state.loads += 1;

@@ -38,9 +38,10 @@ fn argument(call: &WindowCallCode, position: usize, row: &[Datum], cx: &Context)
 fn integer(call: &WindowCallCode, position: usize, row: &[Datum], cx: &Context) -> Result<Option<i64>> {
     match argument(call, position, row, cx)? {
         Datum::Null => Ok(None),
-        value => {
-            value.as_i64().map(Some).ok_or_else(|| SqlError::internal(format!("window function argument {value:?}")))
-        }
+        value => value
+            .as_i64()
+            .map(Some)
+            .ok_or_else(|| SqlError::internal(format!("invalid window function argument {value:?}"))),
     }
 }
 

@@ -28,7 +28,7 @@ use crate::logical::scalar::{ColumnId, Scalar};
 /// A value with a collation: the value, the collation's OID, and whether it is explicit.
 static MARKER: ScalarFunction =
     scalar("collate", &[DataType::TEXT, DataType::OID, DataType::BOOL], DataType::TEXT, |_, _| {
-        Err(SqlError::internal("the binder has left COLLATE in an expression"))
+        Err(SqlError::internal("parse analysis has left COLLATE in an expression"))
     })
     .nullable();
 

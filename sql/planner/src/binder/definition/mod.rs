@@ -106,8 +106,9 @@ impl Definer {
                 let message = format!("there is no parameter ${}", binder.parameters.len());
                 return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, message));
             }
-            let recorder =
-                binder.recorder.ok_or_else(|| SqlError::internal("the binder has no definition recorder"))?;
+            let recorder = binder
+                .recorder
+                .ok_or_else(|| SqlError::internal("parse analysis is not recording a stored definition"))?;
             let mut rewrite = rewrite::Rewrite { recorder: &recorder, context, implied: recorder.implied.clone() };
             tree.walk_mut(&mut rewrite)?;
             return Definition::bound(&tree, rewrite.implied);
