@@ -1,5 +1,5 @@
 //! Backpressure with real processes: page servers whose object store takes its time under a bulk load. The load is
-//! slowed and does not fail, reading goes on, memory stays bounded, everybody sees why, and it ends by itself.
+//! slowed and does not fail, reading goes on, memory stays bounded, the cause is reported, and it ends by itself.
 //!
 //! `ALLUVIUM_GOVERNOR_ROWS` sets the size of the load (150,000 rows of some 200 bytes).
 

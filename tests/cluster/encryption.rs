@@ -55,7 +55,7 @@ async fn a_cluster_encrypts_what_its_processes_say() {
     assert_eq!(succeeded("a read", ask("verify-full", "SELECT sum(g) FROM t")).trim(), "200010000");
     assert!(!ask("disable", "SELECT 1").status.success(), "--require-tls");
 
-    // Whoever has no certificate is refused.
+    // A client without a certificate is refused.
     let nodes = cluster.log.addresses().join(",");
     let status = |options: &[&str]| {
         let log = ["ctl", "log", "--log", &nodes];

@@ -166,7 +166,7 @@ async fn a_node_is_added_and_another_removed_under_appends() {
     nodes.start_node(4);
     nodes.wait_for("four voters", |status| status.nodes.iter().filter(|node| node.role == "voter").count() == 3).await;
 
-    // The leader itself goes: somebody else leads first.
+    // The leader itself goes: another node leads first.
     let leader = nodes.wait_for("a leader", |_| true).await.leader;
     let begun = std::time::Instant::now();
     nodes.operator().remove(leader).await.expect("removed");

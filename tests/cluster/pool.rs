@@ -63,7 +63,7 @@ async fn instances_grow_shrink_and_change_their_primary() {
     let writer = nodes(&api.get(PRIMARY), "PRIMARY")[0];
     query(writer, "CREATE TABLE t AS SELECT generate_series(1, 1000) AS a");
 
-    // Whoever may not, or asks for nonsense, is told so, and nothing changes.
+    // Unauthorized and invalid requests are refused, and nothing changes.
     let pool = json!({ "instanceType": "READ_POOL", "readPoolConfig": { "nodeCount": 1 } }).to_string();
     let create = "/v1/clusters/main/instances?instanceId=reads";
     let scale = format!("{READS}?updateMask=readPoolConfig.nodeCount");
@@ -154,7 +154,7 @@ async fn instances_grow_shrink_and_change_their_primary() {
         (query(shop, "SELECT count(*) FROM t"), query(third, "SELECT count(*) FROM t")),
         ("10".into(), "1001".into())
     );
-    // Nobody is connected: its compute stops, and starts again for the next client.
+    // No client is connected: its compute stops, and starts again for the next client.
     const SHOP: &str = "/v1/clusters/main/instances/shop";
     wait_for("its suspension", || api.get(SHOP)["state"] == "SUSPENDED");
     let waiting = nodes(&api.get(SHOP), "SUSPENDED")[0];

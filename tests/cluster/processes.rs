@@ -158,7 +158,7 @@ async fn a_page_server_on_another_store_does_not_join() {
     log.store.shutdown();
 }
 
-/// Shards served by each server, as `ctl shard list` tells; none while a shard moves or is nobody's.
+/// Shards served by each server, as `ctl shard list` tells; none while a shard moves or has no owner.
 fn shards_of(places: &Places<'_>, servers: &[&str]) -> Option<Vec<usize>> {
     let listed = places.ctl(&["shard", "list"]);
     let shards: Vec<_> = listed.lines().filter(|line| line.starts_with("branch ")).collect();
@@ -186,7 +186,7 @@ async fn shards_of_a_killed_page_server_are_served_by_two_others() {
     let compute = places.compute(None);
     let address = compute.address("psql");
     pgbench::initialise(address, 1);
-    // Four shards on three servers, whoever came first.
+    // Four shards on three servers, whichever started first.
     let begun = std::time::Instant::now();
     let loads = loop {
         let mut loads = shards_of(&places, &servers).unwrap_or_default();

@@ -64,7 +64,7 @@ async fn replicas_follow_data_and_schema() {
     assert_eq!(number(&replica, "SELECT count(*) FROM pg_stat_replication").await, 0);
     replica.batch_execute("SET alluvium.max_lag = '1min'; SELECT 1; RESET alluvium.max_lag").await.expect("no lag");
 
-    // A transaction with one snapshot goes on with the schema of its snapshot, and holds nobody up.
+    // A transaction with one snapshot goes on with the schema of its snapshot, and blocks nothing.
     replica.batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ").await.expect("begin");
     assert_eq!(number(&replica, "SELECT count(*) FROM t").await, 1);
     primary.batch_execute("ALTER TABLE t ALTER b TYPE int USING 7; INSERT INTO t VALUES (2, 8)").await.expect("DDL");
@@ -153,7 +153,7 @@ async fn a_replica_process_outlives_its_primary() {
     log.store.shutdown();
 }
 
-/// The primary dies, and nobody does anything about it.
+/// The primary dies, and no operator intervenes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_standby_takes_over() {
     let directory = tempfile::tempdir().expect("a temporary directory");

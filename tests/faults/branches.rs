@@ -84,7 +84,7 @@ async fn a_branch_holds_what_was_there_whatever_happens_meanwhile() {
     let store = S3Server::honest().await;
     let mut cluster = Cluster::of_log(directory.path(), LogNodes::start(directory.path(), 3)).await;
     cluster.on_s3(&store);
-    // History goes as soon as nobody holds it.
+    // History goes as soon as nothing holds it.
     cluster.page_options = ["--retention", "64KiB", "--retention-time", "1s"].map(str::to_owned).into();
     ["one", "two"].iter().for_each(|id| cluster.start_pages(id));
     cluster.start_compute();

@@ -189,7 +189,7 @@ async fn statements_beyond_their_memory_spill() {
     program.stop();
 }
 
-/// A value of a sequence is reserved while the sequence is locked and the log is waited for: whoever waits for that lock
+/// A value of a sequence is reserved while the sequence is locked and the log is waited for: a session that waits for that lock
 /// must not do so on a thread that the log's answer needs.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_sessions_draw_from_one_sequence_and_nobody_waits_for_ever() {
@@ -216,7 +216,7 @@ async fn many_sessions_draw_from_one_sequence_and_nobody_waits_for_ever() {
     program.stop();
 }
 
-/// Behind a proxy every connection comes from the proxy's machine. Whoever trusts that, trusts everybody.
+/// Behind a proxy every connection comes from the proxy's machine. Trusting that address trusts every client.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_proxy_says_whose_connection_it_is() {
     let directory = tempfile::tempdir().expect("a temporary directory");
@@ -228,7 +228,7 @@ async fn a_proxy_says_whose_connection_it_is() {
         raw.send(&startup(196_608, b"user\0postgres\0database\0postgres\0\0"));
         raw
     };
-    // AuthenticationSASL, AuthenticationOk, and an error for whoever comes without a proxy.
+    // AuthenticationSASL, AuthenticationOk, and an error for a client without a proxy.
     assert_eq!(open([203, 0, 113, 7]).read().map(|(kind, body)| (kind, body[3])), Some((b'R', 10)));
     let mut trusted = open([127, 0, 0, 1]);
     assert_eq!(trusted.read().map(|(kind, body)| (kind, body[3])), Some((b'R', 0)));

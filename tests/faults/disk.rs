@@ -75,7 +75,7 @@ async fn log_nodes_whose_disks_are_full_refuse_and_resume() {
     disks.iter().for_each(|disk| disk.fill(2 * MIB));
     let done = Arc::new(AtomicBool::new(false));
     let filling = tokio::spawn(fill(address, done.clone()));
-    // Whoever commits when the disks fill up is told soon that the outcome is unknown; who comes later is refused.
+    // A commit in flight when the disks fill up soon reports an unknown outcome; later ones are refused.
     let (begun, mut added, mut under_way) = (Instant::now(), 0, 0);
     loop {
         let probe = connect(address).await;

@@ -64,7 +64,7 @@ async fn a_minority_never_acknowledges_and_the_majority_goes_on() {
         }
         let gone_on = writers.wait_for_more(10, MAJORITY_WITHIN).await;
         if case.contains("both") && case.starts_with("leader") {
-            // A node without its majority takes nothing, whoever asks.
+            // A node without its majority takes no write from any client.
             other_branch += 1;
             let minority = cluster.log.client_of(alone);
             let taken =

@@ -54,7 +54,7 @@ async fn commits_go_on_while_the_object_store_is_away() {
     away.store(false, Ordering::Relaxed);
     let back = Instant::now();
     let compute = cluster.compute.as_ref().expect("it runs");
-    // All that was set aside is in the object store, and nobody is far behind any more.
+    // All that was set aside is in the object store, and no consumer is far behind any more.
     let lags = |of: &str| metric(compute, &format!("alluvium_backpressure_lag_bytes{{of=\"{of}\"}}"));
     let catches_up_within = Duration::from_secs((2 * seconds).max(60));
     while set_aside() > 0.0

@@ -143,7 +143,7 @@ impl<'a> Cluster<'a> {
         tools::succeeded("alluvium ctl", command.output().expect("the program starts"))
     }
 
-    /// Waits until `servers`, and nobody else, have so many shards each; answers how long it took.
+    /// Waits until `servers`, and no others, have so many shards each; answers how long it took.
     pub async fn wait_for_shards(&self, servers: &[&str], shards: &[usize], within: Duration) -> Duration {
         let begun = Instant::now();
         loop {

@@ -2,7 +2,7 @@
 //! told is a history for checker E.
 //!
 //! A list is one row whose text grows: `UPDATE lists SET items = items || ' 17'`. Some transactions instead read it, add to it
-//! themselves and write it back, which is an append only if nobody came between.
+//! themselves and write it back, which is an append only if no other write came between.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -93,7 +93,7 @@ enum Server {
 }
 
 impl Appenders {
-    /// `count` clients of a server whose table is there. Whoever replaces it runs only after its end.
+    /// `count` clients of a server whose table is there. Its replacement runs only after its end.
     pub fn start(address: SocketAddr, count: u64, seed: u64) -> Appenders {
         let appenders = Appenders { shared: Arc::default(), running: Mutex::default(), seed };
         *appenders.shared.address.lock() = Some(address);
@@ -295,7 +295,7 @@ impl Session {
                     self.write_back(client, list, &found).await?;
                 }
             }
-            // Read, and written back: at REPEATABLE READ nobody can have come between.
+            // Read, and written back: at REPEATABLE READ no other write can have come between.
             6 if self.isolation != Isolation::ReadCommitted => {
                 let row = client.query_one("SELECT items FROM lists WHERE list = $1", &[&list]).await?;
                 let found = items(row.get(0));

@@ -20,7 +20,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 #[derive(Default)]
 struct Told {
     acknowledged: Vec<i64>,
-    /// The server, or nobody, said what became of them.
+    /// Those whose outcome was reported as unknown, or not reported.
     unknown: HashSet<i64>,
     /// The server said that they are not there.
     denied: Vec<i64>,

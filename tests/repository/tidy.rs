@@ -39,7 +39,7 @@ const CRATES: &[&str] = &[
     "tests/sim",
 ];
 
-/// Lines that a file may have. Ours are far below; beyond it nobody finds their way.
+/// The maximum number of lines in a file. Longer files are hard to navigate.
 const MAX_LINES: usize = 800;
 
 /// Files and subfolders that a folder may have. TPC-H has 22 queries.

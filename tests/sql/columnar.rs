@@ -124,7 +124,7 @@ pub(crate) async fn loaded_bytes(client: &Client) -> i64 {
     panic!("the columns are not stored");
 }
 
-/// The object store has the columns for whoever starts, and what has changed since is found.
+/// The object store has the columns for a compute that starts, and what has changed since is found.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn columns_outlive_the_process() {
     let directory = tempfile::tempdir().expect("a temporary directory");

@@ -191,7 +191,7 @@ impl Signals {
         }
     }
 
-    /// Listens, and notes the first one for whoever looks.
+    /// Listens for signals, and publishes the first one.
     pub fn noted() -> Result<watch::Receiver<Option<&'static str>>, String> {
         let mut signals = Signals::listen()?;
         let noted = watch::Sender::new(None);

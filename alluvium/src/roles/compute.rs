@@ -224,7 +224,7 @@ async fn serve(arguments: ComputeArguments) -> Result<(), String> {
         arguments: front,
         branches: Some(branches),
         port: Port { address, is_shared: false, listener: Mutex::new(Some(listener)) },
-        // Also on loopback: a proxy on this machine would make a superuser of everybody.
+        // Also on loopback: a proxy on this machine would make every client a superuser.
         authentication: Authentication::ScramSha256,
         clients: clients.clone(),
         objects,

@@ -89,7 +89,7 @@ pub async fn run<W: Workload>(
     let shared = Arc::new(Shared::default());
     let mut running = JoinSet::new();
     for number in 0..clients {
-        // Whoever cannot connect at all should hear why.
+        // A failure of the first connection is reported to the caller.
         let session = workload.open(number).await?;
         running.spawn(client(workload.clone(), session, shared.clone()));
     }

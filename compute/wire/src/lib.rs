@@ -435,7 +435,7 @@ impl Front {
 async fn tell_fatal<S: AsyncWrite + Unpin>(stream: &mut S, error: &SqlError) {
     let mut out = Vec::new();
     backend::error(&mut out, Severity::Fatal, error, Encoding::default());
-    // The client may be gone: then nobody is left to tell.
+    // Errors are ignored: the client may have disconnected.
     let _ = stream.write_all(&out).await;
     let _ = stream.shutdown().await;
 }

@@ -61,7 +61,7 @@ impl Exchange {
         let header_end = match message.as_bytes() {
             bytes if binds && bytes.starts_with(BOUND) => BOUND.len(),
             _ if binds => return Err(Malformed("unsupported channel binding type")),
-            // Somebody in between has removed the offer.
+            // A man in the middle has removed the offer.
             [b'y', ..] if binding.is_some() => {
                 return Err(Malformed("the client assumes that the server lacks channel binding, but it was offered"));
             }

@@ -98,7 +98,7 @@ pub async fn open<S: AsyncRead + AsyncWrite + Unpin>(
         match code {
             SSL_REQUEST | GSSENC_REQUEST => {
                 if !input.is_empty() {
-                    // Bytes sent before the answer could have been injected by somebody in between.
+                    // Bytes sent before the answer could have been injected by a man in the middle.
                     return Err(violation("received unencrypted data after SSL request").into());
                 }
                 if code == SSL_REQUEST && offers_tls {

@@ -157,7 +157,7 @@ pub enum Role {
     Replica,
     /// Only work in progress continues. It will end soon.
     Draining,
-    /// Reads and writes, once somebody has connected.
+    /// Reads and writes, once a client has connected.
     Suspended,
     /// Nothing: there is none, or it does not answer.
     None,

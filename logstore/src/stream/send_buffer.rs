@@ -73,7 +73,7 @@ impl SendBuffer {
         true
     }
 
-    /// Gives the socket what it takes. False if some is left. After an error the connection takes nothing more: whoever
+    /// Writes as much as the socket accepts. False if some is left. After an error the connection is unusable: a caller that
     /// tried again would try for ever, because a broken socket counts as writable.
     pub(super) fn write(&mut self) -> Result<bool> {
         let Some(connection) = &self.connection else { return Ok(self.is_empty()) };

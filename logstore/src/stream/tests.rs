@@ -154,7 +154,7 @@ async fn writers_and_nodes_without_a_version_in_common_do_not_talk() {
     }
     tokio::task::block_in_place(|| store.shutdown());
 
-    // A node that takes anybody, of another version: the writer leaves it, and what it is told says why.
+    // A node that accepts any client, of another version: the writer leaves it, and what it is told says why.
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
     let address = listener.local_addr().expect("bound").to_string();
     let newer = tokio::spawn(async move {
@@ -266,7 +266,7 @@ async fn messages_reach_a_peer_in_order_however_slowly_it_reads() {
     }
 }
 
-/// A write that fails before the node's runtime has heard of the reset: a broken socket counts as writable, and whoever only
+/// A write that fails before the node's runtime has heard of the reset: a broken socket counts as writable, and code that only
 /// tries again keeps the only thread of the runtime for ever.
 #[test]
 fn a_peer_that_is_killed_does_not_keep_the_thread_of_the_node() {

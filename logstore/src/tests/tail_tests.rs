@@ -149,7 +149,7 @@ fn a_node_that_has_lost_its_end_elects_nobody_who_lacks_it() {
         let refused = reopen(&mut cluster, damaged).err().map(|error| error.to_string()).unwrap_or_default();
         assert!(refused.contains("is damaged"), "{stray:?}: {refused:?}");
 
-        // The only other node that has it is away: nobody leads, and nothing is lost.
+        // The only other node that has it is away: there is no leader, and nothing is lost.
         cluster.cut_off = vec![leader];
         cluster.tick(100);
         assert!(!cluster.nodes[&behind].is_leader(), "{stray:?}: one of three leads");
@@ -157,7 +157,7 @@ fn a_node_that_has_lost_its_end_elects_nobody_who_lacks_it() {
         let leader = cluster.leader();
         cluster.append(leader, epoch, &mut end, 1);
 
-        // Its directory is emptied: it comes back as somebody else, and gets its vote when it has everything.
+        // Its directory is emptied: it comes back as a new incarnation, and gets its vote when it has everything.
         let fresh = raft_id(damaged, 7);
         cluster.disks.insert(fresh, SimulatedDisk::new());
         cluster.start(fresh);

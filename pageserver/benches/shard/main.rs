@@ -125,7 +125,7 @@ async fn decoded_only(directory: &Path, log: &Arc<FileLog>, from: Lsn, end: Lsn,
     );
 }
 
-/// The log into layers of level 0 that nobody rewrites: what is left to a page server whose rewrites compactors do.
+/// Replays the log into level 0 layers without compaction: the work of a page server that has compactors.
 async fn flushed_only(directory: &Path, log: &Arc<FileLog>, from: Lsn, end: Lsn) {
     let mut config = config();
     (config.compaction.run_places, config.compaction.max_depth) = (usize::MAX, usize::MAX);

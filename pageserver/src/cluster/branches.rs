@@ -315,7 +315,7 @@ impl Branches {
             self.directory.keep_branch(branch).await?;
             return refused(format!("branch {:?} was restored concurrently", record.name));
         }
-        // Whoever still writes to it must not be told that anything is kept.
+        // Fences the branch's primary, so that no further commit is acknowledged.
         self.log.acquire_epoch(branch).await?;
         Ok(())
     }

@@ -31,7 +31,7 @@ pub trait Descendants: fmt::Debug + Send + Sync {
     fn kept_of_late(&self, _branch: BranchId) -> Option<Kept> {
         None
     }
-    /// Tells from where on the owner of a shard, of a generation, keeps history, where everybody who wants to hold an LSN looks.
+    /// Publishes the horizon of a shard's owner, with its generation, for the creators of leases and branches to check.
     /// False if that could not be told, or a later owner has told something: nothing may be dropped then.
     async fn tell_horizon(&self, branch: BranchId, shard: ShardId, generation: Generation, horizon: Lsn) -> bool;
     /// Publishes how many layers of other shards a shard's manifest names, after it has been written. False if that failed.

@@ -140,7 +140,7 @@ pub(super) struct MergedScan<'a> {
     job: &'a Job,
     /// The run whose entry is at hand.
     least: Option<usize>,
-    /// The first entry of the other runs: as long as the least run stays below it, nobody else need be looked at.
+    /// The first entry of the other runs: as long as the least run stays below it, they need no comparison.
     next: Option<(PageNo, Lsn, usize)>,
     /// A page, and what of it is needed: records above an LSN, all, or nothing.
     wanted: (PageNo, Above),

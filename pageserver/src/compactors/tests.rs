@@ -357,7 +357,7 @@ async fn leases() {
     assert_eq!(offers.finish(lease(1), Ok(made.clone())).await, Ok(true));
     assert_eq!(offers.finish(lease(1), Ok(made.clone())).await, Ok(false), "once is enough");
     assert_eq!(images.await.expect("ended"), Handed::Done(made));
-    // Nobody takes it, although somebody is about.
+    // The job is not taken, although a compactor is connected.
     let hears = async {
         loop {
             assert_eq!(take().await, Some(lease(4)));

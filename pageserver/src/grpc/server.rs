@@ -52,7 +52,7 @@ impl InFlight {
     fn take(self: &Arc<Self>, requests: &[GetPage]) -> Option<Share> {
         let class = requests.iter().map(|request| request.priority.index()).min().unwrap_or(0);
         let pages = requests.len();
-        // Only the stream's own task adds: between the two nobody else does.
+        // Only the stream's own task adds, so the count cannot grow between the load and the addition.
         let before = self.pages[class].load(Ordering::Relaxed);
         if before + pages > PAGES_IN_FLIGHT[class] {
             return None;

@@ -158,7 +158,7 @@ impl PageClient for Busy {
     }
 }
 
-/// A stream full of requests that nobody is in a hurry for: what comes behind them is answered, and beyond a limit they are
+/// A stream full of low-priority requests: what comes behind them is answered, and beyond a limit they are
 /// turned away instead of gathering.
 #[tokio::test]
 async fn floods_do_not_hold_up_the_urgent() {

@@ -211,7 +211,7 @@ async fn a_takeover_leaves_nothing_of_what_the_old_owner_set_aside() {
     outage.all_is_stored().await;
 }
 
-/// Only the log has it then: nothing of it becomes durable, and whoever takes the shard over reads it again.
+/// Only the log has it then: nothing of it becomes durable, and the shard's next owner reads it again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_damaged_on_local_disk_is_read_from_the_log_again() {
     let mut outage = Outage::new(740, false);

@@ -511,7 +511,7 @@ fn a_leaf_that_lost_keys_to_a_neighbour_is_not_replaced() {
 struct Watched<'a> {
     pages: &'a MemoryPages,
     asked: std::cell::RefCell<Vec<PageNo>>,
-    /// Leaves read that nobody had asked for.
+    /// Leaves read without a prefetch.
     waited: std::cell::RefCell<BTreeSet<PageNo>>,
 }
 

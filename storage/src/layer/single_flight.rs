@@ -7,7 +7,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
-/// The computations that are under way, by key. It has an entry only while somebody waits for it.
+/// The computations that are under way, by key. It has an entry only while a caller waits for it.
 #[derive(Debug)]
 pub(super) struct SingleFlight<K, V> {
     flights: Mutex<HashMap<K, Arc<OnceCell<V>>>>,

@@ -377,7 +377,7 @@ async fn disk_cache_is_only_a_cache() {
     fixture.store.delete(&key).await.expect("delete");
     check_reads(&open(1 << 30), &fixture, &entries).await;
 
-    // So is what was kept before anybody read it; what a limit has no room for is not, and nothing goes for it.
+    // So is what was kept before its first read; what a limit has no room for is not, and nothing goes for it.
     let kept = directory.path().join("kept");
     let opened = |limit| DiskCache::open(&kept, limit).expect("opens");
     fixture.store.put(&key, object.clone()).await.expect("put");

@@ -120,7 +120,7 @@ pub(super) fn open(url: &str, bucket: &str, options: &S3Options) -> Result<Amazo
     builder.build().map_err(|error| ObjectError::Url { url: url.to_owned(), reason: error.to_string() })
 }
 
-/// Makes the bucket of a store that somebody runs for themselves: one with an endpoint of its own. Says why it could not.
+/// Creates the bucket of a self-hosted store: one with its own endpoint.
 pub async fn create_bucket(url: &str, options: &S3Options) -> Result<(), String> {
     let bucket = url.strip_prefix("s3://").and_then(|rest| rest.split('/').next()).filter(|bucket| !bucket.is_empty());
     let bucket = bucket.ok_or_else(|| format!("{url} names no bucket"))?;

@@ -83,7 +83,7 @@ impl S3Server {
         S3Server { address, shared, accepting }
     }
 
-    /// From now on there is no bucket, until somebody makes one.
+    /// From now on there is no bucket, until one is created.
     pub fn remove_bucket(&self) {
         self.shared.contents.remove_bucket();
     }

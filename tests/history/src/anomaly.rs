@@ -27,7 +27,7 @@ pub enum Anomaly {
     LostAppend,
     /// A value stands in a list twice.
     DuplicateAppend,
-    /// A value that nobody appended there.
+    /// A value that no transaction appended there.
     UnknownValue,
     /// No order of appends explains what was read of a key.
     IncompatibleOrder,

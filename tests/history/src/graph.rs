@@ -40,7 +40,7 @@ enum Point {
     Commit {
         transaction: usize,
     },
-    /// The first of the commits whose appends to a key nobody has seen.
+    /// The first of the commits whose appends to a key were never read.
     Unseen,
     /// A time on the clock.
     Time,
@@ -70,7 +70,7 @@ struct Graph {
     snapshots: Vec<Vec<Option<usize>>>,
     commits: Vec<Option<usize>>,
     spans: BTreeMap<usize, Span>,
-    /// Transactions with a key to which they appended what nobody has seen.
+    /// Transactions with a key to which they appended a value that was never read.
     unseen: HashSet<(usize, u64)>,
 }
 
@@ -452,7 +452,7 @@ impl Graph {
         }
         let reads: Vec<_> = arrows.iter().filter(|(_, why, _)| matches!(why, Why::Rw(_))).collect();
         let has = |wanted: fn(&Why) -> bool| arrows.iter().any(|(_, why, _)| wanted(why));
-        // Of those whose appends to a key nobody has seen others may have been.
+        // Of those whose appends to a key were never read, others may have been.
         let is_read = |transaction: usize| {
             let reads = |(from, why, _): &(Point, Why, Point)| {
                 matches!(why, Why::Wr(_)) && from.transaction() == Some(transaction)

@@ -185,7 +185,7 @@ fn host(sim: &Arc<Sim>, store: &Arc<SimStore>, options: &ArchiveOptions, machine
     Hosted { driven, process }
 }
 
-/// The object store answers nobody for a while, again and again. Where there are page servers, that is one of their faults.
+/// The object store is unavailable for a while, again and again. Where there are page servers, that is one of their faults.
 async fn interrupt(sim: Arc<Sim>, store: Arc<SimStore>, every_ms: u64) {
     loop {
         let (pause_ms, away_ms) =

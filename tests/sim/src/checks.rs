@@ -49,7 +49,7 @@ impl History {
         self.sent.insert((branch, start, epoch.0), bytes);
     }
 
-    /// Those that somebody has written.
+    /// The branches that have been written to.
     pub fn branches(&self) -> BTreeSet<BranchId> {
         self.sent.keys().map(|(branch, ..)| *branch).collect()
     }

@@ -1,6 +1,6 @@
 //! Seeded replacement of the operating system's randomness, for hash tables, IDs and the runtime.
 //!
-//! The program's own code draws from the seed. But order also comes from where nobody thinks of chance: `HashMap` hashes
+//! The program's own code draws from the seed. But order also comes from hidden randomness: `HashMap` hashes
 //! with random keys, the runtime picks among the ready branches of a `select!`, ids are random numbers. All of them ask
 //! `getrandom`, which the linker finds here first. Before [`begin`] it is the system's. Other systems than Linux have other
 //! sources of randomness, so a seed does not repeat there.

@@ -30,7 +30,7 @@ pub struct Options {
     pub heals_majority_only: bool,
     /// Page servers and branches, if there are any.
     pub pages: Option<PageOptions>,
-    /// Of the object store, if anybody uses it.
+    /// Of the object store, if it is used.
     pub store: Option<StoreOptions>,
     /// The log is archived.
     pub archive: Option<ArchiveOptions>,
@@ -121,7 +121,7 @@ pub struct StoreOptions {
     pub ms: (u64, u64),
     pub refused: u64,
     pub lost_answers: u64,
-    /// Requests that take so long that nobody waits for them any more, and that take effect then.
+    /// Requests that take so long that their callers time out, and that take effect then.
     pub late: u64,
     pub stale_list: bool,
     pub outages: bool,

@@ -21,7 +21,7 @@ pub struct Register {
     newest: u64,
     /// Version made → version expected.
     swaps: BTreeMap<u64, u64>,
-    /// Versions expected by swaps whose outcome nobody knows.
+    /// Versions expected by swaps whose outcome is unknown.
     unknown: BTreeSet<u64>,
 }
 

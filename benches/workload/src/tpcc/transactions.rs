@@ -217,7 +217,7 @@ impl Running<'_> {
                 (supply, random.item(self.size.items), random.between(1, 10))
             })
             .collect();
-        // Whoever locks rows in one order never waits in a circle.
+        // Locking rows in one order prevents deadlocks.
         lines.sort_unstable();
         let all_local = i32::from(lines.iter().all(|line| line.0 == *home));
         let count = lines.len() as i32;
@@ -230,7 +230,7 @@ impl Running<'_> {
         let (discount, warehouse_tax): (f64, f64) = (begun[0].get(0), begun[0].get(3));
         let (order, district_tax): (i32, f64) = (begun[1].get(0), begun[1].get(1));
         let line = |(number, (supply, item, quantity))| {
-            // The last item of one order in a hundred has a number that nobody has.
+            // The last item of one order in a hundred has an unused number.
             let item = if fails && number == count { 0 } else { item };
             Line { number, supply, item, quantity, remote: i32::from(supply != *home) }
         };

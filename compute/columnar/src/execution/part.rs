@@ -54,7 +54,7 @@ const READY_BATCHES: usize = 2;
 
 /// The threads that run operators.
 pub(crate) struct Workers {
-    /// Dropped in the background: whoever drops the engine may be on a runtime's thread.
+    /// Dropped in the background: the engine may be dropped on a runtime's thread.
     runtime: Option<Runtime>,
     /// The template of each part's environment, which has a memory pool and a disk manager of its own.
     environment: Arc<RuntimeEnv>,

@@ -111,7 +111,7 @@ pub(crate) struct Translator<'s> {
 /// How a column of our plan comes out of an operator's columns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Output {
-    /// Nobody wants it.
+    /// The column is not needed.
     Left,
     /// It is that column.
     Column(usize),

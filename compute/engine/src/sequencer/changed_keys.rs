@@ -1,6 +1,6 @@
 //! The keys that commits have written to some trees, in log order: what keeps columns in memory exact at any snapshot.
 //!
-//! A commit leaves a pointer to its writes here while it has the sequencer, so that order and visibility agree. Whoever reads a copy of
+//! A commit leaves a pointer to its writes here while it has the sequencer, so that order and visibility agree. A reader of a copy of
 //! the rows sorts them out.
 
 use std::collections::VecDeque;

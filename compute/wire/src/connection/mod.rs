@@ -127,7 +127,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Connection<S> {
             match self.serve_one().await {
                 Ok(()) => {}
                 Err(End::Fatal(error)) => {
-                    // The client may be gone already: then nobody is left to tell.
+                    // The client may have disconnected already.
                     backend::error(&mut self.output, Severity::Fatal, &error, self.encoding);
                     self.hooks.interrupt.raise(InterruptReason::Shutdown);
                     let _ = self.flush().await;

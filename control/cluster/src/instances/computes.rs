@@ -160,7 +160,7 @@ impl Computes {
         if validate_only {
             return Ok(operation);
         }
-        // What has come about until now counts as done, though nobody may have looked.
+        // Earlier operations that have reached their goal are marked done first.
         for earlier in view.operations.iter().filter(|earlier| earlier.instance == operation.instance) {
             self.settle(earlier.clone(), &view).await?;
         }
@@ -419,7 +419,7 @@ impl Computes {
         let nodes = Some((progress.ready, progress.wanted));
         let ended = Operation { ended_us: Some(now_us), error, nodes, ..operation };
         let key = format!("{OPERATIONS}{}", ended.id);
-        // Whoever was first has said the same, or knows more.
+        // An outcome that is already recorded is kept.
         let note =
             |known: Option<Operation>| known.map(|known| if known.ended_us.is_some() { known } else { ended.clone() });
         change(&*self.metadata, &key, note).await?;

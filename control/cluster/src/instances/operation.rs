@@ -22,7 +22,7 @@ pub enum RefusalKind {
     AlreadyExists,
     /// Bring the cluster into another state first.
     FailedPrecondition,
-    /// Read again, and decide anew: somebody else was faster.
+    /// A concurrent change came first: read again and retry.
     Aborted,
     /// It takes effect, but not in time.
     DeadlineExceeded,

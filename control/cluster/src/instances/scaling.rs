@@ -32,7 +32,7 @@ impl Scaler {
             self.since.remove(id);
             return Some(bounded);
         }
-        // Whoever has just been asked for changes the picture.
+        // Nodes that are still starting will change the load.
         if loads.len() < nodes as usize {
             self.since.remove(id);
             return None;

@@ -179,7 +179,7 @@ async fn requests_are_checked_and_repeated_without_harm() {
     assert_eq!(world.end_of(&first).await.error, None);
     assert_eq!(begin(request(Verb::Failover, "pool", None)).await, Err(RefusalKind::FailedPrecondition));
 
-    // Written down, and its process died before it took effect: whoever looks gives it its effect.
+    // Written down, and its process died before it took effect: the next reader applies it.
     let etag = computes.instance("pool").await.expect("it is there").etag;
     let left = Operation {
         id: "left".to_owned(),

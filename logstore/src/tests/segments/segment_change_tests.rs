@@ -196,7 +196,7 @@ thread_local! {
     static SPENT_US: Cell<u64> = const { Cell::new(0) };
 }
 
-/// A disk whose syncs take simulated time of whoever asks for them.
+/// A disk whose syncs take simulated time in the caller.
 struct SlowDisk(SimulatedDisk);
 
 struct SlowFile(Arc<dyn DiskFile>);

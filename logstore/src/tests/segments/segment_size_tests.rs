@@ -94,7 +94,7 @@ fn segments_keep_their_size_when_the_setting_changes() {
     check_sizes(&[256 * KIB, 16 * KIB, 128 * KIB, 32 * KIB, 16 * KIB]);
 }
 
-/// Nodes with segments of these sizes; whoever leads appends at *its* limit, which the others' segments need not hold.
+/// Nodes with segments of these sizes; the leader appends at *its* limit, which the others' segments need not hold.
 fn check_cluster(sizes: [u64; 3]) {
     let mut cluster = Cluster::new();
     cluster.segment_bytes = (1..=3).zip(sizes).collect();

@@ -126,7 +126,7 @@ fn a_sync_that_fails_beside_the_node_while_a_segment_is_prepared_is_not_tried_ag
     let disk: Arc<dyn Disk> = Arc::new(simulated.clone());
     let spare = Spare::new(disk.clone(), SEGMENT_BYTES, true);
     let config = SegmentConfig { segment_bytes: SEGMENT_BYTES, checkpoint_every_bytes: 1 << 20, raft_id: 1 };
-    // The first file is made by the writer: nobody else is there yet.
+    // The first file is made by the writer: no other task runs yet.
     let log = SegmentLog::open(disk, config, spare.clone(), &[1]).expect("an empty disk").log;
     simulated.fail_next_sync();
     let maker = {

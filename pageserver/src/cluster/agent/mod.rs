@@ -353,7 +353,7 @@ impl Agent {
         Ok(())
     }
 
-    /// Splits what comes from a branch that was split, should whoever ordered that have ended half way: a shard that has no manifest yet
+    /// Splits the descendants of a split branch, in case the split was interrupted: a shard that has no manifest yet
     /// cannot begin with layers that its ancestor has spread over more shards, and would never be served.
     async fn finish_splits(&self, snapshot: &Snapshot) -> Result<(), DirectoryError> {
         for record in snapshot.branches.values().filter(|record| !record.retired) {
@@ -373,8 +373,8 @@ impl Agent {
     /// ```text
     /// marked as being deleted ── no branch comes from it ──► swept ── still none ──► objects removed ──► record removed
     ///         │  ▲                                             │
-    ///         ▼  │                                             └ whoever makes a branch of it from here on sees that
-    ///    kept: a branch came from it                             and takes that branch back, which nobody ever serves
+    ///         ▼  │                                             └ a later creator of a child branch sees that
+    ///    kept: a branch came from it                             and takes that branch back, which is never served
     /// ```
     async fn sweep(&mut self, snapshot: &Snapshot) -> Result<(), DirectoryError> {
         let now = Instant::now();
@@ -400,7 +400,7 @@ impl Agent {
                 self.directory.keep_branch(record.branch).await?;
                 continue;
             }
-            // Children first: without their parent's record nobody could tell what they come from.
+            // Children first: without their parent's record their ancestry would be unknown.
             if !snapshot.heirs(record.branch).is_empty() || !self.set_swept(record.branch).await? {
                 continue;
             }
@@ -434,7 +434,7 @@ impl Agent {
         Ok(self.directory.load().await?.branches.get(&branch).is_some_and(|record| record.swept))
     }
 
-    /// Marks branches of a swept one, which whoever made them has not taken back yet and perhaps never will.
+    /// Marks the children of a swept branch that their creators have not removed, and perhaps never will.
     async fn doom(&self, branches: &[BranchId]) -> Result<(), DirectoryError> {
         for branch in branches {
             let mark = |found: Option<BranchRecord>| Ok(found.map(|found| BranchRecord { deleting: true, ..found }));
@@ -443,7 +443,7 @@ impl Agent {
         Ok(())
     }
 
-    /// A branch that was made of one that was gone by then: nobody has ever served it, and whoever made it has taken it back or
+    /// Removes a branch whose parent was gone when it was created. It was never served, and its creator has withdrawn it or
     /// never been told of it. It has no objects; if there are some after all, they are left to people, unless it is to be deleted.
     async fn remove_orphan(&self, record: &BranchRecord) -> Result<(), DirectoryError> {
         let branch = record.branch;
@@ -576,7 +576,7 @@ impl Agent {
             return None;
         };
         // An ancestor that is being deleted stays, or this branch goes too: until that is decided nothing may be written that
-        // nobody would remove.
+        // would never be removed.
         if snapshot.is_doomed(key.0) {
             return None;
         }

@@ -1,4 +1,4 @@
-//! Leases and retention: history is kept as long as somebody asks for it, and no longer.
+//! Leases and retention: history is kept as long as it is needed, and no longer.
 
 use std::sync::Arc;
 

@@ -169,7 +169,7 @@ impl Cluster {
         self.agents.insert(id.to_owned(), (stop, task));
     }
 
-    /// As a crash does: nothing is written, nobody is told.
+    /// As a crash does: nothing is written, no peer is notified.
     pub fn kill(&mut self, id: &str) {
         self.agents.remove(id).expect("it runs").1.abort();
         self.hosts.lock().remove(id);

@@ -63,7 +63,7 @@ async fn pages_equal_replay_while_shards_are_split() {
     let mut early = branched(&cluster, "early", "main", &cluster.fixture.workload).await;
     let main_shards = branches(&cluster).split("main").await.expect("split");
     assert_eq!(main_shards, 4);
-    // Every page is answered throughout: nobody waits for the split to be done.
+    // Every page is answered throughout: no read waits for the split to be done.
     for _ in 0..10 {
         cluster.fixture.workload.run(&cluster.fixture.log, 20);
         cluster.fixture.check(&client, 40).await;
@@ -73,7 +73,7 @@ async fn pages_equal_replay_while_shards_are_split() {
     is_split(&cluster, BRANCH, 4).await;
     is_split(&cluster, early.branch, 4).await;
     cluster.fixture.check(&client, 100).await;
-    // The parts move to whoever has room, and the log is trimmed below what all of them hold.
+    // The parts move to servers with room, and the log is trimmed below what all of them hold.
     cluster.start("b");
     eventually("half of all shards are the new server's", async || {
         let snapshot = cluster.directory.load().await.expect("readable");
@@ -135,7 +135,7 @@ async fn a_split_that_was_given_up_half_way_is_finished() {
 }
 
 /// Two splits at once, found in simulation: a shard that came from one that had been split off a moment before was taken for new, and
-/// its pages were lost. Whichever comes first, and whoever knows of the first split only, each begins with what was there.
+/// its pages were lost. Whichever comes first, and even if a server knows of the first split only, each begins with what was there.
 #[tokio::test]
 async fn shards_split_twice_at_once_keep_their_history() {
     let before = ShardLayout::SINGLE;

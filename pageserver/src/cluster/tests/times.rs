@@ -93,7 +93,7 @@ async fn a_time_is_found_by_whoever_has_read_that_far() {
         check(first, second, 155_000, Some(150)).await;
     }
     check(200, 200, 999_000_000, Some(200)).await;
-    // Nobody knows yet: it waits until somebody has read on.
+    // Not known yet: it waits until a page server has read further.
     let state = reached(Some(40), Some(100));
     let pages = routed(&state).await;
     let later = state.clone();

@@ -27,7 +27,7 @@ use crate::tests::{Fixture, config, eventually};
 
 type Meanwhile = Box<dyn FnOnce() -> BoxFuture<'static, ()> + Send>;
 
-/// A metadata map in which something happens as soon as a branch's record has come in, before whoever made it goes on.
+/// A metadata map in which something happens as soon as a branch's record has come in, before its creator goes on.
 struct Interrupted {
     metadata: Arc<Metadata>,
     key: String,

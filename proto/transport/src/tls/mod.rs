@@ -1,5 +1,5 @@
 //! TLS between the processes of a cluster. Each shows a certificate that the cluster's authority has signed, and demands one:
-//! whoever has none is refused before its first byte is read.
+//! a peer without one is refused before its first byte is read.
 //!
 //! gRPC and the log's frames travel on the same streams ([`TierStream`]). Which of the two a caller speaks, it
 //! says during the handshake (ALPN, RFC 7301).

@@ -67,7 +67,7 @@ impl DdlTransaction<'_> {
         Ok(found)
     }
 
-    /// The error for a name that is a built-in type's, a relation's, or nobody's.
+    /// The error for a name that is a built-in type's, a relation's, or unknown.
     fn no_custom_type(&self, name: &QualifiedName, kind: &str) -> Result<SqlError> {
         let shown = match DataType::from_name(&name.to_string()) {
             Ok(built_in) => built_in.builtin_name(),

@@ -11,7 +11,7 @@ use crate::context::Shape;
 use crate::{CompiledExpr, Context, compile};
 
 /// Immutable expressions over a row, as indexes and generated columns have them. They ask nothing of a transaction or a
-/// session, so that they give the same whoever evaluates them.
+/// session, so that they give the same result in every session.
 pub(crate) struct RowProgram {
     codes: Vec<CompiledExpr>,
     shape: Shape,

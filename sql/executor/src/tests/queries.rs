@@ -182,7 +182,7 @@ fn with_queries() {
     let with = plan(Node::With { ctes: vec![endless], input: Box::new(input) }, 1);
     assert_eq!(show(&bed.rows(with)), "1; 2; 3");
 
-    // A data-modifying query runs though nobody reads it, and does not count.
+    // A data-modifying query runs though its result is not read, and does not count.
     let table = bed.table("t", 1, &[0], &[]);
     let source = insert(&table, values(&[ints(&[8]), ints(&[9])]), None);
     let cte = Cte { id: 1, name: "i".to_owned(), plan: source, recursive: None };

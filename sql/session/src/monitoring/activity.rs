@@ -144,7 +144,7 @@ impl Activity {
         counts
     }
 
-    /// Whether anybody is connected, and how many have connected so far.
+    /// Whether any client is connected, and how many have connected so far.
     pub fn connections(&self) -> (bool, u32) {
         (!self.sessions.lock().is_empty(), self.last_process.load(Ordering::Relaxed))
     }

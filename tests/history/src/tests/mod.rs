@@ -8,7 +8,7 @@ use crate::Anomaly::{self, *};
 use crate::{History, Isolation, Operation, Outcome, Transaction};
 
 /// Reads a history from events in the order of time: `A rr` or `A rc` begins, `A x+1` appends, `A x=1,2` reads, `A x!1,2` reads the newest
-/// under a lock, `A xy=1;2` reads two keys in one statement, `A commit`, `A abort`, `A lost` (nobody knows), `A undo 0` takes back what
+/// under a lock, `A xy=1;2` reads two keys in one statement, `A commit`, `A abort`, `A lost` (outcome unknown), `A undo 0` takes back what
 /// came from that statement on. `A@2 rr` begins on another primary, `primary 2` starts that.
 /// `A after 1` waits for the position of primary 1.
 fn parse(text: &str) -> History {
@@ -163,7 +163,7 @@ fn primaries_that_follow_each_other_lose_nothing() {
     let text = "A@1 rr | A x+1 | A commit | primary 2 | B@2 rr | B x= | B commit";
     check(&[LostAppend], text);
     check(&[StaleRead], &format!("{text} | C@2 rr | C x=1 | C commit"));
-    // The old one goes on, and nobody may have read what it had not been asked to commit.
+    // The old one goes on, and no transaction may have read what it had not been asked to commit.
     check(&[EarlyRead], "A@1 rr | A x+1 | primary 2 | B@2 rr | B x=1 | B commit | A commit");
 }
 

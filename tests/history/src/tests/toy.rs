@@ -271,7 +271,7 @@ fn change(name: &str, history: &mut History, random: &mut Random) -> bool {
         "foreign" => list.push(u64::MAX),
         "older" => list.truncate(1),
         _ => {
-            // Whoever appended the first value was told to have failed.
+            // The transaction that appended the first value was told to have failed.
             let value = list[0];
             let appends = |one: &Transaction| {
                 let operations = one.statements.iter().flat_map(|statement| &statement.operations);

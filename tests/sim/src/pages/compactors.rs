@@ -1,5 +1,5 @@
 //! Simulated compactors. They find servers in the directory, read and write the object store, and end, pause and come
-//! too late like everybody else; whatever they do, pages stay what replay gives.
+//! too late like other processes; whatever they do, pages stay what replay gives.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

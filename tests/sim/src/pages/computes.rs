@@ -4,7 +4,7 @@
 //!
 //! Each runs sessions with transactions on the database of [`super::tables`] (checkers B and C, in its own snapshots too), and
 //! remembers what it was told: what was acknowledged is there, for every snapshot that begins later and at the end; what was
-//! refused is nowhere (checker A). Nobody may be told that an outcome is unknown but by 08007. Some transactions are on lists alone
+//! refused is nowhere (checker A). An unknown outcome may be reported only as 08007. Some transactions are on lists alone
 //! ([`super::lists`], checker E).
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -35,7 +35,7 @@ enum Fault {
     CompactorStop,
     /// A wall clock jumps by up to an hour, forth or back.
     ClockJump,
-    /// The object store answers nobody for a while.
+    /// The object store is unavailable for a while.
     Outage,
 }
 

@@ -41,7 +41,7 @@ impl Recorded {
         self.history.primaries.insert(primary, now);
     }
 
-    /// Lists so far, whether somebody has appended to them or not.
+    /// The number of lists so far, including empty ones.
     fn lists(&self) -> u64 {
         AT_A_TIME * (1 + self.values / (AT_A_TIME * LONG))
     }
@@ -51,7 +51,7 @@ impl Recorded {
         (self.lists() - AT_A_TIME + number % AT_A_TIME) as u32
     }
 
-    /// Somebody has read all lists in one snapshot that was taken after `begun`.
+    /// A client has read all lists in one snapshot that was taken after `begun`.
     pub fn read_all(&mut self, primary: u64, begun: u64, found: &BTreeMap<u32, Vec<u64>>) {
         let mut transaction = Told::begun(primary, Isolation::RepeatableRead);
         let numbers = found.keys().next_back().map_or(0, |last| u64::from(*last) + 1).max(self.lists());
@@ -183,7 +183,7 @@ impl Running<'_> {
         Ok(operations)
     }
 
-    /// A list as it is now, which nobody else changes until the transaction's end.
+    /// A list as it is now, which no other writer changes until the transaction's end.
     fn newest(&self, number: u32) -> Result<Vec<u64>> {
         let row = key(LIST, number, 0);
         self.transaction.lock_row(TREE, &row, RowLockMode::Exclusive, WaitPolicy::Block)?;

@@ -61,7 +61,7 @@ const FIRST_SERVER: u64 = 100;
 enum BranchState {
     /// Read and written.
     Live,
-    /// Being deleted, or perhaps deleted: nobody looks at it.
+    /// Being deleted, or perhaps deleted: it is not checked.
     Doubtful,
     Deleted,
 }
@@ -183,7 +183,7 @@ impl Plane {
         self.healed.load(Ordering::Relaxed)
     }
 
-    /// No more faults: whoever is paused goes on, and whoever has ended starts.
+    /// No more faults: paused processes resume, and stopped ones start.
     pub fn heal(&self) {
         self.healed.store(true, Ordering::Relaxed);
         self.nodes.recall_clients();

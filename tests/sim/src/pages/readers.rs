@@ -60,7 +60,7 @@ impl Plane {
                 // Also between the ends of batches.
                 Some(at) if random.percent(10) => Lsn(at.0.saturating_sub(1)),
                 Some(at) => at,
-                // Nothing has been committed: beyond the end nobody knows what was modified.
+                // Nothing has been committed: beyond the end the modified pages are unknown.
                 None => oracle.known_until(),
             };
             let count = random.between(1, BATCH);
@@ -68,7 +68,7 @@ impl Plane {
                 .map(|_| {
                     let page = PageNo(random.below(oracle.page_space() + 2));
                     let last = oracle.page(page, at).map_or(Lsn::ZERO, |(lsn, _)| lsn);
-                    // Of what is not known yet nobody can say that it has not changed.
+                    // Beyond the known log, a page cannot be claimed to be unchanged.
                     let is_known = at <= oracle.known_until();
                     let not_modified_since = if !is_known || random.percent(50) {
                         at

@@ -1,5 +1,5 @@
 //! The simulated object store, as one process reaches it. A request takes time on its way there and back; it may be
-//! refused, its answer lost, or so slow that nobody waits for it any more: it takes effect all the same, also when the
+//! refused, its answer lost, or so slow that its caller times out: it takes effect all the same, also when the
 //! process that sent it has ended. What it holds is watched by [`super::watch::StoreWatch`].
 
 use std::fmt;
@@ -38,7 +38,7 @@ pub struct SimStore {
     pub watch: Mutex<StoreWatch>,
     pub(super) uploads: Mutex<Uploads>,
     part_bytes: usize,
-    /// Answers nobody until then.
+    /// Unavailable until then.
     away_until: AtomicU64,
 }
 
@@ -186,7 +186,7 @@ impl StoreHandle {
             let away = store.sim.now() < store.away_until.load(Ordering::Relaxed);
             let done = if refused || away { Err(outage("refused")) } else { effect(&store) };
             store.sim.sleep(back_ms).await;
-            // Nobody may be waiting any more.
+            // The caller may have stopped waiting.
             let _ = reply.send(if lost { Err(outage("the answer was lost")) } else { done });
         });
         match tokio::time::timeout(TIMEOUT, answer).await {

@@ -1,5 +1,5 @@
 //! A database in one tree: a bank, a ring and lists. Its batches are made as a compute's sequencer makes them, by
-//! `alluvium_storage::btree` on the newest pages; whoever reads it at any LSN finds it whole.
+//! `alluvium_storage::btree` on the newest pages; a reader at any LSN finds it whole.
 //!
 //! - **Bank:** accounts come and go, money only moves: the sum is always the same (checker B).
 //! - **Ring:** each node names the next; nodes move. Following them passes all and comes back (checker C).
@@ -304,7 +304,7 @@ impl Rows {
     /// After the last: whether they fit together.
     pub fn check(&self, at: &str) {
         if self.ring.is_empty() && self.lists.is_empty() && self.sum == 0 {
-            // Nobody has begun yet.
+            // No writer has begun yet.
             return;
         }
         assert_eq!(self.sum, SUM, "{at}: the sum of all accounts");

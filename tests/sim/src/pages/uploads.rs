@@ -1,5 +1,5 @@
 //! Multipart uploads: as in S3, the object appears only when its upload is completed. Each step is a request of its
-//! own, with its own fate: parts that are lost or come too late, ends that nobody hears of, parts left behind.
+//! own, with its own fate: parts that are lost or come too late, completions whose response is lost, parts left behind.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -19,7 +19,7 @@ pub(super) struct Uploads {
     begun: BTreeMap<u64, BTreeMap<usize, Bytes>>,
 }
 
-/// The answer to whoever names an upload that has ended, or was never begun.
+/// The error for an upload that has ended, or was never begun.
 fn no_upload(id: u64) -> Error {
     Error::NotFound { path: format!("upload {id}"), source: "no such upload".into() }
 }

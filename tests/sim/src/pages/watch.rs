@@ -22,10 +22,10 @@ pub struct StoreWatch {
     manifests: BTreeMap<(BranchId, ShardId), Manifest>,
     /// When keys came and went.
     changes: Vec<(u64, String, bool)>,
-    /// Branches of which somebody was told that they are made. Others may have manifests too, and none of what follows need hold for
+    /// Branches whose creation was acknowledged. Others may have manifests too, and none of what follows need hold for
     /// them: page servers see a branch before it is known whether it can stay.
     made: BTreeSet<BranchId>,
-    /// Branches that somebody has tried to delete.
+    /// Branches whose deletion was attempted.
     pub dying: BTreeSet<BranchId>,
     /// Changes of manifests so far.
     pub swaps: u64,

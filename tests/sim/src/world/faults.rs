@@ -123,12 +123,12 @@ impl World {
         found.is_some()
     }
 
-    /// Everybody is a voter, runs and holds everything that is committed: the cluster can stand the loss of a disk.
+    /// Every node is a voter, runs and holds everything that is committed: the cluster can stand the loss of a disk.
     fn is_whole(&self) -> bool {
         self.leader().is_some_and(|leader| self.all_hold(leader.committed_index))
     }
 
-    /// Everybody is a voter, runs and has what is committed up to there.
+    /// Every node is a voter, runs and has what is committed up to there.
     fn all_hold(&self, committed_index: u64) -> bool {
         let Some(leader) = self.leader() else { return false };
         let members = leader.members.nodes();

@@ -247,7 +247,7 @@ impl World {
         self.after(1, Event::Client(ClientId::Writer(self.writers.len() - 1)));
     }
 
-    /// Nobody writes this branch any more.
+    /// Stops all writes to this branch.
     pub fn retire_branch(&mut self, branch: BranchId) {
         self.branches.retain(|known| *known != branch);
         self.writers.iter_mut().filter(|writer| writer.branch == branch).for_each(|writer| writer.is_retired = true);

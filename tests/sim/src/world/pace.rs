@@ -17,12 +17,12 @@ impl World {
         (1 + self.history.acknowledgements / 400) * self.calm()
     }
 
-    /// By how much everybody has less to do while one does nothing for long.
+    /// By how much every process has less to do while one does nothing for long.
     pub fn calm(&self) -> u64 {
         if self.spared.is_some() { CALM } else { 1 }
     }
 
-    /// Writers are slower the more of their log somebody still has to read, as backpressure of a compute makes them.
+    /// Writers are slower the more of their log a consumer still has to read, as backpressure of a compute makes them.
     pub(super) fn restraint(&self, branch: BranchId) -> u64 {
         let lag = |machine: &Machine| {
             let state = machine.node.as_ref()?.machine();

@@ -207,7 +207,7 @@ fn statements_after_a_lock_see_what_its_holder_before_committed() {
     }
 }
 
-/// Nobody waits who has not met the commit before, nor who reads nothing.
+/// Only a transaction that depends on the earlier commit and then reads has to wait.
 #[test]
 fn statements_wait_for_no_commit_that_they_do_not_build_on() {
     let world = World::new(256);
@@ -271,7 +271,7 @@ fn a_full_log_refuses_new_commits_and_recovers() {
     assert_eq!(rows(&world.begin(), tree).len(), lsns.len() + 1);
 }
 
-/// A commit that was applied when the log became full is not denied, since it will be there; but nobody waits long to be told.
+/// A commit that was applied when the log became full is not denied, since it will be there; but its client gets an answer soon.
 #[test]
 fn a_commit_under_way_while_the_log_is_full_is_unknown_soon() {
     let world = World::new(256);
