@@ -217,11 +217,6 @@ impl Page {
         out.extend_from_slice(self.tail(slot));
     }
 
-    /// Length of the whole key of a slot.
-    pub fn key_len(&self, slot: usize) -> usize {
-        self.u16_at(PREFIX) + self.slot(slot).suffix_len
-    }
-
     /// The value of a slot. Leaves only.
     #[inline]
     pub fn value(&self, slot: usize) -> EntryValue<'_> {

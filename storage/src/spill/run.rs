@@ -7,8 +7,6 @@ use parking_lot::Mutex;
 use super::bloom::Bloom;
 use super::{BLOCK_BYTES, BlockFile, BlockPlace, RunCursor, SpillError, SpillSpace};
 
-/// The two lengths before an entry.
-const ENTRY_HEADER_BYTES: u64 = 8;
 /// The value's length of a key that is deleted.
 pub(super) const DELETED: u32 = u32::MAX;
 
@@ -28,8 +26,6 @@ pub struct Run {
     last_key: Vec<u8>,
     bloom: Option<Bloom>,
     entries: u64,
-    /// Bytes of keys and values.
-    payload_bytes: u64,
     /// The block that a lookup read last: the next one often falls into it.
     recent: Mutex<Option<(usize, Vec<u8>)>>,
 }
@@ -38,16 +34,6 @@ impl Run {
     /// Entries in it, deleted keys among them.
     pub fn entries(&self) -> u64 {
         self.entries
-    }
-
-    /// Bytes of its keys and values.
-    pub fn payload_bytes(&self) -> u64 {
-        self.payload_bytes
-    }
-
-    /// Bytes on disk.
-    pub fn file_bytes(&self) -> u64 {
-        self.payload_bytes + self.entries * ENTRY_HEADER_BYTES
     }
 
     /// Bytes that it takes in memory.
@@ -150,7 +136,6 @@ pub struct RunWriter {
     last_key: Vec<u8>,
     bloom: Option<Bloom>,
     entries: u64,
-    payload_bytes: u64,
 }
 
 impl RunWriter {
@@ -173,7 +158,6 @@ impl RunWriter {
             last_key: Vec::new(),
             bloom: None,
             entries: 0,
-            payload_bytes: 0,
         }
     }
 
@@ -199,7 +183,6 @@ impl RunWriter {
             self.last_key.extend_from_slice(key);
         }
         self.entries += 1;
-        self.payload_bytes += (key.len() + value.map_or(0, <[u8]>::len)) as u64;
         if self.block.len() >= BLOCK_BYTES { self.close_block() } else { Ok(()) }
     }
 
@@ -224,7 +207,6 @@ impl RunWriter {
             last_key: self.last_key,
             bloom: self.bloom,
             entries: self.entries,
-            payload_bytes: self.payload_bytes,
             recent: Mutex::new(None),
         })
     }
