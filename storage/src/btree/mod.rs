@@ -46,15 +46,14 @@ pub use cursor::Cursor;
 pub use leaf_finder::{LeafAt, LeafFinder};
 pub use leaves::leaves;
 pub use load_paths::{Depth, load_paths};
+pub(crate) use overflow::collect_overflow;
 pub use overflow::{free_overflow, write_overflow, write_overflow_to};
 pub(crate) use prepare::is_inline;
 pub use prepare::{Prepared, check_limits, prepare};
 pub use read::{LocatedPages, Value, estimate_pages, estimate_rows, get, get_many, locate, read_overflow};
 pub use read_ahead::MAX_LEAVES_AHEAD;
 pub use reclaim::{Reclaimed, reclaim_step};
-pub use replace::{
-    Replacement, ReplacementNeeds, collect_value, count_leaves, finish_replacing, measure_replacement, replace_leaf,
-};
+pub use replace::{Replacement, ReplacementNeeds, count_leaves, finish_replacing, measure_replacement, replace_leaf};
 pub use space::{PageSet, SpaceCheck, check_space};
 pub(crate) use split::separator_len;
 pub use write::{apply_sorted, apply_sorted_afresh, write_sorted};

@@ -1,10 +1,12 @@
 //! Writing and freeing values out of line.
 
+use std::ops::Deref;
+
 use super::read::check_overflow;
 use super::{PageWriter, TreeError};
 use crate::bulk::BulkSink;
 use crate::ids::{PageNo, TreeId};
-use crate::page::{OVERFLOW_CAPACITY_BYTES, OverflowRef, head_capacity_bytes, head_pages, overflow_pages};
+use crate::page::{OVERFLOW_CAPACITY_BYTES, OverflowRef, Page, head_capacity_bytes, head_pages, overflow_pages};
 use crate::record::{PageRun, RedoOp};
 
 /// Writes a value to new pages, which nothing points to yet.
@@ -57,22 +59,22 @@ fn take<'a>(rest: &mut &'a [u8], bytes: usize) -> &'a [u8] {
 /// Gives a value's pages back. Its heads are in memory.
 pub fn free_overflow<W: PageWriter>(writer: &mut W, tree: TreeId, reference: OverflowRef) -> Result<(), W::Error> {
     let mut pages = Vec::new();
-    collect_overflow(writer, tree, reference, &mut pages)?;
+    collect_overflow(|head| writer.latest(head), tree, reference, &mut pages)?;
     writer.free(&pages)
 }
 
-/// Appends the pages of a value to `pages`.
-pub(super) fn collect_overflow<W: PageWriter>(
-    writer: &W,
+/// Appends the pages of a value to `pages`. `read` supplies its heads.
+pub(crate) fn collect_overflow<P: Deref<Target = Page>, E: From<TreeError>>(
+    read: impl Fn(PageNo) -> Result<P, E>,
     tree: TreeId,
     reference: OverflowRef,
     pages: &mut Vec<PageNo>,
-) -> Result<(), W::Error> {
+) -> Result<(), E> {
     let limit = pages.len() + overflow_pages(usize::try_from(reference.length_bytes).unwrap_or(usize::MAX / 2));
     let mut head = Some(reference.first);
     while let Some(number) = head {
-        let page = writer.latest(number)?;
-        check_overflow(page, tree, number)?;
+        let page = read(number)?;
+        check_overflow(&page, tree, number)?;
         pages.push(number);
         pages.extend(page.overflow_pages());
         if pages.len() > limit {

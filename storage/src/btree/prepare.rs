@@ -183,6 +183,6 @@ pub(super) fn covers<W: PageWriter>(writer: &W, located: &Located, key: &[u8]) -
 /// that will be.
 fn check_heads<W: PageWriter>(writer: &W, tree: TreeId, reference: OverflowRef) -> Result<usize, W::Error> {
     let mut pages = Vec::new();
-    collect_overflow(writer, tree, reference, &mut pages)?;
+    collect_overflow(|head| writer.latest(head), tree, reference, &mut pages)?;
     Ok(pages.len())
 }

@@ -88,7 +88,7 @@ fn collect_values<W: PageWriter>(
 ) -> Result<(), W::Error> {
     for slot in 0..leaf.slot_count() {
         if let EntryValue::Overflow(reference) = leaf.value(slot) {
-            collect_overflow(writer, tree, reference, pages)?;
+            collect_overflow(|head| writer.latest(head), tree, reference, pages)?;
         }
     }
     Ok(())

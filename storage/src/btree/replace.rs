@@ -10,12 +10,12 @@
 
 use super::merge::lower_root;
 use super::prepare::Path;
-use super::read::{check_child, check_overflow, check_root};
+use super::read::{check_child, check_root};
 use super::split::{NewEntry, insert_entry};
 use super::{PageReader, PageWriter, TreeError};
 use crate::bulk::NewLeaf;
 use crate::ids::{PageNo, TreeId};
-use crate::page::{BODY_BYTES, EntryBytes, FLAG_OVERFLOW, OverflowRef};
+use crate::page::{BODY_BYTES, EntryBytes, FLAG_OVERFLOW};
 use crate::record::RedoOp;
 
 /// How many leaves the sorted `keys` belong to, counted no further than `most`. Reads inner pages only.
@@ -58,30 +58,6 @@ pub fn count_leaves<'k, R: PageReader>(
         }
     }
     Ok(leaves)
-}
-
-/// Appends the pages of a value out of line to `pages`.
-pub fn collect_value<R: PageReader>(
-    reader: &R,
-    tree: TreeId,
-    reference: OverflowRef,
-    pages: &mut Vec<PageNo>,
-) -> Result<(), R::Error> {
-    let limit =
-        pages.len() + crate::page::overflow_pages(usize::try_from(reference.length_bytes).unwrap_or(usize::MAX / 2));
-    let mut head = Some(reference.first);
-    while let Some(number) = head {
-        let page = reader.page(number)?;
-        check_overflow(&page, tree, number)?;
-        pages.push(number);
-        pages.extend(page.overflow_pages());
-        if pages.len() > limit {
-            let reason = "value has more pages than its length needs";
-            return Err(TreeError::Damaged { tree, page: number, reason }.into());
-        }
-        head = page.overflow_next();
-    }
-    Ok(())
 }
 
 #[derive(Clone, Debug)]

@@ -5,7 +5,7 @@ use std::ops::Deref;
 use super::leaves::entry_size;
 use super::{BulkSink, LeafBuilder};
 use crate::btree::write_overflow_to;
-use crate::btree::{LeafAt, PageReader, Replacement, collect_value, is_inline};
+use crate::btree::{LeafAt, PageReader, Replacement, collect_overflow, is_inline};
 use crate::ids::{PageNo, TreeId};
 use crate::page::{BODY_BYTES, EntryValue, Page, common_prefix_len};
 
@@ -70,7 +70,7 @@ impl<P: Deref<Target = Page>> LeafRebuilder<P> {
         }
         if self.next_slot < self.page.slot_count() && self.page.compare_key(self.next_slot, key).is_eq() {
             if let EntryValue::Overflow(reference) = self.page.value(self.next_slot) {
-                collect_value(reader, self.tree, reference, &mut self.outdated)?;
+                collect_overflow(|head| reader.page(head), self.tree, reference, &mut self.outdated)?;
             }
             self.next_slot += 1;
         }
