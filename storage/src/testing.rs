@@ -1,4 +1,4 @@
-//! A minimal in-memory page reader and writer, for tests and benchmarks.
+//! A minimal in-memory page reader and writer, and seeded random numbers, for tests and benchmarks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -159,4 +159,23 @@ pub fn replay(log: &[u8]) -> BTreeMap<PageNo, Box<Page>> {
         }
     }
     pages
+}
+
+/// A random number generator whose whole state is its seed (SplitMix64, Steele et al. 2014).
+pub struct Random(pub u64);
+
+impl Random {
+    /// The next 64 bits.
+    pub fn next_u64(&mut self) -> u64 {
+        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
+        let mut mixed = self.0;
+        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
+        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
+        mixed ^ (mixed >> 31)
+    }
+
+    /// A number below `bound`.
+    pub fn below(&mut self, bound: u64) -> u64 {
+        self.next_u64() % bound.max(1)
+    }
 }

@@ -9,8 +9,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use alluvium_storage::testing::Random;
+
 use crate::harness::Program;
-use crate::harness::random::Random;
 use crate::harness::tools::setting;
 
 /// Another session's longest wait for `SELECT 1`. Far above what it should be, so that a busy machine does not fail the test.

@@ -7,9 +7,10 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use alluvium_storage::testing::Random;
+
 use crate::harness::cluster::{Cluster, query, signal};
 use crate::harness::log_nodes::LogNodes;
-use crate::harness::random::Random;
 use crate::harness::s3::S3Server;
 use crate::harness::tools::setting;
 

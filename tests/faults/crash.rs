@@ -12,10 +12,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use alluvium_storage::testing::Random;
 use tokio_postgres::Client;
 
 use crate::harness::pgbench::{self, Running};
-use crate::harness::random::Random;
 use crate::harness::tools::setting;
 use crate::harness::{Program, tools};
 

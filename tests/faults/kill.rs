@@ -5,10 +5,11 @@
 
 use std::time::{Duration, Instant};
 
+use alluvium_storage::testing::Random;
+
 use crate::harness::cluster::Cluster;
 use crate::harness::log_nodes::LogNodes;
 use crate::harness::pgbench::{self, Running};
-use crate::harness::random::Random;
 use crate::harness::s3::S3Server;
 use crate::harness::tools::setting;
 use crate::harness::writers::{self, Writers};

@@ -5,7 +5,8 @@ mod targets;
 
 use std::path::Path;
 
-use crate::harness::random::Random;
+use alluvium_storage::testing::Random;
+
 use crate::harness::seeds::Seeds;
 use crate::harness::tools::{repository, setting};
 

@@ -1,6 +1,6 @@
 //! Seeded mutations of an input.
 
-use crate::harness::random::Random;
+use alluvium_storage::testing::Random;
 
 /// Numbers at the limits of types and of the fields of dates.
 const NUMBERS: &str = "0 -1 13 24 60 256 4714 32768 65536 294277 5874898 178956971 2147483647 -2147483648 4294967296 \

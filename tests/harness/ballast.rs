@@ -3,9 +3,9 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use alluvium_storage::testing::Random;
 use tokio_postgres::Client;
 
-use super::random::Random;
 use super::writers::config;
 
 /// Rows of 1,500 bytes: 5,000 pages, where a compute of 64 MiB has room for 4,600.

@@ -10,11 +10,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use alluvium_history::{History, Isolation, Operation, Outcome, Transaction};
+use alluvium_storage::testing::Random;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio_postgres::{Client, Error, Row};
 
-use super::random::Random;
 use super::writers::config;
 
 /// Lists that are appended to at a time.

@@ -10,7 +10,6 @@ pub mod pgbench;
 pub mod ports;
 pub mod postgres;
 pub mod proxy;
-pub mod random;
 pub mod raw;
 pub mod s3;
 pub mod scripts;

@@ -2,11 +2,11 @@
 //!
 //! `ALLUVIUM_ANALYTIC_QUERIES=50000` asks more of them, `ALLUVIUM_ANALYTIC_SEED=7` others.
 
+use alluvium_storage::testing::Random;
 use tokio_postgres::{Client, SimpleQueryMessage};
 
 use crate::harness::Program;
 use crate::harness::postgres::Postgres;
-use crate::harness::random::Random;
 use crate::harness::tools::setting;
 
 /// Every type that columns hold, NULLs everywhere, values that come often and seldom.

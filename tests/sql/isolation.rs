@@ -6,10 +6,10 @@
 use std::time::{Duration, Instant};
 
 use alluvium_history::{Anomaly, Isolation};
+use alluvium_storage::testing::Random;
 
 use crate::harness::cluster::{Cluster, signal};
 use crate::harness::lists::{self, Appenders};
-use crate::harness::random::Random;
 use crate::harness::tools::setting;
 use crate::harness::{Program, tools};
 

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use alluvium_storage::testing::Random;
 use tokio::task::JoinHandle;
 use tokio_postgres::{Client, Error};
 
-use crate::harness::random::Random;
 use crate::harness::{Program, state};
 
 const TABLES: &str = "

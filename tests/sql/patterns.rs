@@ -1,7 +1,8 @@
 //! Generated regular expressions give the matches, groups and errors of PostgreSQL. `ALLUVIUM_PATTERNS` sets their number.
 
+use alluvium_storage::testing::Random;
+
 use crate::harness::postgres::Postgres;
-use crate::harness::random::Random;
 use crate::harness::tools::setting;
 use crate::harness::{Program, config, connect};
 

@@ -21,7 +21,7 @@ use alluvium_session::{ConnectionRequest, Fetched, Format, RowSink, Server, Sess
 use alluvium_storage::object::{ObjectStore, RetryPolicy};
 use alluvium_storage::page::Page;
 use alluvium_storage::record::redo::redo;
-use alluvium_storage::testing::decode_log;
+use alluvium_storage::testing::{Random, decode_log};
 use alluvium_storage::{BranchId, Lsn, PageNo};
 use alluvium_types::Datum;
 use alluvium_types::functions::EvalContext;
@@ -29,7 +29,6 @@ use bytes::Bytes;
 use futures::StreamExt;
 use tokio::runtime::Runtime;
 
-use crate::harness::random::Random;
 use crate::harness::tools::setting;
 
 const BRANCH: BranchId = BranchId(1);

@@ -1,33 +1,26 @@
 //! Reads return the last write, with direct and with buffered I/O.
 
+use alluvium_storage::testing::Random;
+
 use super::*;
 
 const FILE_BYTES: u64 = 300_000;
-
-/// Splitmix64.
-fn random(state: &mut u64, limit: u64) -> u64 {
-    *state = state.wrapping_add(0x9E37_79B9_7F4A_7C15);
-    let mut mixed = *state;
-    mixed = (mixed ^ mixed >> 30).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-    mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94D0_49BB_1331_11EB);
-    (mixed ^ mixed >> 31) % limit
-}
 
 #[test]
 fn writes_through_and_others_mix() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     for seed in 0..8 {
-        let (mut state, mut end) = (seed, 0);
+        let (mut random, mut end) = (Random(seed), 0);
         let disk = LocalDisk::open(directory.path()).expect("opens");
         let file = disk.create("file", FILE_BYTES).expect("there is room");
         let mut expected = vec![0u8; FILE_BYTES as usize];
         for round in 0..400 {
             // Mostly on from the last end, as a log; sometimes elsewhere; sometimes up to the very end of the file.
-            let longest = if random(&mut state, 20) == 0 { 100_000 } else { 3_000 };
-            let offset = if random(&mut state, 10) == 0 { random(&mut state, FILE_BYTES) } else { end % FILE_BYTES };
-            let length = random(&mut state, longest).min(FILE_BYTES - offset);
+            let longest = if random.below(20) == 0 { 100_000 } else { 3_000 };
+            let offset = if random.below(10) == 0 { random.below(FILE_BYTES) } else { end % FILE_BYTES };
+            let length = random.below(longest).min(FILE_BYTES - offset);
             let bytes: Vec<u8> = (0..length).map(|at| (at + round) as u8 | 1).collect();
-            if random(&mut state, 4) == 0 {
+            if random.below(4) == 0 {
                 file.write_at(offset, &bytes).expect("written");
             } else {
                 file.write_through(offset, &bytes).expect("written");

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
+use alluvium_storage::testing::Random;
 use parking_lot::Mutex;
 
 use super::{Disk, DiskFile};
@@ -91,30 +92,6 @@ impl State {
     }
 }
 
-/// SplitMix64: small, seeded, and enough to choose sectors.
-pub struct SeededChoice(u64);
-
-impl SeededChoice {
-    /// A generator that always gives the same sequence for the same seed.
-    pub fn new(seed: u64) -> Self {
-        SeededChoice(seed)
-    }
-
-    /// The next 64 bits.
-    pub fn next_u64(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        mixed ^ (mixed >> 31)
-    }
-
-    /// A number below `bound`.
-    pub fn below(&mut self, bound: u64) -> u64 {
-        self.next_u64() % bound.max(1)
-    }
-}
-
 impl SimulatedDisk {
     /// An empty disk without limits or faults.
     pub fn new() -> Self {
@@ -165,7 +142,7 @@ impl SimulatedDisk {
     /// Stops the machine and starts it again: keeps what was durable and a seeded choice of what was not. All
     /// handles opened before are dead.
     pub fn restart(&self, seed: u64) {
-        let mut choice = SeededChoice::new(seed);
+        let mut choice = Random(seed);
         let mut state = self.state.lock();
         let kept = choice.below(state.pending_names.len() as u64 + 1) as usize;
         let mut names = std::mem::take(&mut state.durable_names);

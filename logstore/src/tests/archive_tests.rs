@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use alluvium_storage::Lsn;
 use alluvium_storage::object::faults::{Fate, FaultyStore};
 use alluvium_storage::object::{ObjectStore, RetryPolicy};
+use alluvium_storage::testing::Random;
 use object_store::memory::InMemory;
 use object_store::path::Path;
 
@@ -17,7 +18,6 @@ use crate::archive::{
     piece_key, request_repair,
 };
 use crate::client::{LogError, SwapOutcome};
-use crate::disk::simulated::SeededChoice;
 use crate::node::step_driver::StepDriver;
 use crate::{LogStore, LogStoreConfig};
 
@@ -192,12 +192,11 @@ async fn an_unreliable_store_and_archivers_that_end_anywhere() {
         let client = log.client();
         let epoch = client.acquire_epoch(BRANCH).await.expect("epoch").epoch;
         for round in 0..6 {
-            let store =
-                faulty(&inner, move |number| match SeededChoice::new(life * 1000 + round * 100 + number).below(10) {
-                    0..2 => Fate::Refused,
-                    2..4 => Fate::AnswerLost,
-                    _ => Fate::Answered,
-                });
+            let store = faulty(&inner, move |number| match Random(life * 1000 + round * 100 + number).below(10) {
+                0..2 => Fate::Refused,
+                2..4 => Fate::AnswerLost,
+                _ => Fate::Answered,
+            });
             // A piece size of its own, so that two archivers would cut differently.
             let archiver =
                 Archiver::start(&log, ArchiveConfig { piece_bytes: 5_000 + 3_000 * round as usize, ..config(&store) });

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use alluvium_storage::Lsn;
 use alluvium_storage::object::{ObjectStore, RetryPolicy};
+use alluvium_storage::testing::Random;
 use bytes::Bytes;
 use futures::StreamExt;
 
@@ -18,7 +19,7 @@ use crate::client::{LogClient, LogError};
 use crate::cluster::members::Member;
 use crate::cluster::transport::NoPeers;
 use crate::disk::Disk;
-use crate::disk::simulated::{SeededChoice, SimulatedDisk};
+use crate::disk::simulated::SimulatedDisk;
 use crate::node::Node;
 use crate::segment::parse_file_name;
 use crate::state_machine::Outcome;
@@ -38,7 +39,7 @@ fn a_second_crash_during_recovery_changes_nothing() {
         let disk = SimulatedDisk::new();
         disk.crash_at_operation(crash_at);
         if let Ok(mut node) = open(&disk) {
-            let _ = Client::default().run(&mut node, &mut SeededChoice::new(1), groups);
+            let _ = Client::default().run(&mut node, &mut Random(1), groups);
         }
         let has_crashed = disk.crashed();
         disk.restart(crash_at);
@@ -97,7 +98,7 @@ fn misdirected_and_short_writes_are_noticed() {
         let contents = reference.contents(name).expect("exists");
         (contents, written_bytes(&reference, name))
     };
-    let mut choice = SeededChoice::new(8);
+    let mut choice = Random(8);
     let (mut noticed, mut cases) = (0, 0);
     for from in &names {
         for to in &names {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use alluvium_storage::testing::Random;
 use alluvium_storage::{BranchId, Epoch, Lsn};
 use bytes::Bytes;
 use raft::eraftpb::{Entry, Message, MessageType};
@@ -13,7 +14,7 @@ use crate::cluster::members::{Member, Members};
 use crate::cluster::transport::{NoPeers, Transport};
 use crate::core::CoreConfig;
 use crate::disk::Disk;
-use crate::disk::simulated::{SeededChoice, SimulatedDisk};
+use crate::disk::simulated::SimulatedDisk;
 use crate::node::{Node, NodeConfig};
 use crate::segment::{BranchCursor, Spare, StoreError, file_name, parse_file_name};
 use crate::state_machine::Outcome;
@@ -61,7 +62,7 @@ pub(super) fn propose(node: &mut Node, command: &Command) -> Answer {
 
 /// Content as a function of position and a salt, so that a byte that was never appended there is noticed.
 pub(super) fn content(start: Lsn, length: usize, salt: u64) -> Bytes {
-    let mut choice = SeededChoice::new(start.0 ^ (salt << 40));
+    let mut choice = Random(start.0 ^ (salt << 40));
     (0..length).map(|_| choice.next_u64() as u8).collect::<Vec<u8>>().into()
 }
 
@@ -90,7 +91,7 @@ pub(super) struct Client {
 
 impl Client {
     /// Takes an epoch, then sends a few groups at a time until the disk fails or `groups` are in.
-    pub(super) fn run(&mut self, node: &mut Node, choice: &mut SeededChoice, groups: usize) -> Result<(), StoreError> {
+    pub(super) fn run(&mut self, node: &mut Node, choice: &mut Random, groups: usize) -> Result<(), StoreError> {
         let answer = propose(node, &Command::AcquireEpoch { branch: BRANCH });
         node.run(&mut NoPeers)?;
         let grant = match answer.blocking_recv() {
@@ -158,7 +159,7 @@ fn a_crash_at_every_operation_loses_nothing_acknowledged() {
     let total = {
         let disk = SimulatedDisk::new();
         let mut node = open(&disk).expect("open");
-        Client::default().run(&mut node, &mut SeededChoice::new(1), groups).expect("no fault");
+        Client::default().run(&mut node, &mut Random(1), groups).expect("no fault");
         node.close().expect("close");
         disk.operations()
     };
@@ -168,7 +169,7 @@ fn a_crash_at_every_operation_loses_nothing_acknowledged() {
         for seed in 0..3 {
             let disk = SimulatedDisk::new();
             let mut client = Client::default();
-            let mut choice = SeededChoice::new(1);
+            let mut choice = Random(1);
             disk.crash_at_operation(crash_at);
             for life in 0..4 {
                 if let Ok(mut node) = open(&disk) {
@@ -195,7 +196,7 @@ fn a_crash_at_every_operation_loses_nothing_acknowledged() {
 fn a_killed_process_loses_nothing_it_wrote() {
     let disk = SimulatedDisk::new();
     let mut client = Client::default();
-    let mut choice = SeededChoice::new(3);
+    let mut choice = Random(3);
     for _ in 0..20 {
         let mut node = open(&disk).expect("open");
         client.check(&node);
@@ -209,7 +210,7 @@ fn a_killed_process_loses_nothing_it_wrote() {
 /// Runs a log over several segments and closes it in good order.
 pub(super) fn closed_log(disk: &SimulatedDisk, client: &mut Client) {
     let mut node = open(disk).expect("open");
-    client.run(&mut node, &mut SeededChoice::new(5), 40).expect("no fault");
+    client.run(&mut node, &mut Random(5), 40).expect("no fault");
     node.close().expect("close");
     drop(node);
     disk.restart(0);
@@ -289,7 +290,7 @@ fn flipped_bits_are_never_silent() {
 fn a_missing_segment_is_an_error() {
     let disk = SimulatedDisk::new();
     let mut node = open(&disk).expect("open");
-    let mut choice = SeededChoice::new(5);
+    let mut choice = Random(5);
     let answer = propose(&mut node, &Command::AcquireEpoch { branch: BRANCH });
     node.run(&mut NoPeers).expect("no fault");
     assert!(answer.blocking_recv().is_ok());
@@ -312,7 +313,7 @@ fn a_failed_fsync_stops_the_node_and_acknowledges_nothing() {
     let disk = SimulatedDisk::new();
     let mut node = open(&disk).expect("open");
     let mut client = Client::default();
-    client.run(&mut node, &mut SeededChoice::new(2), 5).expect("no fault");
+    client.run(&mut node, &mut Random(2), 5).expect("no fault");
     let bytes = content(client.end, 10, client.epoch.0);
     let command = Command::Append { branch: BRANCH, epoch: client.epoch, start_lsn: client.end, bytes };
     let mut answer = propose(&mut node, &command);
@@ -332,7 +333,7 @@ fn a_disk_that_fails_when_room_is_made_stops_the_node() {
         let disk = SimulatedDisk::new();
         let mut node = open(&disk).expect("open");
         let mut client = Client::default();
-        client.run(&mut node, &mut SeededChoice::new(3), 5).expect("no fault");
+        client.run(&mut node, &mut Random(3), 5).expect("no fault");
         disk.set_capacity_bytes(Some(SEGMENT_BYTES));
         let (branch, epoch) = (BRANCH, client.epoch);
         loop {

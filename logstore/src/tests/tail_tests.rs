@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use alluvium_storage::testing::Random;
 use alluvium_storage::{Epoch, Lsn};
 use raft::eraftpb::{Message, MessageType};
 
@@ -10,7 +11,7 @@ use crate::cluster::identity::raft_id;
 use crate::cluster::members::Member;
 use crate::cluster::transport::NoPeers;
 use crate::disk::Disk;
-use crate::disk::simulated::{SeededChoice, SimulatedDisk};
+use crate::disk::simulated::SimulatedDisk;
 use crate::node::Node;
 use crate::segment::{Spare, StoreError};
 use crate::state_machine::command::Command;
@@ -44,7 +45,7 @@ fn damage_end(disk: &SimulatedDisk, from: usize, stray: Stray) {
     let length = (end - begin).next_multiple_of(SECTOR_BYTES);
     let bytes = match stray {
         Stray::Foreign => {
-            let mut choice = SeededChoice::new(end as u64);
+            let mut choice = Random(end as u64);
             (0..length).map(|_| choice.next_u64() as u8).collect()
         }
         Stray::Nothing => vec![0; length],
@@ -69,7 +70,7 @@ enum Stop {
 fn stopped(disk: &SimulatedDisk, stop: Stop, groups: u64) -> (Lsn, (String, usize)) {
     let mut client = Client::default();
     let mut node = open(disk).expect("open");
-    let mut choice = SeededChoice::new(groups);
+    let mut choice = Random(groups);
     client.run(&mut node, &mut choice, groups as usize).expect("no fault");
     let (acknowledged, end) = (client.acknowledged, log_end(disk));
     match stop {

@@ -3,12 +3,12 @@
 
 use std::collections::BTreeMap;
 
+use alluvium_storage::testing::Random;
 use alluvium_storage::{BranchId, Epoch, Lsn};
 
 use super::node_tests::{BRANCH, Cluster};
 use crate::archive::{ARCHIVE_CONSUMER, ARCHIVE_KEY, ArchiveId};
 use crate::cluster::members::Members;
-use crate::disk::simulated::SeededChoice;
 use crate::state_machine::command::Command;
 use crate::state_machine::{Outcome, StateMachine};
 
@@ -44,7 +44,7 @@ fn check(cluster: &Cluster, outside: &Outside, what: &str) {
 }
 
 fn run(seed: u64) -> (Lsn, Lsn) {
-    let mut choice = SeededChoice::new(seed);
+    let mut choice = Random(seed);
     let mut cluster = Cluster::new();
     let mut outside = Outside::default();
     let leader = cluster.leader();

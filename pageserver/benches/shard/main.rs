@@ -27,11 +27,12 @@ use alluvium_pageserver::client::{GetPage, Priority};
 use alluvium_pageserver::{PageServer, PageServerConfig};
 use alluvium_storage::layout::{STRIPE_PAGES, ShardLayout};
 use alluvium_storage::object::{ObjectStore, RetryPolicy};
+use alluvium_storage::testing::Random;
 use alluvium_storage::{BranchId, Lsn};
 
 use self::log::FileLog;
 use self::meters::{Meters, cpu_seconds, percentile};
-use self::workload::{Random, Workload};
+use self::workload::Workload;
 
 /// As in the program.
 #[global_allocator]

@@ -18,11 +18,11 @@ use alluvium_storage::object::{ObjectStore, RetryPolicy};
 use alluvium_storage::page::Page;
 use alluvium_storage::record::redo::redo;
 use alluvium_storage::record::{Record, RedoOp};
+use alluvium_storage::testing::Random;
 use alluvium_storage::{Generation, Lsn, PageNo, ShardId, TreeId};
 
 use super::log::FileLog;
 use super::meters::cpu_seconds;
-use super::workload::Random;
 use super::{BRANCH, config};
 
 const FORMAT: RedoOp<'static> = RedoOp::Format { level: 0, flags: 0, tree: TreeId(PageNo(1)), prefix: b"" };

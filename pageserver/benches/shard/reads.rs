@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use alluvium_pageserver::PageServer;
 use alluvium_pageserver::client::{GetPage, PageClient, Priority};
 use alluvium_pageserver::grpc::{GrpcPageClient, PageService};
+use alluvium_storage::testing::Random;
 use alluvium_storage::{Lsn, PageNo};
 use alluvium_transport::secret::Secret;
 use tokio::net::TcpListener;
@@ -14,7 +15,7 @@ use tonic::transport::{Endpoint, Server};
 
 use super::BRANCH;
 use super::meters::{cpu_seconds, cpu_seconds_of, percentile};
-use super::workload::{Random, Workload};
+use super::workload::Workload;
 
 /// Pages in use: they fit the cache.
 const WARM_PAGES: u64 = 4000;

@@ -4,22 +4,10 @@ use alluvium_storage::batch::{BatchEncoder, DEFAULT_PART_BYTES};
 use alluvium_storage::page::{EntryBytes, Page};
 use alluvium_storage::record::RedoOp;
 use alluvium_storage::record::redo::redo;
+use alluvium_storage::testing::Random;
 use alluvium_storage::{Lsn, PageNo, TreeId};
 
 use super::log::FileLog;
-
-/// Splitmix64.
-pub struct Random(pub u64);
-
-impl Random {
-    pub fn below(&mut self, limit: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ mixed >> 30).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94D0_49BB_1331_11EB);
-        (mixed ^ mixed >> 31) % limit
-    }
-}
 
 /// Rows of an account page, of a branch, tellers of a branch.
 const ROWS: u64 = 61;

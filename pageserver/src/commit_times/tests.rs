@@ -8,13 +8,13 @@ use alluvium_storage::layout::ShardLayout;
 use alluvium_storage::manifest::Manifest;
 use alluvium_storage::object::faults::{Fate, FaultyStore};
 use alluvium_storage::object::{ObjectStore, RetryPolicy};
+use alluvium_storage::testing::Random;
 use alluvium_storage::{BranchId, Generation, ShardId};
 use object_store::path::Path;
 
 use super::search::{resolve, retained_from};
 use super::*;
 use crate::compaction::JobContext;
-use crate::tests::workload::Random;
 
 const SECOND_US: u64 = 1_000_000;
 

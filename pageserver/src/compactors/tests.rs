@@ -7,6 +7,7 @@ use std::time::Duration;
 use alluvium_storage::layer::{LayerDescriptor, LayerKind, LayerName, layer_key, shard_prefix};
 use alluvium_storage::layout::ShardLayout;
 use alluvium_storage::object::ObjectStore;
+use alluvium_storage::testing::Random;
 use alluvium_storage::{BranchId, Generation, Lsn, PageNo, ShardId};
 use alluvium_transport::secret::Secret;
 use async_trait::async_trait;
@@ -22,7 +23,7 @@ use crate::compaction::{ALL_PAGES, Floor, JobKind, Tile};
 use crate::config::PageServerConfig;
 use crate::grpc::{GrpcJobs, JobService};
 use crate::server::PageServer;
-use crate::tests::workload::{BRANCH, Random};
+use crate::tests::workload::BRANCH;
 use crate::tests::{Fixture, config, eventually};
 
 /// The behaviour of a worker on a job.

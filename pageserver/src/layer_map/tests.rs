@@ -1,10 +1,10 @@
 //! The layer map against a search of all layers.
 
 use alluvium_storage::layer::LayerName;
+use alluvium_storage::testing::Random;
 use alluvium_storage::{BranchId, Generation};
 
 use super::*;
-use crate::tests::workload::Random;
 
 const PAGES: u64 = 200;
 

@@ -1,9 +1,10 @@
 //! Bit flips cause a refetch in the disk cache and an error in the object store, but never a wrong page.
 
+use alluvium_storage::testing::Random;
 use alluvium_storage::{Lsn, PageNo};
 use bytes::Bytes;
 
-use super::workload::{BRANCH, Random};
+use super::workload::BRANCH;
 use super::{Fixture, config, eventually};
 use crate::PageServer;
 use crate::client::{GetPage, PageError, Priority};

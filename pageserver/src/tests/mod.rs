@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use alluvium_storage::object::faults::{Fate, FaultyStore};
 use alluvium_storage::object::{ObjectStore, RetryPolicy};
+use alluvium_storage::testing::Random;
 use alluvium_storage::{Lsn, PageNo};
 use object_store::path::Path;
 
@@ -237,7 +238,7 @@ async fn pages_equal_replay_on_a_local_directory() {
 async fn pages_equal_replay_over_a_faulty_store() {
     for seed in 100..103 {
         let inner = Arc::new(object_store::memory::InMemory::new());
-        let mut fates = workload::Random(seed);
+        let mut fates = Random(seed);
         let fates = parking_lot::Mutex::new(move || match fates.below(10) {
             0 => Fate::Refused,
             1 => Fate::AnswerLost,

@@ -5,9 +5,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use alluvium_storage::object::{ObjectStore, RetryPolicy, S3Credentials, S3Options};
+use alluvium_storage::testing::Random;
 
 use self::s3::{Fault, Honesty, S3Server};
-use super::workload::{BRANCH, Random};
+use super::workload::BRANCH;
 use super::{Fixture, config, eventually};
 
 #[path = "../../../tests/harness/s3/mod.rs"]

@@ -5,8 +5,8 @@ use std::path::Path as FsPath;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use alluvium_storage::commit::Moment;
+use alluvium_storage::testing::Random;
 
-use super::workload::Random;
 use super::*;
 
 /// A store that can be away.

@@ -10,11 +10,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use alluvium_storage::testing::Random;
 use statements::Generator;
 use tokio::task::JoinHandle;
 use tokio_postgres::{Client, NoTls};
 
-use crate::harness::random::Random;
 use crate::harness::seeds::Seeds;
 use crate::harness::tools::setting;
 use crate::harness::{Program, connect};

@@ -1,9 +1,9 @@
 //! The statements of the hostile generator. It knows no function by name: the signatures come from the server's catalog.
 
+use alluvium_storage::testing::Random;
 use tokio_postgres::Client;
 
 use super::values::{is_known, magnitude, pick, value};
-use crate::harness::random::Random;
 
 /// A function, an aggregate or an operator.
 pub struct Signature {

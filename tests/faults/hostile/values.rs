@@ -1,6 +1,6 @@
 //! The first values of the hostile generator: large, deep or repetitive ones of each type. Functions make further ones of them.
 
-use crate::harness::random::Random;
+use alluvium_storage::testing::Random;
 
 /// Expressions by type. `#` stands for a size, and `~~` for a depth of nesting.
 const RECIPES: &[(&str, &[&str])] = &[

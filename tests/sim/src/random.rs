@@ -1,13 +1,13 @@
 //! Seeded random choices.
 
-use alluvium_logstore::disk::simulated::SeededChoice;
+use alluvium_storage::testing;
 
 /// The one source of chance.
-pub struct Random(SeededChoice);
+pub struct Random(testing::Random);
 
 impl Random {
     pub fn new(seed: u64) -> Random {
-        Random(SeededChoice::new(seed))
+        Random(testing::Random(seed))
     }
 
     pub fn next_u64(&mut self) -> u64 {

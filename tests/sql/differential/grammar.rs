@@ -18,8 +18,9 @@
 
 use std::collections::HashMap;
 
+use alluvium_storage::testing::Random;
+
 use super::step::{Step, Way};
-use crate::harness::random::Random;
 
 /// The alternatives of each rule, with their weights.
 pub struct Grammar(HashMap<String, Vec<(u64, String)>>);

@@ -1,6 +1,6 @@
 //! Types of columns, and literals for them in the many ways in which clients write them.
 
-use crate::harness::random::Random;
+use alluvium_storage::testing::Random;
 
 /// A type, with what a client would name it in DDL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,9 +1,10 @@
 //! Generator of client sessions: statements that recur with other literals and types, by the simple and the extended protocol, on
 //! several connections with their own roles and settings, with DDL, ANALYZE, savepoints, errors and rollbacks in between.
 
+use alluvium_storage::testing::Random;
+
 use super::literals::{Kind, pick};
 use super::step::{CONNECTIONS, Step, Way};
-use crate::harness::random::Random;
 
 /// Steps of one run.
 const STEPS: usize = 400;

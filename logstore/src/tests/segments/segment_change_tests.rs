@@ -6,11 +6,12 @@ use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, sync_channel};
 
+use alluvium_storage::testing::Random;
 use alluvium_storage::{Epoch, Lsn};
 
 use crate::client::LogError;
 use crate::cluster::transport::NoPeers;
-use crate::disk::simulated::{SeededChoice, SimulatedDisk};
+use crate::disk::simulated::SimulatedDisk;
 use crate::disk::{Disk, DiskFile};
 use crate::node::{Node, SyncRequest};
 use crate::segment::{Spare, StoreError};
@@ -68,7 +69,7 @@ impl Life {
 
 impl Writer {
     /// Works for so many steps. An error is the node's end.
-    fn live(&mut self, node: Node, choice: &mut SeededChoice, steps: usize) -> Result<(), StoreError> {
+    fn live(&mut self, node: Node, choice: &mut Random, steps: usize) -> Result<(), StoreError> {
         let mut life = Life::begin(node);
         let mut granted = propose(&mut life.node, &Command::AcquireEpoch { branch: BRANCH });
         life.node.run(&mut NoPeers)?;
@@ -106,7 +107,7 @@ impl Writer {
         Ok(())
     }
 
-    fn step(&mut self, life: &mut Life, choice: &mut SeededChoice) -> Result<(), StoreError> {
+    fn step(&mut self, life: &mut Life, choice: &mut Random) -> Result<(), StoreError> {
         match choice.below(10) {
             // Up to three segments are under way.
             0..=4 if self.end.since(self.acknowledged) < 3 * SEGMENT_BYTES => {
@@ -158,7 +159,7 @@ fn a_crash_at_every_operation_while_another_syncs_loses_nothing_acknowledged() {
             let case = format!("crash at {crash_at}, seed {seed}");
             let disk = SimulatedDisk::new();
             let mut writer = Writer::default();
-            let mut choice = SeededChoice::new(seed);
+            let mut choice = Random(seed);
             disk.crash_at_operation(crash_at);
             for life in 0..5 {
                 if let Ok(node) = open(&disk) {

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use alluvium_storage::Lsn;
+use alluvium_storage::testing::Random;
 
 use crate::client::LogError;
 use crate::cluster::transport::NoPeers;
 use crate::disk::Disk;
-use crate::disk::simulated::{SeededChoice, SimulatedDisk};
+use crate::disk::simulated::SimulatedDisk;
 use crate::node::Node;
 use crate::segment::Spare;
 use crate::state_machine::Outcome;
@@ -40,7 +41,7 @@ fn check_sizes(sizes: &[u64]) {
         let disk = SimulatedDisk::new();
         let mut groups = Vec::new();
         let mut end = Lsn(0);
-        let mut choice = SeededChoice::new(stop);
+        let mut choice = Random(stop);
         for (life, &segment_bytes) in sizes.iter().enumerate() {
             let mut node = open(&disk, segment_bytes);
             check(&node, &groups);

@@ -13,6 +13,7 @@ mod zones;
 use std::collections::{BTreeMap, BTreeSet};
 
 use alluvium_storage::layout::ShardLayout;
+use alluvium_storage::testing::Random;
 use alluvium_storage::{BranchId, Generation, Lsn, ShardId};
 use proptest::prelude::*;
 use uuid::Uuid;
@@ -149,7 +150,7 @@ fn plans() {
 /// From any state, servers that act in turn converge: every shard is served once, and the load is even.
 #[test]
 fn plans_come_to_rest() {
-    let mut random = crate::tests::workload::Random(5);
+    let mut random = Random(5);
     for round in 0..300 {
         let names = ["a", "b", "c", "dead", "gone", ""];
         let living = 1 + random.below(3) as usize;
