@@ -16,15 +16,13 @@ use alluvium_logstore::client::LogClient;
 use alluvium_logstore::{LogStore, LogStoreConfig};
 use alluvium_pageserver::client::{GetPage, PageClient, Priority};
 use alluvium_pageserver::{PageServer, PageServerConfig};
-use alluvium_planner::plan::OutputColumn;
-use alluvium_session::{ConnectionRequest, Fetched, Format, RowSink, Server, Session};
+use alluvium_session::testing::{Lines, connect};
+use alluvium_session::{Fetched, Server, Session};
 use alluvium_storage::object::{ObjectStore, RetryPolicy};
 use alluvium_storage::page::Page;
 use alluvium_storage::record::redo::redo;
 use alluvium_storage::testing::{Random, decode_log};
 use alluvium_storage::{BranchId, Lsn, PageNo};
-use alluvium_types::Datum;
-use alluvium_types::functions::EvalContext;
 use bytes::Bytes;
 use futures::StreamExt;
 use tokio::runtime::Runtime;
@@ -32,27 +30,6 @@ use tokio::runtime::Runtime;
 use crate::harness::tools::setting;
 
 const BRANCH: BranchId = BranchId(1);
-
-/// Rows as text.
-#[derive(Default)]
-struct Lines(Vec<String>);
-
-impl RowSink for Lines {
-    fn row(&mut self, row: &[Datum], columns: &[OutputColumn], _: &[Format], eval: &EvalContext) -> Result<bool> {
-        let values = row.iter().zip(columns).map(|(value, column)| match value {
-            Datum::Null => "NULL".to_owned(),
-            value => alluvium_types::text::to_string(value, column.data_type, eval).expect("text"),
-        });
-        self.0.push(values.collect::<Vec<_>>().join("|"));
-        Ok(true)
-    }
-}
-
-fn connect(server: &Arc<Server>) -> Session {
-    let (user, database) = ("postgres".to_owned(), "postgres".to_owned());
-    let request = ConnectionRequest { user, database, client: "test".to_owned(), ..ConnectionRequest::default() };
-    server.connect(request).expect("the superuser may connect")
-}
 
 /// Runs a script and answers its rows. COPY FROM STDIN takes `data`, and is broken off where there is none.
 fn run(session: &mut Session, script: &str, data: Option<&str>) -> Result<Vec<String>> {

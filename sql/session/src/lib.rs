@@ -59,6 +59,7 @@ mod runner;
 mod security;
 mod session_functions;
 mod statements;
+pub mod testing;
 mod transactions;
 mod triggers;
 mod utility;

@@ -12,11 +12,9 @@ use alluvium_base::error::Result;
 use alluvium_base::store::{Interrupt, Store, TransactionOptions};
 use alluvium_base::testing::MemoryStore;
 use alluvium_catalog::{Catalog, CatalogManager, POSTGRES_DATABASE_OID};
-use alluvium_planner::plan::OutputColumn;
-use alluvium_session::{ConnectionRequest, Fetched, Format, RowSink, Server, Session};
+use alluvium_session::testing::{Lines, connect};
+use alluvium_session::{Fetched, Server, Session};
 use alluvium_storage::{PageNo, TreeId};
-use alluvium_types::Datum;
-use alluvium_types::functions::EvalContext;
 use bytes::Bytes;
 
 /// Of the password `pencil` with the salt of RFC 7677's example; an independent implementation gave it.
@@ -69,30 +67,9 @@ fn script() -> Vec<String> {
     script
 }
 
-/// Rows as text.
-#[derive(Default)]
-struct Lines(Vec<String>);
-
-impl RowSink for Lines {
-    fn row(&mut self, row: &[Datum], columns: &[OutputColumn], _: &[Format], eval: &EvalContext) -> Result<bool> {
-        let values = row.iter().zip(columns).map(|(value, column)| match value {
-            Datum::Null => "NULL".to_owned(),
-            value => alluvium_types::text::to_string(value, column.data_type, eval).expect("text"),
-        });
-        self.0.push(values.collect::<Vec<_>>().join("|"));
-        Ok(true)
-    }
-}
-
 fn open(store: &MemoryStore) -> Arc<Server> {
     let directory = tempfile::tempdir().expect("a temporary directory").keep();
     Arc::new(Server::open(Arc::new(store.clone()), directory, Arc::new(|| 0)).expect("the catalog opens"))
-}
-
-fn connect(server: &Arc<Server>) -> Session {
-    let (user, database) = ("postgres".to_owned(), "postgres".to_owned());
-    let request = ConnectionRequest { user, database, client: "test".to_owned(), ..ConnectionRequest::default() };
-    server.connect(request).expect("the superuser may connect")
 }
 
 fn query(session: &mut Session, text: &str) -> Vec<String> {

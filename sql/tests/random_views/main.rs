@@ -3,12 +3,10 @@
 
 mod generator;
 
-use std::sync::Arc;
-
 use alluvium_base::error::Result;
-use alluvium_base::testing::MemoryStore;
 use alluvium_planner::plan::OutputColumn;
-use alluvium_session::{ConnectionRequest, Fetched, Format, RowSink, Server, Session};
+use alluvium_session::testing::{connect, server};
+use alluvium_session::{Fetched, Format, RowSink, Session};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{Datum, text};
 use generator::{Random, SETUP, change, query};
@@ -45,11 +43,7 @@ fn random_views_keep_their_rows() {
     let mut with_rows = 0;
     for seed in 0..12 {
         let (mut random, temporary) = (Random(seed), tempfile::tempdir().expect("a temporary directory"));
-        let server = Server::open(Arc::new(MemoryStore::default()), temporary.path().to_owned(), Arc::new(|| 0));
-        let request =
-            ConnectionRequest { user: "postgres".into(), database: "postgres".into(), ..ConnectionRequest::default() };
-        let session =
-            &mut Arc::new(server.expect("an empty store opens")).connect(request).expect("postgres may connect");
+        let session = &mut connect(&server(temporary.path()));
         run(session, SETUP).expect("the setup is valid");
         let mut views = Vec::new();
         while views.len() < 12 {

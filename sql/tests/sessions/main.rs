@@ -15,13 +15,12 @@ mod scripts;
 
 use std::fmt::Write as _;
 use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_base::error::{ErrorFields, Result};
-use alluvium_base::testing::MemoryStore;
 use alluvium_planner::plan::OutputColumn;
-use alluvium_session::{ConnectionRequest, Fetched, Format, RowSink, Server, Session};
+use alluvium_session::testing::{connect, server};
+use alluvium_session::{Fetched, Format, RowSink, Session};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{Datum, text};
 
@@ -46,18 +45,6 @@ impl RowSink for Lines {
         self.0.push('\n');
         Ok(true)
     }
-}
-
-fn server(temporary: &Path) -> Arc<Server> {
-    let store = Arc::new(MemoryStore::default());
-    let server = Server::open(store, temporary.to_owned(), Arc::new(|| 0)).expect("an empty store opens");
-    Arc::new(server)
-}
-
-fn connect(server: &Arc<Server>) -> Session {
-    let request =
-        ConnectionRequest { user: "postgres".into(), database: "postgres".into(), ..ConnectionRequest::default() };
-    server.connect(request).expect("postgres may connect")
 }
 
 fn run(session: &mut Session, statement: &str, lines: &mut Lines) -> Result<String> {

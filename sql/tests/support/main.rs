@@ -4,12 +4,11 @@
 
 use std::fmt::Write as _;
 use std::path::Path;
-use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
-use alluvium_base::testing::MemoryStore;
 use alluvium_planner::plan::OutputColumn;
-use alluvium_session::{ConnectionRequest, Fetched, Format, RowSink, Server, Session, Severity, TransactionStatus};
+use alluvium_session::testing::{connect, server};
+use alluvium_session::{Fetched, Format, RowSink, Session, Severity, TransactionStatus};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::framework::registry;
 use alluvium_types::{Category, Datum, TYPES};
@@ -35,14 +34,6 @@ impl RowSink for Sink {
     fn row(&mut self, _: &[Datum], _: &[OutputColumn], _: &[Format], _: &EvalContext) -> Result<bool> {
         Ok(true)
     }
-}
-
-fn connect(temporary: &Path) -> Session {
-    let store = Arc::new(MemoryStore::default());
-    let server = Server::open(store, temporary.to_owned(), Arc::new(|| 0)).expect("an empty store opens");
-    let request =
-        ConnectionRequest { user: "postgres".into(), database: "postgres".into(), ..ConnectionRequest::default() };
-    Arc::new(server).connect(request).expect("postgres may connect")
 }
 
 /// Runs one statement as a Query message.
@@ -165,7 +156,7 @@ fn is_refusal(error: &SqlError) -> bool {
 #[test]
 fn every_command_of_postgres_runs_or_is_refused_by_name() {
     let temporary = tempfile::tempdir().expect("a temporary directory");
-    let mut session = connect(temporary.path());
+    let mut session = connect(&server(temporary.path()));
     let mut setup = true;
     let mut failures = String::new();
     for line in include_str!("commands.sql").lines() {
@@ -191,7 +182,7 @@ fn every_command_of_postgres_runs_or_is_refused_by_name() {
 #[test]
 fn the_page_tells_what_runs() {
     let temporary = tempfile::tempdir().expect("a temporary directory");
-    let page = render(&mut connect(temporary.path()));
+    let page = render(&mut connect(&server(temporary.path())));
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/sql.md");
     if std::env::var_os("BLESS").is_some() {
         std::fs::write(&path, page).expect("the page can be written");

@@ -9,9 +9,8 @@ use std::path::Path;
 
 use alluvium_base::error::Result;
 use alluvium_base::testing::MemoryStore;
-use alluvium_session::{ConnectionRequest, Fetched, Format, RowSink, Server, Session};
-use alluvium_types::functions::EvalContext;
-use alluvium_types::{Datum, text};
+use alluvium_session::testing::Lines;
+use alluvium_session::{ConnectionRequest, Fetched, Server, Session};
 
 use super::*;
 
@@ -30,21 +29,6 @@ pub(crate) const EVENTS: &str = "CREATE TYPE mood AS ENUM ('sad', 'calm', 'glad'
         timestamptz '2024-01-01' + g * interval '1 hour', jsonb_build_object('os', 'os' || g % 3, 'id', g), g % 11, g % 7 || '  '
         FROM generate_series(1, 9000) g;
     ANALYZE e";
-
-/// Rows as text.
-#[derive(Default)]
-struct Lines(Vec<String>);
-
-impl RowSink for Lines {
-    fn row(&mut self, row: &[Datum], columns: &[OutputColumn], _: &[Format], eval: &EvalContext) -> Result<bool> {
-        let values = row.iter().zip(columns).map(|(value, column)| match value {
-            Datum::Null => Ok("NULL".to_owned()),
-            value => text::to_string(value, column.data_type, eval),
-        });
-        self.0.push(values.collect::<Result<Vec<_>>>()?.join("|"));
-        Ok(true)
-    }
-}
 
 /// The rows of all statements, sorted.
 pub(crate) fn try_run(session: &mut Session, statements: &str) -> Result<Vec<String>> {

@@ -13,21 +13,7 @@ use alluvium_types::Datum;
 use alluvium_types::functions::EvalContext;
 
 use super::{ConnectionRequest, Fetched, Format, RowSink, SchedulingClass, Server, Session, TransactionStatus};
-
-/// Collects rows as text, columns joined by `|`.
-#[derive(Default)]
-struct Lines(Vec<String>);
-
-impl RowSink for Lines {
-    fn row(&mut self, row: &[Datum], columns: &[OutputColumn], _: &[Format], eval: &EvalContext) -> Result<bool> {
-        let values = row.iter().zip(columns).map(|(value, column)| match value {
-            Datum::Null => "NULL".to_owned(),
-            value => alluvium_types::text::to_string(value, column.data_type, eval).expect("text"),
-        });
-        self.0.push(values.collect::<Vec<_>>().join("|"));
-        Ok(true)
-    }
-}
+use crate::testing::Lines;
 
 fn server() -> Arc<Server> {
     server_with_clock(Arc::new(|| 0))
