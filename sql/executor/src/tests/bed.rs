@@ -9,9 +9,9 @@ use alluvium_base::store::{IsolationLevel, Statement, Store, Transaction, Transa
 use alluvium_base::testing::MemoryStore;
 use alluvium_catalog::{Catalog, Column, Index, IndexColumn, PrimaryKey, Table};
 use alluvium_planner::plan::{AggregateCall, Expr, IndexRange, Node, OutputColumn, Plan, ScanOutput, SortKey};
+use alluvium_types::functions::framework::define::scalar;
 use alluvium_types::functions::{
-    AggregateFunction, AggregateState, Body, EvalContext, FunctionRef, ScalarFunction, SessionFunction,
-    SessionFunctions, Volatility,
+    AggregateFunction, AggregateState, EvalContext, FunctionRef, ScalarFunction, SessionFunction, SessionFunctions,
 };
 use alluvium_types::{DataType, Datum, Row};
 
@@ -245,16 +245,7 @@ const fn operator(
     result: DataType,
     eval: fn(&EvalContext, &[Datum]) -> Result<Datum>,
 ) -> ScalarFunction {
-    ScalarFunction {
-        name,
-        operator: true,
-        args: INT4_PAIR,
-        variadic: false,
-        result,
-        strict: true,
-        volatility: Volatility::Immutable,
-        body: Body::Plain(eval),
-    }
+    ScalarFunction { operator: true, ..scalar(name, INT4_PAIR, result, eval) }
 }
 
 fn divide(_: &EvalContext, args: &[Datum]) -> Result<Datum> {

@@ -6,9 +6,10 @@ pub(super) mod datetime;
 pub(super) mod other;
 pub(super) mod text;
 
-use alluvium_base::error::{Result, SqlError};
+use alluvium_base::error::SqlError;
 
-use super::{Body, EvalContext, ScalarFunction, Volatility};
+use super::ScalarFunction;
+use super::framework::define::{Eval, scalar};
 use crate::{DataType, Datum};
 
 /// A strict, immutable operator.
@@ -16,18 +17,9 @@ pub(super) const fn operator(
     name: &'static str,
     args: &'static [DataType],
     result: DataType,
-    eval: fn(&EvalContext, &[Datum]) -> Result<Datum>,
+    eval: Eval,
 ) -> ScalarFunction {
-    ScalarFunction {
-        name,
-        operator: true,
-        args,
-        variadic: false,
-        result,
-        strict: true,
-        volatility: Volatility::Immutable,
-        body: Body::Plain(eval),
-    }
+    ScalarFunction { operator: true, ..scalar(name, args, result, eval) }
 }
 
 /// The arguments are not of the signature's types: the binder has coerced wrongly.
