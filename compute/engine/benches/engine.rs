@@ -4,34 +4,27 @@
 
 #![allow(clippy::disallowed_methods)]
 
+mod common;
+
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use alluvium_base::store::{
     Interrupt, IsolationLevel, RowLockMode, Store, Transaction, TransactionOptions, WaitPolicy,
 };
-use alluvium_compute::testing::{MemoryLog, ReplayPages};
-use alluvium_compute::{BackpressureConfig, Compute, ComputeConfig};
-use alluvium_storage::{BranchId, TreeId};
+use alluvium_compute::Compute;
+use alluvium_compute::testing::MemoryLog;
+use alluvium_storage::TreeId;
 use bytes::Bytes;
+
+use self::common::{load, random, start_compute, thread_cpu};
 
 const ROWS: u64 = 1_000_000;
 const LOOKUPS: u64 = 3_000_000;
 const RUN: Duration = Duration::from_secs(3);
 
 fn main() {
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
-    let runtime = runtime.expect("a runtime");
-    let log = Arc::new(MemoryLog::slow(Duration::from_millis(1)));
-    let pages = Arc::new(ReplayPages::new(log.clone()));
-    let config = ComputeConfig {
-        backpressure: BackpressureConfig::OFF,
-        branch: BranchId(1),
-        memory_bytes: 768 << 20,
-        transaction_limit_bytes: 64 << 20,
-        ..ComputeConfig::new(BranchId(1), 0)
-    };
-    let compute = runtime.block_on(Compute::start(config, log, pages)).expect("start");
+    let (runtime, compute) = start_compute(MemoryLog::slow(Duration::from_millis(1)), 768 << 20);
 
     let accounts = load(&compute, ROWS);
     let tellers = load(&compute, 100);
@@ -70,26 +63,6 @@ fn key(number: u64) -> [u8; 8] {
 fn begin(compute: &Arc<Compute>, interrupt: &Arc<Interrupt>) -> Arc<dyn Transaction> {
     let options = TransactionOptions { isolation: IsolationLevel::ReadCommitted, read_only: false };
     compute.begin(options, interrupt.clone()).expect("begin")
-}
-
-fn load(compute: &Arc<Compute>, rows: u64) -> TreeId {
-    let transaction = begin(compute, &Arc::default());
-    let statement = transaction.begin_statement().expect("statement");
-    let tree = transaction.create_tree().expect("create");
-    let mut loader = transaction.bulk_load(tree).expect("load");
-    for row in 0..rows {
-        loader.push(&key(row), &[7; 92]).expect("push");
-    }
-    loader.finish().expect("finish");
-    statement.finish();
-    transaction.commit().expect("commit");
-    tree
-}
-
-/// Cheap, and the same in every run.
-fn random(state: &mut u64) -> u64 {
-    *state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-    *state >> 33
 }
 
 fn lookups(compute: &Arc<Compute>, tree: TreeId) {
@@ -139,12 +112,4 @@ fn tpcb(compute: &Arc<Compute>, trees: [TreeId; 4], thread: u64, locks: bool) ->
         done += 1;
     }
     (done, thread_cpu() - cpu_before)
-}
-
-/// CPU time of this thread: what a busy machine does not distort.
-fn thread_cpu() -> Duration {
-    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-    // SAFETY: writes the structure that it is given.
-    unsafe { libc::clock_gettime(libc::CLOCK_THREAD_CPUTIME_ID, &mut time) };
-    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }

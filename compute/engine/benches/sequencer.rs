@@ -9,14 +9,17 @@
 
 #![allow(clippy::disallowed_methods)]
 
+mod common;
+
 use std::sync::{Arc, Barrier};
 use std::time::{Duration, Instant};
 
-use alluvium_base::store::{Interrupt, Store, TransactionOptions};
-use alluvium_compute::testing::{BareCommit, MemoryLog, ReplayPages};
-use alluvium_compute::{BackpressureConfig, Compute, ComputeConfig};
-use alluvium_storage::{BranchId, TreeId};
+use alluvium_compute::Compute;
+use alluvium_compute::testing::{BareCommit, MemoryLog};
+use alluvium_storage::TreeId;
 use bytes::Bytes;
+
+use self::common::{load, random, start_compute, thread_cpu};
 
 const ACCOUNTS: u64 = 1_000_000;
 const TELLERS: u64 = 100;
@@ -34,18 +37,7 @@ fn main() {
         ("log without latency", MemoryLog::default()),
         ("log with 1 ms latency", MemoryLog::slow(Duration::from_millis(1))),
     ] {
-        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
-        let runtime = runtime.expect("a runtime");
-        let log = Arc::new(log);
-        let pages = Arc::new(ReplayPages::new(log.clone()));
-        let config = ComputeConfig {
-            backpressure: BackpressureConfig::OFF,
-            branch: BranchId(1),
-            memory_bytes: 384 << 20,
-            transaction_limit_bytes: 64 << 20,
-            ..ComputeConfig::new(BranchId(1), 0)
-        };
-        let compute = runtime.block_on(Compute::start(config, log, pages)).expect("start");
+        let (runtime, compute) = start_compute(log, 384 << 20);
         let trees = [load(&compute, ACCOUNTS), load(&compute, TELLERS), load(&compute, BRANCHES), load(&compute, 1)];
         // Until every page of memory was used once: a new one costs a page fault, which no server has for long.
         commits(&compute, trees, 0, 0, 1, &Barrier::new(1));
@@ -121,32 +113,4 @@ fn commits(
 
 fn key(number: u64) -> Vec<u8> {
     number.to_be_bytes().to_vec()
-}
-
-fn load(compute: &Arc<Compute>, rows: u64) -> TreeId {
-    let transaction = compute.begin(TransactionOptions::default(), Arc::new(Interrupt::default())).expect("begin");
-    let statement = transaction.begin_statement().expect("statement");
-    let tree = transaction.create_tree().expect("create");
-    let mut loader = transaction.bulk_load(tree).expect("load");
-    for row in 0..rows {
-        loader.push(&key(row), &[7; 92]).expect("push");
-    }
-    loader.finish().expect("finish");
-    statement.finish();
-    transaction.commit().expect("commit");
-    tree
-}
-
-/// Cheap, and the same in every run.
-fn random(state: &mut u64) -> u64 {
-    *state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-    *state >> 33
-}
-
-/// CPU time of this thread.
-fn thread_cpu() -> Duration {
-    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-    // SAFETY: writes the structure that it is given.
-    unsafe { libc::clock_gettime(libc::CLOCK_THREAD_CPUTIME_ID, &mut time) };
-    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }
