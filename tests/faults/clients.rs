@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use tokio_postgres::Client;
 
-use crate::harness::raw::{Raw, startup};
+use crate::harness::raw::{Raw, frame, startup};
 use crate::harness::tools::{peak_bytes, resident_bytes, setting};
 use crate::harness::{Program, connect, state};
 
@@ -57,13 +57,6 @@ async fn a_client_that_vanishes_is_noticed_within_a_second() {
     assert_eq!(row.get::<_, &str>(0), "x", "what was not committed is gone");
     assert_eq!(program.check(), "");
     program.stop();
-}
-
-fn frame(message_type: u8, body: &[u8]) -> Vec<u8> {
-    let mut frame = vec![message_type];
-    frame.extend_from_slice(&(body.len() as u32 + 4).to_be_bytes());
-    frame.extend_from_slice(body);
-    frame
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

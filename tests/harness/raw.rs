@@ -32,10 +32,7 @@ impl Raw {
     }
 
     pub fn message(&mut self, message_type: u8, body: &[u8]) {
-        let mut frame = vec![message_type];
-        frame.extend_from_slice(&(body.len() as u32 + 4).to_be_bytes());
-        frame.extend_from_slice(body);
-        self.send(&frame);
+        self.send(&frame(message_type, body));
     }
 
     /// The next message; none when the server has closed.
@@ -72,4 +69,11 @@ pub fn startup(version: u32, parameters: &[u8]) -> Vec<u8> {
     packet.extend_from_slice(&version.to_be_bytes());
     packet.extend_from_slice(parameters);
     packet
+}
+
+pub fn frame(message_type: u8, body: &[u8]) -> Vec<u8> {
+    let mut frame = vec![message_type];
+    frame.extend_from_slice(&(body.len() as u32 + 4).to_be_bytes());
+    frame.extend_from_slice(body);
+    frame
 }

@@ -8,18 +8,14 @@ use alluvium_storage::{BranchId, Lsn, ShardId};
 
 use super::servers::{Cluster, wait_until_served};
 use crate::client::PageClient;
-use crate::cluster::branches::{BranchPoint, Branches, NewBranch};
+use crate::cluster::branches::{BranchPoint, NewBranch};
 use crate::cluster::descendants::RegisteredDescendants;
 use crate::tests::workload::{BRANCH, Workload};
 use crate::tests::{check_pages, eventually};
 
-fn branches(cluster: &Cluster) -> Branches {
-    Branches::new(cluster.directory.clone(), cluster.fixture.log.clone(), Arc::new(cluster.client()))
-}
-
 async fn create(cluster: &Cluster, name: &str, parent: &str, point: BranchPoint) -> Result<(BranchId, Lsn), String> {
     let wanted = NewBranch { name, parent, point, now_us: 1 };
-    let record = branches(cluster).create(&wanted).await.map_err(|error| error.to_string())?;
+    let record = cluster.branches().create(&wanted).await.map_err(|error| error.to_string())?;
     Ok((record.branch, record.parent.expect("it has one").1))
 }
 
@@ -104,7 +100,7 @@ async fn what_is_refused_and_what_goes() {
     workload.run(&cluster.fixture.log, 50);
     check_pages(&mut workload, &client, 50).await;
 
-    let admin = branches(&cluster);
+    let admin = cluster.branches();
     let told =
         |outcome: Result<(), crate::cluster::directory::DirectoryError>| outcome.expect_err("refused").to_string();
     let (grandchild, _) = create(&cluster, "grand", "timed", BranchPoint::Now).await.expect("made");
@@ -142,7 +138,7 @@ async fn a_time_is_exact_to_the_commit() {
     }
     let (child, _) = create(&cluster, "child", "main", BranchPoint::Now).await.expect("made");
     wait_until_served(&client, child).await;
-    let (admin, snapshot) = (branches(&cluster), cluster.directory.load().await.expect("it answers"));
+    let (admin, snapshot) = (cluster.branches(), cluster.directory.load().await.expect("it answers"));
     for record in snapshot.branches.values() {
         for pair in commits.windows(2) {
             for time_us in [pair[0].1, pair[1].1 - 1] {
@@ -162,7 +158,7 @@ async fn of_two_restores_in_place_one_takes_the_name() {
     cluster.fixture.workload.run(&cluster.fixture.log, 5);
     let (first, _) = create(&cluster, "first", "main", BranchPoint::Now).await.expect("made");
     let (second, _) = create(&cluster, "second", "main", BranchPoint::Now).await.expect("made");
-    let (admin, before) = (branches(&cluster), cluster.directory.load().await.expect("it answers").branches);
+    let (admin, before) = (cluster.branches(), cluster.directory.load().await.expect("it answers").branches);
     admin.replace(&before[&BRANCH], &before[&first]).await.expect("the first one is in time");
     let late = admin.replace(&before[&BRANCH], &before[&second]).await.expect_err("its record is stale");
     assert!(late.to_string().contains("restored concurrently"), "{late}");
@@ -180,7 +176,7 @@ async fn a_branch_with_children_is_deleted() {
     let (client, store) = (cluster.client(), cluster.fixture.store.clone());
     cluster.start("a");
     wait_until_served(&client, BRANCH).await;
-    let (admin, log) = (branches(&cluster), cluster.fixture.log.clone());
+    let (admin, log) = (cluster.branches(), cluster.fixture.log.clone());
     let load = async |cluster: &Cluster| cluster.directory.load().await.expect("it answers");
     cluster.fixture.workload.run(&log, 100);
     let point = cluster.fixture.workload.end;

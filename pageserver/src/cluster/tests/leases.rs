@@ -1,22 +1,15 @@
 //! Leases and retention: history is kept as long as it is needed, and no longer.
 
-use std::sync::Arc;
-
 use alluvium_storage::Lsn;
 
 use super::servers::{Cluster, wait_until_served};
 use crate::client::PageClient;
-use crate::cluster::branches::Branches;
 use crate::compaction::Retention;
 use crate::config::WallClock;
 use crate::tests::eventually;
 use crate::tests::workload::BRANCH;
 
 const HOUR_US: u64 = 3_600_000_000;
-
-fn branches(cluster: &Cluster) -> Branches {
-    Branches::new(cluster.directory.clone(), cluster.fixture.log.clone(), Arc::new(cluster.client()))
-}
 
 async fn horizon(client: &dyn PageClient) -> Lsn {
     client.status(BRANCH).await.map_or(Lsn::ZERO, |status| status.horizon_lsn)
@@ -44,7 +37,7 @@ async fn a_lease_holds_history_and_its_end_lets_it_go() {
     wait_until_served(&client, BRANCH).await;
     cluster.fixture.workload.run(&cluster.fixture.log, 100);
     cluster.fixture.check(&client, 20).await;
-    let (admin, now_us) = (branches(&cluster), WallClock::default().now_us());
+    let (admin, now_us) = (cluster.branches(), WallClock::default().now_us());
     let held = cluster.fixture.workload.end;
     admin.lease("reader", "main", held, now_us + HOUR_US, now_us).await.expect("history is there");
     for _ in 0..12 {
@@ -90,7 +83,7 @@ async fn a_branch_may_have_a_retention_of_its_own() {
     }
     assert_eq!(horizon(&client).await, Lsn::ZERO, "a gigabyte is kept");
     let middle = Lsn(cluster.fixture.workload.end.0 / 2);
-    let admin = branches(&cluster);
+    let admin = cluster.branches();
     admin.retain("main", Some(Retention { bytes: 10 << 10, time_us: 0 })).await.expect("set");
     drops_history_before(&mut cluster, &client, middle).await;
     admin.retain("main", None).await.expect("set");
@@ -113,7 +106,7 @@ async fn one_clock_that_is_ahead_drops_no_history() {
     *cluster.metadata.time_us.lock() = Some(HOUR_US);
     cluster.start("a");
     wait_until_served(&client, BRANCH).await;
-    branches(&cluster).retain("main", Some(Retention { bytes: 0, time_us: 24 * HOUR_US })).await.expect("set");
+    cluster.branches().retain("main", Some(Retention { bytes: 0, time_us: 24 * HOUR_US })).await.expect("set");
     cluster.fixture.workload.run(&cluster.fixture.log, 200);
     tokio::time::sleep(std::time::Duration::from_secs(200)).await;
     assert_eq!(horizon(&client).await, Lsn::ZERO);

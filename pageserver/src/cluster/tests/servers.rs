@@ -18,6 +18,7 @@ use uuid::Uuid;
 
 use crate::client::{CommitAt, GetPage, PageClient, PageError, PageImage, PageServerStatus};
 use crate::cluster::agent::Agent;
+use crate::cluster::branches::Branches;
 use crate::cluster::descendants::RegisteredDescendants;
 use crate::cluster::directory::Directory;
 use crate::cluster::record::{BranchRecord, Identity};
@@ -188,6 +189,10 @@ impl Cluster {
             Arc::new(Reached { hosts: hosts.clone(), address: address.to_owned() })
         };
         RoutedPages::new(self.directory.clone(), connect)
+    }
+
+    pub fn branches(&self) -> Branches {
+        Branches::new(self.directory.clone(), self.fixture.log.clone(), Arc::new(self.client()))
     }
 
     pub fn host(&self, id: &str) -> Arc<PageHost> {

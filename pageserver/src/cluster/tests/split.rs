@@ -1,6 +1,5 @@
 //! Splits: whatever becomes of shards and servers meanwhile, pages are those of direct replay, and they can be read.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use alluvium_storage::layer::shard_prefix;
@@ -11,20 +10,16 @@ use alluvium_storage::{BranchId, Lsn, ShardId};
 use uuid::Uuid;
 
 use super::servers::{Cluster, wait_until_served};
-use crate::cluster::branches::{BranchPoint, Branches, NewBranch};
+use crate::cluster::branches::{BranchPoint, NewBranch};
 use crate::shard::branch_history::BranchHistory;
 use crate::shard::owner::ManifestOwner;
 use crate::tests::workload::{BRANCH, Workload};
 use crate::tests::{check_pages, eventually};
 
-fn branches(cluster: &Cluster) -> Branches {
-    Branches::new(cluster.directory.clone(), cluster.fixture.log.clone(), Arc::new(cluster.client()))
-}
-
 /// A branch where `workload` stands now.
 async fn branched(cluster: &Cluster, name: &str, parent: &str, workload: &Workload) -> Workload {
     let wanted = NewBranch { name, parent, point: BranchPoint::Now, now_us: 1 };
-    let record = branches(cluster).create(&wanted).await.expect("made");
+    let record = cluster.branches().create(&wanted).await.expect("made");
     let (_, lsn) = record.parent.expect("it has one");
     wait_until_served(&cluster.client(), record.branch).await;
     workload.branched(record.branch, lsn, 77)
@@ -61,7 +56,7 @@ async fn pages_equal_replay_while_shards_are_split() {
     cluster.fixture.check(&client, 80).await;
     // One that begins with unsplit shards and is split along with its parent.
     let mut early = branched(&cluster, "early", "main", &cluster.fixture.workload).await;
-    let main_shards = branches(&cluster).split("main").await.expect("split");
+    let main_shards = cluster.branches().split("main").await.expect("split");
     assert_eq!(main_shards, 4);
     // Every page is answered throughout: no read waits for the split to be done.
     for _ in 0..10 {
@@ -88,7 +83,7 @@ async fn pages_equal_replay_while_shards_are_split() {
         cluster.fixture.log.trim();
     }
     // Once more, and a server dies before it has seen to it.
-    assert_eq!(branches(&cluster).split("main").await.expect("split"), 8);
+    assert_eq!(cluster.branches().split("main").await.expect("split"), 8);
     cluster.kill("b");
     for branch in [BRANCH, early.branch] {
         wait_until_served(&client, branch).await;
@@ -114,7 +109,7 @@ async fn pages_equal_replay_while_shards_are_split() {
     for workload in [&mut cluster.fixture.workload, &mut early, &mut late] {
         check_pages(workload, &client, 200).await;
     }
-    let refused = branches(&cluster).split("nothing").await.expect_err("refused").to_string();
+    let refused = cluster.branches().split("nothing").await.expect_err("refused").to_string();
     assert!(refused.contains("there is no branch"), "{refused}");
 }
 

@@ -81,10 +81,6 @@ fn interrupted(cluster: &Cluster, branch: BranchId, meanwhile: Meanwhile) -> Bra
     Branches::new(directory, cluster.fixture.log.clone(), Arc::new(cluster.client()))
 }
 
-fn admin(cluster: &Cluster) -> Branches {
-    Branches::new(cluster.directory.clone(), cluster.fixture.log.clone(), Arc::new(cluster.client()))
-}
-
 fn wanted<'a>(name: &'a str, parent: &'a str, point: BranchPoint) -> NewBranch<'a> {
     NewBranch { name, parent, point, now_us: 1 }
 }
@@ -125,7 +121,7 @@ async fn a_branch_whose_history_goes_meanwhile_leaves_nothing() {
     let refused = interrupted.create(&wanted("child", "main", BranchPoint::Now)).await.expect_err("refused");
     assert!(refused.to_string().contains("was removed concurrently"), "{refused}");
     cluster.directory.change_horizon(BRANCH, ShardId(0), &|_| Ok(None)).await.expect("removed");
-    let again = admin(&cluster).create(&wanted("child", "main", BranchPoint::Now)).await.expect("the name is free");
+    let again = cluster.branches().create(&wanted("child", "main", BranchPoint::Now)).await.expect("the name is free");
     assert!(again.branch > served, "numbers are not used again");
     nothing_is_left_but(&cluster, &[BRANCH, again.branch]).await;
     wait_until_served(&cluster.client(), again.branch).await;
@@ -136,7 +132,7 @@ async fn a_branch_whose_history_goes_meanwhile_leaves_nothing() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_branch_whose_parent_goes_meanwhile_leaves_nothing() {
     let mut cluster = cluster(503).await;
-    let parent = admin(&cluster).create(&wanted("parent", "main", BranchPoint::Now)).await.expect("made").branch;
+    let parent = cluster.branches().create(&wanted("parent", "main", BranchPoint::Now)).await.expect("made").branch;
     wait_until_served(&cluster.client(), parent).await;
     let (child, directory) = (BranchId(parent.0 + 1), cluster.directory.clone());
     let meanwhile = move || -> BoxFuture<'static, ()> {
@@ -156,9 +152,9 @@ async fn a_branch_whose_parent_goes_meanwhile_leaves_nothing() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_branch_of_one_that_is_gone_goes_too() {
     let cluster = cluster(504).await;
-    let parent = admin(&cluster).create(&wanted("parent", "main", BranchPoint::Now)).await.expect("made").branch;
+    let parent = cluster.branches().create(&wanted("parent", "main", BranchPoint::Now)).await.expect("made").branch;
     let orphan = cluster.directory.new_number(&cluster.directory.load().await.expect("readable")).await.expect("room");
-    admin(&cluster).delete("parent").await.expect("deleted");
+    cluster.branches().delete("parent").await.expect("deleted");
     nothing_is_left_but(&cluster, &[BRANCH]).await;
     let record = BranchRecord {
         parent: Some((parent, Lsn(1))),
