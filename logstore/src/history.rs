@@ -100,7 +100,7 @@ pub fn run_id(position: LogPosition) -> u32 {
     (position.term_id >> 32) as u32
 }
 
-/// The value with which a witness accepts the run of a command.
+/// The value with which a witness accepts the run of a command. Its length is fixed, so that a full map still takes it.
 pub fn witness_value(position: LogPosition) -> Bytes {
-    run_id(position).to_string().into()
+    format!("{:010}", run_id(position)).into()
 }

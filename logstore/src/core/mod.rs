@@ -201,7 +201,6 @@ impl Core {
     pub fn tick(&mut self) {
         self.release();
         self.node.tick();
-        self.live_run.tick(self.node.raft.state == StateRole::Leader);
         self.set_timeout();
     }
 
@@ -214,8 +213,8 @@ impl Core {
 
     /// Takes a peer's message. Errors concern only this message (unknown peer, local message): drop it.
     pub fn step(&mut self, message: Message) -> raft::Result<()> {
-        if !self.live_run.admit(&message, self.election_ticks) {
-            return Ok(());
+        if self.node.raft.state == StateRole::Candidate {
+            self.live_run.count(&message);
         }
         if message.get_msg_type() == MessageType::MsgAppendResponse && !message.reject {
             self.quorum_first.acknowledged(message.from, message.index);

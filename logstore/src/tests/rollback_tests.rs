@@ -183,15 +183,6 @@ fn a_node_that_is_elected_by_a_restarted_one_begins_a_new_run() {
 }
 
 #[test]
-fn a_leader_that_restarts_at_once_does_not_end_the_run() {
-    let mut cluster = Cluster::new();
-    let (leader, run) = commit_in_run(&mut cluster);
-    cluster.nodes.remove(&leader);
-    cluster.start(leader);
-    assert_eq!(commit_in_run(&mut cluster).1, run);
-}
-
-#[test]
 fn a_history_contains_its_own_commands_only() {
     let mut history = History::default();
     assert!(!history.contains(at(7, 1)));

@@ -14,6 +14,7 @@
 //! meanwhile cause no refusal.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use alluvium_logstore::client::branch_offset::ShiftedLog;
 use alluvium_logstore::client::{LogClient, SwapOutcome};
@@ -40,6 +41,8 @@ pub const CURRENT: &str = "identity/current";
 const UNUSED_NUMBERS: u64 = 8;
 /// Branches whose manifests are read concurrently.
 const BRANCHES_AT_ONCE: usize = 16;
+/// Commits wait this long at most for the store after a restart of the log: they must not depend on it.
+const CHECK_RUN_WITHIN: Duration = Duration::from_secs(2);
 
 /// The object that has the identity in its name.
 pub fn identity_key(identity: &str) -> String {
@@ -203,7 +206,13 @@ impl Directory {
             self.metadata.get(ACCEPTED_RUN).await?.map(|found| (found.version, found.bytes)).unzip();
         let run = log.position().map(witness_value);
         if run != accepted {
-            self.check_positions(store, log, &self.load().await?).await?;
+            let snapshot = self.load().await?;
+            match tokio::time::timeout(CHECK_RUN_WITHIN, self.check_positions(store, log, &snapshot)).await {
+                Err(_) | Ok(Err(DirectoryError::Store(_))) => tracing::warn!(
+                    "cannot compare the restarted log service with the object store in time; commits resume without that check"
+                ),
+                Ok(checked) => checked?,
+            }
             self.metadata.compare_and_swap(ACCEPTED_RUN, version, run).await?;
         }
         Ok(())

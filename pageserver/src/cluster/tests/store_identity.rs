@@ -87,7 +87,24 @@ async fn a_new_run_is_accepted_only_if_it_has_the_stores_positions() {
         *fake.run.lock() = run;
         *fake.newest_index.lock() = Some(index);
         assert_eq!(directory.accept_run(&store, &log).await.is_ok(), run == accepted, "run {run}");
-        assert_eq!(directory.metadata.get(ACCEPTED_RUN).await.unwrap().unwrap().bytes, accepted.to_string());
+        assert_eq!(directory.metadata.get(ACCEPTED_RUN).await.unwrap().unwrap().bytes, format!("{accepted:010}"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_run_is_accepted_while_the_store_hangs_or_fails() {
+    use alluvium_storage::object::faults::{Fate, FaultyStore};
+    use object_store::throttle::{ThrottleConfig, ThrottledStore};
+    let fake = Arc::new(FakeLog::new());
+    *fake.newest_index.lock() = Some(1);
+    let (log, hour): (Arc<dyn LogClient>, _) = (fake, std::time::Duration::from_secs(3600));
+    for fate in [Fate::Answered, Fate::Refused] {
+        let slow = ThrottleConfig { wait_get_per_call: hour, ..ThrottleConfig::default() };
+        let slow = Arc::new(ThrottledStore::new(object_store::memory::InMemory::new(), slow));
+        let store = ObjectStore::new(Arc::new(FaultyStore::new(slow, move |_| fate)), "".into(), RetryPolicy::none());
+        let (directory, begun) = (empty_directory(), tokio::time::Instant::now());
+        directory.accept_run(&store, &log).await.unwrap();
+        assert!(begun.elapsed().as_secs() < 3 && directory.metadata.get(ACCEPTED_RUN).await.unwrap().is_some());
     }
 }
 
