@@ -241,7 +241,9 @@ pub async fn rotate(arguments: RotateArguments, mut api: ApiArguments, output: O
     let remaining: Vec<Step> =
         [Step::Add, Step::Switch, Step::Drop].into_iter().filter(|step| Some(*step) > last).collect();
     if only.is_some_and(|only| only != remaining[0]) {
-        return Err(format!("the next step of the secret rotation is {:?}", remaining[0]).to_lowercase());
+        return Err(
+            format!("the steps of a token rotation run in order: use --step {:?} next", remaining[0]).to_lowercase()
+        );
     }
     files.distribute()?;
     let operator_token = files.directory.join("operator-token");

@@ -14,13 +14,11 @@ use alluvium_pageserver::cluster::record::{Identity, MAIN_BRANCH, MAX_TEXT_BYTES
 use alluvium_pageserver::compaction::{CompactionSettings, Retention};
 use alluvium_pageserver::compactors::JobQueue;
 use alluvium_pageserver::damage::LayerCopies;
-use alluvium_pageserver::grpc::{JobService, PageService};
 use alluvium_pageserver::{PageHost, PageServerConfig};
 use alluvium_storage::layout::{MAX_SHARDS, STRIPE_PAGES, ShardLayout};
 use alluvium_transport::listener::{incoming_calls, serve_calls};
 use clap::{Args, ValueEnum};
 use tokio::sync::watch;
-use tonic::service::Routes;
 use tonic::transport::Server;
 use uuid::Uuid;
 
@@ -190,8 +188,7 @@ async fn serve(arguments: PageServerArguments) -> Result<(), String> {
         agent = agent.in_zone(arguments.zone.name(), !arguments.no_secondaries);
     }
 
-    let routes = Routes::new(cluster.secret.asked_by(PageService::new(pages.clone())))
-        .add_service(cluster.secret.asked_by(JobService::new(offers)));
+    let routes = alluvium_pageserver::grpc::routes(pages.clone(), offers, &cluster.secret);
     let mut serving = tokio::spawn(serve_calls(Server::builder(), routes, incoming_calls(listener, &cluster.secret)));
     tokio::spawn(agent.watch_branches());
     let (stop, stopped) = watch::channel(false);
@@ -215,7 +212,7 @@ async fn serve(arguments: PageServerArguments) -> Result<(), String> {
         ended = &mut serving => return Err(format!("the page server has stopped serving requests: {ended:?}")),
         ended = &mut taking_part => return match ended {
             Ok(Err(error)) => Err(error.to_string()),
-            ended => Err(format!("stopping the page server: its cluster membership task has ended: {ended:?}")),
+            _ => Err("the page server is shutting down: it unexpectedly stopped reporting to the cluster".to_owned()),
         },
     }
     stop.send_replace(true);

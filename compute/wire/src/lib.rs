@@ -198,8 +198,17 @@ impl Drop for Slot<'_> {
 }
 
 /// Serves connections until `stop` names a time. Transactions in progress may then end within it; all other sessions end at
-/// once.
-pub async fn serve(
+/// once. The future is boxed so that it is compiled in this crate, and not in each caller.
+pub fn serve(
+    listener: TcpListener,
+    server: Arc<Server>,
+    config: WireConfig,
+    stop: watch::Receiver<Option<Duration>>,
+) -> futures::future::BoxFuture<'static, ()> {
+    Box::pin(accept(listener, server, config, stop))
+}
+
+async fn accept(
     listener: TcpListener,
     server: Arc<Server>,
     config: WireConfig,

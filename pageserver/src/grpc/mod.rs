@@ -10,19 +10,29 @@ mod server;
 #[cfg(test)]
 mod tests;
 
+use std::sync::Arc;
+
 use alluvium_proto::pageserver::page_answer::Outcome;
 use alluvium_proto::pageserver::{
     PageAnswer, PageAsked, PageFailure, PageFound, Priority as WirePriority, page_failure,
 };
 use alluvium_storage::{BranchId, Lsn, PageNo, ShardId};
+use alluvium_transport::secret::Secret;
 pub use client::GrpcPageClient;
 pub use jobs::{GrpcJobs, JobService};
 pub use server::PageService;
+use tonic::service::Routes;
 
-use crate::client::{GetPage, PageError, PageImage, Priority};
+use crate::client::{GetPage, PageClient, PageError, PageImage, Priority};
+use crate::compactors::JobSource;
 
 /// Most pages in one request, so that its answer stays well below gRPC's limit of 4 MiB for a message.
 pub const MAX_PAGES_PER_REQUEST: usize = 256;
+
+/// The services of a page server, which require `secret`. Not generic, so that they are compiled in this crate.
+pub fn routes(pages: Arc<dyn PageClient>, jobs: Arc<dyn JobSource>, secret: &Secret) -> Routes {
+    Routes::new(secret.asked_by(PageService::new(pages))).add_service(secret.asked_by(JobService::new(jobs)))
+}
 
 fn asked(request: &GetPage) -> PageAsked {
     let priority = match request.priority {
