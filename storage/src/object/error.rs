@@ -32,12 +32,21 @@ impl ObjectError {
 
     pub(super) fn from_put(key: &str, error: object_store::Error) -> ObjectError {
         use object_store::Error;
-        let (key, reason) = (key.to_owned(), without_markup(error.to_string()));
+        let (key, reason) = (key.to_owned(), without_markup(with_cause(&error)));
         match error {
             Error::Generic { .. } | Error::JoinError { .. } => ObjectError::Transient { key, reason },
             // A missing bucket or directory, a refused permission, a condition that failed.
             _ => ObjectError::Permanent { key, reason },
         }
+    }
+}
+
+/// An error's text with that of its innermost cause, such as an invalid certificate, which the HTTP client leaves out.
+pub(super) fn with_cause(error: &dyn std::error::Error) -> String {
+    let text = error.to_string();
+    match std::iter::successors(error.source(), |cause| (*cause).source()).last().map(ToString::to_string) {
+        Some(cause) if !text.contains(&cause) => format!("{text}: {cause}"),
+        _ => text,
     }
 }
 
@@ -54,6 +63,19 @@ fn without_markup(text: String) -> String {
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn the_innermost_cause_is_named_once() {
+        #[derive(Debug, thiserror::Error)]
+        #[error("{0}")]
+        struct Outer(&'static str, #[source] std::io::Error);
+        for text in ["failed", "failed: unknown issuer"] {
+            assert_eq!(
+                super::with_cause(&Outer(text, std::io::Error::other("unknown issuer"))),
+                "failed: unknown issuer"
+            );
+        }
+    }
+
     #[test]
     fn documents_of_the_store_are_left_out() {
         let xml = "<?xml version=\"1.0\"?>\n<Error><Code>SlowDown</Code><Message>Wait.</Message><Key>k</Key></Error>";

@@ -9,6 +9,7 @@ use object_store::signer::Signer;
 use object_store::{ClientConfigKey, ClientOptions};
 
 use super::ObjectError;
+use super::error::with_cause;
 
 /// How long the order to make a bucket is good for.
 const SIGNED_FOR: Duration = Duration::from_secs(60);
@@ -99,12 +100,6 @@ pub(super) fn open(url: &str, bucket: &str, options: &S3Options) -> Result<Amazo
         // Asked for by its scheme: inside a trusted network a store need not have TLS.
         let plain = endpoint.starts_with("http://");
         builder = builder.with_config(AmazonS3ConfigKey::S3Endpoint, endpoint).with_allow_http(plain);
-        // Loading the system's root certificates fails if it has none. Other sources of credentials may need them.
-        if plain
-            && (options.credentials.is_some() || builder.get_config_value(&AmazonS3ConfigKey::AccessKeyId).is_some())
-        {
-            builder = builder.with_config(AmazonS3ConfigKey::Client(ClientConfigKey::NoSystemCertificates), "true");
-        }
     }
     if let Some(region) = &options.region {
         builder = builder.with_region(region);
@@ -117,7 +112,15 @@ pub(super) fn open(url: &str, bucket: &str, options: &S3Options) -> Result<Amazo
             builder = builder.with_token(token);
         }
     }
-    builder.build().map_err(|error| ObjectError::Url { url: url.to_owned(), reason: error.to_string() })
+    // Loading the system's root certificates fails if it has none. Other sources of credentials may need them.
+    let endpoints = [AmazonS3ConfigKey::S3Endpoint, AmazonS3ConfigKey::Endpoint];
+    let endpoint = endpoints.iter().find_map(|key| builder.get_config_value(key));
+    if endpoint.is_some_and(|endpoint| endpoint.starts_with("http://"))
+        && builder.get_config_value(&AmazonS3ConfigKey::AccessKeyId).is_some()
+    {
+        builder = builder.with_config(AmazonS3ConfigKey::Client(ClientConfigKey::NoSystemCertificates), "true");
+    }
+    builder.build().map_err(|error| ObjectError::Url { url: url.to_owned(), reason: with_cause(&error) })
 }
 
 /// Creates the bucket of a self-hosted store: one with its own endpoint.
