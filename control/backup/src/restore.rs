@@ -437,7 +437,9 @@ async fn summarize(image: &Image, log: &LogSource, ahead: &BTreeMap<BranchId, Ls
         let record = snapshot.branches.get(&branch).expect("the tails are those of the directory's branches");
         let begin = begin_of(record).0;
         let own = image.manifests.iter().filter(|manifest| manifest.branch == branch);
-        let mut last_commit_us = own.max_by_key(|manifest| manifest.durable_lsn).and_then(last_commit_us);
+        // A manifest that ends before its branch begins lacks the last inherited commits.
+        let newest = own.filter(|manifest| manifest.durable_lsn.0 >= begin).max_by_key(|manifest| manifest.durable_lsn);
+        let mut last_commit_us = newest.map_or(record.commit_us, last_commit_us);
         let (mut reader, mut decoder) = (log.read(branch, from, end), BatchDecoder::new(from.advance(begin)));
         while let Some(chunks) = reader.next().await? {
             for chunk in chunks {
