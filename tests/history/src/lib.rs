@@ -1,7 +1,7 @@
 //! Checker E: whether a history of transactions that append to lists and read them could have come about under the isolation
 //! levels that they ran at.
 //!
-//! A list tells who wrote it, and in which order: a reader of `[3, 1, 7]` has seen three versions before this one. So the lists
+//! A list records its writers, and their order: a reader of `[3, 1, 7]` has seen three versions before this one. So the lists
 //! that were read give the order of the versions of each key, and with it who overwrote, who read from and who read before
 //! whom. The anomalies are those of Atul Adya's thesis ("Weak Consistency", 1999); that lists make them visible from outside is the
 //! idea of Elle (Kyle Kingsbury and Peter Alvaro, 2020).
