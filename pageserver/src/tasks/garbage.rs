@@ -175,16 +175,15 @@ pub(crate) async fn delete_garbage(shard: Arc<Shard>, log: Arc<dyn LogClient>) {
             match shard.store.delete(&shard.layer_key(name)).await {
                 Ok(()) => {
                     deleted.insert(name);
+                    if let Some(disk) = &shard.disk {
+                        disk.forget_object(shard.layer_key(name)).await;
+                    }
                 }
                 Err(error) => after_failure(&shard, "deletion", &error).await,
             }
         }
         if deleted.is_empty() {
             continue;
-        }
-        if let Some(disk) = &shard.disk {
-            let keys: Vec<_> = deleted.iter().map(|name| shard.layer_key(*name)).collect();
-            disk.forget_objects(keys.iter().map(String::as_str));
         }
         let change = |manifest: &mut Manifest| manifest.garbage.retain(|name| !deleted.contains(name));
         if shard.update_manifest(change).await.is_err() {

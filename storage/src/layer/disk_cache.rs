@@ -108,12 +108,15 @@ impl DiskCache {
         piece_numbers(&range).for_each(|number| self.pieces.remove(&piece_name(key, number)));
     }
 
-    /// Forgets objects that have been deleted, and gives back their room.
-    pub fn forget_objects<'a>(&self, keys: impl Iterator<Item = &'a str>) {
-        for key in keys {
-            self.forget(key, 0..(self.last_piece.load(Ordering::Relaxed) + 1) * PIECE_BYTES);
-            self.indexes.remove(&index_name(key));
-        }
+    /// Forgets an object that has been deleted, and gives back its room. Removing its files takes tens of milliseconds where the file
+    /// system discards blocks, so it must not occupy a thread that serves reads.
+    pub async fn forget_object(&self, key: String) {
+        let cache = self.clone();
+        let remove = move || {
+            cache.forget(&key, 0..(cache.last_piece.load(Ordering::Relaxed) + 1) * PIECE_BYTES);
+            cache.indexes.remove(&index_name(&key));
+        };
+        blocking(remove).await;
     }
 
     /// The encoded index of an object; `None` if its file is missing or fails its checksum.
@@ -287,6 +290,33 @@ mod tests {
         fn write(&self, _: &str, _: u64, _: &[u8], _: u32) -> io::Result<()> {
             if self.0.swap(true, Ordering::Relaxed) { Err(io::Error::from_raw_os_error(libc::EMFILE)) } else { Ok(()) }
         }
+    }
+
+    /// A disk that reports the threads on which files are removed.
+    #[derive(Debug)]
+    struct Removals(std::sync::mpsc::Sender<std::thread::ThreadId>);
+
+    impl Disk for Removals {
+        fn read(&self, _: &str, _: u64, _: &mut [u8]) -> io::Result<Option<u32>> {
+            Err(ErrorKind::NotFound.into())
+        }
+
+        fn write(&self, _: &str, _: u64, _: &[u8], _: u32) -> io::Result<()> {
+            Ok(())
+        }
+
+        fn remove(&self, _: &str) {
+            self.0.send(std::thread::current().id()).unwrap();
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn files_of_a_deleted_object_are_removed_on_another_thread() {
+        let (directory, (sender, removals)) = (tempfile::tempdir().unwrap(), std::sync::mpsc::channel());
+        let pieces = Arc::new(LocalCache::new(Box::new(Removals(sender)), 0, 100));
+        pieces.write(piece_name("layer", 0), (), b"piece", false).unwrap();
+        DiskCache { pieces, ..DiskCache::open(directory.path(), 100).unwrap() }.forget_object("layer".into()).await;
+        assert_ne!(removals.try_recv().unwrap(), std::thread::current().id());
     }
 
     #[tokio::test]

@@ -391,7 +391,8 @@ async fn disk_cache_is_only_a_cache() {
     fixture.store.delete(&key).await.expect("delete");
     assert_eq!(large.keep(&fixture.store, &key, object.len() as u64, u64::MAX).await, Ok(true));
     check_reads(&fixture.reader().with_disk_cache(large.clone()), &fixture, &entries).await;
-    large.forget_objects(["another", key.as_str()].into_iter());
+    large.forget_object("another".into()).await;
+    large.forget_object(key.clone()).await;
     assert_eq!(pieces(&kept).len(), 0);
     fixture.store.put(&key, object.clone()).await.expect("put");
 
