@@ -230,3 +230,12 @@ async fn the_keepalive_timer_follows_its_setting() {
     };
     eventually("the timer", async || left_s().is_some_and(|left| (29_000..=30_000).contains(&left))).await;
 }
+
+#[tokio::test]
+async fn a_loaded_table_is_analyzed_without_a_statement() {
+    let (_server, admin) = Server::start("CREATE TABLE loaded AS SELECT generate_series(1, 5000) AS n").await;
+    let analyzed = "SELECT reltuples = 5000 FROM pg_class WHERE relname = 'loaded'";
+    let counted = "SELECT autoanalyze_count FROM pg_stat_user_tables";
+    eventually("automatic ANALYZE", async || value(&admin, counted).await == "1").await;
+    assert_eq!(value(&admin, analyzed).await, "true");
+}

@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 
 use crate::admin::observed::{self, Registration};
 use crate::admin::sampler;
+use crate::frontend::auto_analyze::AutoAnalyzeTask;
 use crate::frontend::{Columns, Front, FrontArguments};
 
 const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
@@ -54,6 +55,7 @@ struct SqlHost {
     settings: BranchSettings,
     /// Shows the running computes in the console.
     observed: Mutex<HashMap<BranchId, Registration>>,
+    auto_analyze: Mutex<HashMap<BranchId, AutoAnalyzeTask>>,
 }
 
 impl BranchHost for SqlHost {
@@ -86,6 +88,7 @@ impl BranchHost for SqlHost {
         let server = Front::open_server(front, compute.clone(), temporary, hash_bytes, columns, false)?;
         sampler::start();
         self.observed.lock().insert(branch.id, observed::register(&branch.name, compute, &server, None));
+        self.auto_analyze.lock().insert(branch.id, AutoAnalyzeTask::start(&server));
         Ok(Hosted::new(server))
     }
 
@@ -94,6 +97,7 @@ impl BranchHost for SqlHost {
     }
 
     fn release(&self, branch: BranchId, server: Arc<Hosted>) {
+        self.auto_analyze.lock().remove(&branch);
         drop((server, self.observed.lock().remove(&branch)));
         let temporary = self.settings.temporary(branch);
         if let Err(error) = std::fs::remove_dir_all(&temporary) {
@@ -115,7 +119,7 @@ impl Branches {
     pub fn start(settings: BranchSettings) -> Arc<Branches> {
         let (clients, max_computes) = (settings.clients.clone(), settings.front.branch_computes);
         let (host, limits) = (
-            SqlHost { settings, observed: Mutex::default() },
+            SqlHost { settings, observed: Mutex::default(), auto_analyze: Mutex::default() },
             BranchLimits { max_computes, idle_timeout: IDLE_TIMEOUT },
         );
         let (computes, task) = BranchComputes::new(host, clients, WallClock::default(), limits);

@@ -21,6 +21,7 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 
 use crate::admin::{observed, sampler};
+use crate::frontend::auto_analyze::AutoAnalyzeTask;
 use crate::frontend::branches::{BranchSettings, Branches};
 use crate::frontend::{Columns, Front, FrontArguments};
 use crate::process::shell;
@@ -110,7 +111,8 @@ impl Host for PostgresHost {
         sampler::start();
         let _observed = observed::register(&wire.branch, compute, &server, wire.other_branches.clone());
         let serving = tokio::spawn(alluvium_wire::serve(listener, server.clone(), wire, stopped));
-        Ok(Front { server, stop, serving, _observed, branches })
+        let auto_analyze = AutoAnalyzeTask::start(&server);
+        Ok(Front { server, stop, serving, auto_analyze, _observed, branches })
     }
 
     fn listen(&self) -> Result<(), String> {

@@ -1,5 +1,6 @@
 //! The Postgres front end of a compute: the catalog opened, clients served until told to stop.
 
+mod auto_analyze;
 pub mod branches;
 pub mod fragments;
 pub mod history;
@@ -26,8 +27,10 @@ use clap::Args;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+use self::auto_analyze::AutoAnalyzeTask;
 use self::branches::Branches;
 use crate::admin::observed;
+use crate::options::autovacuum::AutovacuumArguments;
 use crate::options::certificates::TlsArguments;
 use crate::options::size;
 use crate::process::shell;
@@ -92,6 +95,9 @@ pub struct FrontArguments {
     /// Memory for each such branch, in addition to --memory; at least 64MiB. Default: a sixteenth of --memory.
     #[arg(long, env = "ALLUVIUM_BRANCH_MEMORY", value_parser = size::parse)]
     pub branch_memory: Option<u64>,
+
+    #[command(flatten)]
+    autovacuum: AutovacuumArguments,
 }
 
 impl FrontArguments {
@@ -100,7 +106,7 @@ impl FrontArguments {
         if self.max_connections < 10 {
             return Err("--max-connections must be at least 10".to_owned());
         }
-        Ok(())
+        self.autovacuum.settings().map(drop)
     }
 
     /// The bound on uncommitted writes on disk.
@@ -165,6 +171,7 @@ pub struct Front {
     server: Arc<Server>,
     stop: watch::Sender<Option<Duration>>,
     serving: JoinHandle<()>,
+    auto_analyze: AutoAnalyzeTask,
     /// Shows it in the console.
     _observed: observed::Registration,
     /// The computes that it starts for other branches.
@@ -185,6 +192,7 @@ impl Front {
         let server = tokio::task::block_in_place(|| Server::open(store, temporary, Arc::new(shell::clock)))
             .map_err(|error| format!("cannot open the catalog: {error}"))?
             .with_history(Arc::new(history::BranchHistory::new(&columns.clients, columns.branch)))
+            .with_auto_analyze(arguments.autovacuum.settings()?)
             .with_free_bytes(crate::process::disk_cache::free_bytes)
             .with_operator_memory(usize::try_from(operator_memory_bytes).unwrap_or(usize::MAX));
         #[cfg(feature = "columnar")]
@@ -232,6 +240,7 @@ impl FrontEnd for Front {
     }
 
     async fn stop(self, drain_timeout: Duration) -> Result<(), String> {
+        drop(self.auto_analyze);
         // There is no receiver any more only when serving has ended by itself.
         let _ = self.stop.send(Some(drain_timeout));
         if let Some(branches) = &self.branches {

@@ -1,6 +1,7 @@
 //! Options that several subcommands share, and the clients and stores that they open.
 
 pub mod archive;
+pub mod autovacuum;
 pub mod backpressure;
 pub mod backup;
 pub mod certificates;

@@ -130,6 +130,7 @@ fn assemble_around(
         locks: LockTable::new(),
         moved_rows: MovedRows::default(),
         no_op_updates: MovedRows::default(),
+        write_counts: Default::default(),
         reclaim: Arc::new(ReclaimQueue::default()),
         next_owner: AtomicU64::new(1),
     };
@@ -443,6 +444,10 @@ impl Store for Compute {
     fn changed_keys(&self) -> Option<&dyn ChangedKeys> {
         // A replica applies changes of pages, not of keys.
         (!self.is_replica()).then_some(self)
+    }
+
+    fn written_rows(&self, tree: TreeId) -> u64 {
+        self.engine.write_counts.of(tree)
     }
 
     fn learn_changes(&self, since: Lsn) -> Result<()> {

@@ -22,7 +22,7 @@ use crate::pages::gc::ReclaimQueue;
 use crate::sequencer::Sequencer;
 use crate::standby::state::Standby;
 use crate::transaction::snapshot::Snapshots;
-use crate::transaction::{MovedRows, Spilling};
+use crate::transaction::{MovedRows, Spilling, WriteCounts};
 
 /// See the module.
 pub(crate) struct Engine {
@@ -42,6 +42,7 @@ pub(crate) struct Engine {
     pub(crate) moved_rows: MovedRows,
     /// Writes that may have left their row as it was, as moves to the same key. REPEATABLE READ cannot find these conflicts by value.
     pub(crate) no_op_updates: MovedRows,
+    pub(crate) write_counts: WriteCounts,
     pub(crate) spilling: Arc<Spilling>,
     pub(crate) reclaim: Arc<ReclaimQueue>,
     pub(crate) next_owner: AtomicU64,

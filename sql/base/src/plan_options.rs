@@ -5,11 +5,11 @@
 pub struct ScanMethods {
     /// `enable_seqscan`. A table without a usable index is scanned even if this is off.
     pub sequential: bool,
-    /// `enable_indexscan`: searches and orders of B-trees, the primary key included.
+    /// `enable_indexscan`: ranges and orders of indexes, the primary key included, and scans by `ctid`.
     pub index: bool,
     /// `enable_indexonlyscan`.
     pub index_only: bool,
-    /// `enable_bitmapscan`: inverted indexes, and one search for each branch of an OR.
+    /// `enable_bitmapscan`: inverted indexes, and unions and intersections of searches.
     pub bitmap: bool,
     /// `enable_partition_pruning`.
     pub pruning: bool,

@@ -64,7 +64,7 @@ impl Dependents {
         on.into_iter().for_each(|object| _ = self.0.remove(&(object, dependent)));
     }
 
-    fn of(&self, object: Oid) -> impl Iterator<Item = Oid> + '_ {
+    pub fn of(&self, object: Oid) -> impl Iterator<Item = Oid> + '_ {
         self.0.find_all(move |(other, _)| other.cmp(&object)).map(|((_, dependent), ())| *dependent)
     }
 }
@@ -198,16 +198,6 @@ impl CustomType {
 }
 
 impl Catalog {
-    /// All edges.
-    pub fn edges(&self) -> impl Iterator<Item = Edge> + '_ {
-        let views = self.views().flat_map(|view| view.edges());
-        self.tables()
-            .flat_map(|table| table.edges())
-            .chain(views)
-            .chain(self.routine_edges())
-            .chain(self.custom_types().flat_map(|custom| custom.edges()))
-    }
-
     /// The dependents on a relation or a type, or on a part of it, each once and in the order of their rows' OIDs.
     pub fn dependents_on_object(&self, object: Oid) -> Vec<Dependent> {
         self.dependents_where(object, |dependency| dependency.object() == Some(object))

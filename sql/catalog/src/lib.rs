@@ -19,6 +19,7 @@
 //!   name, and inside a definition they are resolved before any other, so that a later overload cannot take their
 //!   place.
 //! - DROP, ALTER and `pg_depend` read one dependency graph (`sql/catalog/src/dependents.rs`).
+//! - The planner and the executor never ask for the kind of an index, only its [`access_method`].
 //! - GIN and GiST are one inverted index in a B-tree. An operator class turns a value into terms, and an operator into
 //!   a search that finds at least the matching rows, which are rechecked (`sql/catalog/src/terms/`,
 //!   `sql/catalog/src/relations/operator_class.rs`).
@@ -29,6 +30,7 @@
 //!   its descendants, so cached plans notice ATTACH and DETACH.
 //! - System catalogs are computed when they are scanned (`sql/catalog/src/system/`). They refer to each other by
 //!   PostgreSQL's OIDs; that of a relation's row type is derived from the relation's own.
+//!   A search by OID or name computes only the rows of the objects that it names (`sql/catalog/src/system/wanted.rs`).
 //! - A temporary object is an ordinary one in the schema `pg_temp_N` of its session, which comes first in the search
 //!   path. The schema is dropped when the session ends, or at start-up after a crash (`sql/catalog/src/relations/temporary.rs`).
 //! - **Absent:** binding, planning and execution. Transaction IDs, except the numbers that `txid_current()` allocates.
@@ -38,6 +40,7 @@
 // Tests may read clocks, sleep and draw at random.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
+pub mod access_method;
 pub mod collation;
 pub mod functions;
 pub mod persistence;
@@ -60,9 +63,9 @@ mod text_search;
 pub use dependents::{Dependent, Edge};
 pub use descriptor::derived::Derived;
 pub use descriptor::{
-    Check, Column, ColumnStatistics, Database, Deferral, Extension, FIRST_USER_OID, ForeignKey, ForeignKeyAction,
+    Check, Column, Database, Deferral, Extension, FIRST_USER_OID, ForeignKey, ForeignKeyAction,
     Grant, INFORMATION_SCHEMA_OID, Identity, Index, IndexColumn, IndexExpression, IndexMethod, Materialized, Oid,
-    PG_CATALOG_OID, PUBLIC_SCHEMA_OID, PrimaryKey, Privilege, Schema, Sequence, Table, TableStatistics, View,
+    PG_CATALOG_OID, PUBLIC_SCHEMA_OID, PrimaryKey, Privilege, Schema, Sequence, Table, View,
 };
 pub use functions::definition::Constraint;
 pub use manager::{CatalogChanges, CatalogManager, POSTGRES_DATABASE_OID, TEMPLATE_DATABASE_OID, is_initialized};
@@ -74,6 +77,7 @@ pub use relations::operator_class::OperatorClass;
 pub use relations::out_of_line::{LONG_BYTES, may_be_long};
 pub use relations::relation::{Relation, TableIndex};
 pub use relations::sequence::{SequenceSession, Sequences};
+pub use relations::statistics::{ColumnStatistics, ElementStatistics, Fingerprint, TableStatistics};
 pub use relations::temporary::{OnCommit, TEMPORARY_SCHEMA_PREFIX, TemporaryObjects};
 pub use relations::trigger::{BuiltinTrigger, Firing, Trigger, TriggerConstraint, TriggerEvent, TriggerTiming};
 pub use relations::tuning::{ColumnTuning, Locale, ReplicaIdentity, TableMarks};

@@ -24,6 +24,7 @@ use parking_lot::Mutex;
 use super::persistence::counter::OidAllocator;
 use super::persistence::object::{Object, ObjectKey, ObjectKind, decode_row};
 use super::persistence::transaction_number::TransactionNumbers;
+use super::relations::analyses::Analyses;
 use super::relations::progress::IndexBuilds;
 use super::relations::sequence::Sequences;
 use super::snapshot::footprint::Charge;
@@ -46,6 +47,7 @@ pub struct CatalogManager {
     sequences: Sequences,
     transactions: TransactionNumbers,
     index_builds: IndexBuilds,
+    analyses: Analyses,
 }
 
 /// A transaction's catalog changes so far: rows of the catalog tree, in order. The session keeps one for each
@@ -157,6 +159,7 @@ impl CatalogManager {
             sequences: Sequences::new(),
             transactions: TransactionNumbers::default(),
             index_builds: IndexBuilds::default(),
+            analyses: Analyses::default(),
             cached: Mutex::default(),
             store,
         })
@@ -169,6 +172,18 @@ impl CatalogManager {
     /// The index builds that are running.
     pub fn index_builds(&self) -> &IndexBuilds {
         &self.index_builds
+    }
+
+    /// The runs of ANALYZE.
+    pub fn analyses(&self) -> &Analyses {
+        &self.analyses
+    }
+
+    /// The databases whose catalogs have been read since the start, ascending. Some may have been dropped.
+    pub fn databases_in_use(&self) -> Vec<Oid> {
+        let mut databases: Vec<Oid> = self.cached.lock().keys().copied().collect();
+        databases.sort_unstable();
+        databases
     }
 
     /// Sequences' shared state.
@@ -289,23 +304,24 @@ impl CatalogManager {
         let transaction = self.store.begin(TransactionOptions::default(), Arc::new(Interrupt::default()))?;
         let statement = transaction.begin_query()?;
         let snapshot = statement.snapshot_lsn()?;
-        let changes = known.and_then(|known| {
-            let delta = self.store.catalog_changes(Lsn(known.version()), snapshot)?;
-            Some((known, delta))
-        });
         let mut catalog;
-        if let Some((known, delta)) = changes {
+        // It may hold later commits already; it is known to hold this one.
+        let mut held = version;
+        if let Some(known) = known {
             catalog = Arc::unwrap_or_clone(known);
-            for key in &delta.keys {
-                let value = statement.get(self.store.catalog_tree(), key)?;
-                catalog.apply_row(key, value.as_deref())?;
+            if let Some(delta) = self.store.catalog_changes(Lsn(catalog.version()), snapshot) {
+                for key in &delta.keys {
+                    let value = statement.get(self.store.catalog_tree(), key)?;
+                    catalog.apply_row(key, value.as_deref())?;
+                }
+                held = delta.version.0;
+            } else {
+                catalog.catch_up(&statement, &*self.store)?;
             }
-            catalog.set_version(delta.version.0);
         } else {
             catalog = Arc::unwrap_or_clone(Catalog::load(&statement, &*self.store, database)?);
-            // It may hold later commits already; it is known to hold this one.
-            catalog.set_version(version);
         }
+        catalog.set_version(held);
         transaction.rollback();
         Ok(Arc::new(catalog))
     }

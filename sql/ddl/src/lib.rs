@@ -57,6 +57,8 @@ use alluvium_types::functions::EvalContext;
 use parking_lot::Mutex;
 
 pub use self::constraints::invalidate::invalidate_constraints;
+pub use self::maintenance::automatic::{Gathered, gather_statistics, store_statistics};
+pub use self::maintenance::fingerprint::{estimate_changed_share, estimate_rows};
 pub use self::maintenance::forbidden_in_block;
 pub use self::tables::temporary::{drop_temporary_schema, run_on_commit};
 pub use self::tables::truncate::refill;

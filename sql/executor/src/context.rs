@@ -1,6 +1,6 @@
 //! [`Context`]: the state of one execution that its operators share.
 
-use std::cell::{Cell, OnceCell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell, RefMut};
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
@@ -15,7 +15,7 @@ use hashbrown::HashMap;
 use super::ExecContext;
 use super::expr::{ConstantList, SubqueryState};
 use super::memory::Reservation;
-use super::operators::CteState;
+use super::operators::{CteState, MemoizeCache};
 use super::row_writer::references::References;
 use crate::table::{TableAccess, WriteContext};
 
@@ -28,6 +28,7 @@ pub(super) struct Shape {
     pub(super) ctes: usize,
     pub(super) lists: usize,
     pub(super) constants: usize,
+    pub(super) memoized: usize,
     /// The INSERT, UPDATE, DELETE and MERGE nodes.
     pub(super) writers: usize,
     /// The greatest volatility of the user-defined functions that it calls, if it calls any.
@@ -75,6 +76,8 @@ pub(crate) struct Context {
     lists: Box<[OnceCell<Option<ConstantList>>]>,
     /// Results of routines, by slot.
     constants: RefCell<Vec<Option<Datum>>>,
+    /// Caches of lateral joins, by slot.
+    memoized: RefCell<Vec<MemoizeCache>>,
     /// Memory held until the execution ends.
     charged: RefCell<Option<Reservation>>,
     /// Rows that the statement's main INSERT, UPDATE or DELETE has changed.
@@ -109,6 +112,7 @@ impl Context {
             ctes: (0..shape.ctes).map(|_| RefCell::default()).collect(),
             lists: (0..shape.lists).map(|_| OnceCell::new()).collect(),
             constants: RefCell::default(),
+            memoized: RefCell::default(),
             rows_affected: Cell::new(0),
             measured: instrumented.then(RefCell::default),
             references: References::default(),
@@ -133,6 +137,7 @@ impl Context {
             lists: (0..shape.lists).map(|_| OnceCell::new()).collect(),
             charged: RefCell::default(),
             constants: RefCell::default(),
+            memoized: RefCell::default(),
             rows_affected: Cell::new(0),
             measured: None,
             references: References::default(),
@@ -284,6 +289,15 @@ impl Context {
 
     pub(crate) fn cte(&self, slot: usize) -> &RefCell<CteState> {
         &self.ctes[slot]
+    }
+
+    /// The cache of a Memoize. It must be released before any other operator runs.
+    pub(crate) fn memoized(&self, slot: usize) -> RefMut<'_, MemoizeCache> {
+        let mut caches = self.memoized.borrow_mut();
+        if caches.len() <= slot {
+            caches.resize_with(slot + 1, || MemoizeCache::new(self.work_memory()));
+        }
+        RefMut::map(caches, |caches| &mut caches[slot])
     }
 
     /// The memory of one hash table.

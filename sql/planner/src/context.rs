@@ -70,4 +70,6 @@ pub struct PlannedStatement {
     pub writes: bool,
     /// Why the columnar engine has not taken parts of a query that reads much, for EXPLAIN.
     pub columnar_refusals: Vec<String>,
+    /// Present in the generic plan of a statement with parameters.
+    pub classifier: Option<Arc<crate::ValueClassifier>>,
 }

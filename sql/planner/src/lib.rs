@@ -1,11 +1,11 @@
 //! The planner: turns a bound statement into a [`Plan`].
 //!
 //! 1. CTEs that are read once are merged into their reader (`rewrite::ctes`).
-//! 2. Predicates move down, outer joins become inner ones, subqueries become joins (`rewrite::pushdown`,
-//!    `rewrite::decorrelate`).
-//! 3. From the top down every operator asks its input for columns (and an order), and picks the cheapest
-//!    way to give them: access paths (`paths::access`), join orders (`paths::join_order`), the engine (`physical::columnar`).
-//! 4. Column ids become positions (`physical::lower`).
+//! 2. Constants are folded, unread columns and joins are removed, subqueries become joins, predicates move down, and
+//!    projections move up (`rewrite`).
+//! 3. Each subtree gives a few paths, each with an order, the outer columns that it requires, and its start-up and total
+//!    cost (`paths`).
+//! 4. The cheapest path becomes the plan (`physical`): each subtree gets its engine, and column ids become positions.
 //!
 //! # Invariants
 //!
@@ -19,8 +19,8 @@
 //!   and, with WITH CHECK OPTION, conditions on new rows (`sql/planner/src/binder/writes/write_target.rs`).
 //! - FOR UPDATE on a view or subquery locks the rows of the base tables, or is refused
 //!   (`sql/planner/src/binder/queries/derived_locks.rs`).
-//! - In a filter, the conditions of a view or subquery come before those of the outer query. Only a `security_barrier`
-//!   view guarantees this across joins: predicates that are not leakproof stay above its plan, for reads and writes and
+//! - The cheap conditions of a filter come first (`sql/planner/src/rewrite/condition_order.rs`). Only a `security_barrier`
+//!   view guarantees an order: predicates that are not leakproof stay above its plan, for reads and writes and
 //!   in both engines (`sql/planner/src/rewrite/leakproof.rs`).
 //! - The scan of a parent becomes an Append over the members that pruning leaves (`sql/planner/src/paths/hierarchy/`). Its
 //!   rows have the parent's columns and a locator that names the member. Only members that are scanned are locked;
@@ -34,11 +34,11 @@
 //! - An index holds sort keys and records their version. Rows are stored by bytes, so a primary key of collated text
 //!   gives no order.
 //! - An index can be searched by any value of the column's type family that is known when the search starts. A
-//!   condition that the search does not decide exactly is rechecked on the rows (`sql/planner/src/paths/search.rs`).
+//!   condition that the search does not decide exactly is rechecked on the rows (`sql/planner/src/paths/access/`).
 //!   `tests/sql/plan_oracle.rs` fails where PostgreSQL uses an index and this planner scans the table.
 //! - The join order with the fewest loops without an index wins, whatever its estimated cost
-//!   (`sql/planner/src/paths/join_order.rs`). A loop is free only beside an input that is certain to have one row
-//!   (`sql/planner/src/rewrite/single_row.rs`).
+//!   (`sql/planner/src/paths/join/search.rs`). A loop is free only beside an input that is certain to have one row
+//!   (`sql/planner/src/rewrite/uniqueness.rs`).
 //! - In a query that reads many rows, the engine is chosen by cost for each subtree (`sql/planner/src/physical/columnar.rs`). A
 //!   columnar part keeps the row engine's plan as its fallback and shows that plan's estimates, so the rest of the
 //!   query keeps its indexes and its join order.
@@ -72,15 +72,15 @@ pub use explain::{ExplainOptions, explain};
 use logical::column_set::ColumnSet;
 pub use paths::cost::UNKNOWN_ROWS;
 pub use paths::hierarchy::{constraints_imply_bounds, partition_key, partition_levels, plan_member};
-pub(crate) use paths::implication::implies;
+pub(crate) use paths::access::implication::implies;
 pub use physical::columnar::OtherEngine;
 pub use physical::older_snapshot::plan_adapted;
 pub use physical::triggers::plan_triggers;
+pub use statistics::value_classes::{ValueClass, ValueClassifier};
 
 use crate::binder::{Binder, Bound, Columns};
-use crate::logical::rel::Rel;
 use crate::logical::scalar::{ColumnId, Scalar};
-use crate::plan::{Expr, JoinKind, Plan};
+use crate::plan::{Expr, Plan};
 
 /// Plans one statement.
 pub(crate) struct Planner<'c> {
@@ -97,14 +97,18 @@ pub(crate) struct Planner<'c> {
     /// Estimated rows of CTEs by id.
     cte_rows: Vec<f64>,
     derived: statistics::derived::DerivedColumns,
+    /// Columns that have one value during each scan of the subtree that is being planned. They are estimated like parameters.
+    outer_columns: ColumnSet,
+    /// Values of the parameters that estimates assume; empty: none. The plan must be right for any others.
+    typical_values: Vec<Datum>,
+    /// Selectivities that were expensive to compute.
+    sampled_shares: std::cell::RefCell<Vec<(Scalar, f64)>>,
     /// Columns that an outer join or a grouping set may fill with NULL.
     null_extended: ColumnSet,
     /// Columns of rows to be changed or locked whose long values nothing reads.
     unread: ColumnSet,
     /// Subqueries that are run once: a predicate that was copied asks the same one.
     run_once: Vec<(physical::subquery::Identity, Arc<Plan>)>,
-    /// How many more leaves may be planned a second way, see `join`: they may hold such leaves in turn.
-    lookups_left: usize,
     /// Whether the descendants of a table are scanned.
     reads_members: bool,
 }
@@ -121,17 +125,16 @@ impl<'c> Planner<'c> {
             outer: Vec::new(),
             cte_rows: Vec::new(),
             derived: Default::default(),
+            outer_columns: ColumnSet::default(),
+            typical_values: Vec::new(),
+            sampled_shares: Default::default(),
             null_extended: ColumnSet::default(),
             unread: ColumnSet::default(),
             run_once: Vec::new(),
-            lookups_left: MAX_LOOKUPS,
             reads_members: false,
         }
     }
 }
-
-/// Leaves of joins that are planned a second way, in one statement.
-const MAX_LOOKUPS: usize = 16;
 
 /// Binds and plans a SELECT, INSERT, UPDATE, DELETE, VALUES or TABLE statement.
 pub fn plan(ast: &Dml, context: &PlanContext<'_>) -> Result<PlannedStatement> {
@@ -152,11 +155,28 @@ pub fn bind_without_policies(ast: &Dml, context: &PlanContext<'_>) -> Result<Bou
 pub fn plan_for_values(bound: &Bound, values: &[Datum], context: &PlanContext<'_>) -> Result<PlannedStatement> {
     let mut bound = bound.clone();
     rewrite::known_values::put(&mut bound, values, &context.eval)?;
-    plan_bound(bound, context)
+    plan_assuming(bound, values, context)
+}
+
+/// Plans a bound statement for all values of a class, with the estimates of `values`, which belong to it.
+pub fn plan_for_class(
+    bound: &Bound,
+    classifier: &ValueClassifier,
+    class: &ValueClass,
+    values: &[Datum],
+    context: &PlanContext<'_>,
+) -> Result<PlannedStatement> {
+    let mut bound = bound.clone();
+    classifier.decide_conditions(class, &mut bound.query.rel);
+    plan_assuming(bound, values, context)
 }
 
 /// Plans a bound statement.
 pub fn plan_bound(bound: Bound, context: &PlanContext<'_>) -> Result<PlannedStatement> {
+    plan_assuming(bound, &[], context)
+}
+
+fn plan_assuming(bound: Bound, typical_values: &[Datum], context: &PlanContext<'_>) -> Result<PlannedStatement> {
     let Bound { query, columns, parameters, tables, relations, access, kind, writes, ctes, collations, .. } = bound;
     let mut output: Vec<ColumnId> = query.output.iter().map(|output| output.id).collect();
     let mut rel = query.rel;
@@ -165,9 +185,10 @@ pub fn plan_bound(bound: Bound, context: &PlanContext<'_>) -> Result<PlannedStat
         rewrite::ctes::merge(&mut rel, &mut output);
     }
     physical::subquery::run_locking_once(&mut rel);
-    rel.for_each_rel_mut(&mut |rel| note_null_extended(rel, &mut planner.null_extended));
-    let mut rel = planner.optimize(rel);
+    planner.rewrite(&mut rel, &output)?;
     planner.derived = statistics::derived::DerivedColumns::of(&mut rel);
+    planner.typical_values = typical_values.to_vec();
+    let classifier = planner.value_classifier(&mut rel);
     let mut plan = match kind {
         StatementKind::Select if !writes => planner.plan_for_both_engines(&rel, &output)?,
         StatementKind::Insert if !physical::columnar::inserts_values(&rel) => {
@@ -201,6 +222,7 @@ pub fn plan_bound(bound: Bound, context: &PlanContext<'_>) -> Result<PlannedStat
         kind,
         writes,
         columnar_refusals: planner.columnar_refusals,
+        classifier,
     };
     if planner.reads_members {
         planned.lock_members(&context.catalog);
@@ -211,22 +233,4 @@ pub fn plan_bound(bound: Bound, context: &PlanContext<'_>) -> Result<PlannedStat
 /// Lowers a scalar without subqueries over a row of columns.
 pub(crate) fn lower_over(scalar: &Scalar, layout: &[ColumnId], context: &PlanContext<'_>) -> Result<Expr> {
     Planner::new(context, Columns::default(), Vec::new()).lower(scalar, layout)
-}
-
-fn note_null_extended(rel: &Rel, set: &mut ColumnSet) {
-    if let Rel::Join { kind, left, right, .. } = rel {
-        if matches!(kind, JoinKind::Left | JoinKind::Full) {
-            set.union_with(&ColumnSet::output(right));
-        }
-        if matches!(kind, JoinKind::Right | JoinKind::Full) {
-            set.union_with(&ColumnSet::output(left));
-        }
-    }
-    // Grouping sets, also as a union of aggregations, put out their keys under the ids of the input columns.
-    if matches!(rel, Rel::Aggregate { sets: Some(_), .. } | Rel::SetOp { .. }) {
-        set.union_with(&ColumnSet::output(rel));
-    }
-    if let Rel::Map { exprs, .. } = rel {
-        exprs.iter().filter(|(_, expr)| expr.is_group_value()).for_each(|(id, _)| set.insert(*id));
-    }
 }

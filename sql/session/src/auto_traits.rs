@@ -38,5 +38,6 @@ const _: fn(&Server) = check_fields!(
     channels,
     engine,
     history,
-    defaults
+    defaults,
+    auto_analyze
 );

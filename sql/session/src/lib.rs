@@ -46,6 +46,7 @@
 // Tests may read clocks, sleep and draw at random.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
+mod auto_analyze;
 mod auto_traits;
 mod context;
 mod copy;
@@ -79,6 +80,7 @@ use alluvium_executor::table::RowIds;
 use alluvium_storage::Lsn;
 use alluvium_storage::spill::{FreeBytes, SpillSpace};
 use alluvium_types::functions::system::information::{EngineTable, StatementTotals};
+pub use auto_analyze::{AnalyzeRound, AutoAnalyzeSettings, AutoAnalyzer};
 pub use context::SessionContext;
 pub use format::{Format, Severity, TransactionStatus};
 use hashbrown::HashMap;
@@ -125,6 +127,7 @@ pub struct Server {
     history: Option<Arc<dyn History>>,
     /// Settings of every session, below those of its database and role.
     defaults: Vec<(String, String)>,
+    auto_analyze: AutoAnalyzeSettings,
 }
 
 impl Server {
@@ -149,6 +152,7 @@ impl Server {
             engine: None,
             history: None,
             defaults: Vec::new(),
+            auto_analyze: AutoAnalyzeSettings::default(),
             clock,
             temporary_directory: Arc::from(temporary_directory),
             free_bytes: |_| None,
@@ -169,6 +173,11 @@ impl Server {
     pub fn with_default(mut self, name: &str, value: String) -> Self {
         self.defaults.push((name.to_owned(), value));
         self
+    }
+
+    /// The same with other settings for an [`AutoAnalyzer`].
+    pub fn with_auto_analyze(self, auto_analyze: AutoAnalyzeSettings) -> Self {
+        Self { auto_analyze, ..self }
     }
 
     /// The tables that the engine for queries that read much has copies of.

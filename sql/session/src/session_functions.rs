@@ -11,7 +11,7 @@ use alluvium_storage::spill::SpillSpace;
 use alluvium_types::functions::framework::define::string;
 use alluvium_types::functions::system::information::{
     Activity, CursorEntry, EngineTable, LockEntry, PreparedStatementEntry, SequencePosition, Setting, StatementTotals,
-    SystemInformation,
+    SystemInformation, TableAnalyses,
 };
 use alluvium_types::functions::{EvalContext, FunctionRows, Routine, SessionFunction as F, SessionFunctions};
 use alluvium_types::{Array, BaseType, DataType, Datum, Inet, TypeLookup};
@@ -545,6 +545,12 @@ impl SystemInformation for SessionContext {
 
     fn tree_rows(&self, tree: TreeId) -> Option<f64> {
         self.transaction()?.estimated_rows(tree).ok().flatten()
+    }
+
+    fn table_analyses(&self, table: u32) -> Result<TableAnalyses> {
+        let (server, catalog) = (&self.server, self.catalog()?);
+        let found = catalog.table(table).map(|table| server.catalogs.analyses().of(table, &catalog, &*server.store));
+        Ok(found.unwrap_or_default())
     }
 
     fn tree_pages(&self, tree: TreeId) -> Option<f64> {

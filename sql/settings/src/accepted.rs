@@ -12,9 +12,6 @@ const REAL: Kind = Kind::Real;
 
 /// Sorted by name.
 pub const ACCEPTED: &[Definition] = &[
-    of_server(accepted("autovacuum_analyze_scale_factor", REAL, "0.1")),
-    of_server(accepted("autovacuum_analyze_threshold", integer(0, 2_147_483_647, Unit::None), "50")),
-    of_server(accepted("autovacuum_naptime", integer(1, 2_147_483, Unit::Seconds), "60")),
     of_server(accepted("autovacuum_vacuum_scale_factor", REAL, "0.2")),
     of_server(accepted("autovacuum_vacuum_threshold", integer(0, 2_147_483_647, Unit::None), "50")),
     accepted("check_function_bodies", Kind::Bool, "on"),

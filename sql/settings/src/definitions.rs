@@ -100,7 +100,25 @@ const OWN: &[Definition] = &[
          gave it on the primary.",
     ),
     reported(user("application_name", Kind::Text, "", "Name of the application, shown in pg_stat_activity.")),
-    of_server(user("autovacuum", Kind::Bool, "off", "There is no autovacuum: tables hold no dead rows.")),
+    of_server(user("autovacuum", Kind::Bool, "on", "Whether ANALYZE runs automatically. There is nothing to vacuum.")),
+    of_server(user(
+        "autovacuum_analyze_scale_factor",
+        Kind::Real,
+        "0.1",
+        "Share of a table's rows that is added to autovacuum_analyze_threshold.",
+    )),
+    of_server(user(
+        "autovacuum_analyze_threshold",
+        integer(0, 2_147_483_647, Unit::None),
+        "50",
+        "Number of written rows beyond which a table is analyzed.",
+    )),
+    of_server(user(
+        "autovacuum_naptime",
+        integer(1, 2_147_483, Unit::Seconds),
+        "60",
+        "Time between two automatic runs of ANALYZE on a table that is written to without pause.",
+    )),
     user("bytea_output", Kind::Enum(&["escape", "hex"]), "hex", "Output format of bytea."),
     reported(user("client_encoding", Kind::Encoding, "UTF8", "Encoding of the client.")),
     user(
@@ -124,7 +142,7 @@ const OWN: &[Definition] = &[
         "enable_bitmapscan",
         Kind::Bool,
         "on",
-        "Whether plans may use GIN indexes, or one index search for each branch of an OR.",
+        "Whether plans may use GIN indexes, or combine several index searches.",
     ),
     user("enable_indexonlyscan", Kind::Bool, "on", "Whether plans may answer from an index without reading the rows."),
     user(

@@ -6,6 +6,7 @@
 mod engine;
 mod golden;
 mod plans;
+mod rewrites;
 mod routines;
 mod schema;
 mod tpch;

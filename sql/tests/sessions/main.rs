@@ -8,7 +8,9 @@
 #![allow(clippy::disallowed_methods, reason = "the test waits to see that somebody else waits")]
 
 mod frames;
+mod index_scans;
 mod limits;
+mod system_searches;
 
 #[path = "../../../tests/harness/scripts.rs"]
 mod scripts;

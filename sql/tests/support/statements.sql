@@ -349,7 +349,7 @@ CREATE TABLE t5 (a int, b int GENERATED ALWAYS AS (a * 2) STORED);
 = Virtual generated columns, which are stored
 CREATE TABLE t5v (a int, b int GENERATED ALWAYS AS (a * 2) VIRTUAL);
 
-~ INCLUDE in UNIQUE and PRIMARY KEY constraints
+= INCLUDE in UNIQUE and PRIMARY KEY constraints
 CREATE TABLE t5b (a int, b int, PRIMARY KEY (a) INCLUDE (b), UNIQUE (b) INCLUDE (a));
 
 = FOREIGN KEY, actions, MATCH FULL
@@ -428,7 +428,7 @@ CREATE INDEX item_upper ON item (upper(name));
 = Partial index
 CREATE INDEX item_cheap ON item (price) WHERE price < 1;
 
-~ INCLUDE: the columns are shown, but read from the table
+= INCLUDE
 CREATE INDEX item_cover ON item (name) INCLUDE (price);
 
 = USING gin: arrays, jsonb, and trigrams of text
@@ -462,7 +462,10 @@ DROP INDEX CONCURRENTLY item_price;
 ## Tuning hints
 ~ Storage parameters of tables and materialized views
 CREATE TABLE tuned (a int, b text) WITH (fillfactor = 70, toast_tuple_target = 256, parallel_workers = 2, user_catalog_table = false);
-ALTER TABLE tuned SET (autovacuum_enabled = off, vacuum_truncate = off, toast.log_autovacuum_min_duration = 0), RESET (fillfactor);
+ALTER TABLE tuned SET (vacuum_truncate = off, toast.log_autovacuum_min_duration = 0), RESET (fillfactor);
+
+= Storage parameters of automatic ANALYZE
+ALTER TABLE tuned SET (autovacuum_enabled = off, autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.02);
 
 ~ Storage parameters of indexes
 CREATE INDEX tuned_a ON tuned (a) WITH (fillfactor = 70);

@@ -166,6 +166,7 @@ struct Loaded {
 
 impl<'a> Work<'a> {
     fn run(&mut self, commit: &'a Commit) -> Result<alluvium_storage::Lsn> {
+        let mut spilled = Vec::new();
         for tree in &commit.trees {
             // The tree of pending frees changes with every run of pages that is taken here.
             let is_direct =
@@ -176,16 +177,19 @@ impl<'a> Work<'a> {
                 self.rebuilt.push(RebuiltLeaves::new(tree.tree));
                 self.sources.push(&tree.writes);
                 let number = self.rebuilt.len() - 1;
-                self.rebuild(number, Bound::Unbounded, Bound::Unbounded)?;
+                let rows = self.rebuild(number, Bound::Unbounded, Bound::Unbounded)?;
+                spilled.extend(tree.writes.in_memory().is_none().then_some((tree.tree, rows)));
             }
         }
         self.sink.flush()?;
-        self.attach(commit)
+        let lsn = self.attach(commit)?;
+        self.engine.write_counts.add(&spilled);
+        Ok(lsn)
     }
 
-    /// Builds what the writes of a range make of the leaves that they belong to.
-    fn rebuild(&mut self, number: usize, lower: Bound<&[u8]>, upper: Bound<&[u8]>) -> Result<()> {
-        let tree = self.rebuilt[number].tree;
+    /// Builds what the writes of a range make of the leaves that they belong to. Returns the number of writes.
+    fn rebuild(&mut self, number: usize, lower: Bound<&[u8]>, upper: Bound<&[u8]>) -> Result<u64> {
+        let (tree, mut rows) = (self.rebuilt[number].tree, 0);
         let mut writes = self.sources[number].cursor(lower, upper, true)?;
         let mut leaves = LeafFinder::default();
         let mut loaded = Loaded::default();
@@ -214,13 +218,14 @@ impl<'a> Work<'a> {
                 {
                     let value = write.value().map(|value| &**value);
                     rebuilder.push::<_, _, LoadError>(&reader, &mut self.sink, &key, value)?;
+                    rows += 1;
                 }
                 let replacement = rebuilder.finish(&mut self.sink)?;
                 let numbers = (from, self.sink.allocated());
                 self.rebuilt[number].push(&RebuiltLeaf { replacement, at, numbers });
             }
         }
-        Ok(())
+        Ok(rows)
     }
 
     /// Loads the leaves of the next writes from `first` on, as many as fit into one batch.

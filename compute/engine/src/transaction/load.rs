@@ -43,7 +43,8 @@ impl BulkLoader for Loader {
 
     fn finish(mut self: Box<Self>) -> Result<()> {
         let builder = self.builder.take().expect("a loader is finished once");
-        if builder.rows() == 0 {
+        let rows = builder.rows();
+        if rows == 0 {
             return Ok(());
         }
         let loaded = builder.finish(&mut self.sink)?;
@@ -55,7 +56,7 @@ impl BulkLoader for Loader {
         }
         // The load is read at its own LSN, and only what is durable can be read.
         self.engine.block_durable(lsn)?;
-        self.transaction.set_loaded(self.tree, lsn);
+        self.transaction.set_loaded(self.tree, lsn, rows);
         Ok(())
     }
 }

@@ -23,10 +23,12 @@ mod state;
 mod statements;
 #[cfg(test)]
 mod tests;
+mod write_counts;
 mod writes;
 
 pub(crate) use handle::EngineTransaction;
 pub(crate) use moved_rows::MovedRows;
 pub(crate) use read::{get_newest, last_key};
 pub(crate) use spilling::Spilling;
+pub(crate) use write_counts::WriteCounts;
 pub(crate) use writes::{TreeWrites, Write, Writes};

@@ -34,6 +34,8 @@ pub(super) struct OwnTree {
     pub(super) loaded: Option<Lsn>,
     /// The transaction's sequence number at the end of the load: only later statements see its rows.
     pub(super) loaded_at: u64,
+    /// The rows of the load that `loaded` refers to.
+    pub(super) loaded_rows: u64,
     /// The commit leaves it in the tree of pending frees.
     pub(super) is_provisional: bool,
     /// The page numbers that are its own; the first run is the root's.
@@ -44,6 +46,12 @@ impl Trees {
     /// Gives up the trees adopted after the first `kept`, and returns their rows in the tree of pending frees.
     pub(super) fn abandon_adopted(&mut self, kept: usize) -> impl Iterator<Item = PendingFree> {
         self.adopted.drain(kept.min(self.adopted.len())..).map(|tree| PendingFree::Dropped { tree })
+    }
+
+    /// The rows that were loaded into trees that a commit keeps.
+    pub(super) fn loaded_rows(&self) -> Vec<(TreeId, u64)> {
+        let kept = self.created.iter().filter(|own| own.loaded.is_some() && !self.dropped.contains(&own.tree));
+        kept.map(|own| (own.tree, own.loaded_rows)).collect()
     }
 
     pub(super) fn own(&self, tree: TreeId) -> Option<&OwnTree> {

@@ -56,9 +56,9 @@ impl Shared {
         });
     }
 
-    pub(super) fn set_loaded(&self, tree: TreeId, lsn: Lsn) {
+    pub(super) fn set_loaded(&self, tree: TreeId, lsn: Lsn, rows: u64) {
         let sequence = self.state.lock().overlay.sequence();
-        self.with_own(tree, |own| (own.loaded, own.loaded_at) = (Some(lsn), sequence));
+        self.with_own(tree, |own| (own.loaded, own.loaded_at, own.loaded_rows) = (Some(lsn), sequence, rows));
     }
 
     pub(super) fn with_own(&self, tree: TreeId, change: impl FnOnce(&mut OwnTree)) {

@@ -507,6 +507,8 @@ pub trait Store: Send + Sync {
     fn last_key(&self, tree: TreeId) -> Result<Option<Bytes>>;
     /// Whether a tree is known to be dropped, with its pages freed. Its id is never used again.
     fn is_freed(&self, tree: TreeId) -> Result<bool>;
+    /// The rows of a tree that commits have inserted, updated or deleted since this store was opened. 0 on a replica.
+    fn written_rows(&self, tree: TreeId) -> u64;
     /// The tree that holds the SQL catalog; exists from the first start.
     fn catalog_tree(&self) -> TreeId;
     /// The LSN of the newest *applied* commit that wrote to the catalog tree (at start: any LSN not below

@@ -35,6 +35,7 @@ pub(super) struct Committed {
     pub(super) trees: HashMap<TreeId, Tree>,
     pub(super) lsn: Lsn,
     catalog_history: CatalogHistory,
+    written_rows: HashMap<TreeId, u64>,
 }
 
 impl Committed {
@@ -100,6 +101,7 @@ impl Shared {
                 committed.catalog_history.record(lsn, Some(rows.keys().cloned().collect()));
             }
             self.rows_written.fetch_add(rows.len() as u64, Ordering::Relaxed);
+            *committed.written_rows.entry(tree).or_default() += rows.len() as u64;
             let target = committed.trees.entry(tree).or_default();
             for (key, value) in rows {
                 target.entry(key).or_default().push((lsn, value));
@@ -134,6 +136,7 @@ impl MemoryStore {
                 trees,
                 lsn: Lsn(COMMIT_BYTES),
                 catalog_history: CatalogHistory::new(Lsn(1)),
+                written_rows: HashMap::new(),
             }),
             locks: LockTable::default(),
             next_tree: AtomicU64::new(CATALOG_TREE.0.0 + 1),
@@ -148,6 +151,11 @@ impl MemoryStore {
     /// Rows (of tables, indexes and catalog; deletions too) that commits have written so far.
     pub fn rows_written(&self) -> u64 {
         self.shared.rows_written.load(Ordering::Relaxed)
+    }
+
+    /// Resets [`Store::written_rows`], as a restart does.
+    pub fn forget_written_rows(&self) {
+        self.shared.committed.write().written_rows.clear();
     }
 
     /// Every visible row of a tree, newest state.
@@ -213,6 +221,10 @@ impl Store for MemoryStore {
     /// Dropped trees are kept.
     fn is_freed(&self, _: TreeId) -> Result<bool> {
         Ok(false)
+    }
+
+    fn written_rows(&self, tree: TreeId) -> u64 {
+        self.shared.committed().written_rows.get(&tree).copied().unwrap_or(0)
     }
 
     fn catalog_tree(&self) -> TreeId {

@@ -10,7 +10,8 @@ use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 use alluvium_types::{DataType, Datum};
 use serde::{Deserialize, Serialize};
 
-use super::relations::extended_statistics::{ExtendedStatistics, StatisticsObject};
+use super::relations::extended_statistics::StatisticsObject;
+use super::relations::statistics::TableStatistics;
 use super::relations::tuning::{ColumnTuning, Locale, TableMarks};
 use super::stored::{Definition, Deparser};
 
@@ -65,8 +66,8 @@ pub struct Table {
     pub statistics: Option<Arc<TableStatistics>>,
     /// The objects of CREATE STATISTICS, by OID.
     pub statistics_objects: Vec<StatisticsObject>,
-    /// Storage parameters as `pg_class.reloptions` shows them (`fillfactor=70`). Kept and shown; pages here
-    /// have no fill factor and no vacuum, so they change nothing.
+    /// Storage parameters as `pg_class.reloptions` shows them (`fillfactor=70`). Only those of automatic ANALYZE
+    /// have an effect: pages here have no fill factor and no vacuum.
     pub options: Vec<String>,
     /// Privileges granted, the owner's own (which are implied) left out.
     pub privileges: Vec<Grant>,
@@ -304,7 +305,7 @@ pub struct Index {
     /// WHERE of a partial index: only rows that meet it have entries.
     #[serde(default, skip_serializing_if = "is_default")]
     pub predicate: Option<Definition>,
-    /// INCLUDE: positions in [`Table::columns`]. They are shown and not stored: every search reads its rows.
+    /// INCLUDE: positions in [`Table::columns`]. The value of an entry also holds the [`Index::stored_columns`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub include: Vec<usize>,
     /// The method that it was asked for.
@@ -397,7 +398,7 @@ impl Index {
 
     /// Whether it is searched by the columns' whole values; an inverted index is searched by terms.
     pub fn is_by_value(&self) -> bool {
-        !matches!(self.method, IndexMethod::Gin | IndexMethod::Gist)
+        crate::access_method::of(Some(self)).ranges() != crate::access_method::Ranges::Unsupported
     }
 
     /// Type of one of its columns or expressions.
@@ -591,34 +592,6 @@ impl ForeignKeyAction {
     }
 }
 
-/// Table statistics from ANALYZE.
-#[derive(Clone, Debug, Default)]
-pub struct TableStatistics {
-    /// Rows at the time.
-    pub rows: f64,
-    /// Mean encoded row width, bytes.
-    pub row_bytes: f64,
-    /// One per column of the table.
-    pub columns: Vec<ColumnStatistics>,
-    /// One for each statistics object that the table had.
-    pub extended: Vec<ExtendedStatistics>,
-}
-
-/// Column statistics from ANALYZE.
-#[derive(Clone, Debug)]
-pub struct ColumnStatistics {
-    /// Type of the values at the time.
-    pub data_type: DataType,
-    /// Share of NULLs, 0 to 1.
-    pub null_fraction: f64,
-    /// Distinct values, estimated.
-    pub distinct: f64,
-    /// Most common values with their share of all rows, most common first.
-    pub common: Vec<(Datum, f64)>,
-    /// Bounds of equally full buckets of the other values, ascending.
-    pub histogram: Vec<Datum>,
-}
-
 /// A sequence. Its definition lives here; its current value in its own catalog row.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[allow(missing_docs)]
@@ -730,18 +703,6 @@ pub struct Database {
     pub settings: Vec<(String, String)>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub privileges: Vec<Grant>,
-}
-
-impl Default for ColumnStatistics {
-    fn default() -> Self {
-        Self {
-            data_type: DataType::UNKNOWN,
-            null_fraction: 0.0,
-            distinct: 0.0,
-            common: Vec::new(),
-            histogram: Vec::new(),
-        }
-    }
 }
 
 impl Database {

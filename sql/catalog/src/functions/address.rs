@@ -8,7 +8,7 @@ use alluvium_types::text::{quote_identifier, type_of_oid};
 use alluvium_types::text_search::dictionary::Template;
 use alluvium_types::{Array, DataType, Datum};
 
-use crate::system::{defined_relations, derived_oid};
+use crate::system::derived_oid;
 use crate::{Catalog, Oid, OperatorClass, Relation, class};
 
 /// The catalog table, OID and column number of an object.
@@ -50,10 +50,9 @@ impl Found {
 impl Address<'_> {
     fn find(&self, path: &[String]) -> Result<Option<Found>> {
         let Self { catalog, oid, .. } = *self;
+        let tables = || catalog.owners_of(oid).filter_map(move |owner| catalog.table(owner));
         let part_of_table = |kind, name: &dyn Fn(&crate::Table) -> Option<String>| {
-            catalog
-                .tables()
-                .find_map(|table| Some(Found::part(kind, &name(table)?, Relation::Table(Arc::clone(table)))))
+            tables().find_map(|table| Some(Found::part(kind, &name(table)?, Relation::Table(Arc::clone(table)))))
         };
         Ok(match self.class {
             class::RELATION if self.column != 0 => catalog.relation_by_oid(oid).and_then(|relation| {
@@ -97,17 +96,19 @@ impl Address<'_> {
                 all.find(|(own, _)| *own == oid).map(|(_, name)| name.clone())
             })
             .or_else(|| {
-                catalog.custom_types().find_map(|custom| {
+                catalog.owners_of(oid).filter_map(|owner| catalog.custom_type(owner)).find_map(|custom| {
                     let check = custom.domain()?.checks.iter().find(|check| check.oid == oid)?;
                     Some(Found::unnamed("constraint", Some(custom.schema), check.name.clone()))
                 })
             }),
-            class::REWRITE => defined_relations(catalog)
-                .find(|view| derived_oid(view.oid(), 0) == oid)
+            class::REWRITE => catalog
+                .relations_owning(oid)
+                .find(|view| view.definition().is_some() && derived_oid(view.oid(), 0) == oid)
                 .map(|view| Found::part("rule", "_RETURN", view)),
             class::DEFAULT => {
-                let tables = catalog.tables().map(|table| (table.oid, table.columns.len()));
-                let views = catalog.views().flat_map(|view| view.defaults.iter().map(|(at, _)| (view.oid, at + 1)));
+                let tables = tables().map(|table| (table.oid, table.columns.len()));
+                let views = catalog.owners_of(oid).filter_map(|owner| catalog.view(owner));
+                let views = views.flat_map(|view| view.defaults.iter().map(|(at, _)| (view.oid, at + 1)));
                 let mut columns = tables.chain(views).flat_map(|(of, count)| (0..count).map(move |at| (of, at)));
                 let column = columns.find(|(of, at)| derived_oid(*of, *at as u32) == oid);
                 let column =
@@ -119,7 +120,7 @@ impl Address<'_> {
                 let shown = format!("from {} to {}", cast.source.name(self.eval), cast.target.name(self.eval));
                 Some(Found::unnamed("cast", None, shown))
             }
-            class::TRIGGER => catalog.triggered_relations().find_map(|relation| {
+            class::TRIGGER => catalog.relations_owning(oid).find_map(|relation| {
                 let name = relation.triggers().iter().find(|trigger| trigger.oid == oid)?.name.clone();
                 Some(Found::part("trigger", &name, relation))
             }),

@@ -33,7 +33,7 @@ impl Catalog {
     /// A constraint by OID.
     pub fn constraint(&self, oid: Oid) -> Option<Constraint<'_>> {
         let Some(table) = self.constraint_table(oid) else {
-            let domains = self.custom_types().filter_map(|custom| custom.domain());
+            let domains = self.owners_of(oid).filter_map(|owner| self.custom_type(owner)?.domain());
             return domains
                 .flat_map(|domain| &domain.checks)
                 .find(|check| check.oid == oid)
@@ -71,7 +71,8 @@ impl Catalog {
     /// Constraints of a name, in a schema or in the first one of the path that has any.
     pub fn constraints_named(&self, schema: Option<&str>, name: &str, search_path: &[String]) -> Vec<(Oid, Deferral)> {
         let in_schema = |schema: &str| -> Vec<(Oid, Deferral)> {
-            let tables = self.tables().filter(|table| self.schema_name(table.schema) == Some(schema));
+            let owners = self.owners_of_name(name).filter_map(|oid| self.table(oid));
+            let tables = owners.filter(|table| self.schema_name(table.schema) == Some(schema));
             tables
                 .flat_map(|table| constraints_of(table).filter(|found| found.0 == name))
                 .map(|found| found.1)

@@ -180,7 +180,7 @@ pub fn call(
             text(comment_class(class).and_then(|class| catalog.comment(class, *oid, 0)).map(str::to_owned))
         }
         (F::ObjDescription, [Datum::Oid(oid)]) => {
-            let found = catalog.comments().find(|(_, object, sub, _)| object == oid && *sub == 0);
+            let found = catalog.comments_by_oid(*oid).find(|(_, _, sub, _)| *sub == 0);
             text(found.map(|(.., comment)| comment.to_owned()))
         }
         (F::ShobjDescription, [Datum::Oid(oid), Datum::Text(class)]) => {

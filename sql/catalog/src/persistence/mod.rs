@@ -3,4 +3,5 @@
 pub(crate) mod counter;
 pub(crate) mod datum_codec;
 pub mod object;
+pub(crate) mod statistics;
 pub(crate) mod transaction_number;

@@ -13,15 +13,16 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::datum_codec::{decode_datum, encode_datum};
-use crate::relations::extended_statistics::{StatisticsObject, StoredExtendedStatistics};
+use super::statistics::StoredStatistics;
+use crate::relations::extended_statistics::StatisticsObject;
 use crate::stored::Definition;
 use crate::{
-    Check, Column, ColumnStatistics, CustomType, Database, Extension, ForeignKey, Grant, Identity, Index, Materialized,
+    Check, Column, CustomType, Database, Extension, ForeignKey, Grant, Identity, Index, Materialized,
     Oid, PrimaryKey, Role, Schema, Sequence, Table, TableStatistics, View,
 };
 
 /// Version of the rows' format.
-const FORMAT_VERSION: u8 = 2;
+const FORMAT_VERSION: u8 = 3;
 
 /// A body longer than this is refused, when written and when read.
 const MAX_BODY_BYTES: usize = 64 << 20;
@@ -385,69 +386,6 @@ impl StoredTable {
             marks: self.marks,
             rewrites: self.rewrites,
             adapted_from: None,
-        })
-    }
-}
-
-/// [`TableStatistics`] as stored. Each column's values carry the type they were sampled as.
-#[derive(Serialize, Deserialize)]
-struct StoredStatistics {
-    rows: f64,
-    row_bytes: f64,
-    columns: Vec<StoredColumnStatistics>,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    extended: Vec<StoredExtendedStatistics>,
-}
-
-/// [`ColumnStatistics`] as stored.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct StoredColumnStatistics {
-    data_type: DataType,
-    null_fraction: f64,
-    distinct: f64,
-    common: Vec<(Option<String>, f64)>,
-    histogram: Vec<Option<String>>,
-}
-
-impl StoredStatistics {
-    fn new(statistics: &TableStatistics) -> Self {
-        Self {
-            rows: statistics.rows,
-            row_bytes: statistics.row_bytes,
-            columns: statistics.columns.iter().map(StoredColumnStatistics::new).collect(),
-            extended: statistics.extended.iter().map(StoredExtendedStatistics::new).collect(),
-        }
-    }
-
-    fn restore(self) -> Result<TableStatistics> {
-        Ok(TableStatistics {
-            rows: self.rows,
-            row_bytes: self.row_bytes,
-            columns: self.columns.into_iter().map(StoredColumnStatistics::restore).collect::<Result<_>>()?,
-            extended: self.extended.into_iter().map(StoredExtendedStatistics::restore).collect::<Result<_>>()?,
-        })
-    }
-}
-
-impl StoredColumnStatistics {
-    pub fn new(column: &ColumnStatistics) -> Self {
-        Self {
-            data_type: column.data_type,
-            null_fraction: column.null_fraction,
-            distinct: column.distinct,
-            common: column.common.iter().map(|(datum, share)| (encode_datum(datum, None), *share)).collect(),
-            histogram: column.histogram.iter().map(|datum| encode_datum(datum, None)).collect(),
-        }
-    }
-
-    pub fn restore(self) -> Result<ColumnStatistics> {
-        let datum = |text: Option<String>| decode_datum(text.as_deref(), self.data_type, None);
-        Ok(ColumnStatistics {
-            data_type: self.data_type,
-            null_fraction: self.null_fraction,
-            distinct: self.distinct,
-            common: self.common.into_iter().map(|(text, share)| Ok((datum(text)?, share))).collect::<Result<_>>()?,
-            histogram: self.histogram.into_iter().map(datum).collect::<Result<_>>()?,
         })
     }
 }

@@ -11,7 +11,7 @@ use alluvium_types::{DataType, Datum};
 use serde::{Deserialize, Serialize};
 
 use crate::persistence::datum_codec::{decode_datum, encode_datum};
-use crate::persistence::object::StoredColumnStatistics;
+use crate::persistence::statistics::StoredColumnStatistics;
 use crate::stored::{Definition, Deparser};
 use crate::{Catalog, ColumnStatistics, Derived, Oid, Table};
 
@@ -179,7 +179,8 @@ impl Catalog {
 
     /// The statistics object of an OID.
     pub fn statistics_object(&self, oid: Oid) -> Option<TableStatisticsObject<'_>> {
-        self.statistics_objects().find(|(_, object)| object.oid == oid)
+        let mut tables = self.owners_of(oid).filter_map(|owner| self.table(owner));
+        tables.find_map(|table| Some((table, table.statistics_objects.iter().find(|object| object.oid == oid)?)))
     }
 
     /// The statistics object of a name in a schema.

@@ -218,17 +218,16 @@ impl Relation {
 }
 
 impl Catalog {
-    /// The tables and views that have triggers.
-    pub fn triggered_relations(&self) -> impl Iterator<Item = Relation> + '_ {
-        let tables = self.tables().filter(|table| !table.triggers.is_empty()).cloned().map(Relation::Table);
-        tables.chain(self.views().filter(|view| !view.triggers.is_empty()).cloned().map(Relation::View))
+    /// The relations that may have a trigger, or another part, of this OID.
+    pub(crate) fn relations_owning(&self, part: Oid) -> impl Iterator<Item = Relation> + '_ {
+        self.owners_of(part).filter_map(move |oid| self.relation_by_oid(oid))
     }
 }
 
 impl Deparser<'_> {
     /// `CREATE TRIGGER …`, for a trigger by OID.
     pub fn trigger_definition(&self, oid: Oid, pretty: bool) -> Result<Option<String>> {
-        for relation in self.catalog.triggered_relations() {
+        for relation in self.catalog.relations_owning(oid) {
             if let Some(trigger) = relation.triggers().iter().find(|trigger| trigger.oid == oid) {
                 return self.create_trigger(&relation, trigger, pretty).map(Some);
             }

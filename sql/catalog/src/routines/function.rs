@@ -251,6 +251,7 @@ impl Function {
             strict: self.strict,
             volatility: self.volatility,
             leakproof: self.leakproof,
+            cost: self.cost,
             collation: None,
             body: match self.kind {
                 RoutineKind::Aggregate => RoutineBody::Aggregate(None),

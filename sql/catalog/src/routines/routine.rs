@@ -86,6 +86,11 @@ impl Catalog {
         self.routines.functions.values()
     }
 
+    /// Their number.
+    pub(crate) fn function_count(&self) -> usize {
+        self.routines.functions.len()
+    }
+
     /// A user-defined operator.
     pub fn operator(&self, oid: Oid) -> Option<&Arc<Operator>> {
         self.routines.operators.get(&oid)
@@ -121,15 +126,6 @@ impl Catalog {
     pub(crate) fn edges_of_routine(&self, oid: Oid) -> Option<Vec<Edge>> {
         let edges = self.function(oid).map(|function| function.edges());
         edges.or_else(|| self.operator(oid).map(|found| found.edges())).or_else(|| Some(self.cast(oid)?.edges()))
-    }
-
-    /// The dependencies of all functions, operators and casts.
-    pub(crate) fn routine_edges(&self) -> impl Iterator<Item = Edge> + '_ {
-        let operators = self.operators().flat_map(|operator| operator.edges());
-        self.functions()
-            .flat_map(|function| function.edges())
-            .chain(operators)
-            .chain(self.casts().flat_map(|cast| cast.edges()))
     }
 
     /// A call of a scalar function with its declared types, whether it is built in or user-defined.
@@ -284,6 +280,7 @@ impl Catalog {
             strict: function.is_strict(),
             volatility: function.volatility(),
             leakproof: function.is_leakproof(),
+            cost: function.cost(),
             collation: None,
             body: RoutineBody::Builtin(function.clone()),
         });

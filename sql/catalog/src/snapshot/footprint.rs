@@ -98,6 +98,7 @@ fn estimate(object: &Object, row: &[u8]) -> usize {
 /// The memory of the sampled values, which are stored in a compact form.
 fn value_bytes(statistics: &TableStatistics) -> usize {
     let columns = statistics.columns.iter().chain(statistics.extended.iter().flat_map(|object| &object.expressions));
+    let columns = columns.chain(statistics.indexes.iter().flat_map(|(_, expressions)| expressions));
     let single = columns.flat_map(|column| column.common.iter().map(|(value, _)| value).chain(&column.histogram));
     let combined = statistics.extended.iter().flat_map(|object| &object.common).flat_map(|common| &common.values);
     single.chain(combined).map(|value| value.heap_bytes()).sum()

@@ -6,11 +6,13 @@
 
 pub(crate) mod footprint;
 pub mod older_snapshot;
+mod owners;
 pub(crate) mod past;
 pub(crate) mod pinned;
 pub(crate) mod shared_map;
 pub(crate) mod version;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
@@ -48,12 +50,15 @@ pub struct Catalog {
     extensions: SharedMap<Oid, Arc<Extension>>,
     custom_types: SharedMap<Oid, Arc<CustomType>>,
     pub(crate) routines: super::routines::routine::Routines,
+    /// By object, catalog and sub-object.
     comments: SharedMap<(Oid, Oid, i32), Arc<str>>,
     statistics: SharedMap<Oid, Arc<TableStatistics>>,
     /// Index and primary key OID → its table.
     index_tables: SharedMap<Oid, Oid>,
     /// Constraint OID → its table.
     constraint_tables: SharedMap<Oid, Oid>,
+    /// Pairs of an OID or the hash of a name, and its owner: see [`owners`].
+    owners: SharedMap<(u32, Oid), ()>,
     pub(super) dependents: Dependents,
     pub(super) child_index: super::relations::inheritance::ChildIndex,
     /// Table → tables that have foreign keys to it.
@@ -89,6 +94,28 @@ impl Catalog {
         }
         catalog.insert(Object::Extension(super::security::predefined::plpgsql()));
         Ok(Arc::new(catalog))
+    }
+
+    /// Brings the catalog up to a statement's snapshot where the changed keys are not known, as on a replica. Rows with
+    /// an unchanged version are not decoded: statistics are large, and those of some table change all the time.
+    pub fn catch_up(&mut self, statement: &Statement, store: &dyn Store) -> Result<()> {
+        let mut deleted: BTreeSet<ObjectKey> = self.charges.iter().map(|(key, _)| *key).collect();
+        let mut changed = Vec::new();
+        let mut cursor = statement.scan(store.catalog_tree(), KeyRange::ALL, Direction::Forward)?;
+        while cursor.advance()? {
+            statement.interrupt().check()?;
+            let key = ObjectKey::decode(cursor.key())?;
+            if key.database != 0 && key.database != self.database {
+                continue;
+            }
+            deleted.remove(&key);
+            let version = version::of_row(key, cursor.value());
+            if version.is_none() || version != self.row_version(key.kind, key.oid) {
+                changed.push((key, cursor.value().to_vec()));
+            }
+        }
+        deleted.iter().try_for_each(|key| self.apply_row(&key.encode(), None))?;
+        changed.iter().try_for_each(|(key, value)| self.apply_row(&key.encode(), Some(value.as_slice())))
     }
 
     /// The catalog tree's LSN that it is known to hold; see [`Store::catalog_version`].
@@ -148,7 +175,8 @@ impl Catalog {
 
     /// Adds or replaces an object.
     pub fn insert(&mut self, object: Object) {
-        self.remove(object.key(self.database));
+        let object_key = object.key(self.database);
+        self.remove(object_key);
         if let Some(oid) = object.with_collation(self.database) {
             self.collated.insert(oid, ());
         }
@@ -204,7 +232,7 @@ impl Catalog {
             Object::TextSearch(object) => _ = self.text_search_objects.insert(object.oid, Arc::new(object)),
             Object::Extension(extension) => _ = self.extensions.insert(extension.oid, Arc::new(extension)),
             Object::Comment { class, object, sub, text } => {
-                self.comments.insert((class, object, sub), Arc::from(text));
+                self.comments.insert((object, class, sub), Arc::from(text));
             }
             Object::Statistics(oid, statistics) => {
                 let statistics = Arc::new(statistics);
@@ -212,10 +240,12 @@ impl Catalog {
                 self.set_statistics(oid, Some(statistics));
             }
         }
+        self.index_owner(object_key, true);
     }
 
     /// Takes an object away; a missing one is no error.
     pub fn remove(&mut self, key: ObjectKey) {
+        self.index_owner(key, false);
         let oid = key.oid;
         if matches!(key.kind, ObjectKind::Database | ObjectKind::Table | ObjectKind::View | ObjectKind::Type) {
             self.collated.remove(&oid);
@@ -276,7 +306,7 @@ impl Catalog {
                     }
                 }
             }
-            ObjectKind::Comment => _ = self.comments.remove(&(oid, key.object, key.sub)),
+            ObjectKind::Comment => _ = self.comments.remove(&(key.object, oid, key.sub)),
             ObjectKind::Statistics => {
                 if self.statistics.remove(&oid).is_some() {
                     self.set_statistics(oid, None);
@@ -414,13 +444,6 @@ impl Catalog {
         }
     }
 
-    /// OIDs of the relations of a name, in all schemas.
-    pub fn relations_named(&self, name: &str) -> Vec<Oid> {
-        let built_in = [PG_CATALOG_OID, INFORMATION_SCHEMA_OID];
-        let schemas = built_in.into_iter().chain(self.schemas().map(|schema| schema.oid));
-        schemas.filter_map(|schema| self.relation_in(schema, name)).map(|relation| relation.oid()).collect()
-    }
-
     /// A relation by OID.
     pub fn relation_by_oid(&self, oid: Oid) -> Option<Relation> {
         if let Some(table) = self.tables.get(&oid) {
@@ -507,18 +530,24 @@ impl Catalog {
 
     /// A comment: by catalog (`pg_class` …), object and, for columns, attribute number.
     pub fn comment(&self, class: Oid, object: Oid, sub: i32) -> Option<&str> {
-        self.comments.get(&(class, object, sub)).map(|text| &**text)
+        self.comments.get(&(object, class, sub)).map(|text| &**text)
     }
 
     /// The comments on an object: sub-object and text.
     pub fn comments_on(&self, class: Oid, object: Oid) -> impl Iterator<Item = (i32, &str)> {
-        let of_object = move |key: &(Oid, Oid, i32)| (key.0, key.1).cmp(&(class, object));
+        let of_object = move |key: &(Oid, Oid, i32)| (key.0, key.1).cmp(&(object, class));
         self.comments.find_all(of_object).map(|((.., sub), text)| (*sub, &**text))
+    }
+
+    /// The comments on the objects of an OID, in the form of [`Catalog::comments`].
+    pub(crate) fn comments_by_oid(&self, oid: Oid) -> impl Iterator<Item = (Oid, Oid, i32, &str)> {
+        let found = self.comments.find_all(move |(object, ..)| object.cmp(&oid));
+        found.map(|((object, class, sub), text)| (*class, *object, *sub, &**text))
     }
 
     /// All comments: catalog, object, sub-object, text.
     pub fn comments(&self) -> impl Iterator<Item = (Oid, Oid, i32, &str)> {
-        self.comments.iter().map(|((class, object, sub), text)| (*class, *object, *sub, &**text))
+        self.comments.iter().map(|((object, class, sub), text)| (*class, *object, *sub, &**text))
     }
 }
 

@@ -17,17 +17,18 @@ type Chunk<K, V> = Arc<Vec<(K, V)>>;
 pub(crate) struct SharedMap<K, V> {
     /// Ascending, none empty.
     chunks: Arc<Vec<Chunk<K, V>>>,
+    len: usize,
 }
 
 impl<K, V> Clone for SharedMap<K, V> {
     fn clone(&self) -> Self {
-        Self { chunks: Arc::clone(&self.chunks) }
+        Self { chunks: Arc::clone(&self.chunks), len: self.len }
     }
 }
 
 impl<K, V> Default for SharedMap<K, V> {
     fn default() -> Self {
-        Self { chunks: Arc::default() }
+        Self { chunks: Arc::default(), len: 0 }
     }
 }
 
@@ -45,6 +46,11 @@ impl<K, V> SharedMap<K, V> {
         let entries = chunks.iter().flat_map(|chunk| chunk.iter());
         let equal = entries.map(move |(key, value)| (compare(key), key, value)).skip_while(|(order, ..)| order.is_lt());
         equal.take_while(|(order, ..)| order.is_eq()).map(|(_, key, value)| (key, value))
+    }
+
+    /// The number of entries.
+    pub fn len(&self) -> usize {
+        self.len
     }
 
     /// All entries, by key.
@@ -93,6 +99,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
             }
             Err(place) => place,
         };
+        self.len += 1;
         let Some(entries) = chunks.get_mut(chunk) else {
             chunks.push(Arc::new(vec![(key, value)]));
             return None;
@@ -114,6 +121,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         let chunks = Arc::make_mut(&mut self.chunks);
         let entries = Arc::make_mut(&mut chunks[chunk]);
         let (_, value) = entries.remove(position);
+        self.len -= 1;
         let left = entries.len();
         if left == 0 {
             chunks.remove(chunk);
@@ -148,6 +156,7 @@ mod tests {
                 assert_eq!(map.remove(&key), model.remove(&key));
             }
             assert_eq!(map.get(&key), model.get(&key));
+            assert_eq!(map.len(), model.len());
             let hundred = |other: &u64| (other / 100).cmp(&(key / 100));
             assert!(map.find_all(hundred).eq(model.range(key / 100 * 100..key / 100 * 100 + 100)));
             if step % 4_000 == 0 {

@@ -41,6 +41,11 @@ impl Catalog {
         self.committed.as_deref().is_some_and(|committed| version(committed) != version(self))
     }
 
+    /// Whether a table has the same definition in another catalog, whatever its statistics are.
+    pub fn has_same_definition(&self, other: &Catalog, table: Oid) -> bool {
+        self.row_version(ObjectKind::Table, table) == other.row_version(ObjectKind::Table, table)
+    }
+
     /// The version of a relation; that of one which does not exist equals no other's.
     pub fn relation_version(&self, oid: Oid) -> RelationVersion {
         let row = |kind, oid| self.row_version(kind, oid);

@@ -6,7 +6,7 @@ use alluvium_base::error::Result;
 use alluvium_types::{row_array_oid, row_type_oid};
 
 use super::SystemContext;
-use super::relations::{defined_relations, derived_oid, indexes_of};
+use super::relations::{derived_oid, indexes_of};
 use super::rows::{Rows, row, system_views};
 use crate::stored::Dependency;
 use crate::{Catalog, CustomTypeKind, Dependent, Oid, Table, class};
@@ -108,10 +108,8 @@ fn pg_depend(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
                 deptype: deptype);
         }
     };
-    for (class, oid, extension) in super::extensions::members() {
-        if let Some(extension) = catalog.extension_named(extension) {
-            add((class, oid, 0), (class::EXTENSION, extension.oid, 0), "e");
-        }
+    for (class, oid, extension) in super::extensions::installed_members(context) {
+        add((class, oid, 0), (class::EXTENSION, extension, 0), "e");
     }
     for extension in catalog.extensions().filter(|extension| catalog.schema(extension.schema).is_some()) {
         add((class::EXTENSION, extension.oid, 0), (class::SCHEMA, extension.schema, 0), "n");
@@ -119,21 +117,21 @@ fn pg_depend(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for (from, to, deptype) in super::text_search::dependencies(catalog) {
         add((from.0, from.1, 0), (to.0, to.1, 0), deptype);
     }
-    for sequence in catalog.sequences() {
+    for sequence in context.sequences() {
         if let Some((table, at)) = sequence.owned_by {
             add(relation(sequence.oid), column(table, at), if sequence.identity { "i" } else { "a" });
         }
     }
-    for oid in catalog.tables().map(|table| table.oid).chain(catalog.views().map(|view| view.oid)) {
+    for oid in context.tables().map(|table| table.oid).chain(context.views().map(|view| view.oid)) {
         add((class::TYPE, row_type_oid(oid), 0), relation(oid), "i");
         add((class::TYPE, row_array_oid(oid), 0), (class::TYPE, row_type_oid(oid), 0), "i");
     }
-    for view in defined_relations(catalog) {
+    for view in context.defined_relations() {
         add(address(Dependent::Query(view.oid())), relation(view.oid()), "i");
         // Up to PostgreSQL 15, the rule also refers to its own view.
         add(address(Dependent::Query(view.oid())), relation(view.oid()), "n");
     }
-    for custom in catalog.custom_types() {
+    for custom in context.custom_types() {
         let own = (class::TYPE, custom.oid, 0);
         add(own, (class::SCHEMA, custom.schema, 0), "n");
         add((class::TYPE, custom.data_type().array_type().oid(), 0), own, "i");
@@ -146,32 +144,32 @@ fn pg_depend(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             add((class::CONSTRAINT, check.oid, 0), own, "a");
         }
     }
-    for view in catalog.views() {
+    for view in context.views() {
         view.defaults
             .iter()
             .for_each(|(at, _)| add(address(Dependent::Default(view.oid, *at)), column(view.oid, *at), "a"));
     }
-    for owner in catalog.triggered_relations() {
+    for owner in context.triggered_relations() {
         for trigger in owner.triggers() {
             let own = (class::TRIGGER, trigger.oid, 0);
             add(own, relation(owner.oid()), "a");
             trigger.constraint.iter().for_each(|constraint| add((class::CONSTRAINT, constraint.oid, 0), own, "i"));
         }
     }
-    for function in catalog.functions() {
+    for function in context.functions() {
         add((class::FUNCTION, function.oid, 0), (class::SCHEMA, function.schema, 0), "n");
         if let Some(oid) = function.constructed_type() {
             add((class::FUNCTION, function.oid, 0), (class::TYPE, oid, 0), "i");
         }
     }
-    for collation in catalog.user_collations() {
+    for collation in context.user_collations() {
         add((class::COLLATION, collation.oid, 0), (class::SCHEMA, collation.schema, 0), "n");
     }
-    for operator in catalog.operators() {
+    for operator in context.operators() {
         add((class::OPERATOR, operator.oid, 0), (class::SCHEMA, operator.schema, 0), "n");
     }
-    catalog.tables().for_each(|table| add_parts(catalog, table, &mut add));
-    for (dependent, dependency) in catalog.edges() {
+    context.tables().for_each(|table| add_parts(catalog, table, &mut add));
+    for (dependent, dependency) in context.edges() {
         if let Some((to, deptype)) = referenced(catalog, dependent, &dependency) {
             let (class, object, sub) = address(dependent);
             add((class, if class == class::RELATION { class_of(catalog, object) } else { object }, sub), to, deptype);

@@ -92,7 +92,8 @@ fn readable<'c>(context: &SystemContext<'c>) -> impl Iterator<Item = TableStatis
 }
 
 fn pg_statistic_ext(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    for (table, object) in context.catalog.statistics_objects() {
+    let objects = context.tables().flat_map(|table| table.statistics_objects.iter().map(move |object| (table, object)));
+    for (table, object) in objects {
         let expressions = context.deparse(|shown| shown.statistics_expressions((table, object)))?;
         row!(rows,
             oid: object.oid, stxrelid: table.oid, stxname: &object.name, stxnamespace: object.schema,

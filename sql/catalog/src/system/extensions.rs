@@ -1,5 +1,7 @@
 //! System views of installed and available extensions.
 
+use std::sync::LazyLock;
+
 use alluvium_base::error::Result;
 use alluvium_types::TYPES;
 use alluvium_types::functions::FunctionRef;
@@ -24,8 +26,19 @@ system_views! { "pg_catalog"
     }
 }
 
+/// The objects asked for that belong to installed extensions: the OIDs of the catalog, the object and the extension.
+pub(super) fn installed_members(context: &SystemContext<'_>) -> Vec<(Oid, Oid, Oid)> {
+    static MEMBERS: LazyLock<Vec<(Oid, Oid, &str)>> = LazyLock::new(|| members().collect());
+    // Every database has this one, which has no members.
+    if context.catalog.extensions().all(|extension| extension.name == "plpgsql") {
+        return Vec::new();
+    }
+    let wanted = MEMBERS.iter().filter(|(_, oid, _)| context.wants_oid(*oid));
+    wanted.filter_map(|&(class, oid, name)| Some((class, oid, context.catalog.extension_named(name)?.oid))).collect()
+}
+
 /// The built-in objects of extensions: the OIDs of the catalog and of the object, and the extension's name.
-pub(super) fn members() -> impl Iterator<Item = (Oid, Oid, &'static str)> {
+fn members() -> impl Iterator<Item = (Oid, Oid, &'static str)> {
     let types = TYPES.iter().flat_map(|info| {
         [info.base as Oid, info.array_oid].map(|oid| (class::TYPE, oid, extension_of_type(info.name)))
     });

@@ -3,9 +3,9 @@
 use alluvium_base::error::Result;
 use alluvium_types::{Array, DataType, Datum};
 
+use super::SystemContext;
 use super::relations::indexes_of;
 use super::rows::{Rows, float4_array, row, system_views};
-use super::{SystemContext, views};
 use crate::{Oid, Privilege};
 
 system_views! { "pg_catalog"
@@ -40,7 +40,7 @@ pub(super) fn schema<'a>(context: &SystemContext<'a>, oid: Oid) -> &'a str {
 }
 
 fn pg_tables(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    for table in context.catalog.tables().filter(|table| table.materialized.is_none()) {
+    for table in context.tables().filter(|table| table.materialized.is_none()) {
         row!(rows,
             schemaname: schema(context, table.schema), tablename: &table.name,
             tableowner: context.role_name(table.owner),
@@ -48,7 +48,7 @@ fn pg_tables(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             hastriggers: !table.triggers.is_empty() || !table.foreign_keys.is_empty() || !context.catalog.references_to(table.oid).is_empty(),
             rowsecurity: table.row_security.enabled);
     }
-    for view in views().filter(|view| view.is_table()) {
+    for view in context.system_views().filter(|view| view.is_table()) {
         row!(rows,
             schemaname: view.schema, tablename: view.name, tableowner: context.role_name(10), hasindexes: false,
             hasrules: false, hastriggers: false, rowsecurity: false);
@@ -57,19 +57,19 @@ fn pg_tables(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 }
 
 fn pg_views(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    for view in context.catalog.views() {
+    for view in context.views() {
         row!(rows,
             schemaname: schema(context, view.schema), viewname: &view.name, viewowner: context.role_name(view.owner),
             definition: context.deparse(|shown| shown.view_definition(view.oid, false))?);
     }
-    for view in views().filter(|view| !view.is_table()) {
+    for view in context.system_views().filter(|view| !view.is_table()) {
         row!(rows, schemaname: view.schema, viewname: view.name, viewowner: context.role_name(10));
     }
     Ok(())
 }
 
 fn pg_matviews(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    for table in context.catalog.tables() {
+    for table in context.tables() {
         let Some(view) = &table.materialized else { continue };
         row!(rows,
             schemaname: schema(context, table.schema), matviewname: &table.name,
@@ -80,7 +80,7 @@ fn pg_matviews(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 }
 
 fn pg_indexes(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    for table in context.catalog.tables() {
+    for table in context.tables() {
         for index in indexes_of(table) {
             row!(rows,
                 schemaname: schema(context, table.schema), tablename: &table.name, indexname: index.name(),
@@ -91,7 +91,7 @@ fn pg_indexes(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 }
 
 fn pg_sequences(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    for sequence in context.catalog.sequences() {
+    for sequence in context.sequences() {
         let has =
             |privilege| context.catalog.has_privilege(context.information().current_role(), sequence.oid, privilege);
         let may_read = has(Privilege::Select) || has(Privilege::Usage);
@@ -117,7 +117,7 @@ fn any_array(element: DataType, elements: Vec<Datum>) -> Datum {
 /// Only of columns that the reader may read in all rows: the values are the tables' own.
 fn pg_stats(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     let reader = context.information().current_role();
-    for table in context.catalog.tables().filter(|table| !context.catalog.is_subject_to_policies(reader, table)) {
+    for table in context.tables().filter(|table| !context.catalog.is_subject_to_policies(reader, table)) {
         let Some(statistics) = &table.statistics else { continue };
         for (at, (column, found)) in table.columns.iter().zip(&statistics.columns).enumerate() {
             if column.dropped || !context.catalog.has_column_privilege(reader, table.oid, at, Privilege::Select) {

@@ -10,6 +10,7 @@ mod extended_statistics;
 mod extensions;
 pub(crate) mod information_schema;
 mod inheritance;
+mod keys;
 mod listings;
 mod operator_classes;
 mod policies;
@@ -29,15 +30,16 @@ use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::system::information::SystemInformation;
 use alluvium_types::{DataType, Row};
 pub(super) use cluster::{DEFAULT_TABLESPACE, TABLESPACES};
+pub use keys::{KeyKind, ViewSize};
 pub use relations::SEQUENCE_COLUMNS;
-pub(super) use relations::{defined_relations, derived_oid};
+pub(super) use relations::derived_oid;
 pub use routines::{
     JOIN_ESTIMATORS, RESTRICTION_ESTIMATORS, function_by_name, function_by_signature, function_name, function_signature,
 };
 pub(super) use routines::{builtin_operator, function_arguments, function_result};
 pub(super) use rows::text_array_or_null;
 pub(super) use types::{LANGUAGES, PSEUDO_TYPES};
-pub use wanted::{RelationKey, wanted_relations};
+pub use wanted::Wanted;
 
 use super::{Catalog, INFORMATION_SCHEMA_OID, Oid, PG_CATALOG_OID};
 
@@ -48,7 +50,7 @@ pub struct SystemView {
     pub schema: &'static str,
     pub name: &'static str,
     pub columns: &'static [(&'static str, DataType)],
-    /// Computes all rows.
+    /// Computes the rows of the objects that are asked for, and maybe others.
     pub rows: fn(&SystemContext<'_>) -> Result<Vec<Row>>,
 }
 
@@ -87,8 +89,8 @@ pub struct SystemContext<'a> {
     /// The statement's evaluation context; [`alluvium_types::functions::SessionFunctions::system_information`] of its
     /// session answers what is not in the catalog.
     pub eval: &'a EvalContext,
-    /// The relations whose rows are asked for, ascending; none: all.
-    pub wanted: Option<&'a [Oid]>,
+    /// The objects whose rows are asked for; none: all.
+    pub wanted: Option<&'a Wanted>,
 }
 
 impl SystemContext<'_> {

@@ -10,7 +10,7 @@ use super::rows::{
 };
 use crate::security::acl::Securable;
 use crate::{
-    Catalog, Column, Composite, CustomType, Deferral, INFORMATION_SCHEMA_OID, IndexMethod, Oid, PG_CATALOG_OID,
+    Column, Composite, CustomType, Deferral, INFORMATION_SCHEMA_OID, IndexMethod, Oid, PG_CATALOG_OID,
     PUBLIC_SCHEMA_OID, Relation, Table, TableIndex, class,
 };
 
@@ -113,9 +113,11 @@ fn pg_init_privs(_: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 
 fn pg_namespace(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for (oid, name) in [(PG_CATALOG_OID, "pg_catalog"), (INFORMATION_SCHEMA_OID, "information_schema")] {
-        row!(rows, oid: oid, nspname: name, nspowner: 10u32, nspacl: first_schema_acl("postgres"));
+        if context.wants(oid, name) {
+            row!(rows, oid: oid, nspname: name, nspowner: 10u32, nspacl: first_schema_acl("postgres"));
+        }
     }
-    for schema in context.catalog.schemas() {
+    for schema in context.schemas() {
         let acl = context.catalog.acl_items(Securable::Schema, schema.owner, &schema.privileges, None);
         row!(rows,
             oid: schema.oid, nspname: &schema.name, nspowner: schema.owner, nspacl: acl_items(acl));
@@ -215,9 +217,7 @@ fn pg_class(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 
 /// The composite types whose rows in `pg_class` are asked for.
 fn composites<'a>(context: &SystemContext<'a>) -> impl Iterator<Item = (&'a CustomType, &'a Composite)> + use<'a> {
-    let (catalog, wanted) = (context.catalog, context.wanted);
-    let all = catalog.custom_types().filter_map(|found| Some((&**found, found.composite()?)));
-    all.filter(move |(_, composite)| wanted.is_none_or(|wanted| wanted.contains(&composite.relation)))
+    context.custom_types().filter_map(|found| Some((&**found, found.composite()?)))
 }
 
 /// `attalign` by length, `attstorage`, `attcollation`.
@@ -417,7 +417,7 @@ fn exclusion_operators(index: &TableIndex) -> alluvium_types::Datum {
 }
 
 fn pg_constraint(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    for custom in context.catalog.custom_types() {
+    for custom in context.custom_types() {
         for check in custom.domain().into_iter().flat_map(|domain| &domain.checks) {
             let condition = context.deparse(|shown| shown.expression(&check.expression, None, false))?;
             row!(rows,
@@ -497,7 +497,7 @@ fn pg_sequence(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 }
 
 fn pg_rewrite(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    for view in defined_relations(context.catalog) {
+    for view in context.defined_relations() {
         let query = query_tree(if let Relation::View(view) = &view { &view.origins } else { &[] });
         row!(rows,
             oid: derived_oid(view.oid(), 0), rulename: "_RETURN", ev_class: view.oid(), ev_type: "1", ev_enabled: "O",
@@ -518,26 +518,22 @@ fn query_tree(origins: &[Option<(Oid, i16)>]) -> String {
     format!("({{QUERY :commandType 1 :targetList {list} :override 0}})")
 }
 
-/// Views and materialized views.
-pub(crate) fn defined_relations(catalog: &Catalog) -> impl Iterator<Item = Relation> + '_ {
-    let materialized = catalog.tables().filter(|table| table.materialized.is_some()).cloned().map(Relation::Table);
-    catalog.views().cloned().map(Relation::View).chain(materialized)
-}
-
 fn is_shared(class: Oid) -> bool {
     class == class::DATABASE || class == class::ROLE
 }
 
 fn pg_description(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     // A new database has this one, and pg_dump leaves it out.
-    if !context.catalog.comments().any(|(class, object, ..)| (class, object) == (class::SCHEMA, PUBLIC_SCHEMA_OID)) {
+    if context.catalog.comment(class::SCHEMA, PUBLIC_SCHEMA_OID, 0).is_none() {
         row!(rows,
             objoid: PUBLIC_SCHEMA_OID, classoid: class::SCHEMA, objsubid: 0i32, description: "standard public schema");
     }
-    for (class, object, text) in super::text_search::descriptions() {
-        row!(rows, objoid: object, classoid: class, objsubid: 0i32, description: text);
+    if context.wants_system_oids() {
+        for (class, object, text) in super::text_search::descriptions() {
+            row!(rows, objoid: object, classoid: class, objsubid: 0i32, description: text);
+        }
     }
-    for (class, object, sub, text) in context.catalog.comments().filter(|(class, ..)| !is_shared(*class)) {
+    for (class, object, sub, text) in context.comments().filter(|(class, ..)| !is_shared(*class)) {
         row!(rows, objoid: object, classoid: class, objsubid: sub, description: text);
     }
     Ok(())
@@ -551,7 +547,7 @@ fn pg_shdescription(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> 
 }
 
 fn pg_statistic(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    for table in context.catalog.tables() {
+    for table in context.tables() {
         let Some(statistics) = &table.statistics else { continue };
         for (at, column) in statistics.columns.iter().enumerate().take(table.columns.len()) {
             row!(rows,

@@ -1,14 +1,14 @@
 //! Statistics views of tables and indexes: `pg_stat_…_tables`, `pg_statio_…` and the like.
 //!
-//! Reads and writes are not counted for each table, so those columns are NULL; numbers of rows are estimated from the tree.
+//! Reads and the kinds of writes are not counted for each table, so those columns are NULL; numbers of rows are estimated from the tree.
 
 use alluvium_base::error::Result;
 use alluvium_types::Datum;
 
+use super::SystemContext;
 use super::listings::schema;
 use super::relations::indexes_of;
 use super::rows::{Rows, ToDatum, row, system_views};
-use super::{SystemContext, views};
 
 system_views! { "pg_catalog"
     12142 pg_stat_all_tables = all_tables {
@@ -108,7 +108,7 @@ system_views! { "pg_catalog"
 
 /// Adds the rows of one list: its columns are `relid`, `schemaname`, `relname` and counters.
 fn user_tables(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    for table in context.catalog.tables() {
+    for table in context.tables() {
         row!(rows, relid: table.oid, schemaname: schema(context, table.schema), relname: &table.name);
         if rows.has("n_live_tup") {
             let live = context.information().tree_rows(table.tree);
@@ -118,13 +118,22 @@ fn user_tables(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             for counter in ["n_dead_tup", "vacuum_count", "autovacuum_count"] {
                 rows.amend(counter, Datum::Int8(0));
             }
+            let analyses = context.information().table_analyses(table.oid)?;
+            rows.amend("n_mod_since_analyze", Datum::Int8(analyses.changed_rows.cast_signed()));
+            for (last, count, runs) in [
+                ("last_analyze", "analyze_count", analyses.manual),
+                ("last_autoanalyze", "autoanalyze_count", analyses.automatic),
+            ] {
+                rows.amend(last, runs.last_us.map_or(Datum::Null, Datum::Timestamptz));
+                rows.amend(count, Datum::Int8(runs.count));
+            }
         }
     }
     Ok(())
 }
 
-fn system_tables(_: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    for view in views().filter(|view| view.is_table()) {
+fn system_tables(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
+    for view in context.system_views().filter(|view| view.is_table()) {
         row!(rows, relid: view.oid, schemaname: view.schema, relname: view.name);
     }
     Ok(())
@@ -136,7 +145,7 @@ fn all_tables(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 }
 
 fn user_indexes(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    for table in context.catalog.tables() {
+    for table in context.tables() {
         for index in indexes_of(table) {
             row!(rows,
                 relid: table.oid, indexrelid: index.oid(), schemaname: schema(context, table.schema),
@@ -156,7 +165,7 @@ fn all_indexes(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 }
 
 fn user_sequences(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    for sequence in context.catalog.sequences() {
+    for sequence in context.sequences() {
         row!(rows, relid: sequence.oid, schemaname: schema(context, sequence.schema), relname: &sequence.name);
     }
     Ok(())

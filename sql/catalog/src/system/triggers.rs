@@ -33,7 +33,7 @@ fn condition(context: &SystemContext<'_>, trigger: &Trigger) -> Result<Option<St
 }
 
 fn pg_trigger(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    for relation in context.catalog.triggered_relations() {
+    for relation in context.triggered_relations() {
         for trigger in relation.triggers() {
             let enabled = match trigger.firing {
                 Firing::Origin => "O",
@@ -62,7 +62,7 @@ fn pg_trigger(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 fn visible<'a>(context: &SystemContext<'a>) -> impl Iterator<Item = Relation> + use<'a> {
     use Privilege::*;
     let (catalog, reader) = (context.catalog, context.information().current_role());
-    catalog.triggered_relations().filter(move |relation| {
+    context.triggered_relations().filter(move |relation| {
         let has = |privilege| catalog.has_any_column_privilege(reader, relation.oid(), privilege);
         catalog.acts_as(reader, relation.owner())
             || [Insert, Update, Delete, Truncate, References, Trigger].into_iter().any(has)

@@ -102,23 +102,28 @@ fn add_row(rows: &mut Rows, found: &TypeRow<'_>, functions: TypeFunctions) {
 fn pg_type(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for info in TYPES {
         let base = DataType::new(info.base);
+        let is_wanted = context.wants(base.oid(), info.name)
+            || context.wants_oid(info.array_oid)
+            || base.element().is_some_and(|element| context.wants_oid(element.oid()));
+        if !is_wanted {
+            continue;
+        }
         let Some(schema) = context.catalog.schema_of_builtin(base.extension()) else { continue };
         add_type(rows, base, schema, info.array_oid);
         if info.array_oid != 0 {
             add_type(rows, base.to_array(), schema, 0);
         }
     }
-    for (oid, name, length) in PSEUDO_TYPES.iter().copied() {
+    for (oid, name, length) in PSEUDO_TYPES.iter().copied().filter(|(oid, name, _)| context.wants(*oid, name)) {
         let (schema, owner, array) = (PG_CATALOG_OID, 10, 0);
         let (kind, category, element) = ("p", 'P', 0);
         let found = TypeRow { oid, name, schema, owner, kind, category, length, relation: 0, element, array };
         add_row(rows, &found, type_functions(name));
     }
     add_custom_types(context, rows)?;
-    let catalog = context.catalog;
-    let tables = catalog.tables().map(|table| (table.oid, table.name.as_str(), table.schema, table.owner));
-    let views = catalog.views().map(|view| (view.oid, view.name.as_str(), view.schema, view.owner));
-    let system = super::views().map(|view| (view.oid, view.name, view.schema_oid(), 10));
+    let tables = context.tables().map(|table| (table.oid, table.name.as_str(), table.schema, table.owner));
+    let views = context.views().map(|view| (view.oid, view.name.as_str(), view.schema, view.owner));
+    let system = context.system_views().map(|view| (view.oid, view.name, view.schema_oid(), 10));
     for (relation, name, schema, owner) in tables.chain(views).chain(system) {
         let (oid, array) = (row_type_oid(relation), row_array_oid(relation));
         let (kind, category, length) = ("c", 'C', -1);
@@ -134,7 +139,7 @@ fn pg_type(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 
 /// Types that users have made, and the arrays of them.
 fn add_custom_types(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    for found in context.catalog.custom_types() {
+    for found in context.custom_types() {
         let array = found.data_type().array_type();
         for data_type in [found.data_type(), array] {
             let (align, storage, collation) = type_layout(data_type);
@@ -193,7 +198,7 @@ pub(super) fn default_of_domain(context: &SystemContext<'_>, domain: &Domain) ->
 }
 
 fn pg_enum(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    for found in context.catalog.custom_types() {
+    for found in context.custom_types() {
         for (label, order) in found.labels().iter().zip(alluvium_types::EnumLabel::sort_orders(found.labels())) {
             row!(rows,
                 oid: label.oid, enumtypid: found.oid, enumsortorder: order, enumlabel: &label.name);
@@ -230,6 +235,9 @@ fn pg_range(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     for info in TYPES {
         let Some(range) = info.base.range_of_multirange() else { continue };
         let Some(subtype) = range.range_subtype() else { continue };
+        if !context.wants_oid(range as u32) && !context.wants_oid(info.base as u32) {
+            continue;
+        }
         let (canonical, difference) = match range {
             BaseType::Int4Range => (3914u32, 3922u32),
             BaseType::Int8Range => (3928, 3923),
@@ -242,7 +250,7 @@ fn pg_range(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             rngtypid: range as u32, rngsubtype: subtype.oid(), rngmultitypid: info.base as u32, rngcollation: 0u32,
             rngsubopc: operator_class(subtype, None), rngcanonical: canonical, rngsubdiff: difference);
     }
-    for found in context.catalog.custom_types() {
+    for found in context.custom_types() {
         let CustomTypeKind::Range(range) = &found.kind else { continue };
         row!(rows,
             rngtypid: found.oid, rngsubtype: range.subtype.declared_oid(), rngmultitypid: range.multirange,
@@ -253,7 +261,7 @@ fn pg_range(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 }
 
 fn pg_collation(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    for found in context.catalog.all_collations() {
+    for found in context.catalog.all_collations().filter(|found| context.wants(found.oid, &found.name)) {
         let (provider, encoding) = match found.provider {
             Provider::Default => ("d", -1i32),
             Provider::Icu => ("i", -1),

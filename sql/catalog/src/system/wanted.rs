@@ -1,104 +1,164 @@
-//! Filter pushdown into system views: restricts a scan to the relations that its filter names.
+//! Searches of system views: the values of key columns are resolved to objects, and only the rows of these are computed.
 //!
-//! Drivers describe one table at a time, by its OID or name. Then only that table's rows are computed, not those of all
-//! tables. The scan may still return extra rows, which the filter removes.
+//! A view takes its objects from the [`SystemContext`], so the same code serves a scan and a search. A search may return extra rows,
+//! which the filter of the scan removes.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use alluvium_types::Datum;
+use alluvium_types::{Datum, relation_of_type};
 
-use super::{SystemContext, SystemView};
-use crate::{Catalog, Oid, Relation, Sequence, Table, View};
+use super::{KeyKind, SystemContext, SystemView};
+use crate::collation::Collation;
+use crate::{
+    Cast, Catalog, CustomType, Edge, FIRST_USER_OID, Function, Oid, Operator, Relation, Schema, Sequence, Table, View,
+};
 
-/// How a column of a system view names the relation that a row belongs to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RelationKey {
-    Oid,
-    Name,
+/// The objects whose rows a search asks for.
+#[derive(Debug, Default)]
+pub struct Wanted {
+    /// The OIDs that were searched for, and those of the owners that were found.
+    oids: BTreeSet<Oid>,
+    /// The names that were searched for. Built-in objects are compared with them.
+    names: BTreeSet<String>,
 }
 
-impl SystemView {
-    /// Whether a column names the relation that each row belongs to, and how.
-    pub fn relation_key(&self, column: usize) -> Option<RelationKey> {
-        match (self.name, self.columns.get(column)?.0) {
-            ("pg_class", "oid")
-            | ("pg_attribute", "attrelid")
-            | ("pg_attrdef", "adrelid")
-            | ("pg_index", "indrelid" | "indexrelid")
-            | ("pg_constraint", "conrelid")
-            | ("pg_policy", "polrelid")
-            | ("pg_inherits", "inhrelid")
-            | ("pg_partitioned_table", "partrelid")
-            | ("pg_sequence", "seqrelid") => Some(RelationKey::Oid),
-            ("pg_class", "relname") | ("tables" | "columns", "table_name") => Some(RelationKey::Name),
-            _ => None,
-        }
-    }
-}
-
-/// The relations that `keys` name, ascending by OID; for an index its table. `None`: some key cannot be looked up.
-pub fn wanted_relations(catalog: &Catalog, by: RelationKey, keys: &[Datum]) -> Option<Vec<Oid>> {
-    let mut found = Vec::new();
-    for key in keys {
-        match (by, key) {
-            (_, Datum::Null) => {}
-            (_, Datum::Array(array)) => found.extend(wanted_relations(catalog, by, &array.elements)?),
-            (RelationKey::Oid, Datum::Oid(oid)) => found.push(*oid),
-            (RelationKey::Oid, key) => found.push(key.as_i64()?.try_into().ok()?),
-            (RelationKey::Name, Datum::Text(name)) => {
-                found.extend(catalog.relations_named(name));
-                let types = catalog.schemas().filter_map(|schema| catalog.custom_type_in(schema.oid, name));
-                found.extend(types.filter_map(|custom| Some(custom.composite()?.relation)));
+impl Wanted {
+    /// Adds the owners of the rows that have a value, or any element of an array, in a key column. False: they may be any.
+    #[must_use]
+    pub fn add(&mut self, catalog: &Catalog, kind: KeyKind, value: &Datum) -> bool {
+        let is_reference = matches!(kind, KeyKind::Referenced | KeyKind::ReferencedOrZero);
+        let mut named: Vec<Oid> = Vec::new();
+        match value {
+            Datum::Null => {}
+            Datum::Array(array) => return array.elements.iter().all(|element| self.add(catalog, kind, element)),
+            Datum::Text(name) => {
+                // The name of an array type is that of its elements after an underscore.
+                for name in [Some(&**name), name.strip_prefix('_')].into_iter().flatten() {
+                    self.names.insert(name.to_owned());
+                    named.extend(catalog.owners_of_name(name));
+                }
+                named.extend(table_of_not_null(name));
+                if is_reference {
+                    named.extend(super::views().filter(|view| *view.name == **name).map(|view| view.oid));
+                }
             }
-            (RelationKey::Name, _) => return None,
+            other => {
+                // The cast of a large OID to an integer is negative.
+                let Some(oid) = other.as_i64().map(|number| number as Oid) else { return false };
+                // The members of schemas and extensions are not indexed.
+                let has_members = || catalog.schema_name(oid).is_some() || catalog.extension(oid).is_some();
+                if oid == 0 {
+                    return !kind.may_be_zero();
+                }
+                if is_reference && has_members() {
+                    return false;
+                }
+                named.push(oid);
+                named.extend(relation_of_type(oid).map(|(relation, _)| relation));
+                named.extend(catalog.owners_of(oid));
+            }
         }
-    }
-    for oid in &mut found {
-        if let Some(Relation::Index(index)) = catalog.relation_by_oid(*oid) {
-            *oid = index.table.oid;
+        for oid in named {
+            self.oids.insert(oid);
+            if is_reference {
+                self.oids.extend(catalog.dependents.of(oid));
+                self.oids.extend(catalog.referencing_tables(oid));
+                self.oids.extend(catalog.children(oid).map(|child| child.oid));
+            } else if kind == KeyKind::Referencing
+                && let Some(table) = catalog.table(oid)
+            {
+                self.oids.extend(table.foreign_keys.iter().map(|key| key.parent));
+            }
         }
+        true
     }
-    found.sort_unstable();
-    found.dedup();
-    Some(found)
 }
 
-/// Relations of one kind.
-type Relations<'a, T> = Box<dyn Iterator<Item = &'a T> + 'a>;
+/// The table of a NOT NULL constraint, which `information_schema` names `SCHEMA_TABLE_COLUMN_not_null`, all by number.
+fn table_of_not_null(name: &str) -> Option<Oid> {
+    name.strip_suffix("_not_null")?.split('_').nth(1)?.parse().ok()
+}
+
+type Objects<'a, T> = Box<dyn Iterator<Item = T> + 'a>;
+
+macro_rules! wanted_objects {
+    ($($one:ident, $all:ident: $type:ident;)*) => {
+        impl<'a> SystemContext<'a> {
+            $(/// The objects of this kind that are asked for, by OID.
+            pub(super) fn $all(&self) -> Objects<'a, &'a Arc<$type>> {
+                let catalog = self.catalog;
+                match self.wanted {
+                    None => Box::new(catalog.$all()),
+                    Some(wanted) => Box::new(wanted.oids.iter().filter_map(move |oid| catalog.$one(*oid))),
+                }
+            })*
+        }
+    };
+}
+
+wanted_objects! {
+    table, tables: Table;
+    view, views: View;
+    sequence, sequences: Sequence;
+    schema, schemas: Schema;
+    custom_type, custom_types: CustomType;
+    function, functions: Function;
+    operator, operators: Operator;
+    cast, casts: Cast;
+    user_collation, user_collations: Collation;
+}
 
 impl<'a> SystemContext<'a> {
-    fn wanted_of<T>(
-        &self,
-        all: impl Iterator<Item = &'a T> + 'a,
-        one: impl Fn(Oid) -> Option<&'a T> + 'a,
-    ) -> Relations<'a, T> {
-        match self.wanted {
-            None => Box::new(all),
-            Some(wanted) => Box::new(wanted.iter().filter_map(move |oid| one(*oid))),
-        }
+    /// Whether the object of an OID is asked for.
+    pub(super) fn wants_oid(&self, oid: Oid) -> bool {
+        self.wanted.is_none_or(|wanted| wanted.oids.contains(&oid))
     }
 
-    /// The tables asked for.
-    pub(super) fn tables(&self) -> Relations<'a, Arc<Table>> {
-        let catalog = self.catalog;
-        self.wanted_of(catalog.tables(), move |oid| catalog.table(oid))
+    /// Whether a built-in object is asked for, by its OID or its name.
+    pub(super) fn wants(&self, oid: Oid, name: &str) -> bool {
+        self.wanted.is_none_or(|wanted| wanted.oids.contains(&oid) || wanted.names.contains(name))
     }
 
-    /// The views asked for.
-    pub(super) fn views(&self) -> Relations<'a, Arc<View>> {
-        let catalog = self.catalog;
-        self.wanted_of(catalog.views(), move |oid| catalog.view(oid))
-    }
-
-    /// The sequences asked for.
-    pub(super) fn sequences(&self) -> Relations<'a, Arc<Sequence>> {
-        let catalog = self.catalog;
-        self.wanted_of(catalog.sequences(), move |oid| catalog.sequence(oid))
+    /// Whether any OID below those of users' objects is asked for.
+    pub(super) fn wants_system_oids(&self) -> bool {
+        self.wanted.is_none_or(|wanted| wanted.oids.first().is_some_and(|oid| *oid < FIRST_USER_OID))
     }
 
     /// The system views asked for.
-    pub(super) fn system_views(&self) -> impl Iterator<Item = &'static SystemView> + use<'a> {
-        let wanted = self.wanted;
-        super::views().filter(move |view| wanted.is_none_or(|wanted| wanted.contains(&view.oid)))
+    pub(super) fn system_views(&self) -> impl Iterator<Item = &'static SystemView> {
+        super::views().filter(move |view| self.wants(view.oid, view.name))
+    }
+
+    /// The views and materialized views asked for.
+    pub(super) fn defined_relations(&self) -> impl Iterator<Item = Relation> + use<'a> {
+        let materialized = self.tables().filter(|table| table.materialized.is_some()).cloned().map(Relation::Table);
+        self.views().cloned().map(Relation::View).chain(materialized)
+    }
+
+    /// The tables and views asked for that have triggers.
+    pub(super) fn triggered_relations(&self) -> impl Iterator<Item = Relation> + use<'a> {
+        let tables = self.tables().filter(|table| !table.triggers.is_empty()).cloned().map(Relation::Table);
+        tables.chain(self.views().filter(|view| !view.triggers.is_empty()).cloned().map(Relation::View))
+    }
+
+    /// The dependencies of the objects asked for.
+    pub(super) fn edges(&self) -> impl Iterator<Item = Edge> + use<'a> {
+        self.tables()
+            .flat_map(|table| table.edges())
+            .chain(self.views().flat_map(|view| view.edges()))
+            .chain(self.functions().flat_map(|function| function.edges()))
+            .chain(self.operators().flat_map(|operator| operator.edges()))
+            .chain(self.casts().flat_map(|cast| cast.edges()))
+            .chain(self.custom_types().flat_map(|custom| custom.edges()))
+    }
+
+    /// The comments on the objects asked for, in the form of [`Catalog::comments`].
+    pub(super) fn comments(&self) -> Objects<'a, (Oid, Oid, i32, &'a str)> {
+        let catalog = self.catalog;
+        match self.wanted {
+            None => Box::new(catalog.comments()),
+            Some(wanted) => Box::new(wanted.oids.iter().flat_map(move |oid| catalog.comments_by_oid(*oid))),
+        }
     }
 }

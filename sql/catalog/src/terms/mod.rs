@@ -18,8 +18,6 @@ pub use search::TermSearch;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use crate::{Index, OperatorClass, Table};
-
 /// A longer term is kept as its beginning and a hash.
 const MAX_TERM_BYTES: usize = 64;
 
@@ -29,7 +27,7 @@ const KEPT_BYTES: usize = 48;
 /// A term, as it stands in an index.
 pub type Term = Vec<u8>;
 
-/// How the values of an indexed column are taken apart. Each [`OperatorClass`] has one.
+/// How the values of an indexed column are taken apart. Each [`crate::OperatorClass`] has one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TermClass {
     /// `array_ops`: elements that are not NULL.
@@ -55,12 +53,6 @@ pub enum TermClass {
 }
 
 impl TermClass {
-    /// Those of an index's columns; `None`: it is no inverted index.
-    pub fn of_index(index: &Index, table: &Table) -> Option<Vec<Self>> {
-        let class = |at: usize| OperatorClass::of_column(index, table, at).map_or(Self::Array, |class| class.terms);
-        (!index.is_by_value()).then(|| (0..index.columns.len()).map(class).collect())
-    }
-
     /// The terms of a value of a type in ascending order, each once.
     pub fn terms(self, value: &Datum, data_type: DataType) -> Result<Vec<Term>> {
         let mut terms = Vec::new();
@@ -237,6 +229,7 @@ mod tests {
             TermSearch::Range(from, to) => terms.iter().any(|term| term >= from && (term < to || term.starts_with(to))),
             TermSearch::All(parts) => parts.iter().all(|part| passes(part, terms)),
             TermSearch::Any(parts) => parts.iter().any(|part| passes(part, terms)),
+            TermSearch::AtLeast(count, parts) => parts.iter().filter(|part| passes(part, terms)).count() >= *count,
         }
     }
 
@@ -261,6 +254,15 @@ mod tests {
         let (document, part) = (jsonb(r#"{"a": 1, "b": 2}"#), jsonb(r#"{"a": 2}"#));
         assert!(finds(TermClass::Jsonb, Intrinsic::Contains, &document, &part));
         assert!(!finds(TermClass::JsonbPath, Intrinsic::Contains, &document, &part));
+    }
+
+    #[test]
+    fn a_similar_text_must_share_enough_trigrams() {
+        let terms = |text: &str| TermClass::Trigrams.terms(&Datum::text(text), DataType::TEXT).unwrap();
+        for (text, threshold, is_found) in [("abc", 0.3, true), ("ab", 0.3, false), ("abc", 0.31, false), ("", 0.0, true)] {
+            let search = TermSearch::similar(terms("abcdefghi"), threshold);
+            assert_eq!(passes(&search, &terms(text)), is_found, "{text} at {threshold}");
+        }
     }
 
     #[test]

@@ -21,6 +21,8 @@ pub enum TermSearch {
     All(Vec<TermSearch>),
     /// One of these. Without any, no row matches.
     Any(Vec<TermSearch>),
+    /// At least so many of these.
+    AtLeast(usize, Vec<TermSearch>),
 }
 
 impl TermSearch {
@@ -35,6 +37,13 @@ impl TermSearch {
 
     fn any(terms: Vec<Term>) -> Self {
         Self::Any(terms.into_iter().map(Self::Term).collect())
+    }
+
+    /// The texts that share enough of a text's trigrams to reach a similarity with it.
+    pub(super) fn similar(trigrams: Vec<Term>, threshold: f64) -> Self {
+        let count = trigrams.len();
+        let needed = (0..=count).find(|shared| f64::from(trigram::greatest_similarity(*shared, count)) >= threshold);
+        needed.map_or(Self::NOTHING, |needed| Self::AtLeast(needed, trigrams.into_iter().map(Self::Term).collect()))
     }
 
     /// Long terms keep their order only in their first bytes.
@@ -143,9 +152,12 @@ impl TermClass {
                 .map(of_trigram)
                 .collect(),
             ),
-            // Texts that are similar at all share a trigram.
             (Self::Trigrams, ..) if let Some(measure) = Measure::of_operator(operator) => {
-                if measure.threshold(eval)? > 0.0 { TermSearch::any(terms()?) } else { TermSearch::EVERYTHING }
+                match (operator, measure.threshold(eval)?) {
+                    // The indexed text is the word, which may resemble any small part of the value.
+                    (I::SimilarWordIn | I::StrictlySimilarWordIn, least) if least > 0.0 => TermSearch::any(terms()?),
+                    (_, least) => TermSearch::similar(terms()?, least),
+                }
             }
             (Self::Lexemes, ..) => TermSearch::of_query(Query(stored_bytes(value)))?,
             (Self::Range | Self::Network, _, _) if operator != I::EQUAL => {

@@ -92,7 +92,8 @@ impl Catalog {
 
     /// The composite type whose row in `pg_class` has an OID.
     pub fn composite_of_relation(&self, relation: Oid) -> Option<&Arc<CustomType>> {
-        self.custom_types().find(|found| found.composite().is_some_and(|composite| composite.relation == relation))
+        let mut owners = self.owners_of(relation).filter_map(|oid| self.custom_type(oid));
+        owners.find(|found| found.composite().is_some_and(|composite| composite.relation == relation))
     }
 
     /// The user-defined types and the relations that some types are made of, at any depth, their own included.

@@ -616,6 +616,7 @@ impl DdlTransaction<'_> {
                     self.delete_comments(class::CONSTRAINT, constraint)?;
                 }
                 self.delete_comments(class::RELATION, oid)?;
+                self.lock_statistics(oid, alluvium_base::store::WaitPolicy::Block)?;
                 self.delete(ObjectKind::Statistics, oid)?;
                 self.delete(ObjectKind::Table, oid)
             }

@@ -263,16 +263,16 @@ impl IndexBuilder {
     fn add(&mut self, key: &[u8], row: &Row) -> Result<()> {
         let sorter = &mut self.sorter;
         self.access.for_each_entry(&self.eval, row, key, &mut self.entry, &mut |stands, entry| {
-            sorter.push(entry, if stands.holds_row_key() { key } else { &[] })
+            sorter.push(entry, &self.access.entry_value(stands, row, key))
         })
     }
 
     /// Of a table whose rows are where the snapshot has them.
     fn finish(self, work: &DdlTransaction<'_>, table: &Arc<Table>) -> Result<()> {
         let (access, codec) = (self.access, RowCodec::new(table));
-        work.load(access.tree(), self.sorter, |_, row_key| {
+        work.load(access.tree(), self.sorter, |entry, value| {
             let mut row = Row::new();
-            match work.statement().get(table.tree, row_key)? {
+            match work.statement().get(table.tree, access.row_key(entry, value)?)? {
                 Some(value) => codec.decode_all(&value, &work.statement(), &mut row)?,
                 None => return Err(SqlError::internal("an indexed row no longer exists")),
             }

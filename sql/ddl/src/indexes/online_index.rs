@@ -74,8 +74,8 @@ impl Drop for WrittenKeys<'_> {
     }
 }
 
-/// The keys of a row's entries, ascending, each with whether its value is the row's key.
-type Entries = Vec<(Vec<u8>, bool)>;
+/// The keys and values of a row's entries, ascending.
+type Entries = Vec<(Vec<u8>, Vec<u8>)>;
 
 impl DdlTransaction<'_> {
     /// Runs DDL in a transaction of its own, which is committed. It shares the session's locks, and does not see this one's changes.
@@ -203,20 +203,20 @@ impl Build {
                     statement.delete(tree, entry)?;
                 }
                 let mut missing = new.iter().filter(|entry| old.binary_search(entry).is_err());
-                missing.try_for_each(|(entry, holds_row_key)| added.push(entry, if *holds_row_key { key } else { &[] }))
+                missing.try_for_each(|(entry, value)| added.push(entry, value))
             })?;
         }
-        added.finish(|entry, row_key| {
+        added.finish(|entry, value| {
             statement.interrupt().check()?;
             if self.index.unique && statement.get_latest(tree, entry)?.is_some() {
                 let stored = snapshot
-                    .get(table.tree, row_key)?
+                    .get(table.tree, self.access.row_key(entry, value)?)?
                     .ok_or_else(|| SqlError::internal("an indexed row no longer exists"))?;
                 let values =
                     self.access.values(&self.eval, &self.decode(table, &snapshot, &stored)?)?.unwrap_or_default();
                 return Err(work.not_unique(self.access.violation(table, &values, work.context.eval), &self.index.name));
             }
-            statement.put(tree, entry, row_key.to_vec().into())
+            statement.put(tree, entry, value.to_vec().into())
         })?;
         self.snapshot = snapshot;
         Ok(rows)
@@ -236,7 +236,7 @@ impl Build {
         if let Some(stored) = stored {
             let row = self.decode(table, snapshot, stored)?;
             self.access.for_each_entry(&self.eval, &row, key, &mut Vec::new(), &mut |kind, entry| {
-                entries.push((entry.to_vec(), kind.holds_row_key()));
+                entries.push((entry.to_vec(), self.access.entry_value(kind, &row, key).into_owned()));
                 Ok(())
             })?;
         }

@@ -4,17 +4,18 @@ use std::hash::{BuildHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
+use alluvium_catalog::Table;
 use alluvium_catalog::relations::extended_statistics::{
     Combination, ExtendedStatistics, FunctionalDependency, KeySet, StatisticsKind, StatisticsObject, keys_in,
 };
-use alluvium_catalog::{Column, Table};
 use alluvium_executor::{Evaluator, SimpleExpr};
 use alluvium_planner::stored::statistics_expressions;
-use alluvium_types::{BaseType, DataType, Datum};
+use alluvium_types::{DataType, Datum};
 use foldhash::quality::FixedState;
 use hashbrown::HashMap;
 
-use super::analyze::{MAX_KEPT_BYTES, Sample, TARGET, column_statistics, distinct, is_unread};
+use super::analyze::{MAX_KEPT_BYTES, TARGET, distinct, expression_statistics, is_unread, needs_shape};
+use super::sample::Sample;
 use crate::transaction::DdlTransaction;
 
 /// The statistics of an object from the sample of a table with so many rows. `None` if it is turned off or nothing was sampled.
@@ -32,16 +33,9 @@ pub(crate) fn gather(
     if sample.rows.is_empty() {
         return Ok(None);
     }
-    let columns = types.iter().map(|data_type| Column::new("", *data_type)).collect();
-    let of_keys = Table::new(0, 0, "", columns, table.tree);
     let mut found = ExtendedStatistics { object: object.oid, ..ExtendedStatistics::default() };
-    for (key, data_type) in types.iter().enumerate().skip(object.columns.len()) {
-        let mut own = column_statistics(&of_keys, key, &sample, rows);
-        if needs_shape(*data_type) {
-            (own.common, own.histogram) = Default::default();
-        }
-        found.expressions.push(own);
-    }
+    let computed = object.columns.len()..types.len();
+    found.expressions.extend(computed.map(|key| expression_statistics(&types, key, &sample, rows)));
     let codes: Vec<Vec<u32>> = (0..types.len()).map(|key| encode(&sample, key)).collect();
     let has = |kind| object.kinds.contains(&kind);
     for set in key_sets(types.len()) {
@@ -66,11 +60,6 @@ pub(crate) fn gather(
         }
     }
     Ok(Some(ExtendedStatistics { types, ..found }))
-}
-
-/// Whether stored values of a type cannot be read without a column's descriptor.
-fn needs_shape(data_type: DataType) -> bool {
-    data_type.base == BaseType::Record || data_type.base.is_custom_range()
 }
 
 /// The types of an object's keys, and their values in the sample. Rows are left out where a key needs a long value.

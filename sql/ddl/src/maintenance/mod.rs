@@ -1,7 +1,11 @@
 //! VACUUM, ANALYZE and REINDEX: their options, the relations that they name, and the rebuilding of indexes.
 
 pub(crate) mod analyze;
+mod analyze_elements;
 pub(crate) mod analyze_extended;
+pub(crate) mod automatic;
+pub(crate) mod fingerprint;
+mod sample;
 pub(crate) mod statistics;
 
 use std::sync::Arc;

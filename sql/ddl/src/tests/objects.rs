@@ -45,6 +45,7 @@ fn every_kind_comes_back() {
         distinct: 3.0,
         common: vec![(Datum::text("é"), 0.5), (Datum::Null, 0.25)],
         histogram: vec![Datum::text("a"), Datum::text("")],
+        elements: Some(alluvium_catalog::ElementStatistics { common: vec![(vec![0, 255], 0.5)], rare_share: 0.25 }),
     };
     let extended = vec![ExtendedStatistics {
         object: 20_002,
@@ -56,9 +57,11 @@ fn every_kind_comes_back() {
         }],
         expressions: vec![text.clone()],
     }];
+    let indexes = vec![(20_003, vec![text.clone()])];
+    let fingerprint = alluvium_catalog::Fingerprint { estimated_rows: 9.0, rows: vec![(vec![1, 171], 7)] };
     check_round_trip(Object::Statistics(
         20_000,
-        TableStatistics { rows: 1e9, row_bytes: 33.3, columns: vec![text], extended },
+        TableStatistics { rows: 1e9, row_bytes: 33.3, columns: vec![text], extended, indexes, fingerprint },
     ));
 }
 

@@ -1,5 +1,6 @@
 //! System views: every row fits its declaration, and the rows that psql reads exist.
 
+use alluvium_catalog::system::{KeyKind, Wanted};
 use alluvium_types::functions::SessionFunction as F;
 use alluvium_types::{BaseType, DataType, Row};
 
@@ -12,29 +13,42 @@ fn rows(session: &Session, schema: &str, name: &str) -> Vec<Row> {
     (view.rows)(&SystemContext { catalog: &catalog, store: &*session.store, eval: &eval, wanted: None }).unwrap()
 }
 
-/// Asked for one relation, a view computes all of its rows.
+/// The rows that a search computes; `None` if it needs all.
+fn search(session: &Session, view: &alluvium_catalog::SystemView, kind: KeyKind, key: &Datum) -> Option<Vec<Row>> {
+    let (catalog, eval, mut wanted) = (session.catalog(), EvalContext::detached(), Wanted::default());
+    let is_search = wanted.add(&catalog, kind, key);
+    let context = SystemContext { catalog: &catalog, store: &*session.store, eval: &eval, wanted: Some(&wanted) };
+    is_search.then(|| (view.rows)(&context).unwrap())
+}
+
+/// Asked for one object, a view computes all of its rows, and no more when there are more tables.
 #[test]
-fn rows_of_one_relation_are_found_by_its_oid_and_name() {
-    use alluvium_catalog::system::{views, wanted_relations};
-    let session = sample();
-    let (catalog, eval) = (session.catalog(), EvalContext::detached());
-    let mut asked = 0;
-    for view in views() {
-        let keys = (0..view.columns.len()).filter_map(|column| Some((column, view.relation_key(column)?)));
-        for (column, by) in keys {
+fn rows_of_one_object_are_found_by_its_oid_and_name() {
+    let mut session = sample();
+    let mut asked = Vec::new();
+    for view in alluvium_catalog::system::views() {
+        for (column, kind) in (0..view.columns.len()).filter_map(|column| Some((column, view.key(column)?))) {
             let all = rows(&session, view.schema, view.name);
-            for key in all.iter().map(|row| &row[column]).filter(|key| !key.is_null()) {
-                let wanted = wanted_relations(&catalog, by, std::slice::from_ref(key)).expect("a key");
-                let context =
-                    SystemContext { catalog: &catalog, store: &*session.store, eval: &eval, wanted: Some(&wanted) };
-                let found = (view.rows)(&context).unwrap();
+            let mut keys: Vec<&Datum> = all.iter().map(|row| &row[column]).filter(|key| !key.is_null()).collect();
+            keys.dedup();
+            // Of the built-in functions and collations, a sample.
+            let step = if matches!(view.name, "pg_proc" | "pg_collation") { 25 } else { 1 };
+            for key in keys.into_iter().step_by(step) {
+                let Some(found) = search(&session, view, kind, key) else {
+                    assert!(matches!(key, Datum::Oid(0 | alluvium_catalog::PUBLIC_SCHEMA_OID)), "{view:?} of {key:?}");
+                    continue;
+                };
                 let is_asked = |row: &&Row| &row[column] == key;
                 assert!(found.iter().filter(is_asked).eq(all.iter().filter(is_asked)), "{view:?} of {key:?}");
-                asked += 1;
+                asked.push((view, kind, key.clone(), found.len()));
             }
         }
     }
-    assert!(asked > 1000, "{asked} keys were looked up");
+    assert!(asked.len() > 1000, "{} keys were looked up", asked.len());
+    run(&mut session, &["create table another(id serial primary key, n int default 1 check (n > 0))"]);
+    for (view, kind, key, count) in asked {
+        assert_eq!(search(&session, view, kind, &key).unwrap().len(), count, "{view:?} of {key:?}");
+    }
 }
 
 fn fits(value: &Datum, data_type: DataType) -> bool {

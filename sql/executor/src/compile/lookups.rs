@@ -66,7 +66,7 @@ impl Compiler {
     pub(super) fn staged_filter(&mut self, plan: &Plan) -> Result<Option<Arc<dyn Factory>>> {
         let (plan::Node::SeqScan { filter: Some(condition), .. }
         | plan::Node::IndexScan { filter: Some(condition), .. }
-        | plan::Node::InvertedScan { filter: Some(condition), .. }
+        | plan::Node::KeyScan { filter: Some(condition), .. }
         | plan::Node::Filter { predicate: condition, .. }) = &plan.node
         else {
             return Ok(None);
@@ -101,7 +101,7 @@ impl Compiler {
         let mut scan = plan.clone();
         if let plan::Node::SeqScan { filter, .. }
         | plan::Node::IndexScan { filter, .. }
-        | plan::Node::InvertedScan { filter, .. } = &mut scan.node
+        | plan::Node::KeyScan { filter, .. } = &mut scan.node
         {
             *filter = condition;
         }
@@ -207,10 +207,13 @@ fn row_count(expr: &Expr) -> usize {
 
 /// A range as the enclosing query would compute it. `None` if it cannot, or if the range is the same for all its rows.
 fn over_outer_row(range: &IndexRange) -> Option<IndexRange> {
-    let (mut range, mut reads_row) = (range.clone(), false);
-    let ends = range.lower.iter_mut().chain(&mut range.upper).flat_map(|end| &mut end.values);
-    let is_lifted = range.equal.iter_mut().chain(ends).all(|key| lift(key, &mut reads_row));
-    (is_lifted && reads_row).then_some(range)
+    let (mut is_lifted, mut reads_row) = (true, false);
+    let lifted = range.try_map(&mut |_, key| {
+        let mut key = key.clone();
+        is_lifted &= lift(&mut key, &mut reads_row);
+        Ok(key)
+    });
+    lifted.ok().filter(|_| is_lifted && reads_row)
 }
 
 /// Moves an expression one query level out. False if it needs state that exists only while its query runs.

@@ -3,7 +3,8 @@
 mod cte;
 mod expression;
 mod lookups;
-mod wanted;
+mod streaming;
+mod search;
 mod window;
 mod write;
 
@@ -11,12 +12,11 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
-use alluvium_catalog::{Index, Table};
+use alluvium_catalog::Table;
 use alluvium_planner::plan::{
-    self, AggregateCall, Expr, IndexRange, JoinKind, Plan, RangeEnd, ScanOutput, SortKey, identity,
+    self, AggregateCall, Expr, JoinKind, Plan, ScanOutput, SortKey, identity,
 };
 use alluvium_storage::key::KeyOrder;
-use alluvium_types::DataType;
 use alluvium_types::functions::EvalContext;
 
 use super::RowWriter;
@@ -198,53 +198,6 @@ impl Compiler {
         Ok(RowOutput::new(access, output, filter, reads.flatten().as_deref()))
     }
 
-    fn searched(
-        &mut self,
-        table: &Arc<Table>,
-        index: Option<&Arc<Index>>,
-        range: &IndexRange,
-        backward: bool,
-    ) -> Result<Searched> {
-        let columns: Vec<DataType> = match index {
-            Some(index) => index.columns.iter().map(|column| index.data_type(table, column)).collect(),
-            None => {
-                let key = table.primary_key.iter().flat_map(|key| &key.columns);
-                key.map(|column| table.columns[*column].data_type).collect()
-            }
-        };
-        let code = RangeCode {
-            equal: self.search_keys(&range.equal, &columns, &range.nulls)?,
-            lower: self.range_end(range.lower.as_ref(), &columns[range.equal.len()..])?,
-            upper: self.range_end(range.upper.as_ref(), &columns[range.equal.len()..])?,
-        };
-        let complete = match index {
-            None => table.primary_key.as_ref().is_some_and(|key| key.columns.len() == range.equal.len()),
-            Some(index) => index.unique && index.columns.len() == range.equal.len(),
-        };
-        Ok(Searched {
-            point: complete && range.nulls.is_empty() && range.lower.is_none() && range.upper.is_none(),
-            index: index.map(|index| IndexAccess::new(table, index, &self.eval)),
-            range: code,
-            backward,
-            is_limited: self.is_limited,
-        })
-    }
-
-    fn search_keys(&mut self, exprs: &[Expr], columns: &[DataType], nulls: &[usize]) -> Result<Box<[SearchKey]>> {
-        let key = |(at, (expr, column)): (usize, (&Expr, &DataType))| {
-            // A sort key is in the form that the index stores.
-            let foreign =
-                !expr.data_type().same_type(*column) && expr.data_type().base != alluvium_types::BaseType::Bytea;
-            Ok(SearchKey { value: self.expr(expr)?, foreign, null: nulls.contains(&at) })
-        };
-        exprs.iter().zip(columns).enumerate().map(key).collect()
-    }
-
-    fn range_end(&mut self, end: Option<&RangeEnd>, columns: &[DataType]) -> Result<Option<RangeEndCode>> {
-        let Some(end) = end else { return Ok(None) };
-        Ok(Some(RangeEndCode { values: self.search_keys(&end.values, columns, &[])?, included: end.included }))
-    }
-
     fn boxed(&mut self, plan: &Plan) -> Result<Node> {
         self.node(plan, false)
     }
@@ -271,25 +224,23 @@ impl Compiler {
             }
             plan::Node::Constant { rows } => Arc::new(ConstantCode { rows: Arc::clone(rows) }),
             plan::Node::SystemScan { view, filter } => {
-                let wanted = match filter.as_ref().and_then(|filter| wanted::relations(view, filter)) {
-                    Some((by, values)) => {
-                        Some((by, values.into_iter().map(|value| self.expr(value)).collect::<Result<Vec<_>>>()?))
-                    }
-                    None => None,
-                };
-                Arc::new(SystemScanCode { view, wanted, filter: self.optional(filter.as_ref())? })
+                let keys = filter.as_ref().and_then(|filter| plan::SystemKey::of_filter(view, filter));
+                let keys = keys.into_iter().flatten().map(|key| Ok((key.kind, self.expr(key.value)?)));
+                let keys = keys.collect::<Result<Vec<_>>>()?;
+                Arc::new(SystemScanCode { view, keys, filter: self.optional(filter.as_ref())? })
             }
             plan::Node::SeqScan { table, output, filter } => Arc::new(SeqScanCode {
                 output: self.output(table, output, filter.as_ref())?,
                 is_limited: self.is_limited,
             }),
             plan::Node::IndexScan { table, index, range, backward, covered: true, output, filter } => {
-                Arc::new(IndexOnlyScanCode::new(
-                    self.access(table),
-                    self.searched(table, index.as_ref(), range, *backward)?,
-                    output,
-                    self.optional(filter.as_ref())?,
-                )?)
+                let searched = self.searched(table, index.as_ref(), range, *backward)?;
+                Arc::new(IndexOnlyScanCode {
+                    entries: EntryOutput::new(self.access(table), &searched, output)?,
+                    searched: Searched { entries_only: true, ..searched },
+                    output: self.output(table, output, None)?,
+                    filter: self.optional(filter.as_ref())?,
+                })
             }
             plan::Node::IndexScan { table, index, range, backward, covered: false, output, filter } => {
                 Arc::new(IndexScanCode {
@@ -297,14 +248,16 @@ impl Compiler {
                     output: self.output(table, output, filter.as_ref())?,
                 })
             }
-            plan::Node::InvertedScan { table, index, conditions, output, filter } => Arc::new(InvertedScanCode {
+            plan::Node::KeyScan { table, search, output, filter } => Arc::new(KeyScanCode {
+                output: self.output(table, output, filter.as_ref())?,
+                search: self.row_search(table, search)?,
+                is_limited: self.is_limited,
+            }),
+            plan::Node::NearestScan { table, index, ordering, distance, output, filter } => Arc::new(NearestScanCode {
                 output: self.output(table, output, filter.as_ref())?,
                 index: IndexAccess::new(table, index, &self.eval),
-                is_limited: self.is_limited,
-                conditions: conditions
-                    .iter()
-                    .map(|condition| Ok(condition.with_value(self.expr(&condition.value)?)))
-                    .collect::<Result<_>>()?,
+                ordering: ordering.try_map(|value| self.expr(value))?,
+                distance: self.expr(distance)?,
             }),
             plan::Node::FunctionScan { function, args, ordinality } => {
                 self.function_scan(function, args, *ordinality)?
@@ -336,9 +289,7 @@ impl Compiler {
                 if *lateral && matches!(kind, JoinKind::Right | JoinKind::Full) {
                     return Err(SqlError::internal("a lateral join cannot be a right or full join"));
                 }
-                let (left_code, right_code) = self.input_of(plan, left, |inner| {
-                    if *lateral { inner.nested(|inner| inner.boxed(right)) } else { inner.boxed(right) }
-                })?;
+                let (left_code, right_code) = self.input_of(plan, left, |inner| inner.loop_side(*kind, right, *lateral))?;
                 Arc::new(NestedLoopCode {
                     kind: *kind,
                     left: left_code,
@@ -349,7 +300,7 @@ impl Compiler {
                     right_width: right.columns.len(),
                 })
             }
-            plan::Node::IndexJoin { kind, left, table, index, range, output, filter } => {
+            plan::Node::IndexJoin { kind, left, table, index, range, covered, output, filter } => {
                 if matches!(kind, JoinKind::Right | JoinKind::Full) {
                     return Err(SqlError::internal("an index join cannot be a right or full join"));
                 }
@@ -357,7 +308,9 @@ impl Compiler {
                 let (mut searched, is_repeatable) =
                     self.repeatable(|inner| inner.searched(table, index.as_ref(), range, false))?;
                 searched.is_limited |= matches!(kind, JoinKind::Semi | JoinKind::Anti);
+                searched.entries_only = *covered;
                 Arc::new(IndexJoinCode {
+                    entries: covered.then(|| EntryOutput::new(self.access(table), &searched, output)).transpose()?,
                     kind: *kind,
                     left,
                     searched,
@@ -371,7 +324,8 @@ impl Compiler {
                 Arc::new(HashJoinCode {
                     kind: *kind,
                     left: self.boxed(left)?,
-                    right: self.boxed(right)?,
+                    right: self.limited(false, |inner| inner.boxed(right))?,
+                    left_starts_sooner: left.startup_cost < right.total_cost,
                     left_keys: self.exprs(left_keys)?,
                     right_keys: self.exprs(right_keys)?,
                     null_safe: null_safe.clone(),
@@ -380,11 +334,14 @@ impl Compiler {
                     right_width: right.columns.len(),
                 })
             }
-            plan::Node::Sort { input, keys, limit } => {
-                let (input, (order, limit)) = self.input_of(plan, input, |inner| {
-                    Ok((inner.order(keys, input.columns.len())?, inner.optional(limit.as_ref())?))
-                })?;
-                Arc::new(SortCode { order: Arc::new(order), input, limit })
+            plan::Node::MergeJoin { kind, left, right, left_keys, right_keys, filter } => {
+                self.merge_join(*kind, left, right, left_keys, right_keys, filter.as_ref())?
+            }
+            plan::Node::Memoize { input, keys } => self.memoize(input, keys, false)?,
+            plan::Node::Sort { input, keys, limit } => Arc::new(self.sort(plan, input, keys, limit.as_ref())?),
+            plan::Node::IncrementalSort { input, keys, presorted, limit } => {
+                let sort = self.sort(plan, input, keys, limit.as_ref())?;
+                Arc::new(IncrementalSortCode { sort, presorted: *presorted })
             }
             plan::Node::Limit { input, limit, offset, ties } => Arc::new(LimitCode {
                 ties: if ties.is_empty() { None } else { Some(self.order(ties, input.columns.len())?) },
@@ -393,18 +350,13 @@ impl Compiler {
                 offset: self.optional(offset.as_ref())?,
             }),
             plan::Node::Aggregate { input, keys, aggregates, sets } => {
-                let all: Vec<usize> = (0..keys.len()).collect();
-                let sets = sets.as_ref().map_or_else(|| std::slice::from_ref(&all), Vec::as_slice);
-                let sets = sets.iter().map(|set| (0..keys.len()).map(|key| set.contains(&key)).collect());
-                let (input, (keys, calls)) = self.input_of(plan, input, |inner| {
-                    Ok((
-                        inner.exprs(keys)?,
-                        aggregates.iter().map(|call| inner.aggregate(call)).collect::<Result<_>>()?,
-                    ))
-                })?;
-                Arc::new(AggregateCode { input, keys, calls, sets: sets.collect() })
+                Arc::new(self.grouping(plan, input, keys, aggregates, sets.as_deref())?)
             }
-            plan::Node::Window { input, calls } => self.windows(input, calls)?,
+            plan::Node::GroupAggregate { input, keys, aggregates, presorted } => {
+                streaming::group_aggregate(self.grouping(plan, input, keys, aggregates, None)?, *presorted)
+            }
+            plan::Node::Window { input, calls } => self.windows(input, calls, false)?,
+            plan::Node::SortedWindow { input, calls } => self.windows(input, calls, true)?,
             plan::Node::Distinct { input, on: None } => Arc::new(DistinctCode { input: self.boxed(input)? }),
             plan::Node::Distinct { input, on: Some(on) } => {
                 Arc::new(DistinctOnCode { input: self.boxed(input)?, on: self.exprs(on)? })
@@ -461,6 +413,30 @@ impl Compiler {
             plan::Node::Delete(delete) => self.delete(delete, main)?,
             plan::Node::Merge(merge) => self.merge(merge, main)?,
         })
+    }
+
+    fn sort(&mut self, plan: &Plan, input: &Plan, keys: &[SortKey], limit: Option<&Expr>) -> Result<SortCode> {
+        let (input, (order, limit)) =
+            self.input_of(plan, input, |inner| Ok((inner.order(keys, input.columns.len())?, inner.optional(limit)?)))?;
+        Ok(SortCode { order: Arc::new(order), input, limit })
+    }
+
+    fn grouping(
+        &mut self,
+        plan: &Plan,
+        input: &Plan,
+        keys: &[Expr],
+        aggregates: &[AggregateCall],
+        sets: Option<&[Vec<usize>]>,
+    ) -> Result<AggregateCode> {
+        let sets: Vec<Vec<bool>> = match sets {
+            Some(sets) => sets.iter().map(|set| (0..keys.len()).map(|key| set.contains(&key)).collect()).collect(),
+            None => vec![vec![true; keys.len()]],
+        };
+        let (input, (keys, calls)) = self.input_of(plan, input, |inner| {
+            Ok((inner.exprs(keys)?, aggregates.iter().map(|call| inner.aggregate(call)).collect::<Result<_>>()?))
+        })?;
+        Ok(AggregateCode { input, keys, calls, sets })
     }
 
     fn aggregate(&mut self, call: &AggregateCall) -> Result<AggregateFunctionCode> {

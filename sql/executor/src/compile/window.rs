@@ -10,7 +10,8 @@ use crate::CompiledExpr;
 use crate::operators::{Factory, Node, SortOrder, WindowCallCode, WindowCode, WindowFunctionCode};
 
 impl Compiler {
-    pub(super) fn windows(&mut self, input: &Plan, calls: &[WindowCall]) -> Result<Arc<dyn Factory>> {
+    /// `is_sorted`: the input has the order that the calls need.
+    pub(super) fn windows(&mut self, input: &Plan, calls: &[WindowCall], is_sorted: bool) -> Result<Arc<dyn Factory>> {
         let mut width = input.columns.len();
         let mut input = self.boxed(input)?;
         let window = |call: &WindowCall| format!("{:?} {:?}", call.partition_by, call.order_by);
@@ -24,6 +25,7 @@ impl Compiler {
                 input,
                 order: Arc::new(self.order(&keys, width)?),
                 partition_keys: partition_by.len(),
+                is_sorted: is_sorted || keys.is_empty(),
                 calls: calls.iter().map(|call| self.window_call(call)).collect::<Result<_>>()?,
             });
             if runs.peek().is_none() {

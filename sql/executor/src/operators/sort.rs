@@ -77,6 +77,16 @@ impl SortOrder {
         Ok(())
     }
 
+    /// Replaces `row` by the next row of an input, extended; false at the end.
+    #[inline]
+    pub(super) fn read(&self, input: &mut dyn Operator, row: &mut Row, cx: &Context) -> Result<bool> {
+        if !input.next(cx, row)? {
+            return Ok(false);
+        }
+        cx.poll()?;
+        self.extend(row, cx).map(|()| true)
+    }
+
     /// Takes the computed keys off again.
     pub(crate) fn strip(&self, row: &mut Row) {
         row.truncate(self.width);
@@ -119,6 +129,14 @@ pub(crate) struct SortCode {
     pub(crate) limit: Option<CompiledExpr>,
 }
 
+impl SortCode {
+    /// The value of the limit; `u64::MAX` without one.
+    pub(super) fn wanted_rows(&self, cx: &Context) -> Result<u64> {
+        let limit = self.limit.as_ref().map(|limit| row_count(limit, cx, false)).transpose()?;
+        Ok(limit.flatten().unwrap_or(u64::MAX))
+    }
+}
+
 struct Sort {
     code: Arc<SortCode>,
     input: Box<dyn Operator>,
@@ -136,12 +154,9 @@ impl Factory for SortCode {
 impl Operator for Sort {
     fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
         if self.sorted.is_none() {
-            let limit = self.code.limit.as_ref().map(|limit| row_count(limit, cx, false)).transpose()?.flatten();
-            self.rows_left = limit.unwrap_or(u64::MAX);
-            self.sorted = Some(match limit {
-                Some(limit) if limit <= HEAP_ROWS => self.first_rows(limit as usize, cx)?,
-                _ => self.all_rows(Vec::new(), cx)?,
-            });
+            self.rows_left = self.code.wanted_rows(cx)?;
+            let order = &self.code.order;
+            self.sorted = Some(sort_rows(order, self.rows_left, |row| order.read(&mut *self.input, row, cx), cx)?);
         }
         cx.poll()?;
         let more = self.rows_left > 0 && self.sorted.as_mut().expect("sorted above").next(out)?;
@@ -155,52 +170,64 @@ impl Operator for Sort {
     }
 }
 
-impl Sort {
-    /// Keeps the first `limit` rows in a heap whose top is the last of them. If they exceed the memory, all further rows are sorted.
-    fn first_rows(&mut self, limit: usize, cx: &Context) -> Result<SortedRows> {
-        let order = &self.code.order;
-        let mut heap: BinaryHeap<Entry> = BinaryHeap::new();
-        let (mut row, mut memory) = (Row::new(), cx.work_memory());
-        let (mut number, mut fits) = (0, true);
-        while limit > 0 && fits && self.input.next(cx, &mut row)? {
-            cx.poll()?;
-            order.extend(&mut row, cx)?;
-            number += 1;
-            if heap.len() == limit {
-                let mut last = heap.peek_mut().expect("the limit is above zero");
-                // Of equals the earlier row stays.
-                if order.compare(&row, &last.row).is_lt() {
-                    memory.shrink(owned_bytes(&last.row));
-                    fits = memory.try_grow(owned_bytes(&row));
-                    std::mem::swap(&mut last.row, &mut row);
-                    last.number = number;
-                }
-            } else {
-                fits = memory.try_grow(owned_bytes(&row));
-                heap.push(Entry { row: std::mem::take(&mut row), number, order: Arc::clone(order) });
-            }
-        }
-        let rows: Vec<Row> = heap.into_sorted_vec().into_iter().map(|entry| entry.row).collect();
-        if fits {
-            return Ok(SortedRows::plain(rows, order.width, memory));
-        }
-        drop(memory);
-        self.all_rows(rows, cx)
-    }
+/// Sorts the extended rows that `read` gives. Those beyond `limit` may be left out.
+pub(super) fn sort_rows(
+    order: &Arc<SortOrder>,
+    limit: u64,
+    read: impl FnMut(&mut Row) -> Result<bool>,
+    cx: &Context,
+) -> Result<SortedRows> {
+    if limit <= HEAP_ROWS { first_rows(order, limit as usize, read, cx) } else { all_rows(order, Vec::new(), read, cx) }
+}
 
-    /// Sorts the rest of the input together with `earlier` rows, which are extended already.
-    fn all_rows(&mut self, earlier: Vec<Row>, cx: &Context) -> Result<SortedRows> {
-        let order = &self.code.order;
-        let mut sorter = RowSorter::new(order, order.width, cx);
-        earlier.into_iter().try_for_each(|mut row| sorter.push(&mut row, cx))?;
-        let mut row = Row::new();
-        while self.input.next(cx, &mut row)? {
-            cx.poll()?;
-            order.extend(&mut row, cx)?;
-            sorter.push(&mut row, cx)?;
+/// Keeps the first `limit` rows in a heap whose top is the last of them. If they exceed the memory, all further rows are sorted.
+fn first_rows(
+    order: &Arc<SortOrder>,
+    limit: usize,
+    mut read: impl FnMut(&mut Row) -> Result<bool>,
+    cx: &Context,
+) -> Result<SortedRows> {
+    let mut heap: BinaryHeap<Entry> = BinaryHeap::new();
+    let (mut row, mut memory) = (Row::new(), cx.work_memory());
+    let (mut number, mut fits) = (0, true);
+    while limit > 0 && fits && read(&mut row)? {
+        number += 1;
+        if heap.len() == limit {
+            let mut last = heap.peek_mut().expect("the limit is above zero");
+            // Of equals the earlier row stays.
+            if order.compare(&row, &last.row).is_lt() {
+                memory.shrink(owned_bytes(&last.row));
+                fits = memory.try_grow(owned_bytes(&row));
+                std::mem::swap(&mut last.row, &mut row);
+                last.number = number;
+            }
+        } else {
+            fits = memory.try_grow(owned_bytes(&row));
+            heap.push(Entry { row: std::mem::take(&mut row), number, order: Arc::clone(order) });
         }
-        sorter.finish(cx)
     }
+    let rows: Vec<Row> = heap.into_sorted_vec().into_iter().map(|entry| entry.row).collect();
+    if fits {
+        return Ok(SortedRows::plain(rows, order.width, memory));
+    }
+    drop(memory);
+    all_rows(order, rows, read, cx)
+}
+
+/// Sorts the rest of the input together with `earlier` rows.
+fn all_rows(
+    order: &Arc<SortOrder>,
+    earlier: Vec<Row>,
+    mut read: impl FnMut(&mut Row) -> Result<bool>,
+    cx: &Context,
+) -> Result<SortedRows> {
+    let mut sorter = RowSorter::new(order, order.width, cx);
+    earlier.into_iter().try_for_each(|mut row| sorter.push(&mut row, cx))?;
+    let mut row = Row::new();
+    while read(&mut row)? {
+        sorter.push(&mut row, cx)?;
+    }
+    sorter.finish(cx)
 }
 
 /// A row in a heap. Ties go by number, which keeps sorts stable.

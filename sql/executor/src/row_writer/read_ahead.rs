@@ -108,7 +108,10 @@ impl RowWriter {
                 let Ok(Some(key)) = self.unique_key_of(*arbiter, row, cx) else { continue };
                 let row_key = match arbiter {
                     UniqueKey::Primary => Some(key),
-                    UniqueKey::Index(_) => peek(self.access.unique_tree(*arbiter), &key)?,
+                    UniqueKey::Index(position) => {
+                        let index = &self.access.indexes()[*position];
+                        peek(index.tree(), &key)?.and_then(|value| index.row_key(&key, &value).ok().map(<[u8]>::to_vec))
+                    }
                 };
                 if let Some(row_key) = row_key {
                     rows.push(tree, &row_key);

@@ -5,7 +5,7 @@
 //!
 //! | container | gives | used by |
 //! |---|---|---|
-//! | [`RowBuffer`] | rows by their number | windows, CTEs, nested loops, cursors, queues |
+//! | [`RowBuffer`] | rows by their number | windows, CTEs, nested loops, merge joins, cursors, queues |
 //! | [`RowSorter`], [`entry_sorter::EntrySorter`] | rows or entries in order | ORDER BY, windows, aggregates, loads, REFRESH |
 //! | [`Partitions`] | rows by the hash of a key | hash joins, GROUP BY, DISTINCT, set operations |
 //! | [`SpillingSet`] | membership | IN, recursive UNION |

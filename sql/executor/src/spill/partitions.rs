@@ -135,6 +135,8 @@ impl Deduplicator {
 pub(crate) enum Source {
     Input(Box<dyn Operator>),
     Partition { rows: Arc<RowFile>, next: usize, cursor: Box<RowCursor> },
+    /// A row that was read ahead, and the rest.
+    Peeked(Row, Box<Source>),
     Nothing,
 }
 
@@ -142,6 +144,17 @@ impl Source {
     /// The rows of a partition that may be empty.
     pub(crate) fn of(partition: Option<&Partition>) -> Self {
         partition.map_or(Self::Nothing, Partition::read)
+    }
+
+    /// Whether there is another row, which is kept for [`Source::next`].
+    pub(crate) fn peek(&mut self, cx: &Context) -> Result<bool> {
+        let mut row = Row::new();
+        let has_row = self.next(cx, &mut row)?;
+        if has_row {
+            let rest = std::mem::replace(self, Self::Nothing);
+            *self = Self::Peeked(row, Box::new(rest));
+        }
+        Ok(has_row)
     }
 
     #[inline]
@@ -152,6 +165,12 @@ impl Source {
                 cx.poll()?;
                 *next += 1;
                 rows.read(*next - 1, cursor, out).map(|()| true)
+            }
+            Source::Peeked(row, rest) => {
+                std::mem::swap(out, row);
+                let rest = std::mem::replace(&mut **rest, Self::Nothing);
+                *self = rest;
+                Ok(true)
             }
             Source::Partition { .. } | Source::Nothing => Ok(false),
         }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
 use alluvium_catalog::Table;
+use alluvium_catalog::access_method::KeyColumn;
 use alluvium_storage::TreeId;
 use alluvium_storage::page::MAX_KEY_BYTES;
 use alluvium_storage::row::RowEncoder;
@@ -17,7 +18,6 @@ use super::codec::{RowCodec, check_key_length};
 use super::computed::GeneratedColumns;
 use super::constraint::unique_violation;
 use super::index::{Entry, IndexAccess};
-use super::key_column::{KeyColumn, primary_key_columns};
 use super::long_key::{MAX_FULL_KEY_BYTES, abbreviate};
 use super::out_of_line::OutOfLineValues;
 use super::write_context::WriteContext;
@@ -45,7 +45,7 @@ pub enum UniqueKey {
 impl TableAccess {
     /// The access to a table as its descriptor describes it.
     pub fn new(table: &Arc<Table>, eval: &EvalContext) -> Self {
-        let key = primary_key_columns(table);
+        let key = table.key_columns(None);
         Self {
             codec: RowCodec::new(table),
             key,
@@ -93,11 +93,6 @@ impl TableAccess {
             out.extend(abbreviate(&full));
         }
         Ok(true)
-    }
-
-    /// Whether the primary key has a column of variable length.
-    pub(super) fn may_have_long_keys(&self) -> bool {
-        self.key.iter().any(|column| column.data_type.length() < 0)
     }
 
     /// Positions in [`TableAccess::indexes`] of those whose constraint is deferrable, or is an EXCLUDE constraint.
@@ -193,12 +188,11 @@ impl TableAccess {
         context.statement.put(self.table.tree, &new_key, self.stored(context, new, &long)?)?;
         let (mut old_entry, mut new_entry) = (Vec::new(), Vec::new());
         for (position, index) in self.indexes.iter().enumerate() {
-            let unchanged =
-                || index.columns().iter().all(|column| same_value(&old[column.column], &new[column.column]));
-            if !moved && index.is_plain() && unchanged() {
+            let mut held = index.columns().iter().map(|column| &column.column).chain(index.included());
+            if !moved && index.is_plain() && held.all(|column| same_value(&old[*column], &new[*column])) {
                 continue;
             }
-            if index.is_inverted() {
+            if !index.is_by_value() {
                 self.update_terms(context, index, (old, key), (new, &new_key))?;
                 continue;
             }
@@ -207,10 +201,14 @@ impl TableAccess {
             let before = index.entry_key(context.eval, old, key, &mut old_entry)?;
             let after = index.entry_key(context.eval, new, &new_key, &mut new_entry)?;
             if before == after && old_entry == new_entry {
-                // Same entry of a unique index; its value names the row, which may have moved.
+                // The value names the row, which may have moved, and holds the included columns. The row's lock protects those:
+                // waiting for the key as well would deadlock with ON CONFLICT, which locks the key first.
                 if moved && after == Entry::Exclusive {
                     self.lock(context, index.tree(), &new_entry)?;
-                    context.statement.put(index.tree(), &new_entry, Bytes::copy_from_slice(&new_key))?;
+                }
+                let value = index.entry_value(after, new, &new_key);
+                if value != index.entry_value(before, old, key) {
+                    context.statement.put(index.tree(), &new_entry, Bytes::copy_from_slice(&value))?;
                 }
                 continue;
             }
@@ -275,22 +273,12 @@ impl TableAccess {
 
     fn insert_entry(&self, context: WriteContext<'_>, position: usize, row: &[Datum], row_key: &[u8]) -> Result<()> {
         let index = &self.indexes[position];
-        let mut entry = Vec::with_capacity(32);
-        if index.is_inverted() {
-            return index.for_each_entry(context.eval, row, row_key, &mut entry, &mut |_, entry| {
-                context.statement.put(index.tree(), entry, Bytes::new())
-            });
-        }
-        let value = match index.entry_key(context.eval, row, row_key, &mut entry)? {
-            Entry::Absent => return Ok(()),
-            Entry::Shared => Bytes::new(),
-            Entry::SharedAbbreviated => Bytes::copy_from_slice(row_key),
-            Entry::Exclusive => {
-                self.claim(context, UniqueKey::Index(position), &entry, row)?;
-                Bytes::copy_from_slice(row_key)
+        index.for_each_entry(context.eval, row, row_key, &mut Vec::with_capacity(32), &mut |stands, entry| {
+            if stands == Entry::Exclusive {
+                self.claim(context, UniqueKey::Index(position), entry, row)?;
             }
-        };
-        context.statement.put(index.tree(), &entry, value)
+            context.statement.put(index.tree(), entry, Bytes::copy_from_slice(&index.entry_value(stands, row, row_key)))
+        })
     }
 
     fn lock(&self, context: WriteContext<'_>, tree: TreeId, key: &[u8]) -> Result<()> {
@@ -327,7 +315,7 @@ impl TableAccess {
         }
     }
 
-    /// Locks a unique key and answers what stands there now: the row (primary key) or its key (index).
+    /// Locks a unique key and answers what stands there now: the row (primary key) or the entry's value (index).
     pub(crate) fn holder(&self, context: WriteContext<'_>, unique: UniqueKey, key: &[u8]) -> Result<Option<Bytes>> {
         let tree = self.unique_tree(unique);
         if context.statement.is_own_tree(tree) {

@@ -108,9 +108,9 @@ impl RowBatch {
         bytes.extend_from_slice(&self.key);
         let key = key_start..bytes.len();
         self.access.codec().encode(row, &OutOfLineValues::default(), &mut context, &mut self.encoder, bytes)?;
-        self.rows.entries.push(Entry { value: key.end..bytes.len(), key: key.clone(), exclusive });
+        self.rows.entries.push(Entry { value: key.end..bytes.len(), key, exclusive });
         for (index, entries) in self.access.indexes().iter().zip(&mut self.indexes) {
-            if index.is_inverted() {
+            if !index.is_by_value() {
                 index.for_each_entry(context.eval, row, &self.key, &mut Vec::new(), &mut |_, entry| {
                     let start = bytes.len();
                     bytes.extend_from_slice(entry);
@@ -122,9 +122,9 @@ impl RowBatch {
             let start = bytes.len();
             let stands = index.entry_key(context.eval, row, &self.key, bytes)?;
             let exclusive = stands == IndexEntry::Exclusive;
-            let value = if stands.holds_row_key() { key.clone() } else { 0..0 };
             let end = if stands == IndexEntry::Absent { start } else { bytes.len() };
-            entries.entries.push(Entry { key: start..end, value, exclusive });
+            bytes.extend_from_slice(&index.entry_value(stands, row, &self.key));
+            entries.entries.push(Entry { key: start..end, value: end..bytes.len(), exclusive });
         }
         Ok(())
     }

@@ -51,7 +51,7 @@ pub fn check_table(
         access.codec().out_of_line(stored)?.numbers().for_each(|number| numbers.add(&number.to_be_bytes(), &[]));
         for (index, tally) in access.indexes().iter().zip(&mut expected) {
             index.for_each_entry(eval, row, key, &mut entry, &mut |stands, entry| {
-                tally.add(entry, if stands.holds_row_key() { key } else { &[] });
+                tally.add(entry, &index.entry_value(stands, row, key));
                 Ok(())
             })?;
         }
@@ -141,9 +141,11 @@ fn name_differences(
     // Problems of the rows themselves have been told.
     each_row(access, statement, &mut |_, _| Ok(()), &mut |row, key, _| {
         index.for_each_entry(eval, row, key, &mut entry, &mut |stands, entry| {
-            let expected: &[u8] = if stands.holds_row_key() { key } else { &[] };
+            let expected = index.entry_value(stands, row, key);
+            let is_own = |value: &[u8]| index.row_key(entry, value).is_ok_and(|found| found == key);
             match statement.get(index.tree(), entry)? {
-                Some(value) if value == expected => {}
+                Some(value) if value[..] == expected[..] => {}
+                Some(value) if is_own(&value) => problems.push(format!("entry of row {} has other values", hex(key))),
                 Some(_) => problems.push(format!("entry of row {} points to another row", hex(key))),
                 None => problems.push(format!("row {} has no entry", hex(key))),
             }

@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{KeyBatch, KeyRange, LockedRow, RowLockMode, Transaction, WaitPolicy};
+use alluvium_catalog::access_method::KeyColumn;
 use alluvium_catalog::{Catalog, ForeignKey, KeySource, Oid, Table};
 use alluvium_planner::plan::ForeignKeyLink;
 use alluvium_storage::TreeId;
@@ -24,8 +25,7 @@ use parking_lot::Mutex;
 
 use super::access::{TableAccess, UniqueKey};
 use super::constraint::{format_row_values, may_read_key};
-use super::index::{Entry, IndexAccess, ValueRange, key_range};
-use super::key_column::KeyColumn;
+use super::index::{Entry, IndexAccess};
 use super::write_context::WriteContext;
 
 /// The suffix that turns a key into the name of its key lock. A row of that very key would share the lock: a wait that
@@ -196,7 +196,7 @@ impl ForeignKeyAccess {
         child: &'a TableAccess,
     ) -> Option<(Option<&'a IndexAccess>, &'a [KeyColumn])> {
         let indexes =
-            child.indexes().iter().filter(|index| index.is_plain() && !index.is_inverted() && !index.is_hashed());
+            child.indexes().iter().filter(|index| index.is_plain() && index.is_ordered());
         let all = indexes.map(|index| (Some(index), index.columns())).chain([(None, child.key_columns())]);
         let leading = all.map(|(index, columns)| {
             let count = columns.iter().take_while(|key| self.constraint.columns.contains(&key.column)).count();
@@ -226,8 +226,9 @@ impl ForeignKeyAccess {
                 false => None,
             }
         };
-        let equal: Row = columns.iter().map(value).collect::<Option<_>>()?;
-        key_range(columns, &ValueRange { equal: &equal, lower: None, upper: None }).ok()
+        let mut prefix = Vec::new();
+        columns.iter().try_for_each(|column| column.encode(&value(column)?, &mut prefix).ok())?;
+        Some(KeyRange::prefix(prefix.into()))
     }
 
     /// Whether values of the referenced columns differ that may be equal: 0 and -0, 1.0 and 1.00. Cascading hands on what

@@ -1,25 +1,23 @@
-//! One index (or the primary key) of a table: entries, and byte ranges from values.
+//! A secondary index of a table: its entries, and scans of them.
 
-use std::ops::Bound;
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{Direction, KeyRange, PeekVisitor, Statement};
-use alluvium_catalog::terms::{self, TermClass, put_term};
-use alluvium_catalog::{Index, IndexColumn, IndexMethod, Table};
+use alluvium_catalog::access_method::{self, AccessMethod, IndexReader, KeyColumn, Ranges};
+use alluvium_catalog::{Index, IndexColumn, Table};
 use alluvium_storage::TreeId;
-use alluvium_storage::key::{KeyOrder, KeyReader};
+use alluvium_storage::key::KeyReader;
 use alluvium_storage::page::MAX_KEY_BYTES;
 use alluvium_types::collation::VERSION;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{Datum, Row};
-use bytes::Bytes;
-use sha2::{Digest, Sha256};
 
 use super::codec::check_key_length;
 use super::computed::CompiledIndex;
 use super::constraint::unique_violation;
-use super::key_column::KeyColumn;
+use super::included;
 use super::long_key::{
     MAX_FULL_KEY_BYTES, PREFIX_BYTES, RunContext, Runs, abbreviate, full_primary_key, is_abbreviated, some_columns,
 };
@@ -29,19 +27,12 @@ use super::long_key::{
 pub enum Entry {
     /// Not at all: the index is partial.
     Absent,
-    /// By an entry of its own. Its value is empty.
+    /// By an entry of its own, whose key ends with the row's key.
     Shared,
-    /// By an entry of its own with an abbreviated key. Its value is the row's key.
+    /// By an entry of its own with an abbreviated key. Its value has the row's key.
     SharedAbbreviated,
-    /// By an entry that only one row may have: the index is unique and no column is NULL. Its value is the row's key.
+    /// By an entry that only one row may have: the index is unique and no column is NULL. Its value has the row's key.
     Exclusive,
-}
-
-impl Entry {
-    /// Whether the entry's value is the row's key. Otherwise it is empty.
-    pub fn holds_row_key(self) -> bool {
-        matches!(self, Entry::Exclusive | Entry::SharedAbbreviated)
-    }
 }
 
 /// A secondary index, ready to encode its entries.
@@ -52,25 +43,49 @@ pub struct IndexAccess {
     tree: TreeId,
     /// Of a partial index or one on expressions. An error is raised for every entry that is asked for.
     bound: Option<Result<CompiledIndex>>,
-    /// Of an inverted index: how each column is taken apart.
-    terms: Option<Vec<TermClass>>,
+    method: &'static dyn AccessMethod,
+    /// The answer of the method, which every search and write needs.
+    ranges: Ranges,
+    /// See [`Index::stored_columns`].
+    included: Vec<usize>,
 }
 
 impl IndexAccess {
     /// An index of the table.
     pub fn new(table: &Table, index: &Arc<Index>, eval: &EvalContext) -> Self {
-        let columns = index.columns.iter().enumerate().map(|(at, column)| KeyColumn {
-            column: column.column,
-            data_type: index.data_type(table, column),
-            order: KeyOrder { descending: column.descending, nulls_first: column.nulls_first },
-            collator: index.collator(at).cloned(),
-        });
         let bound = match index.has_stale_keys() {
             true => Some(Err(stale_keys(index))),
             false => (!index.is_plain()).then(|| CompiledIndex::new(index, table, eval)),
         };
-        let terms = TermClass::of_index(index, table);
-        Self { index: Arc::clone(index), columns: columns.collect(), tree: index.tree(), bound, terms }
+        let method = access_method::of(Some(&**index));
+        Self {
+            index: Arc::clone(index),
+            columns: table.key_columns(Some(&**index)),
+            tree: index.tree(),
+            bound,
+            method,
+            ranges: method.ranges(),
+            included: index.stored_columns(table).collect(),
+        }
+    }
+
+    pub(crate) fn method(&self) -> &'static dyn AccessMethod {
+        self.method
+    }
+
+    /// The index as its method searches it.
+    pub(crate) fn reader<'a>(
+        &'a self,
+        statement: &'a Statement,
+        eval: &'a EvalContext,
+        memory_bytes: usize,
+    ) -> IndexReader<'a> {
+        IndexReader { statement, tree: self.tree, keys: &self.columns, eval, memory_bytes }
+    }
+
+    /// Table positions of the columns in the values of its entries.
+    pub(crate) fn included(&self) -> &[usize] {
+        &self.included
     }
 
     /// The descriptor.
@@ -92,7 +107,7 @@ impl IndexAccess {
         self.bound.is_none()
     }
 
-    /// Whether a row's entry depends on a column.
+    /// Whether the key of a row's entry depends on a column.
     pub(super) fn reads(&self, column: usize) -> bool {
         self.index.columns.iter().any(|indexed| indexed.column == column)
             || self
@@ -145,24 +160,15 @@ impl IndexAccess {
         row_key: &[u8],
         out: &mut Vec<u8>,
     ) -> Result<Entry> {
-        let start = out.len();
-        let mut has_null = false;
-        if self.is_plain() {
-            for column in &self.columns {
-                let datum = &row[column.column];
-                has_null |= datum.is_null();
-                column.encode(datum, out)?;
-            }
+        let has_null = if self.is_plain() {
+            let mut values = self.columns.iter().map(|column| &row[column.column]);
+            self.put_prefix(values.clone(), out)?;
+            values.any(Datum::is_null)
         } else {
             let Some(values) = self.values(eval, row)? else { return Ok(Entry::Absent) };
-            for (column, datum) in self.columns.iter().zip(&values) {
-                has_null |= datum.is_null();
-                column.encode(datum, out)?;
-            }
-        }
-        if self.is_hashed() {
-            replace_by_hash(out, start);
-        }
+            self.put_prefix(values.iter(), out)?;
+            values.iter().any(Datum::is_null)
+        };
         let exclusive = self.index.unique && (!has_null || self.index.nulls_not_distinct);
         if !exclusive {
             out.extend_from_slice(row_key);
@@ -170,26 +176,30 @@ impl IndexAccess {
         Ok(if exclusive { Entry::Exclusive } else { Entry::Shared })
     }
 
-    /// Whether entries begin with a hash of the values.
+    /// Appends the beginning of the entries that have these values in all columns. The index must be [`Self::is_by_value`].
+    pub(crate) fn put_prefix<'v>(&self, mut values: impl Iterator<Item = &'v Datum>, out: &mut Vec<u8>) -> Result<()> {
+        self.method.put_entries(&self.columns, &mut values, out, &mut |_| Ok(()))
+    }
+
+    /// The value of a row's entry.
     #[inline]
-    pub(crate) fn is_hashed(&self) -> bool {
-        self.index.method == IndexMethod::Hash
-    }
-
-    /// The entries of a hash index for the values of all its columns.
-    pub(crate) fn hash_range(&self, values: &[Datum]) -> Result<KeyRange> {
-        assert_eq!(values.len(), self.columns.len(), "hash index {} supports only equality searches", self.index.name);
-        let mut key = Vec::new();
-        for (column, value) in self.columns.iter().zip(values) {
-            column.encode(value, &mut key)?;
+    pub fn entry_value<'k>(&self, stands: Entry, row: &[Datum], row_key: &'k [u8]) -> Cow<'k, [u8]> {
+        let row_key: &[u8] = if matches!(stands, Entry::Exclusive | Entry::SharedAbbreviated) { row_key } else { &[] };
+        if self.included.is_empty() || stands == Entry::Absent {
+            return Cow::Borrowed(row_key);
         }
-        replace_by_hash(&mut key, 0);
-        Ok(KeyRange::prefix(key.into()))
+        Cow::Owned(included::encode(row_key, self.included.iter().map(|column| &row[*column])))
     }
 
-    /// Whether it is an inverted index, in which a row has an entry for each of its terms.
-    pub(super) fn is_inverted(&self) -> bool {
-        self.terms.is_some()
+    /// Whether entries begin with the values, and so have their order.
+    #[inline]
+    pub(crate) fn is_ordered(&self) -> bool {
+        self.ranges == Ranges::Ordered
+    }
+
+    /// Whether a row has one entry, which its whole values find. Otherwise it may have any number.
+    pub(super) fn is_by_value(&self) -> bool {
+        self.ranges != Ranges::Unsupported
     }
 
     /// Gives `each` all entries of a row, in ascending order.
@@ -202,35 +212,19 @@ impl IndexAccess {
         entry: &mut Vec<u8>,
         each: &mut dyn FnMut(Entry, &[u8]) -> Result<()>,
     ) -> Result<()> {
-        if self.is_inverted() {
-            return self.for_each_term(eval, row, row_key, entry, each);
-        }
         entry.clear();
-        match self.entry_key(eval, row, row_key, entry)? {
-            Entry::Absent => Ok(()),
-            stands => each(stands, entry),
+        if self.is_by_value() {
+            return match self.entry_key(eval, row, row_key, entry)? {
+                Entry::Absent => Ok(()),
+                stands => each(stands, entry),
+            };
         }
-    }
-
-    fn for_each_term(
-        &self,
-        eval: &EvalContext,
-        row: &[Datum],
-        row_key: &[u8],
-        entry: &mut Vec<u8>,
-        each: &mut dyn FnMut(Entry, &[u8]) -> Result<()>,
-    ) -> Result<()> {
         let Some(values) = self.values(eval, row)? else { return Ok(()) };
-        for (at, (class, value)) in self.terms.iter().flatten().zip(&values).enumerate() {
-            for term in class.terms(value, self.columns[at].data_type)? {
-                entry.clear();
-                put_term(at, &term, entry);
-                entry.extend_from_slice(row_key);
-                check_key_length(entry, MAX_KEY_BYTES, &self.index.name)?;
-                each(Entry::Shared, entry)?;
-            }
-        }
-        Ok(())
+        self.method.put_entries(&self.columns, &mut values.iter(), entry, &mut |entry| {
+            entry.extend_from_slice(row_key);
+            check_key_length(entry, MAX_KEY_BYTES, &self.index.name)?;
+            each(Entry::Shared, entry)
+        })
     }
 
     /// XX001 for an entry whose row does not exist.
@@ -254,7 +248,7 @@ impl IndexAccess {
         let mut last = Vec::new();
         while let Some((key, value)) = cursor.next(self, context)? {
             context.statement.interrupt().check()?;
-            let own = &key[..key.len() - self.row_key(key, &[])?.len()];
+            let own = &key[..key.len() - self.method.row_key(&self.columns, key)?.len()];
             if own != last {
                 last.clear();
                 last.extend_from_slice(own);
@@ -277,22 +271,10 @@ impl IndexAccess {
     }
 
     /// The key of the row that an entry stands for.
-    pub(crate) fn row_key<'a>(&self, key: &'a [u8], value: &'a [u8]) -> Result<&'a [u8]> {
-        if !value.is_empty() {
-            return Ok(value);
-        }
-        if self.is_inverted() {
-            return terms::row_key(key);
-        }
-        if self.is_hashed() {
-            let damaged = || SqlError::new(SqlState::DATA_CORRUPTED, "an entry of a hash index is too short");
-            return key.get(HASH_BYTES..).ok_or_else(damaged);
-        }
-        let mut reader = KeyReader::new(key);
-        for column in &self.columns {
-            column.skip(&mut reader)?;
-        }
-        Ok(reader.rest())
+    #[inline]
+    pub fn row_key<'a>(&self, key: &'a [u8], mut value: &'a [u8]) -> Result<&'a [u8]> {
+        let held = if self.included.is_empty() { value } else { included::take_field(&mut value)?.unwrap_or_default() };
+        if held.is_empty() { self.method.row_key(&self.columns, key) } else { Ok(held) }
     }
 }
 
@@ -303,74 +285,6 @@ fn stale_keys(index: &Index) -> SqlError {
     SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
         .with_detail(format!("It was built with version {}, but this server has {VERSION}.", index.collator_version))
         .with_hint("Rebuild it with REINDEX.")
-}
-
-const HASH_BYTES: usize = 32;
-
-/// Replaces the bytes from `start` on by their hash. It must be collision resistant: searches do not compare the values again.
-fn replace_by_hash(key: &mut Vec<u8>, start: usize) {
-    let hash: [u8; HASH_BYTES] = Sha256::digest(&key[start..]).into();
-    key.truncate(start);
-    key.extend_from_slice(&hash);
-}
-
-/// Bounds of a search in values, none of them NULL; see [`alluvium_planner::plan::IndexRange`].
-pub(crate) struct ValueRange<'a> {
-    /// Equalities on the leading columns.
-    pub(crate) equal: &'a [Datum],
-    /// Lower end on the next columns, and whether it is included. No values: any, but no NULL.
-    pub(crate) lower: Option<(&'a [Datum], bool)>,
-    /// Upper end on the next columns, and whether it is included.
-    pub(crate) upper: Option<(&'a [Datum], bool)>,
-}
-
-/// The bytes between which the keys of a range lie.
-pub(crate) fn key_range(columns: &[KeyColumn], range: &ValueRange<'_>) -> Result<KeyRange> {
-    let mut prefix = Vec::with_capacity(64);
-    for (column, value) in columns.iter().zip(range.equal) {
-        column.encode(value, &mut prefix)?;
-    }
-    if range.lower.is_none() && range.upper.is_none() {
-        return Ok(if prefix.is_empty() { KeyRange::ALL } else { KeyRange::prefix(prefix.into()) });
-    }
-    let next = &columns[range.equal.len()..];
-    let encoded = |values: &[Datum]| -> Result<Bytes> {
-        let mut bytes = prefix.clone();
-        for (column, value) in next.iter().zip(values) {
-            column.encode(value, &mut bytes)?;
-        }
-        Ok(Bytes::from(bytes))
-    };
-    // A range never finds NULLs: it stays among the keys whose next column has a value.
-    let present = {
-        let mut bytes = prefix.clone();
-        bytes.push(PRESENT);
-        KeyRange::prefix(bytes.into())
-    };
-    let (low, high) = if next[0].order.descending { (range.upper, range.lower) } else { (range.lower, range.upper) };
-    let lower = match low {
-        None | Some(([], _)) => present.lower,
-        Some((values, true)) => Bound::Included(encoded(values)?),
-        Some((values, false)) => after(encoded(values)?),
-    };
-    let upper = match high {
-        None | Some(([], _)) => present.upper,
-        Some((values, true)) => KeyRange::prefix(encoded(values)?).upper,
-        Some((values, false)) => Bound::Excluded(encoded(values)?),
-    };
-    Ok(KeyRange { lower, upper })
-}
-
-/// The marker of a non-NULL column, see [`alluvium_storage::key`].
-const PRESENT: u8 = 1;
-
-/// Behind every key that begins with `prefix`.
-fn after(prefix: Bytes) -> Bound<Bytes> {
-    match KeyRange::prefix(prefix).upper {
-        Bound::Excluded(end) => Bound::Included(end),
-        // Only 0xFF bytes: impossible behind the marker of a column, which is at most 2.
-        other => other,
-    }
 }
 
 /// A scan of a secondary index that returns full keys, in their order.
@@ -407,8 +321,9 @@ fn full_key(index: &IndexAccess, key: &[u8], value: &[u8], context: &RunContext<
         let message = format!("index \"{}\" has an entry without a matching row", index.index().name);
         SqlError::new(SqlState::DATA_CORRUPTED, message)
     };
-    let stored = statement.get(table.tree, value)?.ok_or_else(damaged)?;
-    let row_key = if is_abbreviated(value) { full_primary_key(table, &stored, statement)? } else { value.to_vec() };
+    let held = index.row_key(key, value)?;
+    let stored = statement.get(table.tree, held)?.ok_or_else(damaged)?;
+    let row_key = if is_abbreviated(held) { full_primary_key(table, &stored, statement)? } else { held.to_vec() };
     let mut full = Vec::new();
     index.full_key(eval, &indexed_columns(index, table, &stored, statement)?, &row_key, &mut full)?;
     if full.starts_with(&key[..PREFIX_BYTES]) { Ok(full) } else { Err(damaged()) }

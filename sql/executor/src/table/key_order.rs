@@ -18,7 +18,7 @@ pub(crate) fn scan_in_key_order(
     direction: Direction,
     cx: &Context,
 ) -> Result<Box<dyn Cursor>> {
-    if !access.may_have_long_keys() {
+    if !access.table().may_have_long_keys() {
         return cx.statement().scan(access.tree(), range, direction);
     }
     Ok(Box::new(KeyOrderCursor {

@@ -139,7 +139,7 @@ impl TableLoader {
         for (index, entries) in self.access.indexes().iter().zip(&mut self.entries) {
             let key = &self.key;
             index.for_each_entry(context.eval, row, key, &mut self.entry, &mut |stands, entry| {
-                entries.push(entry, if stands.holds_row_key() { key } else { &[] })
+                entries.push(entry, &index.entry_value(stands, row, key))
             })?;
         }
         Ok(())
@@ -205,7 +205,7 @@ impl TableLoader {
                 if target.push(key, value)? {
                     Ok(())
                 } else {
-                    Err(self.duplicate_entry(position, key, value, context)?)
+                    Err(self.duplicate_entry(position, key, index.row_key(key, value)?, context)?)
                 }
             })?;
             target.finish()?;

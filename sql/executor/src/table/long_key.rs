@@ -1,6 +1,6 @@
 //! Keys of indexes and of tables that are longer than a tree allows.
 //!
-//! Such a key is stored *abbreviated*. In an index, its entry's value is always the row's key.
+//! Such a key is stored *abbreviated*. In an index, its entry's value always has the row's key.
 //!
 //! ```text
 //! the first 2404 bytes · marker, 64 bytes · SHA-256 of the full key
@@ -14,7 +14,7 @@ use std::borrow::Cow;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
-use alluvium_base::error::Result;
+use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{Cursor, Direction, KeyRange, PeekVisitor, Statement};
 use alluvium_catalog::Table;
 use alluvium_storage::TreeId;
@@ -25,7 +25,6 @@ use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
 use super::RowCodec;
-use super::key_column::primary_key_columns;
 use crate::entry_sorter::{EntrySorter, SortedEntries};
 
 /// The longest key before abbreviation.
@@ -180,9 +179,19 @@ fn directed(key: &[u8], backward: bool) -> Vec<u8> {
     if backward { key.iter().map(|byte| !byte).collect() } else { key.to_vec() }
 }
 
+/// The full form of the stored key of a row. The row is read if the key is abbreviated.
+#[inline]
+pub(crate) fn full_row_key<'k>(table: &Table, key: &'k [u8], statement: &Statement) -> Result<Cow<'k, [u8]>> {
+    if !is_abbreviated(key) {
+        return Ok(Cow::Borrowed(key));
+    }
+    let missing = || SqlError::new(SqlState::DATA_CORRUPTED, format!("a key of table \"{}\" has no row", table.name));
+    full_primary_key(table, &statement.get(table.tree, key)?.ok_or_else(missing)?, statement).map(Cow::Owned)
+}
+
 /// The primary key of a stored row, not abbreviated.
 pub(super) fn full_primary_key(table: &Table, stored: &[u8], statement: &Statement) -> Result<Vec<u8>> {
-    let (columns, mut key) = (primary_key_columns(table), Vec::new());
+    let (columns, mut key) = (table.key_columns(None), Vec::new());
     let row = some_columns(table, stored, statement, |at| columns.iter().any(|column| column.column == at))?;
     columns.iter().try_for_each(|column| column.encode(&row[column.column], &mut key))?;
     Ok(key)

@@ -5,7 +5,7 @@
 //! table tree   key   = primary key columns (ASC NULLS LAST), or the row id, 8 bytes big endian
 //!              value = all columns, dropped ones as NULL; long values may be apart, see [`out_of_line`]
 //! index tree   key   = indexed columns, then the row's key (left out in a unique index without NULLs)
-//!              value = the row's key in a unique index's entries without NULL, else empty
+//!              value = the row's key in a unique index's entries without NULL, else empty; with INCLUDE, see [`included`]
 //!              a key that is too long for the tree is abbreviated, see [`long_key`]
 //!              a partial index has entries only for rows that meet its condition
 //! ```
@@ -26,14 +26,13 @@ mod constraint;
 mod domain;
 mod exclusion;
 mod foreign_key;
+mod included;
 mod index;
-mod key_column;
 mod key_order;
 mod loader;
 mod long_key;
 mod out_of_line;
 mod row_id;
-mod term_search;
 mod write_context;
 
 #[cfg(test)]
@@ -50,14 +49,13 @@ pub use constraint::{
 pub use domain::{check_domain, check_domain_by_oid};
 pub use exclusion::Exclusion;
 pub use foreign_key::{ForeignKeyAccess, KeyPlace, Wanted};
+pub(crate) use included::take_field;
+pub(crate) use index::IndexCursor;
 pub use index::{Entry, IndexAccess};
-pub(crate) use index::{IndexCursor, ValueRange, key_range};
-pub(crate) use key_column::KeyColumn;
 pub(crate) use key_order::scan_in_key_order;
 pub use loader::{LoadFailure, TableLoader};
 pub use long_key::RunContext;
-pub(crate) use long_key::stored_key;
+pub(crate) use long_key::{full_row_key, stored_key};
 pub use out_of_line::{LoadingOutOfLine, OutOfLineLoader, OutOfLineSink, OutOfLineValues};
 pub use row_id::RowIds;
-pub(crate) use term_search::{RowKeys, TermReader};
 pub use write_context::WriteContext;

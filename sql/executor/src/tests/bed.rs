@@ -8,7 +8,7 @@ use alluvium_base::plan_options::EngineUse;
 use alluvium_base::store::{IsolationLevel, Statement, Store, Transaction, TransactionOptions};
 use alluvium_base::testing::MemoryStore;
 use alluvium_catalog::{Catalog, Column, Index, IndexColumn, PrimaryKey, Table};
-use alluvium_planner::plan::{AggregateCall, Expr, IndexRange, Node, OutputColumn, Plan, ScanOutput, SortKey};
+use alluvium_planner::plan::{AggregateCall, Expr, IndexRange, KeyMatch, Node, OutputColumn, Plan, ScanOutput, SortKey};
 use alluvium_types::functions::framework::define::scalar;
 use alluvium_types::functions::{
     AggregateFunction, AggregateState, EvalContext, FunctionRef, ScalarFunction, SessionFunction, SessionFunctions,
@@ -364,7 +364,7 @@ pub(crate) fn target_scan(table: &Arc<Table>, filter: Option<Expr>) -> Plan {
 }
 
 pub(crate) fn range(equal: Vec<Expr>) -> IndexRange {
-    IndexRange { equal, nulls: Vec::new(), lower: None, upper: None }
+    IndexRange { leading: equal.into_iter().map(KeyMatch::Equal).collect(), lower: None, upper: None }
 }
 
 pub(crate) fn index_scan(table: &Arc<Table>, index: Option<usize>, range: IndexRange, backward: bool) -> Plan {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use alluvium_planner::plan::{Expr, IndexRange, JoinKind, Node, Plan, RangeEnd};
+use alluvium_planner::plan::{Expr, IndexRange, JoinKind, KeyMatch, Node, Plan, RangeEnd};
 use alluvium_types::{Datum, Row};
 
 use super::bed::*;
@@ -115,6 +115,7 @@ fn index_joins_and_lateral_joins_give_what_the_definition_gives() {
                 table: table.clone(),
                 index: Some(table.indexes[0].clone()),
                 range: IndexRange { lower, ..range(vec![col(0)]) },
+                covered: false,
                 output: all_columns(&table),
                 filter: None,
             };
@@ -179,7 +180,7 @@ fn index_ranges_find_what_a_filter_finds() {
         check(range(vec![null()]), eq(null(), int(1)));
     }
     let is_null = |negated| Expr::IsNull { expr: Box::new(col(0)), negated };
-    check(IndexRange { nulls: vec![0], ..range(vec![null()]) }, is_null(false));
+    check(IndexRange { leading: vec![KeyMatch::Null], ..range(vec![]) }, is_null(false));
     check(IndexRange { lower: Some(RangeEnd { values: vec![], included: true }), ..range(vec![]) }, is_null(true));
     let point: Plan = index_scan(&table, None, range(vec![int(5)]), false);
     assert_eq!(bed.rows(point).len(), 1);

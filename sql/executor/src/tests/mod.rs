@@ -5,3 +5,4 @@ mod dml;
 mod joins;
 mod queries;
 mod spilling;
+mod streaming;

@@ -80,10 +80,7 @@ pub(crate) fn deparse(expr: &Expr, names: &Names<'_>) -> String {
         }
         Expr::InList { expr, list: values, negated } => {
             let (operator, quantifier) = if *negated { ("<>", "ALL") } else { ("=", "ANY") };
-            let array = match literal_array(values, names.eval) {
-                Some(array) => array,
-                None => format!("ARRAY[{}]", list(values)),
-            };
+            let array = array_of(values, names);
             format!("({} {operator} {quantifier} ({array}))", show(expr))
         }
         Expr::Quantified { expr, operator, array, all } => {
@@ -177,4 +174,11 @@ fn literal_array(values: &[Expr], eval: &EvalContext) -> Option<String> {
         });
     }
     Some(format!("'{{{}}}'::{}", shown.join(",").replace('\'', "''"), element?.bare().to_array().name(eval)))
+}
+
+/// The values of a list, written as an array.
+pub(super) fn array_of(values: &[Expr], names: &Names<'_>) -> String {
+    literal_array(values, names.eval).unwrap_or_else(|| {
+        format!("ARRAY[{}]", values.iter().map(|value| deparse(value, names)).collect::<Vec<_>>().join(", "))
+    })
 }

@@ -6,6 +6,8 @@
 pub(crate) mod buffers;
 pub(crate) mod deparse;
 pub(crate) mod format;
+mod streaming;
+mod scans;
 
 use std::cell::RefCell;
 
@@ -18,7 +20,7 @@ use serde_json::{Map, Value, json};
 
 use self::deparse::{Names, aggregate, deparse, sort_key};
 use self::format::ExplainFormat;
-use crate::plan::{Actuals, Expr, IndexRange, JoinKind, Node, Plan, ScanOutput, SetOperation};
+use crate::plan::{Actuals, Expr, JoinKind, Node, Plan, ScanOutput, SetOperation};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ExplainOptions {
@@ -160,15 +162,21 @@ impl Explainer<'_> {
         let names = match &plan.node {
             Node::SeqScan { table, output, .. }
             | Node::IndexScan { table, output, .. }
-            | Node::InvertedScan { table, output, .. } => self.scan_names(table, output),
+            | Node::KeyScan { table, output, .. }
+            | Node::NearestScan { table, output, .. } => self.scan_names(table, output),
             Node::IndexJoin { kind: JoinKind::Semi | JoinKind::Anti, left: input, .. }
             | Node::NestedLoopJoin { kind: JoinKind::Semi | JoinKind::Anti, left: input, .. }
             | Node::HashJoin { kind: JoinKind::Semi | JoinKind::Anti, left: input, .. }
+            | Node::MergeJoin { kind: JoinKind::Semi | JoinKind::Anti, left: input, .. }
+            | Node::Memoize { input, .. }
+            | Node::IncrementalSort { input, .. }
             | Node::Filter { input, .. }
             | Node::Sort { input, .. }
             | Node::Limit { input, .. }
             | Node::LockRows { input, .. } => self.names(input),
-            Node::IndexJoin { .. } | Node::NestedLoopJoin { .. } | Node::HashJoin { .. } => self.input_names(plan),
+            Node::IndexJoin { .. } | Node::NestedLoopJoin { .. } | Node::HashJoin { .. } | Node::MergeJoin { .. } => {
+                self.input_names(plan)
+            }
             _ => Vec::new(),
         };
         if names.len() == plan.columns.len() {
@@ -240,10 +248,12 @@ impl Explainer<'_> {
     /// Names of the row that a node's expressions read.
     fn input_names(&self, plan: &Plan) -> Vec<String> {
         match &plan.node {
-            Node::SeqScan { .. } | Node::IndexScan { .. } | Node::InvertedScan { .. } | Node::SystemScan { .. } => {
+            Node::SeqScan { .. } | Node::IndexScan { .. } | Node::KeyScan { .. } | Node::NearestScan { .. } | Node::SystemScan { .. } => {
                 self.names(plan)
             }
-            Node::NestedLoopJoin { left, right, .. } | Node::HashJoin { left, right, .. } => {
+            Node::NestedLoopJoin { left, right, .. }
+            | Node::HashJoin { left, right, .. }
+            | Node::MergeJoin { left, right, .. } => {
                 let mut names = self.names(left);
                 names.extend(self.names(right));
                 names
@@ -310,28 +320,8 @@ impl Explainer<'_> {
                 properties.extend(filter.iter().map(|filter| ("Filter", text(filter))));
                 format!("Seq Scan on {}", view.name)
             }
-            Node::SeqScan { table, filter, output } => {
-                properties.extend(filter.iter().map(|filter| ("Filter", text(filter))));
-                format!("Seq Scan on {}", relation(table, output))
-            }
-            Node::IndexScan { table, index, range, backward, covered, filter, output } => {
-                properties.extend(self.index_condition(table, index.as_deref(), range, &names));
-                properties.extend(filter.iter().map(|filter| ("Filter", text(filter))));
-                let direction = if *backward { " Backward" } else { "" };
-                let index = quote_identifier(index_name(table, index.as_deref()));
-                let only = if *covered { " Only" } else { "" };
-                format!("Index{only} Scan{direction} using {index} on {}", relation(table, output))
-            }
-            Node::InvertedScan { table, index, conditions, filter, output } => {
-                let shown = conditions.iter().map(|condition| {
-                    let column = index.column_name(table, &index.columns[condition.column], self.eval);
-                    let operator = condition.operator.symbol().expect("indexes are searched by operators");
-                    format!("({column} {operator} {})", text(&condition.value))
-                });
-                let all = shown.collect::<Vec<_>>().join(" AND ");
-                properties.push(("Index Cond", if conditions.len() > 1 { format!("({all})") } else { all }));
-                properties.extend(filter.iter().map(|filter| ("Filter", text(filter))));
-                format!("Index Scan using {} on {}", quote_identifier(&index.name), relation(table, output))
+            Node::SeqScan { .. } | Node::IndexScan { .. } | Node::KeyScan { .. } | Node::NearestScan { .. } => {
+                return scans::show(&plan.node, &names);
             }
             Node::FunctionScan { function, args, .. } => {
                 properties.extend(
@@ -355,38 +345,14 @@ impl Explainer<'_> {
                 }
                 format!("Nested Loop{}", join_suffix(*kind))
             }
-            Node::IndexJoin { kind, left, table, index, range, filter, output } => {
+            Node::IndexJoin { kind, left, .. } => {
                 children.push((None, self.show(left, outer)));
-                let left_names = self.names(left);
-                let left_names = Names { input: &left_names, outer: &around, subplans: &label, eval: self.eval };
-                let mut lookup: Vec<(&'static str, String)> = Vec::new();
-                lookup.extend(self.index_condition(table, index.as_deref(), range, &left_names));
-                lookup.extend(filter.iter().map(|filter| ("Filter", text(filter))));
-                let inner = Shown {
-                    title: format!(
-                        "Index Scan using {} on {}",
-                        quote_identifier(index_name(table, index.as_deref())),
-                        relation(table, output)
-                    ),
-                    properties: lookup,
-                    children: Vec::new(),
-                    estimate: None,
-                    actual: None,
-                    reads: None,
-                    never_run: false,
-                };
-                children.push((None, inner));
+                children.push((None, scans::show(&plan.node, &names)));
                 format!("Nested Loop{}", join_suffix(*kind))
             }
             Node::HashJoin { kind, left, right, left_keys, right_keys, filter, .. } => {
-                let (left_row, right_row) = (self.names(left), self.names(right));
-                let left_names = Names { input: &left_row, outer: &around, subplans: &label, eval: self.eval };
-                let right_names = Names { input: &right_row, outer: &around, subplans: &label, eval: self.eval };
                 let keys = left_keys.iter().zip(right_keys);
-                let keys: Vec<String> = keys
-                    .map(|(l, r)| format!("({} = {})", deparse(l, &left_names), deparse(r, &right_names)))
-                    .collect();
-                properties.push(("Hash Cond", conjunction(keys)));
+                properties.push(("Hash Cond", self.equal_keys(left, right, keys, &names)));
                 properties.extend(filter.iter().map(|filter| ("Join Filter", text(filter))));
                 children.push((None, self.show(left, outer)));
                 let inner = self.show(right, outer);
@@ -405,6 +371,10 @@ impl Explainer<'_> {
                     kind => format!("Hash{}", join_suffix(*kind)),
                 }
             }
+            Node::MergeJoin { .. }
+            | Node::Memoize { .. }
+            | Node::IncrementalSort { .. }
+            | Node::GroupAggregate { .. } => return self.streaming_node(plan, &names, outer),
             Node::Sort { input, keys, .. } => {
                 let keys: Vec<String> = keys.iter().map(|key| sort_key(key, &names)).collect();
                 properties.push(("Sort Key", keys.join(", ")));
@@ -431,7 +401,7 @@ impl Explainer<'_> {
                 children.push((None, self.show(input, outer)));
                 if keys.is_empty() { "Aggregate".into() } else { "HashAggregate".into() }
             }
-            Node::Window { input, .. } => {
+            Node::Window { input, .. } | Node::SortedWindow { input, .. } => {
                 children.push((None, self.show(input, outer)));
                 "WindowAgg".into()
             }
@@ -543,43 +513,6 @@ impl Explainer<'_> {
         shown.properties.retain(|(label, _)| *label != "Output");
         shown
     }
-
-    fn index_condition(
-        &self,
-        table: &alluvium_catalog::Table,
-        index: Option<&alluvium_catalog::Index>,
-        range: &IndexRange,
-        names: &Names<'_>,
-    ) -> Option<(&'static str, String)> {
-        let columns: Vec<String> = match index {
-            Some(index) => index.columns.iter().map(|column| index.column_name(table, column, self.eval)).collect(),
-            None => {
-                let key = table.primary_key.iter().flat_map(|key| &key.columns);
-                key.map(|column| table.columns[*column].name.clone()).collect()
-            }
-        };
-        let name = |at: usize| columns.get(at).map_or("?", String::as_str);
-        let equal = range.equal.iter().enumerate().map(|(at, value)| match range.nulls.contains(&at) {
-            true => format!("({} IS NULL)", name(at)),
-            false => format!("({} = {})", name(at), deparse(value, names)),
-        });
-        let mut terms: Vec<String> = equal.collect();
-        let next = range.equal.len();
-        for (bound, plain, inclusive) in [(&range.lower, ">", ">="), (&range.upper, "<", "<=")] {
-            let Some(end) = bound else { continue };
-            let operator = if end.included { inclusive } else { plain };
-            terms.push(match end.values.as_slice() {
-                [] => format!("({} IS NOT NULL)", name(next)),
-                [value] => format!("({} {operator} {})", name(next), deparse(value, names)),
-                values => {
-                    let columns: Vec<&str> = (next..next + values.len()).map(name).collect();
-                    let values: Vec<String> = values.iter().map(|value| deparse(value, names)).collect();
-                    format!("(ROW({}) {operator} ROW({}))", columns.join(", "), values.join(", "))
-                }
-            });
-        }
-        (!terms.is_empty()).then(|| ("Index Cond", conjunction(terms)))
-    }
 }
 
 fn measured(plan: &Plan, actuals: &Actuals) -> Option<crate::plan::NodeActuals> {
@@ -591,14 +524,6 @@ fn measured(plan: &Plan, actuals: &Actuals) -> Option<crate::plan::NodeActuals> 
 
 fn conjunction(mut terms: Vec<String>) -> String {
     if terms.len() == 1 { terms.remove(0) } else { format!("({})", terms.join(" AND ")) }
-}
-
-fn index_name<'t>(table: &'t alluvium_catalog::Table, index: Option<&'t alluvium_catalog::Index>) -> &'t str {
-    match (index, &table.primary_key) {
-        (Some(index), _) => &index.name,
-        (None, Some(key)) => &key.name,
-        (None, None) => "rowid",
-    }
 }
 
 fn join_suffix(kind: JoinKind) -> &'static str {
@@ -628,6 +553,10 @@ fn single_input(plan: &Plan) -> Option<&Plan> {
         | Node::Limit { input, .. }
         | Node::Aggregate { input, .. }
         | Node::Window { input, .. }
+        | Node::SortedWindow { input, .. }
+        | Node::GroupAggregate { input, .. }
+        | Node::IncrementalSort { input, .. }
+        | Node::Memoize { input, .. }
         | Node::Distinct { input, .. }
         | Node::With { input, .. }
         | Node::LockRows { input, .. } => Some(input),
@@ -635,11 +564,7 @@ fn single_input(plan: &Plan) -> Option<&Plan> {
     }
 }
 
-/// A scanned table with its alias, where it has one.
-fn relation(table: &alluvium_catalog::Table, output: &ScanOutput) -> String {
-    aliased(&table.name, &output.alias)
-}
-
+/// A table with its alias, where it has one.
 fn aliased(name: &str, alias: &str) -> String {
     if alias == name {
         quote_identifier(name)
@@ -664,14 +589,7 @@ fn unquoted(identifier: &str) -> Value {
 
 fn collect_tables(plan: &Plan, tables: &mut Vec<(u32, String)>) {
     plan.for_each_node(&mut |node| {
-        let (table, output) = match &node.node {
-            Node::SeqScan { table, output, .. }
-            | Node::IndexScan { table, output, .. }
-            | Node::InvertedScan { table, output, .. }
-            | Node::IndexJoin { table, output, .. } => (table, output),
-            _ => return,
-        };
-        tables.push((table.oid, output.alias.to_string()));
+        tables.extend(node.node.table_scan().map(|(table, output, _)| (table.oid, output.alias.to_string())));
     });
 }
 
@@ -717,6 +635,7 @@ fn to_json(shown: &Shown, label: Option<&str>, options: &ExplainOptions) -> Valu
     let mut node = Map::new();
     let (kind, relation) = split_title(&shown.title, " on ");
     let (kind, index) = split_title(kind, " using ");
+    let (relation, index) = if kind == "Bitmap Index Scan" { (None, relation) } else { (relation, index) };
     node.insert("Node Type".into(), json!(kind));
     if let Some(label) = label {
         node.insert("Subplan Name".into(), json!(label));

@@ -38,6 +38,14 @@ impl ColumnSet {
         Some(word * 64 + self.0[word].trailing_zeros() as usize)
     }
 
+    /// The columns in ascending order.
+    pub fn iter(&self) -> impl Iterator<Item = ColumnId> {
+        self.0.iter().enumerate().flat_map(|(at, word)| {
+            let rests = std::iter::successors(Some(*word), |rest| Some(rest & rest.wrapping_sub(1)));
+            rests.take_while(|rest| *rest != 0).map(move |rest| at * 64 + rest.trailing_zeros() as usize)
+        })
+    }
+
     /// Those not in `other`.
     pub fn minus(&self, other: &ColumnSet) -> ColumnSet {
         let word = |(at, word): (usize, &u64)| word & !other.0.get(at).copied().unwrap_or(0);
@@ -61,6 +69,31 @@ impl ColumnSet {
 
     pub fn add(&mut self, scalar: &Scalar) {
         scalar.for_each_column(&mut |id| self.insert(id));
+    }
+
+    /// Adds the columns that a data change gives to its own scalars: those of the new, old and excluded rows.
+    pub fn add_written_rows(&mut self, rel: &Rel) {
+        match rel {
+            Rel::Insert(insert) => {
+                let width = insert.table.columns.len();
+                (insert.row_first..=insert.row_first + width).for_each(|id| self.insert(id));
+                (insert.excluded_first..=insert.excluded_first + width).for_each(|id| self.insert(id));
+                insert.on_conflict.iter().for_each(|conflict| self.insert(conflict.updated));
+            }
+            Rel::Update(update) => (update.target.first..=update.target.key()).for_each(|id| self.insert(id)),
+            Rel::Delete(delete) => (delete.target.first..=delete.target.key()).for_each(|id| self.insert(id)),
+            Rel::Merge(merge) => {
+                (merge.target.first..=merge.target.key()).chain([merge.action]).for_each(|id| self.insert(id))
+            }
+            _ => {}
+        }
+        let old = match rel {
+            Rel::Insert(insert) => insert.old_first.zip(Some(&insert.table)),
+            Rel::Update(update) => update.old_first.zip(Some(&update.target.table)),
+            Rel::Merge(merge) => merge.old_first.zip(Some(&merge.target.table)),
+            _ => None,
+        };
+        old.into_iter().flat_map(|(first, table)| first..first + table.columns.len()).for_each(|id| self.insert(id));
     }
 
     /// The output columns of an operator.
@@ -99,28 +132,22 @@ impl FromIterator<ColumnId> for ColumnSet {
 }
 
 fn define(rel: &Rel, set: &mut ColumnSet) {
-    rel.for_each_output(&mut |id| set.insert(id));
+    // Columns that are only passed on are left to the inputs, so that the walk is linear.
     match rel {
-        Rel::Insert(insert) => {
-            let width = insert.table.columns.len();
-            (insert.row_first..=insert.row_first + width).for_each(|id| set.insert(id));
-            (insert.excluded_first..=insert.excluded_first + width).for_each(|id| set.insert(id));
-            insert.on_conflict.iter().for_each(|conflict| set.insert(conflict.updated));
-        }
-        Rel::Update(update) => (update.target.first..=update.target.key()).for_each(|id| set.insert(id)),
-        Rel::Delete(delete) => (delete.target.first..=delete.target.key()).for_each(|id| set.insert(id)),
-        Rel::Merge(merge) => {
-            (merge.target.first..=merge.target.key()).chain([merge.action]).for_each(|id| set.insert(id))
-        }
-        _ => {}
+        Rel::Map { exprs, .. } => exprs.iter().for_each(|(id, _)| set.insert(*id)),
+        Rel::ProjectSet { sets, .. } => sets.iter().for_each(|call| set.insert(call.column)),
+        Rel::Window { calls, .. } => calls.iter().for_each(|(id, _)| set.insert(*id)),
+        Rel::Join { .. }
+        | Rel::Filter { .. }
+        | Rel::Barrier { .. }
+        | Rel::Distinct { .. }
+        | Rel::Sort { .. }
+        | Rel::Limit { .. }
+        | Rel::With { .. }
+        | Rel::Lock { .. } => {}
+        other => other.for_each_output(&mut |id| set.insert(id)),
     }
-    let old = match rel {
-        Rel::Insert(insert) => insert.old_first.zip(Some(&insert.table)),
-        Rel::Update(update) => update.old_first.zip(Some(&update.target.table)),
-        Rel::Merge(merge) => merge.old_first.zip(Some(&merge.target.table)),
-        _ => None,
-    };
-    old.into_iter().flat_map(|(first, table)| first..first + table.columns.len()).for_each(|id| set.insert(id));
+    set.add_written_rows(rel);
     rel.for_each_input(&mut |input| define(input, set));
     rel.for_each_scalar(&mut |scalar| define_in(scalar, set));
 }

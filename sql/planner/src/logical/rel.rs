@@ -75,7 +75,7 @@ pub enum Rel {
         input: Box<Rel>,
         calls: Vec<(ColumnId, WindowCall)>,
     },
-    /// DISTINCT over `columns`, or DISTINCT ON over an input sorted by `on`.
+    /// DISTINCT over `columns`, or DISTINCT ON over an input sorted by `on`. The latter disregards `columns`.
     Distinct {
         input: Box<Rel>,
         columns: Vec<ColumnId>,
@@ -409,6 +409,20 @@ impl Rel {
         Rel::Values { rows: vec![Vec::new()], columns: Vec::new() }
     }
 
+    /// Moves it out of its place, which is left without rows.
+    pub(crate) fn take(&mut self) -> Rel {
+        std::mem::replace(self, Rel::Values { rows: Vec::new(), columns: Vec::new() })
+    }
+
+    /// Replaces a projection or a window that adds no column by its input.
+    pub(crate) fn skip_if_empty(&mut self) {
+        match self {
+            Rel::Map { input, exprs } if exprs.is_empty() => *self = input.take(),
+            Rel::Window { input, calls } if calls.is_empty() => *self = input.take(),
+            _ => {}
+        }
+    }
+
     /// Adds predicates above it.
     pub fn filtered(self, predicates: Vec<Scalar>) -> Rel {
         match (self, predicates.is_empty()) {
@@ -464,6 +478,13 @@ impl Rel {
         volatile
     }
 
+    /// Whether the tree has a locking clause outside its scalars.
+    pub(crate) fn locks_rows(&self) -> bool {
+        let mut found = matches!(self, Rel::Lock { .. });
+        self.for_each_input(&mut |input| found = found || input.locks_rows());
+        found
+    }
+
     /// All scalars of the tree, mutably; queries inside scalars are left to the visitor.
     pub fn for_each_scalar_deep_mut(&mut self, visit: &mut dyn FnMut(&mut Scalar)) {
         self.for_each_scalar_mut(visit);
@@ -475,6 +496,14 @@ impl Rel {
         self.for_each_input_mut(&mut |input| input.for_each_rel_mut(visit));
         self.for_each_scalar_mut(&mut |scalar| {
             scalar.for_each_subquery_mut(&mut |query| query.for_each_rel_mut(visit));
+        });
+        visit(self);
+    }
+
+    /// Calls `visit` for the query of every subquery, the innermost first, and then for the tree itself.
+    pub(crate) fn for_each_query_mut(&mut self, visit: &mut dyn FnMut(&mut Rel)) {
+        self.for_each_scalar_deep_mut(&mut |scalar| {
+            scalar.for_each_subquery_mut(&mut |query| query.for_each_query_mut(visit));
         });
         visit(self);
     }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use alluvium_types::functions::{AggregateRef, FunctionRef, Volatility};
 use alluvium_types::{DataType, Datum};
 
+use super::column_set::ColumnSet;
 use super::rel::Rel;
 use crate::plan::RowNames;
 
@@ -241,6 +242,11 @@ impl Scalar {
     /// Whether it holds a subquery.
     pub fn has_subquery(&self) -> bool {
         self.any(&|scalar| matches!(scalar, Scalar::Subquery(_)))
+    }
+
+    /// Whether it holds a subquery whose query reads columns from outside.
+    pub(crate) fn has_correlated_subquery(&self) -> bool {
+        self.any(&|scalar| matches!(scalar, Scalar::Subquery(subquery) if !ColumnSet::free(&subquery.query).is_empty()))
     }
 
     /// Whether two evaluations may differ, or an evaluation has effects.

@@ -45,3 +45,49 @@ pub(crate) fn sort(rows: f64, limit: Option<f64>) -> f64 {
     let kept = limit.unwrap_or(rows).clamp(2.0, rows);
     rows * kept.log2() * OPERATOR * 2.0
 }
+
+/// Starting the inner side of a nested loop again.
+pub(crate) const RESCAN: f64 = 0.04;
+/// Estimates of rows end here, and costs at its square, so that their products stay finite.
+pub(crate) const MAX_ROWS: f64 = 1e100;
+
+/// The rows of a path and its costs. The cost between start-up and total is taken to be spread evenly over the rows.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Estimate {
+    pub rows: f64,
+    /// Cost before the first row.
+    pub startup: f64,
+    /// Cost of all rows, start-up included.
+    pub total: f64,
+}
+
+impl Estimate {
+    pub fn new(rows: f64, startup: f64, total: f64) -> Self {
+        let total = total.min(MAX_ROWS * MAX_ROWS);
+        Self { rows: rows.min(MAX_ROWS), startup: startup.min(total), total }
+    }
+
+    pub fn of(plan: &crate::plan::Plan) -> Self {
+        Self::new(plan.rows, plan.startup_cost, plan.total_cost)
+    }
+
+    /// The estimate of an operator above this one that puts out `rows` as it reads, for an additional `cost`.
+    pub fn streamed(self, rows: f64, cost: f64) -> Self {
+        Self::new(rows, self.startup, self.total + cost)
+    }
+
+    /// The share of its rows that the first `limit` are.
+    pub fn share(self, limit: Option<f64>) -> f64 {
+        limit.map_or(1.0, |limit| (limit / self.rows.max(1.0)).min(1.0))
+    }
+
+    /// The cost of a share of its rows.
+    pub fn cost_of(self, share: f64) -> f64 {
+        if share < 1.0 { self.startup + (self.total - self.startup) * share } else { self.total }
+    }
+
+    /// The cost of the first `limit` rows, or of all.
+    pub fn cost_to(self, limit: Option<f64>) -> f64 {
+        self.cost_of(self.share(limit))
+    }
+}

@@ -1,8 +1,8 @@
 //! Engine selection: the row engine or the columnar engine, for each subtree of a query that reads many rows.
 //!
-//! From the top down, a subtree is planned twice: for rows, and without indexes and key orders. It becomes a columnar part if the engine
-//! accepts the second plan and is estimated to run it faster. Otherwise its top operator stays with the row engine, and the choice is made
-//! for its inputs.
+//! From the top of the chosen path down, a subtree is planned a second time, without indexes and key orders. It becomes a columnar part if
+//! the engine accepts that plan and is estimated to finish it before the row engine has the rows that are wanted. Otherwise its top operator
+//! stays with the row engine, and the choice is made for its inputs.
 //!
 //! A part keeps the first plan as its fallback, and shows that plan's estimates and order to the operators above it. So the rest of the query has
 //! the indexes and the join order that it would have without the columnar engine.
@@ -13,12 +13,14 @@ use alluvium_base::error::Result;
 use alluvium_base::plan_options::{EngineUse, ScanMethods};
 use alluvium_types::functions::Volatility;
 
-use super::{Demand, Physical};
+use super::Physical;
+use super::create::Consumer;
 use crate::Planner;
 use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::Rel;
-use crate::logical::scalar::ColumnId;
-use crate::paths::cost;
+use crate::logical::scalar::{ColumnId, Order};
+use crate::paths::path::Path;
+use crate::paths::{Demand, cost};
 use crate::plan::{BULK_COST, Expr, Node, PartOptions, PartPlanner, Plan, SortKey};
 
 /// Deeper subtrees stay with the row engine, because each level plans everything below it twice more.
@@ -43,15 +45,13 @@ pub(crate) struct EngineChoice<'a> {
     is_open: bool,
     /// The least cost by rows of any subtree around this one. Below a LIMIT it can be less than this one's own.
     budget: f64,
-    /// A LIMIT above may leave most of the rows unread.
-    is_limited: bool,
     depth: usize,
 }
 
 impl<'a> EngineChoice<'a> {
     /// The state at the top of a query or subquery.
     fn new(other: Option<OtherEngine<'a>>, depth: usize) -> Self {
-        Self { other, is_open: other.is_some(), budget: f64::INFINITY, is_limited: false, depth }
+        Self { other, is_open: other.is_some(), budget: f64::INFINITY, depth }
     }
 
     fn is_forced(&self) -> bool {
@@ -64,7 +64,7 @@ impl<'c> Planner<'c> {
     pub(crate) fn plan_for_both_engines(&mut self, rel: &Rel, output: &[ColumnId]) -> Result<Plan> {
         let choice = EngineChoice::new(self.context.other_engine, 0);
         if !choice.is_forced() {
-            let rows = self.trial(self.scans, |planner| planner.arranged(rel, output))?;
+            let rows = self.by_rows_with(self.scans, |planner| planner.arranged(rel, output))?;
             if !choice.is_open || !self.scans.sequential || !reads_much(&rows) {
                 return Ok(rows);
             }
@@ -73,9 +73,9 @@ impl<'c> Planner<'c> {
         self.within(choice, self.scans, |planner| planner.arranged(rel, output))
     }
 
-    /// Plans a subtree for the engine that suits it.
-    pub(crate) fn plan_rel(&mut self, rel: &Rel, demand: &Demand<'_>) -> Result<Physical> {
-        if self.choice.is_open { self.choose_engine(rel, demand) } else { self.plan_operator(rel, demand) }
+    /// Whether the subtree that is being planned may have columnar parts.
+    pub(crate) fn may_use_columnar(&self) -> bool {
+        self.choice.is_open
     }
 
     /// Plans a subquery that runs once. It has a choice of its own, whichever engine runs the expression around it.
@@ -85,15 +85,12 @@ impl<'c> Planner<'c> {
 
     /// Plans a subtree without columnar parts.
     pub(crate) fn by_rows<T>(&mut self, plan: impl FnOnce(&mut Self) -> T) -> T {
-        self.within(EngineChoice { is_open: false, ..self.choice }, self.context.scans, plan)
+        self.by_rows_with(self.context.scans, plan)
     }
 
-    /// Makes a plan that may be discarded.
-    fn trial<T>(&mut self, scans: ScanMethods, plan: impl FnOnce(&mut Self) -> T) -> T {
-        let lookups_left = self.lookups_left;
-        let planned = self.within(EngineChoice { is_open: false, ..self.choice }, scans, plan);
-        self.lookups_left = lookups_left;
-        planned
+    /// Plans a subtree with these access methods and without columnar parts.
+    pub(super) fn by_rows_with<T>(&mut self, scans: ScanMethods, plan: impl FnOnce(&mut Self) -> T) -> T {
+        self.within(EngineChoice { is_open: false, ..self.choice }, scans, plan)
     }
 
     fn within<T>(&mut self, choice: EngineChoice<'c>, scans: ScanMethods, plan: impl FnOnce(&mut Self) -> T) -> T {
@@ -104,65 +101,56 @@ impl<'c> Planner<'c> {
         planned
     }
 
-    fn choose_engine(&mut self, rel: &Rel, demand: &Demand<'_>) -> Result<Physical> {
-        // A part only reads. UPDATE, DELETE and MERGE lock and recheck the rows of their input, which therefore stays with the row engine.
-        match rel {
-            Rel::Insert(_) | Rel::With { .. } if changes_rows(rel) => return self.plan_operator(rel, demand),
-            _ if changes_rows(rel) => return self.by_rows(|planner| planner.plan_operator(rel, demand)),
-            _ => {}
+    /// Creates the plan of `path`, which computes `rel` for `demand`, or a columnar part in its place.
+    pub(super) fn choose_engine(&mut self, rel: &Rel, demand: &Demand<'_>, path: &Path<'_>, consumer: Consumer) -> Result<Physical> {
+        if !self.choice.is_open || changes_rows(rel) {
+            return self.create_plan(path, consumer);
         }
+        let order = &demand.order[..if consumer.needs_order { path.sorted_keys } else { 0 }];
+        let sort = if order.is_empty() { 0.0 } else { cost::sort(path.estimate.rows, None) };
+        let budget = self.choice.budget.min(path.estimate.cost_of(consumer.share.unwrap_or(1.0)));
+        let is_cheap = !self.choice.is_forced() && budget <= cost::COLUMNAR_STARTUP;
         // A correlated subtree runs once for each outer row.
-        if self.choice.depth >= MAX_DEPTH || !ColumnSet::free(rel).is_empty() {
-            return self.by_rows(|planner| planner.plan_operator(rel, demand));
+        if is_cheap || self.choice.depth >= MAX_DEPTH || !ColumnSet::free(rel).is_empty() {
+            return self.by_rows(|planner| planner.create_plan(path, consumer));
         }
-        let rows = self.trial(self.scans, |planner| planner.plan_operator(rel, demand))?;
-        let (Plan { rows: count, startup_cost, total_cost, .. }, is_sorted) = (&rows.plan, !rows.order.is_empty());
-        let is_limited = demand.limit.is_some() && (demand.order.is_empty() || is_sorted);
-        let share = if is_limited { demand.fetched(*count) / count.max(1.0) } else { 1.0 };
-        let sort = if is_sorted { cost::sort(*count, demand.limit) } else { 0.0 };
-        let reads_all = matches!(rel, Rel::Aggregate { .. } | Rel::Sort { .. } | Rel::Window { .. });
-        let choice = EngineChoice {
-            budget: self.choice.budget.min(startup_cost + (total_cost - startup_cost) * share - sort),
-            is_limited: (self.choice.is_limited || is_limited) && !reads_all,
-            depth: self.choice.depth + 1,
-            ..self.choice
-        };
-        if !choice.is_forced() && choice.budget <= cost::COLUMNAR_STARTUP {
-            return Ok(rows);
-        }
-        self.within(choice, self.scans, |planner| match planner.whole_part(rel, demand, rows)? {
+        let choice = EngineChoice { budget, depth: self.choice.depth + 1, ..self.choice };
+        let whole = EngineChoice { budget: budget - sort, ..choice };
+        match self.within(whole, self.scans, |planner| planner.whole_part(rel, demand, path, order, consumer))? {
             Some(part) => Ok(part),
-            None => planner.plan_operator(rel, demand),
-        })
+            None => self.within(choice, self.scans, |planner| planner.create_plan(path, consumer)),
+        }
     }
 
-    /// The whole subtree as one part, if that is possible and cheaper than `rows`.
-    fn whole_part(&mut self, rel: &Rel, demand: &Demand<'_>, rows: Physical) -> Result<Option<Physical>> {
-        let columns = self.trial(ScanMethods::SEQUENTIAL, |planner| planner.plan_operator(rel, demand))?;
+    /// The whole subtree as one part whose rows come in `order`, if that is possible and cheaper than `path`.
+    fn whole_part(&mut self, rel: &Rel, demand: &Demand<'_>, path: &Path<'_>, order: &[Order], consumer: Consumer) -> Result<Option<Physical>> {
+        let columns = self.by_rows_with(ScanMethods::SEQUENTIAL, |planner| planner.plan_rel(rel, demand))?;
+        // A plan that ends in its own ORDER BY has the order, and sorting it again by fewer keys would destroy the rest.
+        let order = if columns.plan.is_sorted() { &[] } else { order };
+        if order.len() > demand.plain_order().len() {
+            return Ok(None);
+        }
+        let rows = self.by_rows(|planner| planner.create_plan(path, consumer))?;
         let mut layout = Vec::new();
         for id in demand.columns {
             if rows.layout.contains(id) && !layout.contains(id) {
                 layout.push(*id);
             }
         }
-        let (order, available) = (rows.order.clone(), layout.iter().copied().collect());
-        if !order.iter().all(|key| ColumnSet::of(&key.expr).is_subset(&available)) {
-            return Ok(None);
-        }
-        let keys = self.lower_order(&order, &layout)?;
-        let Plan { rows: count, startup_cost, total_cost, .. } = rows.plan;
+        let keys = self.lower_order(order, &layout)?;
         let (columns, rows) = (self.arrange(columns, &layout)?, self.arrange(rows, &layout)?);
-        let part = self.part(columns, rows, keys);
-        Ok(part.map(|node| Physical { order, ..self.physical(node, layout, count, startup_cost, total_cost) }))
+        let reads_all = matches!(rel, Rel::Aggregate { .. } | Rel::Sort { .. } | Rel::Window { .. });
+        let part = self.part(columns, rows, keys, if reads_all { Consumer::ALL } else { consumer });
+        Ok(part.map(|node| self.estimated(node, layout, path.estimate)))
     }
 
     /// Makes one part of a join and its inputs, if possible. This serves join trees that cannot be a part as a whole.
-    pub(crate) fn join_as_part(&mut self, mut joined: Physical) -> Physical {
-        if self.choice.is_open {
+    pub(super) fn join_as_part(&mut self, mut joined: Physical, consumer: Consumer) -> Physical {
+        if self.choice.is_open && !consumer.needs_order {
             let (mut columns, mut rows) = (joined.plan.clone(), joined.plan.clone());
             dissolve_parts(&mut columns, true);
             dissolve_parts(&mut rows, false);
-            if let Some(node) = self.part(columns, rows, Vec::new()) {
+            if let Some(node) = self.part(columns, rows, Vec::new(), consumer) {
                 joined.plan.node = node;
             }
         }
@@ -170,7 +158,7 @@ impl<'c> Planner<'c> {
     }
 
     /// Offers `columns` to the engine, if it is cheaper there than `rows`, which gives the same rows sorted by `order`.
-    fn part(&mut self, columns: Plan, rows: Plan, order: Vec<SortKey>) -> Option<Node> {
+    fn part(&mut self, columns: Plan, rows: Plan, order: Vec<SortKey>, consumer: Consumer) -> Option<Node> {
         let (engine, is_forced) = (self.choice.other?.engine, self.choice.is_forced());
         let saving = self.choice.budget.min(rows.total_cost) - cost::columnar(columns.total_cost, columns.rows);
         if !reduces(&columns) || !is_forced && saving <= 0.0 {
@@ -183,7 +171,7 @@ impl<'c> Planner<'c> {
         match accepted {
             Ok(part) if !is_forced && saving <= part.cost_by_rows() => {}
             Ok(part) => {
-                let is_limited = self.choice.is_limited && rows.startup_cost < rows.total_cost / 2.0;
+                let is_limited = consumer.share.is_some() && rows.startup_cost < rows.total_cost / 2.0;
                 let options = PartOptions { waits: is_forced, is_limited };
                 return Some(Node::Columnar { part, fallback: Box::new(rows), order, options });
             }

@@ -5,9 +5,9 @@ use alluvium_base::error::{Result, SqlError};
 use alluvium_types::DataType;
 
 use crate::Planner;
-use crate::logical::column_set::ColumnSet;
 use crate::logical::scalar::{Aggregate, ColumnId, Order, Scalar};
 use crate::plan::{AggregateCall, Expr, SortKey};
+use crate::rewrite::condition_order::cheapest_first;
 
 impl Planner<'_> {
     /// A column as an operator over `layout` reads it.
@@ -98,17 +98,13 @@ impl Planner<'_> {
         scalars.iter().map(|scalar| self.lower(scalar, layout)).collect()
     }
 
-    /// Several predicates as one; none for none.
+    /// Several predicates as one, the cheap ones first; none for none. They must all come from one side of a barrier.
     pub(crate) fn lower_conjunction(&mut self, predicates: &[Scalar], layout: &[ColumnId]) -> Result<Option<Expr>> {
         Ok(match predicates {
             [] => None,
             [one] => Some(self.lower(one, layout)?),
-            // Correlated subqueries cost the most and come last. The others keep their order: one may guard the next.
             several => {
-                let mut ordered: Vec<&Scalar> = several.iter().collect();
-                let correlated = |part: &Scalar| matches!(part, Scalar::Subquery(subquery) if !ColumnSet::free(&subquery.query).is_empty());
-                ordered.sort_by_key(|predicate| predicate.any(&correlated));
-                let lowered = ordered.into_iter().map(|predicate| self.lower(predicate, layout));
+                let lowered = cheapest_first(several).into_iter().map(|predicate| self.lower(predicate, layout));
                 Some(Expr::And(lowered.collect::<Result<_>>()?))
             }
         })

@@ -14,11 +14,13 @@ use crate::binder::same_type_operator;
 use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::Rel;
 use crate::logical::scalar::{ColumnId, Scalar, Subquery, SubqueryKind};
+use crate::paths::join::keys::equi_sides;
 use crate::plan::{self, Expr, HashedExists};
 use crate::rewrite::decorrelate::{pull_up, strip_for_exists};
 
-/// The identity of a subquery and its copies: its lowest column ID (unique in a statement), its output and its kind.
-pub(crate) type Identity = (ColumnId, Vec<ColumnId>, std::mem::Discriminant<SubqueryKind>);
+/// The identity of a subquery and its copies: its lowest column ID (unique in a statement), its output and its kind. Its
+/// size tells it from a subquery within it, which may agree in all three.
+pub(crate) type Identity = (ColumnId, Vec<ColumnId>, std::mem::Discriminant<SubqueryKind>, usize);
 
 impl Planner<'_> {
     pub(crate) fn lower_subquery(&mut self, subquery: &Subquery, layout: &[ColumnId]) -> Result<Expr> {
@@ -36,10 +38,12 @@ impl Planner<'_> {
             },
         };
         let correlated = !ColumnSet::free(&subquery.query).is_empty();
+        let mut size = 0;
+        subquery.query.for_each_scalar_deep(&mut |scalar| size += scalar.size());
         let identity = ColumnSet::defined(&subquery.query)
             .first()
             .filter(|_| !correlated)
-            .map(|first| (first, output.clone(), std::mem::discriminant(&subquery.kind)));
+            .map(|first| (first, output.clone(), std::mem::discriminant(&subquery.kind), size));
         let known = self.run_once.iter().find(|(known, _)| Some(known) == identity.as_ref());
         let planned = match known.map(|(_, plan)| plan.clone()) {
             Some(plan) => plan,
@@ -102,7 +106,7 @@ impl Planner<'_> {
         let output = ColumnSet::output(&rel);
         let (mut outside, mut computed, mut columns) = (Vec::new(), Vec::new(), Vec::new());
         for tie in &ties {
-            let Some((left, right)) = self.equi_sides(tie).filter(|_| !matches!(tie, Scalar::Distinct { .. })) else {
+            let Some((left, right)) = equi_sides(tie).filter(|_| !matches!(tie, Scalar::Distinct { .. })) else {
                 return Ok(None);
             };
             let own = |scalar: &Scalar| {
@@ -145,7 +149,7 @@ pub(crate) fn run_locking_once(rel: &mut Rel) {
 
 fn in_locking(scalar: &mut Scalar) {
     let Scalar::Subquery(subquery) = scalar else { return };
-    if !locks(&subquery.query) || !ColumnSet::free(&subquery.query).is_empty() {
+    if !subquery.query.locks_rows() || !ColumnSet::free(&subquery.query).is_empty() {
         return;
     }
     let SubqueryKind::Quantified { left, operators, all: false } = &subquery.kind else { return };
@@ -166,10 +170,4 @@ fn in_locking(scalar: &mut Scalar) {
         array: Box::new(Scalar::Subquery(Box::new(array))),
         all: false,
     };
-}
-
-fn locks(rel: &Rel) -> bool {
-    let mut found = matches!(rel, Rel::Lock { .. });
-    rel.for_each_input(&mut |input| found = found || locks(input));
-    found
 }

@@ -6,28 +6,15 @@ use alluvium_base::error::{Result, SqlError};
 use alluvium_catalog::{ForeignKey, Table, TriggerEvent};
 
 use super::triggers::{changes_updated_rows, plan_triggers};
-use super::{Demand, Physical, want};
+use super::{Physical, want};
 use crate::Planner;
 use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::{Delete, Insert, Merge, MergeAction, Rel, Scan, Update};
 use crate::logical::scalar::{ColumnId, Scalar};
-use crate::paths::cost;
-use crate::plan::{self, Expr, ForeignKeyLink, Node, Plan, RowCheck};
+use crate::paths::Demand;
+use crate::paths::cost::{self, Estimate};
+use crate::plan::{self, Expr, ForeignKeyLink, Node, RowCheck};
 use crate::stored::needed_for_changes;
-
-/// Estimates of a plan that has moved into another.
-#[derive(Clone, Copy)]
-struct Estimate {
-    rows: f64,
-    startup: f64,
-    total: f64,
-}
-
-impl Estimate {
-    fn of(plan: &Plan) -> Self {
-        Self { rows: plan.rows, startup: plan.startup_cost, total: plan.total_cost }
-    }
-}
 
 /// The kind of a statement, with the positions of the columns that its SET list assigns.
 #[derive(Clone, Copy)]

@@ -80,6 +80,16 @@ impl<E> WindowFrame<E> {
         Self { units: FrameUnits::Range, start, end, exclude: FrameExclusion::None, key: None }
     }
 
+    /// Whether the whole partition is read before the first frame is known. Other frames of RANGE and GROUPS need the current row's
+    /// peers, which without ORDER BY are the whole partition too.
+    pub fn reads_whole_partition(&self) -> bool {
+        match self.end {
+            FrameBound::Unbounded => true,
+            FrameBound::CurrentRow => false,
+            FrameBound::Offset { .. } => self.units == FrameUnits::Range,
+        }
+    }
+
     /// Its expressions.
     pub fn exprs(&self) -> impl Iterator<Item = &E> {
         self.start.exprs().chain(self.end.exprs()).chain(&self.key)

@@ -9,6 +9,8 @@ mod frame;
 mod part;
 mod point;
 mod pruning;
+mod system_search;
+mod search;
 mod trigger;
 mod walk;
 
@@ -16,9 +18,9 @@ use std::sync::Arc;
 
 pub use actuals::{Actuals, NodeActuals, identity};
 use alluvium_base::store::{RowLockMode, WaitPolicy};
-use alluvium_catalog::terms::TermClass;
+use alluvium_catalog::access_method::IndexCondition;
 use alluvium_catalog::{Index, Table};
-use alluvium_types::functions::{Intrinsic, TableFunctionRef};
+use alluvium_types::functions::TableFunctionRef;
 use alluvium_types::{DataType, Row, RowType};
 pub(crate) use bulk::BULK_COST;
 pub use constraint::{ForeignKeyLink, Members, PartitionLevel, PolicyCheck, RowCheck};
@@ -27,6 +29,8 @@ pub use frame::{FrameBound, FrameUnits, WindowFrame};
 pub use part::{PartOptions, PartPlanner, PlannedPart};
 pub(crate) use pruning::{Branch, KeyComparison, KeyCondition, PruningLevel};
 pub use pruning::{Operand, Pruning};
+pub use system_search::SystemKey;
+pub use search::{IndexRange, KeyMatch, RangeEnd, RowSearch};
 pub use trigger::PlannedTrigger;
 
 /// An operator with its inputs, and the planner's estimates.
@@ -63,26 +67,6 @@ impl OutputColumn {
     }
 }
 
-/// A predicate that an inverted index answers: `column operator value`.
-#[derive(Clone, Debug)]
-#[allow(missing_docs)]
-pub struct TermCondition<V> {
-    /// Position in the index.
-    pub column: usize,
-    pub class: TermClass,
-    pub operator: Intrinsic,
-    pub value: V,
-    pub value_type: DataType,
-}
-
-impl<V> TermCondition<V> {
-    /// The same condition with its value in another form.
-    pub fn with_value<W>(&self, value: W) -> TermCondition<W> {
-        let Self { column, class, operator, value_type, .. } = *self;
-        TermCondition { column, class, operator, value, value_type }
-    }
-}
-
 /// Which columns of a table a scan puts out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScanOutput {
@@ -95,29 +79,6 @@ pub struct ScanOutput {
     pub unread: Vec<usize>,
     /// The table's alias, for EXPLAIN.
     pub alias: Arc<str>,
-}
-
-/// How an index (or the primary key) is searched. The expressions read no input row: literals, parameters, outer columns,
-/// subqueries that are run once, and calls of them; in an [`Node::IndexJoin`] they read the left row. Each is of a type that
-/// [`alluvium_types::search_fit`] allows for its column. A NULL finds nothing.
-#[derive(Clone, Debug)]
-pub struct IndexRange {
-    /// Equalities on the leading columns.
-    pub equal: Vec<Expr>,
-    /// Which of them find the rows where the column is NULL, whatever the expression gives.
-    pub nulls: Vec<usize>,
-    /// Lower end on the next columns.
-    pub lower: Option<RangeEnd>,
-    /// Upper end on the next columns.
-    pub upper: Option<RangeEnd>,
-}
-
-/// One end of a range: one value, or several that are compared with as many columns as a row, `(a, b) > (1, 2)`.
-#[derive(Clone, Debug)]
-#[allow(missing_docs)]
-pub struct RangeEnd {
-    pub values: Vec<Expr>,
-    pub included: bool,
 }
 
 /// Kinds of join. The right side is the nullable one in `Left`; `Semi` and `Anti` put out left columns only.
@@ -153,7 +114,7 @@ pub enum Node {
     Constant {
         rows: Arc<Vec<Row>>,
     },
-    /// A system view, computed from the catalog when the scan opens.
+    /// A system view, computed from the catalog when the scan opens. It is searched by the [`SystemKey`]s of `filter`.
     SystemScan {
         view: &'static alluvium_catalog::SystemView,
         filter: Option<Expr>,
@@ -175,13 +136,21 @@ pub enum Node {
         output: ScanOutput,
         filter: Option<Expr>,
     },
-    /// By the terms of an inverted index: rows of which an indexed column stands in the relation `operator` to `value`, and
-    /// others, which `filter` removes.
-    InvertedScan {
+    /// The rows whose keys a search gives, in the order of the stored keys. `filter` removes those that it finds in excess.
+    KeyScan {
+        table: Arc<Table>,
+        search: RowSearch,
+        output: ScanOutput,
+        filter: Option<Expr>,
+    },
+    /// All rows by ascending distance, NULLs last. `filter` may be evaluated more than once for a row.
+    NearestScan {
         table: Arc<Table>,
         index: Arc<Index>,
-        /// All must hold.
-        conditions: Vec<TermCondition<Expr>>,
+        /// The distance as the index's access method takes it.
+        ordering: Box<IndexCondition<Expr>>,
+        /// The same over a row of `output`.
+        distance: Expr,
         output: ScanOutput,
         filter: Option<Expr>,
     },
@@ -220,6 +189,8 @@ pub enum Node {
         table: Arc<Table>,
         index: Option<Arc<Index>>,
         range: IndexRange,
+        /// As in [`Node::IndexScan`].
+        covered: bool,
         output: ScanOutput,
         /// Reads left row followed by `output`; part of the join condition.
         filter: Option<Expr>,
@@ -235,10 +206,33 @@ pub enum Node {
         null_safe: Vec<bool>,
         filter: Option<Expr>,
     },
+    /// Equal keys, of inputs that are both sorted in the directions of `left_keys`. A NULL matches nothing, wherever it is sorted.
+    /// Keeps the left order. Not `Right` or `Full`.
+    MergeJoin {
+        kind: JoinKind,
+        left: Box<Plan>,
+        right: Box<Plan>,
+        left_keys: Vec<SortKey>,
+        right_keys: Vec<Expr>,
+        filter: Option<Expr>,
+    },
+    /// The right side of a lateral join, cached by identical values of `keys`: all outer columns that `input` reads. The input
+    /// reads no CTE and is not volatile.
+    Memoize {
+        input: Box<Plan>,
+        keys: Vec<Expr>,
+    },
     /// `limit`: only the first rows are wanted (offset included).
     Sort {
         input: Box<Plan>,
         keys: Vec<SortKey>,
+        limit: Option<Expr>,
+    },
+    /// [`Node::Sort`] of an input that is sorted by the first `presorted` keys.
+    IncrementalSort {
+        input: Box<Plan>,
+        keys: Vec<SortKey>,
+        presorted: usize,
         limit: Option<Expr>,
     },
     /// WITH TIES: rows that equal the last one in `ties` follow it.
@@ -255,8 +249,22 @@ pub enum Node {
         aggregates: Vec<AggregateCall>,
         sets: Option<Vec<Vec<usize>>>,
     },
+    /// [`Node::Aggregate`] of an input whose rows are adjacent if they are equal in the first `presorted` keys, at least one. Keeps
+    /// the order of those keys.
+    GroupAggregate {
+        input: Box<Plan>,
+        keys: Vec<Expr>,
+        aggregates: Vec<AggregateCall>,
+        presorted: usize,
+    },
     /// Output: the input's columns, then one column a call.
     Window {
+        input: Box<Plan>,
+        calls: Vec<WindowCall>,
+    },
+    /// [`Node::Window`] for calls with the same PARTITION BY and ORDER BY, of an input whose partitions are adjacent and sorted.
+    /// Keeps the order.
+    SortedWindow {
         input: Box<Plan>,
         calls: Vec<WindowCall>,
     },
@@ -351,6 +359,18 @@ pub enum WindowFunction {
     LastValue,
     NthValue,
     Aggregate(AggregateCall),
+}
+
+impl WindowFunction {
+    /// Whether it needs the size of the partition, whatever its frame.
+    pub fn reads_whole_partition(&self) -> bool {
+        matches!(self, Self::PercentRank | Self::CumeDist | Self::Ntile)
+    }
+
+    /// Whether its value depends on the frame.
+    pub fn uses_frame(&self) -> bool {
+        matches!(self, Self::FirstValue | Self::LastValue | Self::NthValue | Self::Aggregate(_))
+    }
 }
 
 /// A common table expression.

@@ -2,11 +2,9 @@
 //! these may start on a socket thread. Estimates can be wrong, so the rows read there are limited
 //! (`Session::fetch_quickly`).
 
-use alluvium_catalog::{Index, Table};
+use super::{Expr, IndexRange, KeyMatch, Node, Plan, SubqueryKind};
 
-use super::{Expr, IndexRange, Node, Plan, SubqueryKind};
-
-/// More rows of VALUES than this are not point work.
+/// More rows of VALUES or keys of a list than this are not point work.
 const MAX_ROWS: usize = 64;
 /// Maximum estimated cost of a point query: some hundred rows in key order, or ten index lookups.
 const MAX_COST: f64 = 3.0;
@@ -33,6 +31,13 @@ impl Plan {
         point
     }
 
+    /// Whether it touches a handful of rows by its shape alone, whatever the values of its parameters are.
+    pub fn has_point_shape(&self) -> bool {
+        let mut is_point = true;
+        self.for_each_node(&mut |plan| is_point &= plan.node_is_point());
+        is_point
+    }
+
     /// Whether it only reads, and would be point work if its index scans found few rows. The estimate for a range between two
     /// parameters is a share of the table, so only an execution can tell.
     pub fn is_range_read(&self) -> bool {
@@ -47,7 +52,7 @@ impl Plan {
 
     /// Whether it finds its rows by an index.
     fn searches(&self) -> bool {
-        matches!(&self.node, Node::IndexScan { range, .. } if !range.equal.is_empty())
+        matches!(&self.node, Node::IndexScan { range, .. } if !range.leading.is_empty() && range.is_single())
     }
 
     fn node_is_point(&self) -> bool {
@@ -55,14 +60,21 @@ impl Plan {
             Node::Append { pruning, .. } => pruning.as_ref().is_some_and(|pruning| pruning.is_single),
             Node::Values { rows } => rows.len() <= MAX_ROWS,
             Node::Constant { rows } => rows.len() <= MAX_ROWS,
-            Node::IndexScan { table, index, range, .. } | Node::IndexJoin { table, index, range, .. } => {
-                finds_one_row(table, index.as_deref(), range)
+            Node::IndexScan { table, index, range, .. } => {
+                range.names_unique_keys(table, index.as_deref()) && most_ranges(range) <= MAX_ROWS
             }
-            Node::Aggregate { aggregates, .. } => aggregates.iter().all(|call| call.function.is_quick()),
+            Node::IndexJoin { table, index, range, .. } => {
+                range.names_unique_keys(table, index.as_deref()) && range.is_single()
+            }
+            Node::Aggregate { aggregates, .. } | Node::GroupAggregate { aggregates, .. } => {
+                aggregates.iter().all(|call| call.function.is_quick())
+            }
             Node::Filter { .. }
             | Node::Project { .. }
             | Node::Limit { .. }
             | Node::Sort { .. }
+            | Node::IncrementalSort { .. }
+            | Node::Memoize { .. }
             | Node::NestedLoopJoin { .. }
             | Node::LockRows { .. } => true,
             // What is done about rows that refer to a key taken away has no bound.
@@ -75,11 +87,14 @@ impl Plan {
             }
             Node::SystemScan { .. }
             | Node::SeqScan { .. }
-            | Node::InvertedScan { .. }
+            | Node::KeyScan { .. }
+            | Node::NearestScan { .. }
             | Node::FunctionScan { .. }
             | Node::ProjectSet { .. }
             | Node::HashJoin { .. }
+            | Node::MergeJoin { .. }
             | Node::Window { .. }
+            | Node::SortedWindow { .. }
             | Node::Distinct { .. }
             | Node::SetOp { .. }
             | Node::With { .. }
@@ -89,16 +104,14 @@ impl Plan {
     }
 }
 
-/// Whether the range names every column of a unique key.
-fn finds_one_row(table: &Table, index: Option<&Index>, range: &IndexRange) -> bool {
-    let (unique, columns) = match index {
-        Some(index) => (index.unique, index.columns.len()),
-        None => match &table.primary_key {
-            Some(key) => (true, key.columns.len()),
-            None => return false,
-        },
-    };
-    unique && range.equal.len() == columns && range.nulls.is_empty()
+/// The greatest number of ranges that a search can read.
+fn most_ranges(range: &IndexRange) -> usize {
+    let counts = range.leading.iter().map(|values| match values {
+        KeyMatch::Equal(_) | KeyMatch::Null | KeyMatch::Paired(_) => 1,
+        KeyMatch::List(list) => list.len(),
+        KeyMatch::Array(_) | KeyMatch::Skip { .. } => usize::MAX,
+    });
+    counts.fold(1, usize::saturating_mul)
 }
 
 /// Whether the expression may wait or run long.

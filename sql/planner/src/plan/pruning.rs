@@ -40,7 +40,7 @@ pub struct Operand {
 }
 
 /// One partitioned table.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct PruningLevel {
     pub partitions: Arc<PartitionSet>,
     pub condition: KeyCondition,
@@ -48,7 +48,7 @@ pub(crate) struct PruningLevel {
     pub branches: Vec<(usize, Branch)>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) enum Branch {
     /// The number of an input.
     Input(usize),
@@ -56,7 +56,7 @@ pub(crate) enum Branch {
 }
 
 /// A condition that the keys of all wanted rows meet.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) enum KeyCondition {
     And(Vec<KeyCondition>),
     Or(Vec<KeyCondition>),

@@ -1,6 +1,6 @@
 //! Walking plans and expressions.
 
-use super::{Expr, IndexRange, MergeAction, Node, Plan, ProjectSetItem, ResultRelation, SubqueryKind, WindowFunction};
+use super::{Expr, MergeAction, Node, Plan, ProjectSetItem, ResultRelation, SubqueryKind, WindowFunction};
 
 /// Visits the direct operands of an expression, by reference or, with `mut`, to change them.
 macro_rules! visit_operands {
@@ -80,7 +80,8 @@ impl Plan {
             | Node::SystemScan { .. }
             | Node::SeqScan { .. }
             | Node::IndexScan { .. }
-            | Node::InvertedScan { .. }
+            | Node::KeyScan { .. }
+            | Node::NearestScan { .. }
             | Node::FunctionScan { .. }
             | Node::CteScan { .. } => {}
             Node::Filter { input, .. }
@@ -90,11 +91,16 @@ impl Plan {
             | Node::Limit { input, .. }
             | Node::Aggregate { input, .. }
             | Node::Window { input, .. }
+            | Node::SortedWindow { input, .. }
+            | Node::GroupAggregate { input, .. }
+            | Node::IncrementalSort { input, .. }
+            | Node::Memoize { input, .. }
             | Node::Distinct { input, .. }
             | Node::LockRows { input, .. }
             | Node::IndexJoin { left: input, .. } => visit(input),
             Node::NestedLoopJoin { left, right, .. }
             | Node::HashJoin { left, right, .. }
+            | Node::MergeJoin { left, right, .. }
             | Node::SetOp { left, right, .. } => {
                 visit(left);
                 visit(right);
@@ -118,10 +124,6 @@ impl Plan {
 
     /// The node's own expressions.
     pub fn for_each_expr<'a>(&'a self, visit: &mut dyn FnMut(&'a Expr)) {
-        let range = |range: &'a IndexRange, visit: &mut dyn FnMut(&'a Expr)| {
-            range.equal.iter().for_each(&mut *visit);
-            range.lower.iter().chain(&range.upper).flat_map(|end| &end.values).for_each(visit);
-        };
         self.result_relation().into_iter().flat_map(|target| &target.checks).for_each(|(_, check)| visit(check));
         self.result_relation()
             .into_iter()
@@ -141,11 +143,15 @@ impl Plan {
             }
             Node::SystemScan { filter, .. } | Node::SeqScan { filter, .. } => filter.iter().for_each(visit),
             Node::IndexScan { range: keys, filter, .. } | Node::IndexJoin { range: keys, filter, .. } => {
-                range(keys, visit);
+                keys.for_each_value(visit);
                 filter.iter().for_each(visit);
             }
-            Node::InvertedScan { conditions, filter, .. } => {
-                conditions.iter().map(|condition| &condition.value).chain(filter).for_each(visit)
+            Node::KeyScan { search, filter, .. } => {
+                search.for_each_value(visit);
+                filter.iter().for_each(visit);
+            }
+            Node::NearestScan { ordering, distance, filter, .. } => {
+                [&ordering.value, distance].into_iter().chain(filter).for_each(visit);
             }
             Node::FunctionScan { args, .. } => args.iter().for_each(visit),
             Node::Filter { predicate, .. } => visit(predicate),
@@ -158,7 +164,11 @@ impl Plan {
             Node::HashJoin { left_keys, right_keys, filter, .. } => {
                 left_keys.iter().chain(right_keys).chain(filter).for_each(visit);
             }
-            Node::Sort { keys, limit, .. } => {
+            Node::MergeJoin { left_keys, right_keys, filter, .. } => {
+                left_keys.iter().map(|key| &key.expr).chain(right_keys).chain(filter).for_each(visit);
+            }
+            Node::Memoize { keys, .. } => keys.iter().for_each(visit),
+            Node::Sort { keys, limit, .. } | Node::IncrementalSort { keys, limit, .. } => {
                 keys.iter().for_each(|key| visit(&key.expr));
                 limit.iter().for_each(visit);
             }
@@ -166,11 +176,11 @@ impl Plan {
                 limit.iter().chain(offset).for_each(&mut *visit);
                 ties.iter().for_each(|key| visit(&key.expr));
             }
-            Node::Aggregate { keys, aggregates, .. } => {
+            Node::Aggregate { keys, aggregates, .. } | Node::GroupAggregate { keys, aggregates, .. } => {
                 keys.iter().for_each(&mut *visit);
                 aggregates.iter().for_each(|call| call.for_each_expr(visit));
             }
-            Node::Window { calls, .. } => {
+            Node::Window { calls, .. } | Node::SortedWindow { calls, .. } => {
                 for call in calls {
                     call.args.iter().chain(&call.partition_by).for_each(&mut *visit);
                     call.order_by.iter().for_each(|key| visit(&key.expr));

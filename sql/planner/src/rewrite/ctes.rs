@@ -3,13 +3,12 @@
 
 use crate::logical::rel::Rel;
 use crate::logical::scalar::{ColumnId, Scalar};
-use crate::plan::{self, Node, Plan};
 
 /// Merges all such CTEs of a statement.
 pub(crate) fn merge(rel: &mut Rel, output: &mut [ColumnId]) {
     loop {
         let mut counts: Vec<usize> = Vec::new();
-        count(rel, &mut counts);
+        count_readers(rel, &mut counts);
         let mut taken: Option<(usize, Rel, Vec<ColumnId>)> = None;
         rel.for_each_rel_mut(&mut |rel| {
             let Rel::With { ctes, input } = rel else { return };
@@ -47,28 +46,6 @@ pub(crate) fn merge(rel: &mut Rel, output: &mut [ColumnId]) {
             *column = renamed(*column, &renames);
         }
     }
-}
-
-/// The cost of one of the CTEs of a query. Rows are computed on demand, so a LIMIT over its only scan saves a part of it.
-pub(crate) fn cost_as_read(cte: &plan::Cte, all: &[plan::Cte], query: &Plan) -> f64 {
-    let Plan { startup_cost, total_cost, .. } = cte.plan;
-    let is_scan = |plan: &Plan| matches!(plan.node, Node::CteScan { id } if id == cte.id);
-    let (mut plan, mut share) = (query, 1.0);
-    while let Node::Limit { input, .. } | Node::Project { input, .. } | Node::Filter { input, .. } = &plan.node {
-        if matches!(plan.node, Node::Limit { .. }) {
-            share *= (plan.rows / input.rows.max(1.0)).min(1.0);
-        }
-        plan = input;
-    }
-    if !is_scan(plan) || cte.plan.result_relation().is_some() {
-        return total_cost;
-    }
-    let mut scans = 0;
-    let others = all.iter().flat_map(|other| other.recursive.iter().map(|(term, _)| term).chain([&other.plan]));
-    for reader in others.chain([query]) {
-        reader.for_each_node(&mut |node| scans += usize::from(is_scan(node)));
-    }
-    if scans == 1 { startup_cost + (total_cost - startup_cost) * share } else { total_cost }
 }
 
 fn renamed(id: ColumnId, renames: &[(ColumnId, ColumnId)]) -> ColumnId {
@@ -125,26 +102,27 @@ fn rename_scalar(scalar: &mut Scalar, rename: &dyn Fn(&mut Scalar)) {
     rename(scalar);
 }
 
-fn count(rel: &Rel, counts: &mut Vec<usize>) {
+/// Adds the scans of each CTE in a tree to `counts`, by the CTE's id.
+pub(crate) fn count_readers(rel: &Rel, counts: &mut Vec<usize>) {
     if let Rel::Cte { id, .. } = rel {
         if counts.len() <= *id {
             counts.resize(id + 1, 0);
         }
         counts[*id] += 1;
     }
-    rel.for_each_input(&mut |input| count(input, counts));
+    rel.for_each_input(&mut |input| count_readers(input, counts));
     rel.for_each_scalar(&mut |scalar| count_in(scalar, counts));
 }
 
 fn count_in(scalar: &Scalar, counts: &mut Vec<usize>) {
     if let Scalar::Subquery(subquery) = scalar {
-        count(&subquery.query, counts);
+        count_readers(&subquery.query, counts);
     }
     scalar.for_each_child(&mut |child| count_in(child, counts));
 }
 
 /// Whether it writes, locks rows or calls something volatile.
-fn has_effects(rel: &Rel) -> bool {
+pub(crate) fn has_effects(rel: &Rel) -> bool {
     if matches!(rel, Rel::Insert(_) | Rel::Update(_) | Rel::Delete(_) | Rel::Merge(_) | Rel::Lock { .. }) {
         return true;
     }

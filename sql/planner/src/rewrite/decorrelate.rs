@@ -1,17 +1,20 @@
-//! Decorrelation: turns subqueries in WHERE into joins.
+//! Decorrelation: turns subqueries in WHERE and ON into joins.
 //!
 //! - `[NOT] EXISTS (q)` becomes a semi or anti join on the predicates of `q` that read outer columns.
 //! - `x IN (q)` becomes a semi join; `x NOT IN (q)` an anti join, but only where neither side can be NULL
 //!   (else a NULL in `q` must make the answer unknown, which a join cannot say).
 //! - A scalar aggregate over rows that match the outer row (`x < (SELECT avg(y) … WHERE k = outer.k)`)
 //!   becomes a left join with the aggregate grouped by `k`; where there are no rows, what the aggregates
-//!   give over nothing (0 for count) is put in.
+//!   give over nothing (0 for count) is put in. The join computes groups that no outer row asks for, so it
+//!   is made only if nothing in them may fail.
 //!
 //! Any other form stays a subquery and is run as one.
 
 use alluvium_types::functions::{FunctionRef, Intrinsic};
 use alluvium_types::{DataType, Datum};
 
+use super::fallible::{aggregate_may_fail, node_may_fail, tree_may_fail};
+use super::lateral::pull_up_lateral;
 use super::simplify::{conjuncts, equality, substitute};
 use crate::Planner;
 use crate::binder::expressions::constant;
@@ -24,11 +27,22 @@ use crate::plan::JoinKind;
 type SemiJoin = (JoinKind, Rel, Vec<Scalar>);
 
 impl Planner<'_> {
-    /// Takes subqueries out of the predicates over `input`.
-    pub(crate) fn unnest(&mut self, mut input: Rel, predicates: Vec<Scalar>) -> (Rel, Vec<Scalar>) {
-        if !predicates.iter().any(Scalar::has_subquery) {
-            return (input, predicates);
+    /// Turns the subqueries of a tree into joins, the outermost first.
+    pub(super) fn decorrelate(&mut self, rel: &mut Rel) {
+        prepare_join(rel);
+        if let Rel::Filter { input, predicates } = rel
+            && predicates.iter().any(Scalar::has_subquery)
+        {
+            let mut all = Vec::new();
+            std::mem::take(predicates).into_iter().for_each(|predicate| conjuncts(predicate, &mut all));
+            (**input, *predicates) = self.unnest(input.take(), all);
         }
+        rel.for_each_input_mut(&mut |input| self.decorrelate(input));
+        rel.for_each_scalar_mut(&mut |scalar| scalar.for_each_subquery_mut(&mut |query| self.decorrelate(query)));
+    }
+
+    /// Takes subqueries out of the predicates over `input`.
+    fn unnest(&mut self, mut input: Rel, predicates: Vec<Scalar>) -> (Rel, Vec<Scalar>) {
         let mut kept = Vec::with_capacity(predicates.len());
         let mut joins: Vec<SemiJoin> = Vec::new();
         for predicate in predicates {
@@ -142,7 +156,10 @@ impl Planner<'_> {
         if let Scalar::Subquery(subquery) = scalar
             && matches!(subquery.kind, SubqueryKind::Scalar)
         {
-            if let Some((right, on, value)) = self.grouped_subquery(subquery) {
+            // Copies of a subquery share their column ids, so only one of them can be joined.
+            if input.as_ref().is_some_and(|input| !ColumnSet::output(input).contains(subquery.output[0]))
+                && let Some((right, on, value)) = self.grouped_subquery(subquery)
+            {
                 let left = input.take().expect("put back after every step");
                 *input = Some(Rel::Join { kind: JoinKind::Left, left: Box::new(left), right: Box::new(right), on });
                 *scalar = value;
@@ -151,6 +168,8 @@ impl Planner<'_> {
         }
         // Only where it is evaluated whatever the others give: an error in a branch not taken must not show.
         match scalar {
+            // The predicate may be pushed down to the groups.
+            _ if node_may_fail(scalar) => {}
             Scalar::Call { .. } | Scalar::Cast { .. } | Scalar::Not(_) | Scalar::InList { .. } => {
                 scalar.for_each_child_mut(&mut |child| self.replace_scalar(input, child));
             }
@@ -186,6 +205,12 @@ impl Planner<'_> {
         // The value over no rows is known of built-in aggregates only.
         let builtin = aggregates.iter().all(|(_, aggregate)| aggregate.function.is_builtin());
         if !remaining.is_empty() || pulled.is_empty() || !builtin {
+            return None;
+        }
+        if tree_may_fail(&inner)
+            || aggregates.iter().any(|(_, aggregate)| aggregate_may_fail(aggregate))
+            || exprs.iter().any(|(_, expr)| expr.any(&node_may_fail))
+        {
             return None;
         }
         let mut keys: Vec<(ColumnId, Scalar)> = Vec::new();
@@ -297,6 +322,28 @@ impl Planner<'_> {
             },
             _ => true,
         }
+    }
+}
+
+/// Pulls up the lateral subquery of a join, or else moves EXISTS and IN from its conditions to a filter, where they can become joins.
+fn prepare_join(rel: &mut Rel) {
+    let Rel::Join { kind, left, right, on } = rel else { return };
+    if let Some(pulled) = pull_up_lateral(*kind, left, right, on) {
+        (**right, *on) = (pulled.right, pulled.on);
+        *rel = rel.take().mapped(pulled.exprs);
+        return;
+    }
+    let is_inner = *kind == JoinKind::Inner;
+    let may_move = |condition: &mut Scalar| {
+        matches!(condition, Scalar::Subquery(_))
+            && !condition.is_volatile()
+            && (is_inner || *kind == JoinKind::Left && !ColumnSet::of(condition).intersects(&ColumnSet::output(left)))
+    };
+    let moved: Vec<Scalar> = on.extract_if(.., may_move).collect();
+    if is_inner {
+        *rel = rel.take().filtered(moved);
+    } else {
+        **right = right.take().filtered(moved);
     }
 }
 

@@ -3,23 +3,45 @@
 
 use alluvium_types::{BaseType, DataType};
 
+use crate::logical::column_set::ColumnSet;
 use crate::logical::scalar::{ColumnId, Scalar};
 
 /// Whether a predicate may give different results for rows that are equal in the columns which `is_compared` selects.
 pub(crate) fn tells_equal_values_apart(predicate: &Scalar, is_compared: &dyn Fn(ColumnId) -> bool) -> bool {
-    let compares = match predicate {
-        Scalar::Column { id, data_type } => return is_compared(*id) && has_several_forms(*data_type),
+    if let Scalar::Column { id, data_type } = predicate {
+        return is_compared(*id) && has_several_forms(*data_type);
+    }
+    let mut found = false;
+    predicate.for_each_child(&mut |operand| {
+        let is_only_compared = compares(predicate) && matches!(operand, Scalar::Column { .. });
+        found = found || !is_only_compared && tells_equal_values_apart(operand, is_compared);
+    });
+    found
+}
+
+/// Whether a scalar that is not volatile gives one result for all rows that are equal in `keys`. `own` has the rows' columns.
+pub(crate) fn depends_only_on(scalar: &Scalar, keys: &[Scalar], own: &ColumnSet) -> bool {
+    let is_key = |part: &Scalar| keys.iter().any(|key| key.same(part));
+    let mut holds = match scalar {
+        _ if is_key(scalar) && !has_several_forms(scalar.data_type()) => return true,
+        Scalar::Column { id, .. } => !own.contains(*id),
+        Scalar::Subquery(subquery) => !ColumnSet::free(&subquery.query).intersects(own),
+        _ => true,
+    };
+    scalar.for_each_child(&mut |operand| {
+        holds = holds && (compares(scalar) && is_key(operand) || depends_only_on(operand, keys, own));
+    });
+    holds
+}
+
+/// Whether a scalar only compares its operands.
+fn compares(scalar: &Scalar) -> bool {
+    match scalar {
         Scalar::Call { function, .. } | Scalar::Quantified { operator: function, .. } => {
             function.comparison().is_some()
         }
         other => matches!(other, Scalar::IsNull { .. } | Scalar::InList { .. } | Scalar::Distinct { .. }),
-    };
-    let mut found = false;
-    predicate.for_each_child(&mut |operand| {
-        let is_only_compared = compares && matches!(operand, Scalar::Column { .. });
-        found = found || !is_only_compared && tells_equal_values_apart(operand, is_compared);
-    });
-    found
+    }
 }
 
 /// Whether two values of a type can be equal without being identical.

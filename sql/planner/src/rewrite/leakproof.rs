@@ -71,6 +71,14 @@ fn collect(rel: &Rel, leaky: &mut ColumnSet) {
                 }
             }
         }
+        // A single row may be pulled up like a projection.
+        Rel::Values { rows, columns } if rows.len() == 1 => {
+            for (id, value) in columns.iter().zip(&rows[0]) {
+                if !is_leakproof(value, leaky) {
+                    leaky.insert(*id);
+                }
+            }
+        }
         Rel::SetOp { columns, left_columns, right_columns, .. } => {
             for ((id, left), right) in columns.iter().zip(left_columns).zip(right_columns) {
                 if leaky.contains(*left) || leaky.contains(*right) {

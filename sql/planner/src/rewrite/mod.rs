@@ -1,11 +1,126 @@
-//! Rewrites of the logical plan, and the proofs that permit them.
+//! Rewrites of the logical plan, and the proofs that permit them. [`Planner::rewrite`] has the order of the passes.
+//!
+//! A pass may leave out an evaluation that PostgreSQL makes. It must not evaluate an expression that can fail on a row that
+//! PostgreSQL keeps from it, nor change how often a volatile one runs for a row. Debug builds check the tree after each pass.
 
+mod column_pruning;
+pub(crate) mod condition_order;
+mod constant_folding;
 pub(crate) mod ctes;
 pub(crate) mod decorrelate;
 pub(crate) mod equal_values;
+pub(crate) mod equivalence;
+mod fallible;
+mod join_removal;
 pub(crate) mod known_values;
+mod late_projection;
 pub(crate) mod lateral;
 pub(crate) mod leakproof;
+mod projection_pull_up;
 pub(crate) mod pushdown;
 pub(crate) mod simplify;
-pub(crate) mod single_row;
+mod uniqueness;
+
+use alluvium_base::error::{Result, SqlError};
+
+use crate::Planner;
+use crate::logical::check::check;
+use crate::logical::column_set::ColumnSet;
+use crate::logical::rel::Rel;
+use crate::logical::scalar::ColumnId;
+use crate::plan::JoinKind;
+
+/// The constructs of a statement that decide which passes can apply.
+#[derive(Default)]
+struct Constructs {
+    /// Joins, or subqueries, which may become joins.
+    has_joins: bool,
+    /// Set operations or windows, whose plans compute all their columns.
+    has_eager_columns: bool,
+    has_projections: bool,
+    has_limits: bool,
+}
+
+impl Constructs {
+    fn of(rel: &mut Rel) -> Self {
+        let mut found = Self::default();
+        rel.for_each_rel_mut(&mut |rel| {
+            found.has_joins |= matches!(rel, Rel::Join { .. });
+            rel.for_each_scalar(&mut |scalar| found.has_joins = found.has_joins || scalar.has_subquery());
+            found.has_eager_columns |= matches!(rel, Rel::SetOp { .. } | Rel::Window { .. });
+            found.has_projections |= matches!(rel, Rel::Map { .. });
+            found.has_limits |= matches!(rel, Rel::Limit { .. });
+        });
+        found
+    }
+}
+
+impl Planner<'_> {
+    /// Rewrites a statement that puts out these columns, with its subqueries.
+    pub(crate) fn rewrite(&mut self, rel: &mut Rel, output: &[ColumnId]) -> Result<()> {
+        let after = |pass: &str, rel: &Rel| -> Result<()> {
+            if cfg!(debug_assertions) {
+                check(rel, output).map_err(|fault| SqlError::internal(format!("after {pass}, {fault}")))?;
+            }
+            alluvium_base::supervision::poll()
+        };
+        after("binding", rel)?;
+        constant_folding::fold_tree(rel, &self.context.eval);
+        after("constant folding", rel)?;
+        let constructs = Constructs::of(rel);
+        if constructs.has_joins || constructs.has_eager_columns {
+            self.prune_columns(rel, output);
+            after("column pruning", rel)?;
+        }
+        if constructs.has_joins {
+            self.null_extended = null_extended(rel);
+            self.decorrelate(rel);
+            after("decorrelation", rel)?;
+        }
+        // Before the pull-up, because the columns of an outer join that becomes an inner one need no guards.
+        self.push_predicates(rel);
+        after("predicate pushdown", rel)?;
+        if constructs.has_joins || constructs.has_projections {
+            let has_substituted = self.pull_up_projections(rel);
+            after("projection pull-up", rel)?;
+            if has_substituted {
+                constant_folding::fold_tree(rel, &self.context.eval);
+                after("the second constant folding", rel)?;
+                self.push_predicates(rel);
+                after("the second predicate pushdown", rel)?;
+            }
+        }
+        if constructs.has_joins {
+            self.prune_columns(rel, output);
+            after("the second column pruning", rel)?;
+        }
+        if constructs.has_limits {
+            rel.for_each_rel_mut(&mut late_projection::postpone);
+            after("late projection", rel)?;
+        }
+        self.null_extended = null_extended(rel);
+        Ok(())
+    }
+}
+
+/// The columns that an outer join or a grouping set may fill with NULL.
+fn null_extended(rel: &mut Rel) -> ColumnSet {
+    let mut set = ColumnSet::default();
+    rel.for_each_rel_mut(&mut |rel| match &*rel {
+        Rel::Join { kind, left, right, .. } => {
+            if matches!(kind, JoinKind::Left | JoinKind::Full) {
+                right.for_each_output(&mut |id| set.insert(id));
+            }
+            if matches!(kind, JoinKind::Right | JoinKind::Full) {
+                left.for_each_output(&mut |id| set.insert(id));
+            }
+        }
+        // Grouping sets, also as a union of aggregations, put out their keys under the ids of the input columns.
+        Rel::Aggregate { sets: Some(_), .. } | Rel::SetOp { .. } => rel.for_each_output(&mut |id| set.insert(id)),
+        Rel::Map { exprs, .. } => {
+            exprs.iter().filter(|(_, expr)| expr.is_group_value()).for_each(|(id, _)| set.insert(*id));
+        }
+        _ => {}
+    });
+    set
+}

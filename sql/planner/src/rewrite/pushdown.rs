@@ -1,8 +1,10 @@
 //! Predicate pushdown. Moves predicates to the lowest operator that can evaluate them, turns outer joins whose NULL
-//! rows are rejected into inner ones, and subqueries in predicates into joins ([`super::decorrelate`]).
+//! rows are rejected into inner ones, and carries constants across equal columns ([`super::equivalence`]).
+//!
+//! It may run again over its own result. A predicate then takes the same way as before, and is dropped where it meets its copy.
 
-use super::equal_values::tells_equal_values_apart;
-use super::lateral::{PulledUp, pull_up_lateral};
+use super::constant_folding::fold;
+use super::equal_values::{depends_only_on, tells_equal_values_apart};
 use super::leakproof::{is_leakproof, leaky_columns};
 use super::simplify::{conjuncts, implied_by_or, may_substitute, rejects_null, substitute};
 use crate::Planner;
@@ -12,27 +14,33 @@ use crate::logical::scalar::{ColumnId, Scalar};
 use crate::plan::{JoinKind, SetOperation};
 
 impl Planner<'_> {
-    /// Rewrites a tree.
+    /// Pushes down the predicates of a statement and of its subqueries.
+    pub(super) fn push_predicates(&mut self, rel: &mut Rel) {
+        rel.for_each_query_mut(&mut |query| *query = self.optimize(query.take()));
+    }
+
+    /// Pushes down the predicates of a tree.
     pub(crate) fn optimize(&mut self, rel: Rel) -> Rel {
         self.push(rel, Vec::new())
     }
 
-    /// Rewrites a tree under predicates that its output must meet.
+    /// Rewrites a tree under predicates that its output must meet. They may read columns from outside the tree. The queries
+    /// of subqueries are left as they are.
     pub(crate) fn push(&mut self, rel: Rel, predicates: Vec<Scalar>) -> Rel {
         match rel {
             Rel::Filter { input, predicates: own } => {
-                // The conditions of a view or subquery come first: they may guard those of its reader against errors.
-                let mut all = Vec::with_capacity(own.len() + predicates.len());
-                own.into_iter().for_each(|predicate| conjuncts(predicate, &mut all));
-                all.extend(predicates);
-                let (input, predicates) = self.unnest(*input, all);
-                self.push(input, predicates)
+                // Among conditions of equal cost, those of a view or subquery come first: they may guard those of its reader.
+                self.push(*input, merged(split_conjuncts(own), predicates))
+            }
+            Rel::Scan(_) | Rel::System { .. } => {
+                let implied = self.implied_constants(&[&rel], &predicates, &[]);
+                rel.filtered(predicates).filtered(implied.into_iter().map(|(_, condition)| condition).collect())
             }
             Rel::Barrier { input } => {
                 let leaky = leaky_columns(&input);
                 let (stay, go) = split(predicates, |p| !is_leakproof(p, &leaky));
                 let input = Box::new(self.push(*input, go));
-                self.above(Rel::Barrier { input }, stay)
+                Rel::Barrier { input }.filtered(stay)
             }
             Rel::Map { input, exprs } => {
                 let fixed: ColumnSet = exprs
@@ -40,23 +48,14 @@ impl Planner<'_> {
                     .filter(|(_, expr)| expr.is_volatile() || expr.has_subquery() || expr.is_group_value())
                     .map(|(id, _)| *id)
                     .collect();
-                let (stay, mut go) = split(predicates, |p| {
+                let (stay, go) = split(predicates, |p| {
                     ColumnSet::of(p).intersects(&fixed) || p.is_volatile() || !may_substitute(p, &exprs)
                 });
-                go.iter_mut().for_each(|predicate| substitute(predicate, &exprs));
+                let go = self.substituted(go, &exprs);
                 let input = self.push(*input, go);
-                let exprs = self.inner_all(exprs);
-                self.above(Rel::Map { input: Box::new(input), exprs }, stay)
+                Rel::Map { input: Box::new(input), exprs }.filtered(stay)
             }
-            Rel::Join { kind: JoinKind::Right, left, right, on } => {
-                self.push(Rel::Join { kind: JoinKind::Left, left: right, right: left, on }, predicates)
-            }
-            Rel::Join { kind, left, right, on } => match pull_up_lateral(kind, &left, &right, &on) {
-                Some(PulledUp { right, on, exprs }) => {
-                    self.push(Rel::Join { kind, left, right: Box::new(right), on }.mapped(exprs), predicates)
-                }
-                None => self.push_join(kind, *left, *right, on, predicates),
-            },
+            Rel::Join { kind, left, right, on } => self.push_join(kind, *left, *right, on, predicates),
             Rel::Aggregate { input, keys, aggregates, sets } => {
                 let grouped: ColumnSet = keys.iter().map(|(id, _)| *id).collect();
                 let volatile = keys.iter().filter(|(_, key)| key.is_volatile()).map(|(id, _)| *id);
@@ -64,30 +63,39 @@ impl Planner<'_> {
                 // One group over no rows still gives a row, and a NULL key of another grouping set is not the
                 // column: only predicates on plain keys pass.
                 let pushable = sets.is_none() && !keys.is_empty();
-                let (stay, mut go) = split(predicates, |p| {
+                let (stay, go) = split(predicates, |p| {
                     let used = ColumnSet::of(p);
                     !pushable
                         || used.intersects(&computed)
                         || !used.intersects(&grouped)
                         || p.is_volatile()
-                        || p.has_subquery()
+                        || p.has_correlated_subquery()
                         || tells_equal_values_apart(p, &|id| grouped.contains(id))
                         || !may_substitute(p, &keys)
                 });
-                go.iter_mut().for_each(|predicate| substitute(predicate, &keys));
+                let go = self.substituted(go, &keys);
                 let input = self.push(*input, go);
-                self.above(Rel::Aggregate { input: Box::new(input), keys, aggregates, sets }, stay)
+                Rel::Aggregate { input: Box::new(input), keys, aggregates, sets }.filtered(stay)
             }
             Rel::ProjectSet { input, sets } => {
                 let produced: ColumnSet = sets.iter().map(|set| set.column).collect();
                 let (stay, go) = split(predicates, |p| ColumnSet::of(p).intersects(&produced) || p.is_volatile());
                 let input = self.push(*input, go);
-                self.above(Rel::ProjectSet { input: Box::new(input), sets }, stay)
+                Rel::ProjectSet { input: Box::new(input), sets }.filtered(stay)
             }
             Rel::Distinct { input, columns, on: None } => {
                 let (stay, go) = split(predicates, Scalar::is_volatile);
                 let input = self.push(*input, go);
-                self.above(Rel::Distinct { input: Box::new(input), columns, on: None }, stay)
+                Rel::Distinct { input: Box::new(input), columns, on: None }.filtered(stay)
+            }
+            Rel::Distinct { mut input, columns, on: Some(on) } => {
+                let stay = self.push_to_groups(&mut input, &[on.as_slice()], ColumnSet::default(), predicates);
+                Rel::Distinct { input, columns, on: Some(on) }.filtered(stay)
+            }
+            Rel::Window { mut input, calls } => {
+                let keys: Vec<&[Scalar]> = calls.iter().map(|(_, call)| call.partition_by.as_slice()).collect();
+                let stay = self.push_to_groups(&mut input, &keys, calls.iter().map(|(id, _)| *id).collect(), predicates);
+                Rel::Window { input, calls }.filtered(stay)
             }
             Rel::Sort { input, keys } => {
                 let input = self.push(*input, predicates);
@@ -108,7 +116,9 @@ impl Planner<'_> {
             Rel::SetOp { operation, all, left, left_columns, right, right_columns, columns } => {
                 let is_matched = |id| operation != SetOperation::Union && columns.contains(&id);
                 let (stay, go) = split(predicates, |p| {
-                    p.is_volatile() || p.has_subquery() || tells_equal_values_apart(p, &is_matched)
+                    p.is_volatile()
+                        || p.has_subquery() && (p.has_correlated_subquery() || p.size() > Scalar::MAX_COPIED_SIZE)
+                        || tells_equal_values_apart(p, &is_matched)
                 });
                 let renamed = |to: &[ColumnId]| -> Vec<Scalar> {
                     let map: Vec<(ColumnId, Scalar)> =
@@ -121,125 +131,127 @@ impl Planner<'_> {
                 let left = Box::new(self.push(*left, for_left));
                 let right = Box::new(self.push(*right, for_right));
                 let rel = Rel::SetOp { operation, all, left, left_columns, right, right_columns, columns };
-                self.above(rel, stay)
+                rel.filtered(stay)
             }
             mut other => {
-                // Windows, limits, DISTINCT ON, locks, DML: nothing passes; leaves: nothing to pass to.
-                let mut inputs = Vec::new();
-                other.for_each_input_mut(&mut |input| inputs.push(std::mem::replace(input, Rel::unit())));
-                let mut done = inputs.into_iter().map(|input| self.optimize(input)).collect::<Vec<_>>().into_iter();
-                other.for_each_input_mut(&mut |input| {
-                    if let Some(next) = done.next() {
-                        *input = next;
-                    }
-                });
-                self.inner_scalars(&mut other);
-                self.above(other, predicates)
+                // Limits, locks, DML: nothing passes; leaves: nothing to pass to.
+                other.for_each_input_mut(&mut |input| *input = self.optimize(input.take()));
+                other.filtered(predicates)
             }
         }
+    }
+
+    /// Pushes the predicates that keep or discard whole groups, by each list of keys, to the input of an operator. `own` has the
+    /// columns that the operator adds. Returns the other predicates.
+    fn push_to_groups(
+        &mut self,
+        input: &mut Rel,
+        keys: &[&[Scalar]],
+        mut own: ColumnSet,
+        predicates: Vec<Scalar>,
+    ) -> Vec<Scalar> {
+        input.for_each_output(&mut |id| own.insert(id));
+        let (stay, go) = split(predicates, |p| p.is_volatile() || !keys.iter().all(|keys| depends_only_on(p, keys, &own)));
+        *input = self.push(input.take(), go);
+        stay
     }
 
     fn push_join(&mut self, kind: JoinKind, left: Rel, right: Rel, on: Vec<Scalar>, predicates: Vec<Scalar>) -> Rel {
         let (left_columns, right_columns) = (ColumnSet::output(&left), ColumnSet::output(&right));
-        let mut conditions = Vec::new();
-        on.into_iter().for_each(|condition| conjuncts(condition, &mut conditions));
+        let rejects = |columns: &ColumnSet| predicates.iter().any(|p| rejects_null(p, columns));
+        let keeps_left = matches!(kind, JoinKind::Left | JoinKind::Full) && !rejects(&right_columns);
+        let keeps_right = matches!(kind, JoinKind::Right | JoinKind::Full) && !rejects(&left_columns);
+        let kind = match (kind, keeps_left, keeps_right) {
+            (JoinKind::Semi | JoinKind::Anti, ..) => kind,
+            (JoinKind::Right, ..) | (_, false, true) => {
+                return self.push_join(JoinKind::Left, right, left, on, predicates);
+            }
+            (_, false, false) => JoinKind::Inner,
+            (_, true, false) => JoinKind::Left,
+            (_, true, true) => JoinKind::Full,
+        };
+        let mut placed = Placement::of(kind, (&left_columns, &right_columns), split_conjuncts(on), predicates);
+        if kind != JoinKind::Full {
+            let below = [placed.left.as_slice(), placed.right.as_slice()];
+            let implied = self.implied_constants(&[&left, &right], &placed.on, &below);
+            for (id, condition) in implied {
+                if right_columns.contains(id) {
+                    placed.right.push(condition);
+                } else if matches!(kind, JoinKind::Inner | JoinKind::Semi) {
+                    placed.left.push(condition);
+                }
+            }
+        }
+        let left = Box::new(self.push(left, placed.left));
+        let right = Box::new(self.push(right, placed.right));
+        Rel::Join { kind, left, right, on: placed.on }.filtered(placed.above)
+    }
+
+    /// Predicates in terms of the definitions of their columns. A constant column may decide them, as in a branch of UNION ALL.
+    fn substituted(&self, mut predicates: Vec<Scalar>, definitions: &[(ColumnId, Scalar)]) -> Vec<Scalar> {
+        for predicate in &mut predicates {
+            substitute(predicate, definitions);
+            fold(predicate, &self.context.eval);
+        }
+        split_conjuncts(predicates)
+    }
+}
+
+/// The places of the conditions of a join and of the predicates over it.
+#[derive(Default)]
+struct Placement {
+    left: Vec<Scalar>,
+    right: Vec<Scalar>,
+    on: Vec<Scalar>,
+    above: Vec<Scalar>,
+}
+
+impl Placement {
+    /// `left` and `right` are the columns of the join's sides.
+    fn of(kind: JoinKind, (left, right): (&ColumnSet, &ColumnSet), on: Vec<Scalar>, predicates: Vec<Scalar>) -> Self {
+        let needs = |scalar: &Scalar, side: &ColumnSet| scalar.is_volatile() || ColumnSet::of(scalar).intersects(side);
+        let mut placed = Self::default();
         match kind {
             JoinKind::Inner => {
-                conditions.extend(predicates);
-                let (mut to_left, mut to_right, mut stay) = (Vec::new(), Vec::new(), Vec::new());
-                for condition in conditions {
-                    let used = ColumnSet::of(&condition);
-                    if condition.is_volatile() {
-                        stay.push(condition);
-                    } else if !used.intersects(&right_columns) {
-                        to_left.push(condition);
-                    } else if !used.intersects(&left_columns) {
-                        to_right.push(condition);
+                for condition in merged(on, predicates) {
+                    if !needs(&condition, right) {
+                        placed.left.push(condition);
+                    } else if !needs(&condition, left) {
+                        placed.right.push(condition);
                     } else {
-                        to_left.extend(implied_by_or(&condition, &left_columns));
-                        to_right.extend(implied_by_or(&condition, &right_columns));
-                        stay.push(condition);
+                        for (side, list) in [(left, &mut placed.left), (right, &mut placed.right)] {
+                            if let Some(implied) = implied_by_or(&condition, side).filter(|_| !condition.is_volatile()) {
+                                conjuncts(implied, list);
+                            }
+                        }
+                        placed.on.push(condition);
                     }
                 }
-                let left = Box::new(self.push(left, to_left));
-                let right = Box::new(self.push(right, to_right));
-                let on = self.inner_list(stay);
-                Rel::Join { kind, left, right, on }
             }
-            JoinKind::Left => {
-                if predicates.iter().any(|predicate| rejects_null(predicate, &right_columns)) {
-                    return self.push_join(JoinKind::Inner, left, right, conditions, predicates);
-                }
-                let (above, to_left) =
-                    split(predicates, |p| ColumnSet::of(p).intersects(&right_columns) || p.is_volatile());
-                let (stay, to_right) =
-                    split(conditions, |c| ColumnSet::of(c).intersects(&left_columns) || c.is_volatile());
-                let left = Box::new(self.push(left, to_left));
-                let right = Box::new(self.push(right, to_right));
-                let on = self.inner_list(stay);
-                self.above(Rel::Join { kind, left, right, on }, above)
-            }
-            JoinKind::Semi | JoinKind::Anti => {
-                let (above, mut to_left) = split(predicates, Scalar::is_volatile);
-                let (mut stay, to_right) =
-                    split(conditions, |c| ColumnSet::of(c).intersects(&left_columns) || c.is_volatile());
+            JoinKind::Left | JoinKind::Semi | JoinKind::Anti => {
+                (placed.above, placed.left) = split(predicates, |p| needs(p, right));
+                (placed.on, placed.right) = split(on, |c| needs(c, left));
                 if kind == JoinKind::Semi {
-                    let (both, only_left) = split(stay, |c| ColumnSet::of(c).intersects(&right_columns));
-                    stay = both;
-                    to_left.extend(only_left);
+                    placed.left.extend(placed.on.extract_if(.., |c| !needs(c, right)));
                 }
-                let left = Box::new(self.push(left, to_left));
-                let right = Box::new(self.push(right, to_right));
-                let on = self.inner_list(stay);
-                self.above(Rel::Join { kind, left, right, on }, above)
             }
-            JoinKind::Full => {
-                let rejects = |columns: &ColumnSet| predicates.iter().any(|p| rejects_null(p, columns));
-                match (rejects(&left_columns), rejects(&right_columns)) {
-                    (true, true) => return self.push_join(JoinKind::Inner, left, right, conditions, predicates),
-                    (true, false) => return self.push_join(JoinKind::Left, left, right, conditions, predicates),
-                    (false, true) => return self.push_join(JoinKind::Left, right, left, conditions, predicates),
-                    (false, false) => {}
-                }
-                let left = Box::new(self.optimize(left));
-                let right = Box::new(self.optimize(right));
-                let on = self.inner_list(conditions);
-                self.above(Rel::Join { kind, left, right, on }, predicates)
-            }
-            JoinKind::Right => self.push_join(JoinKind::Left, right, left, conditions, predicates),
+            JoinKind::Right | JoinKind::Full => (placed.on, placed.above) = (on, predicates),
         }
+        placed
     }
+}
 
-    /// Predicates that stay over an operator.
-    fn above(&mut self, rel: Rel, predicates: Vec<Scalar>) -> Rel {
-        let predicates = self.inner_list(predicates);
-        rel.filtered(predicates)
-    }
+fn split_conjuncts(predicates: Vec<Scalar>) -> Vec<Scalar> {
+    let mut all = Vec::with_capacity(predicates.len());
+    predicates.into_iter().for_each(|predicate| conjuncts(predicate, &mut all));
+    all
+}
 
-    fn inner_list(&mut self, mut scalars: Vec<Scalar>) -> Vec<Scalar> {
-        scalars.iter_mut().for_each(|scalar| self.inner(scalar));
-        scalars
-    }
-
-    fn inner_all(&mut self, mut exprs: Vec<(ColumnId, Scalar)>) -> Vec<(ColumnId, Scalar)> {
-        exprs.iter_mut().for_each(|(_, expr)| self.inner(expr));
-        exprs
-    }
-
-    fn inner_scalars(&mut self, rel: &mut Rel) {
-        rel.for_each_scalar_mut(&mut |scalar| self.inner(scalar));
-    }
-
-    /// Rewrites the queries of the subqueries that stay in a scalar.
-    fn inner(&mut self, scalar: &mut Scalar) {
-        if !scalar.has_subquery() {
-            return;
-        }
-        scalar.for_each_subquery_mut(&mut |query| {
-            let taken = std::mem::replace(query, Rel::unit());
-            *query = self.optimize(taken);
-        });
-    }
+/// The conditions of an operator, followed by those of the predicates from above that it does not have yet.
+fn merged(mut own: Vec<Scalar>, mut predicates: Vec<Scalar>) -> Vec<Scalar> {
+    predicates.retain(|predicate| !own.iter().any(|present| present.same(predicate)));
+    own.append(&mut predicates);
+    own
 }
 
 fn split(predicates: Vec<Scalar>, stays: impl Fn(&Scalar) -> bool) -> (Vec<Scalar>, Vec<Scalar>) {

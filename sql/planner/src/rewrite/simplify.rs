@@ -1,6 +1,5 @@
 //! Predicate simplification: substitution, OR factoring, and the test for NULL rejection.
 
-use alluvium_types::collation::Collator;
 use alluvium_types::functions::{Comparison, FunctionRef};
 use alluvium_types::{DataType, Datum, keeps_order};
 
@@ -20,6 +19,18 @@ pub(crate) fn substitute(scalar: &mut Scalar, definitions: &[(ColumnId, Scalar)]
             *part = definition.clone();
         }
     });
+}
+
+/// A scalar for the place of one whose type has the same representation. Casts and functions such as `pg_typeof` read the declared
+/// type of their operand, so that must not change.
+pub(crate) fn with_type(scalar: Scalar, data_type: DataType) -> Scalar {
+    let has_type = DataType { modifier: data_type.modifier, ..scalar.data_type() } == data_type;
+    match scalar {
+        _ if has_type || data_type.is_unknown() => scalar,
+        Scalar::Literal { value, .. } => Scalar::Literal { value, data_type },
+        // Unlike a cast, this converts nothing.
+        other => Scalar::Coalesce { args: vec![other], data_type },
+    }
 }
 
 /// Whether [`substitute`] keeps an expression small: repeated uses of definitions may add [`Scalar::MAX_COPIED_SIZE`] nodes.
@@ -147,32 +158,7 @@ pub(crate) fn column(scalar: &Scalar) -> Option<(ColumnId, DataType)> {
     }
 }
 
-/// Operator, column, other side, with the column moved to the left. Where both sides are columns, both ways.
-pub(crate) fn comparisons(predicate: &Scalar) -> impl Iterator<Item = (Comparison, ColumnId, &Scalar)> {
-    let parts = match predicate {
-        Scalar::Call { function, args, .. } => searchable(function).map(|operator| (operator, args)),
-        _ => None,
-    };
-    parts.into_iter().flat_map(|(operator, args)| {
-        let left = column(&args[0]).map(|(id, _)| (operator, id, &args[1]));
-        let right = column(&args[1]).map(|(id, _)| (operator.commutator(), id, &args[0]));
-        left.into_iter().chain(right)
-    })
-}
-
 /// The comparison that a function is, if it selects a range of values.
 pub(crate) fn searchable(function: &FunctionRef) -> Option<Comparison> {
     function.comparison().filter(|comparison| *comparison != Comparison::NotEqual)
-}
-
-/// Operator, operand, collator and other side of a comparison of sort keys, with the operand moved to the left.
-pub(crate) fn key_comparisons(predicate: &Scalar) -> impl Iterator<Item = (Comparison, &Scalar, &Collator, &Scalar)> {
-    let sides = match predicate {
-        Scalar::Call { function, args, .. } => searchable(function)
-            .map(|operator| [(operator, &args[0], &args[1]), (operator.commutator(), &args[1], &args[0])]),
-        _ => None,
-    };
-    sides.into_iter().flatten().filter_map(|(operator, own, other)| {
-        own.as_sort_key().map(|(operand, collator)| (operator, operand, collator, other))
-    })
 }

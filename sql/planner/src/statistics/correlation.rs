@@ -248,8 +248,7 @@ impl Planner<'_> {
 fn share_of_values(found: &ColumnStatistics, count: usize, known: Option<&[Datum]>) -> f64 {
     let not_null = 1.0 - found.null_fraction;
     let Some(known) = known else { return count as f64 * not_null / found.distinct.max(1.0) };
-    let rest = (not_null - found.common.iter().map(|(_, share)| share).sum::<f64>()).max(0.0);
-    let other = rest / (found.distinct - found.common.len() as f64).max(1.0);
+    let other = found.rare_share();
     let share = |value: &Datum| match found.common.iter().find(|(common, _)| common == value) {
         _ if value.is_null() => found.null_fraction,
         Some((_, share)) => *share,

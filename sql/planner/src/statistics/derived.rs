@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use alluvium_catalog::Table;
+use alluvium_catalog::{SystemView, Table};
 
 use crate::Planner;
 use crate::logical::rel::Rel;
@@ -25,6 +25,8 @@ enum Derivation {
     Union(ColumnId, ColumnId),
     /// So many values.
     Listed(usize),
+    /// A column of a system view, by its position.
+    System(&'static SystemView, usize),
 }
 
 /// The derivations of a statement's columns, and what is certain of its CTEs.
@@ -54,6 +56,9 @@ impl DerivedColumns {
             }
             Rel::Cte { id, columns, .. } => {
                 self.columns.extend(columns.iter().enumerate().map(|(at, own)| (*own, Derivation::Cte(*id, at))));
+            }
+            Rel::System { view, columns, .. } => {
+                self.columns.extend(columns.iter().enumerate().map(|(at, own)| (*own, Derivation::System(view, at))));
             }
             Rel::With { ctes, .. } => {
                 self.ctes
@@ -100,7 +105,7 @@ impl Planner<'_> {
             id = match *self.derived.columns.get(&id)? {
                 Derivation::Column(from) => from,
                 Derivation::Cte(cte, position) => self.derived.cte_column(cte, position)?,
-                Derivation::Union(..) | Derivation::Listed(_) => return None,
+                Derivation::Union(..) | Derivation::Listed(_) | Derivation::System(..) => return None,
             };
             if !self.columns.infos[id].data_type.same_type(data_type) {
                 return None;
@@ -132,6 +137,7 @@ impl Planner<'_> {
             // The branches of a union mostly draw on the same values.
             Derivation::Union(left, right) => self.traced_distinct(left, steps).max(self.traced_distinct(right, steps)),
             Derivation::Listed(count) => count as f64,
+            Derivation::System(view, at) => view.distinct(at, &self.context.catalog).unwrap_or(cost::UNKNOWN_DISTINCT),
         }
     }
 }

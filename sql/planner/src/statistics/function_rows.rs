@@ -3,6 +3,7 @@
 use alluvium_types::Datum;
 use alluvium_types::functions::{Intrinsic, TableFunctionRef};
 
+use super::known_values::KnownValues;
 use crate::Planner;
 use crate::logical::scalar::Scalar;
 use crate::paths::cost;
@@ -15,14 +16,17 @@ impl Planner<'_> {
     pub(crate) fn function_rows(&self, function: &TableFunctionRef, args: &[Scalar]) -> f64 {
         let rows = match function.as_routine() {
             Some(call) => self.context.catalog.function(call.oid).map(|defined| f64::from(defined.rows)),
-            None if function.intrinsic() == Some(Intrinsic::Series) => self.series_rows(args),
+            None if function.intrinsic() == Some(Intrinsic::Series) => self.known_values().series_rows(args),
             None => None,
         };
         rows.map_or(cost::FUNCTION_ROWS, |rows| rows.clamp(1.0, MAX_ROWS))
     }
+}
 
-    fn series_rows(&self, args: &[Scalar]) -> Option<f64> {
-        let values = args.iter().map(|arg| self.known_value(arg)).collect::<Option<Vec<_>>>()?;
+impl KnownValues<'_> {
+    /// The rows of `generate_series`.
+    pub fn series_rows(self, args: &[Scalar]) -> Option<f64> {
+        let values = self.of_all(args)?;
         if values.iter().any(Datum::is_null) {
             return Some(0.0);
         }

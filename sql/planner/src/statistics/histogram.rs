@@ -1,12 +1,36 @@
-//! Interpolation of a value within a histogram bucket.
+//! The position of a value in a histogram, or beyond its end.
 
 use alluvium_types::Datum;
 
 /// Bytes of a string that count behind what both bounds begin with.
 const BYTES: usize = 8;
 
+/// The share of a histogram that lies below a value.
+pub(super) fn part_below(histogram: &[Datum], value: &Datum) -> f64 {
+    match histogram.partition_point(|bound| bound < value) {
+        0 => 0.0,
+        at if at == histogram.len() => 1.0,
+        at => {
+            let inside = part_of_bucket(&histogram[at - 1], &histogram[at], value);
+            (at as f64 - 1.0 + inside) / (histogram.len() - 1) as f64
+        }
+    }
+}
+
+/// The share by which a histogram would have to grow, at the density of its last bucket, to reach a value.
+pub(super) fn part_beyond(histogram: &[Datum], value: &Datum) -> Option<f64> {
+    let [.., low, high] = histogram else { return None };
+    let (low, high, value) = (number(low)?, number(high)?, number(value).filter(|_| may_rise(value))?);
+    (value > high && high > low).then(|| (value - high) / (high - low) / (histogram.len() - 1) as f64)
+}
+
+/// Whether a value is of a type whose columns often rise with each new row.
+pub(super) fn may_rise(value: &Datum) -> bool {
+    matches!(value, Datum::Int4(_) | Datum::Int8(_) | Datum::Date(_) | Datum::Timestamp(_) | Datum::Timestamptz(_))
+}
+
 /// How much of the way from `low` to `high` a value between them is, 0 to 1. In the middle, where the type has no distances.
-pub(crate) fn part_of_bucket(low: &Datum, high: &Datum, value: &Datum) -> f64 {
+fn part_of_bucket(low: &Datum, high: &Datum, value: &Datum) -> f64 {
     let numbers = match (low, high, value) {
         (Datum::Uuid(low), Datum::Uuid(high), Datum::Uuid(value)) => Some(of_bytes(&**low, &**high, &**value)),
         (Datum::Bytea(low), Datum::Bytea(high), Datum::Bytea(value)) => Some(of_bytes(low, high, value)),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::Interrupt;
-use alluvium_catalog::{POSTGRES_DATABASE_OID, Privilege, denied};
+use alluvium_catalog::{Database, Oid, POSTGRES_DATABASE_OID, Privilege, denied};
 use alluvium_settings::{Scope, SettingRole, Settings, assignment};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
@@ -69,9 +69,9 @@ impl Server {
         if !own.has_database_privilege(role.oid, database, Privilege::Connect) {
             return Err(denied("database", &database.name).with_detail("User does not have CONNECT privilege."));
         }
-        let process = self.activity.next_process();
-        let interrupt = Arc::new(Interrupt::of_process(process));
+        let interrupt = Arc::new(Interrupt::of_process(self.activity.next_process()));
         let mut settings = Settings::default();
+        self.auto_analyze.show_in(&mut settings);
         if self.store.is_standby() {
             settings.overwrite("in_hot_standby", "on");
             settings.overwrite("transaction_read_only", "on");
@@ -99,14 +99,47 @@ impl Server {
             set(&mut settings, name, value)?;
         }
         settings.take_changed_reports();
-        let application_name = settings.show("application_name")?;
+        let session = self.new_session(request, settings, login_role, database, interrupt)?;
+        self.activity.enter(session.context.activity.clone(), role, database)?;
+        invalid.into_iter().for_each(|error| session.notify(Severity::Warning, error));
+        Ok(session)
+    }
 
+    /// Begins a session for the server's own work, which is not in the activity table and gives way at any lock. The role need not
+    /// be allowed to log in. `None` if it or the database has been dropped.
+    pub(crate) fn background_session(
+        self: &Arc<Self>,
+        database: Oid,
+        role: Oid,
+        interrupt: Arc<Interrupt>,
+    ) -> Result<Option<Session>> {
+        let catalog = self.catalogs.committed(database)?;
+        let (Some(database), Some(role)) = (catalog.database(database), catalog.role(role)) else { return Ok(None) };
+        let (mut settings, login_role) = (Settings::default(), SettingRole { oid: role.oid, superuser: role.superuser });
+        set_role(&mut settings, &catalog, login_role, "session_authorization", &role.name, Scope::Startup)?;
+        // As in PostgreSQL: objects that other roles have put into `public` must not capture the names in a function.
+        settings.set("search_path", "pg_catalog", Scope::Startup)?;
+        settings.set("lock_timeout", "1", Scope::Startup)?;
+        let request =
+            ConnectionRequest { user: role.name.clone(), database: database.name.clone(), ..Default::default() };
+        self.new_session(request, settings, login_role, database, interrupt).map(Some)
+    }
+
+    fn new_session(
+        self: &Arc<Self>,
+        request: ConnectionRequest,
+        settings: Settings,
+        login_role: SettingRole,
+        database: &Database,
+        interrupt: Arc<Interrupt>,
+    ) -> Result<Session> {
+        let application_name = settings.show("application_name")?;
         let now_us = (self.clock)();
         let activity = Arc::new(SessionActivity {
-            process,
+            process: interrupt.process(),
             secret: request.secret,
             user: request.user,
-            role_oid: role.oid,
+            role_oid: login_role.oid,
             database: request.database,
             database_oid: database.oid,
             client: request.client,
@@ -123,12 +156,10 @@ impl Server {
                 transactions: TransactionCounts::default(),
             }),
         });
-        self.activity.enter(activity.clone(), role, database)?;
         let context = Arc::new_cyclic(|own| {
             SessionContext::new(self.clone(), settings, activity, login_role, database, own.clone())
         });
         context.settings_changed();
-        invalid.into_iter().for_each(|error| context.notify(Severity::Warning, error));
         Ok(Session {
             context,
             block: Default::default(),

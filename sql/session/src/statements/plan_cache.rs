@@ -16,7 +16,7 @@
 //! **Memory:** a short text can have a large plan, and a cached plan outlives the session that it was counted for. The plans together
 //! may take an eighth of the memory; beyond it the largest go.
 //!
-//! **Choice of plan:** see [`Prepared::choose`](super::prepared::Prepared).
+//! **Choice of plan:** see `sql/session/src/statements/prepared/variants.rs`.
 
 use std::hash::{BuildHasher, Hash, Hasher};
 use std::sync::Arc;

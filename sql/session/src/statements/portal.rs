@@ -311,10 +311,7 @@ impl Session {
         }
         let Some(catalog) = self.context.catalog_at_hand() else { return false };
         let Some(plan) = portal.prepared.generic_plan(&self.context.environment(), &catalog) else { return false };
-        plan.point || {
-            let mode = self.context.settings.lock().typed().plan_cache_mode;
-            portal.prepared.expects_short_ranges(&plan, mode)
-        }
+        plan.likely_variant(&self.context).is_some_and(|plan| plan.point || portal.prepared.expects_short_ranges(&plan))
     }
 
     /// Whether ending the statement group takes microseconds.

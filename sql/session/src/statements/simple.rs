@@ -11,7 +11,7 @@ use alluvium_types::{DataType, Datum};
 
 use super::plan_cache::{KeyRef, MAX_TEXT_BYTES};
 use super::portal::Portal;
-use super::prepared::takes_values;
+use super::prepared::{CachedPlan, takes_values};
 use crate::{Fetched, Format, Prepared, RowSink, SchedulingClass, Session};
 
 /// A simple query runs in the unnamed portal, and replaces the one that Bind has made.
@@ -74,9 +74,13 @@ impl Session {
     fn known_shape(&mut self, text: &str) -> Result<Option<(Arc<Prepared>, Arc<[Datum]>)>> {
         let Some(shape) = alluvium_syntax::shape(text) else { return Ok(None) };
         let Some(prepared) = self.known(&shape.text, &types(&shape), false)? else { return Ok(None) };
-        if !prepared.takes_values() || !self.is_point(&prepared) {
-            return Ok(None);
-        }
+        let bound = self.bind_shape(&prepared, &shape).filter(|(plan, values)| plan.is_ready_for(values, &self.context));
+        Ok(bound.map(|(_, values)| (prepared, values)))
+    }
+
+    /// The generic plan of a shape's statement and the literals as its parameters, if it is point work that takes them.
+    fn bind_shape(&self, prepared: &Prepared, shape: &Shape) -> Option<(Arc<CachedPlan>, Arc<[Datum]>)> {
+        let plan = self.point_plan(prepared).filter(|_| prepared.takes_values())?;
         let eval = self.context.eval_context();
         let value = |(literal, data_type): (&ShapeValue, &DataType)| match literal {
             ShapeValue::Int4(number) => (*data_type == DataType::INT4).then_some(Datum::Int4(*number)),
@@ -85,7 +89,7 @@ impl Session {
             ShapeValue::Text(text) => alluvium_types::text::parse(text, *data_type, &eval).ok(),
         };
         let values = shape.literals.iter().zip(&prepared.parameters).map(value).collect::<Option<Arc<[Datum]>>>();
-        Ok(values.map(|values| (prepared, values)))
+        Some((plan, values?))
     }
 
     /// Makes the portal of a statement, its plan chosen and its tables locked. `None`: what it gives has changed while the
@@ -124,7 +128,7 @@ impl Session {
             return Ok(());
         }
         if prepared.has_plan()
-            && self.is_point(prepared)
+            && self.point_plan(prepared).is_some()
             && let Some(shape) = alluvium_syntax::shape(&parsed.text)
             && takes_values(&parsed.ast, shape.literals.len())
         {
@@ -141,11 +145,13 @@ impl Session {
         let types = types(shape);
         let environment = self.context.environment();
         let key = KeyRef { text: &shape.text, types: &types, internal: false, environment: &environment };
-        if self.context.has_changed_catalog()
-            || !self.context.server.plans.comes_again(key)
-            || self.known(&shape.text, &types, false)?.is_some()
-        {
+        if self.context.has_changed_catalog() || !self.context.server.plans.comes_again(key) {
             return Ok(());
+        }
+        if let Some(prepared) = self.known(&shape.text, &types, false)? {
+            // The statement was parsed although its shape is known, so its values may be of a new class.
+            let Some((generic, values)) = self.bind_shape(&prepared, shape) else { return Ok(()) };
+            return self.runner()?.prepare_class(&prepared, &generic, &values);
         }
         // What cannot be prepared with parameters goes on as it is written.
         let parsed = self.parse_script(&shape.text).ok().and_then(|mut parsed| parsed.pop());
@@ -159,9 +165,10 @@ impl Session {
         Ok(())
     }
 
-    fn is_point(&self, prepared: &Prepared) -> bool {
-        let Ok(catalog) = self.context.catalog() else { return false };
-        prepared.generic_plan(&self.context.environment(), &catalog).is_some_and(|plan| plan.small)
+    /// The generic plan of a statement, if it is point work.
+    fn point_plan(&self, prepared: &Prepared) -> Option<Arc<CachedPlan>> {
+        let catalog = self.context.catalog().ok()?;
+        prepared.generic_plan(&self.context.environment(), &catalog).filter(|plan| plan.small)
     }
 
     /// Rows of the simple query's current statement.

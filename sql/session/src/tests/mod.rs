@@ -1,6 +1,9 @@
 //! Sessions on the in-memory engine: blocks, savepoints, failure, prepared statements, cursors, settings.
 
+mod auto_analyze;
+mod estimates;
 mod notifications;
+mod plan_variants;
 
 use std::sync::Arc;
 
@@ -546,7 +549,7 @@ fn a_parameter_may_be_any_of_the_common_values() {
     );
     query(&mut session, "SET plan_cache_mode = force_generic_plan");
     let plan = query(&mut session, "EXPLAIN (COSTS off) EXECUTE named (1, 1, 'n7')");
-    assert!(plan.contains("Index Scan using people_name"), "{plan}");
+    assert!(plan.contains("Index Only Scan using people_name"), "{plan}");
 }
 
 /// Another database's types are not the session's: what an index computes there needs them.

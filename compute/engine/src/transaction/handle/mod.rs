@@ -488,6 +488,7 @@ impl Transaction for EngineTransaction {
             load: None,
             loaded: None,
             loaded_at: 0,
+            loaded_rows: 0,
             is_provisional: false,
             runs: vec![PageRun { first: tree.0, pages: 1 }],
         };
@@ -575,6 +576,7 @@ impl Transaction for EngineTransaction {
         }
         let mut runs: Vec<PendingFree> = created.iter().flat_map(OwnTree::pending_free).collect();
         runs.extend(adopted.iter().map(|tree| PendingFree::Dropped { tree: *tree }));
+        let loaded = state.trees.loaded_rows();
         let (commit, reclaim) = self.assemble(&mut state);
         if commit.trees.is_empty() {
             self.finish(&mut state, None);
@@ -582,6 +584,10 @@ impl Transaction for EngineTransaction {
             return Ok(self.undurable());
         }
         let outcome = self.commit_assembled(&commit);
+        if outcome.is_ok() {
+            self.engine.write_counts.note(&commit);
+            self.engine.write_counts.add(&loaded);
+        }
         self.finish(&mut state, outcome.as_ref().ok().copied());
         drop(state);
         // All locks are released: only its own client waits.

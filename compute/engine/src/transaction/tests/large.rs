@@ -283,3 +283,25 @@ fn a_large_commit_that_is_cancelled_gives_its_pages_back() {
     reader.begin_statement().expect("statement");
     assert_rows(&reader, tree, &Rows::new());
 }
+
+#[test]
+fn committed_rows_are_counted_however_they_were_written() {
+    let world = World::spilling(1024, 64 << 10);
+    let (tree, transaction) = (world.tree(), world.begin());
+    world.put(tree, &[("a", "1"), ("b", "2")]);
+    let loaded = transaction.create_tree().expect("create");
+    let mut loader = transaction.bulk_load(loaded).expect("load");
+    loader.push(b"a", b"1").expect("push");
+    loader.finish().expect("finish");
+    statement(&transaction, StatementOutcome::Keep, || {
+        (0..3000).for_each(|row| put(&transaction, tree, &mut Rows::new(), row, vec![0; 100]));
+    });
+    let counts = || [tree, loaded].map(|tree| world.compute.written_rows(tree));
+    assert_eq!(counts(), [2, 0]);
+    world.commit(&transaction).expect("commit");
+    assert_eq!(counts(), [3002, 1]);
+    let dropping = world.begin();
+    dropping.drop_tree(tree).expect("drop");
+    world.commit(&dropping).expect("commit");
+    assert_eq!(counts(), [0, 1]);
+}

@@ -131,7 +131,7 @@ fn catalog_name(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 }
 
 fn schemata(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    let own = context.catalog.schemas().map(|schema| (schema.name.as_str(), schema.owner));
+    let own = context.schemas().map(|schema| (schema.name.as_str(), schema.owner));
     for (name, owner) in [("pg_catalog", 10), ("information_schema", 10)].into_iter().chain(own) {
         row!(rows,
             catalog_name: context.database_name(), schema_name: name, schema_owner: context.role_name(owner));
@@ -471,7 +471,7 @@ fn sequences(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     let reader = context.information().current_role();
     let is_visible =
         |oid| may_see(context.catalog, reader, oid) || context.catalog.has_privilege(reader, oid, Privilege::Usage);
-    for sequence in context.catalog.sequences().filter(|sequence| !sequence.identity && is_visible(sequence.oid)) {
+    for sequence in context.sequences().filter(|sequence| !sequence.identity && is_visible(sequence.oid)) {
         let sizes = sizes(sequence.data_type);
         row!(rows,
             sequence_catalog: context.database_name(), sequence_schema: schema(context, sequence.schema),
@@ -485,7 +485,7 @@ fn sequences(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
 }
 
 fn table_privileges(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    for table in context.catalog.tables() {
+    for table in context.tables() {
         let acl = Acl::of(Securable::Relation, table.owner, &table.privileges, None);
         for entry in acl.entries() {
             let grantee = if entry.grantee == 0 { "PUBLIC".to_owned() } else { context.role_name(entry.grantee) };

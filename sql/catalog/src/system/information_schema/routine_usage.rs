@@ -154,7 +154,7 @@ fn view_routine_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()
 
 fn check_constraint_routine_usage(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     let (catalog, database) = (context.catalog, context.database_name());
-    for (dependent, dependency) in catalog.edges() {
+    for (dependent, dependency) in context.edges() {
         let found = match dependent {
             Dependent::Check(table, check) => catalog.table(table).map(|table| (table.schema, &table.checks, check)),
             Dependent::DomainCheck(domain, check) => {

@@ -250,7 +250,7 @@ pub(super) fn operators() -> impl Iterator<Item = (&'static ScalarFunction, Oper
 }
 
 fn pg_proc(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
-    for (routine, extension) in with_extensions() {
+    for (routine, extension) in with_extensions().filter(|(routine, _)| context.wants(routine.oid, &routine.name)) {
         let Some(schema) = context.catalog.schema_of_builtin(extension) else { continue };
         let volatility = match routine.volatility {
             Volatility::Immutable => "i",

@@ -33,7 +33,7 @@ fn mode_letter(mode: ParameterMode) -> &'static str {
 
 pub(crate) fn add_functions(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
     context.deparse(|shown| {
-        for function in context.catalog.functions() {
+        for function in context.functions() {
             let all = &function.parameters;
             let (mut types, mut modes, mut names) = (Datum::Null, Datum::Null, Datum::Null);
             if all.iter().any(|parameter| parameter.mode != ParameterMode::In) {

@@ -1,6 +1,7 @@
 //! GROUP BY and grouping sets, by hashing. Rows of groups for which there is no memory spill to partitions, which get passes of their own.
 
 mod call;
+mod sorted;
 
 use std::sync::Arc;
 
@@ -9,6 +10,7 @@ use alluvium_types::value::hash::{RowSet, hash_row};
 use alluvium_types::{Datum, Row};
 pub(crate) use call::AggregateFunctionCode;
 use call::{CallInput, CallOutput, CallState, GroupedRow};
+pub(crate) use sorted::GroupAggregateCode;
 
 use super::{Factory, Node, Operator, eval_into};
 use crate::memory::hashed_bytes;
@@ -26,6 +28,18 @@ pub(crate) struct AggregateCode {
     pub(crate) sets: Vec<Vec<bool>>,
 }
 
+impl AggregateCode {
+    /// Reads the next row of a source and evaluates its keys; false at the end.
+    #[inline]
+    fn read(&self, source: &mut Source, row: &mut Row, keys: &mut Row, cx: &Context) -> Result<bool> {
+        if !source.next(cx, row)? {
+            return Ok(false);
+        }
+        cx.poll()?;
+        eval_into(&self.keys, row, cx, keys).map(|()| true)
+    }
+}
+
 struct Aggregate {
     code: Arc<AggregateCode>,
     input: Option<Box<dyn Operator>>,
@@ -40,14 +54,8 @@ struct Aggregate {
 
 impl Factory for AggregateCode {
     fn open(self: Arc<Self>, cx: &Context) -> Box<dyn Operator> {
-        Box::new(Aggregate {
-            input: Some(self.input.open(cx)),
-            code: self,
-            sets: Vec::new(),
-            calls: Vec::new(),
-            memory: cx.hash_table_memory(),
-            parts: Vec::new(),
-        })
+        let input = self.input.open(cx);
+        Box::new(Aggregate::new(self, Some(input), cx))
     }
 }
 
@@ -123,14 +131,27 @@ impl Groups {
 }
 
 impl Aggregate {
+    fn new(code: Arc<AggregateCode>, input: Option<Box<dyn Operator>>, cx: &Context) -> Self {
+        Self { code, input, sets: Vec::new(), calls: Vec::new(), memory: cx.hash_table_memory(), parts: Vec::new() }
+    }
+
     /// Groups all rows of a source by some of the grouping sets.
-    fn fold(&mut self, mut source: Source, mut sets: Vec<Groups>, cx: &Context) -> Result<()> {
+    fn fold(&mut self, mut source: Source, sets: Vec<Groups>, cx: &Context) -> Result<()> {
+        let code = Arc::clone(&self.code);
+        self.fold_rows(move |row, keys| code.read(&mut source, row, keys, cx), sets, cx)
+    }
+
+    /// The same for the rows that `read` gives with their keys.
+    fn fold_rows(
+        &mut self,
+        mut read: impl FnMut(&mut Row, &mut Row) -> Result<bool>,
+        mut sets: Vec<Groups>,
+        cx: &Context,
+    ) -> Result<()> {
         let code = &*self.code;
         let mut calls: Vec<CallInput> = code.calls.iter().map(|_| CallInput::default()).collect();
         let (mut row, mut keys, mut key, mut args) = (Row::new(), Row::new(), Row::new(), Row::new());
-        while source.next(cx, &mut row)? {
-            cx.poll()?;
-            eval_into(&code.keys, &row, cx, &mut keys)?;
+        while read(&mut row, &mut keys)? {
             for groups in &mut sets {
                 let Some(group) = groups.of(code, &row, &keys, &mut key, &mut self.memory, cx)? else { continue };
                 let input = GroupedRow { row: &row, group: group_number(groups.set, group) };
@@ -140,7 +161,7 @@ impl Aggregate {
                 }
             }
         }
-        drop(source);
+        drop(read);
         self.calls = calls.into_iter().map(|call| call.finish(cx)).collect::<Result<_>>()?;
         for groups in &mut sets {
             if !groups.spilled.is_empty() {

@@ -26,6 +26,8 @@ pub(crate) struct HashJoinCode {
     pub(crate) filter: Option<CompiledExpr>,
     pub(crate) left_width: usize,
     pub(crate) right_width: usize,
+    /// The first left row is expected to cost less than the table.
+    pub(crate) left_starts_sooner: bool,
 }
 
 /// End of a chain of right rows.
@@ -174,6 +176,12 @@ impl HashJoinCode {
         matches!(self.kind, JoinKind::Right | JoinKind::Full)
     }
 
+    /// Whether a left row is read before the table is made, which is needless if there is none. An empty table saves reading the left
+    /// side, so the cheaper test comes first, as in PostgreSQL.
+    fn reads_left_first(&self) -> bool {
+        !self.keeps_right() && (self.keeps_left() || self.left_starts_sooner)
+    }
+
     /// Makes a table of `first` and the rest of the right side. If they exceed the memory, also returns the first row that is not in it.
     fn build(&self, first: Option<Row>, right: &mut Source, cx: &Context) -> Result<(Table, Option<Row>)> {
         let mut table = Table::new(cx.hash_table_memory());
@@ -270,6 +278,9 @@ impl HashJoin {
             }
             self.batches = None;
             let (mut right, part) = if !std::mem::replace(&mut self.begun, true) {
+                if code.reads_left_first() && !self.left.peek(cx)? {
+                    return Ok(false);
+                }
                 (Source::Input(code.right.open(cx)), Part { left: None, right: None })
             } else {
                 let Some(part) = self.parts.pop() else { return Ok(false) };

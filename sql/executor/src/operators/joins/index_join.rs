@@ -6,6 +6,7 @@ use alluvium_base::error::{Result, SqlError};
 use alluvium_planner::plan::JoinKind;
 use alluvium_types::{Datum, Row};
 
+use crate::operators::scans::index_only_scan::EntryOutput;
 use crate::operators::scans::index_scan::{Search, Searched};
 use crate::operators::scans::scan::RowOutput;
 use crate::operators::{Factory, Node, Operator, passes};
@@ -18,6 +19,8 @@ pub(crate) struct IndexJoinCode {
     pub(crate) left: Node,
     pub(crate) output: RowOutput,
     pub(crate) searched: Searched,
+    /// Set if the search gives entries, not rows.
+    pub(crate) entries: Option<EntryOutput>,
     /// Reads the left row followed by the table's columns.
     pub(crate) filter: Option<CompiledExpr>,
     /// The left side and the search keys have no side effects, so they may be evaluated early.
@@ -47,14 +50,14 @@ impl Factory for IndexJoinCode {
             row: Row::new(),
             searching: false,
             matched: false,
-            search: Search::Ended,
+            search: Search::default(),
         })
     }
 }
 
 impl Operator for IndexJoin {
     fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
-        let IndexJoinCode { kind, output, searched, filter, may_read_ahead, .. } = &*self.code;
+        let IndexJoinCode { kind, output, searched, entries, filter, may_read_ahead, .. } = &*self.code;
         loop {
             if !self.searching {
                 let mut left = |row: &mut Row| self.left.next(cx, row);
@@ -69,7 +72,7 @@ impl Operator for IndexJoin {
                 if !has_row {
                     return Ok(false);
                 }
-                searched.start(&output.access, &self.row, cx, &mut self.search)?;
+                self.search = searched.start(&output.access, &self.row, cx)?;
                 self.searching = true;
                 self.matched = false;
             }
@@ -77,7 +80,10 @@ impl Operator for IndexJoin {
             let found = searched.next(output, cx, &mut self.search, |key, value| {
                 out.clear();
                 out.extend_from_slice(left);
-                output.append(key, value, cx, out)?;
+                match entries {
+                    Some(entries) => entries.append(searched, key, value, cx, out)?,
+                    None => output.append(key, value, cx, out)?,
+                }
                 passes(filter.as_ref(), out, cx)
             })?;
             if found {

@@ -2,4 +2,5 @@
 
 pub(crate) mod hash_join;
 pub(crate) mod index_join;
+pub(crate) mod merge_join;
 pub(crate) mod nested_loop;

@@ -1,4 +1,4 @@
-//! Nested-loop joins: any condition, any kind.
+//! Nested-loop joins: any condition, any kind. Both sides are read only as far as the consumer asks.
 
 use std::sync::Arc;
 
@@ -28,15 +28,15 @@ struct NestedLoop {
     active: bool,
     matched: bool,
     right_row: Row,
-    /// Lateral: the right side as it runs for this left row.
+    /// The right side while it runs: for this left row if the join is lateral, and otherwise once.
     right: Option<Box<dyn Operator>>,
-    /// Otherwise: the right side's rows, the place in them, and for RIGHT and FULL which have found a partner.
+    /// Not lateral: the right rows read so far, the place in them, and for RIGHT and FULL which have found a partner.
     buffer: Option<RowBuffer>,
     position: RowPosition,
     number: usize,
     right_matched: Vec<bool>,
     /// Left rows are at their end; unmatched right rows follow from here.
-    tail: Option<RowPosition>,
+    is_in_tail: bool,
 }
 
 impl Factory for NestedLoopCode {
@@ -52,26 +52,13 @@ impl Factory for NestedLoopCode {
             position: RowPosition::default(),
             number: 0,
             right_matched: Vec::new(),
-            tail: None,
+            is_in_tail: false,
             code: self,
         })
     }
 }
 
 impl NestedLoop {
-    fn fill_buffer(&mut self, cx: &Context) -> Result<()> {
-        let mut buffer = RowBuffer::of(cx);
-        let mut right = self.code.right.open(cx);
-        while right.next(cx, &mut self.right_row)? {
-            buffer.push(std::mem::take(&mut self.right_row))?;
-        }
-        if matches!(self.code.kind, JoinKind::Right | JoinKind::Full) {
-            self.right_matched = vec![false; buffer.len()];
-        }
-        self.buffer = Some(buffer);
-        Ok(())
-    }
-
     /// Takes the next left row; false at their end.
     fn next_left(&mut self, cx: &Context) -> Result<bool> {
         if !self.left.next(cx, &mut self.left_row)? {
@@ -80,6 +67,8 @@ impl NestedLoop {
         self.active = true;
         self.matched = false;
         if self.code.lateral {
+            // Its memory serves the next one.
+            self.right = None;
             // Opened with the left row in place: an operator may evaluate when it is made.
             cx.push_outer(std::mem::take(&mut self.left_row));
             self.right = Some(self.code.right.open(cx));
@@ -93,22 +82,31 @@ impl NestedLoop {
 
     /// Takes the next right row for the left row; false at their end.
     fn next_right(&mut self, cx: &Context) -> Result<bool> {
-        if let Some(right) = &mut self.right {
+        let Some(buffer) = &mut self.buffer else {
+            let right = self.right.as_mut().expect("a lateral side is opened with its left row");
             cx.push_outer(std::mem::take(&mut self.left_row));
             let more = right.next(cx, &mut self.right_row);
             self.left_row = cx.pop_outer();
             return more;
+        };
+        while !self.position.next(buffer, &mut self.right_row)? {
+            let Some(right) = &mut self.right else { return Ok(false) };
+            if !right.next(cx, &mut self.right_row)? {
+                self.right = None;
+                return Ok(false);
+            }
+            buffer.push(std::mem::take(&mut self.right_row))?;
+            if matches!(self.code.kind, JoinKind::Right | JoinKind::Full) {
+                self.right_matched.push(false);
+            }
         }
-        let buffer = self.buffer.as_ref().expect("the right side has been read");
         self.number += 1;
-        self.position.next(buffer, &mut self.right_row)
+        Ok(true)
     }
 
     fn next_unmatched_right(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
-        let (Some(position), Some(buffer)) = (&mut self.tail, &self.buffer) else { return Ok(false) };
-        while position.next(buffer, &mut self.right_row)? {
+        while self.next_right(cx)? {
             cx.poll()?;
-            self.number += 1;
             if !self.right_matched[self.number - 1] {
                 out.clear();
                 out.resize(self.code.left_width, Datum::Null);
@@ -123,18 +121,19 @@ impl NestedLoop {
 impl Operator for NestedLoop {
     fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
         let kind = self.code.kind;
-        if self.tail.is_some() {
+        if self.is_in_tail {
             return self.next_unmatched_right(cx, out);
         }
         if self.buffer.is_none() && !self.code.lateral {
-            self.fill_buffer(cx)?;
+            (self.buffer, self.right) = (Some(RowBuffer::of(cx)), Some(self.code.right.open(cx)));
         }
         loop {
             if !self.active && !self.next_left(cx)? {
                 if !matches!(kind, JoinKind::Right | JoinKind::Full) {
                     return Ok(false);
                 }
-                self.tail = Some(RowPosition::default());
+                self.is_in_tail = true;
+                self.position = RowPosition::default();
                 self.number = 0;
                 return self.next_unmatched_right(cx, out);
             }

@@ -1,68 +1,108 @@
-//! Index-only scans: the index holds every requested column, so the table is not read.
+//! Index-only scans: the entries hold every requested column, so the table is not read. A column comes from the key of the entry, from
+//! the key of its row, or from its included columns.
 
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
+use alluvium_catalog::access_method::KeyColumn;
 use alluvium_planner::plan::ScanOutput;
 use alluvium_storage::key::KeyReader;
+use alluvium_types::codec::decode_value;
 use alluvium_types::collation::key_holds_value;
 use alluvium_types::{Datum, Row};
 
-use super::index_scan::{Search, Searched, next_entry};
+use super::index_scan::{Search, Searched};
+use super::scan::RowOutput;
 use crate::operators::{Factory, Operator, passes};
-use crate::table::{IndexAccess, KeyColumn, TableAccess, stored_key};
+use crate::table::{TableAccess, full_row_key, take_field};
 use crate::{CompiledExpr, Context};
 
-/// The compiled scan.
-pub(crate) struct IndexOnlyScanCode {
+/// The place in the output of each field of a key or value, up to the last one that has any.
+type Places = Vec<Option<usize>>;
+
+/// The output of a scan, as it is decoded from an index entry.
+pub(crate) struct EntryOutput {
     access: Arc<TableAccess>,
-    searched: Searched,
-    /// The index's columns up to the last one that is put out, each with its place in the output.
-    columns: Vec<(KeyColumn, Option<usize>)>,
+    of_key: Places,
+    of_row_key: Places,
+    of_included: Places,
     width: usize,
     with_key: bool,
-    filter: Option<CompiledExpr>,
 }
 
-impl IndexOnlyScanCode {
-    pub(crate) fn new(
-        access: Arc<TableAccess>,
-        searched: Searched,
-        output: &ScanOutput,
-        filter: Option<CompiledExpr>,
-    ) -> Result<Self> {
+impl EntryOutput {
+    pub(crate) fn new(access: Arc<TableAccess>, searched: &Searched, output: &ScanOutput) -> Result<Self> {
         let index = searched.index.as_ref().ok_or_else(|| SqlError::internal("an index-only scan without an index"))?;
-        let place = |column: &KeyColumn| {
-            let place = output.columns.iter().position(|position| *position == column.column);
-            place.filter(|_| key_holds_value(column.data_type, column.collator.as_ref()))
-        };
-        let mut columns: Vec<_> = index.columns().iter().map(|column| (column.clone(), place(column))).collect();
-        if !(0..output.columns.len()).all(|at| columns.iter().any(|(_, place)| *place == Some(at))) {
+        let mut missing: Vec<Option<usize>> = output.columns.iter().copied().map(Some).collect();
+        let held = |key: &KeyColumn| key_holds_value(key.data_type, key.collator.as_ref()).then_some(key.column);
+        let of_key = places(index.columns().iter().map(held), &mut missing);
+        let of_included = places(index.included().iter().copied().map(Some), &mut missing);
+        let of_row_key = places(access.key_columns().iter().map(held), &mut missing);
+        if missing.iter().any(Option::is_some) {
             return Err(SqlError::internal("an index-only scan of columns that its index lacks"));
         }
-        let read = columns.iter().rposition(|(_, place)| place.is_some()).map_or(0, |last| last + 1);
-        columns.truncate(read);
         let width = output.columns.len() + usize::from(output.with_key);
-        Ok(Self { access, searched, columns, width, with_key: output.with_key, filter })
+        Ok(Self { access, of_key, of_row_key, of_included, width, with_key: output.with_key })
     }
 
-    /// Replaces `out` by what an entry holds of its row, if that passes the filter.
-    fn put(&self, index: &IndexAccess, key: &[u8], value: &[u8], cx: &Context, out: &mut Row) -> Result<bool> {
-        out.clear();
-        out.resize(self.width, Datum::Null);
-        let mut reader = KeyReader::new(key);
-        for (column, place) in &self.columns {
-            match place {
-                Some(place) => out[*place] = column.decode(&mut reader)?,
-                None => column.skip(&mut reader)?,
+    /// Appends the output columns of an entry that `searched` has found.
+    pub(crate) fn append(&self, searched: &Searched, key: &[u8], value: &[u8], cx: &Context, out: &mut Row) -> Result<()> {
+        let index = searched.index.as_ref().expect("checked when it was compiled");
+        let (table, start) = (self.access.table(), out.len());
+        out.resize(start + self.width, Datum::Null);
+        let out = &mut out[start..];
+        decode_key_columns(key, index.columns(), &self.of_key, out)?;
+        if !self.of_row_key.is_empty() {
+            let row_key = full_row_key(table, index.row_key(key, value)?, cx.statement())?;
+            decode_key_columns(&row_key, self.access.key_columns(), &self.of_row_key, out)?;
+        }
+        if !self.of_included.is_empty() {
+            let mut rest = value;
+            take_field(&mut rest)?;
+            for (column, place) in index.included().iter().zip(&self.of_included) {
+                if let (Some(bytes), Some(place)) = (take_field(&mut rest)?, place) {
+                    out[*place] = decode_value(table.columns[*column].data_type, bytes)?;
+                }
             }
         }
         if self.with_key {
             // Whether the row has long values is not known here.
             out[self.width - 1] = self.access.locator(index.row_key(key, value)?, true);
         }
-        passes(self.filter.as_ref(), out, cx)
+        Ok(())
     }
+}
+
+/// The places of fields that hold these columns of the table. They are taken out of the `missing` output columns.
+fn places(fields: impl Iterator<Item = Option<usize>>, missing: &mut [Option<usize>]) -> Places {
+    let take = |field: Option<usize>| {
+        let place = missing.iter().position(|column| column.is_some() && *column == field)?;
+        missing[place] = None;
+        Some(place)
+    };
+    let mut places: Places = fields.map(take).collect();
+    while places.pop_if(|place| place.is_none()).is_some() {}
+    places
+}
+
+#[inline]
+fn decode_key_columns(key: &[u8], columns: &[KeyColumn], places: &[Option<usize>], out: &mut [Datum]) -> Result<()> {
+    let mut reader = KeyReader::new(key);
+    for (column, place) in columns.iter().zip(places) {
+        match place {
+            Some(place) => out[*place] = column.decode(&mut reader)?,
+            None => column.skip(&mut reader)?,
+        }
+    }
+    Ok(())
+}
+
+/// The compiled scan. `output` serves only read-ahead.
+pub(crate) struct IndexOnlyScanCode {
+    pub(crate) output: RowOutput,
+    pub(crate) searched: Searched,
+    pub(crate) entries: EntryOutput,
+    pub(crate) filter: Option<CompiledExpr>,
 }
 
 struct IndexOnlyScan {
@@ -78,37 +118,15 @@ impl Factory for IndexOnlyScanCode {
 
 impl Operator for IndexOnlyScan {
     fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
-        let code = &*self.code;
-        let index = code.searched.index.as_ref().expect("checked when it was compiled");
+        let IndexOnlyScanCode { output, searched, entries, filter } = &*self.code;
         let search = match &mut self.search {
             Some(search) => search,
-            empty => {
-                let search = empty.insert(Search::Ended);
-                code.searched.start(&code.access, &[], cx, search)?;
-                search
-            }
+            empty => empty.insert(searched.start(&output.access, &[], cx)?),
         };
-        match search {
-            Search::Ended => return Ok(false),
-            Search::Point(key) => {
-                let found = match cx.statement().get(index.tree(), &stored_key(key))? {
-                    Some(row_key) => code.put(index, key, &row_key, cx, out)?,
-                    None => false,
-                };
-                *search = Search::Ended;
-                return Ok(found);
-            }
-            Search::Range(..) => return Err(SqlError::internal("an index-only scan of a primary key")),
-            Search::Entries(cursor, _) => {
-                while let Some((key, value)) = next_entry(cursor, index, &code.access, cx)? {
-                    cx.poll()?;
-                    if code.put(index, key, value, cx, out)? {
-                        return Ok(true);
-                    }
-                }
-            }
-        }
-        *search = Search::Ended;
-        Ok(false)
+        searched.next(output, cx, search, |key, value| {
+            out.clear();
+            entries.append(searched, key, value, cx, out)?;
+            passes(filter.as_ref(), out, cx)
+        })
     }
 }

@@ -1,216 +1,245 @@
-//! Scans by primary key or secondary index.
+//! Scans of ranges of the primary key or of a secondary index.
 
+use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
 
-use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::error::{Result, SqlError};
 use alluvium_base::store::{Cursor, Direction, KeyBatch, KeyRange};
+use alluvium_catalog::access_method::KeyColumn;
+use alluvium_planner::plan::{IndexRange, KeyMatch};
 use alluvium_types::{Datum, Place, Row, SearchEnd, place};
 
+use super::key_prefixes::KeyPrefixes;
+use super::range_ends::{Ends, SearchKey};
 use super::scan::RowOutput;
+use crate::Context;
 use crate::operators::{Factory, Operator};
-use crate::read_ahead::Window;
-use crate::table::{
-    IndexAccess, IndexCursor, KeyColumn, RunContext, TableAccess, ValueRange, key_range, scan_in_key_order, stored_key,
-};
-use crate::{CompiledExpr, Context};
-
-/// A compiled [`alluvium_planner::plan::IndexRange`].
-pub(crate) struct RangeCode {
-    pub(crate) equal: Box<[SearchKey]>,
-    pub(crate) lower: Option<RangeEndCode>,
-    pub(crate) upper: Option<RangeEndCode>,
-}
-
-/// A value to search by.
-pub(crate) struct SearchKey {
-    pub(crate) value: CompiledExpr,
-    /// It is of another type than its column.
-    pub(crate) foreign: bool,
-    /// It finds the rows where the column is NULL.
-    pub(crate) null: bool,
-}
-
-/// A compiled [`alluvium_planner::plan::RangeEnd`].
-pub(crate) struct RangeEndCode {
-    pub(crate) values: Box<[SearchKey]>,
-    pub(crate) included: bool,
-}
-
-/// One end of a range when its values are known.
-enum End {
-    /// No row lies within it.
-    Nothing,
-    /// There is no such end.
-    Absent,
-    /// All values lie within it, NULL does not.
-    Open,
-    At(Row, bool),
-}
-
-impl End {
-    fn known(&self) -> Option<(&[Datum], bool)> {
-        match self {
-            End::Nothing | End::Absent => None,
-            End::Open => Some((&[], true)),
-            End::At(values, included) => Some((values, *included)),
-        }
-    }
-}
-
-impl RangeEndCode {
-    fn eval(&self, side: SearchEnd, columns: &[KeyColumn], row: &[Datum], cx: &Context) -> Result<End> {
-        let mut values = Row::with_capacity(self.values.len());
-        for (key, column) in self.values.iter().zip(columns) {
-            let value = key.value.eval(row, cx)?;
-            let place = match value {
-                // `(a, b) > (1, NULL)` is true where `a > 1`, and else not known.
-                Datum::Null if values.is_empty() => return Ok(End::Nothing),
-                Datum::Null => return Ok(End::At(values, false)),
-                value if key.foreign => place(&value, column.data_type, side, cx.eval()),
-                value => Place::At(value),
-            };
-            let lower = side == SearchEnd::Lower;
-            match place {
-                Place::At(value) => values.push(value),
-                Place::Above(value) => {
-                    values.push(value);
-                    return Ok(End::At(values, !lower));
-                }
-                Place::Below(value) => {
-                    values.push(value);
-                    return Ok(End::At(values, lower));
-                }
-                Place::First | Place::Last => {
-                    let inside = lower == matches!(place, Place::First);
-                    return Ok(match (values.is_empty(), inside) {
-                        (true, true) => End::Open,
-                        (true, false) => End::Nothing,
-                        (false, inside) => End::At(values, inside),
-                    });
-                }
-            }
-        }
-        Ok(End::At(values, self.included))
-    }
-}
+use crate::read_ahead::{FIRST_ROWS_IF_LIMITED, Window};
+use crate::table::{IndexAccess, IndexCursor, RunContext, TableAccess, full_row_key, scan_in_key_order, stored_key};
 
 /// The target and conditions of an index search.
 pub(crate) struct Searched {
     /// `None`: the table itself, by its primary key.
     pub(crate) index: Option<IndexAccess>,
-    pub(crate) range: RangeCode,
-    /// The range names one key: every column of the primary key, or of a unique index, by equality.
+    /// See [`alluvium_catalog::Table::entry_columns`].
+    pub(crate) columns: Vec<KeyColumn>,
+    pub(crate) range: IndexRange<SearchKey>,
+    /// Each range names one key: every column of the primary key, or of a unique index, by equality.
     pub(crate) point: bool,
     pub(crate) backward: bool,
+    /// The search gives the index's entries, and does not read their rows.
+    pub(crate) entries_only: bool,
     /// The consumer may stop before the last row.
     pub(crate) is_limited: bool,
 }
 
+/// A search under way. The default one has ended.
+#[derive(Default)]
+pub(crate) struct Search {
+    current: Reading,
+    later: Option<Box<LaterRanges>>,
+}
+
+/// The state of one range.
+#[derive(Default)]
+enum Reading {
+    #[default]
+    Ended,
+    /// The key that is still to be looked up.
+    Point(Vec<u8>),
+    /// A range of the primary key.
+    Rows(Box<dyn Cursor>, Window),
+    /// A range of a secondary index.
+    Entries(IndexCursor, Window),
+}
+
+/// The ranges that a search by lists, or a skip scan, has not begun.
+struct LaterRanges {
+    prefixes: KeyPrefixes,
+    ends: Ends,
+    window: Window,
+    /// Prefixes that have been taken for read-ahead.
+    ahead: VecDeque<Vec<u8>>,
+}
+
 impl Searched {
-    fn columns<'a>(&'a self, access: &'a TableAccess) -> &'a [KeyColumn] {
-        self.index.as_ref().map_or(access.key_columns(), IndexAccess::columns)
+    #[inline]
+    fn encode(&self, at: usize, value: &Datum, key: &mut Vec<u8>) -> Result<()> {
+        match &self.index {
+            Some(index) if !index.is_ordered() => index.put_prefix(std::iter::once(value), key),
+            _ => self.columns[at].encode(value, key),
+        }
     }
 
-    /// The key of a point search over `row`; false when a NULL makes it find nothing.
+    /// Appends a value of the column at a position; false if no row can equal it. `foreign`: see [`SearchKey`].
     #[inline]
-    pub(crate) fn point_key(
+    pub(super) fn put_value(
         &self,
-        access: &TableAccess,
+        at: usize,
+        value: &Datum,
+        foreign: bool,
+        cx: &Context,
+        key: &mut Vec<u8>,
+    ) -> Result<bool> {
+        if value.is_null() {
+            return Ok(false);
+        }
+        if !foreign {
+            return self.encode(at, value, key).map(|()| true);
+        }
+        match place(value, self.columns[at].data_type, SearchEnd::Equal, cx.eval()) {
+            Place::At(value) => self.encode(at, &value, key).map(|()| true),
+            _ => Ok(false),
+        }
+    }
+
+    /// Appends the values of some leading columns, of lists those at position `number`; false if no row can equal them.
+    #[inline]
+    pub(super) fn put_leading(
+        &self,
+        columns: Range<usize>,
+        number: usize,
         row: &[Datum],
         cx: &Context,
         key: &mut Vec<u8>,
     ) -> Result<bool> {
-        key.clear();
-        for (code, column) in self.range.equal.iter().zip(self.columns(access)) {
-            let mut scratch = Datum::Null;
-            let value = code.value.operand(row, cx, &mut scratch)?;
-            if value.is_null() {
-                return Ok(false);
-            }
-            if !code.foreign {
-                column.encode(value, key)?;
-                continue;
-            }
-            let Place::At(value) = place(value, column.data_type, SearchEnd::Equal, cx.eval()) else {
-                return Ok(false);
+        for at in columns {
+            let code = match &self.range.leading[at] {
+                KeyMatch::Equal(code) => code,
+                KeyMatch::List(list) | KeyMatch::Paired(list) => &list[number],
+                KeyMatch::Null => {
+                    self.encode(at, &Datum::Null, key)?;
+                    continue;
+                }
+                KeyMatch::Array(_) | KeyMatch::Skip { .. } => {
+                    return Err(SqlError::internal("a column of an index search has no value of its own"));
+                }
             };
-            column.encode(&value, key)?;
+            let mut scratch = Datum::Null;
+            if !self.put_value(at, code.value.operand(row, cx, &mut scratch)?, code.foreign, cx, key)? {
+                return Ok(false);
+            }
         }
         Ok(true)
     }
 
-    /// The range of a search over `row`; `None` when nothing can match.
-    pub(crate) fn key_range(&self, access: &TableAccess, row: &[Datum], cx: &Context) -> Result<Option<KeyRange>> {
-        let columns = self.columns(access);
-        let mut equal = Row::with_capacity(self.range.equal.len());
-        for (key, column) in self.range.equal.iter().zip(columns) {
-            let value = key.value.eval(row, cx)?;
-            let place = match value {
-                _ if key.null => Place::At(Datum::Null),
-                Datum::Null => return Ok(None),
-                value if key.foreign => place(&value, column.data_type, SearchEnd::Equal, cx.eval()),
-                value => Place::At(value),
-            };
-            let Place::At(value) = place else { return Ok(None) };
-            equal.push(value);
-        }
-        if let Some(index) = self.index.as_ref().filter(|index| index.is_hashed()) {
-            return index.hash_range(&equal).map(Some);
-        }
-        let end = |end: &Option<RangeEndCode>, side| match end {
-            Some(end) => end.eval(side, &columns[equal.len()..], row, cx),
-            None => Ok(End::Absent),
-        };
-        let (lower, upper) = (end(&self.range.lower, SearchEnd::Lower)?, end(&self.range.upper, SearchEnd::Upper)?);
-        if matches!(lower, End::Nothing) || matches!(upper, End::Nothing) {
-            return Ok(None);
-        }
-        key_range(columns, &ValueRange { equal: &equal, lower: lower.known(), upper: upper.known() }).map(Some)
+    /// The prefix of a search of one range; `None` when nothing can match.
+    #[inline]
+    pub(super) fn prefix(&self, row: &[Datum], cx: &Context) -> Result<Option<Vec<u8>>> {
+        let mut key = Vec::with_capacity(32);
+        Ok(self.put_leading(0..self.range.leading.len(), 0, row, cx, &mut key)?.then_some(key))
     }
 
-    /// Loads the pages of the searches over some rows, and returns for how many. Each search is expected to read at most
-    /// `most_rows` from the table. An error of a key is left to its search.
-    pub(crate) fn load(&self, output: &RowOutput, rows: &[Row], most_rows: usize, cx: &Context) -> Result<usize> {
-        let mut key = Vec::new();
-        let range = |row: &Row| match self.point {
-            true => self.point_key(&output.access, row, cx, &mut key).ok()?.then(|| KeyRange::point(&stored_key(&key))),
-            false => self.key_range(&output.access, row, cx).ok()?,
-        };
-        let ranges: Vec<_> = rows.iter().map(range).collect();
-        output.loader(cx).load_searches(self.index.as_ref(), &ranges, self.direction(), most_rows)
+    fn ends(&self, row: &[Datum], cx: &Context) -> Result<Option<Ends>> {
+        Ends::eval([&self.range.lower, &self.range.upper], &self.columns[self.range.leading.len()..], row, cx)
+    }
+
+    fn key_range(&self, prefix: Vec<u8>, ends: &Ends) -> Result<KeyRange> {
+        match self.point {
+            true => Ok(KeyRange::point(&stored_key(&prefix))),
+            false => ends.key_range(prefix, &self.columns[self.range.leading.len()..]),
+        }
     }
 
     fn direction(&self) -> Direction {
         if self.backward { Direction::Backward } else { Direction::Forward }
     }
 
-    /// Starts a search over `row`.
-    pub(crate) fn start(
+    /// Loads the pages of the searches over some rows, and returns for how many. Each search is expected to read at most
+    /// `most_rows` from the table.
+    pub(crate) fn load(&self, output: &RowOutput, rows: &[Row], most_rows: usize, cx: &Context) -> Result<usize> {
+        // For each row, the number of ranges up to its last.
+        let (mut ranges, mut counts) = (Vec::new(), Vec::with_capacity(rows.len()));
+        for row in rows {
+            // An error of a key is left to its search.
+            _ = self.add_ranges(&output.access, row, cx, &mut ranges);
+            counts.push(ranges.len());
+            if ranges.len() >= cx.exec().store.batch_pages() {
+                break;
+            }
+        }
+        let loaded = self.load_ranges(output, &ranges, most_rows, cx)?;
+        Ok(counts.partition_point(|count| *count <= loaded).max(1))
+    }
+
+    /// Adds the ranges of a search that are known without reading the index, until a batch is full.
+    fn add_ranges(
         &self,
         access: &Arc<TableAccess>,
         row: &[Datum],
         cx: &Context,
-        search: &mut Search,
+        ranges: &mut Vec<Option<KeyRange>>,
     ) -> Result<()> {
-        if self.point {
-            let mut key = Vec::with_capacity(32);
-            let found = self.point_key(access, row, cx, &mut key)?;
-            *search = if found { Search::Point(key) } else { Search::Ended };
+        let Some(ends) = self.ends(row, cx)? else { return Ok(()) };
+        if self.range.is_single() {
+            ranges.push(self.prefix(row, cx)?.map(|prefix| self.key_range(prefix, &ends)).transpose()?);
             return Ok(());
         }
-        let direction = self.direction();
-        let window = Window::new(self.is_limited);
-        *search = match (self.key_range(access, row, cx)?, &self.index) {
-            (None, _) => Search::Ended,
-            (Some(range), None) => Search::Range(scan_in_key_order(access, range, direction, cx)?, window),
-            (Some(range), Some(index)) => {
-                Search::Entries(IndexCursor::open(cx.statement(), index, range, direction)?, window)
-            }
-        };
+        let mut prefixes = KeyPrefixes::new(self, row, cx)?;
+        while !prefixes.has_probes()
+            && ranges.len() < cx.exec().store.batch_pages()
+            && let Some(prefix) = prefixes.next(self, access, cx)?
+        {
+            ranges.push(Some(self.key_range(prefix, &ends)?));
+        }
         Ok(())
     }
 
-    /// The next row found: `each` gets its key and value and returns whether the row qualifies.
+    fn load_ranges(
+        &self,
+        output: &RowOutput,
+        ranges: &[Option<KeyRange>],
+        most_rows: usize,
+        cx: &Context,
+    ) -> Result<usize> {
+        let most_rows = if self.entries_only { 0 } else { most_rows };
+        output.loader(cx).load_searches(self.index.as_ref(), ranges, self.direction(), most_rows)
+    }
+
+    /// Starts a search over `row`.
+    #[inline]
+    pub(crate) fn start(&self, access: &Arc<TableAccess>, row: &[Datum], cx: &Context) -> Result<Search> {
+        if !self.range.is_single() {
+            let (prefixes, window) = (KeyPrefixes::new(self, row, cx)?, Window::new(self.is_limited));
+            let later = self.ends(row, cx)?.map(|ends| LaterRanges { prefixes, ends, window, ahead: VecDeque::new() });
+            return Ok(Search { current: Reading::Ended, later: later.map(Box::new) });
+        }
+        let current = match self.prefix(row, cx)? {
+            None => Reading::Ended,
+            Some(key) if self.point => Reading::Point(key),
+            Some(prefix) => match self.ends(row, cx)? {
+                Some(ends) => self.open(access, self.key_range(prefix, &ends)?, cx)?,
+                None => Reading::Ended,
+            },
+        };
+        Ok(Search { current, later: None })
+    }
+
+    fn open(&self, access: &Arc<TableAccess>, range: KeyRange, cx: &Context) -> Result<Reading> {
+        let (direction, window) = (self.direction(), Window::new(self.is_limited));
+        Ok(match &self.index {
+            None => Reading::Rows(scan_in_key_order(access, range, direction, cx)?, window),
+            Some(index) => Reading::Entries(IndexCursor::open(cx.statement(), index, range, direction)?, window),
+        })
+    }
+
+    /// The first full key of a range, in the direction of the scan.
+    pub(super) fn first_key(&self, access: &Arc<TableAccess>, range: KeyRange, cx: &Context) -> Result<Option<Vec<u8>>> {
+        cx.poll()?;
+        cx.spend()?;
+        if let Some(index) = &self.index {
+            let mut cursor = IndexCursor::open(cx.statement(), index, range, self.direction())?;
+            return Ok(next_entry(&mut cursor, index, access, cx)?.map(|(key, _)| key.to_vec()));
+        }
+        let mut cursor = scan_in_key_order(access, range, self.direction(), cx)?;
+        if !cursor.advance()? {
+            return Ok(None);
+        }
+        Ok(Some(full_row_key(access.table(), cursor.key(), cx.statement())?.into_owned()))
+    }
+
+    /// The next row or entry found: `each` gets its key and value and returns whether it qualifies.
     #[inline]
     pub(crate) fn next(
         &self,
@@ -219,51 +248,105 @@ impl Searched {
         search: &mut Search,
         mut each: impl FnMut(&[u8], &[u8]) -> Result<bool>,
     ) -> Result<bool> {
-        let access = &*output.access;
-        match search {
-            Search::Ended => Ok(false),
-            Search::Point(_) => {
-                let Search::Point(key) = std::mem::replace(search, Search::Ended) else { return Ok(false) };
-                let Some(index) = &self.index else {
-                    let key = stored_key(&key);
-                    let found = cx.statement().get(access.tree(), &key)?;
-                    return found.map_or(Ok(false), |value| each(&key, &value));
-                };
-                let Some(row_key) = cx.statement().get(index.tree(), &stored_key(&key))? else { return Ok(false) };
-                let value = cx.statement().get(access.tree(), &row_key)?.ok_or_else(|| dangling(index))?;
-                each(&row_key, &value)
+        while !self.next_in_range(output, cx, &mut search.current, &mut each)? {
+            let Some(later) = &mut search.later else { return Ok(false) };
+            match self.open_next(output, later, cx)? {
+                Some(next) => search.current = next,
+                None => search.later = None,
             }
-            Search::Range(cursor, window) => {
+        }
+        Ok(true)
+    }
+
+    fn open_next(&self, output: &RowOutput, later: &mut LaterRanges, cx: &Context) -> Result<Option<Reading>> {
+        let LaterRanges { prefixes, ends, window, ahead } = later;
+        let loaded = window.advance(&*cx.exec().store);
+        while ahead.len() < loaded.unwrap_or(0).max(1)
+            && let Some(prefix) = prefixes.next(self, &output.access, cx)?
+        {
+            ahead.push_back(prefix);
+        }
+        if loaded.is_some() && ahead.len() > 1 {
+            let ranges: Vec<_> = ahead.iter().map(|prefix| self.key_range(prefix.clone(), ends).ok()).collect();
+            let most_rows = if self.is_limited { FIRST_ROWS_IF_LIMITED as usize } else { usize::MAX };
+            window.cover(self.load_ranges(output, &ranges, most_rows, cx)?);
+        }
+        Ok(match ahead.pop_front() {
+            None => None,
+            Some(key) if self.point => Some(Reading::Point(key)),
+            Some(prefix) => Some(self.open(&output.access, self.key_range(prefix, ends)?, cx)?),
+        })
+    }
+
+    #[inline]
+    fn next_in_range(
+        &self,
+        output: &RowOutput,
+        cx: &Context,
+        reading: &mut Reading,
+        each: &mut impl FnMut(&[u8], &[u8]) -> Result<bool>,
+    ) -> Result<bool> {
+        let access = &*output.access;
+        match reading {
+            Reading::Ended => return Ok(false),
+            Reading::Point(_) => {
+                let Reading::Point(key) = std::mem::take(reading) else { return Ok(false) };
+                let (tree, stored) = (self.index.as_ref().map_or(access.tree(), IndexAccess::tree), stored_key(&key));
+                return match (cx.statement().get(tree, &stored)?, &self.index) {
+                    (None, _) => Ok(false),
+                    (Some(row), None) => each(&stored, &row),
+                    (Some(value), Some(index)) => self.visit(index, access, (&key[..], &value[..]), cx, each),
+                };
+            }
+            Reading::Rows(cursor, window) => {
                 while cursor.advance()? {
                     cx.poll()?;
                     cx.spend()?;
-                    output.pass(&**cursor, window, cx)?;
+                    if !self.entries_only {
+                        output.pass(&**cursor, window, cx)?;
+                    }
                     if each(cursor.key(), cursor.value())? {
                         return Ok(true);
                     }
                 }
-                *search = Search::Ended;
-                Ok(false)
             }
-            Search::Entries(cursor, window) => {
+            Reading::Entries(cursor, window) => {
                 let index = self.index.as_ref().expect("entries belong to an index");
                 loop {
-                    if let Some(rows) = window.advance(&*cx.exec().store) {
+                    if !self.entries_only
+                        && let Some(rows) = window.advance(&*cx.exec().store)
+                    {
                         window.cover(load_rows_ahead(cursor, index, output, rows, cx)?);
                     }
-                    let Some((key, value)) = next_entry(cursor, index, access, cx)? else { break };
+                    let Some(entry) = next_entry(cursor, index, access, cx)? else { break };
                     cx.poll()?;
                     cx.spend()?;
-                    let row_key = index.row_key(key, value)?;
-                    let row = cx.statement().get(access.tree(), row_key)?.ok_or_else(|| dangling(index))?;
-                    if each(row_key, &row)? {
+                    if self.visit(index, access, entry, cx, each)? {
                         return Ok(true);
                     }
                 }
-                *search = Search::Ended;
-                Ok(false)
             }
         }
+        *reading = Reading::Ended;
+        Ok(false)
+    }
+
+    /// Gives `each` an entry of a secondary index, or its row.
+    #[inline]
+    fn visit(
+        &self,
+        index: &IndexAccess,
+        access: &TableAccess,
+        (key, value): (&[u8], &[u8]),
+        cx: &Context,
+        each: &mut impl FnMut(&[u8], &[u8]) -> Result<bool>,
+    ) -> Result<bool> {
+        if self.entries_only {
+            return each(key, value);
+        }
+        let row_key = index.row_key(key, value)?;
+        let row = cx.statement().get(access.tree(), row_key)?.ok_or_else(|| index.dangling_entry())?;
+        each(row_key, &row)
     }
 }
 
@@ -285,7 +368,7 @@ fn load_rows_ahead(
 
 /// The next full key and value of a scan of a secondary index.
 #[inline]
-pub(crate) fn next_entry<'a>(
+fn next_entry<'a>(
     cursor: &'a mut IndexCursor,
     index: &IndexAccess,
     access: &TableAccess,
@@ -300,23 +383,6 @@ pub(crate) fn next_entry<'a>(
         on_entry: &|| cx.spend(),
     };
     cursor.next(index, &context)
-}
-
-#[cold]
-fn dangling(index: &IndexAccess) -> SqlError {
-    let message = format!("index \"{}\" has an entry without a row", index.index().name);
-    SqlError::new(SqlState::DATA_CORRUPTED, message)
-}
-
-/// A search under way.
-pub(crate) enum Search {
-    Ended,
-    /// The key that is still to be looked up.
-    Point(Vec<u8>),
-    /// A range of the primary key.
-    Range(Box<dyn Cursor>, Window),
-    /// A range of a secondary index.
-    Entries(IndexCursor, Window),
 }
 
 /// Rows by primary key or index, in its order or backward.
@@ -341,11 +407,7 @@ impl Operator for IndexScan {
         let IndexScanCode { output, searched } = &*self.code;
         let search = match &mut self.search {
             Some(search) => search,
-            empty => {
-                let search = empty.insert(Search::Ended);
-                searched.start(&output.access, &[], cx, search)?;
-                search
-            }
+            empty => empty.insert(searched.start(&output.access, &[], cx)?),
         };
         searched.next(output, cx, search, |key, value| output.put(key, value, cx, out))
     }

@@ -3,6 +3,10 @@
 pub(crate) mod function_scan;
 pub(crate) mod index_only_scan;
 pub(crate) mod index_scan;
-pub(crate) mod inverted_scan;
+mod key_prefixes;
+pub(crate) mod key_scan;
+pub(crate) mod nearest_scan;
+pub(crate) mod range_ends;
+pub(crate) mod row_search;
 pub(crate) mod scan;
 pub(crate) mod values;

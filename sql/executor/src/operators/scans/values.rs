@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::vec::IntoIter;
 
 use alluvium_base::error::Result;
-use alluvium_catalog::system::{RelationKey, wanted_relations};
+use alluvium_catalog::system::{KeyKind, Wanted};
 use alluvium_catalog::{SystemContext, SystemView};
 use alluvium_types::Row;
 
@@ -66,8 +66,8 @@ impl Operator for Constant {
 /// A system view.
 pub(crate) struct SystemScanCode {
     pub(crate) view: &'static SystemView,
-    /// Only rows of these relations can pass the filter.
-    pub(crate) wanted: Option<(RelationKey, Vec<CompiledExpr>)>,
+    /// Only rows that have one of these keys can pass the filter. Empty: any row can.
+    pub(crate) keys: Vec<(KeyKind, CompiledExpr)>,
     pub(crate) filter: Option<CompiledExpr>,
 }
 
@@ -75,14 +75,11 @@ impl SystemScanCode {
     /// The rows that may pass the filter.
     fn rows(&self, cx: &Context) -> Result<Vec<Row>> {
         let exec = cx.exec();
-        let wanted = match &self.wanted {
-            Some((by, values)) => {
-                let keys = values.iter().map(|value| value.eval(&[], cx)).collect::<Result<Row>>()?;
-                wanted_relations(&exec.catalog, *by, &keys)
-            }
-            None => None,
-        };
-        let (store, wanted) = (&*exec.store, wanted.as_deref());
+        let (mut wanted, mut is_search) = (Wanted::default(), !self.keys.is_empty());
+        for (kind, value) in &self.keys {
+            is_search = is_search && wanted.add(&exec.catalog, *kind, &value.eval(&[], cx)?);
+        }
+        let (store, wanted) = (&*exec.store, is_search.then_some(&wanted));
         (self.view.rows)(&SystemContext { catalog: &exec.catalog, store, eval: &exec.eval, wanted })
     }
 }

@@ -10,13 +10,14 @@ use alluvium_types::datetime::DAY_US;
 use alluvium_types::{Datum, Interval, Numeric};
 
 use super::WindowCallCode;
+use super::partition::Reach;
 use crate::spill::{RowBuffer, RowCursor};
 use crate::{CompiledExpr, Context, compare};
 
 /// Rows of a partition: the first, and the one behind the last.
 pub(super) type Span = (usize, usize);
 
-/// The current row of a partition.
+/// The current row of a partition. The partition and the peers may lack rows beyond the [`Reach`] of the calls.
 #[derive(Clone, Copy)]
 pub(super) struct Current<'a> {
     pub(super) partition: &'a RowBuffer,
@@ -167,6 +168,15 @@ impl Frames {
     pub(super) fn open(&mut self, call: &WindowCallCode, cx: &Context) -> Result<()> {
         self.start.open(&call.frame.start, "starting", cx)?;
         self.end.open(&call.frame.end, "ending", cx)
+    }
+
+    /// The rows that must have been read to find the frame of a row.
+    pub(super) fn reach(&self, call: &WindowCallCode, number: usize, row: &[Datum]) -> Reach {
+        match call.frame.units {
+            _ if call.frame.reads_whole_partition() => Reach::ALL,
+            FrameUnits::Rows => Reach::row(number, self.end.offset),
+            FrameUnits::Range | FrameUnits::Groups => Reach::group(peer_group(row), self.end.offset),
+        }
     }
 
     /// The frame of the current row, in up to three pieces. Without EXCLUDE it is the first. Must be called for each row in turn.

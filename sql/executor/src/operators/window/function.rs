@@ -6,6 +6,7 @@ use alluvium_types::functions::AggregateState;
 use alluvium_types::{Datum, Row};
 
 use super::frame::{Current, Frames, Span, peer_group};
+use super::partition::Reach;
 use super::{WindowCallCode, WindowFunctionCode};
 use crate::Context;
 use crate::operators::AggregateFunctionCode;
@@ -19,6 +20,8 @@ pub(super) struct CallState {
     cursor: RowCursor,
     /// The argument of `ntile` in the partition's first row.
     buckets: Option<i64>,
+    /// The distance from the current row to that of `lead` or, negated, of `lag`.
+    offset: Option<i64>,
     /// The aggregate of the last frame.
     folded: Option<Folded>,
     args: Row,
@@ -64,6 +67,21 @@ impl CallState {
         Ok(state)
     }
 
+    /// Moves to a row, and returns the rows that [`CallState::value`] needs for it.
+    pub(super) fn prepare(&mut self, call: &WindowCallCode, number: usize, row: &[Datum], cx: &Context) -> Result<Reach> {
+        use WindowFunctionCode as F;
+        Ok(match &call.function {
+            F::RowNumber | F::Rank | F::DenseRank => Reach::default(),
+            F::PercentRank | F::CumeDist | F::Ntile => Reach::ALL,
+            F::Lag | F::Lead => {
+                let offset = if call.args.len() > 1 { integer(call, 1, row, cx)? } else { Some(1) };
+                self.offset = if matches!(call.function, F::Lag) { offset.map(i64::saturating_neg) } else { offset };
+                Reach::row(number, self.offset.unwrap_or(0))
+            }
+            F::FirstValue | F::LastValue | F::NthValue | F::Aggregate(_) => self.frames.reach(call, number, row),
+        })
+    }
+
     /// The value for the current row. Must be called for each row of a partition in turn.
     pub(super) fn value(&mut self, call: &WindowCallCode, current: Current<'_>, cx: &Context) -> Result<Datum> {
         let Current { partition, number, row, peers } = current;
@@ -77,10 +95,7 @@ impl CallState {
             WindowFunctionCode::Ntile => return self.ntile(call, current, cx),
             WindowFunctionCode::Aggregate(aggregate) => return self.aggregate(call, aggregate, current, cx),
             WindowFunctionCode::Lag | WindowFunctionCode::Lead => {
-                let offset = if call.args.len() > 1 { integer(call, 1, row, cx)? } else { Some(1) };
-                let Some(offset) = offset else { return Ok(Datum::Null) };
-                let offset =
-                    if matches!(call.function, WindowFunctionCode::Lag) { offset.saturating_neg() } else { offset };
+                let Some(offset) = self.offset else { return Ok(Datum::Null) };
                 match (number as i64).checked_add(offset).filter(|at| (0..count as i64).contains(at)) {
                     Some(at) => Some(at as usize),
                     None => return argument(call, 2, row, cx),

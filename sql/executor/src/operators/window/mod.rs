@@ -1,18 +1,21 @@
-//! Window functions. Each window is an operator over rows sorted by its keys. It holds one partition at a time, in a buffer that spills.
+//! Window functions. Each window is an operator over rows sorted by its keys. It holds one partition at a time, in a buffer that spills,
+//! and reads it only as far ahead of the current row as its calls need.
 
 mod frame;
 mod function;
+mod partition;
 
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
 use alluvium_planner::plan::WindowFrame;
-use alluvium_types::{Datum, Row};
-use frame::{Current, Seeker, Span, peer_group};
+use alluvium_types::Row;
+use frame::{Current, Seeker, peer_group};
 use function::CallState;
+use partition::{Partition, Reach};
 
 use super::{AggregateFunctionCode, Factory, Node, Operator, SortOrder};
-use crate::spill::{RowBuffer, RowCursor, RowSorter, SortedRows};
+use crate::spill::RowCursor;
 use crate::{CompiledExpr, Context};
 
 pub(crate) enum WindowFunctionCode {
@@ -44,27 +47,20 @@ pub(crate) struct WindowCode {
     /// The keys of PARTITION BY, then those of ORDER BY.
     pub(crate) order: Arc<SortOrder>,
     pub(crate) partition_keys: usize,
+    /// The input's partitions are adjacent and sorted already.
+    pub(crate) is_sorted: bool,
     pub(crate) calls: Vec<WindowCallCode>,
-}
-
-/// The input, before and after it is sorted.
-enum Input {
-    Unsorted(Box<dyn Operator>),
-    Sorted(SortedRows),
-    Exhausted,
 }
 
 struct Window {
     code: Arc<WindowCode>,
-    input: Input,
-    /// The first row of the next partition.
-    ahead: Option<Row>,
-    /// Rows with their computed keys and their [`peer_group`].
-    partition: RowBuffer,
+    partition: Partition,
     /// The number of the next row to be put out.
     next: usize,
     cursor: RowCursor,
-    peers: Span,
+    /// The [`peer_group`] of the last row that was put out, and the number of that group's first row.
+    group: i64,
+    peers_start: usize,
     peers_end: Seeker,
     /// Empty before the first call of `next`.
     calls: Vec<CallState>,
@@ -73,12 +69,11 @@ struct Window {
 impl Factory for WindowCode {
     fn open(self: Arc<Self>, cx: &Context) -> Box<dyn Operator> {
         Box::new(Window {
-            input: Input::Unsorted(self.input.open(cx)),
-            ahead: None,
-            partition: RowBuffer::of(cx),
+            partition: Partition::new(self.input.open(cx), cx),
             next: 0,
             cursor: RowCursor::default(),
-            peers: (0, 0),
+            group: 0,
+            peers_start: 0,
             peers_end: Seeker::default(),
             calls: Vec::new(),
             code: self,
@@ -87,55 +82,23 @@ impl Factory for WindowCode {
 }
 
 impl Window {
-    /// The next row in the window's order, with its computed keys.
-    fn read(&mut self, cx: &Context) -> Result<Option<Row>> {
-        cx.poll()?;
-        let order = &self.code.order;
-        let mut row = Row::with_capacity(order.extended_width() + 1);
-        if let Input::Unsorted(input) = &mut self.input
-            && !order.keys().is_empty()
-        {
-            let mut sorter = RowSorter::new(order, order.extended_width(), cx);
-            while input.next(cx, &mut row)? {
-                cx.poll()?;
-                order.extend(&mut row, cx)?;
-                sorter.push(&mut row, cx)?;
-            }
-            self.input = Input::Sorted(sorter.finish(cx)?);
-        }
-        let is_read = match &mut self.input {
-            Input::Unsorted(input) => input.next(cx, &mut row)?,
-            Input::Sorted(rows) => rows.next(&mut row)?,
-            Input::Exhausted => false,
-        };
-        if !is_read {
-            self.input = Input::Exhausted;
-        }
-        Ok(is_read.then_some(row))
-    }
-
-    /// Replaces the partition by the next one; false when there is none.
-    fn load_partition(&mut self, cx: &Context) -> Result<bool> {
-        self.partition.clear();
-        (self.next, self.peers) = (0, (0, 0));
-        self.peers_end.rewind();
-        if self.ahead.is_none() {
-            self.ahead = self.read(cx)?;
-        }
-        let mut group = 0;
-        while let Some(mut row) = self.ahead.take() {
-            self.ahead = self.read(cx)?;
-            let difference = self.ahead.as_ref().and_then(|next| self.code.order.first_difference(&row, next));
-            row.reserve_exact(1);
-            row.push(Datum::Int8(group));
-            self.partition.push(row)?;
-            match difference {
-                Some(key) if key < self.code.partition_keys => break,
-                Some(_) => group += 1,
-                None => {}
+    /// Reads the next row, and the rows that the calls need for it; false at the end.
+    fn load(&mut self, cx: &Context) -> Result<bool> {
+        let code = &*self.code;
+        self.partition.load(Reach::row(self.next, 0), code, cx)?;
+        if self.next == self.partition.rows.len() {
+            (self.next, self.group, self.peers_start) = (0, 0, 0);
+            self.peers_end.rewind();
+            if !self.partition.begin_next(code, cx)? {
+                return Ok(false);
             }
         }
-        Ok(self.partition.len() > 0)
+        let row = self.partition.rows.row(self.next, &mut self.cursor)?;
+        let mut reach = Reach::default();
+        for (call, state) in code.calls.iter().zip(&mut self.calls) {
+            reach = reach.union(state.prepare(call, self.next, row, cx)?);
+        }
+        self.partition.load(reach, code, cx).map(|()| true)
     }
 }
 
@@ -144,22 +107,22 @@ impl Operator for Window {
         if self.calls.is_empty() {
             self.calls = self.code.calls.iter().map(|call| CallState::open(call, cx)).collect::<Result<_>>()?;
         }
-        if self.next == self.partition.len() && !self.load_partition(cx)? {
+        if !self.load(cx)? {
             return Ok(false);
         }
         cx.poll()?;
-        let (partition, number) = (&self.partition, self.next);
+        let (partition, number) = (&self.partition.rows, self.next);
         self.next += 1;
         let row = partition.row(number, &mut self.cursor)?;
-        if number == self.peers.1 {
-            let group = peer_group(row);
-            let end = match self.code.order.keys().len() > self.code.partition_keys {
-                true => self.peers_end.pass(partition, cx, |row| Ok(peer_group(row) <= group))?,
-                false => partition.len(),
-            };
-            self.peers = (number, end);
+        let group = peer_group(row);
+        if group != self.group {
+            (self.group, self.peers_start) = (group, number);
         }
-        let current = Current { partition, number, row, peers: self.peers };
+        let peers_end = match group == self.partition.last_group {
+            true => partition.len(),
+            false => self.peers_end.pass(partition, cx, |row| Ok(peer_group(row) <= group))?,
+        };
+        let current = Current { partition, number, row, peers: (self.peers_start, peers_end) };
         out.clear();
         out.extend_from_slice(&row[..self.code.order.width()]);
         for (call, state) in self.code.calls.iter().zip(&mut self.calls) {

@@ -241,7 +241,7 @@ impl ConflictAction {
                     let (tree, key, mode) = match arbiter {
                         // The snapshot has no entries of a newer index.
                         UniqueKey::Index(position) if !access.indexes()[*position].index().valid => {
-                            (access.tree(), &holder[..], RowLockMode::KeyShare)
+                            (access.tree(), access.indexes()[*position].row_key(&key, &holder)?, RowLockMode::KeyShare)
                         }
                         _ => (access.unique_tree(*arbiter), &key[..], RowLockMode::Exclusive),
                     };
@@ -266,7 +266,10 @@ fn lock_existing(
     let gone = || SqlError::new(SqlState::DATA_CORRUPTED, "a unique key has an entry without a row");
     let key = match arbiter {
         UniqueKey::Primary => key,
-        UniqueKey::Index(_) => statement.get_latest(access.unique_tree(arbiter), &key)?.ok_or_else(gone)?,
+        UniqueKey::Index(position) => {
+            let value = statement.get_latest(access.unique_tree(arbiter), &key)?.ok_or_else(gone)?;
+            Bytes::copy_from_slice(access.indexes()[position].row_key(&key, &value)?)
+        }
     };
     let locked = statement.lock_row(access.tree(), &key, RowLockMode::Exclusive, WaitPolicy::Block)?;
     if matches!(locked, LockedRow::WrittenByThisStatement | LockedRow::WrittenByLaterStatement) {

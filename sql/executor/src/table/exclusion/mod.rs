@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{Direction, KeyRange, RowLockMode, Statement, WaitPolicy};
-use alluvium_catalog::terms::{TermClass, TermSearch};
+use alluvium_catalog::access_method::IndexCondition;
 use alluvium_catalog::{Index, Table};
 use alluvium_storage::key::KeyReader;
 use alluvium_types::codec::{decode_key, encode_key};
@@ -21,7 +21,7 @@ use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
 use super::constraint::may_read_key;
-use super::{ColumnDecoder, IndexAccess, IndexCursor, RowCodec, RowKeys, RunContext, TermReader, format_row_values};
+use super::{ColumnDecoder, IndexAccess, IndexCursor, RowCodec, RunContext, format_row_values};
 
 impl IndexAccess {
     /// The values of a row that can conflict with others; `None` if one is NULL or the constraint's condition is not met.
@@ -74,8 +74,6 @@ type Found = (Bytes, Row);
 pub struct Exclusion {
     index: IndexAccess,
     operators: Vec<FunctionRef>,
-    /// Of an inverted index.
-    classes: Option<Vec<TermClass>>,
     codec: RowCodec,
     /// The columns that the index reads.
     decoders: Vec<ColumnDecoder>,
@@ -84,15 +82,13 @@ pub struct Exclusion {
 impl Exclusion {
     /// The constraint of an index.
     pub fn new(table: &Table, index: &Arc<Index>, eval: &EvalContext) -> Result<Self> {
-        let (classes, index, codec) =
-            (TermClass::of_index(index, table), IndexAccess::new(table, index, eval), RowCodec::new(table));
+        let (index, codec) = (IndexAccess::new(table, index, eval), RowCodec::new(table));
         let operators = index.columns().iter().zip(&index.index().exclusion).map(|(column, symbol)| {
             Ok(Overloads::builtin(symbol).operator(Some(column.data_type), column.data_type)?.function)
         });
         let read: Vec<usize> = (0..table.columns.len()).filter(|column| index.reads(*column)).collect();
         Ok(Self {
             operators: operators.collect::<Result<_>>()?,
-            classes,
             decoders: codec.decoders(&read, &[]),
             codec,
             index,
@@ -144,25 +140,23 @@ impl Exclusion {
         visit: &mut dyn FnMut(&[u8], Row) -> Result<bool>,
     ) -> Result<()> {
         let (index, statement) = (&self.index, context.statement);
-        let poll = || statement.interrupt().check();
         let mut fetch = |key: &[u8]| {
-            poll()?;
+            statement.interrupt().check()?;
             let stored = statement.get(context.table.tree, key)?.ok_or_else(|| index.dangling_entry())?;
             self.values_of(&stored, context)?.map_or(Ok(false), |values| visit(key, values))
         };
-        let Some(classes) = &self.classes else {
+        if index.is_by_value() {
             let mut cursor = IndexCursor::open(statement, index, self.range_of(values)?, Direction::Forward)?;
             while let Some((key, value)) = cursor.next(index, context)?
                 && !fetch(index.row_key(key, value)?)?
             {}
             return Ok(());
-        };
-        let searches = self.term_searches(classes, values, eval)?;
-        let reader = TermReader { statement, tree: index.tree(), poll: &poll };
-        let Some(mut keys) = RowKeys::open(reader, &searches, context.work_mem_bytes)? else {
+        }
+        let reader = index.reader(statement, eval, context.work_mem_bytes);
+        let Some(mut keys) = index.method().search(reader, &self.conditions(values))? else {
             return self.scan(context, visit);
         };
-        while let Some(key) = keys.next(reader)?
+        while let Some(key) = keys.next_key(statement)?
             && !fetch(key)?
         {}
         Ok(())
@@ -170,27 +164,19 @@ impl Exclusion {
 
     /// The entries of an index by value that have these values.
     fn range_of(&self, values: &[Datum]) -> Result<KeyRange> {
-        match self.index.is_hashed() {
-            true => self.index.hash_range(values),
-            false => Ok(KeyRange::prefix(self.index.excluded_key(values)?.into())),
-        }
+        let mut prefix = Vec::new();
+        self.index.put_prefix(values.iter(), &mut prefix)?;
+        Ok(KeyRange::prefix(prefix.into()))
     }
 
-    /// The searches of an inverted index for these values, by column.
-    fn term_searches(
-        &self,
-        classes: &[TermClass],
-        values: &[Datum],
-        eval: &EvalContext,
-    ) -> Result<Vec<(usize, TermSearch)>> {
-        let mut searches = Vec::new();
-        for (at, (class, column)) in classes.iter().zip(self.index.columns()).enumerate() {
-            let answered = |operator: &_| class.answers(*operator, column.data_type, column.data_type);
-            if let Some(operator) = self.operators[at].intrinsic().filter(answered) {
-                searches.push((at, class.search(operator, &values[at], column.data_type, eval)?));
-            }
-        }
-        Ok(searches)
+    /// The comparisons with these values that the index's method answers.
+    fn conditions(&self, values: &[Datum]) -> Vec<IndexCondition<Datum>> {
+        let conditions = self.index.columns().iter().enumerate().filter_map(|(column, key)| {
+            let (operator, value_type) = (self.operators[column].intrinsic()?, key.data_type);
+            let is_answered = self.index.method().answers(key, operator, value_type);
+            is_answered.then(|| IndexCondition { column, operator, value: values[column].clone(), value_type })
+        });
+        conditions.collect()
     }
 
     /// The values of an [`IndexAccess::excluded_key`]. `None` if the key is of other types: ALTER TABLE has then rewritten the table

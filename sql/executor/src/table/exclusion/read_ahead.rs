@@ -5,12 +5,10 @@ use std::collections::BTreeSet;
 use alluvium_base::error::Result;
 use alluvium_base::store::{KeyBatch, KeyRange};
 use alluvium_catalog::stored::Definition;
-use alluvium_catalog::terms;
 use alluvium_types::Row;
 
 use super::Exclusion;
 use crate::table::RunContext;
-use crate::table::term_search::add_entry_ranges;
 
 /// Entries that are visited for one column of one search. A longer list is not used to find rows.
 const MAX_ENTRIES: usize = 256;
@@ -62,11 +60,13 @@ impl Exclusion {
     }
 
     fn ranges(&self, context: &RunContext<'_>, values: &Row) -> Result<Search> {
-        let Some(classes) = &self.classes else { return Ok(vec![vec![self.range_of(values)?]]) };
+        if self.index.is_by_value() {
+            return Ok(vec![vec![self.range_of(values)?]]);
+        }
+        let reader = self.index.reader(context.statement, context.eval, context.work_mem_bytes);
         let mut search = Search::new();
-        for (column, terms) in self.term_searches(classes, values, context.eval)? {
-            let mut ranges = Vec::new();
-            add_entry_ranges(column, &terms, &mut ranges)?;
+        for condition in self.conditions(values) {
+            let ranges = self.index.method().entry_ranges(reader, &condition)?;
             search.extend((!ranges.is_empty()).then_some(ranges));
         }
         Ok(search)
@@ -77,8 +77,7 @@ impl Exclusion {
         let (mut keys, mut entries) = (BTreeSet::new(), 0);
         for range in ranges {
             context.statement.peek(self.index.tree(), range, &mut |key, value| {
-                let row_key = if self.classes.is_some() { terms::row_key(key) } else { self.index.row_key(key, value) };
-                keys.extend(row_key.map(<[u8]>::to_vec));
+                keys.extend(self.index.row_key(key, value).map(<[u8]>::to_vec));
                 entries += 1;
                 entries <= MAX_ENTRIES
             })?;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use alluvium_base::error::{Result, SqlError};
+use alluvium_base::error::Result;
 use alluvium_types::functions::{EvalContext, FunctionRef, Overloads, TableFunctionRef};
 use alluvium_types::{BaseType, DataType, Datum, RowType, text};
 
@@ -113,10 +113,4 @@ pub(crate) fn add_int8(left: &Scalar, right: &Scalar, eval: &EvalContext) -> Opt
         data_type: DataType::INT8,
     };
     Some(crate::binder::expressions::constant::fold(call, eval))
-}
-
-/// `unnest` of an array type.
-pub(crate) fn unnest(array: DataType) -> Result<TableFunctionRef> {
-    let resolved = Overloads::builtin("unnest").table_function(&[array])?;
-    resolved.map(|resolved| resolved.function).ok_or_else(|| SqlError::unsupported("unnest"))
 }

@@ -7,7 +7,7 @@ use alluvium_types::{BaseType, DataType, Datum, SearchFit, keeps_order, search_f
 use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::Scan;
 use crate::logical::scalar::Scalar;
-use crate::paths::search::is_search_value;
+use crate::paths::access::is_search_value;
 use crate::plan::{KeyComparison, KeyCondition};
 
 /// The operands of the conditions of all levels of one scan.

@@ -28,7 +28,8 @@ impl Scanned {
             }
             Node::SeqScan { table, .. }
             | Node::IndexScan { table, .. }
-            | Node::InvertedScan { table, .. }
+            | Node::KeyScan { table, .. }
+            | Node::NearestScan { table, .. }
             | Node::IndexJoin { table, .. } => self.always.extend(Some(table.oid).filter(|oid| deferred != Some(*oid))),
             // The part may read partitions that the fallback does not.
             Node::Columnar { part, .. } => self.add(part.plan(), None),

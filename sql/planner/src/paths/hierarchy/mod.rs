@@ -8,6 +8,7 @@ mod locks;
 mod members;
 mod proof;
 
+use std::rc::Rc;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
@@ -18,25 +19,31 @@ use conditions::Operands;
 pub use members::{partition_key, partition_levels, plan_member};
 pub use proof::constraints_imply_bounds;
 
-use super::cost;
+use super::append::{Append, AppendInput};
+use super::path::{Path, PathRef, Step};
+use super::source::empty_path;
+use super::{Demand, leading, unique};
+use crate::logical::column_set::ColumnSet;
 use crate::Planner;
-use crate::logical::rel::Scan;
+use crate::logical::rel::{Rel, Scan};
 use crate::logical::scalar::{ColumnId, Order, Scalar};
-use crate::physical::{Demand, Physical};
-use crate::plan::{Branch, KeyCondition, Node, Operand, Plan, Pruning, PruningLevel};
+use crate::plan::{Branch, KeyCondition, Operand, Pruning, PruningLevel};
 use crate::rewrite::simplify::substitute;
 
 /// Partitions whose sizes are asked for, to estimate that of their parent.
 const SAMPLED_PARTITIONS: usize = 8;
 
+/// The choice among partitions that is left to each start of the scan.
+pub(crate) struct RuntimePruning {
+    pub root: PruningLevel,
+    /// The fields of each [`Operand`].
+    operands: Vec<(Scalar, bool)>,
+    tables: Vec<Oid>,
+}
+
 impl Planner<'_> {
-    /// Plans a scan that includes the table's descendants.
-    pub(crate) fn scan_hierarchy(
-        &mut self,
-        scan: &Scan,
-        predicates: &[Scalar],
-        demand: &Demand<'_>,
-    ) -> Result<Physical> {
+    /// The paths of a scan that includes the table's descendants.
+    pub(super) fn hierarchy_paths(&mut self, scan: &Scan, predicates: &[Scalar], demand: &Demand<'_>) -> Result<Vec<PathRef<'static>>> {
         self.reads_members = true;
         let (mut tables, mut operands) = (Vec::new(), Operands::new(scan));
         let mut root = match scan.table.is_partitioned() {
@@ -46,57 +53,54 @@ impl Planner<'_> {
                 None
             }
         };
-        let mut output: Vec<ColumnId> = Vec::with_capacity(demand.columns.len());
-        for id in demand.columns.iter().filter(|id| (scan.first..=scan.key()).contains(*id)) {
-            if !output.contains(id) {
-                output.push(*id);
-            }
+        let own = ColumnSet::output_of_scan(scan);
+        let output = unique(demand.columns.iter().copied().filter(|id| own.contains(*id)));
+        let demand = Demand { columns: &output, top: None, ..*demand };
+        match tables.as_slice() {
+            [] => return Ok(vec![empty_path(&output, demand.order.len())]),
+            [table] => return self.member_paths(scan, table, scan.alias.clone(), predicates, &demand),
+            _ => {}
         }
-        let is_own = |key: &Order| matches!(key.expr.ordered_by().0, Scalar::Column { id, .. } if output.contains(id));
-        let order = if demand.order.iter().all(is_own) { demand.order } else { &[] };
-        let follows_bounds = root.as_ref().is_some_and(|root| follows_bounds(scan, root, order));
-        if let Some(root) = root.as_mut().filter(|_| follows_bounds && order[0].descending) {
+        let available = output.iter().copied().collect();
+        let order = leading(demand.order, |key| ColumnSet::of(key).is_subset(&available));
+        let are_consecutive = root.as_ref().is_some_and(|root| follows_bounds(scan, root, order));
+        if let Some(root) = root.as_mut().filter(|_| are_consecutive && order[0].descending) {
             tables.reverse();
             root.branches.iter_mut().rev().enumerate().for_each(|(at, (_, branch))| *branch = Branch::Input(at));
         }
-        let (mut inputs, mut is_sorted) = (Vec::with_capacity(tables.len()), true);
+        let is_safe = |key: &Scalar| {
+            let key = key.ordered_by().0;
+            matches!(key, Scalar::Column { .. }) || self.is_indexed_expression(scan, key)
+        };
+        let demand = Demand { order: leading(order, is_safe), ..demand };
+        let constants = match demand.order {
+            [] => ColumnSet::default(),
+            _ => self.constant_columns(&Rel::Scan(scan.clone()).filtered(predicates.to_vec())),
+        };
+        let mut inputs = Vec::with_capacity(tables.len());
         for (at, table) in tables.iter().enumerate() {
-            let alias = if tables.len() == 1 { scan.alias.clone() } else { format!("{}_{}", scan.alias, at + 1) };
-            // One input without the order makes it useless in the others.
-            let order = if is_sorted { order } else { &[] };
-            let limit = demand.limit.filter(|_| order.len() == demand.order.len());
-            let input = self.scan_member(
-                scan,
-                table,
-                alias,
-                predicates,
-                &Demand { columns: &output, order, limit, top: None },
-            )?;
-            is_sorted &= !input.order.is_empty();
-            inputs.push(input.plan);
+            alluvium_base::supervision::poll()?;
+            let paths = self.member_paths(scan, table, format!("{}_{}", scan.alias, at + 1), predicates, &demand)?;
+            inputs.push(AppendInput { paths, columns: output.clone(), order: demand.order.to_vec(), constants: constants.clone() });
         }
-        let is_sorted = is_sorted && !order.is_empty();
-        if inputs.len() <= 1 {
-            let empty = || self.physical(Node::Values { rows: Vec::new() }, output.clone(), 0.0, 0.0, 0.0).plan;
-            let plan = inputs.pop().unwrap_or_else(empty);
-            return Ok(Physical { plan, layout: output, order: Vec::new() }.with_order(is_sorted, demand));
-        }
-        let pruning = match root.filter(|_| operands.has_unknown()) {
-            Some(root) => Some(Arc::new(self.pruning(root, operands, &tables)?)),
-            None => None,
+        let pruning = root.filter(|_| operands.has_unknown()).map(|root| {
+            let tables = tables.iter().map(|table| table.oid).collect();
+            Rc::new(RuntimePruning { root, operands: operands.into_values(), tables })
+        });
+        Ok(self.append_paths(&Append { inputs, are_consecutive, pruning }, &demand))
+    }
+
+    /// Whether an index of a partitioned table has computed an expression for all rows, so that it cannot fail on any.
+    fn is_indexed_expression(&self, scan: &Scan, expression: &Scalar) -> bool {
+        let own: Vec<_> = scan.columns().map(|id| (id - scan.first, self.columns.scalar(id))).collect();
+        let is_same = |key: &Scalar| {
+            let mut key = key.clone();
+            substitute(&mut key, &own);
+            key.same(expression)
         };
-        let share = pruning.as_ref().map_or(1.0, |pruning| pruning.root.expected_inputs() / inputs.len() as f64);
-        let sum = |of: fn(&Plan) -> f64| inputs.iter().map(of).sum::<f64>() * share;
-        let (rows, total) = (sum(|input| input.rows), sum(|input| input.total_cost));
-        let (merged_by, startup, total) = match is_sorted && !follows_bounds {
-            true => {
-                let merging = rows * cost::OPERATOR * (inputs.len() as f64 * share).max(1.0).log2();
-                (self.lower_order(order, &output)?, sum(|input| input.startup_cost), total + merging)
-            }
-            false => (Vec::new(), inputs[0].startup_cost, total),
-        };
-        let node = Node::Append { inputs, pruning, order: merged_by };
-        Ok(self.physical(node, output, rows.max(1.0), startup, total).with_order(is_sorted, demand))
+        let complete = scan.table.indexes.iter().filter(|index| index.valid && index.predicate.is_none());
+        let mut bound = complete.flat_map(|index| crate::stored::BoundIndex::of(index, &scan.table, &self.context.eval));
+        scan.table.is_partitioned() && bound.any(|index| index.expressions.iter().any(is_same))
     }
 
     /// A table and its descendants, without the temporary ones of other sessions.
@@ -149,22 +153,15 @@ impl Planner<'_> {
         Ok(PruningLevel { partitions, condition, branches })
     }
 
-    fn pruning(&mut self, root: PruningLevel, operands: Operands, tables: &[Arc<Table>]) -> Result<Pruning> {
-        let lower = |(value, is_zoned): (Scalar, bool)| Ok(Operand { expr: self.lower(&value, &[])?, is_zoned });
-        let operands = operands.into_values().into_iter().map(lower).collect::<Result<_>>()?;
-        let tables: Vec<Oid> = tables.iter().map(|table| table.oid).collect();
-        Ok(Pruning { operands, tables, is_single: root.expected_inputs() <= 1.0, root })
+    pub(crate) fn lower_pruning(&mut self, pruning: &RuntimePruning) -> Result<Arc<Pruning>> {
+        let lower = |(value, is_zoned): &(Scalar, bool)| Ok(Operand { expr: self.lower(value, &[])?, is_zoned: *is_zoned });
+        let operands = pruning.operands.iter().map(lower).collect::<Result<_>>()?;
+        let (tables, root) = (pruning.tables.clone(), pruning.root.clone());
+        Ok(Arc::new(Pruning { operands, tables, is_single: root.expected_inputs() <= 1.0, root }))
     }
 
-    /// Plans one table of a hierarchy. The plan puts out exactly the demanded columns of `scan`.
-    fn scan_member(
-        &mut self,
-        scan: &Scan,
-        table: &Arc<Table>,
-        alias: String,
-        predicates: &[Scalar],
-        demand: &Demand<'_>,
-    ) -> Result<Physical> {
+    /// The paths of one table of a hierarchy. They put out exactly the demanded columns of `scan`.
+    fn member_paths(&mut self, scan: &Scan, table: &Arc<Table>, alias: String, predicates: &[Scalar], demand: &Demand<'_>) -> Result<Vec<PathRef<'static>>> {
         let member = Scan { first: self.columns.add_table(table, &alias), table: table.clone(), alias, inherit: false };
         let column = |(id, position): (ColumnId, Option<usize>)| match position {
             Some(position) => (id, self.columns.scalar(member.first + position)),
@@ -183,15 +180,12 @@ impl Planner<'_> {
         scalars.for_each(|scalar| substitute(scalar, &definitions));
         let mut wanted = Vec::with_capacity(exprs.len());
         exprs.iter().for_each(|expr| crate::physical::want(expr, &mut wanted));
-        let input = self.scan(&member, &predicates, &Demand { columns: &wanted, order: &order, ..*demand })?;
-
-        let is_sorted = !input.order.is_empty();
-        let Plan { rows, startup_cost, total_cost, .. } = input.plan;
-        let node = match input.layout == wanted && exprs.iter().all(|expr| matches!(expr, Scalar::Column { .. })) {
-            true => input.plan.node,
-            false => Node::Project { exprs: self.lower_all(&exprs, &input.layout)?, input: Box::new(input.plan) },
+        let inputs = self.scan_paths(&member, &predicates, &Demand { columns: &wanted, order: &order, ..*demand })?;
+        let exprs: Rc<[(ColumnId, Scalar)]> = demand.columns.iter().copied().zip(exprs).collect();
+        let renamed = |input: &PathRef<'static>| {
+            Rc::new(Path::over(input, Step::Member { input: input.clone(), exprs: exprs.clone() }, input.estimate))
         };
-        Ok(self.physical(node, demand.columns.to_vec(), rows, startup_cost, total_cost).with_order(is_sorted, demand))
+        Ok(inputs.iter().map(renamed).collect())
     }
 
     /// The rows of a partitioned table, from the sizes of some of its partitions.

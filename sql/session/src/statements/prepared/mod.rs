@@ -2,6 +2,7 @@
 
 mod by_sql;
 mod planning;
+mod variants;
 
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -9,16 +10,16 @@ use std::sync::{Arc, OnceLock};
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::Transaction;
 use alluvium_catalog::Catalog;
-use alluvium_planner::binder::{Bound, Variables};
+use alluvium_planner::binder::Variables;
 use alluvium_planner::plan::OutputColumn;
 use alluvium_planner::{PlannedStatement, StatementKind};
-use alluvium_settings::PlanCacheMode;
 use alluvium_storage::TreeId;
 use alluvium_syntax::ast::{Dml, ParsedStatement, Statement, TransactionControl};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{DataType, Datum};
 use parking_lot::Mutex;
 
+use self::variants::Variants;
 use super::plan_cache::{KeyRef, MAX_TEXT_BYTES};
 use super::plan_dependencies::{PlanDependencies, PlanEnvironment};
 use super::table_sizes;
@@ -27,10 +28,6 @@ use crate::monitoring::statement_statistics::Shaped;
 use crate::utility::constraint_update::constraint_update;
 use crate::{Session, SessionContext};
 
-/// Executions that are planned for their values before the generic plan is weighed.
-const FIRST_CUSTOM_PLANS: u32 = 5;
-/// The cost of replanning per table, in the planner's units: a custom plan must save this much.
-const PLANNING_COST: f64 = 2.5;
 /// Generic plans kept of one statement: sessions may run it with different search paths.
 const MAX_GENERIC_PLANS: usize = 4;
 /// After so many uses a plan is asked whether its tables still have the size that it was made for.
@@ -62,8 +59,6 @@ pub struct Prepared {
 #[derive(Default)]
 struct Plans {
     generic: Vec<Arc<CachedPlan>>,
-    custom_plans: u32,
-    custom_cost: f64,
     /// Executions to come that do not begin as point work, because an earlier one read too many rows.
     long_executions: u32,
 }
@@ -84,17 +79,17 @@ pub(crate) struct CachedPlan {
     pub bulk: bool,
     /// Whether it writes rows or locks them.
     pub locks_rows: bool,
-    /// Whether it was made for the values of one execution.
+    /// Whether it was made for the values of one execution, or for their class.
     custom: bool,
     /// Whether it reads the session's statements and cursors.
     pub lists_session: bool,
     dependencies: Arc<PlanDependencies>,
-    /// The input for custom plans; set only if parameter values may change the plan.
-    bound: Option<Bound>,
+    /// Set in a generic plan if the values of parameters may call for another.
+    variants: Option<Variants>,
     /// Rows that its tables were thought to have.
     sizes: Vec<(TreeId, f64)>,
     uses: AtomicU32,
-    /// The estimated memory of a generic plan.
+    /// Its estimated memory, without that of its variants.
     bytes: usize,
 }
 
@@ -118,7 +113,7 @@ impl CachedPlan {
             planned: Arc::new(planned),
             dependencies,
             custom: false,
-            bound: None,
+            variants: None,
             sizes: Vec::new(),
             uses: AtomicU32::new(1),
             bytes: 0,
@@ -278,7 +273,7 @@ impl Prepared {
 
     /// The estimated memory of its plans.
     pub(crate) fn plan_bytes(&self) -> usize {
-        self.plans.lock().generic.iter().map(|plan| plan.bytes).sum()
+        self.plans.lock().generic.iter().map(|plan| plan.bytes + plan.variants.as_ref().map_or(0, Variants::bytes)).sum()
     }
 
     /// The generic plan, if one is there that still holds.
@@ -324,27 +319,11 @@ impl Prepared {
         plans.generic.retain(|kept| kept.dependencies.environment != plan.dependencies.environment);
         plans.generic.truncate(MAX_GENERIC_PLANS - 1);
         plans.generic.insert(0, plan);
-        (plans.custom_plans, plans.custom_cost) = (0, 0.0);
     }
 
-    /// Whether the next execution is to be planned for its values.
-    fn wants_custom_plan(&self, generic: &CachedPlan, mode: PlanCacheMode) -> bool {
-        let plans = self.plans.lock();
-        let Some(bound) = &generic.bound else { return false };
-        bound.needs_values
-            || match mode {
-                PlanCacheMode::ForceGeneric => false,
-                PlanCacheMode::ForceCustom => true,
-                PlanCacheMode::Auto => {
-                    plans.custom_plans < FIRST_CUSTOM_PLANS
-                        || plans.custom_cost / f64::from(plans.custom_plans) < generic.cost()
-                }
-            }
-    }
-
-    /// Whether the next execution begins as point work although `generic` reads ranges: it needs no planning, and recent ranges were short.
-    pub(crate) fn expects_short_ranges(&self, generic: &CachedPlan, mode: PlanCacheMode) -> bool {
-        generic.reads_ranges && !self.wants_custom_plan(generic, mode) && self.plans.lock().long_executions == 0
+    /// Whether the next execution begins as point work although `plan` reads ranges, because recent ranges were short.
+    pub(crate) fn expects_short_ranges(&self, plan: &CachedPlan) -> bool {
+        plan.reads_ranges && self.plans.lock().long_executions == 0
     }
 
     /// Notes that an execution has read more rows than point work may.
@@ -356,12 +335,6 @@ impl Prepared {
     pub(crate) fn note_range_read(&self) {
         let mut plans = self.plans.lock();
         plans.long_executions = plans.long_executions.saturating_sub(1);
-    }
-
-    fn note_custom_plan(&self, planned: &PlannedStatement) {
-        let mut plans = self.plans.lock();
-        plans.custom_plans += 1;
-        plans.custom_cost += planned.plan.total_cost + PLANNING_COST * (planned.tables.len() + 1) as f64;
     }
 }
 

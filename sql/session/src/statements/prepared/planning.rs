@@ -1,8 +1,6 @@
 //! Planning: the choice of a prepared statement's plan, and the locks of its tables.
 //!
-//! **Generic and custom plans**, as in PostgreSQL: a statement with parameters is first planned for the values of each
-//! execution. After five of them its generic plan, which knows no values, runs unless it is estimated to cost more than the
-//! others did on average. Point work is the same whatever the values are: it always runs the generic plan.
+//! Every statement has a generic plan, which knows no values of parameters. `variants` decides whether an execution runs another.
 
 use std::sync::Arc;
 
@@ -12,10 +10,11 @@ use alluvium_catalog::Catalog;
 use alluvium_executor::engine::Engine;
 use alluvium_planner::binder::{VariableScope, Variables};
 use alluvium_planner::plan::OutputColumn;
-use alluvium_planner::{OtherEngine, PlanContext};
+use alluvium_planner::{OtherEngine, PlanContext, PlannedStatement};
 use alluvium_syntax::ast::ParsedStatement;
 use alluvium_types::{DataType, Datum};
 
+use super::variants::Variants;
 use super::{CachedPlan, Prepared, dml_of, hinted_types, oids};
 use crate::nested::Parameters;
 use crate::runner::Runner;
@@ -128,16 +127,20 @@ impl Runner {
         let (planned, bound) = made?;
         let dependencies = PlanDependencies::new(&planned, reads, environment.clone(), &catalog);
         let mut plan = CachedPlan::new(planned, Arc::new(dependencies), &context.eval)?;
-        plan.bound = bound.filter(|bound| !plan.small || bound.needs_values);
+        plan.variants = bound.and_then(|bound| Variants::of(&plan, bound));
         plan.sizes = sizes.guesses();
         plan.bytes = alluvium_base::memory::held_bytes().saturating_sub(held_bytes);
         self.context.server.plans.note_plan(plan.bytes);
         Ok(plan)
     }
 
-    /// The generic plan's statement, planned for these values.
-    fn make_custom_plan(&self, parsed: &ParsedStatement, generic: &CachedPlan, values: &[Datum]) -> Result<CachedPlan> {
-        let bound = generic.bound.as_ref().expect("a custom plan was asked for");
+    /// The generic plan's statement, planned in another way.
+    pub(super) fn make_variant(
+        &self,
+        prepared: &Prepared,
+        generic: &CachedPlan,
+        plan: impl FnOnce(&PlanContext<'_>) -> Result<PlannedStatement>,
+    ) -> Result<CachedPlan> {
         let sizes = TableSizes::new(self.transaction.clone());
         let engine = self.context.server.engine.clone();
         let context = PlanContext {
@@ -146,17 +149,16 @@ impl Runner {
             eval: self.context.eval_context(),
             parameter_hints: &[],
             variables: Default::default(),
-            source: &parsed.source,
+            source: prepared.source(),
             row_estimate: Some(&|table| sizes.rows(table)),
             cache_pages: self.context.server.store.cache_pages(),
             other_engine: self.other_engine(&engine),
             scans: self.scan_methods(),
         };
-        CachedPlan::new(
-            alluvium_planner::plan_for_values(bound, values, &context)?,
-            generic.dependencies.clone(),
-            &context.eval,
-        )
+        let held_bytes = alluvium_base::memory::held_bytes();
+        let mut variant = CachedPlan::new(plan(&context)?, generic.dependencies.clone(), &context.eval)?;
+        (variant.custom, variant.bytes) = (true, alluvium_base::memory::held_bytes().saturating_sub(held_bytes));
+        Ok(variant)
     }
 
     /// The plan to run with these parameters, for the catalog as it is now. `None`: the statement does not give the columns
@@ -183,14 +185,7 @@ impl Runner {
                 plan
             }
         };
-        let mode = self.context.settings.lock().typed().plan_cache_mode;
-        if values.is_empty() || !prepared.wants_custom_plan(&generic, mode) {
-            return Ok(Some(generic));
-        }
-        let mut custom = self.make_custom_plan(parsed, &generic, values)?;
-        custom.custom = true;
-        prepared.note_custom_plan(&custom.planned);
-        Ok(Some(Arc::new(custom)))
+        self.choose_variant(prepared, generic, values).map(Some)
     }
 
     /// The plan to run, its tables locked; chosen anew until the catalog does not change between planning and locking.

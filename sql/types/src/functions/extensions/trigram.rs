@@ -208,6 +208,11 @@ pub fn of_regular_expression(expression: &str) -> BTreeSet<Trigram> {
     of_pattern(&(pattern + "%"))
 }
 
+/// An upper bound of every [`Measure`], if the second text has `shared` of the `count` trigrams of the first.
+pub fn greatest_similarity(shared: usize, count: usize) -> f32 {
+    shared as f32 / count.max(1) as f32
+}
+
 /// Shared trigrams among all of both texts, from 0 to 1.
 fn similarity(a: &str, b: &str) -> Result<f32> {
     let (a, b) = (trigrams(a)?, trigrams(b)?);

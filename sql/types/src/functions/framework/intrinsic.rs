@@ -1,4 +1,4 @@
-//! Properties of built-in functions that the planner and the engines rely on: [`Intrinsic`] tags, and which calls are quick.
+//! Properties of built-in functions that the planner and the engines rely on: [`Intrinsic`] tags, costs, and which calls are quick.
 //!
 //! Only this file and `collation.rs` derive a property from a function's name, and only for built-in functions. Other
 //! code matches on the tag: a user may define a `max` or an `=` that does anything.
@@ -84,6 +84,8 @@ pub enum Intrinsic {
     HasSimilarWord,
     StrictlySimilarWordIn,
     HasStrictlySimilarWord,
+    /// `<->`, named after its meaning for all types but `tsquery`.
+    Distance,
     /// `@@`
     Matches,
     /// `<<`, named after its meaning for networks, like the next three.
@@ -163,6 +165,7 @@ const OPERATORS: &[(&str, Intrinsic)] = &[
     ("%>", Intrinsic::HasSimilarWord),
     ("<<%", Intrinsic::StrictlySimilarWordIn),
     ("%>>", Intrinsic::HasStrictlySimilarWord),
+    ("<->", Intrinsic::Distance),
     ("@@", Intrinsic::Matches),
     ("@@@", Intrinsic::Matches),
     ("<<", Intrinsic::Subnet),
@@ -260,6 +263,16 @@ impl Intrinsic {
             "mode" | "percentile_cont" | "percentile_disc" => Self::OrderedSet,
             _ => return None,
         })
+    }
+}
+
+/// The cost of a built-in function in PostgreSQL. The helpers of collations and shared operands are no calls there.
+pub(crate) fn builtin_cost(name: &str) -> f32 {
+    match name {
+        "sort key" | "key value" | "ascii pattern" | "with operand" | "operand" | "column of" => 0.0,
+        _ if name.ends_with("to_tsquery") || matches!(name, "to_tsvector" | "ts_headline") => 100.0,
+        _ if name.ends_with("_is_visible") => 10.0,
+        _ => 1.0,
     }
 }
 

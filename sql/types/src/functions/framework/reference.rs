@@ -5,7 +5,7 @@ use std::sync::Arc;
 use alluvium_base::error::Result;
 use alluvium_base::{memory, supervision};
 
-use super::intrinsic::{QUICK_FUNCTIONS, QUICK_OPERATORS};
+use super::intrinsic::{QUICK_FUNCTIONS, QUICK_OPERATORS, builtin_cost};
 use super::oids;
 use super::routine::UserAggregate;
 use crate::functions::{
@@ -199,6 +199,11 @@ impl<F: Builtin> FunctionRef<F> {
             Target::Builtin { quick, .. } => *quick,
             Target::Routine(_) => false,
         }
+    }
+
+    /// The cost of a call, in units of one simple operator: COST of a user-defined function.
+    pub fn cost(&self) -> f32 {
+        self.as_routine().map_or_else(|| builtin_cost(self.name()), |routine| routine.cost)
     }
 
     /// Whether it reveals nothing about its arguments except by its result. Of the built-in functions, comparisons and sort keys do.

@@ -30,6 +30,8 @@ pub struct Routine {
     pub volatility: Volatility,
     /// See [`crate::functions::FunctionRef::is_leakproof`].
     pub leakproof: bool,
+    /// See [`crate::functions::FunctionRef::cost`].
+    pub cost: f32,
     /// The collation of the arguments, where it is not the default one. The parameters have it.
     pub collation: Option<u32>,
     /// The way in which it is called.

@@ -105,6 +105,10 @@ pub trait SystemInformation: Send + Sync {
     fn tree_rows(&self, tree: TreeId) -> Option<f64> {
         None
     }
+    /// The runs of ANALYZE on a table of the session's database, for `pg_stat_user_tables`.
+    fn table_analyses(&self, table: Oid) -> Result<TableAnalyses> {
+        Ok(TableAnalyses::default())
+    }
     /// Roughly how many pages a tree has by now.
     fn tree_pages(&self, tree: TreeId) -> Option<f64> {
         None
@@ -316,4 +320,24 @@ pub struct EngineTable {
     pub loaded_bytes: usize,
     /// Why there is no copy.
     pub refusal: Option<String>,
+}
+
+/// The runs of ANALYZE on a table since the server started.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct TableAnalyses {
+    /// Rows inserted, updated or deleted since the last one.
+    pub changed_rows: u64,
+    /// Those of the statement.
+    pub manual: AnalyzeRuns,
+    /// Those in the background.
+    pub automatic: AnalyzeRuns,
+}
+
+/// The runs of one kind.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct AnalyzeRuns {
+    /// Their number.
+    pub count: i64,
+    /// The end of the last one, microseconds since 2000-01-01 UTC.
+    pub last_us: Option<i64>,
 }

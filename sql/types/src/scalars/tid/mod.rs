@@ -55,6 +55,23 @@ pub(crate) fn of_row_key(key: &[u8], is_integer: bool) -> Bytes {
     stored.expect("block 0 and keyed offsets have a stored form")
 }
 
+/// The stored key of the row that would have a tid; `None` if no row can. `number_bytes` is the size of the row id, or with
+/// `is_integer` that of the primary key's one integer, and 0 for any other primary key.
+pub fn row_key_of_tid(tid: &[u8], number_bytes: usize, is_integer: bool) -> Option<Vec<u8>> {
+    let (block, offset) = number(tid).split_last_chunk::<2>()?;
+    let low_bits = u16::from_be_bytes(*offset) % KEYED_OFFSETS.start;
+    let mut key = ((BigUint::from_bytes_be(block) << OFFSET_BITS) + u32::from(low_bits)).to_bytes_be();
+    if number_bytes > 0 {
+        key = [vec![0; number_bytes.checked_sub(key.len())?], key].concat();
+    }
+    if is_integer {
+        key[0] ^= 0x80;
+        // The marker of a value that is not NULL.
+        key.insert(0, 1);
+    }
+    (key.len() <= alluvium_storage::page::MAX_KEY_BYTES && of_row_key(&key, is_integer)[..] == *tid).then_some(key)
+}
+
 /// The stored form of a block, which is big endian, and an offset. `None` if the block is too large for a tid that is not keyed.
 fn stored(block: &[u8], offset: u16) -> Option<Bytes> {
     let block = &block[block.iter().take_while(|byte| **byte == 0).count()..];

@@ -1,0 +1,205 @@
+//! The inverted method, which GIN and GiST both are: a row has an entry for each of its [terms](crate::terms).
+//!
+//! The entries of a term are the keys of its rows in order, so the lists of several terms are combined as they are read. The keys
+//! in a range of terms are sorted first.
+
+use alluvium_base::error::Result;
+use alluvium_base::store::{Direction, KeyBatch, KeyRange, Statement};
+use alluvium_types::functions::Intrinsic;
+use alluvium_types::functions::extensions::trigram::greatest_similarity;
+use alluvium_types::{Category, DataType, Datum};
+use bytes::Bytes;
+
+use super::{AccessMethod, IndexCondition, IndexReader, KeyColumn, Neighbours, Ranges, RowKeys, SearchWork};
+use crate::terms::{self, TermClass, TermSearch, put_term};
+
+/// The memory that a collected key takes besides its bytes.
+const KEY_OVERHEAD_BYTES: usize = 32;
+
+#[derive(Debug)]
+pub(super) struct Inverted;
+
+impl AccessMethod for Inverted {
+    fn put_entries(
+        &self,
+        keys: &[KeyColumn],
+        values: &mut dyn Iterator<Item = &Datum>,
+        out: &mut Vec<u8>,
+        each: &mut dyn FnMut(&mut Vec<u8>) -> Result<()>,
+    ) -> Result<()> {
+        let start = out.len();
+        for (at, (key, value)) in keys.iter().zip(values).enumerate() {
+            for term in class(key).terms(value, key.data_type)? {
+                out.truncate(start);
+                put_term(at, &term, out);
+                each(out)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn row_key<'e>(&self, _: &[KeyColumn], entry: &'e [u8]) -> Result<&'e [u8]> {
+        terms::row_key(entry)
+    }
+
+    fn ranges(&self) -> Ranges {
+        Ranges::Unsupported
+    }
+
+    fn answers(&self, key: &KeyColumn, operator: Intrinsic, value: DataType) -> bool {
+        class(key).answers(operator, key.data_type, value)
+    }
+
+    fn orders_by(&self, key: &KeyColumn, operator: Intrinsic, value: DataType) -> bool {
+        class(key) == TermClass::Trigrams && operator == Intrinsic::Distance && value.category() == Category::String
+    }
+
+    fn search_work(&self, found: f64) -> SearchWork {
+        SearchWork { descents: 2.0, entries: found }
+    }
+
+    fn nearest_work(&self, rows: f64) -> SearchWork {
+        // Ten trigrams, each in a twentieth of the rows.
+        SearchWork { descents: 10.0, entries: rows / 2.0 }
+    }
+
+    fn search(&self, index: IndexReader<'_>, conditions: &[IndexCondition<Datum>]) -> Result<Option<RowKeys>> {
+        let searches = conditions.iter().map(|condition| Ok((condition.column, term_search(index, condition)?)));
+        open_all(index, &searches.collect::<Result<Vec<_>>>()?)
+    }
+
+    fn entry_ranges(&self, index: IndexReader<'_>, condition: &IndexCondition<Datum>) -> Result<Vec<KeyRange>> {
+        let mut ranges = Vec::new();
+        for_each_leaf(&term_search(index, condition)?, &mut |leaf| match leaf {
+            TermSearch::Term(term) => ranges.push(KeyRange::prefix(prefix(condition.column, term))),
+            TermSearch::Range(from, to) => ranges.push(terms::entries_between(condition.column, from, to)),
+            _ => {}
+        })?;
+        Ok(ranges)
+    }
+
+    fn nearest(&self, index: IndexReader<'_>, distance: &IndexCondition<Datum>) -> Result<Option<Box<dyn Neighbours>>> {
+        let wanted = TermClass::Trigrams.terms(&distance.value, distance.value_type)?;
+        let trigrams = wanted.len();
+        let search = TermSearch::Any(wanted.into_iter().map(TermSearch::Term).collect());
+        let Some(keys) = open_all(index, &[(distance.column, search)])? else { return Ok(None) };
+        Ok(Some(Box::new(SimilarTexts::collect(index, keys, trigrams)?)))
+    }
+}
+
+fn class(key: &KeyColumn) -> TermClass {
+    key.class.map_or(TermClass::Array, |class| class.terms)
+}
+
+fn term_search(index: IndexReader<'_>, condition: &IndexCondition<Datum>) -> Result<TermSearch> {
+    class(&index.keys[condition.column]).search(condition.operator, &condition.value, condition.value_type, index.eval)
+}
+
+/// The beginning of the entries of a term.
+fn prefix(column: usize, term: &[u8]) -> Bytes {
+    let mut prefix = Vec::with_capacity(term.len() + 8);
+    put_term(column, term, &mut prefix);
+    prefix.into()
+}
+
+/// Visits the terms and the ranges of a search.
+fn for_each_leaf(search: &TermSearch, visit: &mut dyn FnMut(&TermSearch)) -> Result<()> {
+    alluvium_base::stack::check()?;
+    match search {
+        TermSearch::All(parts) | TermSearch::Any(parts) | TermSearch::AtLeast(_, parts) => {
+            parts.iter().try_for_each(|part| for_each_leaf(part, visit))?;
+        }
+        TermSearch::Term(_) | TermSearch::Range(..) => visit(search),
+    }
+    Ok(())
+}
+
+/// Starts searches of columns, all of which a row must pass.
+fn open_all(index: IndexReader<'_>, searches: &[(usize, TermSearch)]) -> Result<Option<RowKeys>> {
+    let mut beginnings = KeyBatch::default();
+    for (column, search) in searches {
+        for_each_leaf(search, &mut |leaf| {
+            if let TermSearch::Term(term) = leaf {
+                beginnings.push(index.tree, &prefix(*column, term));
+            }
+        })?;
+    }
+    if beginnings.len() > 1 {
+        index.statement.load(&beginnings)?;
+    }
+    let mut free_bytes = index.memory_bytes;
+    let parts = searches.iter().map(|(column, search)| open(index, *column, search, &mut free_bytes));
+    Ok(RowKeys::all(parts.collect::<Result<_>>()?))
+}
+
+/// `None` if the search does not narrow the rows down, or would sort more than `free_bytes` to do so.
+fn open(index: IndexReader<'_>, column: usize, search: &TermSearch, free_bytes: &mut usize) -> Result<Option<RowKeys>> {
+    alluvium_base::stack::check()?;
+    let IndexReader { statement, tree, .. } = index;
+    statement.interrupt().check()?;
+    let mut each = |parts: &[TermSearch]| -> Result<Vec<_>> {
+        parts.iter().map(|part| open(index, column, part, free_bytes)).collect()
+    };
+    Ok(match search {
+        TermSearch::All(parts) => RowKeys::all(each(parts)?),
+        TermSearch::Any(parts) => RowKeys::at_least(1, each(parts)?),
+        TermSearch::AtLeast(count, parts) => RowKeys::at_least(*count, each(parts)?),
+        TermSearch::Term(term) => Some(RowKeys::postings(statement, tree, prefix(column, term))?),
+        TermSearch::Range(from, to) => {
+            let mut cursor = statement.scan(tree, terms::entries_between(column, from, to), Direction::Forward)?;
+            let (mut keys, mut left) = (Vec::new(), *free_bytes);
+            while cursor.advance()? {
+                statement.interrupt().check()?;
+                let key = terms::row_key(cursor.key())?;
+                let Some(rest) = left.checked_sub(key.len() + KEY_OVERHEAD_BYTES) else { return Ok(None) };
+                left = rest;
+                keys.push(key.to_vec());
+            }
+            *free_bytes = left;
+            keys.sort_unstable();
+            Some(RowKeys::sorted(keys.into_iter().map(Ok)))
+        }
+    })
+}
+
+/// The rows that share the most trigrams with a text, as many as fit into memory.
+struct SimilarTexts {
+    /// The number of trigrams of the text.
+    trigrams: usize,
+    /// Keys by the number of shared trigrams. Lists are removed from the end as they are used up.
+    by_shared: Vec<Vec<Vec<u8>>>,
+    /// Rows that share so many trigrams or fewer are not listed.
+    unlisted: usize,
+}
+
+impl SimilarTexts {
+    fn collect(index: IndexReader<'_>, mut keys: RowKeys, trigrams: usize) -> Result<Self> {
+        let mut by_shared: Vec<Vec<Vec<u8>>> = vec![Vec::new(); trigrams + 1];
+        let (mut unlisted, mut bytes) = (0, 0);
+        while keys.next_key(index.statement)?.is_some() {
+            let (key, shared) = keys.counted();
+            if shared > unlisted {
+                bytes += key.len() + KEY_OVERHEAD_BYTES;
+                by_shared[shared].push(key.to_vec());
+            }
+            while bytes > index.memory_bytes {
+                unlisted += 1;
+                let dropped = std::mem::take(&mut by_shared[unlisted]);
+                bytes -= dropped.iter().map(|key| key.len() + KEY_OVERHEAD_BYTES).sum::<usize>();
+            }
+        }
+        Ok(Self { trigrams, by_shared, unlisted })
+    }
+}
+
+impl Neighbours for SimilarTexts {
+    fn next(&mut self, _: &Statement) -> Result<Option<Vec<u8>>> {
+        while self.by_shared.pop_if(|keys| keys.is_empty()).is_some() {}
+        Ok(self.by_shared.last_mut().and_then(Vec::pop))
+    }
+
+    fn least_distance(&self) -> f64 {
+        let shared = self.by_shared.len().saturating_sub(1).max(self.unlisted);
+        f64::from(1.0 - greatest_similarity(shared, self.trigrams))
+    }
+}

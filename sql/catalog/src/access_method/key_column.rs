@@ -1,0 +1,92 @@
+//! [`KeyColumn`]: the encoding of one column of a primary key or an index.
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_storage::key::{KeyOrder, KeyReader};
+use alluvium_types::codec::{decode_key, encode_key, skip_key};
+use alluvium_types::collation::{Collator, key_type};
+use alluvium_types::{DataType, Datum};
+
+use super::Ranges;
+use crate::{Index, OperatorClass, Table};
+
+/// A column or an expression in the key of an index.
+#[derive(Clone, Debug)]
+pub struct KeyColumn {
+    /// As [`crate::IndexColumn::column`].
+    pub column: usize,
+    pub data_type: DataType,
+    pub order: KeyOrder,
+    /// Set where the key holds the sort key of the value.
+    pub collator: Option<Collator>,
+    /// The operator class, in a method whose classes differ in their entries.
+    pub class: Option<&'static OperatorClass>,
+}
+
+impl KeyColumn {
+    /// Appends a value, or its sort key.
+    #[inline]
+    pub fn encode(&self, value: &Datum, out: &mut Vec<u8>) -> Result<()> {
+        match &self.collator {
+            None => encode_key(value, self.data_type, self.order, out),
+            Some(collator) => encode_key(&collator.index_key(value), key_type(self.data_type), self.order, out),
+        }
+    }
+
+    /// Reads a value. With a collator, only where [`alluvium_types::collation::key_holds_value`].
+    #[inline]
+    pub fn decode(&self, reader: &mut KeyReader<'_>) -> Result<Datum> {
+        if self.collator.is_none() {
+            return decode_key(reader, self.data_type, self.order);
+        }
+        let Datum::Bytea(key) = decode_key(reader, DataType::BYTEA, self.order)? else { return Ok(Datum::Null) };
+        let damaged = || SqlError::new(SqlState::DATA_CORRUPTED, "a sort key in an index has no text");
+        Collator::text_of_key(&key).map(Datum::text).ok_or_else(damaged)
+    }
+
+    /// Steps over a value.
+    #[inline]
+    pub fn skip(&self, reader: &mut KeyReader<'_>) -> Result<()> {
+        skip_key(reader, if self.collator.is_some() { key_type(self.data_type) } else { self.data_type }, self.order)
+    }
+}
+
+impl Table {
+    /// The key of an index, or without one the primary key. That of a table with row ids is empty.
+    pub fn key_columns(&self, index: Option<&Index>) -> Vec<KeyColumn> {
+        let Some(index) = index else { return self.row_key_columns().collect() };
+        let columns = index.columns.iter().enumerate().map(|(at, column)| KeyColumn {
+            column: column.column,
+            data_type: index.data_type(self, column),
+            order: KeyOrder { descending: column.descending, nulls_first: column.nulls_first },
+            collator: index.collator(at).cloned(),
+            class: OperatorClass::of_column(index, self, at),
+        });
+        columns.collect()
+    }
+
+    /// [`Table::key_columns`], followed in an ordered secondary index by the primary key, which orders entries with equal values.
+    /// A unique index cannot be searched by those: it has them in the values of most entries.
+    pub fn entry_columns(&self, index: Option<&Index>) -> Vec<KeyColumn> {
+        let mut columns = self.key_columns(index);
+        if index.is_some() && super::of(index).ranges() == Ranges::Ordered {
+            columns.extend(self.row_key_columns());
+        }
+        columns
+    }
+
+    /// Whether the primary key has a column of variable length. Stored keys may then be abbreviated, and out of order.
+    pub fn may_have_long_keys(&self) -> bool {
+        let mut columns = self.primary_key.iter().flat_map(|key| &key.columns);
+        columns.any(|column| self.columns[*column].data_type.length() < 0)
+    }
+
+    fn row_key_columns(&self) -> impl Iterator<Item = KeyColumn> + '_ {
+        self.primary_key.iter().flat_map(|key| &key.columns).map(|column| KeyColumn {
+            column: *column,
+            data_type: self.columns[*column].data_type,
+            order: KeyOrder::ASCENDING,
+            collator: None,
+            class: None,
+        })
+    }
+}

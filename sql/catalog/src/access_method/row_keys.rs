@@ -1,0 +1,155 @@
+//! [`RowKeys`]: ascending keys of rows, and their intersections and unions. These are computed as the keys are read, in constant memory.
+
+use std::ops::Bound;
+
+use alluvium_base::error::Result;
+use alluvium_base::store::{Cursor, Direction, KeyRange, Statement};
+use alluvium_storage::TreeId;
+use bytes::Bytes;
+
+/// Steps to a later key before the tree is searched for it.
+const MAX_STEPS: usize = 16;
+
+enum Source {
+    Postings {
+        tree: TreeId,
+        prefix: Bytes,
+        cursor: Box<dyn Cursor>,
+    },
+    Sorted(Box<dyn Iterator<Item = Result<Vec<u8>>> + Send>),
+    All(Vec<RowKeys>),
+    /// Lists that have been read to the end are removed.
+    AtLeast(usize, Vec<RowKeys>),
+    Ended,
+}
+
+/// The stored keys of the rows that a search finds, in ascending order and each once. Where it is optional, `None` stands for all rows.
+pub struct RowKeys {
+    source: Source,
+    /// The current key; empty before the first.
+    key: Vec<u8>,
+}
+
+impl RowKeys {
+    fn new(source: Source) -> Self {
+        Self { source, key: Vec::new() }
+    }
+
+    /// The keys that follow a prefix in the entries of a tree.
+    pub fn postings(statement: &Statement, tree: TreeId, prefix: Bytes) -> Result<Self> {
+        let cursor = statement.scan(tree, KeyRange::prefix(prefix.clone()), Direction::Forward)?;
+        Ok(Self::new(Source::Postings { tree, prefix, cursor }))
+    }
+
+    /// Keys that are sorted already. They may repeat.
+    pub fn sorted(keys: impl Iterator<Item = Result<Vec<u8>>> + Send + 'static) -> Self {
+        Self::new(Source::Sorted(Box::new(keys)))
+    }
+
+    /// The keys that all parts have.
+    pub fn all(parts: Vec<Option<Self>>) -> Option<Self> {
+        let mut parts: Vec<Self> = parts.into_iter().flatten().collect();
+        if parts.len() > 1 { Some(Self::new(Source::All(parts))) } else { parts.pop() }
+    }
+
+    /// The keys that at least `count` parts have.
+    pub fn at_least(count: usize, parts: Vec<Option<Self>>) -> Option<Self> {
+        let count = count.saturating_sub(parts.iter().filter(|part| part.is_none()).count());
+        (count > 0).then(|| Self::new(Source::AtLeast(count, parts.into_iter().flatten().collect())))
+    }
+
+    /// The next key.
+    pub fn next_key(&mut self, statement: &Statement) -> Result<Option<&[u8]>> {
+        let successor = [&self.key[..], &[0]].concat();
+        if !self.seek(&successor, statement)? {
+            self.source = Source::Ended;
+            self.key.clear();
+            return Ok(None);
+        }
+        Ok(Some(&self.key))
+    }
+
+    /// The current key, and the number of parts that have it.
+    pub(super) fn counted(&self) -> (&[u8], usize) {
+        let count = match &self.source {
+            Source::All(parts) | Source::AtLeast(_, parts) => parts.iter().filter(|part| part.key == self.key).count(),
+            _ => 1,
+        };
+        (&self.key, count)
+    }
+
+    /// Goes on to the first key that is not less than `target`, if there is one.
+    fn seek(&mut self, target: &[u8], statement: &Statement) -> Result<bool> {
+        let Self { source, key } = self;
+        if key.as_slice() >= target {
+            return Ok(true);
+        }
+        match source {
+            Source::Ended => return Ok(false),
+            Source::Postings { tree, prefix, cursor } => {
+                for step in 0.. {
+                    if step == MAX_STEPS {
+                        let lower = Bound::Included([&prefix[..], target].concat().into());
+                        let range = KeyRange { lower, ..KeyRange::prefix(prefix.clone()) };
+                        *cursor = statement.scan(*tree, range, Direction::Forward)?;
+                    }
+                    if !cursor.advance()? {
+                        return Ok(false);
+                    }
+                    if &cursor.key()[prefix.len()..] >= target {
+                        break;
+                    }
+                }
+                cursor.key()[prefix.len()..].clone_into(key);
+            }
+            Source::Sorted(keys) => {
+                while key.as_slice() < target {
+                    statement.interrupt().check()?;
+                    let Some(next) = keys.next() else { return Ok(false) };
+                    *key = next?;
+                }
+            }
+            Source::All(parts) => {
+                target.clone_into(key);
+                let (mut agreeing, count) = (0, parts.len());
+                for at in (0..count).cycle() {
+                    statement.interrupt().check()?;
+                    if !parts[at].seek(key, statement)? {
+                        return Ok(false);
+                    }
+                    agreeing = if parts[at].key == *key { agreeing + 1 } else { 1 };
+                    key.clone_from(&parts[at].key);
+                    if agreeing == count {
+                        break;
+                    }
+                }
+            }
+            Source::AtLeast(count, parts) => {
+                target.clone_into(key);
+                return seek_shared(parts, *count, key, statement);
+            }
+        }
+        Ok(true)
+    }
+}
+
+/// Raises `key` until `count` parts have it; false if there is no such key.
+fn seek_shared(parts: &mut Vec<RowKeys>, count: usize, key: &mut Vec<u8>, statement: &Statement) -> Result<bool> {
+    loop {
+        statement.interrupt().check()?;
+        for at in (0..parts.len()).rev() {
+            if !parts[at].seek(key, statement)? {
+                parts.swap_remove(at);
+            }
+        }
+        if parts.len() < count {
+            return Ok(false);
+        }
+        // Too few parts are left for any key below that of the pivot.
+        let (before, pivot, _) = parts.select_nth_unstable_by(count - 1, |a, b| a.key.cmp(&b.key));
+        key.clone_from(&pivot.key);
+        if before.iter().all(|part| part.key == *key) {
+            return Ok(true);
+        }
+    }
+}

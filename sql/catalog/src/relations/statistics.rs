@@ -1,0 +1,129 @@
+//! The results of ANALYZE for a table, its columns and the expressions of its indexes.
+
+use std::sync::Arc;
+
+use alluvium_types::{BaseType, DataType, Datum};
+
+use super::extended_statistics::ExtendedStatistics;
+use crate::terms::{Term, TermClass};
+use crate::{Catalog, Index, Oid, Table};
+
+/// Table statistics from ANALYZE.
+#[derive(Clone, Debug, Default)]
+pub struct TableStatistics {
+    /// Rows at the time.
+    pub rows: f64,
+    /// Mean encoded row width, bytes.
+    pub row_bytes: f64,
+    /// One per column of the table.
+    pub columns: Vec<ColumnStatistics>,
+    /// One for each statistics object that the table had.
+    pub extended: Vec<ExtendedStatistics>,
+    /// The OID of each of [`Catalog::analyzed_indexes`], with one entry for each of its expressions.
+    pub indexes: Vec<(Oid, Vec<ColumnStatistics>)>,
+    /// The state of the table that they describe.
+    pub fingerprint: Fingerprint,
+}
+
+/// A trace of a table's contents. A new primary, which has no counts of earlier writes, estimates from it how much of the
+/// table has changed.
+#[derive(Clone, Debug, Default)]
+pub struct Fingerprint {
+    /// The store's estimate of the rows. It is rough, but the same for an unchanged tree.
+    pub estimated_rows: f64,
+    /// The keys of a few random rows, each with a hash of its value.
+    pub rows: Vec<(Vec<u8>, u32)>,
+}
+
+/// Column statistics from ANALYZE.
+#[derive(Clone, Debug)]
+pub struct ColumnStatistics {
+    /// Type of the values at the time.
+    pub data_type: DataType,
+    /// Share of NULLs, 0 to 1.
+    pub null_fraction: f64,
+    /// Distinct values, estimated.
+    pub distinct: f64,
+    /// Most common values with their share of all rows, most common first.
+    pub common: Vec<(Datum, f64)>,
+    /// Bounds of equally full buckets of the other values, ascending.
+    pub histogram: Vec<Datum>,
+    /// The parts of arrays and documents.
+    pub elements: Option<ElementStatistics>,
+}
+
+impl Default for ColumnStatistics {
+    fn default() -> Self {
+        Self {
+            data_type: DataType::UNKNOWN,
+            null_fraction: 0.0,
+            distinct: 0.0,
+            common: Vec::new(),
+            histogram: Vec::new(),
+            elements: None,
+        }
+    }
+}
+
+impl ColumnStatistics {
+    /// The share of the rows that have neither NULL nor a common value. The histogram describes them.
+    pub fn other_share(&self) -> f64 {
+        (1.0 - self.null_fraction - self.common.iter().map(|(_, share)| share).sum::<f64>()).max(0.0)
+    }
+
+    /// The mean share of the rows that have one particular value that is not common.
+    pub fn rare_share(&self) -> f64 {
+        self.other_share() / (self.distinct - self.common.len() as f64).max(1.0)
+    }
+
+    /// Removes all sampled values, and keeps the counts.
+    pub fn forget_values(&mut self) {
+        (self.common, self.histogram, self.elements) = (Vec::new(), Vec::new(), None);
+    }
+}
+
+/// The frequencies of array elements, of lexemes, or of the values in `jsonb` documents with their paths. They are kept as the
+/// terms of an inverted index. Shares are of the rows that are not NULL.
+#[derive(Clone, Debug, Default)]
+pub struct ElementStatistics {
+    /// The most common terms with their shares, ascending by term.
+    pub common: Vec<(Term, f64)>,
+    /// The mean share of any other term.
+    pub rare_share: f64,
+}
+
+impl ElementStatistics {
+    /// The class that takes values of a type apart; `None` if they have no elements.
+    pub fn class_of(data_type: DataType) -> Option<TermClass> {
+        match data_type.base {
+            _ if data_type.array => Some(TermClass::Array),
+            BaseType::Jsonb => Some(TermClass::JsonbPath),
+            BaseType::Tsvector => Some(TermClass::Lexemes),
+            _ => None,
+        }
+    }
+
+    /// The share of the values that have a term.
+    pub fn share(&self, term: &[u8]) -> f64 {
+        let found = self.common.binary_search_by(|(common, _)| common.as_slice().cmp(term));
+        found.map_or(self.rare_share, |at| self.common[at].1)
+    }
+}
+
+impl Catalog {
+    /// The tables whose rows the statistics of a table describe: its partitions at all levels, or else itself.
+    pub fn sampled_tables<'a>(&'a self, table: &'a Table) -> Vec<&'a Table> {
+        if !table.is_partitioned() {
+            return vec![table];
+        }
+        let descendants = self.descendants(table.oid).into_iter().map(|descendant| &**descendant);
+        descendants.filter(|descendant| !descendant.is_partitioned()).collect()
+    }
+
+    /// The indexes whose expressions ANALYZE evaluates. Those of an index that leaves rows out could fail on these rows.
+    pub fn analyzed_indexes<'a>(&'a self, table: &'a Table) -> impl Iterator<Item = &'a Arc<Index>> {
+        table.indexes.iter().filter(move |index| {
+            !index.expressions.is_empty() && index.predicate.is_none() && self.is_index_complete(table, index.oid)
+        })
+    }
+}

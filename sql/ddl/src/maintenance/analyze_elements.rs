@@ -1,0 +1,56 @@
+//! ANALYZE for the elements of arrays, `jsonb` documents and `tsvector` values.
+
+use alluvium_catalog::ElementStatistics;
+use alluvium_catalog::terms::Term;
+use alluvium_types::{DataType, Datum};
+use hashbrown::HashMap;
+
+/// Common elements kept.
+const MAX_COMMON: usize = 300;
+/// Elements counted. Further values are left out.
+const MAX_COUNTED: usize = 200_000;
+/// Values are taken in passes with this stride, so that those that are left out are not all at the end of the table.
+const STRIDE: usize = 61;
+
+/// The elements of sampled values that are not NULL. `None` for a type without elements, or whose elements have no key form.
+pub(super) fn element_statistics(data_type: DataType, values: &[&Datum]) -> Option<ElementStatistics> {
+    let class = ElementStatistics::class_of(data_type).filter(|_| !values.is_empty())?;
+    let (mut counts, mut counted, mut taken) = (HashMap::<Term, usize>::new(), 0, 0.0);
+    for value in (0..STRIDE).flat_map(|first| values.iter().skip(first).step_by(STRIDE)) {
+        let terms = class.terms(value, data_type).ok()?;
+        counted += terms.len();
+        taken += 1.0;
+        terms.into_iter().for_each(|term| *counts.entry(term).or_default() += 1);
+        if counted >= MAX_COUNTED {
+            break;
+        }
+    }
+    let distinct = counts.len();
+    let mut common: Vec<(Term, usize)> = counts.into_iter().filter(|(_, count)| *count > 1).collect();
+    common.sort_unstable_by(|a, b| b.1.cmp(&a.1).then_with(|| a.0.cmp(&b.0)));
+    common.truncate(MAX_COMMON);
+    common.sort_unstable();
+    let others = counted - common.iter().map(|(_, count)| count).sum::<usize>();
+    let rare_count = (others as f64 / (distinct - common.len()).max(1) as f64).max(0.5);
+    let common = common.into_iter().map(|(term, count)| (term, count as f64 / taken)).collect();
+    Some(ElementStatistics { common, rare_share: rare_count / taken })
+}
+
+#[cfg(test)]
+mod tests {
+    use alluvium_types::Array;
+
+    use super::*;
+
+    #[test]
+    fn the_elements_that_are_counted_and_kept_are_bounded() {
+        let array = |count: u32| {
+            let elements = (0..count.cast_signed()).map(Datum::Int4).collect();
+            Datum::Array(Array { element: DataType::INT4, dimensions: vec![(count, 1)], elements }.into())
+        };
+        let (long, short) = (array(MAX_COUNTED as u32 / 2), array(1));
+        let data_type = DataType { array: true, ..DataType::INT4 };
+        let found = element_statistics(data_type, &[&long, &long, &short]).unwrap();
+        assert_eq!((found.common.len(), found.rare_share), (MAX_COMMON, 1.0));
+    }
+}

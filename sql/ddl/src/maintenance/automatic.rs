@@ -1,0 +1,75 @@
+//! The two steps of automatic ANALYZE, each in a transaction of its own. Neither locks the table or waits for a lock.
+//!
+//! The sample is read at a snapshot, which stays readable whatever DDL does meanwhile. The result is stored only if the table
+//! still has the definition that was sampled. Statements that delete or edit statistics lock them for that reason.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::memory::limit_bytes;
+use alluvium_base::store::{TableLockMode, WaitPolicy};
+use alluvium_catalog::persistence::object::Object;
+use alluvium_catalog::relations::analyses::WrittenRows;
+use alluvium_catalog::{Catalog, Oid, TableStatistics, catalog_bytes};
+
+use super::analyze::gather;
+use super::sample::SampleLimits;
+use crate::{DdlContext, in_statement};
+
+/// A tenth of the statement's pages: they displace those that queries need.
+const LIMITS: SampleLimits = SampleLimits { leaves_per_target: 30.0, rows: 30_000, bytes: 64 << 20 };
+
+/// Statistics that have not been stored yet.
+pub struct Gathered {
+    /// The table's OID.
+    pub table: Oid,
+    /// The result.
+    pub statistics: TableStatistics,
+    /// The writes that the sample reflects.
+    pub written: WrittenRows,
+    /// The catalog with the definition that was sampled.
+    pub catalog: Arc<Catalog>,
+}
+
+/// Samples a table. `None` if it has just been altered or dropped.
+pub fn gather_statistics(context: &DdlContext<'_>, oid: Oid) -> Result<Option<Gathered>> {
+    in_statement(context, |work| {
+        let catalog = work.catalog.clone();
+        let Some(table) = catalog.table(oid).cloned() else { return Ok(None) };
+        // DDL is refused when the catalogs take a quarter of the memory.
+        if table.statistics.is_none() && catalog_bytes() > limit_bytes() / 8 {
+            let message = "out of memory for the statistics of further tables";
+            return Err(SqlError::new(SqlState::OUT_OF_MEMORY, message));
+        }
+        let written = WrittenRows::of(&table, &catalog, &**context.manager.store());
+        work.next_step_at_newest()?;
+        // The snapshot lies between the two catalogs, so it has the definitions on which they agree.
+        let later = context.manager.committed(context.database)?;
+        if !catalog.sampled_tables(&table).iter().all(|sampled| catalog.has_same_definition(&later, sampled.oid)) {
+            return Ok(None);
+        }
+        let statistics = gather(work, &table, SampleLimits { bytes: LIMITS.bytes.min(limit_bytes() / 32), ..LIMITS })?;
+        Ok(Some(Gathered { table: oid, statistics, written, catalog }))
+    })
+}
+
+/// Stores statistics. False if another transaction has changed the table's definition or statistics, or is about to.
+pub fn store_statistics(context: &DdlContext<'_>, gathered: &Gathered) -> Result<bool> {
+    in_statement(context, |work| {
+        let (database, table) = (u64::from(context.database), gathered.table);
+        if !context.transaction.lock_table(database, TableLockMode::AccessShare, WaitPolicy::Skip)?
+            || !work.lock_statistics(table, WaitPolicy::Skip)?
+        {
+            return Ok(false);
+        }
+        work.refresh()?;
+        let stored = |catalog: &Catalog| catalog.table(table)?.statistics.as_ref().map(Arc::as_ptr);
+        if !work.catalog.has_same_definition(&gathered.catalog, table)
+            || stored(&work.catalog) != stored(&gathered.catalog)
+        {
+            return Ok(false);
+        }
+        work.put(Object::Statistics(table, gathered.statistics.clone()))?;
+        Ok(true)
+    })
+}

@@ -1,0 +1,209 @@
+//! The sample of ANALYZE, in two stages: leaves of a large table, then rows.
+//!
+//! Every row is kept while they are few, and one in n when they are many. A hash of the row's number chooses, so the sample is the
+//! same for the same rows. Taking every n-th would miss values that repeat in neighbouring rows or with a period.
+
+use std::hash::{BuildHasher, Hash};
+use std::ops::Bound;
+
+use alluvium_base::error::Result;
+use alluvium_base::store::{Direction, KeyBatch, KeyRange, Statement};
+use alluvium_catalog::{Table, TableStatistics};
+use alluvium_executor::table::{RowCodec, decode_columns};
+use alluvium_storage::TreeId;
+use alluvium_types::{Datum, Row};
+use foldhash::quality::FixedState;
+use hashbrown::HashMap;
+
+use super::analyze::TARGET;
+use super::fingerprint::{FingerprintBuilder, estimate_rows};
+use crate::transaction::DdlTransaction;
+
+/// The values of the upper half of a hash.
+const HALF_HASHES: f64 = (1u64 << 32) as f64;
+
+/// The bounds of a sample.
+#[derive(Clone, Copy)]
+pub(crate) struct SampleLimits {
+    /// Leaves read for each unit of the statistics target.
+    pub leaves_per_target: f64,
+    /// Rows kept. Beyond it, half of them are discarded.
+    pub rows: usize,
+    /// The same for their memory.
+    pub bytes: usize,
+}
+
+impl SampleLimits {
+    /// Those of the statement: PostgreSQL's pages, and at least its 30,000 rows. The memory limit of statements applies.
+    pub const MANUAL: Self = Self { leaves_per_target: 300.0, rows: 60_000, bytes: usize::MAX };
+}
+
+/// Rows of a table, and the number of the chosen leaf that each came from.
+pub(crate) struct Sample {
+    pub rows: Vec<(u64, Row)>,
+    /// The share of the leaves that was read.
+    pub share: f64,
+}
+
+impl Sample {
+    /// A correction for sampling by leaf: how many more distinct values, and values that occur once, a sample of single rows would
+    /// have. A value that repeats within one leaf only stands for `1 / share` such values, each of whose rows would be chosen with
+    /// the probability `share`. `value_of` takes the number of a row.
+    pub fn clustering<K: Hash + Eq>(&self, value_of: impl Fn(usize) -> K, counts: &HashMap<K, usize>) -> (f64, f64) {
+        let (mut distinct, mut once, passed_over) = (0.0, 0.0, 1.0 - self.share);
+        let (mut numbers, mut within) = (0.., HashMap::<K, usize>::new());
+        for leaf in self.rows.chunk_by(|a, b| a.0 == b.0) {
+            within.clear();
+            numbers.by_ref().take(leaf.len()).for_each(|row| *within.entry(value_of(row)).or_default() += 1);
+            for (_, rows) in within.iter().filter(|(value, rows)| **rows > 1 && counts.get(*value) == Some(*rows)) {
+                let rows = *rows as f64;
+                distinct += (1.0 - passed_over.powf(rows)) / self.share - 1.0;
+                once += rows * passed_over.powf(rows - 1.0);
+            }
+        }
+        (distinct, once)
+    }
+}
+
+/// Samples a table at the current step. The statistics have only what concerns the table as a whole.
+pub(super) fn sample_table(
+    work: &DdlTransaction<'_>,
+    table: &Table,
+    limits: SampleLimits,
+) -> Result<(Sample, TableStatistics)> {
+    let (statement, sources) = (work.statement(), work.catalog.sampled_tables(table));
+    let share = share_of_leaves(work, table, &sources, limits)?;
+    let estimated_rows = estimate_rows(table, &work.catalog, &**work.context.transaction)?;
+    let (mut seen, mut bytes, mut leaf, mut rows) = (0u64, 0u64, 0u64, 0.0);
+    let (mut kept, mut fingerprint) = (KeptRows::new(limits), FingerprintBuilder::default());
+    for source in sources {
+        let (codec, positions) = (RowCodec::new(source), table.positions_in(source));
+        let long: Vec<usize> = (0..source.columns.len()).filter(|at| source.columns[*at].may_be_long()).collect();
+        let decoders = codec.all_decoders(&long);
+        let (chosen, seen_before) = (choose_leaves(&statement, source.tree, share)?, seen);
+        for ranges in chosen.ranges.chunks(work.context.manager.store().batch_pages()) {
+            let mut leaves = KeyBatch::default();
+            for range in ranges {
+                if let Bound::Included(first) = &range.lower {
+                    leaves.push(source.tree, first);
+                }
+            }
+            statement.load(&leaves)?;
+            for range in ranges {
+                leaf += 1;
+                let mut cursor = statement.scan(source.tree, range.clone(), Direction::Forward)?;
+                while cursor.advance()? {
+                    statement.interrupt().check()?;
+                    bytes += cursor.value().len() as u64;
+                    let hash = FixedState::with_seed(1).hash_one(seen);
+                    seen += 1;
+                    // A partition of which more is read must not outweigh the others.
+                    if !kept.wants(hash) || (hash >> 32) as f64 * chosen.share >= share * HALF_HASHES {
+                        continue;
+                    }
+                    if !table.is_partitioned() {
+                        fingerprint.offer(hash, cursor.key(), cursor.value());
+                    }
+                    let mut row = Row::with_capacity(table.columns.len());
+                    decode_columns(&codec.reader(cursor.value())?, &decoders, &statement, &mut row)?;
+                    let row = positions.iter().map(|at| at.map_or(Datum::Null, |at| std::mem::take(&mut row[at])));
+                    // The rows of a whole tree are chosen one by one, as if each had a leaf of its own.
+                    leaf += u64::from(chosen.share >= 1.0);
+                    kept.push(hash, leaf, row.collect());
+                }
+            }
+        }
+        rows += ((seen - seen_before) as f64 * chosen.scale).round();
+    }
+    let sample = Sample { rows: kept.rows.into_iter().map(|(_, leaf, row)| (leaf, row)).collect(), share };
+    let (row_bytes, fingerprint) = (bytes as f64 / seen.max(1) as f64, fingerprint.finish(estimated_rows));
+    Ok((sample, TableStatistics { rows, row_bytes, fingerprint, ..TableStatistics::default() }))
+}
+
+/// The share of the leaves of some tables to be read.
+fn share_of_leaves(work: &DdlTransaction<'_>, table: &Table, sources: &[&Table], limits: SampleLimits) -> Result<f64> {
+    let targets = table.live_columns().map(|(_, column)| column.tuning.statistics_target.filter(|target| *target >= 0));
+    let targets = targets.chain(table.statistics_objects.iter().filter_map(|object| object.target).map(Some));
+    let target = targets.map(|target| target.map_or(TARGET as f64, f64::from)).fold(1.0, f64::max);
+    let mut pages = 0.0;
+    for source in sources {
+        pages += work.context.transaction.estimated_pages(source.tree)?.unwrap_or(0.0);
+    }
+    // The estimate may be off by a factor of two, and reading all leaves gives exact counts.
+    let share = target * limits.leaves_per_target / f64::max(pages, 1.0);
+    Ok(if share < 0.5 { share } else { 1.0 })
+}
+
+/// The part of a tree that is read.
+struct ChosenLeaves {
+    ranges: Vec<KeyRange>,
+    /// The probability with which each leaf was chosen.
+    share: f64,
+    /// The leaves of the tree for each chosen one.
+    scale: f64,
+}
+
+/// Chooses a share of a tree's leaves, or a larger share if that would be none.
+fn choose_leaves(statement: &Statement, tree: TreeId, mut share: f64) -> Result<ChosenLeaves> {
+    while share < 0.5
+        && let Some(chosen) = statement.sample_leaves(tree, share)?
+    {
+        if !chosen.ranges.is_empty() {
+            let scale = chosen.leaves as f64 / chosen.ranges.len() as f64;
+            return Ok(ChosenLeaves { ranges: chosen.ranges, share, scale });
+        }
+        share = f64::max(share, 1.0 / chosen.leaves as f64) * 4.0;
+    }
+    Ok(ChosenLeaves { ranges: vec![KeyRange::ALL], share: 1.0, scale: 1.0 })
+}
+
+/// The rows whose hashes are multiples of a step, which doubles whenever they exceed the limits.
+struct KeptRows {
+    /// Hash, leaf and values.
+    rows: Vec<(u64, u64, Row)>,
+    bytes: usize,
+    step: u64,
+    limits: SampleLimits,
+}
+
+impl KeptRows {
+    fn new(limits: SampleLimits) -> Self {
+        Self { rows: Vec::new(), bytes: 0, step: 1, limits }
+    }
+
+    fn wants(&self, hash: u64) -> bool {
+        hash.is_multiple_of(self.step)
+    }
+
+    fn push(&mut self, hash: u64, leaf: u64, row: Row) {
+        self.bytes += memory_bytes(&row);
+        self.rows.push((hash, leaf, row));
+        if self.rows.len() > self.limits.rows || self.bytes > self.limits.bytes {
+            self.step = self.step.saturating_mul(2);
+            self.rows.retain(|(hash, ..)| hash.is_multiple_of(self.step));
+            self.bytes = self.rows.iter().map(|(.., row)| memory_bytes(row)).sum();
+        }
+    }
+}
+
+fn memory_bytes(row: &[Datum]) -> usize {
+    size_of_val(row) + row.iter().map(Datum::heap_bytes).sum::<usize>()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_sample_stays_within_its_rows_and_its_memory() {
+        for (rows, bytes) in [(100, usize::MAX), (usize::MAX, 100 * memory_bytes(&[Datum::Null]))] {
+            let mut kept = KeptRows::new(SampleLimits { rows, bytes, ..SampleLimits::MANUAL });
+            for hash in 0..10_000 {
+                if kept.wants(hash) {
+                    kept.push(hash, 0, vec![Datum::Null]);
+                }
+            }
+            assert!((50..=100).contains(&kept.rows.len()), "{}", kept.rows.len());
+        }
+    }
+}

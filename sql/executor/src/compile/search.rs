@@ -1,0 +1,64 @@
+//! Compilation of index searches.
+
+use std::sync::Arc;
+
+use alluvium_base::error::Result;
+use alluvium_catalog::{Index, Table};
+use alluvium_planner::plan::{IndexRange, RowSearch};
+use alluvium_types::BaseType;
+
+use super::Compiler;
+use crate::operators::{RowSearchCode, SearchKey, Searched};
+use crate::table::IndexAccess;
+
+impl Compiler {
+    /// A search that gives rows.
+    pub(super) fn searched(
+        &mut self,
+        table: &Table,
+        index: Option<&Arc<Index>>,
+        range: &IndexRange,
+        backward: bool,
+    ) -> Result<Searched> {
+        let descriptor = index.map(|index| &**index);
+        let columns = table.entry_columns(descriptor);
+        let range = range.try_map(&mut |at, value| {
+            // A sort key is in the form that the index stores.
+            let own = value.data_type();
+            let foreign = !own.same_type(columns[at].data_type) && own.base != BaseType::Bytea;
+            Ok(SearchKey { value: self.expr(value)?, foreign })
+        })?;
+        Ok(Searched {
+            point: range.names_unique_keys(table, descriptor),
+            index: index.map(|index| IndexAccess::new(table, index, &self.eval)),
+            columns,
+            range,
+            backward,
+            entries_only: false,
+            is_limited: self.is_limited,
+        })
+    }
+
+    pub(super) fn row_search(&mut self, table: &Table, search: &RowSearch) -> Result<RowSearchCode> {
+        Ok(match search {
+            RowSearch::Range { index, range } => {
+                let searched = self.searched(table, index.as_ref(), range, false)?;
+                RowSearchCode::Range(Box::new(Searched { entries_only: true, is_limited: false, ..searched }))
+            }
+            RowSearch::Conditions { index, conditions } => {
+                let index = Box::new(IndexAccess::new(table, index, &self.eval));
+                let conditions = conditions.iter().map(|condition| condition.try_map(|value| self.expr(value)));
+                RowSearchCode::Conditions(index, conditions.collect::<Result<_>>()?)
+            }
+            RowSearch::Tids(tids) => RowSearchCode::Tids(tids.try_map(0, &mut |_, value| self.expr(value))?),
+            RowSearch::All { parts, most_keys } => {
+                RowSearchCode::All { parts: self.row_searches(table, parts)?, most_keys: *most_keys }
+            }
+            RowSearch::Any(parts) => RowSearchCode::Any(self.row_searches(table, parts)?),
+        })
+    }
+
+    fn row_searches(&mut self, table: &Table, parts: &[RowSearch]) -> Result<Vec<RowSearchCode>> {
+        parts.iter().map(|part| self.row_search(table, part)).collect()
+    }
+}

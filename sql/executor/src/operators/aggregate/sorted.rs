@@ -1,0 +1,133 @@
+//! GROUP BY over sorted input. A *run* is a sequence of rows that are equal in the presorted keys. The group of its first row is folded
+//! directly. Its other groups, if there are any, go through a hash aggregate and follow that one.
+
+use std::sync::Arc;
+
+use alluvium_base::error::Result;
+use alluvium_types::Row;
+
+use super::call::{CallInput, CallState, GroupedRow};
+use super::{Aggregate, AggregateCode, Groups};
+use crate::operators::{Factory, Operator};
+use crate::spill::Source;
+use crate::{Context, Reservation};
+
+/// The compiled operator.
+pub(crate) struct GroupAggregateCode {
+    /// Its only grouping set has all keys.
+    pub(crate) aggregate: Arc<AggregateCode>,
+    /// The number of keys that are the same throughout a run.
+    pub(crate) presorted: usize,
+}
+
+/// The input, and the first group of the current run.
+struct Run {
+    input: Source,
+    /// The row that was read last, with its keys.
+    row: Row,
+    keys: Row,
+    /// That row begins the next run.
+    is_ahead: bool,
+    group_keys: Row,
+    calls: Vec<(CallState, CallInput)>,
+    memory: Reservation,
+    /// Scratch.
+    args: Row,
+}
+
+impl Run {
+    /// Begins the next run; false if there is none.
+    fn begin(&mut self, code: &AggregateCode, cx: &Context) -> Result<bool> {
+        if !std::mem::take(&mut self.is_ahead) && !code.read(&mut self.input, &mut self.row, &mut self.keys, cx)? {
+            self.memory.release();
+            return Ok(false);
+        }
+        std::mem::swap(&mut self.group_keys, &mut self.keys);
+        self.calls.extend(code.calls.iter().map(|call| (call.group_state(), CallInput::default())));
+        self.fold_row(code, cx).map(|()| true)
+    }
+
+    #[inline]
+    fn fold_row(&mut self, code: &AggregateCode, cx: &Context) -> Result<()> {
+        let input = GroupedRow { row: &self.row, group: 0 };
+        for (call, (state, deferred)) in code.calls.iter().zip(&mut self.calls) {
+            deferred.update(call, state, input, &mut self.args, &mut self.memory, cx)?;
+        }
+        Ok(())
+    }
+
+    /// Folds the rows of the first group up to a row of another group; false at the end of the run.
+    fn find_other(&mut self, code: &GroupAggregateCode, cx: &Context) -> Result<bool> {
+        while code.aggregate.read(&mut self.input, &mut self.row, &mut self.keys, cx)? {
+            if let Some(key) = self.keys.iter().zip(&self.group_keys).position(|(a, b)| a != b) {
+                self.is_ahead = key < code.presorted;
+                return Ok(!self.is_ahead);
+            }
+            self.fold_row(&code.aggregate, cx)?;
+        }
+        self.input = Source::Nothing;
+        Ok(false)
+    }
+
+    /// Replaces `out` by the result of the first group.
+    fn finish(&mut self, code: &AggregateCode, cx: &Context, out: &mut Row) -> Result<()> {
+        std::mem::swap(out, &mut self.group_keys);
+        for (call, (state, deferred)) in code.calls.iter().zip(self.calls.drain(..)) {
+            out.push(deferred.finish(cx)?.result(call, state, 0, cx)?);
+        }
+        self.memory.reuse();
+        Ok(())
+    }
+}
+
+struct GroupAggregate {
+    code: Arc<GroupAggregateCode>,
+    run: Run,
+    /// The other groups of the last run.
+    others: Option<Aggregate>,
+}
+
+impl Factory for GroupAggregateCode {
+    fn open(self: Arc<Self>, cx: &Context) -> Box<dyn Operator> {
+        let run = Run {
+            input: Source::Input(self.aggregate.input.open(cx)),
+            row: Row::new(),
+            keys: Row::new(),
+            is_ahead: false,
+            group_keys: Row::new(),
+            calls: Vec::new(),
+            memory: cx.hash_table_memory(),
+            args: Row::new(),
+        };
+        Box::new(GroupAggregate { code: self, run, others: None })
+    }
+}
+
+impl Operator for GroupAggregate {
+    fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
+        if let Some(others) = &mut self.others
+            && others.next(cx, out)?
+        {
+            return Ok(true);
+        }
+        self.others = None;
+        let (code, run) = (&*self.code, &mut self.run);
+        if !run.begin(&code.aggregate, cx)? {
+            return Ok(false);
+        }
+        if run.find_other(code, cx)? {
+            let mut is_first = true;
+            let read = |row: &mut Row, keys: &mut Row| -> Result<bool> {
+                let has_row = std::mem::take(&mut is_first) || run.find_other(code, cx)?;
+                if has_row {
+                    std::mem::swap(row, &mut run.row);
+                    std::mem::swap(keys, &mut run.keys);
+                }
+                Ok(has_row)
+            };
+            let others = self.others.insert(Aggregate::new(Arc::clone(&code.aggregate), None, cx));
+            others.fold_rows(read, vec![Groups::new(&code.aggregate, 0, 0)], cx)?;
+        }
+        run.finish(&code.aggregate, cx, out).map(|()| true)
+    }
+}

@@ -1,0 +1,178 @@
+//! Merge joins: both inputs are sorted by their keys. The right side is read only as far as the current left row needs, and its rows of
+//! the current key are kept, in a buffer that spills, for further left rows of that key.
+
+use std::sync::Arc;
+
+use alluvium_base::error::Result;
+use alluvium_planner::plan::JoinKind;
+use alluvium_types::{Datum, Row};
+
+use crate::operators::{Factory, Node, Operator, SortOrder, eval_into, passes};
+use crate::spill::{RowBuffer, RowCursor};
+use crate::{CompiledExpr, Context};
+
+/// The compiled join: inner, left, semi or anti.
+pub(crate) struct MergeJoinCode {
+    pub(crate) kind: JoinKind,
+    pub(crate) left: Node,
+    pub(crate) right: Node,
+    pub(crate) left_keys: Vec<CompiledExpr>,
+    pub(crate) right_keys: Vec<CompiledExpr>,
+    /// The order of evaluated keys.
+    pub(crate) order: SortOrder,
+    pub(crate) filter: Option<CompiledExpr>,
+    /// The columns of the result.
+    pub(crate) width: usize,
+}
+
+/// The right input, and its rows of one key.
+struct RightSide {
+    /// `None` after its last row.
+    input: Option<Box<dyn Operator>>,
+    key: Row,
+    group: RowBuffer,
+    cursor: RowCursor,
+    /// The row that was read last, with its key.
+    head: Row,
+    head_key: Row,
+    /// That row lies beyond the group.
+    is_ahead: bool,
+}
+
+impl RightSide {
+    /// A row of the group, which is read if it is the next one. `None` after the last.
+    fn row(&mut self, number: usize, code: &MergeJoinCode, cx: &Context) -> Result<Option<&[Datum]>> {
+        while number == self.group.len() {
+            if !self.is_ahead && !self.read(code, cx)? {
+                return Ok(None);
+            }
+            let order = code.order.compare(&self.head_key, &self.key);
+            self.is_ahead = order.is_gt();
+            if self.is_ahead {
+                return Ok(None);
+            }
+            if order.is_eq() {
+                self.group.push(std::mem::take(&mut self.head))?;
+            }
+        }
+        self.group.row(number, &mut self.cursor).map(Some)
+    }
+
+    /// Reads the next row whose key has no NULL; false at the end.
+    fn read(&mut self, code: &MergeJoinCode, cx: &Context) -> Result<bool> {
+        let Some(input) = &mut self.input else { return Ok(false) };
+        while input.next(cx, &mut self.head)? {
+            cx.poll()?;
+            eval_into(&code.right_keys, &self.head, cx, &mut self.head_key)?;
+            if !self.head_key.iter().any(Datum::is_null) {
+                return Ok(true);
+            }
+        }
+        self.input = None;
+        Ok(false)
+    }
+
+    /// Whether no further left row can match.
+    fn is_exhausted(&self) -> bool {
+        self.input.is_none() && self.group.len() == 0
+    }
+}
+
+struct MergeJoin {
+    code: Arc<MergeJoinCode>,
+    left: Box<dyn Operator>,
+    left_row: Row,
+    /// Scratch.
+    left_key: Row,
+    right: RightSide,
+    /// The next row of the group to try for the left row; `None` between left rows.
+    candidate: Option<usize>,
+    matched: bool,
+}
+
+impl Factory for MergeJoinCode {
+    fn open(self: Arc<Self>, cx: &Context) -> Box<dyn Operator> {
+        Box::new(MergeJoin {
+            left: self.left.open(cx),
+            left_row: Row::new(),
+            left_key: Row::new(),
+            right: RightSide {
+                input: Some(self.right.open(cx)),
+                key: Row::new(),
+                group: RowBuffer::of(cx),
+                cursor: RowCursor::default(),
+                head: Row::new(),
+                head_key: Row::new(),
+                is_ahead: false,
+            },
+            candidate: None,
+            matched: false,
+            code: self,
+        })
+    }
+}
+
+impl MergeJoin {
+    /// Takes the next left row; false at their end.
+    fn next_left(&mut self, cx: &Context) -> Result<bool> {
+        if !self.left.next(cx, &mut self.left_row)? {
+            return Ok(false);
+        }
+        self.matched = false;
+        eval_into(&self.code.left_keys, &self.left_row, cx, &mut self.left_key)?;
+        if self.left_key.iter().any(Datum::is_null) {
+            return Ok(true);
+        }
+        if self.left_key != self.right.key {
+            std::mem::swap(&mut self.left_key, &mut self.right.key);
+            self.right.group.clear();
+        }
+        self.candidate = Some(0);
+        Ok(true)
+    }
+
+    /// Replaces `out` by the left row and its next partner; false if there is none.
+    fn next_match(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
+        while let Some(number) = self.candidate.take() {
+            cx.poll()?;
+            let Some(right_row) = self.right.row(number, &self.code, cx)? else { break };
+            self.candidate = Some(number + 1);
+            out.clear();
+            out.extend_from_slice(&self.left_row);
+            out.extend_from_slice(right_row);
+            if passes(self.code.filter.as_ref(), out, cx)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
+
+impl Operator for MergeJoin {
+    fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
+        let (kind, width) = (self.code.kind, self.code.width);
+        let keeps_left = matches!(kind, JoinKind::Left | JoinKind::Anti);
+        loop {
+            if self.candidate.is_none() {
+                let is_fruitless = !keeps_left && self.right.is_exhausted();
+                if is_fruitless || !self.next_left(cx)? {
+                    return Ok(false);
+                }
+            }
+            if self.next_match(cx, out)? {
+                self.matched = true;
+                if matches!(kind, JoinKind::Semi | JoinKind::Anti) {
+                    self.candidate = None;
+                }
+                if kind != JoinKind::Anti {
+                    out.truncate(width);
+                    return Ok(true);
+                }
+            } else if keeps_left && !self.matched {
+                std::mem::swap(out, &mut self.left_row);
+                out.resize(width, Datum::Null);
+                return Ok(true);
+            }
+        }
+    }
+}

@@ -1,0 +1,182 @@
+//! [`KeyPrefixes`]: the combinations of values for the leading columns of an index, in the order of the scan.
+//!
+//! The values of a list are encoded and sorted. Those of a skipped column are found by *probes*: descents that read one entry. If
+//! several lists have many combinations, they are probed too, so that the work is bounded by the entries that exist.
+
+use std::ops::Bound;
+use std::sync::Arc;
+
+use alluvium_base::error::Result;
+use alluvium_planner::plan::KeyMatch;
+use alluvium_storage::key::KeyReader;
+use alluvium_types::Datum;
+use bytes::Bytes;
+
+use super::index_scan::Searched;
+use super::range_ends::{Ends, after, with_prefix};
+use crate::Context;
+use crate::table::TableAccess;
+
+/// Combinations that are searched without probes, for each value of the longest list.
+const MAX_COMBINATIONS_PER_VALUE: usize = 16;
+
+enum Values {
+    /// Encoded values of one or more columns, each once. None is a prefix of another.
+    Listed(Vec<Vec<u8>>),
+    /// The values that the index has between two ends, in the column at a position.
+    Present(usize, Ends),
+}
+
+struct Level {
+    values: Values,
+    /// The length of the prefix before this level.
+    start: usize,
+    /// The position of the next listed value.
+    next: usize,
+}
+
+/// The remaining prefixes of a search.
+pub(super) struct KeyPrefixes {
+    levels: Vec<Level>,
+    /// The number of levels that have been entered; 0 at the end.
+    depth: usize,
+    prefix: Vec<u8>,
+    probes_lists: bool,
+}
+
+impl KeyPrefixes {
+    /// Evaluates the leading values of a search over `row`. There must be some.
+    pub(super) fn new(searched: &Searched, row: &[Datum], cx: &Context) -> Result<Self> {
+        let (mut levels, mut combinations, mut longest) = (Vec::new(), 1_usize, 0);
+        for (at, values) in searched.range.leading.iter().enumerate() {
+            let values = match values {
+                KeyMatch::Paired(_) => continue,
+                KeyMatch::Skip { lower, upper } => match Ends::eval([lower, upper], &searched.columns[at..], row, cx)? {
+                    Some(ends) => Values::Present(at, ends),
+                    None => Values::Listed(Vec::new()),
+                },
+                _ => Values::Listed(listed(searched, at, row, cx)?),
+            };
+            if let Values::Listed(list) = &values {
+                (combinations, longest) = (combinations.saturating_mul(list.len()), list.len().max(longest));
+            }
+            levels.push(Level { values, start: 0, next: 0 });
+        }
+        let probes_lists = combinations > longest * MAX_COMBINATIONS_PER_VALUE;
+        Ok(Self { levels, depth: usize::from(combinations > 0), prefix: Vec::new(), probes_lists })
+    }
+
+    /// Whether finding the prefixes reads the index.
+    pub(super) fn has_probes(&self) -> bool {
+        self.probes_lists || self.levels.iter().any(|level| matches!(level.values, Values::Present(..)))
+    }
+
+    /// The next prefix.
+    pub(super) fn next(
+        &mut self,
+        searched: &Searched,
+        access: &Arc<TableAccess>,
+        cx: &Context,
+    ) -> Result<Option<Vec<u8>>> {
+        while self.depth > 0 {
+            cx.poll()?;
+            if !self.advance(searched, access, cx)? {
+                self.depth -= 1;
+            } else if let Some(level) = self.levels.get_mut(self.depth) {
+                (level.start, level.next) = (self.prefix.len(), 0);
+                self.depth += 1;
+            } else {
+                return Ok(Some(self.prefix.clone()));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Replaces the value of the deepest entered level by its next one. False if there is none: the value is then removed.
+    fn advance(&mut self, searched: &Searched, access: &Arc<TableAccess>, cx: &Context) -> Result<bool> {
+        let (Level { values, start, next }, prefix) = (&mut self.levels[self.depth - 1], &mut self.prefix);
+        match values {
+            Values::Present(column, ends) => {
+                let mut range = ends.key_range(prefix[..*start].to_vec(), &searched.columns[*column..])?;
+                match (prefix.len() > *start).then(|| Bytes::copy_from_slice(prefix)) {
+                    Some(last) if searched.backward => range.upper = Bound::Excluded(last),
+                    Some(last) => range.lower = after(last),
+                    None => {}
+                }
+                prefix.truncate(*start);
+                let Some(key) = searched.first_key(access, range, cx)? else { return Ok(false) };
+                let mut reader = KeyReader::new(&key[*start..]);
+                searched.columns[*column].skip(&mut reader)?;
+                prefix.extend_from_slice(&key[*start..key.len() - reader.rest().len()]);
+            }
+            Values::Listed(list) => {
+                prefix.truncate(*start);
+                if self.probes_lists {
+                    *next += absent_values(searched, access, prefix, &list[*next..], cx)?;
+                }
+                let Some(value) = list.get(*next) else { return Ok(false) };
+                prefix.extend_from_slice(value);
+                *next += 1;
+            }
+        }
+        Ok(true)
+    }
+}
+
+/// The number of values at the beginning of a list that follow a prefix in no entry.
+fn absent_values(
+    searched: &Searched,
+    access: &Arc<TableAccess>,
+    prefix: &[u8],
+    list: &[Vec<u8>],
+    cx: &Context,
+) -> Result<usize> {
+    let mut absent = 0;
+    while let Some(value) = list.get(absent) {
+        let (mut range, own) = (with_prefix(prefix.to_vec()), with_prefix([prefix, &value[..]].concat()));
+        match searched.backward {
+            true => range.upper = own.upper,
+            false => range.lower = own.lower,
+        }
+        let Some(key) = searched.first_key(access, range, cx)? else { return Ok(list.len()) };
+        let found = &key[prefix.len()..];
+        absent = list.partition_point(|own| !found.starts_with(own) && (own.as_slice() > found) == searched.backward);
+        if list.get(absent).is_some_and(|own| found.starts_with(own)) {
+            break;
+        }
+    }
+    Ok(absent)
+}
+
+/// The encoded values of the column at a position and of those that are paired with it, in the order of the scan.
+fn listed(searched: &Searched, at: usize, row: &[Datum], cx: &Context) -> Result<Vec<Vec<u8>>> {
+    let (leading, mut keys) = (&searched.range.leading[at..], Vec::new());
+    let mut add = |put: &dyn Fn(&mut Vec<u8>) -> Result<bool>| -> Result<()> {
+        cx.poll()?;
+        cx.spend()?;
+        let mut key = Vec::new();
+        if put(&mut key)? {
+            keys.push(key);
+        }
+        Ok(())
+    };
+    if let KeyMatch::Array(code) = &leading[0] {
+        if let Datum::Array(array) = code.value.eval(row, cx)? {
+            for element in array.elements.iter() {
+                add(&|key| searched.put_value(at, element, code.foreign, cx, key))?;
+            }
+        }
+    } else {
+        let count = if let KeyMatch::List(list) = &leading[0] { list.len() } else { 1 };
+        let paired = leading[1..].iter().take_while(|values| matches!(values, KeyMatch::Paired(_))).count();
+        for number in 0..count {
+            add(&|key| searched.put_leading(at..at + 1 + paired, number, row, cx, key))?;
+        }
+    }
+    keys.sort_unstable();
+    keys.dedup();
+    if searched.backward {
+        keys.reverse();
+    }
+    Ok(keys)
+}

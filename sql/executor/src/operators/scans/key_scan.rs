@@ -1,0 +1,105 @@
+//! Scans of the rows whose keys a [search](super::row_search) gives, in the order of the stored keys.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use alluvium_base::error::Result;
+use alluvium_base::store::{Cursor, Direction, KeyBatch, KeyRange};
+use alluvium_catalog::access_method::RowKeys;
+use alluvium_types::Row;
+
+use super::row_search::RowSearchCode;
+use super::scan::RowOutput;
+use crate::Context;
+use crate::operators::{Factory, Operator};
+use crate::read_ahead::Window;
+
+/// The compiled scan.
+pub(crate) struct KeyScanCode {
+    pub(crate) output: RowOutput,
+    pub(crate) search: RowSearchCode,
+    /// The consumer may stop early.
+    pub(crate) is_limited: bool,
+}
+
+enum Search {
+    /// The search does not narrow the rows down.
+    Table(Box<dyn Cursor>),
+    Index(RowKeys),
+    Ended,
+}
+
+impl Search {
+    fn start(code: &KeyScanCode, cx: &Context) -> Result<Self> {
+        Ok(match code.search.open(&code.output, usize::MAX, cx)? {
+            Some(keys) => Self::Index(keys),
+            None => Self::Table(cx.statement().scan(code.output.access.tree(), KeyRange::ALL, Direction::Forward)?),
+        })
+    }
+}
+
+struct KeyScan {
+    code: Arc<KeyScanCode>,
+    search: Option<Search>,
+    window: Window,
+    /// Keys that have been taken from the search, and whose rows have been loaded.
+    ahead: VecDeque<Vec<u8>>,
+}
+
+impl Factory for KeyScanCode {
+    fn open(self: Arc<Self>, _: &Context) -> Box<dyn Operator> {
+        Box::new(KeyScan {
+            window: Window::new(self.is_limited),
+            code: self,
+            search: None,
+            ahead: VecDeque::new(),
+        })
+    }
+}
+
+impl Operator for KeyScan {
+    fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
+        let output = &self.code.output;
+        let search = match &mut self.search {
+            Some(search) => search,
+            empty => empty.insert(Search::start(&self.code, cx)?),
+        };
+        match search {
+            Search::Table(cursor) => {
+                while cursor.advance()? {
+                    cx.poll()?;
+                    output.pass(&**cursor, &mut self.window, cx)?;
+                    if output.put(cursor.key(), cursor.value(), cx, out)? {
+                        return Ok(true);
+                    }
+                }
+            }
+            Search::Index(keys) => loop {
+                if let Some(rows) = self.window.advance(&*cx.exec().store) {
+                    while self.ahead.len() < rows
+                        && let Some(key) = keys.next_key(cx.statement())?
+                    {
+                        self.ahead.push_back(key.to_vec());
+                    }
+                    let mut batch = KeyBatch::default();
+                    self.ahead.iter().for_each(|key| batch.push(output.access.tree(), key));
+                    self.window.cover(output.loader(cx).load_rows(&batch)?);
+                }
+                let taken = self.ahead.pop_front();
+                let key = if taken.is_some() { taken.as_deref() } else { keys.next_key(cx.statement())? };
+                let Some(key) = key else { break };
+                cx.poll()?;
+                let Some(value) = cx.statement().get(output.access.tree(), key)? else {
+                    self.code.search.missing_row(output.access.table()).map_or(Ok(()), Err)?;
+                    continue;
+                };
+                if output.put(key, &value, cx, out)? {
+                    return Ok(true);
+                }
+            },
+            Search::Ended => {}
+        }
+        *search = Search::Ended;
+        Ok(false)
+    }
+}

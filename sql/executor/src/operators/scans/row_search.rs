@@ -1,0 +1,120 @@
+//! Searches that give the keys of rows in ascending order. Keys that an index has in another order are sorted, on disk if need be.
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_catalog::Table;
+use alluvium_catalog::access_method::{IndexCondition, RowKeys};
+use alluvium_planner::plan::KeyMatch;
+use alluvium_types::{Datum, row_key_of_tid};
+
+use super::index_scan::Searched;
+use super::scan::RowOutput;
+use crate::entry_sorter::EntrySorter;
+use crate::table::IndexAccess;
+use crate::{CompiledExpr, Context};
+
+/// An entry whose values take at most so many bytes is not abbreviated, if the primary key has a fixed length.
+const SHORT_PREFIX_BYTES: usize = 256;
+
+/// A compiled [`alluvium_planner::plan::RowSearch`].
+pub(crate) enum RowSearchCode {
+    Range(Box<Searched>),
+    Conditions(Box<IndexAccess>, Vec<IndexCondition<CompiledExpr>>),
+    Tids(KeyMatch<CompiledExpr>),
+    All { parts: Vec<RowSearchCode>, most_keys: usize },
+    Any(Vec<RowSearchCode>),
+}
+
+impl RowSearchCode {
+    /// Starts the search. `None` if it does not narrow the rows down, or would have to sort more than `limit` keys of a range.
+    pub(super) fn open(&self, output: &RowOutput, limit: usize, cx: &Context) -> Result<Option<RowKeys>> {
+        match self {
+            Self::Range(searched) => keys_in_ranges(searched, output, limit, cx),
+            Self::Conditions(index, conditions) => {
+                let known = conditions.iter().map(|condition| condition.try_map(|value| value.eval(&[], cx)));
+                let reader = index.reader(cx.statement(), cx.eval(), cx.exec().work_mem_bytes);
+                index.method().search(reader, &known.collect::<Result<Vec<_>>>()?)
+            }
+            Self::Tids(tids) => keys_of_tids(tids, output.access.table(), cx).map(Some),
+            Self::All { parts, most_keys } => {
+                let limits = std::iter::once(limit).chain(std::iter::repeat(*most_keys));
+                let parts = parts.iter().zip(limits).map(|(part, limit)| part.open(output, limit, cx));
+                Ok(RowKeys::all(parts.collect::<Result<_>>()?))
+            }
+            Self::Any(parts) => {
+                Ok(RowKeys::at_least(1, parts.iter().map(|part| part.open(output, limit, cx)).collect::<Result<_>>()?))
+            }
+        }
+    }
+
+    /// The error for a key without a row. `None` if that is no sign of damage: a `ctid` need not name a row.
+    #[cold]
+    pub(super) fn missing_row(&self, table: &Table) -> Option<SqlError> {
+        if let Self::Conditions(index, _) = self {
+            return Some(index.dangling_entry());
+        }
+        (!self.has_tids()).then(|| {
+            let message = format!("an index of table \"{}\" has an entry without a row", table.name);
+            SqlError::new(SqlState::DATA_CORRUPTED, message)
+        })
+    }
+
+    fn has_tids(&self) -> bool {
+        match self {
+            Self::All { parts, .. } | Self::Any(parts) => parts.iter().any(Self::has_tids),
+            other => matches!(other, Self::Tids(_)),
+        }
+    }
+}
+
+fn keys_in_ranges(searched: &Searched, output: &RowOutput, limit: usize, cx: &Context) -> Result<Option<RowKeys>> {
+    let Searched { index, range, .. } = searched;
+    // Entries with the same values end with the keys of their rows, in order.
+    if let Some(index) = index.as_ref().filter(|own| !own.index().unique && own.columns().len() == range.leading.len())
+        && range.is_single()
+        && !range.has_ends()
+        && !output.access.table().may_have_long_keys()
+        && let Some(prefix) = searched.prefix(&[], cx)?.filter(|prefix| prefix.len() <= SHORT_PREFIX_BYTES)
+    {
+        return RowKeys::postings(cx.statement(), index.tree(), prefix.into()).map(Some);
+    }
+    let (mut sorter, mut count) = (EntrySorter::within(cx.work_memory(), cx.spill_space()), 0);
+    let has_too_many = searched.next(output, cx, &mut searched.start(&output.access, &[], cx)?, |key, value| {
+        sorter.push(index.as_ref().map_or(Ok(key), |index| index.row_key(key, value))?, &[])?;
+        count += 1;
+        Ok(count > limit)
+    })?;
+    if has_too_many { Ok(None) } else { in_order(sorter, cx).map(Some) }
+}
+
+fn keys_of_tids(tids: &KeyMatch<CompiledExpr>, table: &Table, cx: &Context) -> Result<RowKeys> {
+    let is_integer = table.has_integer_key();
+    let number_bytes = match &table.primary_key {
+        None => size_of::<u64>(),
+        Some(key) if is_integer => table.columns[key.columns[0]].data_type.length() as usize,
+        Some(_) => 0,
+    };
+    let mut sorter = EntrySorter::within(cx.work_memory(), cx.spill_space());
+    let mut add = |tid: &Datum| -> Result<()> {
+        cx.poll()?;
+        let Datum::Bytea(tid) = tid else { return Ok(()) };
+        row_key_of_tid(tid, number_bytes, is_integer).map_or(Ok(()), |key| sorter.push(&key, &[]))
+    };
+    match tids {
+        KeyMatch::Null => {}
+        KeyMatch::Equal(tid) => add(&tid.eval(&[], cx)?)?,
+        KeyMatch::List(list) => list.iter().try_for_each(|tid| add(&tid.eval(&[], cx)?))?,
+        KeyMatch::Array(array) => {
+            if let Datum::Array(array) = array.eval(&[], cx)? {
+                array.elements.iter().try_for_each(add)?;
+            }
+        }
+        KeyMatch::Paired(_) | KeyMatch::Skip { .. } => return Err(SqlError::internal("a search by ctid has no values")),
+    }
+    in_order(sorter, cx)
+}
+
+fn in_order(sorter: EntrySorter, cx: &Context) -> Result<RowKeys> {
+    let mut sorted = sorter.sorted_unless(cx.statement().interrupt())?;
+    let next = move || sorted.next_entry().map(|entry| entry.map(|(key, _)| key.to_vec())).transpose();
+    Ok(RowKeys::sorted(std::iter::from_fn(next)))
+}

@@ -1,0 +1,112 @@
+//! EXPLAIN of the scans of tables, and of the inner side of an index join.
+
+use alluvium_catalog::access_method::{IndexCondition, KeyColumn};
+use alluvium_catalog::{Index, Table};
+use alluvium_types::text::quote_identifier;
+
+use super::deparse::{Names, array_of, deparse};
+use super::{Shown, aliased, conjunction};
+use crate::plan::{Expr, IndexRange, KeyMatch, Node, RangeEnd, RowSearch};
+
+/// A node for which [`Node::table_scan`] answers. `names` are those of the row that its filter reads.
+pub(super) fn show(node: &Node, names: &Names<'_>) -> Shown {
+    let (table, output, filter) = node.table_scan().expect("the node scans a table");
+    let mut shown = match node {
+        Node::IndexScan { index, range, covered, .. } | Node::IndexJoin { index, range, covered, .. } => {
+            let only = if *covered { " Only" } else { "" };
+            let direction = if matches!(node, Node::IndexScan { backward: true, .. }) { " Backward" } else { "" };
+            let title = format!("Index{only} Scan{direction} using {}", index_name(table, index.as_deref()));
+            leaf(title, "Index Cond", range_terms(table, index.as_deref(), range, names))
+        }
+        Node::KeyScan { search: search @ RowSearch::Conditions { index, .. }, .. } => {
+            let title = format!("Index Scan using {}", quote_identifier(&index.name));
+            Shown { title, ..row_search(table, search, names) }
+        }
+        Node::KeyScan { search: search @ RowSearch::Tids(_), .. } => row_search(table, search, names),
+        Node::KeyScan { search, .. } => parent("Bitmap Heap Scan", table, std::slice::from_ref(search), names),
+        Node::NearestScan { index, ordering, .. } => {
+            let title = format!("Index Scan using {}", quote_identifier(&index.name));
+            leaf(title, "Order By", vec![operator_term(table, index, ordering, names)])
+        }
+        _ => titled("Seq Scan".into()),
+    };
+    shown.title = format!("{} on {}", shown.title, aliased(&table.name, &output.alias));
+    shown.properties.extend(filter.map(|filter| ("Filter", deparse(filter, names))));
+    shown
+}
+
+fn titled(title: String) -> Shown {
+    let (properties, children) = (Vec::new(), Vec::new());
+    Shown { title, properties, children, estimate: None, actual: None, reads: None, never_run: false }
+}
+
+fn leaf(title: String, label: &'static str, terms: Vec<String>) -> Shown {
+    let properties = if terms.is_empty() { Vec::new() } else { vec![(label, conjunction(terms))] };
+    Shown { properties, ..titled(title) }
+}
+
+fn parent(title: &str, table: &Table, parts: &[RowSearch], names: &Names<'_>) -> Shown {
+    Shown { children: parts.iter().map(|part| (None, row_search(table, part, names))).collect(), ..titled(title.into()) }
+}
+
+fn row_search(table: &Table, search: &RowSearch, names: &Names<'_>) -> Shown {
+    let (index, terms) = match search {
+        RowSearch::All { parts, .. } => return parent("BitmapAnd", table, parts, names),
+        RowSearch::Any(parts) => return parent("BitmapOr", table, parts, names),
+        RowSearch::Tids(tids) => {
+            return leaf("Tid Scan".into(), "TID Cond", match_terms(&["ctid".to_owned()], tids, names));
+        }
+        RowSearch::Range { index, range } => (index.as_deref(), range_terms(table, index.as_deref(), range, names)),
+        RowSearch::Conditions { index, conditions } => {
+            (Some(&**index), conditions.iter().map(|condition| operator_term(table, index, condition, names)).collect())
+        }
+    };
+    leaf(format!("Bitmap Index Scan on {}", index_name(table, index)), "Index Cond", terms)
+}
+
+fn index_name(table: &Table, index: Option<&Index>) -> String {
+    let primary = table.primary_key.as_ref().map_or("rowid", |key| key.name.as_str());
+    quote_identifier(index.map_or(primary, |index| index.name.as_str()))
+}
+
+fn operator_term(table: &Table, index: &Index, condition: &IndexCondition<Expr>, names: &Names<'_>) -> String {
+    let column = index.column_name(table, &index.columns[condition.column], names.eval);
+    let operator = condition.operator.symbol().expect("indexes are searched by operators");
+    format!("({column} {operator} {})", deparse(&condition.value, names))
+}
+
+fn range_terms(table: &Table, index: Option<&Index>, range: &IndexRange, names: &Names<'_>) -> Vec<String> {
+    let name = |(at, key): (usize, &KeyColumn)| match index.filter(|index| at < index.columns.len()) {
+        Some(index) => index.column_name(table, &index.columns[at], names.eval),
+        None => table.columns[key.column].name.clone(),
+    };
+    let columns: Vec<String> = table.entry_columns(index).iter().enumerate().map(name).collect();
+    let leading = range.leading.iter().enumerate().flat_map(|(at, values)| match_terms(&columns[at..], values, names));
+    leading.chain(end_terms(&columns[range.leading.len()..], [&range.lower, &range.upper], names)).collect()
+}
+
+/// The conditions on the first of some columns.
+fn match_terms(columns: &[String], values: &KeyMatch, names: &Names<'_>) -> Vec<String> {
+    let column = &columns[0];
+    vec![match values {
+        KeyMatch::Equal(value) => format!("({column} = {})", deparse(value, names)),
+        KeyMatch::Null => format!("({column} IS NULL)"),
+        KeyMatch::List(list) | KeyMatch::Paired(list) => format!("({column} = ANY ({}))", array_of(list, names)),
+        KeyMatch::Array(array) => format!("({column} = ANY ({}))", deparse(array, names)),
+        KeyMatch::Skip { lower, upper } => return end_terms(columns, [lower, upper], names),
+    }]
+}
+
+fn end_terms(columns: &[String], ends: [&Option<RangeEnd>; 2], names: &Names<'_>) -> Vec<String> {
+    let terms = ends.into_iter().zip([(">", ">="), ("<", "<=")]).filter_map(|(end, (plain, inclusive))| {
+        let end = end.as_ref()?;
+        let operator = if end.included { inclusive } else { plain };
+        let values: Vec<String> = end.values.iter().map(|value| deparse(value, names)).collect();
+        Some(match values.as_slice() {
+            [] => format!("({} IS NOT NULL)", columns[0]),
+            [value] => format!("({} {operator} {value})", columns[0]),
+            _ => format!("(ROW({}) {operator} ROW({}))", columns[..values.len()].join(", "), values.join(", ")),
+        })
+    });
+    terms.collect()
+}

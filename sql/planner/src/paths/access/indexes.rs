@@ -1,0 +1,121 @@
+//! The indexes of a table as the planner sees them: lists of key expressions over a scan. The primary key is one of them.
+
+use std::sync::Arc;
+
+use alluvium_catalog::Index;
+use alluvium_catalog::access_method::{self, AccessMethod, KeyColumn, Ranges};
+use alluvium_types::collation::{Collator, key_holds_value};
+
+use super::implication::implies;
+use super::matcher::Operand;
+use crate::Planner;
+use crate::logical::column_set::ColumnSet;
+use crate::logical::rel::Scan;
+use crate::logical::scalar::Scalar;
+use crate::stored::BoundIndex;
+
+/// An index that may be read.
+pub(super) struct IndexInfo {
+    /// `None` is the primary key.
+    pub index: Option<Arc<Index>>,
+    pub method: &'static dyn AccessMethod,
+    /// The declared keys, and then those of the primary key: see [`alluvium_catalog::Table::entry_columns`].
+    pub keys: Vec<IndexKey>,
+    /// The number of declared keys.
+    pub width: usize,
+    pub is_unique: bool,
+    /// The condition of a partial index.
+    pub condition: Option<Scalar>,
+}
+
+/// One key of an index.
+pub(super) struct IndexKey {
+    pub expr: Scalar,
+    /// Its type, order, collation and class.
+    pub column: KeyColumn,
+    pub not_null: bool,
+    /// An earlier key determines its value.
+    pub is_repeat: bool,
+}
+
+impl IndexKey {
+    pub fn operand(&self) -> Operand<'_> {
+        Operand { expr: &self.expr, data_type: self.column.data_type, collator: self.column.collator.as_ref() }
+    }
+}
+
+impl IndexInfo {
+    pub fn is_ordered(&self) -> bool {
+        self.method.ranges() == Ranges::Ordered
+    }
+
+    /// Whether it has all rows that meet the predicates.
+    pub fn has_rows_of(&self, predicates: &[Scalar]) -> bool {
+        self.condition.as_ref().is_none_or(|condition| implies(predicates, condition))
+    }
+
+    /// The keys that every entry has in its key.
+    pub fn searchable_keys(&self) -> &[IndexKey] {
+        if self.is_unique { &self.keys[..self.width] } else { &self.keys }
+    }
+
+    /// The columns that can be read from its first `keys` keys and its included columns; `None` if it has no index-only scan.
+    pub fn held(&self, scan: &Scan, keys: usize) -> Option<ColumnSet> {
+        let index = self.index.as_ref().filter(|_| self.is_ordered())?;
+        let columns = self.keys[..keys].iter().map(|key| &key.column).filter(|key| {
+            key.column < scan.table.columns.len() && key_holds_value(key.data_type, key.collator.as_ref())
+        });
+        let positions = columns.map(|key| key.column).chain(index.stored_columns(&scan.table));
+        // A change of the row needs to know whether it has long values, which only the row tells.
+        let locator = scan.table.out_of_line.is_none().then_some(scan.key());
+        Some(positions.map(|position| scan.first + position).chain(locator).collect())
+    }
+}
+
+impl Planner<'_> {
+    /// The indexes of a table, the primary key first.
+    pub(super) fn indexes(&self, scan: &Scan) -> impl Iterator<Item = IndexInfo> {
+        let secondary = scan.table.indexes.iter().filter(|index| index.valid && !index.has_stale_keys()).map(Some);
+        let all = scan.table.primary_key.iter().map(|_| None).chain(secondary);
+        let is_enabled = self.scans.index || self.scans.bitmap;
+        all.filter(move |_| is_enabled).filter_map(move |index| self.index_info(scan, index))
+    }
+
+    fn index_info(&self, scan: &Scan, shared: Option<&Arc<Index>>) -> Option<IndexInfo> {
+        let (table, index) = (&*scan.table, shared.map(|index| &**index));
+        // An expression that no longer binds is not used here; the next write to the table reports the error.
+        let bound = index.filter(|index| !index.is_plain()).map(|index| BoundIndex::of(index, table, &self.context.eval));
+        let bound = bound.transpose().ok()?;
+        let mut keys: Vec<IndexKey> = Vec::new();
+        for (at, column) in table.entry_columns(index).into_iter().enumerate() {
+            let expr = match index.and_then(|index| index.columns.get(at)?.expression()) {
+                Some(number) => over(scan, &bound.as_ref()?.expressions[number]),
+                None => Scalar::Column { id: scan.first + column.column, data_type: column.data_type },
+            };
+            let not_null = table.columns.get(column.column).is_some_and(|own| own.not_null);
+            let is_repeat = keys.iter().any(|earlier| {
+                earlier.expr.same(&expr) && earlier.column.collator.as_ref().is_none_or(Collator::is_deterministic)
+            });
+            keys.push(IndexKey { expr, column, not_null, is_repeat });
+        }
+        Some(IndexInfo {
+            index: shared.cloned(),
+            method: access_method::of(index),
+            width: index.map_or(keys.len(), |index| index.columns.len()),
+            keys,
+            is_unique: index.is_none_or(|index| index.unique),
+            condition: bound.and_then(|bound| bound.predicate.as_ref().map(|condition| over(scan, condition))),
+        })
+    }
+}
+
+/// An expression over a table's row as one over a scan of it.
+fn over(scan: &Scan, expression: &Scalar) -> Scalar {
+    let mut expression = expression.clone();
+    expression.rewrite(&mut |part| {
+        if let Scalar::Column { id, .. } = part {
+            *id += scan.first;
+        }
+    });
+    expression
+}

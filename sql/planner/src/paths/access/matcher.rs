@@ -1,0 +1,283 @@
+//! The matcher: finds the conditions that predicates put on one key of an index, be it a column or an expression.
+//!
+//! The other side of a comparison may be of another type of the key's family ([`alluvium_types::search_fit`]), and any
+//! value that stays the same during the search: a parameter, a stable function, a subquery, a column of another table.
+
+use alluvium_catalog::access_method::{IndexCondition, KeyColumn};
+use alluvium_types::collation::Collator;
+use alluvium_types::functions::{Comparison, Intrinsic, Volatility};
+use alluvium_types::{BaseType, DataType, Datum, SearchFit, keeps_order, search_fit};
+
+use super::indexes::IndexKey;
+use crate::binder::is_key_of;
+use crate::logical::column_set::ColumnSet;
+use crate::logical::rel::Scan;
+use crate::logical::scalar::Scalar;
+use crate::plan::{KeyMatch, RangeEnd};
+use crate::rewrite::simplify::searchable;
+
+/// Whether a scalar reads none of `own` and gives one value as long as a search with it runs.
+pub(crate) fn is_search_value(value: &Scalar, own: &ColumnSet) -> bool {
+    !ColumnSet::of(value).intersects(own)
+        && !value.any(&|part| match part {
+            Scalar::Call { function, .. } => function.volatility() == Volatility::Volatile,
+            // One that depends on nothing around it is run once, whatever it does.
+            Scalar::Subquery(subquery) => !ColumnSet::free(&subquery.query).is_empty() && part.is_volatile(),
+            _ => false,
+        })
+}
+
+/// An expression over the table, with the collator by which its values are compared; `None`: by bytes.
+#[derive(Clone, Copy)]
+pub(super) struct Operand<'a> {
+    pub expr: &'a Scalar,
+    pub data_type: DataType,
+    pub collator: Option<&'a Collator>,
+}
+
+impl<'a> Operand<'a> {
+    /// The operand of a sort key, or any other scalar itself.
+    pub fn of(scalar: &'a Scalar) -> Self {
+        let (expr, collator) = scalar.ordered_by();
+        Self { expr, data_type: expr.data_type(), collator }
+    }
+
+    /// Whether a scalar is the expression, itself or cast such that its order stays.
+    fn is(self, side: &Scalar) -> bool {
+        side.same(self.expr)
+            || matches!(side, Scalar::Cast { expr, to, .. } if keeps_order(expr.data_type(), *to) && expr.same(self.expr))
+    }
+
+    /// How well a search answers the comparison of `side` with a value of a type.
+    fn fit(self, side: &Scalar, operator: Comparison, value: DataType) -> Option<SearchFit> {
+        let (side, by) = side.ordered_by();
+        match (by, self.collator) {
+            _ if !self.is(side) => None,
+            (Some(_), own) => (by == own).then_some(SearchFit::Exact),
+            (None, Some(own)) if operator != Comparison::Equal || !own.is_deterministic() => None,
+            (None, _) => search_fit(self.data_type, value),
+        }
+    }
+}
+
+/// The ends of a range on some keys.
+#[derive(Default)]
+pub(super) struct Bounds {
+    pub lower: Option<RangeEnd<Scalar>>,
+    pub upper: Option<RangeEnd<Scalar>>,
+    /// Positions of the predicates that they come from, each with whether the range decides it.
+    pub used: Vec<(usize, bool)>,
+}
+
+/// A table with its predicates.
+#[derive(Clone, Copy)]
+pub(super) struct Matcher<'a> {
+    pub scan: &'a Scan,
+    pub predicates: &'a [Scalar],
+    /// The columns of the scan.
+    pub own: &'a ColumnSet,
+    pub table_rows: f64,
+}
+
+impl Matcher<'_> {
+    /// The operator and the value that a predicate compares a key with, and how well a search answers that.
+    fn compared<'p>(self, predicate: &'p Scalar, key: Operand<'_>) -> Option<(Comparison, &'p Scalar, SearchFit)> {
+        let Scalar::Call { function, args, .. } = predicate else { return None };
+        let (Some(operator), [left, right]) = (searchable(function), args.as_slice()) else { return None };
+        [(operator, left, right), (operator.commutator(), right, left)].into_iter().find_map(|(operator, side, value)| {
+            let fit = key.fit(side, operator, value.data_type())?;
+            is_search_value(value, self.own).then_some((operator, value, fit))
+        })
+    }
+
+    /// Whether a search of a key by `value`, or by its elements of `data_type`, finds exactly the rows where `side` equals it.
+    fn finds(self, key: Operand<'_>, side: &Scalar, value: &Scalar, data_type: DataType) -> bool {
+        key.fit(side, Comparison::Equal, data_type) == Some(SearchFit::Exact) && is_search_value(value, self.own)
+    }
+
+    /// The value that a key must equal, if a predicate says exactly that.
+    fn equal(self, predicate: &Scalar, key: Operand<'_>) -> Option<Scalar> {
+        match predicate {
+            _ if predicate.same(key.expr) => Some(Scalar::bool(true)),
+            Scalar::Not(inner) if inner.same(key.expr) => Some(Scalar::bool(false)),
+            Scalar::BooleanTest { expr, value, negated: false } if expr.same(key.expr) => Some(Scalar::bool(*value)),
+            Scalar::InList { expr, list, negated: false } => match list.as_slice() {
+                [value] if self.finds(key, expr, value, value.data_type()) => Some(value.clone()),
+                _ => None,
+            },
+            _ => match self.compared(predicate, key)? {
+                (Comparison::Equal, value, SearchFit::Exact) => Some(value.clone()),
+                _ => None,
+            },
+        }
+    }
+
+    /// The position of a predicate that allows a key only one value or only NULL, and the search that decides it.
+    pub fn single(self, key: Operand<'_>) -> Option<(usize, KeyMatch<Scalar>)> {
+        self.predicates.iter().enumerate().find_map(|(at, predicate)| match null_test(predicate, key) {
+            Some(true) => Some((at, KeyMatch::Null)),
+            _ => self.equal(predicate, key).map(|value| (at, KeyMatch::Equal(value))),
+        })
+    }
+
+    /// The values of `key IN (…)` or `key = ANY (…)`. A search by them decides the predicate.
+    pub fn listed(self, predicate: &Scalar, key: Operand<'_>) -> Option<KeyMatch<Scalar>> {
+        match predicate {
+            Scalar::InList { expr, list, negated: false } => {
+                let fits = list.iter().all(|value| self.finds(key, expr, value, value.data_type()));
+                fits.then(|| KeyMatch::List(list.clone()))
+            }
+            Scalar::Quantified { expr, operator, array, all: false } if operator.is_equality() => {
+                let fits = self.finds(key, expr, array, array.data_type().element()?);
+                fits.then(|| KeyMatch::Array(Scalar::clone(array)))
+            }
+            _ => None,
+        }
+    }
+
+    /// For each branch of an OR, the position among its [`terms`] of an equality on a key, and the value.
+    pub fn in_branches(self, branches: &[Scalar], key: Operand<'_>) -> Option<(Vec<usize>, Vec<Scalar>)> {
+        let find = |branch: &Scalar| {
+            terms(branch).iter().enumerate().find_map(|(at, term)| self.equal(term, key).map(|value| (at, value)))
+        };
+        Some(branches.iter().map(find).collect::<Option<Vec<_>>>()?.into_iter().unzip())
+    }
+
+    /// The range of the first of some keys. A comparison of rows extends it to the next ones.
+    pub fn bounds(self, keys: &[IndexKey]) -> Bounds {
+        let Some(key) = keys.first().map(IndexKey::operand) else { return Bounds::default() };
+        // The lower and the upper end, each with its entry of `used`.
+        let mut ends: [Option<(RangeEnd<Scalar>, (usize, bool))>; 2] = [None, None];
+        for (at, predicate) in self.predicates.iter().enumerate() {
+            if ends.iter().all(Option::is_none)
+                && let Some(around) = self.enclosing(predicate, key)
+            {
+                ends = around.map(|end| end.map(|end| (end, (at, false))));
+            } else if let Some((is_lower, end, is_complete)) = self.row_end(predicate, keys) {
+                let place = &mut ends[usize::from(!is_lower)];
+                // A row says more than its first column.
+                if place.as_ref().is_none_or(|(present, _)| present.values.len() < end.values.len()) {
+                    *place = Some((end, (at, is_complete)));
+                }
+            }
+        }
+        if ends.iter().all(Option::is_none) {
+            let present = self.predicates.iter().position(|predicate| null_test(predicate, key) == Some(false));
+            ends[0] = present.map(|at| (RangeEnd { values: Vec::new(), included: true }, (at, true)));
+        }
+        let used = ends.iter().flatten().map(|(_, used)| *used).collect();
+        let [lower, upper] = ends.map(|end| end.map(|(end, _)| end));
+        Bounds { lower, upper, used }
+    }
+
+    /// Ends around the values that meet a predicate, which is still to be tested: a pattern, or an inexact equality.
+    fn enclosing(self, predicate: &Scalar, key: Operand<'_>) -> Option<[Option<RangeEnd<Scalar>>; 2]> {
+        let end = |value: Scalar, included: bool| RangeEnd { values: vec![value], included };
+        if let Some((Comparison::Equal, value, SearchFit::Loose)) = self.compared(predicate, key) {
+            return Some([Some(end(value.clone(), true)), Some(end(value.clone(), true))]);
+        }
+        let (low, high) = prefix_range(predicate, key)?;
+        Some([Some(end(low, true)), high.map(|high| end(high, false))])
+    }
+
+    /// An inequality, or `(a, b) > (1, 2)`, which is bound as `a > 1 OR (a = 1 AND b > 2)`: whether it is a lower end, its values
+    /// for as many of the keys as it covers, and whether those say all.
+    fn row_end(self, predicate: &Scalar, keys: &[IndexKey]) -> Option<(bool, RangeEnd<Scalar>, bool)> {
+        let (next, rest) = keys.split_first()?;
+        if let Scalar::Or(branches) = predicate
+            && let [first, Scalar::And(second)] = branches.as_slice()
+            && let [equal, within] = second.as_slice()
+        {
+            let (operator, value, SearchFit::Exact) = self.compared(first, next.operand())? else { return None };
+            let (Comparison::Equal, same, _) = self.compared(equal, next.operand())? else { return None };
+            if operator.is_inclusive() || !is_key_of(value, same) {
+                return None;
+            }
+            let (is_lower, mut values) = (operator.is_lower_bound(), vec![value.clone()]);
+            return Some(match self.row_end(within, rest) {
+                Some((is_within_lower, end, is_complete))
+                    if is_within_lower == is_lower && rest[0].column.order.descending == next.column.order.descending =>
+                {
+                    values.extend(end.values);
+                    // A NULL beside an equal column leaves the comparison open, but has a place in the index.
+                    (is_lower, RangeEnd { values, included: end.included }, is_complete && rest[0].not_null)
+                }
+                // The index ends here, or goes another way: its rows with the same first column are all tested.
+                _ => (is_lower, RangeEnd { values, included: true }, false),
+            });
+        }
+        let (operator, value, fit) = self.compared(predicate, next.operand())?;
+        let end = RangeEnd { values: vec![value.clone()], included: operator.is_inclusive() };
+        (operator != Comparison::Equal).then_some((operator.is_lower_bound(), end, fit == SearchFit::Exact))
+    }
+
+    /// A call as `key operator value`, for one of the keys and an operator that an access method `takes`.
+    pub fn operation(
+        self,
+        call: &Scalar,
+        keys: &[IndexKey],
+        takes: impl Fn(&KeyColumn, Intrinsic, DataType) -> bool,
+    ) -> Option<IndexCondition<Scalar>> {
+        let Scalar::Call { function, args, .. } = call else { return None };
+        let ([left, right], Some(operator)) = (args.as_slice(), function.intrinsic()) else { return None };
+        let commutator = if operator == Intrinsic::Distance { Some(operator) } else { operator.commutator() };
+        let exchanged = commutator.map(|operator| (operator, right, left));
+        std::iter::once((operator, left, right)).chain(exchanged).find_map(|(operator, side, value)| {
+            let value_type = value.data_type();
+            let fits = |key: &IndexKey| takes(&key.column, operator, value_type) && has_value_of(side, &key.expr);
+            let column = keys.iter().position(fits).filter(|_| is_search_value(value, self.own))?;
+            Some(IndexCondition { column, operator, value: value.clone(), value_type })
+        })
+    }
+}
+
+/// The terms of an AND; any other scalar is its only term.
+pub(super) fn terms(branch: &Scalar) -> &[Scalar] {
+    match branch {
+        Scalar::And(terms) => terms,
+        term => std::slice::from_ref(term),
+    }
+}
+
+/// True for `key IS NULL`, false for `key IS NOT NULL`. Those of a composite value test its fields, which no search does.
+fn null_test(predicate: &Scalar, key: Operand<'_>) -> Option<bool> {
+    let Scalar::IsNull { expr, negated } = predicate else { return None };
+    (expr.same(key.expr) && key.data_type.base != BaseType::Record).then_some(!*negated)
+}
+
+/// Whether a scalar is a key, as it is or under a cast that keeps its representation.
+fn has_value_of(side: &Scalar, key: &Scalar) -> bool {
+    use BaseType::{Cidr, Inet, Text, Varchar};
+    let keeps_value = |from: DataType, to: DataType| {
+        let is_relabelled = matches!((from.base, to.base), (Text | Varchar, Text | Varchar) | (Cidr, Inet));
+        (from.same_type(to) || from.array == to.array && is_relabelled)
+            && (to.modifier < 0 || to.modifier == from.modifier)
+    };
+    side.same(key)
+        || matches!(side, Scalar::Cast { expr, to, .. } if keeps_value(expr.data_type(), *to) && expr.same(key))
+}
+
+/// `key LIKE 'abc%'`: from `abc`, below `abd`.
+fn prefix_range(predicate: &Scalar, key: Operand<'_>) -> Option<(Scalar, Option<Scalar>)> {
+    let Scalar::Call { function, args, .. } = predicate else { return None };
+    let [side, Scalar::Literal { value: Datum::Text(pattern), .. }] = args.as_slice() else { return None };
+    let is_text = matches!(key.data_type.base, BaseType::Text | BaseType::Varchar | BaseType::Name);
+    if function.intrinsic() != Some(Intrinsic::Like) || !is_text || key.collator.is_some() || !key.is(side) {
+        return None;
+    }
+    let prefix = &pattern[..pattern.find(['%', '_', '\\']).unwrap_or(pattern.len())];
+    if prefix.is_empty() {
+        return None;
+    }
+    let text = |value: &str| Scalar::Literal { value: Datum::text(value), data_type: key.data_type };
+    let mut above: Vec<char> = prefix.chars().collect();
+    let mut high = None;
+    while let Some(last) = above.pop() {
+        if let Some(next) = char::from_u32(last as u32 + 1) {
+            above.push(next);
+            high = Some(text(&above.iter().collect::<String>()));
+            break;
+        }
+    }
+    Some((text(prefix), high))
+}

@@ -1,0 +1,240 @@
+//! Access paths: the ways to read one table under some predicates, each with its order and its costs.
+//!
+//! | module | finds |
+//! |---|---|
+//! | [`indexes`] | the keys of every index, the primary key included, as expressions |
+//! | [`matcher`] | the conditions that predicates put on one such key |
+//! | [`ranges`] | ranges of one index: equalities, lists, skipped columns and bounds |
+//! | [`row_searches`] | sets of row keys: by operators, by `ctid`, and from several indexes |
+//! | [`order`] | the order that an index gives, by its keys or by a distance |
+//! | [`create`] | the plan of the path that was chosen |
+
+mod create;
+pub(crate) mod implication;
+mod indexes;
+mod matcher;
+mod order;
+mod ranges;
+mod row_searches;
+
+use std::sync::Arc;
+
+use alluvium_base::error::Result;
+use alluvium_catalog::Index;
+use alluvium_catalog::access_method::{IndexCondition, SearchWork};
+
+use self::indexes::IndexInfo;
+use self::matcher::Matcher;
+pub(crate) use self::matcher::is_search_value;
+use self::order::WantedOrder;
+use self::ranges::RangeSearch;
+use self::row_searches::KeySet;
+use super::cost;
+use crate::Planner;
+use crate::logical::column_set::ColumnSet;
+use crate::logical::rel::Scan;
+use crate::logical::scalar::{ColumnId, Scalar};
+use crate::paths::Demand;
+use crate::plan::{IndexRange, RowSearch};
+
+/// Bytes that a column takes in an index, as a guess.
+const ENTRY_BYTES: f64 = 16.0;
+
+/// The cost of taking a row's key from an index entry.
+const ENTRY: f64 = cost::ROW / 2.0;
+
+/// A way to read a table.
+#[derive(Clone, Debug)]
+pub(crate) struct AccessPath {
+    /// Rows after all predicates; the same for all paths of one call.
+    pub rows: f64,
+    pub startup_cost: f64,
+    /// The cost of all rows, without a sort.
+    pub total_cost: f64,
+    /// The number of leading keys of the demanded order that it delivers. Keys that an equality fixes count.
+    pub sorted_keys: usize,
+    /// Columns outside the table that its index conditions read.
+    pub searched_by: ColumnSet,
+    /// It is narrowed by index conditions or a partial index, and is no pass over a whole table or index.
+    pub is_search: bool,
+    method: Method,
+    /// Positions of the predicates that need no test on the rows.
+    decided: Vec<usize>,
+}
+
+#[derive(Clone, Debug)]
+enum Method {
+    Sequential,
+    Range {
+        index: Option<Arc<Index>>,
+        range: IndexRange<Scalar>,
+        backward: bool,
+        /// See [`IndexInfo::held`].
+        held: Option<ColumnSet>,
+    },
+    Keys(RowSearch<Scalar>),
+    Nearest {
+        index: Arc<Index>,
+        ordering: IndexCondition<Scalar>,
+        distance: Scalar,
+    },
+}
+
+impl AccessPath {
+    /// Whether [`Planner::create_index_join`] takes it.
+    pub fn supports_index_join(&self) -> bool {
+        self.is_search && matches!(self.method, Method::Range { backward: false, .. })
+    }
+}
+
+/// The arguments that all paths of one call share.
+struct Request<'a> {
+    matcher: Matcher<'a>,
+    columns: &'a [ColumnId],
+    order: WantedOrder<'a>,
+    rows: f64,
+}
+
+impl Request<'_> {
+    /// A path that passes over all rows, in no order, and tests all predicates.
+    fn path(&self, method: Method, startup_cost: f64, total_cost: f64) -> AccessPath {
+        let mut searched_by = ColumnSet::default();
+        let mut add = |value: &Scalar| add_free_columns(value, &mut searched_by);
+        match &method {
+            Method::Sequential => {}
+            Method::Range { range, .. } => range.for_each_value(&mut add),
+            Method::Keys(search) => search.for_each_value(&mut add),
+            Method::Nearest { ordering, .. } => add(&ordering.value),
+        }
+        let (rows, sorted_keys, decided) = (self.rows, self.order.constant_keys(), Vec::new());
+        AccessPath { rows, startup_cost, total_cost, sorted_keys, searched_by, is_search: false, method, decided }
+    }
+
+    /// The cost of handling a row, with the predicates that are not decided.
+    fn row_cost(&self, decided: &[usize]) -> f64 {
+        cost::ROW + cost::OPERATOR * undecided(self.matcher.predicates, decided).count() as f64
+    }
+}
+
+impl Planner<'_> {
+    /// The reasonable ways to read a table without its descendants; at least one. Nothing is lowered. A unique key that is given in
+    /// full is the only path.
+    pub(crate) fn access_paths(
+        &mut self,
+        scan: &Scan,
+        predicates: &[Scalar],
+        demand: &Demand<'_>,
+    ) -> Result<Vec<AccessPath>> {
+        let (own, table_rows) = (ColumnSet::output_of_scan(scan), self.table_rows(&scan.table));
+        let matcher = Matcher { scan, predicates, own: &own, table_rows };
+        let order = WantedOrder::new(matcher, if self.scans.index { demand.order } else { &[] });
+        let mut request = Request { matcher, columns: demand.columns, order, rows: 1.0 };
+        let (mut indexes, mut ranges) = (Vec::new(), Vec::new());
+        for index in self.indexes(scan) {
+            alluvium_base::supervision::poll()?;
+            let mut searches = self.range_searches(matcher, &index);
+            if let Some(search) = searches.pop_if(|search| search.is_unique && search.range.is_single()) {
+                let path = self.range_path(&request, &index, search);
+                return Ok(vec![AccessPath { sorted_keys: demand.order.len(), ..path }]);
+            }
+            indexes.push(index);
+            ranges.push(searches);
+        }
+        let sets = self.key_sets(matcher, &indexes, &ranges)?;
+        let by_key = ranges.iter().flatten().filter(|search| search.is_unique).map(|search| search.found);
+        let by_tid = sets.iter().filter(|set| matches!(set.search, RowSearch::Tids(_))).map(|set| set.found);
+        request.rows = by_key.chain(by_tid).fold(table_rows * self.selectivity_of_all(predicates), f64::min).max(1.0);
+
+        let table_order = request.order.of_table(&indexes);
+        let mut paths = Vec::new();
+        for (index, searches) in indexes.iter().zip(ranges) {
+            let useful = searches.into_iter().filter(|search| search.is_narrowed || self.is_useful_pass(&request, index));
+            paths.extend(useful.map(|search| self.range_path(&request, index, search)));
+            paths.extend(self.nearest_path(&request, index));
+        }
+        paths.extend(sets.into_iter().map(|set| self.key_set_path(&request, set, table_order)));
+        if self.scans.sequential || paths.is_empty() {
+            let total = self.pages_cost(&scan.table) + table_rows * request.row_cost(&[]);
+            paths.insert(0, AccessPath { sorted_keys: table_order, ..request.path(Method::Sequential, 0.0, total) });
+        }
+        Ok(paths)
+    }
+
+    /// Whether a pass over a whole index has an order or a size that the sequential scan has not.
+    fn is_useful_pass(&self, request: &Request<'_>, index: &IndexInfo) -> bool {
+        let (sorted_keys, backward) = request.order.of_index(index);
+        if sorted_keys > request.order.constant_keys() {
+            return index.index.is_some() || backward || !self.scans.sequential;
+        }
+        // Only if the index was declared for these columns: every index has the primary key, and the rows would lose its order.
+        let declared = index.held(request.matcher.scan, index.width).filter(|_| self.scans.index_only);
+        declared.is_some_and(|held| covers(&held, request, &[]))
+    }
+
+    fn range_path(&self, request: &Request<'_>, index: &IndexInfo, search: RangeSearch) -> AccessPath {
+        let scan = request.matcher.scan;
+        let held = index.held(scan, index.keys.len()).filter(|_| self.scans.index_only);
+        let fetch = match &index.index {
+            None => 0.0,
+            Some(own) if held.as_ref().is_some_and(|held| covers(held, request, &search.decided)) => {
+                ENTRY_BYTES * (index.width + own.include.len()) as f64 / cost::PAGE_BYTES
+            }
+            Some(_) => self.lookup_cost(&scan.table),
+        };
+        let total = search.cost + search.found * (fetch + request.row_cost(&search.decided));
+        let (sorted_keys, backward) = request.order.of_index(index);
+        let backward = backward && !(search.is_unique && search.range.is_single());
+        let method = Method::Range { index: index.index.clone(), range: search.range, backward, held };
+        let path = request.path(method, cost::LOOKUP, total);
+        AccessPath { sorted_keys, is_search: search.is_narrowed, decided: search.decided, ..path }
+    }
+
+    /// `table_order`: the sorted keys of rows in the order of the primary key.
+    fn key_set_path(&self, request: &Request<'_>, set: KeySet, table_order: usize) -> AccessPath {
+        let table = &request.matcher.scan.table;
+        let total = set.total_cost + set.found * (self.lookup_cost(table) + request.row_cost(&set.decided));
+        let path = request.path(Method::Keys(set.search), set.startup_cost, total);
+        let sorted_keys = if table.may_have_long_keys() { path.sorted_keys } else { table_order };
+        AccessPath { sorted_keys, is_search: true, decided: set.decided, ..path }
+    }
+
+    fn nearest_path(&self, request: &Request<'_>, index: &IndexInfo) -> Option<AccessPath> {
+        let Matcher { scan, predicates, table_rows, .. } = request.matcher;
+        let (distance, ordering) = request.order.distance(index)?;
+        // The scan tests some rows twice.
+        if !index.has_rows_of(predicates) || predicates.iter().any(Scalar::is_volatile) {
+            return None;
+        }
+        let startup = work_cost(index.method.nearest_work(table_rows));
+        let total = startup + table_rows * (self.lookup_cost(&scan.table) + request.row_cost(&[]));
+        let method = Method::Nearest { index: index.index.clone()?, ordering, distance: distance.clone() };
+        Some(AccessPath { sorted_keys: request.order.constant_keys() + 1, ..request.path(method, startup, total) })
+    }
+}
+
+/// The cost of work in a secondary index, which is much smaller than its table and is taken to be in memory.
+fn work_cost(work: SearchWork) -> f64 {
+    work.descents * cost::LOOKUP + work.entries * ENTRY
+}
+
+/// The predicates that are not at the positions in `decided`.
+fn undecided<'a>(predicates: &'a [Scalar], decided: &'a [usize]) -> impl Iterator<Item = &'a Scalar> {
+    predicates.iter().enumerate().filter(move |(at, _)| !decided.contains(at)).map(|(_, predicate)| predicate)
+}
+
+/// Whether all columns that a scan puts out or tests are among those that an index holds.
+fn covers(held: &ColumnSet, request: &Request<'_>, decided: &[usize]) -> bool {
+    let mut read: ColumnSet = request.columns.iter().copied().collect();
+    undecided(request.matcher.predicates, decided).for_each(|predicate| read.add(predicate));
+    !read.minus(held).intersects(request.matcher.own)
+}
+
+/// Adds the columns that a scalar reads, except those that its subqueries define.
+fn add_free_columns(scalar: &Scalar, columns: &mut ColumnSet) {
+    match scalar {
+        Scalar::Column { id, .. } => columns.insert(*id),
+        Scalar::Subquery(subquery) => columns.union_with(&ColumnSet::free(&subquery.query)),
+        _ => {}
+    }
+    scalar.for_each_child(&mut |child| add_free_columns(child, columns));
+}

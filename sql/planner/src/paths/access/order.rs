@@ -1,0 +1,90 @@
+//! The part of a demanded order that an index delivers: by its keys, forward or backward, or by a distance.
+
+use alluvium_catalog::access_method::IndexCondition;
+
+use super::implication::implies;
+use super::indexes::{IndexInfo, IndexKey};
+use super::matcher::{Matcher, Operand, is_search_value};
+use crate::logical::scalar::{Order, Scalar};
+
+/// A demanded order under the predicates of a scan.
+pub(super) struct WantedOrder<'a> {
+    matcher: Matcher<'a>,
+    /// The number of its keys.
+    width: usize,
+    /// The keys that may differ between the rows of one scan, with their positions.
+    varying: Vec<(usize, &'a Order)>,
+}
+
+impl<'a> WantedOrder<'a> {
+    pub fn new(matcher: Matcher<'a>, order: &'a [Order]) -> Self {
+        let varying = order.iter().enumerate().filter(|(_, key)| {
+            !is_search_value(&key.expr, matcher.own) && matcher.single(Operand::of(&key.expr)).is_none()
+        });
+        Self { matcher, width: order.len(), varying: varying.collect() }
+    }
+
+    /// The number of leading keys that rows in any order are sorted by.
+    pub fn constant_keys(&self) -> usize {
+        self.varying.first().map_or(self.width, |(at, _)| *at)
+    }
+
+    /// The number of leading keys that a forward scan of the table delivers.
+    pub fn of_table(&self, indexes: &[IndexInfo]) -> usize {
+        match indexes.first().filter(|index| index.index.is_none()).map(|primary| self.of_index(primary)) {
+            Some((sorted_keys, false)) => sorted_keys,
+            _ => self.constant_keys(),
+        }
+    }
+
+    /// The number of leading keys that any ranges of an index deliver, and whether they must be read backward for that.
+    pub fn of_index(&self, index: &IndexInfo) -> (usize, bool) {
+        if !index.is_ordered() {
+            return (self.constant_keys(), false);
+        }
+        let is_fixed = |key: &IndexKey| key.is_repeat || self.matcher.single(key.operand()).is_some();
+        let (mut next, mut backward) = (0, None);
+        for (at, wanted) in &self.varying {
+            next += index.keys[next..].iter().take_while(|key| is_fixed(key)).count();
+            if self.identifies_rows(index, next) {
+                break;
+            }
+            match index.keys.get(next).and_then(|key| self.is_reverse(key, wanted)) {
+                Some(is_reverse) if backward != Some(!is_reverse) => (next, backward) = (next + 1, Some(is_reverse)),
+                _ => return (*at, backward == Some(true)),
+            }
+        }
+        (self.width, backward == Some(true))
+    }
+
+    /// The first key that varies, if it is an ascending distance that an index's method orders by.
+    pub fn distance(&self, index: &IndexInfo) -> Option<(&'a Scalar, IndexCondition<Scalar>)> {
+        let (_, wanted) = *self.varying.first().filter(|(_, key)| !key.descending && !key.nulls_first)?;
+        let ordering = self.matcher.operation(&wanted.expr, &index.keys[..index.width], |key, operator, value| {
+            index.method.orders_by(key, operator, value)
+        })?;
+        Some((&wanted.expr, ordering))
+    }
+
+    /// Whether no two rows agree in the first `count` keys of an index, so that later keys of an order decide nothing.
+    fn identifies_rows(&self, index: &IndexInfo, count: usize) -> bool {
+        count == index.keys.len() && self.matcher.scan.table.primary_key.is_some()
+            || index.is_unique && count >= index.width && index.keys[..index.width].iter().all(|key| self.has_no_null(key))
+    }
+
+    /// Whether a key of the order is the reverse of one of an index; `None` if it is neither that nor the same.
+    fn is_reverse(&self, key: &IndexKey, wanted: &Order) -> Option<bool> {
+        let (expr, collator) = wanted.expr.ordered_by();
+        if !expr.same(&key.expr) || collator != key.column.collator.as_ref() {
+            return None;
+        }
+        let is_reverse = wanted.descending != key.column.order.descending;
+        let are_nulls_alike = (wanted.nulls_first != key.column.order.nulls_first) == is_reverse;
+        (are_nulls_alike || self.has_no_null(key)).then_some(is_reverse)
+    }
+
+    fn has_no_null(&self, key: &IndexKey) -> bool {
+        key.not_null
+            || implies(self.matcher.predicates, &Scalar::IsNull { expr: Box::new(key.expr.clone()), negated: true })
+    }
+}

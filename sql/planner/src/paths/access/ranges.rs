@@ -1,0 +1,214 @@
+//! Searches of one index by ranges.
+//!
+//! The keys are taken from the first on. One that has a single value always narrows the search. A list or a skipped key
+//! multiplies the descents, so the search that stops before it is offered as well.
+
+use alluvium_catalog::access_method::Ranges;
+
+use super::implication::implies;
+use super::indexes::{IndexInfo, IndexKey};
+use super::matcher::{Matcher, Operand, terms};
+use crate::Planner;
+use crate::logical::scalar::Scalar;
+use crate::paths::cost;
+use crate::plan::{IndexRange, KeyMatch};
+
+/// A key is skipped only if the table has so many rows for each range that results.
+const ROWS_PER_SKIP: f64 = 64.0;
+
+/// A search with its estimates.
+pub(super) struct RangeSearch {
+    pub range: IndexRange<Scalar>,
+    /// Positions of the predicates that narrow it.
+    pub used: Vec<usize>,
+    /// Those of them that all its rows meet.
+    pub decided: Vec<usize>,
+    /// It reads only some of the table's rows.
+    pub is_narrowed: bool,
+    /// Each of its ranges is a whole unique key.
+    pub is_unique: bool,
+    /// The entries that it reads.
+    pub found: f64,
+    /// The cost of its descents, and for the primary key that of its pages.
+    pub cost: f64,
+}
+
+/// The values that one predicate allows for one key, or for several in a row.
+pub(super) struct KeyList {
+    pub predicate: usize,
+    /// One for each key.
+    pub values: Vec<KeyMatch<Scalar>>,
+    pub count: f64,
+    /// The predicate says nothing more.
+    pub is_complete: bool,
+    selectivity: f64,
+}
+
+/// A search whose first keys have been matched.
+#[derive(Clone)]
+struct Draft {
+    range: IndexRange<Scalar>,
+    /// Predicates other than lists, each with whether it is decided.
+    used: Vec<(usize, bool)>,
+    /// The same for lists.
+    lists: Vec<(usize, bool)>,
+    list_selectivity: f64,
+    ranges: f64,
+    /// Descents that find the values of skipped keys.
+    probes: f64,
+}
+
+impl Planner<'_> {
+    /// The searches of an index, the one by the most keys last. A pass over all its entries may be among them.
+    pub(super) fn range_searches(&self, matcher: Matcher<'_>, index: &IndexInfo) -> Vec<RangeSearch> {
+        let mut searches = Vec::new();
+        if !self.scans.index || index.method.ranges() == Ranges::Unsupported || !index.has_rows_of(matcher.predicates) {
+            return searches;
+        }
+        let range = IndexRange { leading: Vec::new(), lower: None, upper: None };
+        let (used, lists) = (Vec::new(), Vec::new());
+        let mut draft = Draft { range, used, lists, list_selectivity: 1.0, ranges: 1.0, probes: 0.0 };
+        // The leading keys up to the last one that narrows the search.
+        let mut narrowing = 0;
+        loop {
+            let at = draft.range.leading.len();
+            let keys = &index.searchable_keys()[at..];
+            let Some(key) = keys.first() else {
+                searches.extend(self.end_search(matcher, index, draft, narrowing));
+                return searches;
+            };
+            if let Some((predicate, value)) = matcher.single(key.operand()) {
+                draft.range.leading.push(value);
+                if !key.is_repeat {
+                    draft.used.push((predicate, true));
+                    narrowing = at + 1;
+                }
+                continue;
+            }
+            searches.extend(self.end_search(matcher, index, draft.clone(), narrowing));
+            let operands: Vec<_> = keys.iter().take_while(|key| !key.is_repeat).map(IndexKey::operand).collect();
+            if let Some(list) = self.key_list(matcher, &operands) {
+                draft.range.leading.extend(list.values);
+                draft.lists.push((list.predicate, list.is_complete));
+                draft.list_selectivity *= list.selectivity;
+                draft.ranges *= list.count;
+                narrowing = draft.range.leading.len();
+            } else if at + 1 >= index.width || !self.skip_key(matcher, key, &mut draft) {
+                return searches;
+            }
+        }
+    }
+
+    /// The shortest list of values for the first of some keys.
+    pub(super) fn key_list(&self, matcher: Matcher<'_>, keys: &[Operand<'_>]) -> Option<KeyList> {
+        let key = *keys.first()?;
+        let lists = matcher.predicates.iter().enumerate().filter_map(|(at, predicate)| {
+            if let Scalar::Or(branches) = predicate {
+                return self.list_of_branches(matcher, at, branches, keys);
+            }
+            let values = matcher.listed(predicate, key)?;
+            let count = match &values {
+                KeyMatch::Array(array) => self.array_length(array),
+                KeyMatch::List(list) => list.len() as f64,
+                _ => 1.0,
+            };
+            let selectivity = match predicate {
+                // As so many equalities with unknown values, for a key whose array has no estimate of its own.
+                Scalar::Quantified { expr, .. } if crate::rewrite::simplify::column(expr).is_none() => {
+                    self.selectivity(predicate).min(count / cost::UNKNOWN_DISTINCT)
+                }
+                _ => self.selectivity(predicate),
+            };
+            Some(KeyList { predicate: at, values: vec![values], count: count.max(1.0), is_complete: true, selectivity })
+        });
+        lists.min_by(|a, b| a.count.total_cmp(&b.count))
+    }
+
+    /// `(a = 1 AND b = 2) OR (a = 3 AND b = 4)`, for as many of the keys as every branch gives a value.
+    fn list_of_branches(
+        &self,
+        matcher: Matcher<'_>,
+        predicate: usize,
+        branches: &[Scalar],
+        keys: &[Operand<'_>],
+    ) -> Option<KeyList> {
+        let (taken, lists): (Vec<_>, Vec<_>) = keys.iter().map_while(|key| matcher.in_branches(branches, *key)).unzip();
+        let mut lists = lists.into_iter();
+        let values = std::iter::once(KeyMatch::List(lists.next()?)).chain(lists.map(KeyMatch::Paired)).collect();
+        let (mut is_complete, mut selectivity) = (true, 0.0_f64);
+        for (number, branch) in branches.iter().enumerate() {
+            let own = terms(branch);
+            is_complete &= (0..own.len()).all(|at| taken.iter().any(|of_key| of_key[number] == at));
+            selectivity += taken.iter().map(|of_key| self.selectivity(&own[of_key[number]])).product::<f64>();
+        }
+        let count = branches.len() as f64;
+        Some(KeyList { predicate, values, count, is_complete, selectivity: selectivity.min(1.0) })
+    }
+
+    /// Lets a search take each value of a key, if it is known to have few.
+    fn skip_key(&self, matcher: Matcher<'_>, key: &IndexKey, draft: &mut Draft) -> bool {
+        let distinct = match &key.expr {
+            _ if matcher.predicates.is_empty() => return false,
+            _ if key.column.data_type.same_type(alluvium_types::DataType::BOOL) => 2.0,
+            Scalar::Column { id, .. } if self.has_statistics(*id) => self.distinct(*id),
+            _ => return false,
+        };
+        let bounds = matcher.bounds(std::slice::from_ref(key));
+        draft.ranges *= (distinct * self.selectivity_of_used(matcher, &bounds.used)).max(1.0);
+        draft.probes += draft.ranges;
+        draft.used.extend(bounds.used);
+        draft.range.leading.push(KeyMatch::Skip { lower: bounds.lower, upper: bounds.upper });
+        draft.ranges * ROWS_PER_SKIP <= matcher.table_rows
+    }
+
+    /// Completes a draft by the bounds on its next key. `None` if the index cannot run it, or if it skips a key for nothing.
+    fn end_search(
+        &self,
+        matcher: Matcher<'_>,
+        index: &IndexInfo,
+        mut draft: Draft,
+        narrowing: usize,
+    ) -> Option<RangeSearch> {
+        let Matcher { scan, predicates, table_rows, .. } = matcher;
+        let rest = &index.searchable_keys()[draft.range.leading.len()..];
+        if !index.is_ordered() && !rest.is_empty() {
+            return None;
+        }
+        let bounds = matcher.bounds(rest);
+        let mut range = IndexRange { leading: draft.range.leading, lower: bounds.lower, upper: bounds.upper };
+        if !range.has_ends() && range.leading.drain(narrowing..).any(|idle| matches!(idle, KeyMatch::Skip { .. })) {
+            return None;
+        }
+        draft.used.extend(bounds.used);
+        if let Some(condition) = &index.condition {
+            let is_listed = |at: usize| draft.lists.iter().any(|(list, _)| *list == at);
+            let is_implied = |at: &usize| !is_listed(*at) && implies(std::slice::from_ref(condition), &predicates[*at]);
+            draft.used.extend((0..predicates.len()).filter(is_implied).map(|at| (at, true)));
+        }
+        let is_unique = range.names_unique_keys(&scan.table, index.index.as_deref());
+        let (mut found, mut pages) = (draft.ranges, 0.0);
+        if !is_unique {
+            let indexed = index.condition.as_ref().map_or(1.0, |condition| self.selectivity(condition));
+            let share = (self.selectivity_of_used(matcher, &draft.used) * draft.list_selectivity).min(indexed);
+            found = (table_rows * share).max(1.0);
+            pages = if index.index.is_none() { self.pages_cost(&scan.table) * share } else { 0.0 };
+        }
+        let descent = if index.index.is_some() { cost::LOOKUP } else { self.lookup_cost(&scan.table) };
+        let descents = draft.ranges * index.method.search_work(found / draft.ranges).descents + draft.probes;
+        let all = || draft.used.iter().chain(&draft.lists);
+        Some(RangeSearch {
+            is_narrowed: index.condition.is_some() || !range.leading.is_empty() || range.has_ends(),
+            range,
+            used: all().map(|(at, _)| *at).collect(),
+            decided: all().filter(|(_, is_decided)| *is_decided).map(|(at, _)| *at).collect(),
+            is_unique,
+            found,
+            cost: descents * descent + pages,
+        })
+    }
+
+    fn selectivity_of_used(&self, matcher: Matcher<'_>, used: &[(usize, bool)]) -> f64 {
+        let predicates = matcher.predicates.iter().enumerate().filter(|(at, _)| used.iter().any(|(own, _)| own == at));
+        self.selectivity_of_all(&predicates.map(|(_, predicate)| predicate.clone()).collect::<Vec<_>>())
+    }
+}

@@ -1,0 +1,199 @@
+//! Searches that give sets of row keys: by the operators of an access method, by `ctid`, and the unions and intersections of
+//! any searches. They stand where PostgreSQL has bitmap scans.
+
+use alluvium_base::error::Result;
+use alluvium_types::functions::{MEMBER_LOCATOR, MEMBER_POSITION, ROW_POSITION};
+
+use super::indexes::IndexInfo;
+use super::matcher::{Matcher, Operand, terms};
+use super::ranges::RangeSearch;
+use super::{ENTRY, work_cost};
+use crate::Planner;
+use crate::logical::scalar::{ColumnId, Scalar};
+use crate::paths::cost;
+use crate::plan::RowSearch;
+
+/// The branches of all ORs of a scan for which searches are tried.
+const MAX_BRANCHES: usize = 64;
+
+/// The cost of sorting the key of a row.
+const SORTED_KEY: f64 = 2.0 * cost::ROW;
+
+/// Fewer rows than these are fetched without asking a further index.
+const MIN_INTERSECTED_ROWS: f64 = 32.0;
+
+/// A search with its estimates. The costs are those of the keys, without their rows.
+#[derive(Clone)]
+pub(super) struct KeySet {
+    pub search: RowSearch<Scalar>,
+    pub found: f64,
+    pub startup_cost: f64,
+    pub total_cost: f64,
+    /// Positions of the predicates that all its rows meet.
+    pub decided: Vec<usize>,
+    /// Positions of the predicates that narrow it.
+    used: Vec<usize>,
+}
+
+impl KeySet {
+    fn of_range(index: &IndexInfo, search: &RangeSearch) -> Self {
+        let range = search.range.clone();
+        // Entries with the same values are in the order of their rows.
+        let is_sorted = range.is_single() && !range.has_ends() && range.leading.len() == index.width;
+        let total_cost = search.cost + search.found * if is_sorted { ENTRY } else { ENTRY + SORTED_KEY };
+        Self {
+            search: RowSearch::Range { index: index.index.clone(), range },
+            found: search.found,
+            startup_cost: if is_sorted { search.cost } else { total_cost },
+            total_cost,
+            decided: Vec::new(),
+            used: search.used.clone(),
+        }
+    }
+
+    /// Orders sets by their cost with the rows, each of which costs `fetch`.
+    fn compare(&self, other: &Self, fetch: f64) -> std::cmp::Ordering {
+        (self.total_cost + self.found * fetch).total_cmp(&(other.total_cost + other.found * fetch))
+    }
+}
+
+impl Planner<'_> {
+    /// The sets that are worth a path. `ranges` has the searches of each index, which are used only in combinations.
+    pub(super) fn key_sets(
+        &self,
+        matcher: Matcher<'_>,
+        indexes: &[IndexInfo],
+        ranges: &[Vec<RangeSearch>],
+    ) -> Result<Vec<KeySet>> {
+        let mut sets = Vec::new();
+        if self.scans.bitmap {
+            sets.extend(indexes.iter().filter_map(|index| self.by_operators(matcher, index)));
+            let mut branches_left = MAX_BRANCHES;
+            for (at, predicate) in matcher.predicates.iter().enumerate() {
+                if let Scalar::Or(branches) = predicate
+                    && branches.len() <= branches_left
+                {
+                    branches_left -= branches.len();
+                    sets.extend(self.union_of_branches(matcher, indexes, at, branches)?);
+                }
+            }
+            if matcher.predicates.len() > 1 {
+                let mut parts = sets.clone();
+                // The entries of the primary key are the rows themselves.
+                for (index, searches) in indexes.iter().zip(ranges).filter(|(index, _)| index.index.is_some()) {
+                    let narrowed = searches.iter().filter(|search| !search.used.is_empty());
+                    parts.extend(narrowed.map(|search| KeySet::of_range(index, search)));
+                }
+                sets.extend(self.intersection_of(matcher, parts));
+            }
+        }
+        sets.extend(self.by_tid(matcher));
+        Ok(sets)
+    }
+
+    /// The search by all predicates that an index's method answers.
+    fn by_operators(&self, matcher: Matcher<'_>, index: &IndexInfo) -> Option<KeySet> {
+        let (keys, method) = (&index.keys[..index.width], index.method);
+        let answered = matcher.predicates.iter().enumerate().filter_map(|(at, predicate)| {
+            Some((at, matcher.operation(predicate, keys, |key, operator, value| method.answers(key, operator, value))?))
+        });
+        let (used, conditions): (Vec<usize>, Vec<_>) = answered.unzip();
+        if used.is_empty() || !index.has_rows_of(matcher.predicates) {
+            return None;
+        }
+        let share: f64 = used.iter().map(|at| self.selectivity(&matcher.predicates[*at])).product();
+        let found = (matcher.table_rows * share).max(1.0);
+        let work = method.search_work(found);
+        let (startup_cost, total_cost) = (work.descents * cost::LOOKUP, work_cost(work));
+        let search = RowSearch::Conditions { index: index.index.clone()?, conditions };
+        Some(KeySet { search, found, startup_cost, total_cost, decided: Vec::new(), used })
+    }
+
+    fn by_tid(&self, matcher: Matcher<'_>) -> Option<KeySet> {
+        if !self.scans.index {
+            return None;
+        }
+        let ctid = Operand::of(matcher.predicates.iter().find_map(|own| find_ctid(own, matcher.scan.key()))?);
+        let (predicate, tids, found, is_complete) = match matcher.single(ctid) {
+            Some((predicate, tid)) => (predicate, tid, 1.0, true),
+            None => {
+                let mut list = self.key_list(matcher, &[ctid])?;
+                (list.predicate, list.values.pop()?, list.count, list.is_complete)
+            }
+        };
+        let (used, decided) = (vec![predicate], if is_complete { vec![predicate] } else { Vec::new() });
+        let total_cost = found * SORTED_KEY;
+        Some(KeySet { search: RowSearch::Tids(tids), found, startup_cost: total_cost, total_cost, decided, used })
+    }
+
+    /// The union of the best search for each branch of the OR at a position. The other predicates narrow these searches, too.
+    fn union_of_branches(
+        &self,
+        matcher: Matcher<'_>,
+        indexes: &[IndexInfo],
+        at: usize,
+        branches: &[Scalar],
+    ) -> Result<Option<KeySet>> {
+        let fetch = self.lookup_cost(&matcher.scan.table);
+        let (mut parts, mut used) = (Vec::with_capacity(branches.len()), vec![at]);
+        for branch in branches {
+            alluvium_base::supervision::poll()?;
+            let own = terms(branch);
+            // A placeholder for the OR keeps the positions of the others.
+            let (before, after) = (&matcher.predicates[..at], &matcher.predicates[at + 1..]);
+            let predicates = [own, before, &[Scalar::bool(true)][..], after].concat();
+            let within = Matcher { predicates: &predicates, ..matcher };
+            let mut sets: Vec<KeySet> = self.by_tid(within).into_iter().collect();
+            for index in indexes {
+                sets.extend(self.range_searches(within, index).iter().map(|search| KeySet::of_range(index, search)));
+                sets.extend(self.by_operators(within, index));
+            }
+            let by_branch = sets.into_iter().filter(|set| set.used.iter().any(|term| *term < own.len()));
+            let Some(best) = by_branch.min_by(|a, b| a.compare(b, fetch)) else { return Ok(None) };
+            used.extend(best.used.iter().filter_map(|term| term.checked_sub(own.len())));
+            parts.push(best);
+        }
+        let sum = |of: fn(&KeySet) -> f64| parts.iter().map(of).sum::<f64>();
+        let (found, startup_cost) = (sum(|part| part.found).min(matcher.table_rows), sum(|part| part.startup_cost));
+        let total_cost = sum(|part| part.total_cost) + found * parts.len() as f64 * cost::OPERATOR;
+        let search = RowSearch::Any(parts.into_iter().map(|part| part.search).collect());
+        Ok(Some(KeySet { search, found, startup_cost, total_cost, decided: Vec::new(), used }))
+    }
+
+    /// The best set, narrowed by each other one that uses other predicates and costs less than the rows that it removes.
+    fn intersection_of(&self, matcher: Matcher<'_>, mut sets: Vec<KeySet>) -> Option<KeySet> {
+        let fetch = self.lookup_cost(&matcher.scan.table);
+        sets.sort_by(|a, b| a.compare(b, fetch));
+        let mut sets = sets.into_iter();
+        let KeySet { search, mut found, mut startup_cost, mut total_cost, mut used, .. } = sets.next()?;
+        // Sorting so many keys costs twice as much as all rows of the first part.
+        let most_keys = (2.0 * found * fetch / SORTED_KEY) as usize;
+        let mut parts = vec![search];
+        for set in sets {
+            let left = (found * set.found / matcher.table_rows).max(1.0);
+            let is_independent = !set.used.iter().any(|at| used.contains(at));
+            if is_independent && found >= MIN_INTERSECTED_ROWS && set.total_cost < (found - left) * fetch {
+                (found, startup_cost, total_cost) = (left, startup_cost + set.startup_cost, total_cost + set.total_cost);
+                used.extend(set.used);
+                parts.push(set.search);
+            }
+        }
+        let search = (parts.len() > 1).then_some(RowSearch::All { parts, most_keys })?;
+        Some(KeySet { search, found, startup_cost, total_cost, decided: Vec::new(), used })
+    }
+}
+
+/// The `ctid` of the table with this key column, if a scalar reads it. That of a partition is computed from a member locator.
+fn find_ctid(scalar: &Scalar, key: ColumnId) -> Option<&Scalar> {
+    let is_of_key = |args: &[Scalar]| matches!(args.first(), Some(Scalar::Column { id, .. }) if *id == key);
+    let is_ctid = match scalar {
+        Scalar::Call { function, args, .. } if function.is(&MEMBER_POSITION) => {
+            matches!(args.first(), Some(Scalar::Call { function, args, .. }) if function.is(&MEMBER_LOCATOR) && is_of_key(args))
+        }
+        Scalar::Call { function, args, .. } => function.is(&ROW_POSITION) && is_of_key(args),
+        _ => false,
+    };
+    let mut found = is_ctid.then_some(scalar);
+    scalar.for_each_child(&mut |child| found = found.or_else(|| find_ctid(child, key)));
+    found
+}

@@ -1,0 +1,142 @@
+//! The paths of each leaf on its own: in no order, in the demanded order, and in the order of its join columns.
+
+use std::rc::Rc;
+
+use alluvium_base::error::Result;
+
+use super::graph::{JoinGraph, MAX_JOINS};
+use super::lookup::Lookups;
+use super::search::{Candidate, Source};
+use crate::Planner;
+use crate::logical::column_set::ColumnSet;
+use crate::logical::rel::Rel;
+use crate::logical::scalar::{ColumnId, Order, Scalar};
+use crate::paths::aggregate::hash_distinct_path;
+use crate::paths::path::{PathRef, cheapest};
+use crate::paths::{Demand, ascending, unique};
+use crate::plan::JoinKind;
+use crate::rewrite::ctes::has_effects;
+
+/// Rows from which a merge join can save more than it costs to plan.
+const MIN_MERGED_ROWS: f64 = 1000.0;
+/// Levels of join trees in a leaf up to which it has parameterized paths. Each level plans those below it several times.
+const MAX_NESTING: usize = 4;
+
+/// A leaf with its paths.
+#[derive(Clone)]
+pub(super) struct Input<'r> {
+    /// Its columns that the join or the parent reads.
+    pub columns: Vec<ColumnId>,
+    /// Rows after its own predicates; of a lateral leaf, for one left row.
+    pub rows: f64,
+    /// Rows before its predicates, if it is a table or a list of values.
+    pub table_rows: Option<f64>,
+    /// It is certain to have at most one row.
+    pub is_single: bool,
+    /// Its columns that have one value.
+    pub constants: ColumnSet,
+    /// Its cheapest path as the right side of a join.
+    pub whole: PathRef<'r>,
+    pub candidates: Vec<Candidate<'r>>,
+    /// `None` if it cannot be searched for each left row.
+    pub lookups: Option<Lookups>,
+}
+
+impl Planner<'_> {
+    /// The paths of leaf `at`, for those of its columns that are `wanted`.
+    pub(super) fn join_input<'r>(&mut self, graph: &JoinGraph<'r>, at: usize, wanted: &[ColumnId], demand: &Demand<'_>) -> Result<Input<'r>> {
+        let leaf = &graph.leaves[at];
+        let columns: Vec<ColumnId> = wanted.iter().copied().filter(|id| leaf.columns.contains(*id)).collect();
+        let order = if leaf.may_start() { self.order_of_leaf(graph, at, demand.order) } else { Vec::new() };
+        let each = leaf.limit().filter(|_| leaf.is_lateral);
+        let limit = demand.limit.filter(|_| leaf.may_start() && order.is_empty() == demand.order.is_empty());
+        let own = Demand { columns: &columns, order: &order, limit: each.or(limit), top: None };
+        let mut paths = self.with_outer_columns(&leaf.free, |planner| planner.paths(leaf.rel, &own))?;
+        let (whole, constants) = (cheapest(&paths, each), self.constant_columns(leaf.rel));
+        let (rows, nesting) = (whole.estimate.rows.max(1.0), nesting(leaf.rel, false, &mut 0));
+
+        // Sorting ahead of the joins lets them stop after the rows that are fetched.
+        let ahead = Demand { order: own.plain_order(), ..own };
+        if limit.is_some() {
+            let unsorted = paths.iter().filter(|path| path.sorted_keys < ahead.order.len());
+            let sorted: Vec<_> = unsorted.map(|path| Rc::new(self.sort_path(path, &constants, &ahead))).collect();
+            paths.extend(sorted);
+        }
+        // The columnar engine can take over hash joins, but not merge joins.
+        let may_merge = rows >= MIN_MERGED_ROWS && self.scans.index && !leaf.is_lateral && !self.may_use_columnar();
+        let equated = graph.conditions.iter().filter(|_| may_merge).filter_map(|condition| condition.columns_towards(leaf));
+        let merge_keys = unique(equated.map(|(_, own)| own).filter(|id| !constants.contains(*id)));
+        let ordered_by = merge_keys.iter().copied().find(|id| order.first().is_some_and(|key| key.same(&ascending(self.columns.scalar(*id)))));
+
+        let fixed_keys = order.iter().take_while(|key| ColumnSet::of(&key.expr).is_subset(&constants)).count();
+        let mut candidates = Vec::with_capacity(paths.len());
+        for path in paths {
+            let is_useful = path.sorted_keys > fixed_keys || path.sorted_keys == demand.order.len();
+            let sorted_keys = if is_useful { path.sorted_keys } else { 0 };
+            candidates.push(candidate(at, path, sorted_keys, ordered_by.filter(|_| sorted_keys > 0)));
+        }
+        for key in merge_keys.into_iter().filter(|key| nesting == 0 && Some(*key) != ordered_by) {
+            let order = [ascending(self.columns.scalar(key))];
+            let paths = self.paths(leaf.rel, &Demand { order: &order, ..Demand::all(&columns) })?;
+            candidates.extend(paths.into_iter().filter(|path| path.sorted_keys > 0).map(|path| candidate(at, path, 0, Some(key))));
+        }
+
+        let table_rows = match leaf.rel {
+            Rel::Values { rows, .. } => Some(rows.len() as f64),
+            _ => leaf.scan().map(|(scan, _)| self.table_rows(&scan.table)),
+        };
+        let is_searchable = self.scans.index && !leaf.is_lateral && nesting <= MAX_NESTING && (leaf.scan().is_some() || is_repeatable(leaf.rel));
+        let (lookups, is_single) = (is_searchable.then(|| Lookups::new(leaf)), self.is_single_row(leaf.rel));
+        Ok(Input { columns, rows, table_rows, is_single, constants, whole, candidates, lookups })
+    }
+
+    /// The distinct `keys` of leaf `at`. A search for each left row would bypass the removal of duplicates.
+    pub(super) fn distinct_input<'r>(&self, input: &Input<'r>, at: usize, keys: Vec<ColumnId>) -> Input<'r> {
+        let scalars: Vec<Scalar> = keys.iter().map(|id| self.columns.scalar(*id)).collect();
+        // Where nothing is known of the keys they may all differ.
+        let rows = if keys.iter().all(|id| self.has_statistics(*id)) { self.group_count(&scalars, input.rows) } else { input.rows };
+        let whole = Rc::new(hash_distinct_path(&input.whole, keys.clone(), rows));
+        let candidates = vec![candidate(at, whole.clone(), 0, None)];
+        Input { columns: keys, rows, whole, candidates, lookups: None, ..input.clone() }
+    }
+
+    /// The leading keys of an order that one leaf determines, by its own columns or by equal ones.
+    fn order_of_leaf(&self, graph: &JoinGraph<'_>, at: usize, order: &[Order]) -> Vec<Order> {
+        let own_key = |key: &Order| {
+            if graph.owners(&ColumnSet::of(&key.expr)) & !(1 << at) == 0 {
+                return Some(key.clone());
+            }
+            let Scalar::Column { id, .. } = &key.expr else { return None };
+            let class = &graph.classes.classes()[graph.classes.class_of(*id)?];
+            let own = class.iter().find(|id| graph.leaves[at].columns.contains(**id))?;
+            Some(Order { expr: self.columns.scalar(*own), ..*key })
+        };
+        order.iter().map_while(own_key).collect()
+    }
+}
+
+fn candidate(at: usize, path: PathRef<'_>, sorted_keys: usize, merge_key: Option<ColumnId>) -> Candidate<'_> {
+    Candidate { leaves: 1 << at, estimate: path.estimate, sorted_keys, merge_key, source: Source::Leaf(path) }
+}
+
+/// Whether running a subtree more often, or less often, cannot be noticed.
+pub(super) fn is_repeatable(rel: &Rel) -> bool {
+    !rel.is_volatile() && !has_effects(rel)
+}
+
+/// The levels of join trees in a subtree; more than [`MAX_NESTING`] if it has very many `joins`. `is_joined`: a join at its top belongs to
+/// the tree above it.
+fn nesting(rel: &Rel, is_joined: bool, joins: &mut usize) -> usize {
+    match rel {
+        _ if *joins > MAX_JOINS => MAX_NESTING + 1,
+        Rel::Join { kind, left, right, .. } if *kind != JoinKind::Full => {
+            *joins += 1;
+            usize::from(!is_joined) + nesting(left, true, joins).max(nesting(right, *kind == JoinKind::Inner, joins))
+        }
+        _ => {
+            let mut deepest = 0;
+            rel.for_each_input(&mut |input| deepest = deepest.max(nesting(input, is_joined && matches!(rel, Rel::Filter { .. }), joins)));
+            deepest
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! Parameterized paths: a leaf with join conditions moved into it, which runs once for each left row.
+//!
+//! The conditions are pushed down like any predicate, and the left row's columns count as those of an outer query. So a table, a
+//! view with groups, a union, a hierarchy and a system catalog are all searched by whatever their indexes answer.
+
+use std::rc::Rc;
+
+use alluvium_base::error::Result;
+use smallvec::SmallVec;
+
+use super::graph::{Conditions, Leaf};
+use super::inputs::is_repeatable;
+use super::search::JoinSearch;
+use crate::logical::column_set::ColumnSet;
+use crate::logical::scalar::ColumnId;
+use crate::paths::Demand;
+use crate::paths::path::{OwnedDemand, Path, PathRef, Step, cheapest};
+use crate::rewrite::ctes::count_readers;
+
+/// Sets of conditions for which a table is costed. Further sets make do with one of their subsets.
+const MAX_TABLE_LOOKUPS: usize = 64;
+/// The same for any other leaf, which is planned again for each.
+const MAX_SUBTREE_LOOKUPS: usize = 4;
+
+/// A condition, as far as the cost of a lookup depends on it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Parameter {
+    /// An equality of this column with any other of its class.
+    Column(ColumnId),
+    Condition(usize),
+}
+
+/// A parameterized path.
+#[derive(Clone)]
+pub(super) struct Lookup {
+    /// The join conditions that it decides.
+    conditions: Conditions,
+    pub path: PathRef<'static>,
+    /// Whether indexes find its rows by the left row. Otherwise it serves only a single left row.
+    pub is_indexed: bool,
+}
+
+/// The parameterized paths of a leaf that have been made.
+#[derive(Clone)]
+pub(super) struct Lookups {
+    known: Vec<(SmallVec<[Parameter; 4]>, Rc<Lookup>)>,
+    capacity: usize,
+}
+
+impl Lookups {
+    pub fn new(leaf: &Leaf<'_>) -> Self {
+        Self { known: Vec::new(), capacity: if leaf.scan().is_some() { MAX_TABLE_LOOKUPS } else { MAX_SUBTREE_LOOKUPS } }
+    }
+}
+
+impl<'r> JoinSearch<'_, '_, 'r> {
+    /// A lookup into leaf `at` that costs what one by these join conditions does.
+    pub fn lookup(&mut self, at: usize, conditions: &[usize]) -> Result<Option<Rc<Lookup>>> {
+        let Some(Lookups { known, capacity }) = &self.inputs[at].lookups else { return Ok(None) };
+        let (parameters, conditions) = self.parameters(at, conditions);
+        let mut usable = known.iter().filter(|(own, _)| own.iter().all(|own| parameters.contains(own)));
+        if parameters.is_empty() || known.len() == *capacity {
+            let best = usable.min_by(|(_, a), (_, b)| a.path.estimate.total.total_cmp(&b.path.estimate.total));
+            return Ok(best.map(|(_, lookup)| lookup.clone()));
+        }
+        if let Some((_, lookup)) = usable.find(|(own, _)| own.len() == parameters.len()) {
+            return Ok(Some(lookup.clone()));
+        }
+        let lookup = Rc::new(self.make_lookup(at, conditions)?);
+        if let Some(lookups) = &mut self.inputs[at].lookups {
+            lookups.known.push((parameters, lookup.clone()));
+        }
+        Ok(Some(lookup))
+    }
+
+    /// The path for exactly these join conditions, for which `costed` has stood in, and the conditions that it decides.
+    pub fn lookup_path(&mut self, at: usize, conditions: &[usize], costed: &Lookup) -> Result<(PathRef<'r>, Conditions)> {
+        let (_, conditions) = self.parameters(at, conditions);
+        let lookup = if conditions == costed.conditions { costed.clone() } else { self.make_lookup(at, conditions)? };
+        Ok((lookup.path, lookup.conditions))
+    }
+
+    /// The join conditions that may move into a leaf, without a second equality of one class for the same column.
+    fn parameters(&self, at: usize, conditions: &[usize]) -> (SmallVec<[Parameter; 4]>, Conditions) {
+        let (leaf, mut parameters, mut moved) = (&self.graph.leaves[at], SmallVec::new(), Conditions::new());
+        for number in conditions {
+            let condition = &self.graph.conditions[*number];
+            let parameter = match condition.columns_towards(leaf) {
+                Some((_, own)) if condition.is_transitive => Parameter::Column(own),
+                _ => Parameter::Condition(*number),
+            };
+            let may_move = !condition.is_volatile && (leaf.scan().is_some() || !condition.scalar.has_subquery());
+            if may_move && condition.leaves & 1 << at != 0 && !parameters.contains(&parameter) {
+                parameters.push(parameter);
+                moved.push(*number);
+            }
+        }
+        (parameters, moved)
+    }
+
+    fn make_lookup(&mut self, at: usize, conditions: Conditions) -> Result<Lookup> {
+        let (leaf, scalars) = (&self.graph.leaves[at], self.graph.scalars(&conditions));
+        let others = self.graph.columns(self.graph.all() & !(1 << at));
+        let demand = Demand { limit: leaf.limit(), ..Demand::all(&self.inputs[at].columns) };
+        let is_indexed = |path: &Path<'_>| !path.has_full_scan && path.required_outer.intersects(&others);
+        let path = self.planner.with_outer_columns(&others, |planner| -> Result<PathRef<'static>> {
+            if let Some((scan, own)) = leaf.scan() {
+                let paths = planner.table_paths(scan, own.iter().cloned().chain(scalars).collect(), &demand)?;
+                let (indexed, rest): (Vec<_>, Vec<_>) = paths.into_iter().map(Rc::new).partition(|path| is_indexed(path));
+                return Ok(cheapest(if indexed.is_empty() { &rest } else { &indexed }, demand.limit));
+            }
+            let rel = Box::new(planner.push(leaf.rel.clone(), scalars));
+            let path = planner.by_rows(|planner| planner.cheapest_path(&rel, &demand))?;
+            let (estimate, required_outer, has_full_scan) = (path.estimate, path.required_outer.clone(), path.has_full_scan);
+            drop(path);
+            let step = Step::Rewritten { rel, demand: OwnedDemand::of(&demand) };
+            Ok(Rc::new(Path { step, estimate, sorted_keys: 0, required_outer, has_full_scan }))
+        })?;
+        Ok(Lookup { conditions, is_indexed: is_indexed(&path), path })
+    }
+
+    /// The outer columns on which the rows of leaf `at` depend if these conditions are moved into it. `None` if they may also depend on
+    /// something else: a side effect, or the working table of a recursive query.
+    pub fn cache_keys(&self, at: usize, conditions: &[usize]) -> Option<ColumnSet> {
+        let (leaf, mut readers) = (&self.graph.leaves[at], Vec::new());
+        let mut keys = leaf.free.clone();
+        for number in self.parameters(at, conditions).1 {
+            keys.add(Some(&self.graph.conditions[number].scalar).filter(|scalar| !scalar.has_subquery())?);
+        }
+        count_readers(leaf.rel, &mut readers);
+        (readers.is_empty() && is_repeatable(leaf.rel)).then(|| keys.minus(&leaf.columns))
+    }
+}

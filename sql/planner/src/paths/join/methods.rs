@@ -1,0 +1,169 @@
+//! Join methods and their costs. All but the hash join, which may spill, keep the order of their left side.
+
+use std::rc::Rc;
+
+use alluvium_base::error::Result;
+
+use super::graph::single;
+use super::lookup::Lookup;
+use super::search::{Candidate, JoinRel, JoinSearch, Source};
+use crate::logical::scalar::ColumnId;
+use crate::paths::cost::{self, Estimate};
+use crate::plan::JoinKind;
+
+/// The largest table that a loop passes over for each left row to keep their order, although it could be hashed.
+const MAX_LOOPED_ROWS: f64 = 1000.0;
+/// The share of its inputs that a merge join is assumed to skip before its first match.
+const MERGE_SKIPPED: f64 = 0.1;
+/// Left rows from which lookups are cached.
+const MIN_MEMOIZED_ROWS: f64 = 100.0;
+/// Rows that are expected to fit into the cache of one join.
+const MAX_CACHED_ROWS: f64 = 20_000.0;
+
+/// A join method with its right side.
+#[derive(Clone)]
+pub(super) enum Method<'r> {
+    /// `is_exchanged`: the left side becomes the hash table.
+    Hash { right: Rc<Candidate<'r>>, is_exchanged: bool },
+    /// By one `condition`, which equates the left and the right of `keys`.
+    Merge { right: Rc<Candidate<'r>>, condition: usize, keys: (ColumnId, ColumnId) },
+    Materialized { right: Rc<Candidate<'r>> },
+    /// A leaf that runs for each left row: a lateral one as it is, any other as a `lookup`.
+    Parameterized { leaf: usize, lookup: Option<Rc<Lookup>>, is_memoized: bool },
+}
+
+/// Two sets that are joined.
+struct Pair<'a, 'r> {
+    left: &'a JoinRel<'r>,
+    right: &'a JoinRel<'r>,
+    conditions: &'a [usize],
+    joined: &'a mut JoinRel<'r>,
+}
+
+impl<'r> JoinSearch<'_, '_, 'r> {
+    /// Adds the candidates for the join of two sets to `joined`: at least one, unless it has better ones.
+    pub fn add_joins(&mut self, left: &JoinRel<'r>, right: &JoinRel<'r>, joined: &mut JoinRel<'r>) -> Result<()> {
+        let (conditions, leaf) = (self.graph.join_conditions(left.leaves, right.leaves), single(right.leaves));
+        let kind = self.graph.kind(right.leaves);
+        joined.is_single |= left.is_single && (right.is_single || matches!(kind, JoinKind::Semi | JoinKind::Anti));
+        let pair = &mut Pair { left, right, conditions: &conditions, joined };
+        if let Some(at) = leaf.filter(|at| self.graph.leaves[*at].is_lateral) {
+            self.add_parameterized(pair, at, None);
+            return Ok(());
+        }
+        let is_hashable = conditions.iter().any(|at| self.graph.conditions[*at].is_hashable(left.leaves, right.leaves));
+        if is_hashable {
+            self.add_hash_joins(pair, kind);
+        }
+        self.add_materialized(pair, is_hashable);
+        let Some(at) = leaf else { return Ok(()) };
+        self.add_merge_joins(pair, at);
+        if let Some(lookup) = self.lookup(at, &conditions)?
+            && (lookup.is_indexed || left.is_single && lookup.path.estimate.total < self.inputs[at].whole.estimate.total)
+        {
+            self.add_parameterized(pair, at, Some(lookup));
+        }
+        Ok(())
+    }
+
+    fn add_hash_joins(&self, pair: &mut Pair<'_, 'r>, kind: JoinKind) {
+        let (left, right) = (pair.left, pair.right);
+        for probe in &left.candidates {
+            let method = Method::Hash { right: right.cheapest().clone(), is_exchanged: false };
+            self.offer(pair, probe, method, hash_join_cost(probe.estimate, right.cheapest().estimate), 0);
+        }
+        for probe in right.candidates.iter().filter(|_| matches!(kind, JoinKind::Inner | JoinKind::Left)) {
+            let method = Method::Hash { right: probe.clone(), is_exchanged: true };
+            self.offer(pair, left.cheapest(), method, hash_join_cost(probe.estimate, left.cheapest().estimate), 0);
+        }
+    }
+
+    /// Where there is an equality, comparing each row with each is worthwhile only to keep an order beside a small right side.
+    fn add_materialized(&self, pair: &mut Pair<'_, 'r>, is_hashable: bool) {
+        let (left, right) = (pair.left, pair.right);
+        let is_small = right.is_single
+            || single(right.leaves).and_then(|at| self.inputs[at].table_rows).is_some_and(|rows| rows <= MAX_LOOPED_ROWS);
+        let loops = u32::from(!is_hashable && !left.is_single && !right.is_single);
+        let (kept, each) = (right.cheapest(), right.rows * cost::OPERATOR * 2.0);
+        for outer in left.candidates.iter().filter(|outer| !is_hashable || is_small && self.share < 1.0 && outer.sorted_keys > 0) {
+            let startup = outer.estimate.cost_to(Some(1.0)) + kept.estimate.total;
+            let total = outer.estimate.total + kept.estimate.total + left.rows * each;
+            self.offer(pair, outer, Method::Materialized { right: kept.clone() }, (startup, total), loops);
+        }
+    }
+
+    /// Merge joins of inputs that have their order anyway: sorting costs more than hashing.
+    fn add_merge_joins(&self, pair: &mut Pair<'_, 'r>, at: usize) {
+        let (left, right, numbers) = (pair.left, pair.right, pair.conditions);
+        let equalities = numbers.iter().filter(|number| self.graph.conditions[**number].is_hashable(left.leaves, right.leaves));
+        let equalities = equalities.map(|number| (*number, self.graph.conditions[*number].columns_towards(&self.graph.leaves[at])));
+        for inner in right.candidates.iter().filter(|inner| inner.merge_key.is_some()) {
+            // Merging by a part of the key would compare each row of a run with each.
+            if equalities.clone().any(|(_, keys)| keys.map(|(_, own)| own) != inner.merge_key) {
+                continue;
+            }
+            for (condition, keys) in equalities.clone().filter_map(|(number, keys)| Some((number, keys?))) {
+                for outer in left.candidates.iter().filter(|outer| outer.merge_key == Some(keys.0)) {
+                    let startup = outer.estimate.cost_of(MERGE_SKIPPED) + inner.estimate.cost_of(MERGE_SKIPPED);
+                    let total = outer.estimate.total + inner.estimate.total + (left.rows + right.rows) * cost::OPERATOR * 2.0;
+                    self.offer(pair, outer, Method::Merge { right: inner.clone(), condition, keys }, (startup, total), 0);
+                }
+            }
+        }
+    }
+
+    fn add_parameterized(&mut self, pair: &mut Pair<'_, 'r>, at: usize, lookup: Option<Rc<Lookup>>) {
+        let (left, inner) = (pair.left, lookup.as_ref().map_or(self.inputs[at].whole.estimate, |lookup| lookup.path.estimate));
+        let each = inner.cost_to(self.graph.leaves[at].limit());
+        let keys = self.distinct_keys(at, if lookup.is_some() { pair.conditions } else { &[] }, left.rows);
+        let keys = keys.filter(|keys| keys * 2.0 <= left.rows && keys * inner.rows <= MAX_CACHED_ROWS);
+        let method = |is_memoized| Method::Parameterized { leaf: at, lookup: lookup.clone(), is_memoized };
+        for outer in &left.candidates {
+            let (startup, total) = (outer.estimate.cost_to(Some(1.0)) + inner.startup, outer.estimate.total);
+            self.offer(pair, outer, method(false), (startup, total + left.rows * each), 0);
+            if let Some(keys) = keys {
+                // The cache misses come first.
+                let startup = startup + keys.min(left.rows * self.share) * each;
+                self.offer(pair, outer, method(true), (startup, total + keys * each + left.rows * cost::RESCAN), 0);
+            }
+        }
+    }
+
+    /// The number of different lookups that `rows` left rows make, if their results may be cached.
+    fn distinct_keys(&mut self, at: usize, conditions: &[usize], rows: f64) -> Option<f64> {
+        if rows * self.share < MIN_MEMOIZED_ROWS || !self.planner.scans.index {
+            return None;
+        }
+        let mut count = 1.0;
+        for id in self.cache_keys(at, conditions)?.iter() {
+            let Some(input) = self.graph.owner(id).map(|owner| &self.inputs[owner]) else { continue };
+            // Without statistics all values may differ.
+            let estimate = || if self.planner.has_statistics(id) { self.planner.distinct(id) } else { f64::INFINITY };
+            let distinct = *self.distinct.entry(id).or_insert_with(estimate);
+            count *= if input.table_rows.is_some() { distinct.min(input.rows) } else { distinct };
+        }
+        Some(count)
+    }
+
+    /// Adds one candidate. Its costs are those before it puts out rows.
+    fn offer(&self, pair: &mut Pair<'_, 'r>, left: &Rc<Candidate<'r>>, method: Method<'r>, (startup, total): (f64, f64), loops: u32) {
+        let JoinRel { leaves, rows, .. } = *pair.joined;
+        let is_joined_later = |key: &ColumnId| {
+            let mut later = self.graph.conditions.iter().filter(|condition| condition.leaves & !leaves != 0);
+            later.any(|condition| condition.columns.is_some_and(|(a, b)| a == *key || b == *key))
+        };
+        let (sorted_keys, merge_key) = match method {
+            Method::Hash { .. } => (0, None),
+            _ => (left.sorted_keys, left.merge_key.filter(is_joined_later)),
+        };
+        let estimate = Estimate::new(rows, startup, total + rows * cost::ROW);
+        let candidate = Candidate { leaves, estimate, sorted_keys, merge_key, source: Source::Join(left.clone(), method) };
+        pair.joined.add(candidate, pair.left.loops + pair.right.loops + loops, self.share);
+    }
+}
+
+/// The start-up and total cost of a hash join, without its output.
+pub(super) fn hash_join_cost(probe: Estimate, build: Estimate) -> (f64, f64) {
+    let table = build.total + build.rows * cost::HASH_BUILD;
+    (table + probe.cost_to(Some(1.0)), table + probe.total + probe.rows * cost::HASH_PROBE)
+}

@@ -1,0 +1,156 @@
+//! Paths of joins. A tree of joins becomes a graph, the search finds the best orders and methods, and those become paths.
+
+mod graph;
+mod inputs;
+pub(crate) mod keys;
+mod lookup;
+mod methods;
+mod search;
+mod sizes;
+
+use std::rc::Rc;
+
+use alluvium_base::error::Result;
+use graph::{Conditions, JoinGraph};
+use keys::hash_keys;
+use methods::{Method, hash_join_cost};
+use search::{Candidate, JoinRel, JoinSearch, Source};
+use sizes::JoinSizes;
+
+use super::cost::{self, Estimate};
+use super::path::{JoinMethod, Path, PathRef, Step, prune};
+use super::source::filter_path;
+use super::{Demand, input_columns, unique};
+use crate::Planner;
+use crate::logical::column_set::ColumnSet;
+use crate::logical::rel::Rel;
+use crate::logical::scalar::Scalar;
+use crate::plan::JoinKind;
+
+impl Planner<'_> {
+    /// The paths of a join tree with predicates over it.
+    pub(super) fn join_paths<'r>(&mut self, rel: &'r Rel, predicates: &[Scalar], demand: &Demand<'_>) -> Result<Vec<PathRef<'r>>> {
+        if let Rel::Join { kind: JoinKind::Full, left, right, on } = rel {
+            let joined = self.full_join_path([left, right], on, predicates, demand)?;
+            return Ok(self.filter_each(vec![joined], predicates));
+        }
+        // The columnar engine computes a join in full.
+        let demand = &Demand { limit: demand.limit.filter(|_| self.scans.index), ..*demand };
+        let graph = JoinGraph::new(self, rel, predicates);
+        let mut read = ColumnSet::default();
+        graph.conditions.iter().for_each(|condition| read.add(&condition.scalar));
+        graph.leaves.iter().for_each(|leaf| read.union_with(&leaf.free));
+        let wanted = unique(demand.columns.iter().copied().chain(read.iter()));
+        let inputs = (0..graph.leaves.len()).map(|at| self.join_input(&graph, at, &wanted, demand)).collect::<Result<Vec<_>>>()?;
+        // Predicates that read no leaf at all: those of outer queries, and volatile ones.
+        let above = graph.scalars(&graph.select(|condition| condition.leaves == 0 && condition.on.is_none()));
+
+        let sizes = JoinSizes::new(self, &graph, &inputs);
+        let rows = sizes.rows(&graph, graph.all());
+        let (share, is_ordered) = (demand.fetched(rows) / rows, !demand.order.is_empty());
+        let mut search = JoinSearch { planner: self, graph, inputs, sizes, share, is_ordered, distinct: Default::default() };
+        let paths = prune(search.paths(rows)?, demand.limit);
+        Ok(self.filter_each(paths, &above))
+    }
+
+    fn full_join_path<'r>(&mut self, sides: [&'r Rel; 2], on: &[Scalar], predicates: &[Scalar], demand: &Demand<'_>) -> Result<PathRef<'r>> {
+        let mut side = |rel: &'r Rel| {
+            let columns = input_columns(rel, demand.columns, on.iter().chain(predicates));
+            self.cheapest_path(rel, &Demand::all(&columns)).map(|path| (path, ColumnSet::output(rel)))
+        };
+        let mut sides = [side(sides[0])?, side(sides[1])?];
+        // The smaller side is the one that is kept.
+        if sides[0].0.estimate.rows < sides[1].0.estimate.rows {
+            sides.reverse();
+        }
+        let [(left, left_columns), (right, right_columns)] = sides;
+        let (keys, filter) = hash_keys(on.to_vec(), &left_columns, &right_columns);
+        let method = if keys.is_empty() { JoinMethod::Materialized } else { JoinMethod::Hash(keys) };
+        let (rows, (startup, total)) = (left.estimate.rows + right.estimate.rows, hash_join_cost(left.estimate, right.estimate));
+        let step = Step::Join { kind: JoinKind::Full, left: left.clone(), right: right.clone(), method, filter };
+        Ok(Rc::new(Path::new(step, Estimate::new(rows, startup, total + rows * cost::ROW), [&left, &right])))
+    }
+}
+
+impl<'r> JoinSearch<'_, '_, 'r> {
+    /// The paths of the whole join, which has `rows`: as it stands, and with one semi join after another made an inner join.
+    fn paths(&mut self, rows: f64) -> Result<Vec<Path<'r>>> {
+        let rank = |rel: &JoinRel<'_>| (rel.loops, rel.cheapest().estimate.total);
+        let solved = self.solve()?;
+        let (mut best, mut paths) = (rank(&solved), self.paths_of(&solved)?);
+        for at in 0..self.inputs.len() {
+            if (0, self.inputs[at].whole.estimate.total) >= best {
+                continue;
+            }
+            let Some((graph, keys)) = self.graph.with_distinct(at) else { continue };
+            let input = self.planner.distinct_input(&self.inputs[at], at, keys);
+            let before = (std::mem::replace(&mut self.graph, graph), std::mem::replace(&mut self.inputs[at], input));
+            self.sizes = JoinSizes::new(self.planner, &self.graph, &self.inputs);
+            let solved = self.solve()?;
+            if rank(&solved) >= best {
+                (self.graph, self.inputs[at]) = before;
+                continue;
+            }
+            if solved.loops < best.0 {
+                paths.clear();
+            }
+            best = rank(&solved);
+            paths.extend(self.paths_of(&solved)?);
+        }
+        paths.iter_mut().for_each(|path| path.estimate.rows = rows);
+        Ok(paths)
+    }
+
+    fn paths_of(&mut self, rel: &JoinRel<'r>) -> Result<Vec<Path<'r>>> {
+        let mut paths = Vec::with_capacity(rel.candidates.len());
+        for candidate in &rel.candidates {
+            paths.push(Rc::into_inner(self.path(candidate)?).expect("the path of a join is new"));
+        }
+        Ok(paths)
+    }
+
+    fn path(&mut self, candidate: &Candidate<'r>) -> Result<PathRef<'r>> {
+        let (outer, method) = match &candidate.source {
+            Source::Leaf(path) => return Ok(path.clone()),
+            Source::Join(outer, method) => (outer, method),
+        };
+        let (left_set, right_set) = (outer.leaves, candidate.leaves & !outer.leaves);
+        // The conditions of the first leaf alone that were not pushed into it, which are the volatile ones.
+        let own = self.graph.select(|condition| left_set.is_power_of_two() && condition.leaves == left_set && condition.on.is_none());
+        let mut left = filter_path(self.path(outer)?, self.graph.scalars(&own).into(), outer.estimate.rows);
+        let (mut right, decided) = match method {
+            Method::Hash { right, .. } | Method::Materialized { right } => (self.path(right)?, Conditions::new()),
+            Method::Merge { right, condition, .. } => (self.path(right)?, Conditions::from_slice(&[*condition])),
+            Method::Parameterized { leaf, lookup: None, .. } => (self.inputs[*leaf].whole.clone(), Conditions::new()),
+            Method::Parameterized { leaf, lookup: Some(lookup), .. } => {
+                self.lookup_path(*leaf, &self.graph.join_conditions(left_set, right_set), lookup)?
+            }
+        };
+        let (mut kind, mut filter) = (self.graph.kind(right_set), self.graph.remaining(left_set, right_set, &decided));
+        let method = match method {
+            Method::Hash { is_exchanged, .. } => {
+                let mut columns = [left_set, right_set].map(|set| self.graph.columns(set));
+                if *is_exchanged {
+                    std::mem::swap(&mut left, &mut right);
+                    columns.reverse();
+                    kind = if kind == JoinKind::Left { JoinKind::Right } else { kind };
+                }
+                let keys;
+                (keys, filter) = hash_keys(filter, &columns[0], &columns[1]);
+                JoinMethod::Hash(keys)
+            }
+            Method::Merge { keys, .. } => JoinMethod::Merge(keys.0, keys.1),
+            Method::Materialized { .. } => JoinMethod::Materialized,
+            Method::Parameterized { leaf, is_memoized, .. } => {
+                if *is_memoized && let Some(keys) = self.cache_keys(*leaf, &decided) {
+                    right = Rc::new(Path::new(Step::Memoize { input: right.clone(), keys }, right.estimate, [&right]));
+                }
+                JoinMethod::Parameterized
+            }
+        };
+        let step = Step::Join { kind, left: left.clone(), right: right.clone(), method, filter };
+        let joined = Rc::new(Path::new(step, candidate.estimate, [&left, &right]).sorted_by(candidate.sorted_keys));
+        let after = self.graph.scalars(&self.graph.filter_conditions(left_set, right_set));
+        Ok(filter_path(joined, after.into(), candidate.estimate.rows))
+    }
+}

@@ -1,0 +1,212 @@
+//! [`Path`]: one way to compute a subtree, with its order, the outer columns that it requires, and its costs.
+//!
+//! Paths share their inputs and hold no lowered expressions, so many can be made and dropped. Keeping the cheapest one for each useful
+//! order follows Selinger et al., "Access Path Selection in a Relational Database Management System" (SIGMOD 1979).
+
+use std::rc::Rc;
+
+use super::Demand;
+use super::access::AccessPath;
+use super::cost::Estimate;
+use super::hierarchy::RuntimePruning;
+use crate::logical::column_set::ColumnSet;
+use crate::logical::rel::{Cte, Rel, Scan, SetCall, WindowCall};
+use crate::logical::scalar::{Aggregate, ColumnId, Order, Scalar};
+use crate::physical::Physical;
+use crate::plan::JoinKind;
+
+pub(crate) type PathRef<'r> = Rc<Path<'r>>;
+
+/// One way to compute a subtree for a [`Demand`].
+pub(crate) struct Path<'r> {
+    pub step: Step<'r>,
+    pub estimate: Estimate,
+    /// Its order: the number of leading keys of the demanded order by which its rows are sorted.
+    pub sorted_keys: usize,
+    /// Columns of other relations that its index conditions read.
+    pub required_outer: ColumnSet,
+    /// Whether it passes over the whole of a relation that is not small. Repeating such a path takes quadratic time.
+    pub has_full_scan: bool,
+}
+
+/// A table with its predicates and the columns that are read.
+pub(crate) struct ScanTarget {
+    pub scan: Scan,
+    pub predicates: Vec<Scalar>,
+    pub columns: Vec<ColumnId>,
+}
+
+/// A [`Demand`] that is kept until the plan is created.
+pub(crate) struct OwnedDemand {
+    pub columns: Vec<ColumnId>,
+    pub order: Vec<Order>,
+    pub limit: Option<f64>,
+    pub top: Option<Scalar>,
+}
+
+/// The keys and calls of an aggregation, in the order of its output.
+pub(crate) struct Grouping<'r> {
+    pub keys: Vec<(ColumnId, Scalar)>,
+    pub aggregates: Vec<&'r (ColumnId, Aggregate)>,
+    pub sets: Option<&'r [Vec<usize>]>,
+}
+
+/// An equality between the two sides of a join.
+pub(crate) struct JoinKey {
+    pub left: Scalar,
+    pub right: Scalar,
+    /// IS NOT DISTINCT FROM.
+    pub is_null_safe: bool,
+}
+
+pub(crate) enum JoinMethod {
+    /// The right side becomes the hash table.
+    Hash(Vec<JoinKey>),
+    /// Both sides are in ascending order of these columns.
+    Merge(ColumnId, ColumnId),
+    /// The right side runs once and is kept.
+    Materialized,
+    /// The right side runs for each left row, whose columns it reads.
+    Parameterized,
+}
+
+/// The top operator of a path.
+pub(crate) enum Step<'r> {
+    /// VALUES, a function, a CTE or a system view. Only the last has predicates.
+    Source { rel: &'r Rel, predicates: &'r [Scalar] },
+    /// No rows.
+    Empty { columns: Vec<ColumnId> },
+    Scan { target: Rc<ScanTarget>, access: AccessPath },
+    /// A table of a hierarchy, with the definitions of its parent's columns.
+    Member { input: PathRef<'r>, exprs: Rc<[(ColumnId, Scalar)]> },
+    Filter { input: PathRef<'r>, predicates: Rc<[Scalar]> },
+    /// Puts out `columns`, which are those of `exprs` or of the input.
+    Project { input: PathRef<'r>, exprs: &'r [(ColumnId, Scalar)], columns: Rc<[ColumnId]> },
+    ProjectSet { input: PathRef<'r>, sets: &'r [SetCall], passed: Rc<[ColumnId]> },
+    Join { kind: JoinKind, left: PathRef<'r>, right: PathRef<'r>, method: JoinMethod, filter: Vec<Scalar> },
+    /// Caches the input's rows by the values of the outer columns `keys`.
+    Memoize { input: PathRef<'r>, keys: ColumnSet },
+    /// The input is already sorted by `presorted` keys. If those are all, no operator is needed.
+    Sort { input: PathRef<'r>, keys: Vec<Order>, presorted: usize, top: Option<Scalar> },
+    /// It reads a `share` of the input's rows.
+    Limit { input: PathRef<'r>, share: f64, limit: Option<&'r Scalar>, offset: Option<&'r Scalar>, ties: &'r [Order] },
+    /// The input is sorted by `presorted` keys; with none, all groups are hashed.
+    Aggregate { input: PathRef<'r>, grouping: Rc<Grouping<'r>>, presorted: usize },
+    Window { input: PathRef<'r>, calls: &'r [(ColumnId, WindowCall)], is_presorted: bool },
+    HashDistinct { input: PathRef<'r>, columns: Vec<ColumnId> },
+    DistinctOn { input: PathRef<'r>, keys: &'r [Scalar] },
+    /// Each input comes with its own ids for `columns`. With keys in `merged_by`, it is a Merge Append.
+    Append {
+        inputs: Vec<(PathRef<'r>, Vec<ColumnId>)>,
+        columns: Vec<ColumnId>,
+        merged_by: Vec<Order>,
+        pruning: Option<Rc<RuntimePruning>>,
+    },
+    /// A [`Rel::SetOp`] other than UNION ALL.
+    SetOperation { rel: &'r Rel, left: PathRef<'r>, right: PathRef<'r> },
+    /// Each CTE comes with the paths of its query and of its recursive term.
+    With { ctes: Rc<[(&'r Cte, PathRef<'r>, Option<PathRef<'r>>)]>, input: PathRef<'r> },
+    /// A [`Rel::Lock`]. The statement reads the columns `read` above it.
+    Lock { rel: &'r Rel, input: PathRef<'r>, read: Vec<ColumnId> },
+    /// A data change in WITH, which has one plan.
+    Write(Box<Physical>),
+    /// A rewritten copy of a subtree, in no order. Its paths would borrow from the copy, so they are made again for its plan.
+    Rewritten { rel: Box<Rel>, demand: OwnedDemand },
+    /// Marks `input` as a path for all of `rel`, which the columnar engine may take over.
+    Subtree { rel: &'r Rel, demand: Rc<OwnedDemand>, input: PathRef<'r> },
+}
+
+impl<'r> Path<'r> {
+    /// A path in no order, with the outer columns and scans of its inputs.
+    pub fn new<'i>(step: Step<'r>, estimate: Estimate, inputs: impl IntoIterator<Item = &'i PathRef<'i>>) -> Self {
+        let mut path = Self { step, estimate, sorted_keys: 0, required_outer: ColumnSet::default(), has_full_scan: false };
+        for input in inputs {
+            path.required_outer.union_with(&input.required_outer);
+            path.has_full_scan |= input.has_full_scan;
+        }
+        path
+    }
+
+    /// A path that keeps the order of its input.
+    pub fn over(input: &PathRef<'r>, step: Step<'r>, estimate: Estimate) -> Self {
+        Self::new(step, estimate, [input]).sorted_by(input.sorted_keys)
+    }
+
+    pub fn sorted_by(self, sorted_keys: usize) -> Self {
+        Self { sorted_keys, ..self }
+    }
+}
+
+impl OwnedDemand {
+    pub fn of(demand: &Demand<'_>) -> Self {
+        let Demand { columns, order, limit, top } = *demand;
+        Self { columns: columns.to_vec(), order: order.to_vec(), limit, top: top.cloned() }
+    }
+
+    pub fn borrowed(&self) -> Demand<'_> {
+        Demand { columns: &self.columns, order: &self.order, limit: self.limit, top: self.top.as_ref() }
+    }
+}
+
+/// The paths that are worth keeping: for each order, the cheapest in total and the cheapest for the first `limit` rows.
+pub(crate) fn prune<'r>(paths: impl IntoIterator<Item = Path<'r>>, limit: Option<f64>) -> Vec<PathRef<'r>> {
+    let mut kept = Vec::new();
+    for path in paths {
+        add_unless_dominated(
+            &mut kept,
+            path,
+            |path, other| path.sorted_keys >= other.sorted_keys,
+            |path| [path.estimate.total, path.estimate.cost_to(limit)],
+        );
+    }
+    kept
+}
+
+/// Adds an alternative and removes those that are dominated. One is dominated if, for each of its two costs, another one that
+/// `has_order_of` it costs no more. So at most two remain for each order, and the earlier of equal ones.
+pub(crate) fn add_unless_dominated<T>(
+    kept: &mut Vec<Rc<T>>,
+    new: T,
+    has_order_of: impl Fn(&T, &T) -> bool,
+    costs: impl Fn(&T) -> [f64; 2],
+) {
+    let is_dominated = |one: &T, all: &[Rc<T>]| {
+        let rivals = all.iter().filter(|other| !std::ptr::eq(Rc::as_ptr(other), one) && has_order_of(other, one));
+        let least = rivals.map(|other| costs(other)).reduce(|a, b| [a[0].min(b[0]), a[1].min(b[1])]);
+        least.is_some_and(|least| least.into_iter().zip(costs(one)).all(|(least, own)| least <= own))
+    };
+    if is_dominated(&new, kept) {
+        return;
+    }
+    kept.push(Rc::new(new));
+    for at in (0..kept.len() - 1).rev() {
+        if is_dominated(&kept[at], kept) {
+            kept.remove(at);
+        }
+    }
+}
+
+/// The cheapest of a subtree's paths for its first `limit` rows, or for all.
+pub(crate) fn cheapest<'r>(paths: &[PathRef<'r>], limit: Option<f64>) -> PathRef<'r> {
+    let best = paths.iter().min_by(|a, b| a.estimate.cost_to(limit).total_cmp(&b.estimate.cost_to(limit)));
+    best.expect("every subtree has a path").clone()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn kept(limit: Option<f64>) -> Vec<f64> {
+        let costs = [(0, 90.0, 100.0), (0, 50.0, 200.0), (0, 0.0, 300.0), (1, 5.0, 500.0), (2, 5.0, 400.0), (0, 90.0, 100.0)];
+        let paths = costs.map(|(keys, startup, total)| {
+            Path::new(Step::Empty { columns: Vec::new() }, Estimate::new(1000.0, startup, total), []).sorted_by(keys)
+        });
+        prune(paths, limit).iter().map(|path| path.estimate.total).collect()
+    }
+
+    #[test]
+    fn a_dearer_path_is_kept_only_for_its_order_or_its_first_rows() {
+        assert_eq!(kept(None), [100.0, 400.0]);
+        assert_eq!(kept(Some(10.0)), [100.0, 300.0, 400.0]);
+    }
+}

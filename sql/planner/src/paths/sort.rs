@@ -1,0 +1,112 @@
+//! Paths of ORDER BY and LIMIT: the input's own order, an incremental sort or a full sort.
+
+use std::rc::Rc;
+
+use alluvium_base::error::Result;
+
+use super::cost::{self, Estimate};
+use super::path::{Path, PathRef, Step, prune};
+use super::{Demand, input_columns, shared_keys};
+use crate::Planner;
+use crate::logical::column_set::ColumnSet;
+use crate::logical::rel::Rel;
+use crate::logical::scalar::{Order, Scalar};
+
+/// Rows of a LIMIT whose value is not known.
+const UNKNOWN_LIMIT: f64 = 100.0;
+
+impl Planner<'_> {
+    pub(super) fn sort_paths<'r>(&mut self, input: &'r Rel, keys: &[Order], demand: &Demand<'_>) -> Result<Vec<PathRef<'r>>> {
+        let columns = input_columns(input, demand.columns, keys.iter().map(|key| &key.expr));
+        let sorting = Demand { columns: &columns, order: keys, ..*demand };
+        let inputs = self.paths(input, &Demand { top: None, ..sorting })?;
+        let (constants, shared) = (self.constant_columns(input), shared_keys(keys, demand.order));
+        let sorted = inputs.iter().map(|input| self.sort_path(input, &constants, &sorting).sorted_by(shared));
+        Ok(prune(sorted, demand.limit))
+    }
+
+    /// Completes the demanded order of a path, whose rows all agree in the columns `constants`.
+    pub(super) fn sort_path<'r>(&self, input: &PathRef<'r>, constants: &ColumnSet, demand: &Demand<'_>) -> Path<'r> {
+        let (keys, Estimate { rows, total, .. }) = (demand.order, input.estimate);
+        let (presorted, bound) = (input.sorted_keys.min(keys.len()), demand.top.and(demand.limit));
+        let (presorted, estimate) = if presorted == keys.len() {
+            (presorted, input.estimate)
+        } else if let Some(runs) = self.runs(&keys[..presorted], constants, rows) {
+            let each = cost::sort(rows / runs, bound);
+            let startup = input.estimate.cost_of(1.0 / runs) + each;
+            (presorted, Estimate::new(rows, startup, total + runs * each + rows * cost::OPERATOR))
+        } else {
+            let startup = total + cost::sort(rows, bound);
+            let rows = if bound.is_some() { demand.fetched(rows) } else { rows };
+            (0, Estimate::new(rows, startup, startup + rows * cost::OPERATOR))
+        };
+        let step = Step::Sort { input: input.clone(), keys: keys.to_vec(), presorted, top: demand.top.cloned() };
+        Path::new(step, estimate, [input]).sorted_by(keys.len())
+    }
+
+    /// The number of runs of equal `keys` in sorted rows; `None` if all keys are constant.
+    pub(super) fn runs(&self, keys: &[Order], constants: &ColumnSet, rows: f64) -> Option<f64> {
+        let varying = keys.iter().map(|key| key.expr.ordered_by().0).filter(|key| !ColumnSet::of(key).is_subset(constants));
+        let varying: Vec<Scalar> = varying.cloned().collect();
+        (!varying.is_empty()).then(|| self.group_count(&varying, rows))
+    }
+
+    pub(super) fn limit_paths<'r>(
+        &mut self,
+        input: &'r Rel,
+        limit: Option<&'r Scalar>,
+        offset: Option<&'r Scalar>,
+        ties: &'r [Order],
+        demand: &Demand<'_>,
+    ) -> Result<Vec<PathRef<'r>>> {
+        // LIMIT NULL is no limit.
+        let number = |scalar: &Scalar, unknown: f64| match self.known_value(scalar) {
+            Some(value) => value.as_i64().map(|number| number.max(0) as f64),
+            None => Some(unknown),
+        };
+        let skipped = offset.and_then(|offset| number(offset, 0.0)).unwrap_or(0.0);
+        let fetched = limit.and_then(|limit| number(limit, UNKNOWN_LIMIT)).map(|limit| limit + skipped);
+        let top = match (limit, offset) {
+            // How many rows equal the last one is not known.
+            _ if !ties.is_empty() => None,
+            // A sort would evaluate the bound a second time.
+            _ if limit.into_iter().chain(offset).any(Scalar::is_volatile) => None,
+            (Some(limit), None) => Some(limit.clone()),
+            (Some(limit), Some(offset)) => crate::binder::add_int8(limit, offset, &self.context.eval),
+            (None, _) => None,
+        };
+        let columns = input_columns(input, demand.columns, ties.iter().map(|key| &key.expr));
+        // The parent's order must not influence which rows an unsorted LIMIT takes.
+        let order = if is_sorted(input) { demand.order } else { &[] };
+        let needed = fetched.or(demand.limit.map(|limit| limit + skipped));
+        let inputs = self.paths(input, &Demand { columns: &columns, order, limit: needed, top: top.as_ref() })?;
+        let limited = inputs.iter().map(|input| {
+            let all = input.estimate;
+            let rows = (all.rows * all.share(fetched) - skipped).max(all.rows.min(1.0));
+            let estimate = Estimate::new(rows, all.cost_to(Some(skipped)), all.cost_to(fetched));
+            Path::over(input, Step::Limit { input: input.clone(), share: all.share(fetched), limit, offset, ties }, estimate)
+        });
+        Ok(prune(limited, demand.limit))
+    }
+
+    /// DISTINCT ON, whose input is sorted by its keys.
+    pub(super) fn distinct_on_paths<'r>(&mut self, input: &'r Rel, keys: &'r [Scalar], demand: &Demand<'_>) -> Result<Vec<PathRef<'r>>> {
+        let columns = input_columns(input, demand.columns, keys);
+        let inputs = self.paths(input, &Demand { columns: &columns, top: None, ..*demand })?;
+        let rows = inputs[0].estimate.rows;
+        let groups = self.groups_of(input, keys.iter(), rows);
+        let distinct = |input: &PathRef<'r>| {
+            let estimate = input.estimate.streamed(groups, rows * cost::ROW);
+            Rc::new(Path::over(input, Step::DistinctOn { input: input.clone(), keys }, estimate))
+        };
+        Ok(inputs.iter().map(distinct).collect())
+    }
+}
+
+/// Whether a subtree has an ORDER BY of its own.
+fn is_sorted(mut rel: &Rel) -> bool {
+    while let Rel::Map { input, .. } | Rel::Distinct { input, on: Some(_), .. } = rel {
+        rel = input;
+    }
+    matches!(rel, Rel::Sort { .. })
+}

@@ -1,0 +1,101 @@
+//! Paths of relations without inputs, and of filters.
+
+use std::rc::Rc;
+
+use alluvium_base::error::{Result, SqlError};
+use alluvium_types::Datum;
+
+use super::access::AccessPath;
+use super::cost::{self, Estimate};
+use super::path::{Path, PathRef, ScanTarget, Step, prune};
+use super::{Demand, input_columns};
+use crate::Planner;
+use crate::logical::rel::{Rel, Scan};
+use crate::logical::scalar::{ColumnId, Scalar};
+
+impl Planner<'_> {
+    pub(super) fn source_paths<'r>(&self, rel: &'r Rel, predicates: &'r [Scalar]) -> Result<Vec<PathRef<'r>>> {
+        let path = |rows: f64, cost: f64| Path::new(Step::Source { rel, predicates }, Estimate::new(rows, 0.0, cost), []);
+        let whole = |rows: f64| Path { has_full_scan: rows * cost::ROW > cost::SMALL_SCAN, ..path(rows, rows * cost::ROW) };
+        Ok(vec![Rc::new(match rel {
+            Rel::Values { rows, .. } => whole(rows.len() as f64),
+            Rel::Function { function, args, .. } => whole(self.function_rows(function, args)),
+            // The estimate of a CTE is too uncertain to call it small.
+            Rel::Cte { id, .. } => {
+                Path { has_full_scan: true, ..whole(self.cte_rows.get(*id).copied().unwrap_or(cost::FUNCTION_ROWS)) }
+            }
+            Rel::System { view, columns, .. } => {
+                let scan = self.system_scan_estimate(view, columns, predicates);
+                let has_full_scan = !scan.is_search && scan.cost > cost::SMALL_SCAN;
+                Path { required_outer: scan.searched_by, has_full_scan, ..path(scan.rows, scan.cost) }
+            }
+            _ => return Err(SqlError::internal("not a relation without inputs")),
+        })])
+    }
+
+    /// The paths of a table with its predicates.
+    pub(super) fn scan_paths(&mut self, scan: &Scan, predicates: &[Scalar], demand: &Demand<'_>) -> Result<Vec<PathRef<'static>>> {
+        if scan.inherit {
+            return self.hierarchy_paths(scan, predicates, demand);
+        }
+        Ok(prune(self.table_paths(scan, predicates.to_vec(), demand)?, demand.limit))
+    }
+
+    /// All paths of a table without descendants, dominated ones included.
+    pub(super) fn table_paths(&mut self, scan: &Scan, predicates: Vec<Scalar>, demand: &Demand<'_>) -> Result<Vec<Path<'static>>> {
+        let found = self.access_paths(scan, &predicates, demand)?;
+        let target = Rc::new(ScanTarget { scan: scan.clone(), predicates, columns: demand.columns.to_vec() });
+        let path = |access: AccessPath| Path {
+            estimate: Estimate::new(access.rows, access.startup_cost, access.total_cost),
+            sorted_keys: access.sorted_keys,
+            required_outer: access.searched_by.clone(),
+            has_full_scan: !access.is_search && access.total_cost > cost::SMALL_SCAN,
+            step: Step::Scan { target: target.clone(), access },
+        };
+        Ok(found.into_iter().map(path).collect())
+    }
+
+    pub(super) fn filter_paths<'r>(&mut self, input: &'r Rel, predicates: &'r [Scalar], demand: &Demand<'_>) -> Result<Vec<PathRef<'r>>> {
+        let never =
+            |predicate: &Scalar| matches!(predicate, Scalar::Literal { value: Datum::Bool(false) | Datum::Null, .. });
+        match input {
+            _ if predicates.iter().any(never) => Ok(vec![empty_path(demand.columns, demand.order.len())]),
+            Rel::Scan(scan) => self.scan_paths(scan, predicates, demand),
+            Rel::Join { .. } => self.join_paths(input, predicates, demand),
+            Rel::System { .. } => self.source_paths(input, predicates),
+            _ => {
+                let columns = input_columns(input, demand.columns, predicates);
+                let limit = demand.limit.map(|limit| limit / self.selectivity_of_all(predicates).max(f64::EPSILON));
+                let inputs = self.paths(input, &Demand { columns: &columns, order: demand.order, limit, top: None })?;
+                Ok(self.filter_each(inputs, predicates))
+            }
+        }
+    }
+
+    /// Puts a filter above each path.
+    pub(super) fn filter_each<'r>(&self, inputs: Vec<PathRef<'r>>, predicates: &[Scalar]) -> Vec<PathRef<'r>> {
+        if predicates.is_empty() {
+            return inputs;
+        }
+        let (selectivity, predicates) = (self.selectivity_of_all(predicates), Rc::<[Scalar]>::from(predicates));
+        let filter = |input: PathRef<'r>| {
+            let rows = (input.estimate.rows * selectivity).max(1.0);
+            filter_path(input, predicates.clone(), rows)
+        };
+        inputs.into_iter().map(filter).collect()
+    }
+}
+
+/// A filter that leaves `rows`.
+pub(super) fn filter_path(input: PathRef<'_>, predicates: Rc<[Scalar]>, rows: f64) -> PathRef<'_> {
+    if predicates.is_empty() {
+        return input;
+    }
+    let estimate = input.estimate.streamed(rows, input.estimate.rows * cost::OPERATOR * predicates.len() as f64);
+    Rc::new(Path::over(&input, Step::Filter { input: input.clone(), predicates }, estimate))
+}
+
+/// A path without rows, which has any order.
+pub(super) fn empty_path(columns: &[ColumnId], sorted_keys: usize) -> PathRef<'static> {
+    Rc::new(Path::new(Step::Empty { columns: columns.to_vec() }, Estimate::new(0.0, 0.0, 0.0), []).sorted_by(sorted_keys))
+}

@@ -1,0 +1,61 @@
+//! Estimates for scans and searches of system views.
+
+use alluvium_catalog::SystemView;
+
+use crate::Planner;
+use crate::logical::column_set::ColumnSet;
+use crate::logical::scalar::{ColumnId, Scalar};
+use crate::paths::cost;
+use crate::plan::SystemKey;
+
+/// Testing whether a built-in object is searched for.
+const BUILT_IN_TEST: f64 = cost::OPERATOR / 8.0;
+
+/// The estimate for one run of a scan of a system view.
+pub(crate) struct SystemEstimate {
+    pub rows: f64,
+    /// Nearly all of it comes before the first row.
+    pub cost: f64,
+    /// Only the rows of the objects that the predicates name are computed.
+    pub is_search: bool,
+    /// The columns of other relations that the search reads.
+    pub searched_by: ColumnSet,
+}
+
+impl Planner<'_> {
+    /// The estimate for a view under predicates, which may read columns of other relations. `columns` are all those of the view.
+    pub(crate) fn system_scan_estimate(
+        &self,
+        view: &'static SystemView,
+        columns: &[ColumnId],
+        predicates: &[Scalar],
+    ) -> SystemEstimate {
+        let catalog = &*self.context.catalog;
+        let size = view.size(catalog);
+        let (owners, rows_per_owner) = size.map_or((cost::UNKNOWN_ROWS, 1.0), |size| (size.owners, size.rows_per_owner));
+        let all_rows = owners * rows_per_owner;
+        let rows = (all_rows * self.selectivity_of_all(predicates)).max(1.0);
+        // Every column of a row is computed.
+        let owner_cost = cost::ROW + rows_per_owner * (columns.len() + predicates.len()) as f64 * cost::OPERATOR;
+        let mut searched_by = ColumnSet::default();
+        let (Some(size), Some(keys)) = (size, SystemKey::of_predicates(view, columns, predicates)) else {
+            return SystemEstimate { rows, cost: owners * owner_cost, is_search: false, searched_by };
+        };
+        let (mut found, mut total) = (0.0, size.built_in * BUILT_IN_TEST);
+        for SystemKey { column, kind, value } in keys {
+            let values = if value.data_type().element().is_some() { self.array_length(value) } else { 1.0 };
+            found += values * all_rows / view.distinct(column, catalog).unwrap_or(owners);
+            total += values * (cost::LOOKUP + kind.owners() * owner_cost);
+            add_outside_columns(value, &mut searched_by);
+        }
+        SystemEstimate { rows: rows.min(found).max(1.0), cost: total, is_search: true, searched_by }
+    }
+}
+
+/// Adds the columns of a key's value. Its subqueries read only their own.
+fn add_outside_columns(value: &Scalar, columns: &mut ColumnSet) {
+    match value {
+        Scalar::Column { id, .. } => columns.insert(*id),
+        _ => value.for_each_child(&mut |child| add_outside_columns(child, columns)),
+    }
+}

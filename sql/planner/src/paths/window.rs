@@ -1,0 +1,71 @@
+//! Paths of window functions: with their own sorts, or as a stream over an input in the order of their one window.
+
+use std::rc::Rc;
+
+use alluvium_base::error::Result;
+
+use super::cost::{self, Estimate};
+use super::path::{Path, PathRef, Step, cheapest, prune};
+use super::{Demand, ascending, input_columns, shared_keys};
+use crate::Planner;
+use crate::logical::rel::{Rel, WindowCall, WindowFunction};
+use crate::logical::scalar::{ColumnId, Order};
+
+impl Planner<'_> {
+    pub(super) fn window_paths<'r>(&mut self, input: &'r Rel, calls: &'r [(ColumnId, WindowCall)], demand: &Demand<'_>) -> Result<Vec<PathRef<'r>>> {
+        let mut read = Vec::new();
+        calls.iter().for_each(|(_, call)| call.for_each_scalar(&mut |scalar| read.push(scalar)));
+        let columns = input_columns(input, demand.columns, read);
+        let window = common_order(calls, demand.order).filter(|_| self.scans.index);
+        let order = window.as_deref().unwrap_or_default();
+        let shared = shared_keys(order, demand.order);
+        let limit = demand.limit.filter(|_| window.is_some() && (shared > 0 || demand.order.is_empty()));
+        let sorting = Demand { columns: &columns, order, limit, top: None };
+        let inputs = self.paths(input, &sorting)?;
+
+        let whole = cheapest(&inputs, None);
+        let rows = whole.estimate.rows;
+        let startup = whole.estimate.total + cost::sort(rows, None);
+        let step = Step::Window { input: whole.clone(), calls, is_presorted: false };
+        let mut paths = vec![Path::new(step, Estimate::new(rows, startup, startup + rows * cost::ROW), [&whole])];
+        for path in inputs.iter().filter(|path| path.sorted_keys > 0 || order.is_empty() && limit.is_some()) {
+            let constants = self.constant_columns(input);
+            let sorted = Rc::new(self.sort_path(path, &constants, &sorting));
+            let mut estimate = sorted.estimate.streamed(rows, rows * cost::ROW);
+            if calls.iter().any(|(_, call)| reads_whole_partition(call)) {
+                let partitions = self.runs(&order[..calls[0].1.partition_by.len()], &constants, rows);
+                estimate.startup = estimate.cost_of(1.0 / partitions.unwrap_or(1.0));
+            }
+            let step = Step::Window { input: sorted, calls, is_presorted: true };
+            paths.push(Path::new(step, estimate, [path]).sorted_by(shared));
+        }
+        Ok(prune(paths, demand.limit))
+    }
+}
+
+/// The order of the window, if all calls have the same one. Its partitions come in the directions of `wanted`.
+fn common_order(calls: &[(ColumnId, WindowCall)], wanted: &[Order]) -> Option<Vec<Order>> {
+    let order_of = |call: &WindowCall| -> Vec<Order> {
+        let partitions = call.partition_by.iter().map(|key| {
+            wanted.iter().find(|wanted| wanted.expr.same(key)).cloned().unwrap_or_else(|| ascending(key.clone()))
+        });
+        partitions.chain(call.order_by.iter().cloned()).collect()
+    };
+    let ((_, first), others) = calls.split_first()?;
+    let order = order_of(first);
+    let is_shared = others.iter().all(|(_, call)| {
+        (call.partition_by.len(), call.order_by.len()) == (first.partition_by.len(), first.order_by.len())
+            && shared_keys(&order_of(call), &order) == order.len()
+    });
+    // The sort and the window would each evaluate a volatile key.
+    (is_shared && !order.iter().any(|key| key.expr.is_volatile())).then_some(order)
+}
+
+fn reads_whole_partition(call: &WindowCall) -> bool {
+    // Without ORDER BY all rows of a partition are peers.
+    let frame_does = call.frame.reads_whole_partition() || call.order_by.is_empty();
+    match &call.function {
+        WindowFunction::Plain(function) => function.reads_whole_partition() || function.uses_frame() && frame_does,
+        WindowFunction::Aggregate(_) => frame_does,
+    }
+}

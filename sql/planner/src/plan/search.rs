@@ -1,0 +1,178 @@
+//! Searches of indexes in plans. `V` is the form of their values: bound, lowered or compiled expressions.
+//!
+//! The values read no input row: literals, parameters, outer columns, subqueries that are run once, and calls of them. In a
+//! [`Node::IndexJoin`] they read the left row. A NULL finds nothing.
+
+use std::sync::Arc;
+
+use alluvium_base::error::Result;
+use alluvium_catalog::access_method::IndexCondition;
+use alluvium_catalog::{Index, Table};
+
+use super::{Expr, Node, ScanOutput};
+
+/// Ranges of the entries of an index or the primary key, over its [`Table::entry_columns`]. They are read in key order. Each value is
+/// of a type that [`alluvium_types::search_fit`] allows for its column.
+#[derive(Clone, Debug)]
+pub struct IndexRange<V = Expr> {
+    /// The values of the leading columns. There is one range for each combination.
+    pub leading: Vec<KeyMatch<V>>,
+    /// Lower end on the next columns.
+    pub lower: Option<RangeEnd<V>>,
+    /// Upper end on the next columns.
+    pub upper: Option<RangeEnd<V>>,
+}
+
+/// The values that a search takes for one column.
+#[derive(Clone, Debug)]
+#[allow(missing_docs)]
+pub enum KeyMatch<V = Expr> {
+    Equal(V),
+    /// `IS NULL`
+    Null,
+    /// `IN (…)`
+    List(Vec<V>),
+    /// A further column of `(a, b) IN (…)`: each value goes with the one at its position in the list of the column before.
+    Paired(Vec<V>),
+    /// `= ANY (array)`
+    Array(V),
+    /// A skip scan: each value that the index has between these ends. Without ends, NULL too.
+    Skip { lower: Option<RangeEnd<V>>, upper: Option<RangeEnd<V>> },
+}
+
+/// One end of a range: one value, or several that are compared with as many columns as a row, `(a, b) > (1, 2)`. Without a value it
+/// excludes only NULL.
+#[derive(Clone, Debug)]
+#[allow(missing_docs)]
+pub struct RangeEnd<V = Expr> {
+    pub values: Vec<V>,
+    pub included: bool,
+}
+
+/// A search that gives keys of rows. It may give too many, unless it is by `ctid` alone.
+#[derive(Clone, Debug)]
+#[allow(missing_docs)]
+pub enum RowSearch<V = Expr> {
+    /// Ranges of an index, or without one of the primary key.
+    Range { index: Option<Arc<Index>>, range: IndexRange<V> },
+    /// Conditions that the index's access method answers. All must hold.
+    Conditions { index: Arc<Index>, conditions: Vec<IndexCondition<V>> },
+    /// Values of `ctid`.
+    Tids(KeyMatch<V>),
+    /// The intersection. A part after the first is given up if it has to sort more than `most_keys`.
+    All { parts: Vec<RowSearch<V>>, most_keys: usize },
+    /// The union.
+    Any(Vec<RowSearch<V>>),
+}
+
+impl Node {
+    /// The table, the output and the filter of a node that reads a table itself.
+    pub fn table_scan(&self) -> Option<(&Arc<Table>, &ScanOutput, Option<&Expr>)> {
+        match self {
+            Node::SeqScan { table, output, filter }
+            | Node::IndexScan { table, output, filter, .. }
+            | Node::KeyScan { table, output, filter, .. }
+            | Node::NearestScan { table, output, filter, .. }
+            | Node::IndexJoin { table, output, filter, .. } => Some((table, output, filter.as_ref())),
+            _ => None,
+        }
+    }
+}
+
+/// Converts a value, given the position of its column.
+type Map<'a, V, W> = dyn FnMut(usize, &V) -> Result<W> + 'a;
+
+fn map_end<V, W>(end: &Option<RangeEnd<V>>, first: usize, map: &mut Map<'_, V, W>) -> Result<Option<RangeEnd<W>>> {
+    let Some(end) = end else { return Ok(None) };
+    let values = end.values.iter().enumerate().map(|(at, value)| map(first + at, value));
+    Ok(Some(RangeEnd { values: values.collect::<Result<_>>()?, included: end.included }))
+}
+
+impl<V> IndexRange<V> {
+    /// The same with its values in another form. `map` also gets the position of a value's column.
+    pub fn try_map<W>(&self, map: &mut Map<'_, V, W>) -> Result<IndexRange<W>> {
+        let leading = self.leading.iter().enumerate().map(|(at, values)| values.try_map(at, map));
+        let (leading, next) = (leading.collect::<Result<_>>()?, self.leading.len());
+        Ok(IndexRange { leading, lower: map_end(&self.lower, next, map)?, upper: map_end(&self.upper, next, map)? })
+    }
+
+    /// Visits its values.
+    pub fn for_each_value<'a>(&'a self, visit: &mut dyn FnMut(&'a V)) {
+        self.leading.iter().for_each(|values| values.for_each_value(visit));
+        self.lower.iter().chain(&self.upper).flat_map(|end| &end.values).for_each(visit);
+    }
+
+    /// Whether it has a lower or an upper end.
+    pub fn has_ends(&self) -> bool {
+        self.lower.is_some() || self.upper.is_some()
+    }
+
+    /// Whether it is one range: it has no list and skips no column.
+    pub fn is_single(&self) -> bool {
+        self.leading.iter().all(|values| matches!(values, KeyMatch::Equal(_) | KeyMatch::Null))
+    }
+
+    /// Whether each of its ranges is a whole key of a unique index, or without an index of the primary key.
+    pub fn names_unique_keys(&self, table: &Table, index: Option<&Index>) -> bool {
+        let width = match index {
+            Some(index) => index.unique.then_some(index.columns.len()),
+            None => table.primary_key.as_ref().map(|key| key.columns.len()),
+        };
+        width == Some(self.leading.len())
+            && !self.leading.iter().any(|values| matches!(values, KeyMatch::Null | KeyMatch::Skip { .. }))
+    }
+}
+
+impl<V> KeyMatch<V> {
+    /// The same with its values in another form. `column` is passed on to `map`.
+    pub fn try_map<W>(&self, column: usize, map: &mut Map<'_, V, W>) -> Result<KeyMatch<W>> {
+        Ok(match self {
+            Self::Equal(value) => KeyMatch::Equal(map(column, value)?),
+            Self::Null => KeyMatch::Null,
+            Self::List(list) => KeyMatch::List(list.iter().map(|value| map(column, value)).collect::<Result<_>>()?),
+            Self::Paired(list) => KeyMatch::Paired(list.iter().map(|value| map(column, value)).collect::<Result<_>>()?),
+            Self::Array(array) => KeyMatch::Array(map(column, array)?),
+            Self::Skip { lower, upper } => {
+                KeyMatch::Skip { lower: map_end(lower, column, map)?, upper: map_end(upper, column, map)? }
+            }
+        })
+    }
+
+    fn for_each_value<'a>(&'a self, visit: &mut dyn FnMut(&'a V)) {
+        match self {
+            Self::Null => {}
+            Self::Equal(value) | Self::Array(value) => visit(value),
+            Self::List(list) | Self::Paired(list) => list.iter().for_each(visit),
+            Self::Skip { lower, upper } => lower.iter().chain(upper).flat_map(|end| &end.values).for_each(visit),
+        }
+    }
+}
+
+impl<V> RowSearch<V> {
+    /// The same with its values in another form.
+    pub(crate) fn try_map<W>(&self, map: &mut Map<'_, V, W>) -> Result<RowSearch<W>> {
+        Ok(match self {
+            Self::Range { index, range } => RowSearch::Range { index: index.clone(), range: range.try_map(map)? },
+            Self::Conditions { index, conditions } => {
+                let conditions = conditions.iter().map(|own| own.try_map(|value| map(own.column, value)));
+                RowSearch::Conditions { index: index.clone(), conditions: conditions.collect::<Result<_>>()? }
+            }
+            Self::Tids(tids) => RowSearch::Tids(tids.try_map(0, map)?),
+            Self::All { parts, most_keys } => {
+                let parts = parts.iter().map(|part| part.try_map(map)).collect::<Result<_>>()?;
+                RowSearch::All { parts, most_keys: *most_keys }
+            }
+            Self::Any(parts) => RowSearch::Any(parts.iter().map(|part| part.try_map(map)).collect::<Result<_>>()?),
+        })
+    }
+
+    /// Visits its values.
+    pub fn for_each_value<'a>(&'a self, visit: &mut dyn FnMut(&'a V)) {
+        match self {
+            Self::Range { range, .. } => range.for_each_value(visit),
+            Self::Conditions { conditions, .. } => conditions.iter().for_each(|condition| visit(&condition.value)),
+            Self::Tids(tids) => tids.for_each_value(visit),
+            Self::All { parts, .. } | Self::Any(parts) => parts.iter().for_each(|part| part.for_each_value(visit)),
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! Expressions that may raise an error for some rows. A rewrite must not evaluate them on rows that the statement does not ask for.
+//!
+//! The test disregards the limits of memory and the range of `numeric` and floating-point numbers. It therefore does not replace
+//! [`super::leakproof`] at a barrier.
+
+use alluvium_types::functions::Intrinsic;
+use alluvium_types::{BaseType, DataType, Datum, keeps_order};
+
+use crate::logical::column_set::ColumnSet;
+use crate::logical::rel::Rel;
+use crate::logical::scalar::{Aggregate, Scalar};
+
+/// Whether an operator of a tree may fail.
+pub(super) fn tree_may_fail(rel: &Rel) -> bool {
+    let mut found = match rel {
+        Rel::Function { args, .. } => !args.iter().all(Scalar::is_stable_constant),
+        Rel::Aggregate { aggregates, .. } => aggregates.iter().any(|(_, call)| aggregate_may_fail(call)),
+        other => matches!(other, Rel::ProjectSet { .. }),
+    };
+    rel.for_each_scalar(&mut |scalar| found = found || scalar.any(&node_may_fail));
+    rel.for_each_input(&mut |input| found = found || tree_may_fail(input));
+    found
+}
+
+/// Whether an aggregate or one of its arguments may fail.
+pub(super) fn aggregate_may_fail(call: &Aggregate) -> bool {
+    let mut found = !call.function.is_builtin()
+        || matches!(call.function.intrinsic(), Some(Intrinsic::Collect | Intrinsic::OrderedSet));
+    call.for_each_scalar(&mut |scalar| found = found || scalar.any(&node_may_fail));
+    found
+}
+
+/// Whether the top node of a scalar may fail for some values of its operands.
+pub(super) fn node_may_fail(scalar: &Scalar) -> bool {
+    let is_safe = match scalar {
+        Scalar::Call { function, args, data_type } => match function.intrinsic() {
+            Some(Intrinsic::Add | Intrinsic::Subtract | Intrinsic::Multiply | Intrinsic::Absolute) => is_wide(*data_type),
+            Some(Intrinsic::Round | Intrinsic::Ceiling | Intrinsic::Floor | Intrinsic::Descend { .. }) => true,
+            Some(Intrinsic::Divide | Intrinsic::Modulo) => {
+                matches!(&args[1], Scalar::Literal { value, .. } if *value >= Datum::Int4(1))
+            }
+            Some(Intrinsic::Like | Intrinsic::NotLike | Intrinsic::ILike | Intrinsic::NotILike) => {
+                args[1].is_stable_constant()
+            }
+            _ => function.is_leakproof(),
+        },
+        Scalar::Quantified { operator, .. } => operator.is_leakproof(),
+        Scalar::Cast { expr, to, .. } => {
+            let from = expr.data_type();
+            keeps_order(from, *to) || is_wide(*to) && (is_wide(from) || keeps_order(from, DataType::NUMERIC))
+        }
+        Scalar::ArrayLiteral { elements, .. } => !elements.iter().any(|element| element.data_type().array),
+        Scalar::Subquery(subquery) => ColumnSet::free(&subquery.query).is_empty(),
+        _ => true,
+    };
+    !is_safe && !scalar.is_stable_constant()
+}
+
+fn is_wide(data_type: DataType) -> bool {
+    data_type.modifier < 0 && matches!(data_type.base, BaseType::Numeric | BaseType::Float8)
+}

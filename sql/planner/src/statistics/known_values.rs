@@ -1,0 +1,96 @@
+//! [`KnownValues`]: the evaluation of expressions for estimates. It runs only built-in functions, and an error means "unknown".
+
+use alluvium_types::functions::{EvalContext, FunctionRef, Volatility};
+use alluvium_types::{Array, DataType, Datum, cast};
+
+use crate::Planner;
+use crate::logical::scalar::Scalar;
+
+/// Elements of an array of which nothing is known.
+const UNKNOWN_ELEMENTS: f64 = 10.0;
+
+/// The inputs of expressions that read no row.
+#[derive(Clone, Copy)]
+pub(super) struct KnownValues<'a> {
+    pub eval: &'a EvalContext,
+    /// Empty for a generic plan.
+    pub parameters: &'a [Datum],
+}
+
+impl KnownValues<'_> {
+    /// The value that a scalar has now.
+    pub fn of(self, scalar: &Scalar) -> Option<Datum> {
+        match scalar {
+            Scalar::Literal { value, .. } => Some(value.clone()),
+            // The type of this use was decided by a later one, so functions would be told a wrong type.
+            Scalar::Parameter { data_type, .. } if data_type.is_unknown() => None,
+            Scalar::Parameter { index, .. } => self.parameters.get(*index).cloned(),
+            Scalar::Cast { expr, to, explicit } => match self.of(expr)? {
+                Datum::Null => Some(Datum::Null),
+                value => cast::cast(&value, expr.data_type(), *to, *explicit, self.eval).ok(),
+            },
+            Scalar::Call { function, args, .. } if is_callable(function) => {
+                let values = self.of_all(args)?;
+                if function.is_strict() && values.iter().any(Datum::is_null) {
+                    return Some(Datum::Null);
+                }
+                let types: Vec<DataType> = args.iter().map(Scalar::data_type).collect();
+                function.call(self.eval, &values, &types).ok()
+            }
+            Scalar::IsNull { expr, negated } => {
+                let value = match expr.as_ref() {
+                    Scalar::Parameter { index, .. } => self.parameters.get(*index)?.clone(),
+                    other => self.of(other)?,
+                };
+                (!matches!(value, Datum::Record(_))).then_some(Datum::Bool(value.is_null() != *negated))
+            }
+            Scalar::Coalesce { args, .. } => {
+                let mut values = args.iter().map(|arg| self.of(arg));
+                values.find(|value| !matches!(value, Some(Datum::Null))).unwrap_or(Some(Datum::Null))
+            }
+            Scalar::ArrayLiteral { elements, data_type } if !elements.first()?.data_type().array => {
+                let (element, dimensions) = (data_type.element()?, vec![(elements.len() as u32, 1)]);
+                Some(Datum::Array(Array { element, dimensions, elements: self.of_all(elements)? }.into()))
+            }
+            _ => None,
+        }
+    }
+
+    /// The values of some scalars, if all are known.
+    pub fn of_all(self, scalars: &[Scalar]) -> Option<Vec<Datum>> {
+        scalars.iter().map(|scalar| self.of(scalar)).collect()
+    }
+
+    /// About how many elements an array has.
+    pub fn array_length(self, array: &Scalar) -> f64 {
+        match array {
+            Scalar::ArrayLiteral { elements, .. } => elements.len() as f64,
+            Scalar::Cast { expr, .. } if expr.data_type().array => self.array_length(expr),
+            array => match self.of(array) {
+                Some(Datum::Array(array)) => array.elements.len() as f64,
+                _ => UNKNOWN_ELEMENTS,
+            },
+        }
+    }
+}
+
+/// Whether an estimate may call a function.
+pub(super) fn is_callable(function: &FunctionRef) -> bool {
+    function.is_builtin() && !function.is_session() && function.volatility() != Volatility::Volatile
+}
+
+impl Planner<'_> {
+    pub(super) fn known_values(&self) -> KnownValues<'_> {
+        KnownValues { eval: &self.context.eval, parameters: &self.typical_values }
+    }
+
+    /// The value of a scalar, for estimates only. A stable function or a parameter may have another one when the plan runs.
+    pub(crate) fn known_value(&self, scalar: &Scalar) -> Option<Datum> {
+        self.known_values().of(scalar)
+    }
+
+    /// About how many elements an array has.
+    pub(crate) fn array_length(&self, array: &Scalar) -> f64 {
+        self.known_values().array_length(array)
+    }
+}

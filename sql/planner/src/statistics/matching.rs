@@ -1,0 +1,141 @@
+//! The selectivity of patterns, text search, containment and overlap.
+//!
+//! The frequencies of elements are used where they answer the operator. Otherwise the operator is applied to the common values, and to
+//! the bounds of the histogram as a sample of the others. The role may not be allowed to read these values, so only immutable built-in
+//! operators get them, and errors are discarded.
+
+use alluvium_catalog::terms::TermSearch;
+use alluvium_catalog::{ColumnStatistics, ElementStatistics};
+use alluvium_types::functions::{FunctionRef, Intrinsic as I, Volatility};
+use alluvium_types::{Datum, cast};
+
+use super::histogram::part_below;
+use super::known_values::{KnownValues, is_callable};
+use super::variable::{NEVER, Variable};
+use crate::logical::scalar::Scalar;
+
+/// Selectivity of a pattern or a text search that is not known.
+const MATCH: f64 = 0.05;
+/// Of containment and overlap.
+const CONTAINS: f64 = 0.005;
+/// Of similarity by trigrams.
+const SIMILAR: f64 = 0.01;
+/// A histogram with fewer bounds is no sample.
+const LEAST_SAMPLE: usize = 10;
+
+/// The selectivity of one of these operators without statistics; `None` for any other operator.
+pub(super) fn default_share(operator: I) -> Option<f64> {
+    match operator {
+        I::Contains
+        | I::ContainedBy
+        | I::Overlaps
+        | I::Subnet
+        | I::Supernet
+        | I::SubnetOrEqual
+        | I::SupernetOrEqual
+        | I::HasKey
+        | I::HasAnyKey
+        | I::HasAllKeys => Some(CONTAINS),
+        I::Like | I::ILike | I::RegexMatch | I::RegexIMatch | I::Matches => Some(MATCH),
+        I::Similar | I::SimilarWordIn | I::HasSimilarWord | I::StrictlySimilarWordIn | I::HasStrictlySimilarWord => {
+            Some(SIMILAR)
+        }
+        _ => is_negated(operator).then_some(1.0 - MATCH),
+    }
+}
+
+fn is_negated(operator: I) -> bool {
+    matches!(operator, I::NotLike | I::NotILike | I::NotRegexMatch | I::NotRegexIMatch)
+}
+
+/// The text with which all matches of a pattern of LIKE begin.
+pub(super) fn like_prefix(pattern: &str) -> &str {
+    &pattern[..pattern.find(['%', '_', '\\']).unwrap_or(pattern.len())]
+}
+
+impl Variable {
+    /// The share of the rows for which an operator holds whose operand number `side` is this variable.
+    pub fn matching(&self, function: &FunctionRef, args: &[Scalar], side: usize, known: KnownValues<'_>) -> Option<f64> {
+        let operator = function.intrinsic().filter(|_| is_callable(function))?;
+        let default = default_share(operator)?;
+        let statistics = self.statistics().filter(|found| found.data_type.same_type(self.data_type))?;
+        let (value, types) = (known.of(&args[1 - side])?, [args[0].data_type(), args[1].data_type()]);
+        if value.is_null() {
+            return Some(NEVER);
+        }
+        if args[side].as_sort_key().is_some() {
+            return None;
+        }
+        let on_left = if side == 0 { Some(operator) } else { operator.commutator() };
+        if let (Some(elements), Some(operator)) = (&statistics.elements, on_left)
+            && let Some(class) = ElementStatistics::class_of(self.data_type)
+            && class.answers(operator, self.data_type, types[1 - side])
+        {
+            let search = class.search(operator, &value, types[1 - side], known.eval).ok()?;
+            return Some((self.not_null() * share_with_terms(elements, &search)).max(NEVER));
+        }
+        if function.volatility() != Volatility::Immutable {
+            return None;
+        }
+        let is_negated = is_negated(operator);
+        let is_match = |own: &Datum| {
+            let mut operands = [value.clone(), value.clone()];
+            operands[side] = match self.data_type.same_type(types[side]) {
+                true => own.clone(),
+                false => cast::cast(own, self.data_type, types[side], false, known.eval).ok()?,
+            };
+            let result = function.call(known.eval, &operands, &types).ok()?;
+            Some(matches!(result, Datum::Bool(holds) if holds != is_negated))
+        };
+        let (mut share, mut hits): (f64, usize) = (0.0, 0);
+        for (common, frequency) in &statistics.common {
+            share += if is_match(common)? { *frequency } else { 0.0 };
+        }
+        // The first and the last bound are extremes, and not typical.
+        let sample = statistics.histogram.get(1..statistics.histogram.len().saturating_sub(1)).unwrap_or_default();
+        for bound in sample {
+            hits += usize::from(is_match(bound)?);
+        }
+        let of_others = match hits {
+            0 if sample.len() < LEAST_SAMPLE => default.min(MATCH),
+            0 => share_below_sample(statistics, on_left, &value),
+            _ => hits as f64 / sample.len() as f64,
+        };
+        share += of_others * statistics.other_share();
+        Some(f64::max(if is_negated { self.not_null() - share } else { share }, 1.0 / self.rows))
+    }
+}
+
+/// The share of a histogram's values that match although none of its bounds does: less than one bucket.
+fn share_below_sample(statistics: &ColumnStatistics, operator: Option<I>, value: &Datum) -> f64 {
+    let histogram = &statistics.histogram;
+    let half_bucket = 0.5 / histogram.len() as f64;
+    let (Some(I::Like | I::ILike | I::RegexMatch | I::RegexIMatch), Some(pattern)) = (operator, value.as_str()) else {
+        return half_bucket;
+    };
+    // Each character beyond the third halves it, down to a fiftieth.
+    let fixed = |branch: &str| branch.chars().filter(|character| character.is_alphanumeric()).count();
+    let shortest = pattern.split('|').map(fixed).min().unwrap_or(0);
+    let by_length = half_bucket * 0.5_f64.powf(shortest.saturating_sub(3) as f64).max(0.02);
+    let prefix = like_prefix(pattern);
+    if operator != Some(I::Like) || &pattern[prefix.len()..] != "%" {
+        return by_length;
+    }
+    let [from, to] = [prefix.to_owned(), format!("{prefix}{}", char::MAX)].map(Datum::text);
+    (part_below(histogram, &to) - part_below(histogram, &from)).max(by_length)
+}
+
+/// The share of the values that a search by terms finds, if terms occur independently.
+fn share_with_terms(elements: &ElementStatistics, search: &TermSearch) -> f64 {
+    match search {
+        TermSearch::Term(term) => elements.share(term),
+        TermSearch::All(parts) => parts.iter().map(|part| share_with_terms(elements, part)).product(),
+        TermSearch::Any(parts) => 1.0 - parts.iter().map(|part| 1.0 - share_with_terms(elements, part)).product::<f64>(),
+        TermSearch::Range(prefix, end) if prefix == end => {
+            let common = elements.common.iter().filter(|(term, _)| term.starts_with(prefix)).map(|(_, share)| *share);
+            // A prefix stands for a few rare terms as well.
+            1.0 - common.chain([elements.rare_share; 4]).map(|share| 1.0 - share).product::<f64>()
+        }
+        _ => MATCH,
+    }
+}

@@ -1,0 +1,148 @@
+//! The selectivity of `<`, `<=`, `>` and `>=`, alone and as the two ends of a range.
+//!
+//! Keys and times rise, so the newest rows lie beyond the end of the histogram, and applications ask for just those. A range that begins
+//! there is estimated as if the last bucket continued.
+
+use alluvium_catalog::ColumnStatistics;
+use alluvium_types::collation::Collator;
+use alluvium_types::functions::Comparison;
+use alluvium_types::{Datum, Place};
+
+use super::histogram::{part_below, part_beyond};
+use super::known_values::KnownValues;
+use super::variable::{NEVER, Variable};
+use crate::Planner;
+use crate::logical::scalar::{ColumnId, Scalar};
+use crate::rewrite::simplify::column;
+
+/// The share of a table that may have been added without an ANALYZE.
+const NEW_ROWS: f64 = 0.1;
+/// The most that one condition is assumed to find among them. They may not exist, so this must not rule out an index.
+pub(super) const NEW_ROWS_MATCHED: f64 = 0.01;
+/// The least share of a range with one end: a sample misses the extreme values.
+const LEAST_OPEN: f64 = 0.0001;
+
+/// An inequality, read as a bound on one of its operands.
+#[derive(Clone, Copy)]
+pub(super) struct RangeEnd<'s> {
+    /// With the operand on the left.
+    comparison: Comparison,
+    pub operand: &'s Scalar,
+    value: &'s Scalar,
+    pub predicate: &'s Scalar,
+    /// The operand's position in the predicate.
+    pub side: usize,
+}
+
+impl<'s> RangeEnd<'s> {
+    /// `None` if the predicate is no inequality.
+    pub fn of(predicate: &'s Scalar, side: usize) -> Option<Self> {
+        let Scalar::Call { function, args, .. } = predicate else { return None };
+        let written = function.comparison().filter(|found| found.is_lower_bound() || found.is_upper_bound())?;
+        let comparison = if side == 0 { written } else { written.commutator() };
+        Some(Self { comparison, operand: &args[side], value: &args[1 - side], predicate, side })
+    }
+
+    fn column(&self) -> Option<ColumnId> {
+        column(self.operand.ordered_by().0).map(|(id, _)| id)
+    }
+
+    fn is_opposite(&self, other: &RangeEnd<'_>) -> bool {
+        self.comparison.is_upper_bound() != other.comparison.is_upper_bound()
+            && self.column().map_or_else(|| self.operand.same(other.operand), |id| other.column() == Some(id))
+    }
+}
+
+impl Planner<'_> {
+    /// Divides a conjunction into ranges, whose two ends are not independent, and all other predicates.
+    pub(super) fn pair_ranges<'s>(&self, predicates: &'s [Scalar]) -> (Vec<[RangeEnd<'s>; 2]>, Vec<&'s Scalar>) {
+        let (mut ranges, mut open) = (Vec::new(), Vec::<RangeEnd<'s>>::new());
+        let mut others: Vec<&Scalar> = Vec::new();
+        for predicate in predicates {
+            let ends = [0, 1].map(|side| RangeEnd::of(predicate, side).filter(|end| self.is_bound_from_outside(end)));
+            let pair =
+                ends.iter().flatten().find_map(|end| Some([*open.iter().find(|first| first.is_opposite(end))?, *end]));
+            if let Some(pair) = pair {
+                open.retain(|end| !std::ptr::eq(end.predicate, pair[0].predicate));
+                others.retain(|other| !std::ptr::eq(*other, pair[0].predicate));
+                ranges.push(pair);
+            } else {
+                open.extend(ends.into_iter().flatten());
+                others.push(predicate);
+            }
+        }
+        (ranges, others)
+    }
+
+    /// Whether the operand reads a row, and the value does not read the same table.
+    fn is_bound_from_outside(&self, end: &RangeEnd<'_>) -> bool {
+        let table_of = |id: ColumnId| id.wrapping_sub(self.columns.table_column(id).map_or(0, |(_, at)| at));
+        let (mut own, mut is_shared) = (None, false);
+        end.operand.for_each_column(&mut |id| own = Some(table_of(id)));
+        end.value.for_each_column(&mut |id| is_shared |= own == Some(table_of(id)));
+        own.is_some() && !is_shared
+    }
+
+    /// Whether a predicate compares another column than `id` with a value that is not known before it runs.
+    pub(crate) fn is_unknown_range(&self, predicate: &Scalar, id: ColumnId) -> bool {
+        let end = (0..2).filter_map(|side| RangeEnd::of(predicate, side)).find(|end| end.column().is_some());
+        end.is_some_and(|end| end.column() != Some(id) && self.known_value(end.value).is_none())
+    }
+}
+
+/// The rows before one end of a range, as shares of the table.
+#[derive(Clone, Copy)]
+struct Position {
+    sampled: f64,
+    /// Those that may have been added beyond the histogram.
+    added: f64,
+}
+
+impl Variable {
+    /// The share of the rows within one end of a range, or both. `None` without statistics, or if a value is unknown.
+    pub fn within(&self, ends: &[RangeEnd<'_>], known: KnownValues<'_>) -> Option<f64> {
+        let statistics = self.statistics().filter(|own| !own.histogram.is_empty() || !own.common.is_empty())?;
+        let (first, last) =
+            (Position { sampled: 0.0, added: 0.0 }, Position { sampled: self.not_null(), added: NEW_ROWS });
+        let (mut low, mut high) = (first, last);
+        for end in ends {
+            let value = known.of(end.value)?;
+            if value.is_null() {
+                return Some(NEVER);
+            }
+            let is_after_equal = matches!(end.comparison, Comparison::LessOrEqual | Comparison::Greater);
+            let position = match end.operand.as_sort_key() {
+                Some((_, collator)) => position_of_key(statistics, &value, collator),
+                None => match self.place(&value, end.value.data_type(), known.eval)? {
+                    Place::First => first,
+                    Place::Last => last,
+                    Place::At(value) => position_of(statistics, &value, is_after_equal),
+                    Place::Above(value) => position_of(statistics, &value, true),
+                    Place::Below(value) => position_of(statistics, &value, false),
+                },
+            };
+            if end.comparison.is_upper_bound() { high = position } else { low = position }
+        }
+        let added = if low.added > 0.0 { (high.added - low.added).clamp(0.0, NEW_ROWS_MATCHED) } else { 0.0 };
+        let least = if ends.len() == 1 { LEAST_OPEN } else { statistics.rare_share().max(1.0 / self.rows) };
+        Some((high.sampled - low.sampled + added).max(least).min(1.0))
+    }
+}
+
+fn position_of(statistics: &ColumnStatistics, value: &Datum, is_after_equal: bool) -> Position {
+    let before = statistics.common.iter().filter(|(common, _)| common < value || is_after_equal && common == value);
+    let (histogram, others) = (&statistics.histogram, statistics.other_share());
+    Position {
+        sampled: before.map(|(_, share)| share).sum::<f64>() + others * part_below(histogram, value),
+        added: part_beyond(histogram, value).map_or(0.0, |part| (others * part).min(NEW_ROWS)),
+    }
+}
+
+/// The position of a sort key. The histogram is in byte order, so its bounds serve as a sample of the values.
+fn position_of_key(statistics: &ColumnStatistics, key: &Datum, collator: &Collator) -> Position {
+    let each = statistics.other_share() / statistics.histogram.len().max(1) as f64;
+    let bounds = statistics.histogram.iter().map(|bound| (bound, each));
+    let sample = statistics.common.iter().map(|(value, share)| (value, *share)).chain(bounds);
+    let before = sample.filter(|(value, _)| collator.apply(value) < *key);
+    Position { sampled: before.map(|(_, share)| share).sum(), added: 0.0 }
+}

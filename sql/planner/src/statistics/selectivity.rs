@@ -1,0 +1,116 @@
+//! The share of rows that meet predicates: from statistics where there are any, else by PostgreSQL's defaults.
+
+use alluvium_types::Datum;
+use alluvium_types::functions::Intrinsic;
+
+use super::matching::default_share;
+use super::variable::Variable;
+use crate::Planner;
+use crate::logical::scalar::Scalar;
+
+/// Selectivity of an equality nothing is known about.
+pub(super) const EQUAL: f64 = 0.005;
+const INEQUALITY: f64 = 1.0 / 3.0;
+/// Of a range with two ends.
+const RANGE: f64 = 0.005;
+/// Of anything else.
+const OTHER: f64 = 0.25;
+/// Entries of [`Planner::sampled_shares`].
+const MAX_SAMPLED_SHARES: usize = 64;
+
+impl Planner<'_> {
+    /// Share of rows that meet all predicates.
+    pub(crate) fn selectivity_of_all(&self, predicates: &[Scalar]) -> f64 {
+        let (ranges, others) = self.pair_ranges(predicates);
+        let ranges = ranges.iter().map(|ends| {
+            let variable = self.own_variable(ends[0].operand);
+            variable.and_then(|variable| variable.within(ends, self.known_values())).unwrap_or(RANGE)
+        });
+        let others = others.into_iter().map(|predicate| self.selectivity(predicate));
+        self.correlation(predicates.iter()) * ranges.chain(others).product::<f64>()
+    }
+
+    /// Share of rows that meet a predicate.
+    pub(crate) fn selectivity(&self, predicate: &Scalar) -> f64 {
+        let negated_if = |is_negated: bool, share: f64| if is_negated { 1.0 - share } else { share };
+        match predicate {
+            Scalar::Literal { value: Datum::Bool(true), .. } => 1.0,
+            Scalar::Literal { .. } => 0.0,
+            Scalar::And(terms) => self.selectivity_of_all(terms),
+            Scalar::Or(terms) => 1.0 - terms.iter().map(|term| 1.0 - self.selectivity(term)).product::<f64>(),
+            Scalar::Not(inner) => 1.0 - self.selectivity(inner),
+            Scalar::IsNull { expr, negated } => negated_if(*negated, self.null_share(expr)),
+            Scalar::InList { list, negated, .. } => self
+                .restricted_share(predicate)
+                .unwrap_or_else(|| negated_if(*negated, (EQUAL * list.len() as f64).min(1.0))),
+            Scalar::Quantified { .. } => self.restricted_share(predicate).unwrap_or(OTHER),
+            Scalar::BooleanTest { expr, value: true, negated } => negated_if(*negated, self.selectivity(expr)),
+            Scalar::Column { .. } => self.true_share(predicate).unwrap_or(0.5),
+            Scalar::Call { function, args, .. } => match function.intrinsic() {
+                Some(operator) => self.operator_selectivity(predicate, operator, args),
+                None => self.true_share(predicate).unwrap_or(OTHER),
+            },
+            Scalar::Distinct { negated: true, .. } => EQUAL,
+            _ => OTHER,
+        }
+    }
+
+    fn operator_selectivity(&self, predicate: &Scalar, operator: Intrinsic, args: &[Scalar]) -> f64 {
+        match operator {
+            Intrinsic::EQUAL => match (self.own_variable(&args[0]), self.own_variable(&args[1])) {
+                (Some(left), Some(right)) => left.joined_with(&right),
+                (Some(left), None) => left.equal_to(&args[1], self.known_values()),
+                (None, Some(right)) => right.equal_to(&args[0], self.known_values()),
+                (None, None) => EQUAL,
+            },
+            Intrinsic::NOT_EQUAL if !args.iter().any(Scalar::is_stable_constant) => 1.0 - EQUAL,
+            Intrinsic::NOT_EQUAL => self.restricted_share(predicate).unwrap_or(1.0 - EQUAL),
+            Intrinsic::Compare(_) => self.restricted_share(predicate).unwrap_or(INEQUALITY),
+            _ => default_share(operator).map_or(OTHER, |default| self.sampled_share(predicate).unwrap_or(default)),
+        }
+    }
+
+    /// The variable that an operator or a list tests, and its position among the operands.
+    pub(super) fn restricted_variable(&self, predicate: &Scalar) -> Option<(Variable, usize)> {
+        match predicate {
+            Scalar::InList { expr, .. } | Scalar::Quantified { expr, .. } => Some((self.own_variable(expr)?, 0)),
+            Scalar::Call { args, .. } if args.len() == 2 => {
+                args.iter().enumerate().find_map(|(side, arg)| Some((self.own_variable(arg)?, side)))
+            }
+            _ => None,
+        }
+    }
+
+    fn restricted_share(&self, predicate: &Scalar) -> Option<f64> {
+        let (variable, side) = self.restricted_variable(predicate)?;
+        variable.selectivity(predicate, side, self.known_values())
+    }
+
+    /// [`Planner::restricted_share`] for an operator that is applied to hundreds of values. Each path asks for it again.
+    fn sampled_share(&self, predicate: &Scalar) -> Option<f64> {
+        let (variable, side) = self.restricted_variable(predicate)?;
+        let mut shares = self.sampled_shares.borrow_mut();
+        if let Some((_, share)) = shares.iter().find(|(known, _)| known.same(predicate)) {
+            return Some(*share);
+        }
+        let share = variable.selectivity(predicate, side, self.known_values())?;
+        shares.truncate(MAX_SAMPLED_SHARES - 1);
+        shares.push((predicate.clone(), share));
+        Some(share)
+    }
+
+    fn null_share(&self, expr: &Scalar) -> f64 {
+        if let Scalar::Column { id, .. } = expr
+            && self.columns.table_column(*id).is_some_and(|(table, position)| table.columns[position].not_null)
+        {
+            return 0.0;
+        }
+        self.variable(expr).and_then(|variable| Some(variable.statistics()?.null_fraction)).unwrap_or(EQUAL)
+    }
+
+    /// The share of the rows in which an analyzed boolean column or expression is true.
+    fn true_share(&self, predicate: &Scalar) -> Option<f64> {
+        let variable = self.variable(predicate)?;
+        variable.with_common_values().map(|_| variable.equal_to(&Scalar::bool(true), self.known_values()))
+    }
+}

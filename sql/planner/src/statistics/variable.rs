@@ -1,0 +1,220 @@
+//! [`Variable`]: a column or an indexed expression with its statistics, and the selectivity of equalities on it.
+
+use std::sync::Arc;
+
+use alluvium_catalog::{ColumnStatistics, TableStatistics};
+use alluvium_types::functions::{EvalContext, Intrinsic};
+use alluvium_types::{DataType, Datum, Place, SearchEnd, place, search_fit};
+use hashbrown::HashMap;
+
+use super::estimate::is_unique;
+use super::histogram::may_rise;
+use super::known_values::KnownValues;
+use super::range::{NEW_ROWS_MATCHED, RangeEnd};
+use super::selectivity::EQUAL;
+use crate::Planner;
+use crate::logical::column_set::ColumnSet;
+use crate::logical::scalar::{ColumnId, Scalar};
+use crate::rewrite::simplify::column;
+use crate::stored::BoundIndex;
+
+/// The share of a value that cannot occur. It keeps quotients finite.
+pub(super) const NEVER: f64 = 1e-9;
+/// The values of a list that are looked up. The others are taken to be like them.
+const MAX_LISTED: usize = 100;
+
+/// The place of a variable in its table's statistics.
+#[derive(Clone, Copy, Debug)]
+enum Slot {
+    Column(usize),
+    /// The positions in [`TableStatistics::indexes`], and among that index's expressions.
+    Expression(usize, usize),
+}
+
+/// All that estimates need to know of an operand. It borrows nothing, so that it can be kept with a plan.
+#[derive(Clone, Debug)]
+pub(super) struct Variable {
+    source: Option<(Arc<TableStatistics>, Slot)>,
+    pub data_type: DataType,
+    /// The rows of its table.
+    pub rows: f64,
+    /// At least 1.
+    pub distinct: f64,
+    /// The share of the rows other than NULL that have one unknown value.
+    mean_share: f64,
+    /// Whether its values come from a table through a CTE, a group or the like, which may change their frequencies.
+    is_derived: bool,
+}
+
+impl Planner<'_> {
+    /// The column or the analyzed index expression that a scalar is.
+    pub(super) fn variable(&self, scalar: &Scalar) -> Option<Variable> {
+        let scalar = scalar.ordered_by().0;
+        column(scalar).map(|(id, _)| self.column_variable(id)).or_else(|| self.expression_variable(scalar))
+    }
+
+    /// [`Planner::variable`], unless it has one value during a scan.
+    pub(super) fn own_variable(&self, scalar: &Scalar) -> Option<Variable> {
+        if ColumnSet::of(scalar).is_subset(&self.outer_columns) { None } else { self.variable(scalar) }
+    }
+
+    fn column_variable(&self, id: ColumnId) -> Variable {
+        let (data_type, distinct) = (self.columns.infos[id].data_type, self.distinct(id).max(1.0));
+        let is_derived = self.columns.table_column(id).is_none();
+        let mut variable =
+            Variable { source: None, data_type, rows: distinct, distinct, mean_share: 1.0 / distinct, is_derived };
+        if let Some((table, position)) = self.source_column(id) {
+            // The statistics of an empty table tell nothing of the rows that have come since.
+            let statistics = table.statistics.clone().filter(|statistics| statistics.rows > 0.0);
+            variable.source = statistics.map(|statistics| (statistics, Slot::Column(position)));
+            match self.counted_rows(table) {
+                Some(rows) => variable.rows = rows.max(1.0),
+                None if is_unique(table, position) => {}
+                None => variable.mean_share = EQUAL,
+            }
+        }
+        variable
+    }
+
+    fn expression_variable(&self, scalar: &Scalar) -> Option<Variable> {
+        let id = ColumnSet::of(scalar).first()?;
+        let (table, position) = self.columns.table_column(id)?;
+        let statistics = table.statistics.as_ref().filter(|found| !found.indexes.is_empty())?;
+        let (first, mut over_row) = (id.checked_sub(position)?, scalar.clone());
+        over_row.rewrite(&mut |part| {
+            if let Scalar::Column { id, .. } = part {
+                *id -= first;
+            }
+        });
+        statistics.indexes.iter().enumerate().find_map(|(index, (oid, expressions))| {
+            let bound = BoundIndex::of(table.index(*oid)?, table, &self.context.eval).ok()?;
+            let at = bound.expressions.iter().position(|expression| expression.same(&over_row))?;
+            let found = expressions.get(at).filter(|found| found.distinct > 0.0 || found.null_fraction > 0.0)?;
+            let (rows, data_type) = (self.table_rows(table), scalar.data_type());
+            let (distinct, source) =
+                (found.distinct.clamp(1.0, rows), Some((statistics.clone(), Slot::Expression(index, at))));
+            Some(Variable { source, data_type, rows, distinct, mean_share: 1.0 / distinct, is_derived: false })
+        })
+    }
+}
+
+impl Variable {
+    pub fn statistics(&self) -> Option<&ColumnStatistics> {
+        let (table, slot) = self.source.as_ref()?;
+        match *slot {
+            Slot::Column(position) => table.columns.get(position),
+            Slot::Expression(index, at) => table.indexes[index].1.get(at),
+        }
+    }
+
+    /// The share of the rows in which it is not NULL.
+    pub fn not_null(&self) -> f64 {
+        1.0 - self.statistics().map_or(0.0, |statistics| statistics.null_fraction)
+    }
+
+    /// The statistics, if the share of an equality depends on the value.
+    pub fn with_common_values(&self) -> Option<&ColumnStatistics> {
+        self.statistics().filter(|statistics| !statistics.common.is_empty())
+    }
+
+    /// The share of the rows that meet a predicate whose operand number `side` is this variable. `None`: a default applies.
+    pub fn selectivity(&self, predicate: &Scalar, side: usize, known: KnownValues<'_>) -> Option<f64> {
+        let negated_if = |is_negated: bool, share: f64| {
+            if is_negated { (self.not_null() - share).max(NEVER) } else { share.min(self.not_null()) }
+        };
+        match predicate {
+            Scalar::InList { list, negated, .. } => {
+                Some(negated_if(*negated, sum_of(list, |value| self.equal_to(value, known))))
+            }
+            Scalar::Quantified { operator, array, all, .. } => {
+                let is_list = operator.intrinsic()? == if *all { Intrinsic::NOT_EQUAL } else { Intrinsic::EQUAL };
+                is_list.then(|| negated_if(*all, self.among(array, known)))
+            }
+            Scalar::Call { function, args, .. } => match function.intrinsic()? {
+                Intrinsic::EQUAL => Some(self.equal_to(&args[1 - side], known)),
+                Intrinsic::NOT_EQUAL => Some(negated_if(true, self.equal_to(&args[1 - side], known))),
+                Intrinsic::Compare(_) => self.within(&[RangeEnd::of(predicate, side)?], known),
+                _ => self.matching(function, args, side, known),
+            },
+            _ => None,
+        }
+    }
+
+    /// The share of the rows that have an unknown value. It may be any of them, the common ones too.
+    pub fn equal_to_unknown(&self) -> f64 {
+        (self.not_null() * self.mean_share).max(NEVER)
+    }
+
+    pub fn equal_to(&self, value: &Scalar, known: KnownValues<'_>) -> f64 {
+        let found = self
+            .with_common_values()
+            .and_then(|statistics| Some(self.share_of(statistics, &known.of(value)?, value.data_type(), known.eval)));
+        found.unwrap_or_else(|| self.equal_to_unknown())
+    }
+
+    fn among(&self, array: &Scalar, known: KnownValues<'_>) -> f64 {
+        if let Some(statistics) = self.with_common_values()
+            && let Some(Datum::Array(array)) = known.of(array)
+        {
+            return sum_of(&array.elements, |value| self.share_of(statistics, value, array.element, known.eval));
+        }
+        known.array_length(array) * self.equal_to_unknown()
+    }
+
+    fn share_of(&self, statistics: &ColumnStatistics, value: &Datum, from: DataType, eval: &EvalContext) -> f64 {
+        if value.is_null() {
+            return NEVER;
+        }
+        let value = match self.place(value, from, eval) {
+            Some(Place::At(value)) => value,
+            Some(_) => return NEVER,
+            None => value.clone(),
+        };
+        if let Some((_, share)) = statistics.common.iter().find(|(common, _)| *common == value) {
+            return *share;
+        }
+        // Today's date, in a column that has few.
+        let is_new = statistics.histogram.is_empty()
+            && may_rise(&value)
+            && statistics.common.iter().all(|(common, _)| *common < value);
+        statistics.rare_share().max(if is_new { self.mean_share.min(NEW_ROWS_MATCHED) } else { NEVER })
+    }
+
+    /// The place of a value other than NULL among its own values, if their types compare.
+    pub fn place(&self, value: &Datum, from: DataType, eval: &EvalContext) -> Option<Place> {
+        search_fit(self.data_type, from).map(|_| place(value, self.data_type, SearchEnd::Equal, eval))
+    }
+
+    /// The share of the pairs of rows in which two variables are equal.
+    pub fn joined_with(&self, other: &Variable) -> f64 {
+        let uniform = (self.not_null() * other.not_null() / self.distinct.max(other.distinct)).max(f64::MIN_POSITIVE);
+        let (Some(left), Some(right)) = (self.with_common_values(), other.with_common_values()) else { return uniform };
+        let hash_alike = match (&left.common[0].0, &right.common[0].0) {
+            (Datum::Text(_), Datum::Text(_)) => true,
+            (a, b) => left.data_type.same_type(right.data_type) || a.as_i64().and(b.as_i64()).is_some(),
+        };
+        if self.is_derived || other.is_derived || !hash_alike {
+            return uniform;
+        }
+        let shares: HashMap<&Datum, f64> = right.common.iter().map(|(value, share)| (value, *share)).collect();
+        let (mut pairs, mut values, mut left_rest, mut right_rest) = (0.0, 0.0, self.not_null(), other.not_null());
+        for (value, left_share) in &left.common {
+            if let Some(right_share) = shares.get(&value) {
+                pairs += left_share * right_share;
+                values += 1.0;
+                left_rest -= left_share;
+                right_rest -= right_share;
+            }
+        }
+        // The remaining values match as if they were uniform, except that two common ones are known to differ.
+        let differing = (left_rest - left.other_share()) * (right_rest - right.other_share());
+        let remaining = f64::max(self.distinct.max(other.distinct) - values, 1.0);
+        // The two tables were not sampled at the same time, so they may share values that the statistics do not.
+        f64::max(pairs + (left_rest * right_rest - differing) / remaining, uniform * NEW_ROWS_MATCHED)
+    }
+}
+
+fn sum_of<T>(list: &[T], share: impl Fn(&T) -> f64) -> f64 {
+    let looked_up = list.len().clamp(1, MAX_LISTED);
+    list.iter().take(looked_up).map(share).sum::<f64>() * list.len() as f64 / looked_up as f64
+}

@@ -1,0 +1,198 @@
+//! Automatic ANALYZE, with rounds and a clock that the tests advance.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+
+use alluvium_base::store::Store;
+use alluvium_base::testing::MemoryStore;
+use alluvium_catalog::{Catalog, POSTGRES_DATABASE_OID, Table};
+use alluvium_ddl::{gather_statistics, store_statistics};
+
+use super::{connect, query};
+use crate::{AutoAnalyzer, ConnectionRequest, Server, Session};
+
+const TABLE: &str = "CREATE TABLE t (a int PRIMARY KEY, b int); INSERT INTO t SELECT n, n FROM generate_series(1, 500) n";
+
+struct World {
+    store: MemoryStore,
+    seconds: Arc<AtomicI64>,
+    server: Arc<Server>,
+    analyzer: AutoAnalyzer,
+    session: Session,
+}
+
+impl World {
+    fn new(setup: &str) -> Self {
+        let mut world = Self::on(MemoryStore::default());
+        world.run(setup);
+        world
+    }
+
+    fn on(store: MemoryStore) -> Self {
+        store.forget_written_rows();
+        let seconds = Arc::new(AtomicI64::new(0));
+        let read = seconds.clone();
+        let clock = Arc::new(move || read.load(Ordering::Relaxed) * 1_000_000);
+        let server = Arc::new(Server::open(Arc::new(store.clone()), std::env::temp_dir(), clock).unwrap());
+        Self { store, seconds, analyzer: AutoAnalyzer::new(server.clone()), session: connect(&server), server }
+    }
+
+    fn run(&mut self, text: &str) -> String {
+        let answer = query(&mut self.session, text);
+        assert_ne!(answer.len(), 5, "{text}: {answer}");
+        answer
+    }
+
+    /// Runs a round in each of the next seconds, and returns the stored, unchanged and failed tables.
+    fn pass(&self, seconds: usize) -> [u64; 3] {
+        (0..seconds).fold([0; 3], |[stored, unchanged, failed], _| {
+            self.seconds.fetch_add(1, Ordering::Relaxed);
+            let round = self.analyzer.run_round();
+            [stored + round.stored, unchanged + round.unchanged, failed + round.failed]
+        })
+    }
+
+    fn catalog(&self) -> Arc<Catalog> {
+        self.server.catalogs.committed(POSTGRES_DATABASE_OID).unwrap()
+    }
+}
+
+fn table<'c>(catalog: &'c Catalog, name: &str) -> Option<&'c Arc<Table>> {
+    catalog.tables().find(|table| table.name == name)
+}
+
+#[test]
+fn a_table_is_analyzed_beyond_its_threshold() {
+    let mut world = World::new(TABLE);
+    let shown = "SELECT n_mod_since_analyze, autoanalyze_count, last_autoanalyze IS NULL FROM pg_stat_user_tables";
+    assert_eq!(world.run(shown), "500|0|t SELECT 1");
+    let connections = world.server.activity.connections();
+    assert_eq!(world.pass(1), [1, 0, 0]);
+    assert_eq!(world.server.activity.connections(), connections, "suspension depends on them");
+    world.run("DELETE FROM t WHERE a <= 100");
+    assert_eq!(world.pass(100), [0; 3]);
+    assert_eq!(world.run(shown), "100|1|f SELECT 1");
+    world.run("DELETE FROM t WHERE a = 101; ALTER TABLE t SET (autovacuum_enabled = off)");
+    assert_eq!(world.pass(2), [0; 3]);
+    world.run("ALTER TABLE t SET (autovacuum_enabled = on, autovacuum_analyze_scale_factor = 0.2)");
+    assert_eq!(world.pass(2), [0; 3]);
+    world.run("ALTER TABLE t SET (autovacuum_analyze_threshold = 0)");
+    assert_eq!(world.pass(2), [1, 0, 0]);
+    world.run("CREATE INDEX ON t ((b % 2))");
+    assert_eq!(world.pass(5), [1, 0, 0]);
+    world.run("DELETE FROM t");
+    world.analyzer.stop();
+    assert_eq!(world.pass(2), [0; 3]);
+}
+
+#[test]
+fn parents_and_other_databases_are_analyzed_but_not_temporary_tables() {
+    let mut world = World::new("CREATE DATABASE other");
+    let request = ConnectionRequest { user: "postgres".into(), database: "other".into(), ..Default::default() };
+    world.session = world.server.connect(request).unwrap();
+    world.run("CREATE TABLE p (a int) PARTITION BY LIST (a); CREATE TABLE c PARTITION OF p DEFAULT");
+    world.run("INSERT INTO p SELECT generate_series(1, 99); CREATE TEMP TABLE own AS SELECT * FROM p");
+    assert_eq!(world.pass(3), [2, 0, 0]);
+    assert_eq!(world.run("SELECT tablename, n_distinct FROM pg_stats ORDER BY 1"), "c|99 p|99 SELECT 2");
+}
+
+#[test]
+fn a_small_hot_table_is_rarely_sampled_and_leaves_the_catalog_alone() {
+    let mut world = World::new(&format!("{TABLE}; ANALYZE t"));
+    let (version, mut sampled) = (world.store.catalog_version(), 0);
+    for _ in 0..70 {
+        world.run("UPDATE t SET b = b + 1000 WHERE a <= 110");
+        sampled += world.pass(1)[1];
+    }
+    assert_eq!((sampled, world.store.catalog_version()), (1, version));
+    world.run("INSERT INTO t SELECT generate_series(501, 4000)");
+    assert_eq!(world.pass(1), [1, 0, 0], "growth does not wait");
+}
+
+#[test]
+fn changes_before_a_restart_are_found() {
+    for (change, stored) in
+        [("SELECT 1", 0), ("UPDATE t SET b = 0", 1), ("INSERT INTO t SELECT generate_series(501, 700)", 1)]
+    {
+        let before = World::new(&format!("{TABLE}; CREATE TABLE never AS SELECT * FROM t"));
+        let mut session = connect(&before.server);
+        query(&mut session, "ANALYZE t");
+        query(&mut session, change);
+        assert_eq!(World::on(before.store.clone()).pass(3), [1 + stored, 0, 0], "{change}");
+    }
+}
+
+#[test]
+fn no_lock_is_awaited() {
+    let mut world = World::new(TABLE);
+    world.run("BEGIN; DROP TABLE t");
+    assert_eq!(world.pass(1), [0; 3]);
+    world.run("ROLLBACK; BEGIN ISOLATION LEVEL SERIALIZABLE; LOCK t; UPDATE t SET b = 0");
+    assert_eq!(world.pass(1), [1, 0, 0]);
+    world.run("ANALYZE t; DROP TABLE t; COMMIT");
+}
+
+#[test]
+fn a_sample_of_an_older_definition_is_discarded() {
+    for ddl in ["ALTER TABLE t ALTER b TYPE int USING 0", "DROP TABLE t", "ANALYZE t"] {
+        let mut world = World::new(TABLE);
+        let (oid, mut other) = (table(&world.catalog(), "t").unwrap().oid, connect(&world.server));
+        let runner = other.runner().unwrap();
+        let gathered = runner.with_ddl(|context| gather_statistics(context, oid)).unwrap().unwrap();
+        world.run(ddl);
+        assert!(!runner.with_ddl(|context| store_statistics(context, &gathered)).unwrap(), "{ddl}");
+    }
+}
+
+/// A table of the role `keeper`, with an index on a function that runs these statements.
+fn with_index_function(body: &str) -> World {
+    let function = "CREATE OR REPLACE FUNCTION f(int) RETURNS int LANGUAGE plpgsql IMMUTABLE AS";
+    let mut world = World::new(&format!("{TABLE}; CREATE ROLE keeper; ALTER TABLE t OWNER TO keeper"));
+    world.run(&format!("{function} $$ BEGIN RETURN 1; END $$; CREATE INDEX ON t (f(b))"));
+    world.run(&format!("{function} $$ BEGIN {body} RETURN 1; END $$"));
+    world
+}
+
+#[test]
+fn index_expressions_run_as_the_owner_and_failures_back_off() {
+    let mut world = with_index_function("ASSERT current_user = 'keeper';");
+    assert_eq!(world.pass(1), [1, 0, 0]);
+    world.run("ANALYZE t");
+    let world = with_index_function("PERFORM set_config('role', 'postgres', false);");
+    assert_eq!(world.pass(60), [0, 0, 4]);
+}
+
+#[test]
+fn an_endless_expression_is_cancelled() {
+    let world = with_index_function("LOOP PERFORM 1; END LOOP;");
+    let analyzer = &world.analyzer;
+    std::thread::scope(|scope| {
+        let round = scope.spawn(|| analyzer.run_round());
+        while !round.is_finished() {
+            world.seconds.fetch_add(1, Ordering::Relaxed);
+            analyzer.supervise();
+            std::thread::sleep(std::time::Duration::from_millis(1));
+        }
+        assert_eq!(round.join().unwrap().failed, 1);
+    });
+}
+
+#[test]
+fn a_round_takes_a_bounded_number_of_tables() {
+    let create = |number| format!("CREATE TABLE t{number} AS SELECT generate_series(1, 51)");
+    let world = World::new(&(0..101).map(create).collect::<Vec<_>>().join(";"));
+    assert_eq!([world.pass(1), world.pass(1)], [[100, 0, 0], [1, 0, 0]]);
+}
+
+#[test]
+fn a_replica_decodes_only_what_has_changed() {
+    let mut world = World::new(&format!("{TABLE}; CREATE TABLE kept (); CREATE TABLE gone ()"));
+    let before = world.catalog();
+    world.run("DROP TABLE gone");
+    world.pass(1);
+    let (mut after, transaction) =
+        (Catalog::clone(&before), world.store.begin(Default::default(), Default::default()).unwrap());
+    after.catch_up(&transaction.begin_query().unwrap(), &world.store).unwrap();
+    assert!(table(&after, "t").unwrap().statistics.is_some() && table(&after, "gone").is_none());
+    assert!(Arc::ptr_eq(table(&before, "kept").unwrap(), table(&after, "kept").unwrap()));
+}

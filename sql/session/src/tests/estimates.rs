@@ -1,0 +1,77 @@
+//! Estimated rows, compared with those that queries return.
+
+use super::{connect, query, server};
+use crate::Session;
+
+/// 4,000 rows, one for each hour until the time of the tests' clock. The most common `k` has half of them.
+fn analyzed() -> Session {
+    let mut session = connect(&server());
+    let setup = "CREATE TABLE t AS SELECT n, now() - n * interval '1 hour' AS at, n % 50 = 0 AS flag,
+            CASE WHEN n % 2 = 0 THEN 0 ELSE n END AS k, CASE WHEN n % 10 = 0 THEN n END AS sparse,
+            md5(n::text) || CASE WHEN n % 2 = 0 THEN ' even' ELSE '' END AS s, ARRAY[n % 4, n + 10] AS tags,
+            jsonb_build_object('kind', n % 5, 'n', n) AS doc, int4range(n, n + 10) AS span,
+            to_tsvector('simple', 'a' || n % 2 || ' b' || n % 3 || ' c' || n) AS words
+        FROM generate_series(1, 4000) n; CREATE INDEX ON t ((n % 3)); ANALYZE t";
+    assert_eq!(query(&mut session, setup), "ANALYZE");
+    session
+}
+
+fn check(session: &mut Session, from: &str, rows: f64) {
+    let plan = query(session, &format!("EXPLAIN SELECT 1 FROM {from}"));
+    let estimate: f64 = plan.split("rows=").nth(1).and_then(|rest| rest.split([' ', ')']).next()).expect(&plan).parse().unwrap();
+    assert!((rows / 2.0..=rows * 2.0).contains(&estimate), "{from} has {rows} rows: {plan}");
+}
+
+#[test]
+fn conditions_are_estimated_within_a_factor_of_two() {
+    let mut session = analyzed();
+    for condition in [
+        "s LIKE '%even'",
+        "s ILIKE '%EVEN'",
+        "s !~ '^[0-9a-d]'",
+        "s LIKE '%c4ca4238a0%'",
+        "words @@ to_tsquery('simple', 'a0 & b1')",
+        "to_tsquery('simple', 'c7 | c8') @@ words",
+        "words @@ to_tsquery('simple', 'b:*')",
+        "tags @> ARRAY[1]",
+        "tags && '{77, 78}'",
+        "doc @> jsonb_build_object('kind', 2)",
+        "span && int4range(1, 1000)",
+        "n % 3 = 1",
+        "flag",
+        "k = ANY ('{0, 1}')",
+        "sparse > 2000",
+        "at > now() - interval '5 days'",
+    ] {
+        let count = query(&mut session, &format!("SELECT count(*) FROM t WHERE {condition}"));
+        check(&mut session, &format!("t WHERE {condition}"), count.strip_suffix(" SELECT 1").unwrap().parse().unwrap());
+    }
+}
+
+#[test]
+fn joins_use_common_values_and_nulls() {
+    let mut session = analyzed();
+    check(&mut session, "t a JOIN t b ON a.k = b.k", 4_002_000.0);
+    check(&mut session, "t a JOIN t b ON a.sparse = b.n", 400.0);
+}
+
+#[test]
+fn rows_are_expected_shortly_beyond_the_histogram() {
+    let mut session = analyzed();
+    check(&mut session, "t WHERE n BETWEEN 4101 AND 4120", 20.0);
+    check(&mut session, "t WHERE n > 4100", 40.0);
+    check(&mut session, "t WHERE n > 9000", 1.0);
+}
+
+#[test]
+fn sampled_values_reach_no_error_and_no_routine() {
+    let mut session = analyzed();
+    let setup = "CREATE FUNCTION leak(text, int) RETURNS bool LANGUAGE plpgsql IMMUTABLE
+        AS $$ BEGIN RAISE NOTICE '%', $1; RETURN true; END $$;
+        CREATE OPERATOR ~~ (LEFTARG = text, RIGHTARG = int, FUNCTION = leak, RESTRICT = eqsel)";
+    assert_eq!(query(&mut session, setup), "CREATE OPERATOR");
+    session.take_notices();
+    check(&mut session, "t WHERE s ~~ 1", 1000.0);
+    check(&mut session, "t WHERE s ~ '('", 200.0);
+    assert!(session.take_notices().is_empty());
+}

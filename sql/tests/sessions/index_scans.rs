@@ -1,0 +1,201 @@
+//! Access paths: each query has the expected plan, and the same answer as with a sequential scan and a sort.
+
+use alluvium_session::Session;
+
+use super::{answer, connect, server};
+
+const TABLE: &str = "create table t (id int primary key, a int, b int, few int, s text, n numeric);
+    insert into t select g, nullif(g % 50, 9), g % 53, nullif(g % 4, 3), 'Name' || g % 997, g / 8.0
+    from generate_series(1, 4000) g";
+
+fn run(session: &mut Session, statement: &str) -> String {
+    let found = answer(session, statement);
+    assert!(!found.contains("ERROR"), "{statement}: {found}");
+    found
+}
+
+/// Each case is a query and texts that its plan has, or after `!` has not.
+fn check(setup: &[&str], cases: &[(&str, &[&str])]) {
+    let temporary = tempfile::tempdir().expect("a temporary directory");
+    let mut session = connect(&server(temporary.path()));
+    for statement in setup.iter().chain(&["analyze", "set enable_seqscan = off"]) {
+        run(&mut session, statement);
+    }
+    for (query, parts) in cases {
+        run(&mut session, "set enable_indexscan = off; set enable_bitmapscan = off");
+        let expected = run(&mut session, query);
+        assert_ne!(expected, "SELECT 0", "{query}");
+        run(&mut session, "set enable_indexscan = on; set enable_bitmapscan = on");
+        let plan = run(&mut session, &format!("explain (costs off) {query}"));
+        for part in *parts {
+            assert_eq!(plan.contains(part.trim_start_matches('!')), !part.starts_with('!'), "{part}: {query}\n{plan}");
+        }
+        assert_eq!(run(&mut session, query), expected, "{query}\n{plan}");
+    }
+}
+
+/// The search alone gives the rows and their order.
+const EXACT: &[&str] = &["Index Cond", "!Filter", "!Sort"];
+
+#[test]
+fn conditions_and_orders_match_columns_expressions_and_partial_indexes_alike() {
+    for (key, index, condition) in [("a", "(a)", "true"), ("(a + 1)", "((a + 1))", "true"), ("a", "(a) where b > 9", "b > 9")] {
+        let conditions = [
+            "# in (7, null, 3, 7, 5000000000)",
+            "# = any (array(select 9 - g / 2 from generate_series(2, 6) g))",
+            "(# = 8 or # = 2)",
+            "# between 3 and 4",
+            "(#, id) > (48, 2000)",
+            "# = 5 and id < 900",
+            "# is null",
+        ];
+        let queries = conditions.map(|own| {
+            ["asc", "desc"].map(|way| {
+                format!("select id from t where {own} and {condition} order by # {way}, id {way}").replace('#', key)
+            })
+        });
+        let cases: Vec<_> = queries.iter().flatten().map(|query| (query.as_str(), EXACT)).collect();
+        check(&[TABLE, &format!("create index on t {index}")], &cases);
+    }
+    check(
+        &[TABLE, "create index on t (lower(s)); create index on t using hash (s); create index on t (a desc, b)"],
+        &[
+            ("select sum(id) from t where lower(s) like 'name12%'", &["Index Cond"]),
+            ("select * from t order by lower(s), id limit 9", &["!Sort"]),
+            ("select sum(id) from t where s in ('Name1', 'Name2', 'Name1')", EXACT),
+            ("select id from t where (a, b) in ((1, 2), (3, 4), (1, 4)) order by a desc, b, id", EXACT),
+            ("select * from t where id in (9, 2, -1, 9) order by id desc", EXACT),
+        ],
+    );
+}
+
+#[test]
+fn the_work_of_several_lists_is_bounded_by_the_entries() {
+    // There are three billion combinations.
+    let lists = ["few", "a", "b"].map(|key| format!("{key} = any (array(select generate_series(0, 3000, 2)))"));
+    let query = |order: &str| format!("select * from t where {} order by {order}", lists.join(" and "));
+    // Statistics of many rows make the search by all lists the cheapest.
+    let more = "insert into t select g, g % 10 * 2, (g - 4000) / 10 * 2, 0 from generate_series(4001, 12000) g";
+    check(
+        &[TABLE, more, "create index on t (few, a, b)"],
+        &[(&query("few, a, b, id"), EXACT), (&query("few desc, a desc, b desc, id desc"), EXACT)],
+    );
+}
+
+#[test]
+fn a_leading_column_with_few_values_is_skipped() {
+    check(
+        &[TABLE, "create index on t (few, b)"],
+        &[
+            ("select id from t where b = 7 order by few, id", EXACT),
+            ("select id from t where b > 50 order by few desc, b desc, id desc", EXACT),
+            ("select id from t where few > 0 and b in (1, 2) order by few, b, id", EXACT),
+        ],
+    );
+}
+
+#[test]
+fn abbreviated_primary_keys_keep_their_order_and_their_values() {
+    let table = "create table l (k text, n int, a int, primary key (k, n)); create index on l (a);
+        insert into l select repeat('x', 3000) || g % 3, g, g % 40 from generate_series(1, 400) g";
+    check(
+        &[table],
+        &[
+            ("select right(k, 2), n from l where a = 5 order by k desc, n desc", &["Index Only Scan", "!Sort"]),
+            ("select sum(n) from l where ctid = any (array(select ctid from l where a = 5))", &["Tid Scan"]),
+        ],
+    );
+}
+
+#[test]
+fn included_columns_follow_every_kind_of_write() {
+    let only: &[&str] = &["Index Only Scan"];
+    check(
+        &[
+            TABLE,
+            "create index on t (a) include (s); create unique index on t (n) include (s, b)",
+            "update t set s = null where id = 1; update t set s = repeat('long', 5000) where id = 51",
+            "update t set id = -id where id in (2, 51); delete from t where id = 101",
+            "insert into t values (5000, 1, 1, 1, 'new', 0.5), (5001, 1, 1, 1, 'new', null)
+             on conflict (n) do update set s = 'conflict'",
+        ],
+        &[
+            ("select id, md5(s) from t where a = 1 order by id", only),
+            ("select id, s, b from t where n = 0.5", only),
+            ("select sum(id), sum(length(s)), sum(b) from t where n < 9", only),
+            ("select id, s from t where n is null", only),
+            ("select sum(length(t.s)) from (values (1), (2)) v (x) join t on t.a = v.x", only),
+        ],
+    );
+}
+
+#[test]
+fn indexes_are_combined_in_bounded_memory() {
+    let branches = |count: usize| {
+        let terms: Vec<_> = (0..count).map(|at| format!("{} = {at}", ["id", "n"][at % 2])).collect();
+        format!("select sum(b) from t where {}", terms.join(" or "))
+    };
+    check(
+        &[TABLE, "create index on t (a); create index on t (b); create index on t (n); set work_mem = '64kB'"],
+        &[
+            ("select sum(n) from t where a = 1 and b = 2", &["BitmapAnd"]),
+            ("select sum(n) from t where a in (1, 2) and b between 2 and 4", &["BitmapAnd"]),
+            ("select * from t where a = 1 or b = 1 or id < 9 or a is null order by id + 0", &["BitmapOr"]),
+            ("select sum(n) from t where a > 1 or b > 1 or ctid = '(0,9999)'", &["BitmapOr"]),
+            ("select * from t where n = 3 or n < 1 or id = 5 order by id", &["BitmapOr", "!Sort"]),
+            (&branches(64), &["BitmapOr"]),
+            (&branches(65), &["Seq Scan"]),
+        ],
+    );
+}
+
+#[test]
+fn an_intersection_gives_up_a_part_that_is_larger_than_estimated() {
+    let large = "b = any (array(select generate_series(1, 4000)))";
+    check(
+        &[TABLE, "update t set b = id % 200; create index on t (a); create index on t (b)"],
+        &[(&format!("select sum(n) from t where a = 0 and {large}"), &["BitmapAnd"])],
+    );
+}
+
+#[test]
+fn trigram_indexes_count_matches_and_order_by_distance() {
+    // With little memory, neither all candidates nor their queue fit.
+    for memory in ["set work_mem = '4MB'", "set work_mem = '64kB'"] {
+        let index = "create extension pg_trgm; create index on t using gist (s gist_trgm_ops)";
+        let others = "insert into t (id, s) values (-1, null), (-2, ''), (-3, 'zzz')";
+        let same = "update t set s = 'Name12 and more' where id > 3000";
+        let ordered: &[&str] = &["Order By", "!Sort"];
+        check(
+            &[TABLE, index, others, same, memory],
+            &[
+                ("select count(*), sum(id) from t where s % 'ame123'", &["Index Cond"]),
+                ("select count(*), sum(id) from t where 'name12' <% s", &["Index Cond"]),
+                ("select s <-> 'name123' from t order by 1 limit 30", ordered),
+                ("select 'name12' <-> s from t where id % 7 <> 0 order by 1", ordered),
+                ("select s <-> '' from t order by 1 limit 3", ordered),
+            ],
+        );
+    }
+}
+
+#[test]
+fn rows_are_found_by_ctid_under_every_kind_of_key() {
+    for key in ["", ", primary key (i)", ", primary key (w)", ", primary key (s, i)"] {
+        let table = format!(
+            "create table c (i int2, w int8, s text{key});
+             insert into c select g * 20, g * 5000000000, g from generate_series(-1000, 1000) g"
+        );
+        let some = "select ctid from c where i in (-20000, -20, 0, 20, 20000)";
+        let by_tid: &[&str] = &["Tid Scan"];
+        check(
+            &[&table],
+            &[
+                ("select i from c where ctid = (select ctid from c where i = -40)", by_tid),
+                ("select count(*) from c where ctid in ('(0,20)', '(0,20)', '(0,0)', '(7,1)', '(0,9999)')", by_tid),
+                (&format!("select count(*), sum(abs(w)) from c where ctid = any (array({some}))"), by_tid),
+                (&format!("select count(*), sum(abs(w)) from c where ctid in ({some})"), by_tid),
+            ],
+        );
+    }
+}
