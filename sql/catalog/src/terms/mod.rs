@@ -12,10 +12,10 @@ use alluvium_base::store::KeyRange;
 use alluvium_storage::key::{KeyOrder, KeyReader, MalformedKey, put_bytes};
 use alluvium_types::codec::encode_key;
 use alluvium_types::functions::extensions::trigram::{self, Trigram};
+use alluvium_types::json::{Json, JsonRef};
 use alluvium_types::text_search::{Query, Vector};
 use alluvium_types::{DataType, Datum};
 pub use search::TermSearch;
-use serde_json::Value;
 use sha2::{Digest, Sha256};
 
 /// A longer term is kept as its beginning and a hash.
@@ -64,8 +64,8 @@ impl TermClass {
                     terms.push(term);
                 }
             }
-            (Self::Jsonb, Datum::Jsonb(document)) => add_keys_and_values(document, true, &mut terms),
-            (Self::JsonbPath, Datum::Jsonb(document)) => add_paths(document, &mut Vec::new(), &mut terms),
+            (Self::Jsonb, Datum::Jsonb(document)) => add_keys_and_values(document.root(), true, &mut terms)?,
+            (Self::JsonbPath, Datum::Jsonb(document)) => add_paths(document.root(), &mut Vec::new(), &mut terms)?,
             (_, Datum::Null) | (Self::Array | Self::Jsonb | Self::JsonbPath, _) => {}
             (Self::Trigrams, text) => {
                 terms.extend(trigram::trigrams(text.as_str().unwrap_or_default())?.iter().map(of_trigram))
@@ -134,42 +134,46 @@ fn key_term(key: &str) -> Term {
 }
 
 /// `in_array`: the value is an element of an array, or the whole document. A text is a key there, because `?` finds it.
-fn add_keys_and_values(value: &Value, in_array: bool, terms: &mut Vec<Term>) {
-    match value {
-        Value::Object(map) => {
-            for (key, value) in map {
+fn add_keys_and_values(value: JsonRef<'_>, in_array: bool, terms: &mut Vec<Term>) -> Result<()> {
+    alluvium_base::supervision::poll()?;
+    match value.read()? {
+        Json::Object(map) => {
+            for (key, value) in map.iter() {
                 terms.push(key_term(key));
-                add_keys_and_values(value, false, terms);
+                add_keys_and_values(value, false, terms)?;
             }
         }
-        Value::Array(items) => items.iter().for_each(|item| add_keys_and_values(item, true, terms)),
-        Value::String(text) if in_array => terms.push(key_term(text)),
-        scalar => {
+        Json::Array(items) => items.iter().try_for_each(|item| add_keys_and_values(item, true, terms))?,
+        Json::String(text) if in_array => terms.push(key_term(text)),
+        _ => {
             let mut term = vec![VALUE];
-            alluvium_types::codec::put_json(scalar, &mut term);
+            alluvium_types::codec::put_json(value, &mut term)?;
             terms.push(term);
         }
     }
+    Ok(())
 }
 
 /// `path`: the keys that lead to the value. Positions in arrays do not count.
-fn add_paths(value: &Value, path: &mut Vec<u8>, terms: &mut Vec<Term>) {
-    match value {
-        Value::Object(map) => {
-            for (key, value) in map {
+fn add_paths(value: JsonRef<'_>, path: &mut Vec<u8>, terms: &mut Vec<Term>) -> Result<()> {
+    alluvium_base::supervision::poll()?;
+    match value.read()? {
+        Json::Object(map) => {
+            for (key, value) in map.iter() {
                 let length = path.len();
                 put_bytes(path, key.as_bytes());
-                add_paths(value, path, terms);
+                add_paths(value, path, terms)?;
                 path.truncate(length);
             }
         }
-        Value::Array(items) => items.iter().for_each(|item| add_paths(item, path, terms)),
-        scalar => {
+        Json::Array(items) => items.iter().try_for_each(|item| add_paths(item, path, terms))?,
+        _ => {
             let mut term = path.clone();
-            alluvium_types::codec::put_json(scalar, &mut term);
+            alluvium_types::codec::put_json(value, &mut term)?;
             terms.push(term);
         }
     }
+    Ok(())
 }
 
 /// Appends what the entries of a term begin with; the row's key follows.
@@ -205,15 +209,13 @@ pub fn row_key(entry: &[u8]) -> Result<&[u8]> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use alluvium_types::functions::{EvalContext, Intrinsic};
     use alluvium_types::json;
 
     use super::*;
 
     fn jsonb(text: &str) -> Datum {
-        Datum::Jsonb(Arc::new(json::parse_jsonb(text).expect("the document is valid")))
+        Datum::Jsonb(json::parse_jsonb(text).expect("the document is valid"))
     }
 
     /// Whether a search finds a document by its terms alone.

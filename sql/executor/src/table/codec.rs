@@ -224,18 +224,8 @@ fn variable_bytes(datum: &Datum) -> usize {
         Datum::Bytea(bytes) => bytes.len(),
         Datum::Array(array) => array.elements.iter().map(|element| 4 + variable_bytes(element)).sum(),
         Datum::Record(record) => record.values.iter().map(|field| 4 + variable_bytes(field)).sum(),
-        Datum::Jsonb(json) => json_bytes(json),
+        Datum::Jsonb(document) => document.bytes().len(),
         _ => 16,
-    }
-}
-
-/// Length of a JSON value's text, roughly.
-fn json_bytes(json: &serde_json::Value) -> usize {
-    match json {
-        serde_json::Value::String(text) => text.len() + 2,
-        serde_json::Value::Array(items) => items.iter().map(|item| 1 + json_bytes(item)).sum(),
-        serde_json::Value::Object(fields) => fields.iter().map(|(name, item)| 4 + name.len() + json_bytes(item)).sum(),
-        _ => 8,
     }
 }
 

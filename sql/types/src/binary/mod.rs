@@ -52,7 +52,7 @@ fn decode_bare(bytes: &[u8], data_type: DataType, context: &EvalContext) -> Resu
         },
         Bpchar => Datum::Bpchar(utf8(bytes)?.into()),
         Citext => Datum::Citext(utf8(bytes)?.into()),
-        Hstore => Datum::Jsonb(Arc::new(super::scalars::hstore::decode(bytes).ok_or_else(|| malformed(data_type))?)),
+        Hstore => super::scalars::hstore::decode(bytes).ok_or_else(|| malformed(data_type))?.into_datum()?,
         Bool => Datum::Bool(fixed::<1>(bytes, data_type)?[0] != 0),
         Float4 => Datum::Float4(f32::from_be_bytes(fixed(bytes, data_type)?)),
         Float8 => Datum::Float8(f64::from_be_bytes(fixed(bytes, data_type)?)),
@@ -85,7 +85,7 @@ fn decode_bare(bytes: &[u8], data_type: DataType, context: &EvalContext) -> Resu
             _ => return Err(malformed(data_type)),
         },
         Jsonb => match bytes.split_first() {
-            Some((1, document)) => Datum::Jsonb(Arc::new(json::parse_jsonb(utf8(document)?)?)),
+            Some((1, document)) => Datum::Jsonb(json::parse_jsonb(utf8(document)?)?),
             Some((version, _)) => {
                 let message = format!("unsupported jsonb version number {version}");
                 return Err(SqlError::new(SqlState::INVALID_BINARY_REPRESENTATION, message));
@@ -203,10 +203,10 @@ pub fn encode(value: &Datum, data_type: DataType, context: &EvalContext, out: &m
             out.extend_from_slice(&value.months.to_be_bytes());
         }
         Datum::Uuid(value) => out.extend_from_slice(value.as_slice()),
-        Datum::Jsonb(value) if data_type.base == BaseType::Hstore => super::scalars::hstore::encode(value, out),
+        Datum::Jsonb(value) if data_type.base == BaseType::Hstore => super::scalars::hstore::encode(value.root(), out),
         Datum::Jsonb(document) => {
             let mut text = String::new();
-            json::format(document, &mut text)?;
+            json::format(document.root(), &mut text)?;
             out.push(1);
             put(&context.encoding.encode_lossy(&text), out)?;
         }

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::supervision::Polled;
-use serde_json::Value;
 
 use super::{CastContext, apply_modifier, cast_context};
 use crate::datetime::{
@@ -12,6 +11,7 @@ use crate::datetime::{
     utc_from_local,
 };
 use crate::functions::EvalContext;
+use crate::json::Json;
 use crate::{Array, BaseType, BitString, DataType, Datum, Interval, Numeric, json, text};
 
 /// Converts a value from one type to another and fits it to the other's modifier. `explicit`: CAST syntax, which
@@ -154,7 +154,7 @@ fn convert(value: &Datum, from: DataType, to: DataType, explicit: bool, context:
         B::Json => match value {
             Datum::Jsonb(document) => {
                 let mut text = String::new();
-                json::format(document, &mut text)?;
+                json::format(document.root(), &mut text)?;
                 Ok(Datum::Json(text.into()))
             }
             _ => through_text(value, from, to, context),
@@ -262,18 +262,18 @@ fn float_to_i64(value: f64, to: DataType) -> Result<i64> {
 /// A scalar of a jsonb, or anything by way of its text.
 fn from_json_or_text(value: &Datum, from: DataType, to: DataType, context: &EvalContext) -> Result<Datum> {
     let Datum::Jsonb(document) = value else { return through_text(value, from, to, context) };
-    let kind = match (&**document, to.base) {
-        (Value::Bool(value), BaseType::Bool) => return Ok(Datum::Bool(*value)),
-        (Value::Number(number), target) if target != BaseType::Bool => {
+    let kind = match (document.root().read()?, to.base) {
+        (Json::Bool(value), BaseType::Bool) => return Ok(Datum::Bool(value)),
+        (Json::Number(number), target) if target != BaseType::Bool => {
             let number = Datum::Numeric(json::to_numeric(number));
             return cast(&number, DataType::NUMERIC, to.bare(), true, context);
         }
-        (Value::Null, _) => "null",
-        (Value::Bool(_), _) => "boolean",
-        (Value::Number(_), _) => "numeric",
-        (Value::String(_), _) => "string",
-        (Value::Array(_), _) => "array",
-        (Value::Object(_), _) => "object",
+        (Json::Null, _) => "null",
+        (Json::Bool(_), _) => "boolean",
+        (Json::Number(_), _) => "numeric",
+        (Json::String(_), _) => "string",
+        (Json::Array(_), _) => "array",
+        (Json::Object(_), _) => "object",
     };
     let message = format!("cannot cast jsonb {kind} to type {}", to.builtin_name());
     Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message))

@@ -17,11 +17,10 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_storage::key::{self, Decimal, KeyOrder, KeyReader, KeyWriter, MalformedKey};
 use bytes::Bytes;
 use num_bigint::{BigInt, BigUint, Sign};
-use serde_json::{Map, Value};
 
 use super::corrupted;
 use super::row::check;
-use crate::json::MAX_DEPTH;
+use crate::json::{Draft, Json, JsonRef, MAX_DEPTH};
 use crate::{Array, BaseType, BitString, DataType, Datum, Inet, Interval, Numeric, json, without_blanks};
 
 /// Whether [`decode_key`] gives back the value itself, and not merely one equal to it (`1.0` for `1.00`, 30 days
@@ -76,9 +75,9 @@ fn put(value: &Datum, data_type: DataType, out: &mut Vec<u8>) -> Result<()> {
         | (B::Timestamptz, Datum::Timestamptz(value)) => key::put_i64(out, *value),
         (B::Interval, Datum::Interval(value)) => key::put_i128(out, value.span_us()),
         (B::Uuid, Datum::Uuid(value)) => key::put_fixed(out, value.as_slice()),
-        (B::Jsonb | B::Hstore, Datum::Jsonb(value)) => match value.as_array() {
+        (B::Jsonb | B::Hstore, Datum::Jsonb(value)) => match value.root().as_array() {
             Some(items) if items.is_empty() => out.push(JSON_EMPTY),
-            _ => put_json(value, out),
+            _ => put_json(value.root(), out)?,
         },
         (B::PgLsn, Datum::PgLsn(value)) | (B::Enum, Datum::Enum(value)) => key::put_u64(out, *value),
         (B::Timetz, Datum::Timetz(..)) => {
@@ -176,33 +175,34 @@ const JSON_TRUE: u8 = 6;
 const JSON_ARRAY: u8 = 7;
 const JSON_OBJECT: u8 = 8;
 
-/// Appends a document in the order of jsonb; equal documents give the same bytes.
-pub fn put_json(value: &Value, out: &mut Vec<u8>) {
-    match value {
-        Value::Null => out.push(JSON_NULL),
-        Value::String(text) => {
+/// Appends a document in the order of jsonb; equal documents give the same bytes. XX001 if it is damaged.
+pub fn put_json(value: JsonRef<'_>, out: &mut Vec<u8>) -> Result<()> {
+    match value.read()? {
+        Json::Null => out.push(JSON_NULL),
+        Json::String(text) => {
             out.push(JSON_STRING);
             key::put_bytes(out, text.as_bytes());
         }
-        Value::Number(number) => {
+        Json::Number(number) => {
             out.push(JSON_NUMBER);
             put_numeric(&json::to_numeric(number), out);
         }
-        Value::Bool(value) => out.push(if *value { JSON_TRUE } else { JSON_FALSE }),
-        Value::Array(items) => {
+        Json::Bool(value) => out.push(if value { JSON_TRUE } else { JSON_FALSE }),
+        Json::Array(items) => {
             out.push(JSON_ARRAY);
             key::put_u32(out, items.len() as u32);
-            items.iter().for_each(|item| put_json(item, out));
+            items.iter().try_for_each(|item| put_json(item, out))?;
         }
-        Value::Object(map) => {
+        Json::Object(map) => {
             out.push(JSON_OBJECT);
             key::put_u32(out, map.len() as u32);
-            for (name, item) in map {
+            for (name, item) in map.iter() {
                 key::put_bytes(out, name.as_bytes());
-                put_json(item, out);
+                put_json(item, out)?;
             }
         }
     }
+    Ok(())
 }
 
 /// Reads a column of a key: the value, or one equal to it where [`key_is_exact`] is false.
@@ -250,7 +250,7 @@ fn take(reader: &mut KeyReader<'_>, data_type: DataType) -> Result<Datum> {
         B::Timestamptz => Datum::Timestamptz(reader.take_i64().map_err(malformed)?),
         B::Interval => Datum::Interval(Arc::new(interval_of_span(reader.take_i128().map_err(malformed)?)?)),
         B::Uuid => Datum::Uuid(Arc::new(reader.take_array().map_err(malformed)?)),
-        B::Jsonb | B::Hstore => Datum::Jsonb(Arc::new(take_json(reader, 0)?)),
+        B::Jsonb | B::Hstore => take_json(reader, 0)?.into_datum()?,
         B::PgLsn => Datum::PgLsn(reader.take_u64().map_err(malformed)?),
         B::Record => return super::record_key::take_record(reader),
         B::Range | B::Multirange => return super::record_key::take_ranges(reader),
@@ -359,29 +359,29 @@ pub(super) fn take_element(reader: &mut KeyReader<'_>, element: DataType) -> Res
     }
 }
 
-fn take_json(reader: &mut KeyReader<'_>, depth: usize) -> Result<Value> {
+fn take_json(reader: &mut KeyReader<'_>, depth: usize) -> Result<Draft<'static>> {
     if depth > MAX_DEPTH {
         return Err(corrupted("jsonb nested too deeply"));
     }
     Ok(match reader.take_u8().map_err(corrupted)? {
-        JSON_EMPTY => Value::Array(Vec::new()),
-        JSON_NULL => Value::Null,
-        JSON_STRING => Value::String(take_text(reader)?),
-        JSON_NUMBER => json::number(&take_numeric(reader)?),
-        JSON_FALSE => Value::Bool(false),
-        JSON_TRUE => Value::Bool(true),
+        JSON_EMPTY => Draft::Array(Vec::new()),
+        JSON_NULL => Draft::Null,
+        JSON_STRING => Draft::String(take_text(reader)?.into()),
+        JSON_NUMBER => Draft::number(&take_numeric(reader)?),
+        JSON_FALSE => Draft::Bool(false),
+        JSON_TRUE => Draft::Bool(true),
         JSON_ARRAY => {
             let count = reader.take_u32().map_err(corrupted)?;
-            let items: Result<Vec<Value>> = (0..count).map(|_| take_json(reader, depth + 1)).collect();
-            Value::Array(items?)
+            let items: Result<Vec<Draft<'static>>> = (0..count).map(|_| take_json(reader, depth + 1)).collect();
+            Draft::Array(items?)
         }
         JSON_OBJECT => {
-            let mut map = Map::new();
+            let mut members = Vec::new();
             for _ in 0..reader.take_u32().map_err(corrupted)? {
                 let name = take_text(reader)?;
-                map.insert(name, take_json(reader, depth + 1)?);
+                members.push((name.into(), take_json(reader, depth + 1)?));
             }
-            Value::Object(map)
+            Draft::Object(members)
         }
         _ => return Err(corrupted("jsonb class")),
     })

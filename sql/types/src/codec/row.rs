@@ -72,7 +72,7 @@ pub fn encode_value(value: &Datum, out: &mut Vec<u8>) {
             out.extend_from_slice(&value.months.to_le_bytes());
         }
         Datum::Uuid(value) => out.extend_from_slice(value.as_slice()),
-        Datum::Jsonb(value) => json::encode(value, out),
+        Datum::Jsonb(value) => out.extend_from_slice(value.bytes()),
         Datum::Oid(value) => out.extend_from_slice(&value.to_le_bytes()),
         Datum::PgLsn(value) | Datum::Enum(value) => out.extend_from_slice(&value.to_le_bytes()),
         Datum::Timetz(us, west) => {
@@ -212,9 +212,7 @@ pub fn decode_value(data_type: DataType, bytes: &[u8]) -> Result<Datum> {
         BaseType::Bpchar => Ok(Datum::Bpchar(text(bytes)?.into())),
         BaseType::Citext => Ok(Datum::Citext(text(bytes)?.into())),
         BaseType::Json => Ok(Datum::Json(text(bytes)?.into())),
-        BaseType::Jsonb | BaseType::Hstore => {
-            json::decode(bytes).map(|value| Datum::Jsonb(Arc::new(value))).ok_or_else(|| corrupted("jsonb"))
-        }
+        BaseType::Jsonb | BaseType::Hstore => json::Jsonb::from_bytes(bytes).map(Datum::Jsonb),
         BaseType::Bytea | BaseType::Tid => Ok(Datum::Bytea(Bytes::copy_from_slice(bytes))),
         BaseType::Date => Ok(Datum::Date(i32::from_le_bytes(fixed(bytes)?))),
         BaseType::Time => Ok(Datum::Time(i64::from_le_bytes(fixed(bytes)?))),

@@ -130,9 +130,7 @@ fn jsonb() -> impl Strategy<Value = Datum> {
             }),
         ]
     });
-    nested.prop_map(|text| {
-        Datum::Jsonb(std::sync::Arc::new(crate::json::parse_jsonb(&text).expect("valid by construction")))
-    })
+    nested.prop_map(|text| Datum::Jsonb(crate::json::parse_jsonb(&text).expect("valid by construction")))
 }
 
 proptest! {

@@ -1,9 +1,10 @@
 //! Reading JSON text: one recursive descent for json (which only validates) and jsonb (which builds).
 
-use alluvium_base::error::{Result, SqlError, SqlState};
-use serde_json::Value;
+use std::borrow::Cow;
 
-use super::{MAX_DEPTH, number, object};
+use alluvium_base::error::{Result, SqlError, SqlState};
+
+use super::{Draft, Jsonb, MAX_DEPTH};
 use crate::Numeric;
 
 /// Checks that the text is one JSON document.
@@ -12,8 +13,21 @@ pub fn validate(text: &str) -> Result<()> {
 }
 
 /// Reads a document as jsonb keeps it.
-pub fn parse_jsonb(text: &str) -> Result<Value> {
+pub fn parse_jsonb(text: &str) -> Result<Jsonb> {
+    parse_draft(text)?.build()
+}
+
+/// Reads a document that is to become a jsonb or a part of one.
+pub fn parse_draft(text: &str) -> Result<Draft<'_>> {
     Parser { text, at: 0, kind: "json" }.document::<true>()
+}
+
+/// The characters of the string literal that the text begins with.
+pub fn unquote(text: &str) -> Result<Cow<'_, str>> {
+    alluvium_base::supervision::poll()?;
+    let mut parser = Parser { text, at: 0, kind: "json" };
+    let token = parser.next()?;
+    if token.kind == Kind::String { parser.unescape(token) } else { Err(parser.unexpected("string", token)) }
 }
 
 struct Parser<'a> {
@@ -40,8 +54,8 @@ struct Token {
     end: usize,
 }
 
-impl Parser<'_> {
-    fn document<const BUILD: bool>(&mut self) -> Result<Value> {
+impl<'a> Parser<'a> {
+    fn document<const BUILD: bool>(&mut self) -> Result<Draft<'a>> {
         let token = self.next()?;
         let value = self.value::<BUILD>(token, 0)?;
         let rest = self.next()?;
@@ -51,31 +65,31 @@ impl Parser<'_> {
         }
     }
 
-    fn value<const BUILD: bool>(&mut self, token: Token, depth: usize) -> Result<Value> {
+    fn value<const BUILD: bool>(&mut self, token: Token, depth: usize) -> Result<Draft<'a>> {
         if depth > MAX_DEPTH {
             return Err(super::too_deep());
         }
         alluvium_base::supervision::poll()?;
         let text = &self.text[token.start..token.end];
         match token.kind {
-            Kind::True => Ok(Value::Bool(true)),
-            Kind::False => Ok(Value::Bool(false)),
-            Kind::Null => Ok(Value::Null),
-            Kind::Number if BUILD => Ok(number(&Numeric::parse(text)?)),
-            Kind::Number => Ok(Value::Null),
-            Kind::String if BUILD => self.unescape(token).map(Value::String),
-            Kind::String => Ok(Value::Null),
+            Kind::True => Ok(Draft::Bool(true)),
+            Kind::False => Ok(Draft::Bool(false)),
+            Kind::Null => Ok(Draft::Null),
+            Kind::Number if BUILD => number(text),
+            Kind::Number => Ok(Draft::Null),
+            Kind::String if BUILD => self.unescape(token).map(Draft::String),
+            Kind::String => Ok(Draft::Null),
             Kind::Punctuation(b'[') => self.array::<BUILD>(depth),
             Kind::Punctuation(b'{') => self.object::<BUILD>(depth),
             _ => Err(self.unexpected("JSON value", token)),
         }
     }
 
-    fn array<const BUILD: bool>(&mut self, depth: usize) -> Result<Value> {
+    fn array<const BUILD: bool>(&mut self, depth: usize) -> Result<Draft<'a>> {
         let mut items = Vec::new();
         let mut token = self.next()?;
         if token.kind == Kind::Punctuation(b']') {
-            return Ok(Value::Array(items));
+            return Ok(Draft::Array(items));
         }
         loop {
             let item = self.value::<BUILD>(token, depth + 1)?;
@@ -84,18 +98,18 @@ impl Parser<'_> {
             }
             token = self.next()?;
             match token.kind {
-                Kind::Punctuation(b']') => return Ok(Value::Array(items)),
+                Kind::Punctuation(b']') => return Ok(Draft::Array(items)),
                 Kind::Punctuation(b',') => token = self.next()?,
                 _ => return Err(self.unexpected("\",\" or \"]\"", token)),
             }
         }
     }
 
-    fn object<const BUILD: bool>(&mut self, depth: usize) -> Result<Value> {
+    fn object<const BUILD: bool>(&mut self, depth: usize) -> Result<Draft<'a>> {
         let mut pairs = Vec::new();
         let mut token = self.next()?;
         if token.kind == Kind::Punctuation(b'}') {
-            return Ok(object(pairs));
+            return Ok(Draft::Object(pairs));
         }
         let mut expected = "string or \"}\"";
         loop {
@@ -103,7 +117,7 @@ impl Parser<'_> {
                 return Err(self.unexpected(expected, token));
             }
             expected = "string";
-            let key = if BUILD { self.unescape(token)? } else { String::new() };
+            let key = if BUILD { self.unescape(token)? } else { Cow::Borrowed("") };
             token = self.next()?;
             if token.kind != Kind::Punctuation(b':') {
                 return Err(self.unexpected("\":\"", token));
@@ -115,7 +129,7 @@ impl Parser<'_> {
             }
             token = self.next()?;
             match token.kind {
-                Kind::Punctuation(b'}') => return Ok(object(pairs)),
+                Kind::Punctuation(b'}') => return Ok(Draft::Object(pairs)),
                 Kind::Punctuation(b',') => token = self.next()?,
                 _ => return Err(self.unexpected("\",\" or \"}\"", token)),
             }
@@ -198,8 +212,11 @@ impl Parser<'_> {
     }
 
     /// The characters of a string literal that [`Parser::string`] has checked.
-    fn unescape(&self, token: Token) -> Result<String> {
+    fn unescape(&self, token: Token) -> Result<Cow<'a, str>> {
         let mut rest = &self.text[token.start + 1..token.end - 1];
+        if !rest.contains('\\') {
+            return Ok(Cow::Borrowed(rest));
+        }
         let mut out = String::with_capacity(rest.len());
         while let Some(at) = rest.find('\\') {
             out.push_str(&rest[..at]);
@@ -220,7 +237,7 @@ impl Parser<'_> {
             });
         }
         out.push_str(rest);
-        Ok(out)
+        Ok(Cow::Owned(out))
     }
 
     fn unicode_escape(&self, rest: &str, token: Token) -> Result<(char, usize)> {
@@ -293,6 +310,12 @@ impl Parser<'_> {
         let tail = if self.text[end..].is_empty() || self.text[end..].starts_with(['\n', '\r']) { "" } else { "..." };
         format!("JSON data, line {line}: {head}{}{tail}", &self.text[start..end])
     }
+}
+
+/// A valid JSON number. Most are written as numeric prints them; the others may have an exponent, be -0 or be out of range.
+fn number(text: &str) -> Result<Draft<'_>> {
+    let is_normal = text.len() <= 38 && !text.starts_with("-0") && !text.contains(['e', 'E']);
+    Ok(if is_normal { Draft::Number(text.into()) } else { Draft::number(&Numeric::parse(text)?) })
 }
 
 fn word_end(bytes: &[u8], start: usize, number: bool) -> usize {

@@ -1,120 +1,337 @@
-//! jsonb in rows.
+//! The bytes of a jsonb, which are the same in rows and in memory, and the cursors that read them.
 //!
 //! ```text
-//! value   = tag, content
-//! tag     0 null · 1 false · 2 true · 3 number: text · 4 string: text · 5 array: count, value* · 6 object: count, (text, value)*
-//! text    = length, UTF-8 bytes;   length and count: unsigned LEB128, at most 5 bytes
+//! value      content · tag u8
+//! tag        low four bits: 0 null, 1 string, 2 number, 3 false, 4 true, 5 array, 6 object; high four: a container's width
+//! string     UTF-8
+//! number     the text that numeric prints
+//! container  parts · the end of each part · number of parts · height u16
+//! parts      of an array: value*; of an object: (key in UTF-8 · value)*, in the order of the keys
 //! ```
+//!
+//! Integers are little-endian. The ends and their number take `width` bytes each: the least of 1, 2 and 4 that holds them. Ends count
+//! from the container's first byte, so the bytes of a child are a document too. The table follows the parts, so a document is written
+//! in one pass. The height is the number of levels below the container.
+//!
+//! A cursor checks only the bytes that it reads. A child must lie within its parent and have a lower height, and iteration never goes
+//! back. So a walk over damaged bytes is linear and at most [`MAX_DEPTH`] deep. A child that breaks a rule has no bytes: reading or
+//! copying it gives XX001, and a search finds nothing in it.
 
-use serde_json::{Map, Number, Value};
+use std::cmp::Ordering;
+use std::sync::Arc;
 
-use super::MAX_DEPTH;
+use alluvium_base::error::{Result, SqlError, SqlState};
 
-const NULL: u8 = 0;
-const FALSE: u8 = 1;
-const TRUE: u8 = 2;
-const NUMBER: u8 = 3;
-const STRING: u8 = 4;
-const ARRAY: u8 = 5;
-const OBJECT: u8 = 6;
+use super::{MAX_DEPTH, compare_keys};
+use crate::Datum;
 
-/// Appends the document.
-pub fn encode(value: &Value, out: &mut Vec<u8>) {
-    match value {
-        Value::Null => out.push(NULL),
-        Value::Bool(value) => out.push(if *value { TRUE } else { FALSE }),
-        Value::Number(number) => {
-            out.push(NUMBER);
-            put_text(number.as_str(), out);
+// The kinds of values, in their sort order.
+pub(super) const NULL: u8 = 0;
+pub(super) const STRING: u8 = 1;
+pub(super) const NUMBER: u8 = 2;
+pub(super) const FALSE: u8 = 3;
+pub(super) const TRUE: u8 = 4;
+pub(super) const ARRAY: u8 = 5;
+pub(super) const OBJECT: u8 = 6;
+
+/// The position of the width in a tag.
+pub(super) const WIDTH_SHIFT: u8 = 4;
+const KIND_MASK: u8 = (1 << WIDTH_SHIFT) - 1;
+
+const _: () = assert!(MAX_DEPTH <= u16::MAX as usize);
+
+/// A document. `==` is identity, which tells `1.0` from `1.00`; SQL's equality is [`compare`](super::compare).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Jsonb(Arc<[u8]>);
+
+impl Jsonb {
+    /// A copy of stored bytes. XX001 if they do not end as a value does; their content is not examined.
+    #[inline]
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self> {
+        Ok(Self(JsonRef(bytes).checked_bytes()?.into()))
+    }
+
+    /// The stored form.
+    #[inline]
+    pub fn bytes(&self) -> &[u8] {
+        &self.0
+    }
+
+    /// A cursor at the outermost value.
+    #[inline]
+    pub fn root(&self) -> JsonRef<'_> {
+        JsonRef(&self.0)
+    }
+}
+
+/// A cursor at one value of a document. `==` is identity, as for [`Jsonb`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct JsonRef<'a>(&'a [u8]);
+
+/// The top level of a value.
+#[derive(Clone, Copy)]
+#[allow(missing_docs)]
+pub enum Json<'a> {
+    Null,
+    Bool(bool),
+    /// The digits, which [`to_numeric`](super::to_numeric) converts.
+    Number(&'a str),
+    String(&'a str),
+    Array(JsonArray<'a>),
+    Object(JsonObject<'a>),
+}
+
+impl<'a> JsonRef<'a> {
+    const DAMAGED: Self = Self(&[]);
+
+    /// The top level of the value; XX001 if it is damaged.
+    #[inline]
+    pub fn read(self) -> Result<Json<'a>> {
+        let value = match self.0 {
+            [NULL] => Some(Json::Null),
+            [FALSE] => Some(Json::Bool(false)),
+            [TRUE] => Some(Json::Bool(true)),
+            [text @ .., STRING] => std::str::from_utf8(text).ok().map(Json::String),
+            [digits @ .., NUMBER] => std::str::from_utf8(digits).ok().map(Json::Number),
+            _ => self.as_array().map(Json::Array).or_else(|| self.as_object().map(Json::Object)),
+        };
+        value.ok_or_else(damaged)
+    }
+
+    /// A copy of the value. Errors: those of [`Jsonb::from_bytes`].
+    pub fn to_datum(self) -> Result<Datum> {
+        Jsonb::from_bytes(self.0).map(Datum::Jsonb)
+    }
+
+    /// Whether it is JSON's null.
+    pub fn is_null(self) -> bool {
+        self.kind() == NULL
+    }
+
+    /// Whether it is an array or an object.
+    pub fn is_container(self) -> bool {
+        matches!(self.kind(), ARRAY | OBJECT)
+    }
+
+    /// Whether it is a string with these characters.
+    pub fn is_string(self, text: &str) -> bool {
+        self.kind() == STRING && self.content() == text.as_bytes()
+    }
+
+    /// The characters, if it is a string.
+    pub fn as_str(self) -> Option<&'a str> {
+        if self.kind() == STRING { std::str::from_utf8(self.content()).ok() } else { None }
+    }
+
+    /// The elements, if it is an array.
+    #[inline]
+    pub fn as_array(self) -> Option<JsonArray<'a>> {
+        if self.kind() == ARRAY { Container::new(self.0).map(JsonArray) } else { None }
+    }
+
+    /// The members, if it is an object.
+    #[inline]
+    pub fn as_object(self) -> Option<JsonObject<'a>> {
+        if self.kind() == OBJECT { Container::new(self.0).map(JsonObject) } else { None }
+    }
+
+    /// The value of a key, if it is an object with that key.
+    pub fn get(self, key: &str) -> Option<Self> {
+        self.as_object()?.get(key)
+    }
+
+    /// The kind in the tag. That of a damaged value may be none of the constants.
+    #[inline]
+    pub(super) fn kind(self) -> u8 {
+        self.0.last().map_or(KIND_MASK, |tag| tag & KIND_MASK)
+    }
+
+    /// The bytes before the tag.
+    pub(super) fn content(self) -> &'a [u8] {
+        &self.0[..self.0.len().saturating_sub(1)]
+    }
+
+    /// The number of levels below the value.
+    #[inline]
+    pub(super) fn height(self) -> usize {
+        match *self.0 {
+            [.., low, high, _] if self.is_container() => u16::from_le_bytes([low, high]).into(),
+            _ => 0,
         }
-        Value::String(text) => {
-            out.push(STRING);
-            put_text(text, out);
+    }
+
+    /// The bytes, after a check in constant time.
+    #[inline]
+    pub(super) fn checked_bytes(self) -> Result<&'a [u8]> {
+        match self.0 {
+            [NULL | FALSE | TRUE] | [.., STRING | NUMBER] => Ok(self.0),
+            _ if self.is_container() && Container::new(self.0).is_some() => Ok(self.0),
+            _ => Err(damaged()),
         }
-        Value::Array(items) => {
-            out.push(ARRAY);
-            put_length(items.len(), out);
-            items.iter().for_each(|item| encode(item, out));
-        }
-        Value::Object(map) => {
-            out.push(OBJECT);
-            put_length(map.len(), out);
-            for (key, item) in map {
-                put_text(key, out);
-                encode(item, out);
+    }
+}
+
+/// The elements of an array.
+#[derive(Clone, Copy, Default)]
+pub struct JsonArray<'a>(Container<'a>);
+
+impl<'a> JsonArray<'a> {
+    /// The number of elements.
+    pub fn len(self) -> usize {
+        self.0.count
+    }
+
+    /// Whether there is no element.
+    pub fn is_empty(self) -> bool {
+        self.len() == 0
+    }
+
+    /// The element at a position from 0, in constant time.
+    pub fn get(self, at: usize) -> Option<JsonRef<'a>> {
+        (at < self.len()).then(|| self.0.child(self.0.part(at)))
+    }
+
+    /// The elements in order.
+    pub fn iter(self) -> impl Iterator<Item = JsonRef<'a>> {
+        let mut start = 0;
+        (0..self.len()).map(move |at| self.0.child(self.0.next_part(&mut start, at)))
+    }
+
+    /// A cursor at the array itself.
+    pub fn cursor(self) -> JsonRef<'a> {
+        JsonRef(self.0.bytes)
+    }
+}
+
+/// The members of an object.
+#[derive(Clone, Copy, Default)]
+pub struct JsonObject<'a>(Container<'a>);
+
+impl<'a> JsonObject<'a> {
+    /// The number of members.
+    pub fn len(self) -> usize {
+        self.0.count / 2
+    }
+
+    /// Whether there is no member.
+    pub fn is_empty(self) -> bool {
+        self.len() == 0
+    }
+
+    /// The value of a key, by binary search.
+    pub fn get(self, key: &str) -> Option<JsonRef<'a>> {
+        self.search(key.as_bytes())
+    }
+
+    /// Whether it has a key.
+    pub fn contains_key(self, key: &str) -> bool {
+        self.get(key).is_some()
+    }
+
+    /// The member at a position from 0.
+    pub fn member(self, at: usize) -> Option<(&'a str, JsonRef<'a>)> {
+        (at < self.len()).then(|| with_text_key((self.0.part(2 * at), self.0.child(self.0.part(2 * at + 1)))))
+    }
+
+    /// The members in the order of their keys.
+    pub fn iter(self) -> impl Iterator<Item = (&'a str, JsonRef<'a>)> {
+        self.entries().map(with_text_key)
+    }
+
+    /// A cursor at the object itself.
+    pub fn cursor(self) -> JsonRef<'a> {
+        JsonRef(self.0.bytes)
+    }
+
+    /// The members, without the cost of checking that their keys are UTF-8.
+    pub(super) fn entries(self) -> impl Iterator<Item = (&'a [u8], JsonRef<'a>)> {
+        let mut start = 0;
+        (0..self.len()).map(move |at| {
+            let key = self.0.next_part(&mut start, 2 * at);
+            (key, self.0.child(self.0.next_part(&mut start, 2 * at + 1)))
+        })
+    }
+
+    pub(super) fn search(self, key: &[u8]) -> Option<JsonRef<'a>> {
+        let (mut low, mut high) = (0, self.len());
+        while low < high {
+            let middle = usize::midpoint(low, high);
+            match compare_keys(self.0.part(2 * middle), key) {
+                Ordering::Less => low = middle + 1,
+                Ordering::Greater => high = middle,
+                Ordering::Equal => return Some(self.0.child(self.0.part(2 * middle + 1))),
             }
         }
+        None
     }
 }
 
-fn put_text(text: &str, out: &mut Vec<u8>) {
-    put_length(text.len(), out);
-    out.extend_from_slice(text.as_bytes());
+/// A key that is not UTF-8 makes its value a damaged one.
+fn with_text_key<'a>((key, value): (&'a [u8], JsonRef<'a>)) -> (&'a str, JsonRef<'a>) {
+    std::str::from_utf8(key).map_or(("", JsonRef::DAMAGED), |key| (key, value))
 }
 
-fn put_length(mut length: usize, out: &mut Vec<u8>) {
-    while length >= 0x80 {
-        out.push(length as u8 | 0x80);
-        length >>= 7;
-    }
-    out.push(length as u8);
+/// An array or an object. Its table of `count` ends lies within `bytes`; the ends themselves are unchecked.
+#[derive(Clone, Copy, Default)]
+struct Container<'a> {
+    bytes: &'a [u8],
+    table_at: usize,
+    count: usize,
+    width: u8,
+    height: u16,
 }
 
-/// Reads a document that takes all of `bytes`; `None` when it is malformed.
-pub fn decode(mut bytes: &[u8]) -> Option<Value> {
-    let value = take_value(&mut bytes, 0)?;
-    bytes.is_empty().then_some(value)
-}
-
-fn take_value(bytes: &mut &[u8], depth: usize) -> Option<Value> {
-    if depth > MAX_DEPTH {
-        return None;
-    }
-    let (tag, rest) = bytes.split_first()?;
-    *bytes = rest;
-    Some(match *tag {
-        NULL => Value::Null,
-        FALSE => Value::Bool(false),
-        TRUE => Value::Bool(true),
-        NUMBER => Value::Number(Number::from_string_unchecked(take_text(bytes)?.into())),
-        STRING => Value::String(take_text(bytes)?.into()),
-        ARRAY => {
-            let count = take_length(bytes)?;
-            let mut items = Vec::with_capacity(count.min(bytes.len()));
-            for _ in 0..count {
-                items.push(take_value(bytes, depth + 1)?);
-            }
-            Value::Array(items)
+impl<'a> Container<'a> {
+    #[inline]
+    fn new(bytes: &'a [u8]) -> Option<Self> {
+        let (rest, &[low, high, tag]) = bytes.split_last_chunk::<3>()?;
+        let (width, height) = (tag >> WIDTH_SHIFT, u16::from_le_bytes([low, high]));
+        if !matches!(width, 1 | 2 | 4) || usize::from(height) > MAX_DEPTH {
+            return None;
         }
-        OBJECT => {
-            let count = take_length(bytes)?;
-            let mut map = Map::with_capacity(count.min(bytes.len()));
-            for _ in 0..count {
-                let key = take_text(bytes)?.to_owned();
-                map.insert(key, take_value(bytes, depth + 1)?);
-            }
-            Value::Object(map)
-        }
-        _ => return None,
-    })
-}
-
-fn take_text<'a>(bytes: &mut &'a [u8]) -> Option<&'a str> {
-    let length = take_length(bytes)?;
-    let (text, rest) = bytes.split_at_checked(length)?;
-    *bytes = rest;
-    std::str::from_utf8(text).ok()
-}
-
-fn take_length(bytes: &mut &[u8]) -> Option<usize> {
-    let mut length = 0usize;
-    for shift in (0..35).step_by(7) {
-        let (byte, rest) = bytes.split_first()?;
-        *bytes = rest;
-        length |= usize::from(byte & 0x7F) << shift;
-        if byte & 0x80 == 0 {
-            return Some(length);
-        }
+        let count_at = rest.len().checked_sub(width.into())?;
+        let count = unsigned(&rest[count_at..], width);
+        let table_at = count_at.checked_sub(count.checked_mul(width.into())?)?;
+        Some(Self { bytes, table_at, count, width, height })
     }
-    None
+
+    /// The end of a part; `at` is below `count`.
+    #[inline]
+    fn end(&self, at: usize) -> usize {
+        unsigned(&self.bytes[self.table_at + at * usize::from(self.width)..], self.width)
+    }
+
+    #[inline]
+    fn part(&self, at: usize) -> &'a [u8] {
+        let mut start = if at == 0 { 0 } else { self.end(at - 1) };
+        self.next_part(&mut start, at)
+    }
+
+    /// The part that begins at `start`, which moves past it. It is empty if its end is out of bounds.
+    #[inline]
+    fn next_part(&self, start: &mut usize, at: usize) -> &'a [u8] {
+        let part = self.bytes[..self.table_at].get(*start..self.end(at)).unwrap_or_default();
+        *start += part.len();
+        part
+    }
+
+    #[inline]
+    fn child(&self, part: &'a [u8]) -> JsonRef<'a> {
+        if JsonRef(part).height() < usize::from(self.height) { JsonRef(part) } else { JsonRef::DAMAGED }
+    }
+}
+
+/// The integer in the first `width` bytes.
+#[inline]
+fn unsigned(bytes: &[u8], width: u8) -> usize {
+    match width {
+        1 => bytes[0].into(),
+        2 => u16::from_le_bytes([bytes[0], bytes[1]]).into(),
+        _ => u32::from_le_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]) as usize,
+    }
+}
+
+#[cold]
+fn damaged() -> SqlError {
+    SqlError::new(SqlState::DATA_CORRUPTED, "stored value is malformed: jsonb")
 }

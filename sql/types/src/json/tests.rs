@@ -34,7 +34,7 @@ fn documents_order_as_in_postgres() {
     ];
     for (i, a) in ascending.iter().enumerate() {
         for (j, b) in ascending.iter().enumerate() {
-            let order = compare(&parse_jsonb(a).unwrap(), &parse_jsonb(b).unwrap());
+            let order = compare(parse_jsonb(a).unwrap().root(), parse_jsonb(b).unwrap().root());
             assert_eq!(order, i.cmp(&j), "{a} and {b}");
         }
     }

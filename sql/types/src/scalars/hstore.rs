@@ -2,9 +2,8 @@
 //! jsonb object of strings and nulls, whose keys have the same order.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use serde_json::{Map, Value};
 
-use crate::json;
+use crate::json::{Draft, JsonObject, JsonRef, Jsonb};
 
 struct Reader<'a> {
     text: &'a str,
@@ -12,7 +11,7 @@ struct Reader<'a> {
 }
 
 /// Reads a value.
-pub fn parse(text: &str) -> Result<Value> {
+pub fn parse(text: &str) -> Result<Jsonb> {
     let mut reader = Reader { text, rest: text.trim_start() };
     let mut pairs = Vec::new();
     while !reader.rest.is_empty() {
@@ -20,15 +19,15 @@ pub fn parse(text: &str) -> Result<Value> {
         let (key, _) = reader.word()?;
         reader.take("=>")?;
         let value = match reader.word()? {
-            (value, false) if value.eq_ignore_ascii_case("null") => Value::Null,
-            (value, _) => Value::String(value),
+            (value, false) if value.eq_ignore_ascii_case("null") => Draft::Null,
+            (value, _) => Draft::String(value.into()),
         };
-        pairs.push((key, value));
+        pairs.push((key.into(), value));
         if !reader.rest.is_empty() {
             reader.take(",")?;
         }
     }
-    Ok(json::object(pairs))
+    Draft::Object(pairs).build()
 }
 
 impl Reader<'_> {
@@ -82,12 +81,12 @@ impl Reader<'_> {
 }
 
 /// The pairs of a value.
-pub fn pairs(value: &Value) -> impl Iterator<Item = (&str, Option<&str>)> {
-    value.as_object().into_iter().flatten().map(|(key, value)| (key.as_str(), value.as_str()))
+pub fn pairs(value: JsonRef<'_>) -> impl Iterator<Item = (&str, Option<&str>)> {
+    value.as_object().unwrap_or_default().iter().map(|(key, value)| (key, value.as_str()))
 }
 
 /// Appends a value as text.
-pub fn format(value: &Value, out: &mut String) -> Result<()> {
+pub fn format(value: JsonRef<'_>, out: &mut String) -> Result<()> {
     let put = |text: &str, out: &mut String| -> Result<()> {
         let _reserved = alluvium_base::memory::grow_escaped(out, text.as_bytes(), |byte| {
             1 + usize::from(matches!(byte, b'"' | b'\\'))
@@ -117,8 +116,8 @@ pub fn format(value: &Value, out: &mut String) -> Result<()> {
 }
 
 /// Appends a value in binary: the number of pairs, then each text with its length, -1 for NULL.
-pub fn encode(value: &Value, out: &mut Vec<u8>) {
-    let count = value.as_object().map_or(0, Map::len) as i32;
+pub fn encode(value: JsonRef<'_>, out: &mut Vec<u8>) {
+    let count = value.as_object().map_or(0, JsonObject::len) as i32;
     out.extend_from_slice(&count.to_be_bytes());
     for text in pairs(value).flat_map(|(key, value)| [Some(key), value]) {
         let length = text.map_or(-1, |text| text.len() as i32);
@@ -128,22 +127,22 @@ pub fn encode(value: &Value, out: &mut Vec<u8>) {
 }
 
 /// Reads what [`encode`] writes; `None` if it is malformed.
-pub fn decode(bytes: &[u8]) -> Option<Value> {
+pub fn decode(bytes: &[u8]) -> Option<Draft<'_>> {
     let (count, mut rest) = bytes.split_first_chunk::<4>()?;
     let mut text = || {
         let (length, behind) = rest.split_first_chunk::<4>()?;
         let Ok(length) = usize::try_from(i32::from_be_bytes(*length)) else {
             rest = behind;
-            return Some(Value::Null);
+            return Some(Draft::Null);
         };
         let (text, behind) = behind.split_at_checked(length)?;
         rest = behind;
-        Some(Value::String(std::str::from_utf8(text).ok().filter(|text| !text.contains('\0'))?.to_owned()))
+        Some(Draft::String(std::str::from_utf8(text).ok().filter(|text| !text.contains('\0'))?.into()))
     };
     let mut pairs = Vec::new();
     for _ in 0..i32::from_be_bytes(*count) {
-        let Value::String(key) = text()? else { return None };
+        let Draft::String(key) = text()? else { return None };
         pairs.push((key, text()?));
     }
-    Some(json::object(pairs))
+    Some(Draft::Object(pairs))
 }

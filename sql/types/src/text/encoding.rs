@@ -132,7 +132,7 @@ impl Encoding {
             Datum::Record(record) => record.values.iter().try_for_each(|field| self.require(field)),
             Datum::Jsonb(document) => {
                 let mut text = String::new();
-                crate::json::format(document, &mut text)?;
+                crate::json::format(document.root(), &mut text)?;
                 self.encode(&text).map(drop)
             }
             value => value.as_str().map_or(Ok(()), |text| self.encode(text).map(drop)),

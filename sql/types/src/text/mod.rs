@@ -73,7 +73,7 @@ fn parse_bare(text: &str, data_type: DataType, context: &EvalContext) -> Result<
         Text | Varchar | Unknown | PgNodeTree | Refcursor | Cstring => Datum::Text(checked(text)?.into()),
         Bpchar => Datum::Bpchar(checked(text)?.into()),
         Citext => Datum::Citext(checked(text)?.into()),
-        Hstore => Datum::Jsonb(Arc::new(super::scalars::hstore::parse(checked(text)?)?)),
+        Hstore => Datum::Jsonb(super::scalars::hstore::parse(checked(text)?)?),
         Name => Datum::Text(truncate_name(checked(text)?).into()),
         InternalChar => Datum::Text(single_character(checked(text)?).into()),
         Bool => Datum::Bool(parse_bool(text)?),
@@ -97,7 +97,7 @@ fn parse_bare(text: &str, data_type: DataType, context: &EvalContext) -> Result<
             Datum::Json(text.into())
         }
         Jsonpath => Datum::text(super::jsonpath::parse(checked(text)?)?.text()?),
-        Jsonb => Datum::Jsonb(Arc::new(json::parse_jsonb(checked(text)?)?)),
+        Jsonb => Datum::Jsonb(json::parse_jsonb(checked(text)?)?),
         Oid => Datum::Oid(numbers::parse_oid(text, "oid")?),
         Xid => Datum::Oid(numbers::parse_oid(text, "xid")?),
         Regclass | Regtype | Regproc | Regprocedure | Regoper | Regoperator | Regnamespace | Regrole | Regconfig
@@ -231,8 +231,8 @@ pub fn format(value: &Datum, data_type: DataType, context: &EvalContext, out: &m
             let mut buffer = uuid::Uuid::encode_buffer();
             out.push_str(uuid::Uuid::from_bytes(**value).hyphenated().encode_lower(&mut buffer));
         }
-        Datum::Jsonb(value) if data_type.base == BaseType::Hstore => super::scalars::hstore::format(value, out)?,
-        Datum::Jsonb(value) => json::format(value, out)?,
+        Datum::Jsonb(value) if data_type.base == BaseType::Hstore => super::scalars::hstore::format(value.root(), out)?,
+        Datum::Jsonb(value) => json::format(value.root(), out)?,
         Datum::Oid(oid) => names::format_object(*oid, data_type.base, context, out),
         Datum::PgLsn(lsn) => {
             let _ = write!(out, "{}", alluvium_storage::Lsn(*lsn));

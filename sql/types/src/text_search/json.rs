@@ -1,14 +1,13 @@
 //! Search in JSON documents: vectors of their values, and headlines of their strings.
 
 use std::borrow::Cow;
-use std::sync::Arc;
 
 use alluvium_base::error::Result;
-use serde_json::Value;
 
 use super::analyzer::{Analyzer, vector_of};
 use super::invalid_parameter;
 use crate::functions::framework::define::string;
+use crate::json::{Json, JsonRef};
 use crate::{Datum, json};
 
 /// The kinds of scalars in a document.
@@ -23,7 +22,7 @@ pub(super) enum Scalar {
 fn text_of(document: &Datum) -> Result<Cow<'_, str>> {
     let Datum::Jsonb(value) = document else { return string(document).map(Cow::Borrowed) };
     let mut text = String::new();
-    json::format(value, &mut text)?;
+    json::format(value.root(), &mut text)?;
     Ok(text.into())
 }
 
@@ -53,19 +52,16 @@ fn tokens(mut rest: &str) -> impl Iterator<Item = (Option<Scalar>, &str)> {
 }
 
 fn unquote(token: &str) -> Result<Cow<'_, str>> {
-    Ok(match token.starts_with('"').then(|| json::parse_jsonb(token)).transpose()? {
-        Some(Value::String(text)) => text.into(),
-        _ => token.into(),
-    })
+    if token.starts_with('"') { json::unquote(token) } else { Ok(token.into()) }
 }
 
 /// The kinds that the last argument of `jsonb_to_tsvector` selects.
-pub(super) fn selected(filter: &Value) -> Result<Vec<Scalar>> {
+pub(super) fn selected(filter: JsonRef<'_>) -> Result<Vec<Scalar>> {
     const HINT: &str = "Possible values are: \"string\", \"numeric\", \"boolean\", \"key\", and \"all\".";
-    let flags = match filter {
-        Value::Object(_) => return Err(invalid_parameter("wrong flag type, only arrays and scalars are allowed")),
-        Value::Array(flags) => flags.as_slice(),
-        flag => std::slice::from_ref(flag),
+    let flags: Vec<_> = match filter.read()? {
+        Json::Object(_) => return Err(invalid_parameter("wrong flag type, only arrays and scalars are allowed")),
+        Json::Array(flags) => flags.iter().collect(),
+        _ => vec![filter],
     };
     let mut kinds = Vec::new();
     for flag in flags {
@@ -104,7 +100,7 @@ pub(super) fn map_strings(document: &Datum, mut replace: impl FnMut(&str) -> Res
         }
     }
     Ok(match document {
-        Datum::Jsonb(_) => Datum::Jsonb(Arc::new(json::parse_jsonb(&out)?)),
+        Datum::Jsonb(_) => Datum::Jsonb(json::parse_jsonb(&out)?),
         _ => Datum::Json(out.into()),
     })
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::extension::Extension;
+use crate::json::Jsonb;
 use crate::numeric::Numeric;
 use crate::range::Ranges;
 use crate::{BitString, DataType, Inet, Record};
@@ -42,8 +43,8 @@ pub enum Datum {
     Uuid(Arc<[u8; 16]>),
     /// json: the text as given
     Json(Arc<str>),
-    /// jsonb: keys sorted and unique as Postgres keeps them
-    Jsonb(Arc<serde_json::Value>),
+    /// jsonb, hstore: the stored bytes
+    Jsonb(Jsonb),
     /// oid, regclass, regtype, regproc, xid …
     Oid(u32),
     PgLsn(u64),

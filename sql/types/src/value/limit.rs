@@ -1,4 +1,4 @@
-//! The limits of one value: its size, the dimensions of an array, and the depth of a jsonb.
+//! The limits of one value: its size and the dimensions of an array. The depth of a jsonb is checked when it is built.
 //!
 //! Comparing, hashing, encoding and dropping a value cannot fail and do not poll, so they rely on these limits. Shared parts count each
 //! time that they occur: `ROW(r, r)` doubles the work of a walk, although it takes no memory. The results of functions, casts,
@@ -8,12 +8,11 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::memory::{self, Reserved};
-use serde_json::Value;
 
-use crate::{Array, Datum, json};
+use crate::{Array, Datum};
 
 impl Datum {
-    /// 54000 for a new value beyond [`memory::max_value_bytes`] or with too many dimensions, and 54001 for a jsonb beyond [`json::MAX_DEPTH`].
+    /// 54000 for a new value beyond [`memory::max_value_bytes`] or with too many dimensions.
     #[inline]
     pub fn check_limits(&self) -> Result<()> {
         match self {
@@ -40,7 +39,6 @@ impl Datum {
     fn measure(&self) -> Result<()> {
         // A shared value is not new. Measuring it again would make reading a field as slow as copying it.
         let bytes = match self {
-            Datum::Jsonb(document) if Arc::strong_count(document) > 1 => 0,
             Datum::Array(array) if array.dimensions.len() > Array::MAX_DIMENSIONS => {
                 let (found, most) = (array.dimensions.len(), Array::MAX_DIMENSIONS);
                 let message = format!("number of array dimensions ({found}) exceeds the maximum allowed ({most})");
@@ -48,7 +46,6 @@ impl Datum {
             }
             Datum::Array(array) if Arc::strong_count(array) > 1 => 0,
             Datum::Record(record) if Arc::strong_count(record) > 1 => 0,
-            Datum::Jsonb(document) => document_bytes(document, 0).ok_or_else(json::too_deep)?,
             Datum::Array(array) => return check_parts(&array.elements),
             Datum::Record(record) => return check_parts(&record.values),
             other => other.heap_bytes(),
@@ -95,19 +92,5 @@ impl Array {
         }
         let present: usize = self.elements.iter().map(|own| size_of::<Datum>() + own.heap_bytes()).sum();
         memory::check_value_bytes(present + bytes)
-    }
-}
-
-/// [`json::heap_bytes`]; `None` if the document is too deep.
-fn document_bytes(value: &Value, depth: usize) -> Option<usize> {
-    if depth > json::MAX_DEPTH {
-        return None;
-    }
-    let below = |item| document_bytes(item, depth + 1);
-    let own = size_of::<Value>();
-    match value {
-        Value::Array(items) => items.iter().try_fold(own, |sum, item| Some(sum + below(item)?)),
-        Value::Object(map) => map.iter().try_fold(own, |sum, (key, item)| Some(sum + 64 + key.len() + below(item)?)),
-        scalar => Some(json::heap_bytes(scalar)),
     }
 }

@@ -18,6 +18,7 @@ use alluvium_executor::copy::utf8;
 use alluvium_types::cast::{CastContext, can_cast, cast};
 use alluvium_types::datetime::{DAY_US, check_date, check_timestamp};
 use alluvium_types::functions::{EvalContext, to_jsonb};
+use alluvium_types::json::{Draft, Jsonb};
 use alluvium_types::{BaseType, Category, DataType, Datum, Interval, Numeric, json, text};
 use arrow::array::{Array, AsArray};
 use arrow::datatypes::{
@@ -26,7 +27,6 @@ use arrow::datatypes::{
     TimestampMicrosecondType, TimestampMillisecondType, TimestampNanosecondType, UInt8Type, UInt16Type, UInt32Type,
     UInt64Type,
 };
-use serde_json::Value;
 
 use super::shape::{Leaf, Shape};
 
@@ -115,7 +115,7 @@ pub(super) fn value(shape: &Shape, array: &dyn Array, row: usize, to: DataType, 
             let dimensions = lengths.into_iter().filter(|_| !elements.is_empty()).map(|length| (length, 1)).collect();
             Ok(Datum::Array(Arc::new(alluvium_types::Array { element, dimensions, elements })))
         }
-        _ if is(to, BaseType::Jsonb) => Ok(Datum::Jsonb(Arc::new(document(shape, array, row, eval)?))),
+        _ if is(to, BaseType::Jsonb) => document(shape, array, row, eval).map(Datum::Jsonb),
         _ => text::parse(&json_text(&document(shape, array, row, eval)?)?, to, eval),
     }
 }
@@ -147,16 +147,16 @@ fn span(offsets: &[i32], row: usize) -> Range<usize> {
     offsets[row] as usize..offsets[row + 1] as usize
 }
 
-fn json_text(document: &Value) -> Result<String> {
+fn json_text(document: &Jsonb) -> Result<String> {
     let mut text = String::new();
-    json::format(document, &mut text)?;
+    json::format(document.root(), &mut text)?;
     Ok(text)
 }
 
 /// A value as `to_jsonb` would give it. The keys of a map become strings.
-fn document(shape: &Shape, array: &dyn Array, row: usize, eval: &EvalContext) -> Result<Value> {
+fn document(shape: &Shape, array: &dyn Array, row: usize, eval: &EvalContext) -> Result<Jsonb> {
     Ok(match shape {
-        _ if is_null(shape, array, row) => Value::Null,
+        _ if is_null(shape, array, row) => Draft::Null.build()?,
         Shape::Leaf(leaf) => {
             let of = counterpart(*leaf, DataType::JSONB);
             to_jsonb(eval, &value(shape, array, row, of, eval)?, of)?
@@ -164,25 +164,29 @@ fn document(shape: &Shape, array: &dyn Array, row: usize, eval: &EvalContext) ->
         Shape::List(item) => {
             let list = array.as_list::<i32>();
             let items = span(list.value_offsets(), row).map(|at| document(item, list.values(), at, eval));
-            Value::Array(items.collect::<Result<_>>()?)
+            let items = items.collect::<Result<Vec<_>>>()?;
+            Draft::array(items.iter().map(Jsonb::root))?.build()?
         }
         Shape::Struct(fields) => {
             let fields = fields.iter().zip(array.as_struct().columns());
             let pairs = fields.map(|((name, field), column)| Ok((name.clone(), document(field, column, row, eval)?)));
-            json::object(pairs.collect::<Result<_>>()?)
+            object(pairs)?
         }
         Shape::Map(entry) => {
             let map = array.as_map();
             let pairs = span(map.value_offsets(), row).map(|at| {
-                let key = match document(&entry[0], map.keys(), at, eval)? {
-                    Value::String(key) => key,
-                    other => json_text(&other)?,
-                };
+                let key = document(&entry[0], map.keys(), at, eval)?;
+                let key = key.root().as_str().map_or_else(|| json_text(&key), |text| Ok(text.to_owned()))?;
                 Ok((key, document(&entry[1], map.values(), at, eval)?))
             });
-            json::object(pairs.collect::<Result<_>>()?)
+            object(pairs)?
         }
     })
+}
+
+fn object(pairs: impl Iterator<Item = Result<(String, Jsonb)>>) -> Result<Jsonb> {
+    let pairs = pairs.collect::<Result<Vec<_>>>()?;
+    Draft::object(pairs.iter().map(|(key, value)| (key.as_str(), value.root())))?.build()
 }
 
 fn bytes(array: &dyn Array, row: usize) -> &[u8] {

@@ -4,19 +4,17 @@
 #[path = "json_tests.rs"]
 mod tests;
 
-use std::sync::Arc;
-
 use alluvium_base::error::{Result, SqlError, SqlState};
-use serde_json::Value;
 
 use super::super::documents::json_build::{key, to_jsonb, write_json};
 use super::super::{AggregateFunction, AggregateState, EvalContext};
 use super::{MAX_RESULT_BYTES, aggregate, check_size};
+use crate::json::{Draft, Jsonb};
 use crate::{BaseType, DataType, Datum, json};
 
 const ANY: DataType = DataType::new(BaseType::Any);
-/// A `jsonb` document takes many times its stored size in memory, and PostgreSQL stores up to 256 MiB.
-const MAX_DOCUMENT_BYTES: usize = 4 * MAX_RESULT_BYTES;
+/// The memory of a collected value besides its bytes.
+const ITEM_BYTES: usize = size_of::<Jsonb>() + 16;
 
 /// json_agg: text grows as rows come; nothing seen is NULL.
 struct List(String, DataType);
@@ -93,7 +91,7 @@ fn name(context: &EvalContext, value: &Datum, data_type: DataType) -> Result<Str
 /// jsonb_agg.
 struct Elements {
     data_type: DataType,
-    items: Option<Vec<Value>>,
+    items: Option<Vec<Jsonb>>,
     bytes: usize,
 }
 
@@ -104,13 +102,14 @@ impl AggregateState for Elements {
 
     fn update(&mut self, context: &EvalContext, args: &[Datum]) -> Result<()> {
         let item = to_jsonb(context, &args[0], self.data_type)?;
-        self.bytes += json::heap_bytes(&item);
+        self.bytes += ITEM_BYTES + item.bytes().len();
         self.items.get_or_insert_default().push(item);
-        check_size(self.bytes, MAX_DOCUMENT_BYTES)
+        check_size(self.bytes, MAX_RESULT_BYTES)
     }
 
     fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
-        self.items.take().map_or(Datum::Null, |items| Datum::Jsonb(Arc::new(Value::Array(items)))).within_limits()
+        let Some(items) = self.items.take() else { return Ok(Datum::Null) };
+        Draft::array(items.iter().map(Jsonb::root))?.into_datum()
     }
 
     fn memory_bytes(&self) -> usize {
@@ -121,7 +120,7 @@ impl AggregateState for Elements {
 /// jsonb_object_agg: the last of equal keys wins.
 struct Members {
     types: [DataType; 2],
-    pairs: Option<Vec<(String, Value)>>,
+    pairs: Option<Vec<(String, Jsonb)>>,
     bytes: usize,
 }
 
@@ -133,13 +132,14 @@ impl AggregateState for Members {
     fn update(&mut self, context: &EvalContext, args: &[Datum]) -> Result<()> {
         let name = name(context, &args[0], self.types[0])?;
         let pair = (name, to_jsonb(context, &args[1], self.types[1])?);
-        self.bytes += pair.0.len() + 24 + json::heap_bytes(&pair.1);
+        self.bytes += pair.0.len() + 24 + ITEM_BYTES + pair.1.bytes().len();
         self.pairs.get_or_insert_default().push(pair);
-        check_size(self.bytes, MAX_DOCUMENT_BYTES)
+        check_size(self.bytes, MAX_RESULT_BYTES)
     }
 
     fn finish(&mut self, _: &EvalContext) -> Result<Datum> {
-        self.pairs.take().map_or(Datum::Null, |pairs| Datum::Jsonb(Arc::new(json::object(pairs)))).within_limits()
+        let Some(pairs) = self.pairs.take() else { return Ok(Datum::Null) };
+        Draft::object(pairs.iter().map(|(key, value)| (key.as_str(), value.root())))?.into_datum()
     }
 
     fn memory_bytes(&self) -> usize {
@@ -155,17 +155,17 @@ struct Checked {
     keys: Option<hashbrown::HashSet<String>>,
     key_type: DataType,
     /// The result if every row is left out, and whether there was a row.
-    empty: fn() -> Datum,
+    empty: fn() -> Result<Datum>,
     has_rows: bool,
 }
 
 /// A variant of the aggregate at a position among the signatures.
 fn checked(plain: usize, skips_nulls: bool, unique_keys: bool) -> Box<dyn AggregateState> {
-    let empty: [fn() -> Datum; 4] = [
-        || Datum::Json("[]".into()),
-        || Datum::Jsonb(Arc::new(Value::Array(Vec::new()))),
-        || Datum::Json("{  }".into()),
-        || Datum::Jsonb(Arc::new(json::object(Vec::new()))),
+    let empty: [fn() -> Result<Datum>; 4] = [
+        || Ok(Datum::Json("[]".into())),
+        || Draft::Array(Vec::new()).into_datum(),
+        || Ok(Datum::Json("{  }".into())),
+        || Draft::Object(Vec::new()).into_datum(),
     ];
     let (inner, keys) = ((AGGREGATES[plain].state)(), unique_keys.then(Default::default));
     Box::new(Checked { inner, skips_nulls, keys, key_type: DataType::TEXT, empty: empty[plain], has_rows: false })
@@ -191,7 +191,7 @@ impl AggregateState for Checked {
 
     fn finish(&mut self, context: &EvalContext) -> Result<Datum> {
         let result = self.inner.finish(context)?;
-        Ok(if result.is_null() && self.has_rows { (self.empty)() } else { result })
+        if result.is_null() && self.has_rows { (self.empty)() } else { Ok(result) }
     }
 
     fn memory_bytes(&self) -> usize {

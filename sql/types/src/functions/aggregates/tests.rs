@@ -17,8 +17,8 @@ fn every_growing_result_has_a_limit() {
         ("array_agg", vec![array], 10),
         ("json_agg", vec![text.clone()], 10),
         ("json_object_agg", vec![Datum::text("a"), text.clone()], 10),
-        ("jsonb_agg", vec![text.clone()], 41),
-        ("jsonb_object_agg", vec![Datum::text("a"), text.clone()], 41),
+        ("jsonb_agg", vec![text.clone()], 10),
+        ("jsonb_object_agg", vec![Datum::text("a"), text.clone()], 10),
     ] {
         let mut named = collect::AGGREGATES.iter().chain(json::AGGREGATES).filter(|function| function.name == name);
         let function =

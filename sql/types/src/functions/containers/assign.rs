@@ -5,10 +5,10 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use serde_json::Value;
 
 use crate::functions::framework::define::{array, scalar, typed, unexpected};
 use crate::functions::{FunctionRef, ScalarFunction};
+use crate::json::Draft;
 use crate::{Array, BaseType, DataType as T, Datum};
 
 const ANY: T = T::new(BaseType::Any);
@@ -193,46 +193,43 @@ fn set_member(args: &[Datum]) -> Result<Datum> {
         return Err(crate::json::too_deep());
     }
     let new = match &args[2] {
-        Datum::Null => Value::Null,
-        Datum::Jsonb(value) => Value::clone(value),
+        Datum::Null => Draft::Null,
+        Datum::Jsonb(value) => Draft::Stored(value.root()),
         other => return Err(unexpected(other)),
     };
     let mut document = match &args[0] {
         Datum::Null => container(path.first().copied()),
-        Datum::Jsonb(value) => Value::clone(value),
+        Datum::Jsonb(value) => Draft::Stored(value.root()),
         other => return Err(unexpected(other)),
     };
     put(&mut document, &path, new)?;
-    Ok(Datum::Jsonb(Arc::new(document)))
+    document.into_datum()
 }
 
 /// The container for a missing path step: an array for a number, an object for a name.
-fn container(step: Option<&str>) -> Value {
+fn container(step: Option<&str>) -> Draft<'static> {
     if step.is_some_and(|step| step.parse::<i32>().is_ok()) {
-        Value::Array(Vec::new())
+        Draft::Array(Vec::new())
     } else {
-        Value::Object(Default::default())
+        Draft::Object(Vec::new())
     }
 }
 
-fn put(into: &mut Value, path: &[&str], new: Value) -> Result<()> {
-    let Some((step, rest)) = path.split_first() else {
+fn put<'a>(into: &mut Draft<'a>, path: &[&'a str], new: Draft<'a>) -> Result<()> {
+    let Some((&step, rest)) = path.split_first() else {
         *into = new;
         return Ok(());
     };
+    into.open()?;
     let place = match into {
-        Value::Object(map) => {
-            if !map.contains_key(*step) {
-                // Keys stay in jsonb's order.
-                let mut pairs: Vec<(String, Value)> = std::mem::take(map).into_iter().collect();
-                pairs.push(((*step).to_owned(), container_or_null(rest)));
-                if let Value::Object(sorted) = crate::json::object(pairs) {
-                    *map = sorted;
-                }
+        Draft::Object(members) => {
+            let at = members.iter().position(|(key, _)| key == step).unwrap_or(members.len());
+            if at == members.len() {
+                members.push((step.into(), container_or_null(rest)));
             }
-            map.get_mut(*step)
+            &mut members[at].1
         }
-        Value::Array(items) => {
+        Draft::Array(items) => {
             let Ok(index) = step.parse::<i64>() else {
                 let message = format!("path element at position 1 is not an integer: \"{step}\"");
                 return Err(SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, message));
@@ -243,25 +240,26 @@ fn put(into: &mut Value, path: &[&str], new: Value) -> Result<()> {
                 return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
             };
             if items.len() <= index {
-                let bytes = index.saturating_mul(size_of::<Value>());
+                let bytes = index.saturating_mul(size_of::<Draft<'_>>());
                 alluvium_base::memory::check_value_bytes(bytes)?;
                 let _reserved = alluvium_base::memory::reserve(bytes)?;
-                items.resize(index + 1, Value::Null);
+                items.resize(index + 1, Draft::Null);
                 alluvium_base::supervision::poll()?;
             }
-            if items[index].is_null() && !rest.is_empty() {
-                items[index] = container_or_null(rest);
+            let item = &mut items[index];
+            if matches!(item, Draft::Null) || matches!(item, Draft::Stored(value) if value.is_null()) {
+                *item = container_or_null(rest);
             }
-            items.get_mut(index)
+            item
         }
         _ => {
             return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, "cannot replace existing key")
                 .with_detail("The path assumes key is a composite object, but it is a scalar value."));
         }
     };
-    place.map_or(Ok(()), |place| put(place, rest, new))
+    put(place, rest, new)
 }
 
-fn container_or_null(rest: &[&str]) -> Value {
-    if rest.is_empty() { Value::Null } else { container(rest.first().copied()) }
+fn container_or_null(rest: &[&str]) -> Draft<'static> {
+    if rest.is_empty() { Draft::Null } else { container(rest.first().copied()) }
 }

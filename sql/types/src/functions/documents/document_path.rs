@@ -2,7 +2,6 @@
 
 use alluvium_base::error::Result;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use super::json_path::{as_text, element_at, found, walk};
 use crate::functions::{FunctionRef, Intrinsic};
@@ -50,11 +49,11 @@ impl DocumentPath {
     /// Its value in a document, which may be NULL.
     pub fn value_in(&self, document: &Datum) -> Result<Datum> {
         let Datum::Jsonb(document) = document else { return Ok(Datum::Null) };
-        let value = self.steps.iter().try_fold(&**document, |value: &Value, step| match step {
-            Step::Key(key) => value.as_object()?.get(key),
+        let value = self.steps.iter().try_fold(document.root(), |value, step| match step {
+            Step::Key(key) => value.get(key),
             Step::Index(index) => element_at(value, *index),
             Step::Words(words) => walk(value, words),
         });
-        if self.is_text { as_text(value) } else { Ok(found(value)) }
+        if self.is_text { as_text(value) } else { found(value) }
     }
 }

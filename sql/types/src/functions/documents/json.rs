@@ -1,23 +1,19 @@
 //! JSON inspection functions: types, lengths, elements, members.
 
-use std::sync::Arc;
-
 use alluvium_base::error::{Result, SqlError, SqlState};
-use serde_json::Value;
 
-use super::json_path::as_text;
+use super::json_path::{as_text, found};
 use crate::functions::framework::define::{jsonb, scalar, string};
 use crate::functions::{EvalContext, FunctionRows, ScalarFunction, TableFunction};
+use crate::json::{Json, JsonRef, Jsonb};
 use crate::{DataType as T, Datum, Row, json};
 
 /// The signatures.
 pub static FUNCTIONS: &[ScalarFunction] = &[
-    scalar("jsonb_typeof", &[T::JSONB], T::TEXT, |_, args| Ok(Datum::text(type_name(jsonb(&args[0])?)))),
-    scalar("json_typeof", &[T::JSON], T::TEXT, |_, args| {
-        Ok(Datum::text(type_name(&json::parse_jsonb(string(&args[0])?)?)))
-    }),
+    scalar("jsonb_typeof", &[T::JSONB], T::TEXT, |_, args| type_name(jsonb(&args[0])?)),
+    scalar("json_typeof", &[T::JSON], T::TEXT, |_, args| type_name(json::parse_jsonb(string(&args[0])?)?.root())),
     scalar("jsonb_array_length", &[T::JSONB], T::INT4, |_, args| array_length(jsonb(&args[0])?)),
-    scalar("json_array_length", &[T::JSON], T::INT4, |_, args| array_length(&json::parse_jsonb(string(&args[0])?)?)),
+    scalar("json_array_length", &[T::JSON], T::INT4, |_, args| array_length(json::parse_jsonb(string(&args[0])?)?.root())),
     scalar("jsonb_pretty", &[T::JSONB], T::TEXT, |_, args| {
         let mut out = String::new();
         json::format_pretty(jsonb(&args[0])?, 0, &mut out)?;
@@ -35,18 +31,11 @@ macro_rules! table_functions {
 }
 
 table_functions! {
-    "jsonb_array_elements"(JSONB) -> ["value" JSONB] = |_, args| elements(args, |item| Ok(Datum::Jsonb(Arc::new(item))));
-    "jsonb_array_elements_text"(JSONB) -> ["value" TEXT] = |_, args| elements(args, |item| as_text(Some(&item)));
-    "jsonb_each"(JSONB) -> ["key" TEXT, "value" JSONB] = |_, args| each(args, |item| Ok(Datum::Jsonb(Arc::new(item))));
-    "jsonb_each_text"(JSONB) -> ["key" TEXT, "value" TEXT] = |_, args| each(args, |item| as_text(Some(&item)));
-    "jsonb_object_keys"(JSONB) -> ["jsonb_object_keys" TEXT] = |_, args| match &args[0] {
-        Datum::Null => none(),
-        from => match &**jsonb(from)? {
-            Value::Object(map) => rows(map.keys().map(|key| vec![Datum::text(key)]).collect()),
-            Value::Array(_) => Err(invalid("cannot call jsonb_object_keys on an array")),
-            _ => Err(invalid("cannot call jsonb_object_keys on a scalar")),
-        },
-    };
+    "jsonb_array_elements"(JSONB) -> ["value" JSONB] = |_, args| elements(args, found);
+    "jsonb_array_elements_text"(JSONB) -> ["value" TEXT] = |_, args| elements(args, as_text);
+    "jsonb_each"(JSONB) -> ["key" TEXT, "value" JSONB] = |_, args| each(args, found);
+    "jsonb_each_text"(JSONB) -> ["key" TEXT, "value" TEXT] = |_, args| each(args, as_text);
+    "jsonb_object_keys"(JSONB) -> ["jsonb_object_keys" TEXT] = |_, args| keys(args);
     "json_array_elements"(JSON) -> ["value" JSON] = |context, args| json_elements(context, args, false);
     "json_array_elements_text"(JSON) -> ["value" TEXT] = |context, args| json_elements(context, args, true);
     "json_each"(JSON) -> ["key" TEXT, "value" JSON] = |_, args| json_each(args, false);
@@ -72,46 +61,69 @@ fn invalid(message: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
 }
 
-fn type_name(value: &Value) -> &'static str {
-    match value {
-        Value::Null => "null",
-        Value::Bool(_) => "boolean",
-        Value::Number(_) => "number",
-        Value::String(_) => "string",
-        Value::Array(_) => "array",
-        Value::Object(_) => "object",
-    }
+fn type_name(value: JsonRef<'_>) -> Result<Datum> {
+    Ok(Datum::text(match value.read()? {
+        Json::Null => "null",
+        Json::Bool(_) => "boolean",
+        Json::Number(_) => "number",
+        Json::String(_) => "string",
+        Json::Array(_) => "array",
+        Json::Object(_) => "object",
+    }))
 }
 
-fn array_length(value: &Value) -> Result<Datum> {
-    match value {
-        Value::Array(items) => Ok(Datum::Int4(items.len() as i32)),
-        Value::Object(_) => Err(invalid("cannot get array length of a non-array")),
+fn array_length(value: JsonRef<'_>) -> Result<Datum> {
+    match value.read()? {
+        Json::Array(items) => Ok(Datum::Int4(items.len() as i32)),
+        Json::Object(_) => Err(invalid("cannot get array length of a non-array")),
         _ => Err(invalid("cannot get array length of a scalar")),
     }
 }
 
-fn elements(args: &[Datum], shown: fn(Value) -> Result<Datum>) -> Result<FunctionRows> {
+/// A row for each of `count` positions in a container, made on demand.
+fn rows_by_position(
+    from: &Jsonb,
+    count: usize,
+    row: impl Fn(JsonRef<'_>, usize) -> Result<Row> + Send + 'static,
+) -> Result<FunctionRows> {
+    let from = from.clone();
+    Ok(Box::new((0..count).map(move |at| row(from.root(), at))))
+}
+
+fn elements(args: &[Datum], shown: fn(Option<JsonRef<'_>>) -> Result<Datum>) -> Result<FunctionRows> {
     let Datum::Jsonb(from) = &args[0] else { return none() };
-    match &**from {
-        Value::Array(items) => {
-            let items = items.clone();
-            Ok(Box::new(items.into_iter().map(move |item| Ok(vec![shown(item)?]))))
-        }
-        Value::Object(_) => Err(invalid("cannot extract elements from an object")),
+    match from.root().read()? {
+        Json::Array(items) => rows_by_position(from, items.len(), move |from, at| {
+            Ok(vec![shown(from.as_array().and_then(|items| items.get(at)))?])
+        }),
+        Json::Object(_) => Err(invalid("cannot extract elements from an object")),
         _ => Err(invalid("cannot extract elements from a scalar")),
     }
 }
 
-fn each(args: &[Datum], shown: fn(Value) -> Result<Datum>) -> Result<FunctionRows> {
+fn each(args: &[Datum], shown: fn(Option<JsonRef<'_>>) -> Result<Datum>) -> Result<FunctionRows> {
     let Datum::Jsonb(from) = &args[0] else { return none() };
-    match &**from {
-        Value::Object(map) => {
-            let map = map.clone();
-            Ok(Box::new(map.into_iter().map(move |(key, item)| Ok(vec![Datum::text(key), shown(item)?]))))
-        }
+    match from.root().read()? {
+        Json::Object(object) => rows_by_position(from, object.len(), move |from, at| {
+            let (key, value) = member_at(from, at);
+            Ok(vec![key, shown(value)?])
+        }),
         _ => Err(invalid("cannot call jsonb_each on a non-object")),
     }
+}
+
+fn keys(args: &[Datum]) -> Result<FunctionRows> {
+    let Datum::Jsonb(from) = &args[0] else { return none() };
+    match from.root().read()? {
+        Json::Object(object) => rows_by_position(from, object.len(), |from, at| Ok(vec![member_at(from, at).0])),
+        Json::Array(_) => Err(invalid("cannot call jsonb_object_keys on an array")),
+        _ => Err(invalid("cannot call jsonb_object_keys on a scalar")),
+    }
+}
+
+fn member_at(from: JsonRef<'_>, at: usize) -> (Datum, Option<JsonRef<'_>>) {
+    let (key, value) = from.as_object().and_then(|object| object.member(at)).unzip();
+    (key.map_or(Datum::Null, Datum::text), value)
 }
 
 fn json_elements(_: &EvalContext, args: &[Datum], as_texts: bool) -> Result<FunctionRows> {
@@ -151,7 +163,7 @@ fn cut(item: &str, as_texts: bool) -> Result<Datum> {
     Ok(match (as_texts, item) {
         (false, item) => Datum::Json(item.into()),
         (true, "null") => Datum::Null,
-        (true, item) if item.starts_with('"') => as_text(Some(&json::parse_jsonb(item)?))?,
+        (true, item) if item.starts_with('"') => Datum::text(json::unquote(item)?),
         (true, item) => Datum::text(item),
     })
 }
@@ -166,10 +178,7 @@ pub(crate) fn members(text: &str) -> Result<Vec<(String, &str)>> {
     let pair = |piece| -> Result<(String, &str)> {
         let piece: &str = piece;
         let end = string_end(piece);
-        let key = match json::parse_jsonb(&piece[..end])? {
-            Value::String(key) => key,
-            _ => String::new(),
-        };
+        let key = json::unquote(&piece[..end])?.into_owned();
         let value = piece[end..].trim_start().strip_prefix(':').unwrap_or("").trim();
         Ok((key, value))
     };

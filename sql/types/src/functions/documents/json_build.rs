@@ -1,14 +1,14 @@
 //! JSON constructors: `to_json`, `json_build_object` and similar functions.
 
-use std::sync::Arc;
+use std::borrow::Cow;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use serde_json::Value;
 
 use crate::datetime::{DateStyle, format_date, format_timestamp, format_timestamptz};
 use crate::functions::framework::define::{array, boolean, scalar, string, typed};
 use crate::functions::{EvalContext, ScalarFunction};
-use crate::{Array, BaseType, DataType as T, Datum, Record, json, text};
+use crate::json::{Draft, Jsonb};
+use crate::{Array, BaseType, DataType as T, Datum, Numeric, Record, json, text};
 
 const ANY: T = T::new(BaseType::Any);
 const ANY_ARRAY: T = T::new(BaseType::AnyArray);
@@ -19,7 +19,7 @@ const TEXTS: T = T::array_of(BaseType::Text);
 pub static FUNCTIONS: &[ScalarFunction] = &[
     typed("to_json", &[ELEMENT], T::JSON, |context, args, types| to_json(context, &args[0], types[0])),
     typed("to_jsonb", &[ELEMENT], T::JSONB, |context, args, types| {
-        Ok(Datum::Jsonb(Arc::new(to_jsonb(context, &args[0], types[0])?)))
+        to_jsonb(context, &args[0], types[0]).map(Datum::Jsonb)
     }),
     typed("row_to_json", &[T::RECORD], T::JSON, |context, args, types| to_json(context, &args[0], types[0])),
     typed("row_to_json", &[T::RECORD, T::BOOL], T::JSON, |context, args, types| match boolean(&args[1])? {
@@ -45,10 +45,10 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     })
     .variadic()
     .nullable(),
-    scalar("jsonb_build_array", &[], T::JSONB, |_, _| Ok(Datum::Jsonb(Arc::new(Value::Array(Vec::new()))))).stable(),
+    scalar("jsonb_build_array", &[], T::JSONB, |_, _| Draft::Array(Vec::new()).into_datum()).stable(),
     typed("jsonb_build_array", &[ANY], T::JSONB, |context, args, types| {
-        let items = args.iter().zip(types).map(|(item, data_type)| to_jsonb(context, item, *data_type));
-        Ok(Datum::Jsonb(Arc::new(Value::Array(items.collect::<Result<_>>()?))))
+        let items = args.iter().zip(types).map(|(item, data_type)| draft(context, item, *data_type));
+        Draft::Array(items.collect::<Result<_>>()?).into_datum()
     })
     .variadic()
     .nullable(),
@@ -74,7 +74,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     })
     .variadic()
     .nullable(),
-    scalar("jsonb_build_object", &[], T::JSONB, |_, _| Ok(Datum::Jsonb(Arc::new(json::object(Vec::new()))))).stable(),
+    scalar("jsonb_build_object", &[], T::JSONB, |_, _| Draft::Object(Vec::new()).into_datum()).stable(),
     typed("jsonb_build_object", &[ANY], T::JSONB, |context, args, types| {
         check_pairs(args.len())?;
         let mut pairs = Vec::with_capacity(args.len() / 2);
@@ -83,9 +83,9 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
                 let message = format!("argument {}: key must not be null", index * 2 + 1);
                 return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
             }
-            pairs.push((key(context, &pair[0], types[0])?, to_jsonb(context, &pair[1], types[1])?));
+            pairs.push((Cow::from(key(context, &pair[0], types[0])?), draft(context, &pair[1], types[1])?));
         }
-        Ok(Datum::Jsonb(Arc::new(json::object(pairs))))
+        Draft::Object(pairs).into_datum()
     })
     .variadic()
     .nullable(),
@@ -121,7 +121,7 @@ pub(crate) fn write_json(context: &EvalContext, value: &Datum, data_type: T, out
         Datum::Null => out.push_str("null"),
         Datum::Bool(value) => out.push_str(if *value { "true" } else { "false" }),
         Datum::Json(text) => out.push_str(text),
-        Datum::Jsonb(document) => json::format(document, out)?,
+        Datum::Jsonb(document) => json::format(document.root(), out)?,
         Datum::Int2(_) | Datum::Int4(_) | Datum::Int8(_) => text::format(value, data_type, context, out)?,
         Datum::Float4(_) | Datum::Float8(_) | Datum::Numeric(_) => {
             let shown = text::to_string(value, data_type, context)?;
@@ -229,19 +229,53 @@ fn write_list(context: &EvalContext, array: &Array, separator: &str, out: &mut S
 }
 
 /// The value as a jsonb.
-pub fn to_jsonb(context: &EvalContext, value: &Datum, data_type: T) -> Result<Value> {
+pub fn to_jsonb(context: &EvalContext, value: &Datum, data_type: T) -> Result<Jsonb> {
+    match value {
+        Datum::Jsonb(document) => Ok(document.clone()),
+        _ => draft(context, value, data_type)?.build(),
+    }
+}
+
+/// The value as a part of a jsonb, by the rules of [`write_json`].
+fn draft<'a>(context: &EvalContext, value: &'a Datum, data_type: T) -> Result<Draft<'a>> {
     alluvium_base::supervision::poll()?;
     Ok(match value {
-        Datum::Null => Value::Null,
-        Datum::Bool(value) => Value::Bool(*value),
-        Datum::Jsonb(document) => Value::clone(document),
-        Datum::Text(text) => Value::String(text.to_string()),
-        _ => {
-            let mut out = String::new();
-            write_json(context, value, data_type, &mut out)?;
-            json::parse_jsonb(&out)?
+        Datum::Null => Draft::Null,
+        Datum::Bool(value) => Draft::Bool(*value),
+        Datum::Json(text) => json::parse_draft(text)?,
+        Datum::Jsonb(document) => Draft::Stored(document.root()),
+        Datum::Text(text) if data_type.base != BaseType::InternalChar => Draft::String(Cow::Borrowed(&**text)),
+        Datum::Int2(_) | Datum::Int4(_) | Datum::Int8(_) => {
+            Draft::Number(text::to_string(value, data_type, context)?.into())
         }
+        Datum::Numeric(number) if number.is_finite() => Draft::number(number),
+        Datum::Float4(_) | Datum::Float8(_) => {
+            let shown = text::to_string(value, data_type, context)?;
+            let number = Numeric::parse(&shown)?;
+            if number.is_finite() { Draft::number(&number) } else { Draft::String(shown.into()) }
+        }
+        Datum::Array(array) => draft_array(context, &array.elements, &array.dimensions, array.element)?,
+        Datum::Record(record) => {
+            let mut members = Vec::with_capacity(record.values.len());
+            for ((field, data_type), column) in record.fields().zip(&record.row_type.columns) {
+                members.push((Cow::Borrowed(column.0.as_str()), draft(context, field, data_type)?));
+            }
+            Draft::Object(members)
+        }
+        _ => Draft::String(plain(context, value, data_type)?.into()),
     })
+}
+
+/// Elements in row-major order as nested arrays.
+fn draft_array<'a>(context: &EvalContext, items: &'a [Datum], dimensions: &[(u32, i32)], of: T) -> Result<Draft<'a>> {
+    let drafts: Result<Vec<_>> = match dimensions {
+        [] | [_] => items.iter().map(|item| draft(context, item, of)).collect(),
+        [_, inner @ ..] => {
+            let step: usize = inner.iter().map(|(length, _)| *length as usize).product();
+            items.chunks(step.max(1)).map(|items| draft_array(context, items, inner, of)).collect()
+        }
+    };
+    drafts.map(Draft::Array)
 }
 
 type Pairs<'a> = Vec<(&'a Datum, &'a Datum)>;
@@ -290,8 +324,6 @@ fn text_object(pairs: &Pairs<'_>) -> Result<Datum> {
 }
 
 fn json_object(pairs: &Pairs<'_>) -> Result<Datum> {
-    let value = |value: &Datum| value.as_str().map_or(Value::Null, |text| Value::String(text.to_owned()));
-    let pairs: Result<Vec<(String, Value)>> =
-        pairs.iter().map(|(key, item)| Ok((string(key)?.to_owned(), value(item)))).collect();
-    Ok(Datum::Jsonb(Arc::new(json::object(pairs?))))
+    let members = pairs.iter().map(|&(key, item)| Ok((Cow::from(string(key)?), Draft::string_or_null(item.as_str()))));
+    Draft::Object(members.collect::<Result<_>>()?).into_datum()
 }

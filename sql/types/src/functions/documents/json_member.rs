@@ -4,11 +4,12 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use serde_json::Value;
+use alluvium_base::supervision::Polled;
 
 use super::json::{items, members};
 use crate::functions::framework::define::{string, typed, unexpected};
 use crate::functions::{EvalContext, FunctionRef, FunctionRows, ScalarFunction, TableFunction, TableFunctionRef};
+use crate::json::{JsonObject, JsonRef};
 use crate::{Array, BaseType, DataType as T, Datum, Record, json, text};
 
 const ANY: T = T::new(BaseType::Any);
@@ -18,33 +19,38 @@ const ELEMENT: T = T::new(BaseType::AnyElement);
 #[derive(Clone, Copy)]
 enum Node<'a> {
     Text(&'a str),
-    Parsed(&'a Value),
+    Stored(JsonRef<'a>),
 }
 
 impl<'a> Node<'a> {
     fn of(document: &'a Datum) -> Result<Self> {
         match document {
             Datum::Json(text) => Ok(Self::Text(text.trim())),
-            Datum::Jsonb(value) => Ok(Self::Parsed(value)),
+            Datum::Jsonb(value) => Ok(Self::Stored(value.root())),
             other => Err(unexpected(other)),
         }
     }
 
     fn is_null(self) -> bool {
-        matches!(self, Self::Text("null") | Self::Parsed(Value::Null))
+        match self {
+            Self::Text(text) => text == "null",
+            Self::Stored(value) => value.is_null(),
+        }
     }
 
     fn is_array(self) -> bool {
         match self {
             Self::Text(text) => text.starts_with('['),
-            Self::Parsed(value) => value.is_array(),
+            Self::Stored(value) => value.as_array().is_some(),
         }
     }
 
     fn items(self) -> Result<Option<Vec<Self>>> {
         Ok(match self {
             Self::Text(text) if self.is_array() => Some(items(text)?.into_iter().map(Self::Text).collect()),
-            Self::Parsed(Value::Array(items)) => Some(items.iter().map(Self::Parsed).collect()),
+            Self::Stored(value) if let Some(items) = value.as_array() => {
+                Some(items.iter().map_polled(Self::Stored).collect::<Result<_>>()?)
+            }
             _ => None,
         })
     }
@@ -52,7 +58,7 @@ impl<'a> Node<'a> {
     fn object(self) -> Result<Option<Object<'a>>> {
         Ok(match self {
             Self::Text(text) if text.starts_with('{') => Some(Object::Text(members(text)?)),
-            Self::Parsed(Value::Object(members)) => Some(Object::Parsed(members)),
+            Self::Stored(value) => value.as_object().map(Object::Stored),
             _ => None,
         })
     }
@@ -66,10 +72,8 @@ impl<'a> Node<'a> {
     /// The characters of a string.
     fn string(self) -> Result<Option<Cow<'a, str>>> {
         Ok(match self {
-            Self::Text(text) if text.starts_with('"') => {
-                json::parse_jsonb(text)?.as_str().map(|own| own.to_owned().into())
-            }
-            Self::Parsed(Value::String(string)) => Some(string.into()),
+            Self::Text(text) if text.starts_with('"') => Some(json::unquote(text)?),
+            Self::Stored(value) => value.as_str().map(Cow::Borrowed),
             _ => None,
         })
     }
@@ -77,7 +81,7 @@ impl<'a> Node<'a> {
     fn text(self) -> Result<Cow<'a, str>> {
         Ok(match self {
             Self::Text(text) => text.into(),
-            Self::Parsed(value) => {
+            Self::Stored(value) => {
                 let mut shown = String::new();
                 json::format(value, &mut shown)?;
                 shown.into()
@@ -88,7 +92,7 @@ impl<'a> Node<'a> {
 
 enum Object<'a> {
     Text(Vec<(String, &'a str)>),
-    Parsed(&'a serde_json::Map<String, Value>),
+    Stored(JsonObject<'a>),
 }
 
 impl<'a> Object<'a> {
@@ -96,7 +100,7 @@ impl<'a> Object<'a> {
     fn get(&self, name: &str) -> Option<Node<'a>> {
         match self {
             Self::Text(members) => members.iter().rfind(|(key, _)| key == name).map(|(_, text)| Node::Text(text)),
-            Self::Parsed(members) => members.get(name).map(Node::Parsed),
+            Self::Stored(members) => members.get(name).map(Node::Stored),
         }
     }
 }
@@ -185,7 +189,7 @@ fn populate_recordset(function: &str, args: &[Datum], context: &EvalContext) -> 
         let kind = match document {
             Node::Text(text) if text.starts_with('{') => "an object",
             Node::Text(_) => "a scalar",
-            Node::Parsed(_) => "a non-array",
+            Node::Stored(_) => "a non-array",
         };
         return Err(invalid(format!("cannot call {function} on {kind}")));
     };
@@ -207,8 +211,8 @@ fn populate(mut row: Record, object: &Object<'_>, context: &EvalContext) -> Resu
 }
 
 /// An item of a document as an array or a row.
-pub(crate) fn convert_item(item: &Value, to: T, context: &EvalContext) -> Result<Datum> {
-    convert(Node::Parsed(item), to, &Datum::Null, "", context)
+pub(crate) fn convert_item(item: JsonRef<'_>, to: T, context: &EvalContext) -> Result<Datum> {
+    convert(Node::Stored(item), to, &Datum::Null, "", context)
 }
 
 /// The member `key` as a value of a type. A row takes its other fields from `base`.
@@ -218,7 +222,7 @@ fn convert(node: Node<'_>, to: T, base: &Datum, key: &str, context: &EvalContext
     }
     let is_document = !to.array && matches!(to.base, BaseType::Json | BaseType::Jsonb);
     match node {
-        Node::Parsed(value) if to.same_type(T::JSONB) => Ok(Datum::Jsonb(Arc::new(value.clone()))),
+        Node::Stored(value) if to.same_type(T::JSONB) => value.to_datum(),
         _ if !is_document && let Some(string) = node.string()? => text::parse(&string, to, context),
         _ if to.is_record() => populate(model_row("populate_composite", base, to, context)?, &node.row()?, context),
         _ if to.array => {

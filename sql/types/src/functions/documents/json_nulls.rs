@@ -1,14 +1,14 @@
 //! JSON functions that decide what becomes of nulls: `json_strip_nulls`, `jsonb_strip_nulls` and `jsonb_set_lax`.
 
-use std::sync::Arc;
+use std::borrow::Cow;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use serde_json::Value;
 
 use super::json::{items, members};
 use super::json_path::{Edit, delete_path, set};
 use crate::functions::framework::define::{boolean, jsonb, scalar, string};
 use crate::functions::{EvalContext, ScalarFunction};
+use crate::json::{Draft, JsonRef};
 use crate::{BaseType, DataType as T, Datum, json};
 
 const J: T = T::JSONB;
@@ -28,24 +28,24 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
 fn strip(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let in_arrays = args.get(1).map_or(Ok(false), boolean)?;
     let Datum::Json(text) = &args[0] else {
-        return Ok(Datum::Jsonb(Arc::new(strip_value(jsonb(&args[0])?, in_arrays))));
+        return strip_value(jsonb(&args[0])?, in_arrays)?.into_datum();
     };
     let mut out = String::with_capacity(text.len());
     strip_text(text.trim(), in_arrays, &mut out)?;
     Ok(Datum::Json(out.into()))
 }
 
-fn strip_value(value: &Value, in_arrays: bool) -> Value {
-    match value {
-        Value::Array(items) => {
-            let kept = items.iter().filter(|item| !in_arrays || !item.is_null());
-            Value::Array(kept.map(|item| strip_value(item, in_arrays)).collect())
-        }
-        Value::Object(map) => {
-            let kept = map.iter().filter(|(_, item)| !item.is_null());
-            Value::Object(kept.map(|(key, item)| (key.clone(), strip_value(item, in_arrays))).collect())
-        }
-        scalar => scalar.clone(),
+fn strip_value(value: JsonRef<'_>, in_arrays: bool) -> Result<Draft<'_>> {
+    alluvium_base::supervision::poll()?;
+    if let Some(array) = value.as_array() {
+        let kept = array.iter().filter(|item| !in_arrays || !item.is_null());
+        kept.map(|item| strip_value(item, in_arrays)).collect::<Result<_>>().map(Draft::Array)
+    } else if let Some(object) = value.as_object() {
+        let kept = object.iter().filter(|(_, item)| !item.is_null());
+        let stripped = kept.map(|(key, item)| Ok((Cow::Borrowed(key), strip_value(item, in_arrays)?)));
+        stripped.collect::<Result<_>>().map(Draft::Object)
+    } else {
+        Ok(Draft::Stored(value))
     }
 }
 
@@ -83,7 +83,7 @@ fn set_lax(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     match args.get(4).map_or(Some("use_json_null"), |treatment| string(treatment).ok()) {
         Some(_) if !args[2].is_null() => set(args, create, Edit::Replace),
         Some("use_json_null") => {
-            set(&[args[0].clone(), args[1].clone(), Datum::Jsonb(Arc::new(Value::Null))], create, Edit::Replace)
+            set(&[args[0].clone(), args[1].clone(), Draft::Null.into_datum()?], create, Edit::Replace)
         }
         Some("delete_key") => delete_path(&args[0], &args[1]),
         Some("return_target") => Ok(args[0].clone()),

@@ -2,28 +2,26 @@
 //!
 //! json values are read as they were written: their text is cut, not printed anew.
 
-use std::sync::Arc;
-
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::supervision::Polled;
-use serde_json::Value;
 
 use crate::functions::ScalarFunction;
 use crate::functions::framework::define::{array, boolean, int4, jsonb, scalar, string};
+use crate::json::{Draft, Json, JsonArray, JsonRef};
 use crate::{BaseType, DataType as T, Datum, json};
 
 const TEXTS: T = T::array_of(BaseType::Text);
 
 /// The signatures.
 pub static FUNCTIONS: &[ScalarFunction] = &[
-    scalar("->", &[T::JSONB, T::TEXT], T::JSONB, |_, args| Ok(found(key(&args[0], &args[1])?))).infix(),
-    scalar("->", &[T::JSONB, T::INT4], T::JSONB, |_, args| Ok(found(index(&args[0], &args[1])?))).infix(),
+    scalar("->", &[T::JSONB, T::TEXT], T::JSONB, |_, args| found(key(&args[0], &args[1])?)).infix(),
+    scalar("->", &[T::JSONB, T::INT4], T::JSONB, |_, args| found(index(&args[0], &args[1])?)).infix(),
     scalar("->>", &[T::JSONB, T::TEXT], T::TEXT, |_, args| as_text(key(&args[0], &args[1])?)).infix(),
     scalar("->>", &[T::JSONB, T::INT4], T::TEXT, |_, args| as_text(index(&args[0], &args[1])?)).infix(),
-    scalar("#>", &[T::JSONB, TEXTS], T::JSONB, |_, args| Ok(found(walk(jsonb(&args[0])?, &path(&args[1])?)))).infix(),
+    scalar("#>", &[T::JSONB, TEXTS], T::JSONB, |_, args| found(walk(jsonb(&args[0])?, &path(&args[1])?))).infix(),
     scalar("#>>", &[T::JSONB, TEXTS], T::TEXT, |_, args| as_text(walk(jsonb(&args[0])?, &path(&args[1])?))).infix(),
     scalar("jsonb_extract_path", &[T::JSONB, T::TEXT], T::JSONB, |_, args| {
-        Ok(found(walk(jsonb(&args[0])?, &words(&args[1..])?)))
+        found(walk(jsonb(&args[0])?, &words(&args[1..])?))
     })
     .variadic(),
     scalar("jsonb_extract_path_text", &[T::JSONB, T::TEXT], T::TEXT, |_, args| {
@@ -34,14 +32,14 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("->", &[T::JSON, T::INT4], T::JSON, |_, args| element(&args[0], int4(&args[1])?, false)).infix(),
     scalar("->>", &[T::JSON, T::TEXT], T::TEXT, |_, args| slice_key(&args[0], string(&args[1])?)).infix(),
     scalar("->>", &[T::JSON, T::INT4], T::TEXT, |_, args| element(&args[0], int4(&args[1])?, true)).infix(),
-    scalar("#>", &[T::JSON, TEXTS], T::JSON, |_, args| slice(&args[0], &borrow(&path(&args[1])?), false)).infix(),
-    scalar("#>>", &[T::JSON, TEXTS], T::TEXT, |_, args| slice(&args[0], &borrow(&path(&args[1])?), true)).infix(),
+    scalar("#>", &[T::JSON, TEXTS], T::JSON, |_, args| slice(&args[0], &path(&args[1])?, false)).infix(),
+    scalar("#>>", &[T::JSON, TEXTS], T::TEXT, |_, args| slice(&args[0], &path(&args[1])?, true)).infix(),
     scalar("json_extract_path", &[T::JSON, T::TEXT], T::JSON, |_, args| {
-        slice(&args[0], &borrow(&words(&args[1..])?), false)
+        slice(&args[0], &words(&args[1..])?, false)
     })
     .variadic(),
     scalar("json_extract_path_text", &[T::JSON, T::TEXT], T::TEXT, |_, args| {
-        slice(&args[0], &borrow(&words(&args[1..])?), true)
+        slice(&args[0], &words(&args[1..])?, true)
     })
     .variadic(),
     scalar("@>", &[T::JSONB, T::JSONB], T::BOOL, |_, args| Ok(Datum::Bool(contains(&args[0], &args[1])?))).infix(),
@@ -62,11 +60,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
         ))
     })
     .infix(),
-    scalar("||", &[T::JSONB, T::JSONB], T::JSONB, |_, args| {
-        let _reserved = alluvium_base::memory::reserve(args[0].heap_bytes() + args[1].heap_bytes())?;
-        Ok(document(concatenate(jsonb(&args[0])?, jsonb(&args[1])?)))
-    })
-    .infix(),
+    scalar("||", &[T::JSONB, T::JSONB], T::JSONB, |_, args| concatenate(jsonb(&args[0])?, jsonb(&args[1])?)).infix(),
     scalar("-", &[T::JSONB, T::TEXT], T::JSONB, |_, args| without(jsonb(&args[0])?, &[string(&args[1])?])).infix(),
     scalar("-", &[T::JSONB, TEXTS], T::JSONB, |_, args| {
         let keys: Vec<&str> = array(&args[1])?.elements.iter().filter_map(Datum::as_str).collect();
@@ -92,20 +86,18 @@ fn invalid(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
 }
 
-fn document(value: Value) -> Datum {
-    Datum::Jsonb(Arc::new(value))
-}
-
-pub(crate) fn found(value: Option<&Value>) -> Datum {
-    value.map_or(Datum::Null, |value| document(value.clone()))
+/// A copy of a value, or NULL without one.
+pub(crate) fn found(value: Option<JsonRef<'_>>) -> Result<Datum> {
+    value.map_or(Ok(Datum::Null), JsonRef::to_datum)
 }
 
 /// A string without its quotes, null as NULL, anything else as it prints.
-pub(crate) fn as_text(value: Option<&Value>) -> Result<Datum> {
-    Ok(match value {
-        None | Some(Value::Null) => Datum::Null,
-        Some(Value::String(text)) => Datum::text(text),
-        Some(value) => {
+pub(crate) fn as_text(value: Option<JsonRef<'_>>) -> Result<Datum> {
+    let Some(value) = value else { return Ok(Datum::Null) };
+    Ok(match value.read()? {
+        Json::Null => Datum::Null,
+        Json::String(text) | Json::Number(text) => Datum::text(text),
+        _ => {
             let mut out = String::new();
             json::format(value, &mut out)?;
             Datum::text(out)
@@ -113,20 +105,20 @@ pub(crate) fn as_text(value: Option<&Value>) -> Result<Datum> {
     })
 }
 
-fn key<'a>(from: &'a Datum, wanted: &Datum) -> Result<Option<&'a Value>> {
-    Ok(jsonb(from)?.as_object().and_then(|map| wanted.as_str().and_then(|wanted| map.get(wanted))))
+fn key<'a>(from: &'a Datum, wanted: &Datum) -> Result<Option<JsonRef<'a>>> {
+    let from = jsonb(from)?;
+    Ok(wanted.as_str().and_then(|wanted| from.get(wanted)))
 }
 
-fn index<'a>(from: &'a Datum, wanted: &Datum) -> Result<Option<&'a Value>> {
+fn index<'a>(from: &'a Datum, wanted: &Datum) -> Result<Option<JsonRef<'a>>> {
     Ok(element_at(jsonb(from)?, int4(wanted)?))
 }
 
-pub(crate) fn element_at(from: &Value, wanted: i32) -> Option<&Value> {
-    match from {
-        Value::Array(items) => position(items.len(), wanted.into()).and_then(|at| items.get(at)),
-        Value::Object(_) => None,
+pub(crate) fn element_at(from: JsonRef<'_>, wanted: i32) -> Option<JsonRef<'_>> {
+    match from.as_array() {
+        Some(items) => items.get(position(items.len(), wanted.into())?),
         // A scalar is an array of one here.
-        scalar => (position(1, wanted.into()) == Some(0)).then_some(scalar),
+        None => (!from.is_container() && position(1, wanted.into()) == Some(0)).then_some(from),
     }
 }
 
@@ -137,23 +129,18 @@ fn position(length: usize, index: i64) -> Option<usize> {
 }
 
 /// The elements of a path; one that is NULL leads nowhere.
-fn path(from: &Datum) -> Result<Vec<String>> {
+fn path(from: &Datum) -> Result<Vec<&str>> {
     words(&array(from)?.elements)
 }
 
-fn words(items: &[Datum]) -> Result<Vec<String>> {
-    items.iter().map(|item| if item.is_null() { Ok("\u{0}".into()) } else { Ok(string(item)?.to_owned()) }).collect()
+fn words(items: &[Datum]) -> Result<Vec<&str>> {
+    items.iter().map(|item| if item.is_null() { Ok("\u{0}") } else { string(item) }).collect()
 }
 
-fn borrow(words: &[String]) -> Vec<&str> {
-    words.iter().map(String::as_str).collect()
-}
-
-pub(crate) fn walk<'a>(from: &'a Value, path: &[String]) -> Option<&'a Value> {
-    path.iter().try_fold(from, |value, step| match value {
-        Value::Object(map) => map.get(step),
-        Value::Array(items) => items.get(position(items.len(), step.trim().parse().ok()?)?),
-        _ => None,
+pub(crate) fn walk<'a>(from: JsonRef<'a>, path: &[impl AsRef<str>]) -> Option<JsonRef<'a>> {
+    path.iter().try_fold(from, |value, step| match value.as_array() {
+        Some(items) => items.get(position(items.len(), step.as_ref().trim().parse().ok()?)?),
+        None => value.get(step.as_ref()),
     })
 }
 
@@ -161,53 +148,45 @@ fn contains(a: &Datum, b: &Datum) -> Result<bool> {
     json::contains(jsonb(a)?, jsonb(b)?)
 }
 
-fn has(document: &Value, key: &str) -> bool {
-    match document {
-        Value::Object(map) => map.contains_key(key),
-        Value::Array(items) => items.iter().any(|item| item.as_str() == Some(key)),
-        Value::String(text) => text == key,
-        _ => false,
+fn has(document: JsonRef<'_>, key: &str) -> bool {
+    match document.as_array() {
+        Some(items) => items.iter().any(|item| item.is_string(key)),
+        None => document.is_string(key) || document.get(key).is_some(),
     }
 }
 
-fn concatenate(a: &Value, b: &Value) -> Value {
-    match (a, b) {
-        (Value::Object(a), Value::Object(b)) => {
-            let pairs = a.iter().chain(b).map(|(key, value)| (key.clone(), value.clone()));
-            json::object(pairs.collect())
-        }
-        _ => {
-            let [a, b] = [a, b].map(|value| value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice));
-            Value::Array([a, b].concat())
-        }
+fn concatenate<'a>(a: JsonRef<'a>, b: JsonRef<'a>) -> Result<Datum> {
+    if let (Some(a), Some(b)) = (a.as_object(), b.as_object()) {
+        return Draft::object(a.iter().chain(b.iter()))?.into_datum();
     }
+    // Any other value counts as an array of one.
+    let items = |value: JsonRef<'a>| match value.as_array() {
+        Some(items) => items.iter().chain(None),
+        None => JsonArray::default().iter().chain(Some(value)),
+    };
+    Draft::array(items(a).chain(items(b)))?.into_datum()
 }
 
-fn without(from: &Value, keys: &[&str]) -> Result<Datum> {
+fn without(from: JsonRef<'_>, keys: &[&str]) -> Result<Datum> {
     let keys: hashbrown::HashSet<&str> = keys.iter().copied().collect();
-    Ok(document(match from {
-        Value::Object(map) => {
-            let kept = map.iter().filter(|(key, _)| !keys.contains(key.as_str()));
-            Value::Object(kept.map(|(key, value)| (key.clone(), value.clone())).collect())
-        }
-        Value::Array(items) => {
+    match from.read()? {
+        Json::Object(members) => Draft::object(members.iter().filter(|(key, _)| !keys.contains(*key)))?.into_datum(),
+        Json::Array(items) => {
             let kept = items.iter().filter(|item| !item.as_str().is_some_and(|text| keys.contains(text)));
-            Value::Array(kept.cloned().collect())
+            Draft::array(kept)?.into_datum()
         }
-        _ => return Err(invalid("cannot delete from scalar")),
-    }))
+        _ => Err(invalid("cannot delete from scalar")),
+    }
 }
 
-fn without_index(from: &Value, index: i32) -> Result<Datum> {
-    match from {
-        Value::Array(items) => {
-            let mut items = items.clone();
-            if let Some(at) = position(items.len(), index.into()).filter(|at| *at < items.len()) {
-                items.remove(at);
-            }
-            Ok(document(Value::Array(items)))
+fn without_index(from: JsonRef<'_>, index: i32) -> Result<Datum> {
+    match from.read()? {
+        Json::Array(items) => {
+            let gone = position(items.len(), index.into());
+            let kept = items.iter().enumerate().filter(|(at, _)| Some(*at) != gone);
+            Draft::array(kept.map(|(_, item)| item))?.into_datum()
         }
-        Value::Object(_) => Err(invalid("cannot delete from object using integer index")),
+        Json::Object(_) => Err(invalid("cannot delete from object using integer index")),
         _ => Err(invalid("cannot delete from scalar")),
     }
 }
@@ -222,12 +201,12 @@ pub(crate) enum Edit {
 pub(crate) fn delete_path(from: &Datum, path_argument: &Datum) -> Result<Datum> {
     let from = jsonb(from)?;
     let steps = path(path_argument)?;
-    if !from.is_object() && !from.is_array() {
+    if !from.is_container() {
         return Err(invalid("cannot delete path in scalar"));
     }
-    let mut edited = Value::clone(from);
+    let mut edited = Draft::Stored(from);
     edit(&mut edited, &steps, 1, None, false, Edit::Delete)?;
-    Ok(document(edited))
+    edited.into_datum()
 }
 
 pub(crate) fn set(args: &[Datum], create: bool, kind: Edit) -> Result<Datum> {
@@ -237,48 +216,44 @@ pub(crate) fn set(args: &[Datum], create: bool, kind: Edit) -> Result<Datum> {
         return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
     }
     let (from, steps, new) = (jsonb(&args[0])?, path(&args[1])?, jsonb(&args[2])?);
-    if !from.is_object() && !from.is_array() {
+    if !from.is_container() {
         return Err(invalid("cannot set path in scalar"));
     }
-    let mut edited = Value::clone(from);
+    let mut edited = Draft::Stored(from);
     edit(&mut edited, &steps, 1, Some(new), create, kind)?;
-    Ok(document(edited))
+    edited.into_datum()
 }
 
-fn edit(
-    value: &mut Value,
-    steps: &[String],
+/// Changes the value at a path. Only the containers along the path are opened.
+fn edit<'a>(
+    value: &mut Draft<'a>,
+    steps: &[&'a str],
     depth: usize,
-    new: Option<&Value>,
+    new: Option<JsonRef<'a>>,
     create: bool,
     kind: Edit,
 ) -> Result<()> {
-    let Some((step, rest)) = steps.split_first() else { return Ok(()) };
+    let Some((&step, rest)) = steps.split_first() else { return Ok(()) };
+    value.open()?;
     match value {
-        Value::Object(map) if !rest.is_empty() => match map.get_mut(step) {
-            Some(inner) => edit(inner, rest, depth + 1, new, create, kind),
-            None => Ok(()),
-        },
-        Value::Object(map) => {
-            let present = map.contains_key(step);
-            match (kind, new) {
-                (Edit::Delete, _) => {
-                    map.shift_remove(step);
+        Draft::Object(members) => {
+            let present = members.iter().position(|(key, _)| key == step);
+            match (present, kind, new) {
+                (Some(at), ..) if !rest.is_empty() => edit(&mut members[at].1, rest, depth + 1, new, create, kind)?,
+                (Some(at), Edit::Delete, _) => {
+                    members.remove(at);
                 }
-                (Edit::Insert { .. }, _) if present => {
+                (Some(_), Edit::Insert { .. }, _) => {
                     return Err(invalid("cannot replace existing key")
                         .with_hint("Try using the function jsonb_set to replace key value."));
                 }
-                (_, Some(new)) if present || create => {
-                    let mut pairs: Vec<(String, Value)> = std::mem::take(map).into_iter().collect();
-                    pairs.push((step.clone(), new.clone()));
-                    *value = json::object(pairs);
-                }
+                (Some(at), Edit::Replace, Some(new)) => members[at].1 = Draft::Stored(new),
+                (None, _, Some(new)) if create && rest.is_empty() => members.push((step.into(), Draft::Stored(new))),
                 _ => {}
             }
             Ok(())
         }
-        Value::Array(items) => {
+        Draft::Array(items) => {
             let index: i64 = step.trim().parse().map_err(|_| {
                 let message = format!("path element at position {depth} is not an integer: \"{step}\"");
                 SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, message)
@@ -296,13 +271,13 @@ fn edit(
                 (Edit::Delete, _) if inside => {
                     items.remove(at as usize);
                 }
-                (Edit::Replace, Some(new)) if inside => items[at as usize] = new.clone(),
+                (Edit::Replace, Some(new)) if inside => items[at as usize] = Draft::Stored(new),
                 (Edit::Insert { after }, Some(new)) if inside => {
-                    items.insert(at as usize + usize::from(after), new.clone());
+                    items.insert(at as usize + usize::from(after), Draft::Stored(new));
                 }
                 (Edit::Replace | Edit::Insert { .. }, Some(new)) if create => {
                     let at = if at < 0 { 0 } else { items.len() };
-                    items.insert(at, new.clone());
+                    items.insert(at, Draft::Stored(new));
                 }
                 _ => {}
             }
@@ -353,10 +328,7 @@ fn element(from: &Datum, index: i32, as_text: bool) -> Result<Datum> {
 fn finish(text: &str, as_text: bool) -> Result<Datum> {
     Ok(match (as_text, text.as_bytes().first()) {
         (false, _) => Datum::Json(text.into()),
-        (true, Some(b'"')) => match json::parse_jsonb(text)? {
-            Value::String(text) => Datum::text(text),
-            _ => Datum::Null,
-        },
+        (true, Some(b'"')) => Datum::text(json::unquote(text)?),
         (true, _) if text == "null" => Datum::Null,
         (true, _) => Datum::text(text),
     })

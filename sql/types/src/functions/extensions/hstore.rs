@@ -1,33 +1,35 @@
 //! Functions and operators of hstore.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use serde_json::{Map, Value};
+use alluvium_base::supervision::Polled;
 
 use crate::functions::documents::json_member::model_row;
 use crate::functions::framework::define::{array, jsonb, scalar, string, typed};
 use crate::functions::{EvalContext, FunctionRows, ScalarFunction, TableFunction};
+use crate::json::{Draft, JsonObject, JsonRef};
 use crate::scalars::hstore;
 use crate::{Array, BaseType, DataType as T, Datum, Record, json};
 
 const ELEMENT: T = T::new(BaseType::AnyElement);
 const TEXTS: T = T::array_of(BaseType::Text);
 
-fn map(value: &Datum) -> Result<&Map<String, Value>> {
+fn map(value: &Datum) -> Result<JsonObject<'_>> {
     jsonb(value)?.as_object().ok_or_else(|| crate::functions::framework::define::unexpected(value))
 }
 
-fn datum(pairs: Vec<(String, Value)>) -> Result<Datum> {
-    Ok(Datum::Jsonb(Arc::new(json::object(pairs))))
+fn datum<'a>(pairs: Vec<(Cow<'a, str>, Draft<'a>)>) -> Result<Datum> {
+    Draft::Object(pairs).into_datum()
 }
 
-fn text(value: Option<&Value>) -> Datum {
-    value.and_then(Value::as_str).map_or(Datum::Null, Datum::text)
+fn text(value: Option<JsonRef<'_>>) -> Datum {
+    value.and_then(JsonRef::as_str).map_or(Datum::Null, Datum::text)
 }
 
-fn value(datum: &Datum) -> Result<Value> {
-    if datum.is_null() { Ok(Value::Null) } else { Ok(Value::String(string(datum)?.to_owned())) }
+fn value(datum: &Datum) -> Result<Draft<'_>> {
+    if datum.is_null() { Ok(Draft::Null) } else { Ok(Draft::String(string(datum)?.into())) }
 }
 
 /// The elements of a text array that are not NULL.
@@ -47,17 +49,17 @@ pub(crate) static ASSIGN_KEY: ScalarFunction =
     })
     .nullable();
 
-fn texts(elements: Vec<Datum>) -> Result<Datum> {
+fn texts(elements: impl Iterator<Item = Datum>) -> Result<Datum> {
+    let elements = elements.map_polled(|element| element).collect::<Result<_>>()?;
     Ok(Datum::Array(Arc::new(Array::one_dimensional(T::TEXT, elements))))
 }
 
-fn retain(value: &Datum, keep: impl Fn(&str, &Value) -> bool) -> Result<Datum> {
-    let kept = map(value)?.iter().filter(|(key, value)| keep(key, value));
-    datum(kept.map(|(key, value)| (key.clone(), value.clone())).collect())
+fn retain(value: &Datum, keep: impl Fn(&str, JsonRef<'_>) -> bool) -> Result<Datum> {
+    Draft::object(map(value)?.iter().filter(|&(key, value)| keep(key, value)))?.into_datum()
 }
 
 fn with_key(key: &Datum, value_of: &Datum) -> Result<Datum> {
-    if key.is_null() { Ok(Datum::Null) } else { datum(vec![(string(key)?.to_owned(), value(value_of)?)]) }
+    if key.is_null() { Ok(Datum::Null) } else { datum(vec![(string(key)?.into(), value(value_of)?)]) }
 }
 
 /// `{a,1,b,2}` or `{{a,1},{b,2}}`.
@@ -70,11 +72,11 @@ fn of_pairs(pairs: &Datum) -> Result<Datum> {
     datum(pairs.collect::<Result<_>>()?)
 }
 
-fn key_text(key: &Datum) -> Result<String> {
+fn key_text(key: &Datum) -> Result<Cow<'_, str>> {
     if key.is_null() {
         return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "null value not allowed for hstore key"));
     }
-    string(key).map(str::to_owned)
+    string(key).map(Cow::Borrowed)
 }
 
 fn of_columns(keys: &Datum, values: &Datum) -> Result<Datum> {
@@ -91,8 +93,7 @@ fn of_columns(keys: &Datum, values: &Datum) -> Result<Datum> {
 }
 
 fn joined(left: &Datum, right: &Datum) -> Result<Datum> {
-    let all = map(left)?.iter().chain(map(right)?);
-    datum(all.map(|(key, value)| (key.clone(), value.clone())).collect())
+    Draft::object(map(left)?.iter().chain(map(right)?.iter()))?.into_datum()
 }
 
 fn as_json(value: &Datum) -> Result<Datum> {
@@ -106,7 +107,7 @@ fn of_row(context: &EvalContext, args: &[Datum], types: &[T]) -> Result<Datum> {
     let row = model_row("hstore", &args[0], types[0], context)?;
     let pair = |(field, (name, data_type)): (&Datum, &(String, T))| {
         let shown = (!field.is_null()).then(|| crate::text::to_string(field, *data_type, context)).transpose()?;
-        Ok((name.clone(), shown.map_or(Value::Null, Value::String)))
+        Ok((Cow::from(name.clone()), Draft::string_or_null(shown)))
     };
     datum(row.values.iter().zip(&row.row_type.columns).map(pair).collect::<Result<_>>()?)
 }
@@ -184,12 +185,12 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     typed("hstore", &[T::RECORD], T::HSTORE, of_row).nullable(),
     typed("populate_record", &[ELEMENT, T::HSTORE], ELEMENT, populate_record).nullable(),
     typed("#=", &[ELEMENT, T::HSTORE], ELEMENT, populate_record).nullable().infix(),
-    scalar("akeys", &[T::HSTORE], TEXTS, |_, args| texts(map(&args[0])?.keys().map(Datum::text).collect())),
+    scalar("akeys", &[T::HSTORE], TEXTS, |_, args| texts(map(&args[0])?.iter().map(|(key, _)| Datum::text(key)))),
     scalar("avals", &[T::HSTORE], TEXTS, |_, args| {
-        texts(map(&args[0])?.values().map(|item| text(Some(item))).collect())
+        texts(map(&args[0])?.iter().map(|(_, item)| text(Some(item))))
     }),
     scalar("hstore_to_array", &[T::HSTORE], TEXTS, |_, args| {
-        texts(map(&args[0])?.iter().flat_map(|(key, value)| [Datum::text(key), text(Some(value))]).collect())
+        texts(map(&args[0])?.iter().flat_map(|(key, value)| [Datum::text(key), text(Some(value))]))
     }),
     scalar("defined", &[T::HSTORE, T::TEXT], T::BOOL, |_, args| {
         Ok(Datum::Bool(map(&args[0])?.get(string(&args[1])?).is_some_and(|value| !value.is_null())))
@@ -203,9 +204,11 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
 ];
 
 fn rows(value: &Datum, row: impl Fn(&str, Option<&str>) -> Vec<Datum>) -> Result<FunctionRows> {
-    let pairs = if value.is_null() { Vec::new() } else { hstore::pairs(jsonb(value)?).collect() };
-    let rows: Vec<_> = pairs.into_iter().map(|(key, value)| Ok(row(key, value))).collect();
-    Ok(Box::new(rows.into_iter()))
+    if value.is_null() {
+        return Ok(Box::new(std::iter::empty()));
+    }
+    let rows = hstore::pairs(jsonb(value)?).map_polled(|(key, value)| row(key, value)).collect::<Result<Vec<_>>>()?;
+    Ok(Box::new(rows.into_iter().map(Ok)))
 }
 
 /// The set-returning ones.

@@ -119,5 +119,5 @@ accessors! {
     /// An array.
     array -> &Array { Datum::Array(array) => array }
     /// A jsonb.
-    jsonb -> &std::sync::Arc<serde_json::Value> { Datum::Jsonb(document) => document }
+    jsonb -> crate::json::JsonRef<'_> { Datum::Jsonb(document) => document.root() }
 }

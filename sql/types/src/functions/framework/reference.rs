@@ -308,7 +308,7 @@ impl TableFunctionRef {
     /// Starts it. Rows are produced on demand.
     pub fn open(&self, context: &EvalContext, args: &[Datum]) -> Result<FunctionRows> {
         match &self.0 {
-            // A JSON path can wrap a document in further levels.
+            // The text of a part of a document can be larger than the document.
             Target::Builtin { function, .. } if args.iter().any(|arg| matches!(arg, Datum::Jsonb(_))) => {
                 let checked = |row: Row| row.iter().try_for_each(Datum::check_limits).map(|()| row);
                 Ok(Box::new((function.open)(context, args)?.map(move |row| row.and_then(checked))))

@@ -1,29 +1,24 @@
 //! The item methods that convert an item to another type: `.integer()`, `.string()`, `.datetime()` and the like.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use serde_json::Value;
 
+use super::item::Item;
 use super::moment::Moment;
 use crate::functions::EvalContext;
 use crate::jsonpath::PathMethod;
 use crate::{Numeric, json, text};
 
-/// The text of an item that is a string, and not a moment.
-pub(super) fn string_of(item: &Value) -> Option<&str> {
-    item.as_str().filter(|text| !text.starts_with('\0'))
-}
-
 /// The string that a method of dates and times is applied to.
-pub(super) fn moment_text(item: &Value, method: PathMethod) -> Result<&str> {
+pub(super) fn moment_text<'a>(item: &'a Item<'_>, method: PathMethod) -> Result<&'a str> {
     let message = || format!("jsonpath item method .{}() can only be applied to a string", method.name());
-    string_of(item).ok_or_else(|| SqlError::new(SqlState::new("22031"), message()))
+    item.as_str().ok_or_else(|| SqlError::new(SqlState::new("22031"), message()))
 }
 
-pub(super) fn convert(method: PathMethod, item: &Value, zone: Option<&EvalContext>) -> Result<Value> {
+pub(super) fn convert(method: PathMethod, item: &Item<'_>, zone: Option<&EvalContext>) -> Result<Item<'static>> {
     let name = method.name();
     let refused = |message: String| SqlError::new(SqlState::NON_NUMERIC_SQL_JSON_ITEM, message);
     let only = |kinds: &str| refused(format!("jsonpath item method .{name}() can only be applied to a {kinds} value"));
-    let written = item.as_number().map(|number| number.as_str()).or(string_of(item));
+    let written = if let Item::Number(digits) = item { Some(&**digits) } else { item.as_str() };
     let invalid = |of: &str| {
         refused(format!(
             "argument \"{}\" of jsonpath item method .{name}() is invalid for type {of}",
@@ -31,33 +26,33 @@ pub(super) fn convert(method: PathMethod, item: &Value, zone: Option<&EvalContex
         ))
     };
     match method {
-        PathMethod::String => Ok(Value::String(match (Moment::of(item), item) {
-            (Some(moment), _) => moment.iso_text()?,
-            (None, Value::Bool(value)) => value.to_string(),
-            (None, _) => written.ok_or_else(|| only("boolean, string, numeric, or datetime"))?.to_owned(),
+        PathMethod::String => Ok(Item::String(match item {
+            Item::Moment(moment) => moment.iso_text()?.into(),
+            Item::Bool(value) => value.to_string().into(),
+            _ => written.ok_or_else(|| only("boolean, string, numeric, or datetime"))?.to_owned().into(),
         })),
-        PathMethod::Boolean => Ok(Value::Bool(match (item, written) {
-            (Value::Bool(value), _) => *value,
-            (Value::Number(_), Some(digits)) => digits.parse::<i32>().map_err(|_| invalid("boolean"))? != 0,
+        PathMethod::Boolean => Ok(Item::Bool(match (item, written) {
+            (Item::Bool(value), _) => *value,
+            (Item::Number(_), Some(digits)) => digits.parse::<i32>().map_err(|_| invalid("boolean"))? != 0,
             (_, Some(word)) => text::parse_bool(word).map_err(|_| invalid("boolean"))?,
             (_, None) => return Err(only("boolean, string, or numeric")),
         })),
         PathMethod::Integer | PathMethod::Bigint => {
             let whole = match (item, written) {
-                (Value::Number(number), _) => json::to_numeric(number).round(0).to_i64(),
+                (Item::Number(number), _) => json::to_numeric(number).round(0).to_i64(),
                 (_, Some(digits)) => text::parse_integer::<i64>(digits, name).ok(),
                 (_, None) => return Err(only("string or numeric")),
             };
             let fits = |whole: &i64| method == PathMethod::Bigint || i32::try_from(*whole).is_ok();
-            whole.filter(fits).map(Value::from).ok_or_else(|| invalid(name))
+            whole.filter(fits).map(Item::integer).ok_or_else(|| invalid(name))
         }
         PathMethod::Number | PathMethod::Decimal => {
             match Numeric::parse(written.ok_or_else(|| only("string or numeric"))?) {
-                Ok(number) if number.is_finite() => Ok(json::number(&number)),
+                Ok(number) if number.is_finite() => Ok(Item::number(&number)),
                 Ok(_) => Err(refused(format!("NaN or Infinity is not allowed for jsonpath item method .{name}()"))),
                 Err(_) => Err(invalid("numeric")),
             }
         }
-        _ => Ok(Moment::by_method(moment_text(item, method)?, method, zone)?.item()),
+        _ => Moment::by_method(moment_text(item, method)?, method, zone).map(Item::Moment),
     }
 }

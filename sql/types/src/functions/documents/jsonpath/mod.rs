@@ -1,6 +1,7 @@
 //! SQL/JSON path functions: `jsonb_path_query` and its variants, `@?`, `@@`.
 
 mod convert;
+mod item;
 mod moment;
 mod run;
 
@@ -9,11 +10,11 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
-use serde_json::Value;
 
 use crate::functions::framework::define::{boolean, jsonb, scalar, string};
 use crate::functions::strings::pattern::{Options, Pattern};
 use crate::functions::{EvalContext, FunctionRows, ScalarFunction, TableFunction};
+use crate::json::{Draft, Json, JsonObject, JsonRef, Jsonb};
 use crate::jsonpath::{JsonPath, parse};
 use crate::{DataType as T, Datum};
 
@@ -49,8 +50,8 @@ functions! {
     "jsonb_path_exists_tz" BOOL |context, args| exists(args, silent(args)?, Some(context));
     "jsonb_path_match" BOOL |_, args| matches(args, silent(args)?, None);
     "jsonb_path_match_tz" BOOL |context, args| matches(args, silent(args)?, Some(context));
-    "jsonb_path_query_array" JSONB |_, args| Ok(document(Value::Array(found(args, silent(args)?, None)?)));
-    "jsonb_path_query_array_tz" JSONB |context, args| Ok(document(Value::Array(found(args, silent(args)?, Some(context))?)));
+    "jsonb_path_query_array" JSONB |_, args| all(args, None);
+    "jsonb_path_query_array_tz" JSONB |context, args| all(args, Some(context));
     "jsonb_path_query_first" JSONB |_, args| first(args, None);
     "jsonb_path_query_first_tz" JSONB |context, args| first(args, Some(context));
 }
@@ -70,10 +71,6 @@ queries! {
     "jsonb_path_query_tz" &[J, P], true;
     "jsonb_path_query_tz" &[J, P, J], true;
     "jsonb_path_query_tz" &[J, P, J, B], true;
-}
-
-fn document(value: Value) -> Datum {
-    Datum::Jsonb(Arc::new(value))
 }
 
 fn silent(args: &[Datum]) -> Result<bool> {
@@ -115,7 +112,7 @@ pub fn path_pattern(pattern: &str, flags: &str) -> Result<Arc<Pattern>> {
 }
 
 /// The items that a path leads to; with `silent`, those before the first error. `zone` allows the use of its time zone.
-pub(crate) fn found(args: &[Datum], silent: bool, zone: Option<&EvalContext>) -> Result<Vec<Value>> {
+pub(crate) fn found(args: &[Datum], silent: bool, zone: Option<&EvalContext>) -> Result<Vec<Jsonb>> {
     let mut items = Vec::new();
     evaluate(args, silent, |path, root, variables| run::run(path, root, variables, zone, &mut items))?;
     Ok(items)
@@ -125,15 +122,14 @@ pub(crate) fn found(args: &[Datum], silent: bool, zone: Option<&EvalContext>) ->
 fn evaluate<R>(
     args: &[Datum],
     silent: bool,
-    run: impl FnOnce(&JsonPath, &Value, &Value) -> Result<R>,
+    run: impl FnOnce(&JsonPath, JsonRef<'_>, JsonObject<'_>) -> Result<R>,
 ) -> Result<Option<R>> {
     let path = compiled(string(&args[1])?)?;
-    let nothing = Value::Object(Default::default());
-    let variables = args.get(2).map_or(Ok(&nothing), |given| jsonb(given).map(|given| &**given))?;
-    if !variables.is_object() {
+    let given = args.get(2).map(jsonb).transpose()?;
+    let Some(variables) = given.map_or(Some(JsonObject::default()), JsonRef::as_object) else {
         let error = SqlError::new(SqlState::INVALID_PARAMETER_VALUE, "\"vars\" argument is not an object");
         return Err(error.with_detail("Jsonpath parameters should be encoded as key-value pairs of \"vars\" object."));
-    }
+    };
     match run(&path, jsonb(&args[0])?, variables) {
         Ok(items) => Ok(Some(items)),
         Err(error) if silent && is_suppressible(&error) => Ok(None),
@@ -153,17 +149,24 @@ pub(crate) fn exists(args: &[Datum], silent: bool, zone: Option<&EvalContext>) -
 }
 
 fn matches(args: &[Datum], silent: bool, zone: Option<&EvalContext>) -> Result<Datum> {
-    match found(args, silent, zone)?.as_slice() {
-        [Value::Null] => Ok(Datum::Null),
-        [Value::Bool(value)] => Ok(Datum::Bool(*value)),
+    let items = found(args, silent, zone)?;
+    let single = if let [item] = items.as_slice() { Some(item.root().read()?) } else { None };
+    match single {
+        Some(Json::Null) => Ok(Datum::Null),
+        Some(Json::Bool(value)) => Ok(Datum::Bool(value)),
         _ if silent => Ok(Datum::Null),
         _ => Err(SqlError::new(SqlState::SINGLETON_SQL_JSON_ITEM_REQUIRED, "single boolean result is expected")),
     }
 }
 
+fn all(args: &[Datum], zone: Option<&EvalContext>) -> Result<Datum> {
+    let items = found(args, silent(args)?, zone)?;
+    Draft::array(items.iter().map(Jsonb::root))?.into_datum()
+}
+
 fn first(args: &[Datum], zone: Option<&EvalContext>) -> Result<Datum> {
     let items = found(args, silent(args)?, zone)?;
-    Ok(items.into_iter().next().map_or(Datum::Null, document))
+    Ok(items.into_iter().next().map_or(Datum::Null, Datum::Jsonb))
 }
 
 fn query(args: &[Datum], zone: Option<&EvalContext>) -> Result<FunctionRows> {
@@ -171,7 +174,7 @@ fn query(args: &[Datum], zone: Option<&EvalContext>) -> Result<FunctionRows> {
         return Ok(Box::new(std::iter::empty()));
     }
     let items = found(args, silent(args)?, zone)?;
-    Ok(Box::new(items.into_iter().map(|item| Ok(vec![document(item)]))))
+    Ok(Box::new(items.into_iter().map(|item| Ok(vec![Datum::Jsonb(item)]))))
 }
 
 #[cfg(test)]

@@ -1,12 +1,8 @@
 //! Dates and times as items of a path.
-//!
-//! Items are JSON values, which have no such type. A moment therefore travels as a string that begins with U+0000, which no
-//! string of a jsonb can hold, and becomes its text in ISO 8601 when it leaves the evaluation.
 
 use std::cmp::Ordering;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use serde_json::Value;
 
 use crate::cast::cast;
 use crate::datetime::{
@@ -28,20 +24,6 @@ pub(super) struct Moment {
 const TYPES: [T; 5] = [T::DATE, T::TIME, T::TIMETZ, T::TIMESTAMP, T::TIMESTAMPTZ];
 
 impl Moment {
-    /// The moment that an item stands for, if any.
-    pub fn of(item: &Value) -> Option<Self> {
-        let mut numbers = item.as_str()?.strip_prefix('\0')?.split(' ').map(|number| number.parse::<i64>().ok());
-        let (kind, number, east) = (numbers.next()??, numbers.next()??, numbers.next()?? as i32);
-        let value = match kind {
-            0 => Datum::Date(number as i32),
-            1 => Datum::Time(number),
-            2 => Datum::Timetz(number, -east),
-            3 => Datum::Timestamp(number),
-            _ => Datum::Timestamptz(number),
-        };
-        Some(Self { value, east })
-    }
-
     /// The position of its type in `TYPES`, and its number.
     fn parts(&self) -> (usize, i64) {
         match self.value {
@@ -52,11 +34,6 @@ impl Moment {
             Datum::Timestamptz(us) => (4, us),
             _ => unreachable!("a moment is of one of five types"),
         }
-    }
-
-    pub fn item(&self) -> Value {
-        let (kind, number) = self.parts();
-        Value::String(format!("\0{kind} {number} {}", self.east))
     }
 
     pub fn data_type(&self) -> T {

@@ -8,29 +8,30 @@ use std::cmp::Ordering;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::supervision::{descend, poll};
-use serde_json::{Map, Number, Value};
 
-use super::convert::{convert, moment_text, string_of};
+use super::convert::{convert, moment_text};
+use super::item::{Item, Object};
 use super::moment::Moment;
 use super::path_pattern;
 use crate::functions::EvalContext;
+use crate::json::{JsonArray, JsonObject, JsonRef, Jsonb};
 use crate::jsonpath::{JsonPath, PathExpr, PathMethod, PathOperator, PathStep};
 use crate::{Numeric, json};
 
 struct Run<'a> {
-    root: &'a Value,
-    variables: &'a Value,
+    root: Item<'a>,
+    variables: JsonObject<'a>,
     strict: bool,
     /// Present if comparisons may use the session's time zone.
     zone: Option<&'a EvalContext>,
     /// The number of objects that `.keyvalue()` has taken apart, which is the `id` of the next.
-    objects: Cell<u64>,
+    objects: Cell<i64>,
 }
 
 /// Where an expression stands: the item that `@` means, and the length of the array whose subscript is evaluated.
 #[derive(Clone, Copy)]
-struct Place<'v> {
-    current: &'v Value,
+struct Place<'v, 'a> {
+    current: &'v Item<'a>,
     length: Option<usize>,
     /// `.**` has led here: what its steps do not find is no error in strict mode either.
     lenient: bool,
@@ -39,57 +40,53 @@ struct Place<'v> {
 /// Appends the items that a path leads to. Those before an error stay.
 pub(super) fn run(
     path: &JsonPath,
-    root: &Value,
-    variables: &Value,
+    root: JsonRef<'_>,
+    variables: JsonObject<'_>,
     zone: Option<&EvalContext>,
-    found: &mut Vec<Value>,
+    found: &mut Vec<Jsonb>,
 ) -> Result<()> {
-    let run = Run { root, variables, strict: path.strict, zone, objects: Cell::new(0) };
-    let result = run.collect(&path.expr, Place { current: root, length: None, lenient: false }, found);
-    for item in found {
-        if let Some(moment) = Moment::of(item) {
-            *item = Value::String(moment.iso_text()?);
-        }
+    let run = Run { root: Item::of(root)?, variables, strict: path.strict, zone, objects: Cell::new(0) };
+    let mut items = Vec::new();
+    let result = run.collect(&path.expr, Place { current: &run.root, length: None, lenient: false }, &mut items);
+    for item in items {
+        found.push(item.draft()?.build()?);
     }
     result
 }
 
 /// Whether a path leads to any item.
-pub(super) fn exists(path: &JsonPath, root: &Value, variables: &Value, zone: Option<&EvalContext>) -> Result<bool> {
-    let run = Run { root, variables, strict: path.strict, zone, objects: Cell::new(0) };
-    run.exists(&path.expr, Place { current: root, length: None, lenient: false })
+pub(super) fn exists(path: &JsonPath, root: JsonRef<'_>, variables: JsonObject<'_>, zone: Option<&EvalContext>) -> Result<bool> {
+    let run = Run { root: Item::of(root)?, variables, strict: path.strict, zone, objects: Cell::new(0) };
+    run.exists(&path.expr, Place { current: &run.root, length: None, lenient: false })
 }
 
 fn error<T>(state: SqlState, message: impl Into<String>) -> Result<T> {
     Err(SqlError::new(state, message.into()))
 }
 
-fn number(value: &Numeric) -> Value {
-    json::number(value)
-}
-
-fn type_name(value: &Value) -> &'static str {
+fn type_name(value: &Item<'_>) -> &'static str {
     match value {
-        Value::Null => "null",
-        Value::Bool(_) => "boolean",
-        Value::Number(_) => "number",
-        Value::String(_) => Moment::of(value).map_or("string", |moment| moment.data_type().base.info().sql_name),
-        Value::Array(_) => "array",
-        Value::Object(_) => "object",
+        Item::Null => "null",
+        Item::Bool(_) => "boolean",
+        Item::Number(_) => "number",
+        Item::String(_) => "string",
+        Item::Moment(moment) => moment.data_type().base.info().sql_name,
+        Item::Array(_) => "array",
+        Item::Object(_) => "object",
     }
 }
 
-impl Run<'_> {
-    fn items(&self, expr: &PathExpr, place: Place<'_>) -> Result<Vec<Value>> {
+impl<'a> Run<'a> {
+    fn items(&self, expr: &'a PathExpr, place: Place<'_, 'a>) -> Result<Vec<Item<'a>>> {
         let mut found = Vec::new();
         self.collect(expr, place, &mut found)?;
         Ok(found)
     }
 
     /// In lax mode the first item decides: later errors of the data do not count, and a sign skips items that are not numbers.
-    fn exists(&self, expr: &PathExpr, place: Place<'_>) -> Result<bool> {
+    fn exists(&self, expr: &'a PathExpr, place: Place<'_, 'a>) -> Result<bool> {
         if let (PathExpr::Sign(_, inner), false) = (expr, self.strict) {
-            return Ok(self.opened(inner, place)?.iter().any(Value::is_number));
+            return Ok(self.opened(inner, place)?.iter().any(|item| matches!(item, Item::Number(_))));
         }
         let mut found = Vec::new();
         match self.collect(expr, place, &mut found) {
@@ -98,29 +95,29 @@ impl Run<'_> {
         }
     }
 
-    fn collect(&self, expr: &PathExpr, place: Place<'_>, found: &mut Vec<Value>) -> Result<()> {
+    fn collect(&self, expr: &'a PathExpr, place: Place<'_, 'a>, found: &mut Vec<Item<'a>>) -> Result<()> {
         descend()?;
         let item = match expr {
-            PathExpr::Null => Value::Null,
-            PathExpr::Bool(value) => Value::Bool(*value),
-            PathExpr::String(text) => Value::String(text.clone()),
-            PathExpr::Number(number) => Value::Number(number.clone()),
+            PathExpr::Null => Item::Null,
+            PathExpr::Bool(value) => Item::Bool(*value),
+            PathExpr::String(text) => Item::String(text.as_str().into()),
+            PathExpr::Number(number) => Item::Number(number.as_str().into()),
             PathExpr::Root => self.root.clone(),
             PathExpr::Current => place.current.clone(),
             PathExpr::Variable(name) => match self.variables.get(name) {
-                Some(value) => value.clone(),
+                Some(value) => Item::of(value)?,
                 None => {
                     return error(SqlState::UNDEFINED_OBJECT, format!("could not find jsonpath variable \"{name}\""));
                 }
             },
             PathExpr::Last => match place.length {
-                Some(length) => Value::Number(Number::from(length as i64 - 1)),
+                Some(length) => Item::integer(length as i64 - 1),
                 None => return error(SqlState::SYNTAX_ERROR, "LAST is allowed only in array subscripts"),
             },
             PathExpr::Steps(first, steps) => {
                 // Nothing is copied on the way from the document.
                 match first.as_ref() {
-                    PathExpr::Root => self.steps(self.root, steps, place, found)?,
+                    PathExpr::Root => self.steps(&self.root, steps, place, found)?,
                     PathExpr::Current => self.steps(place.current, steps, place, found)?,
                     first => {
                         for item in self.items(first, place)? {
@@ -133,7 +130,7 @@ impl Run<'_> {
             PathExpr::Binary(operator, left, right) if is_arithmetic(*operator) => {
                 let (left, right) =
                     (self.operand(left, place, *operator, "left")?, self.operand(right, place, *operator, "right")?);
-                number(&match operator {
+                Item::number(&match operator {
                     PathOperator::Add => left.add(&right)?,
                     PathOperator::Subtract => left.sub(&right)?,
                     PathOperator::Multiply => left.mul(&right)?,
@@ -143,40 +140,45 @@ impl Run<'_> {
             }
             PathExpr::Sign(negative, inner) => {
                 for item in self.opened(inner, place)? {
-                    let Value::Number(operand) = &item else {
+                    let Item::Number(operand) = &item else {
                         let sign = if *negative { "-" } else { "+" };
                         let message = format!("operand of unary jsonpath operator {sign} is not a numeric value");
                         return error(SqlState::SQL_JSON_NUMBER_NOT_FOUND, message);
                     };
-                    found.push(if *negative { number(&json::to_numeric(operand).neg()) } else { item });
+                    found.push(if *negative { Item::number(&json::to_numeric(operand).neg()) } else { item });
                 }
                 return Ok(());
             }
-            condition => self.condition(condition, place)?.map_or(Value::Null, Value::Bool),
+            condition => self.condition(condition, place)?.map_or(Item::Null, Item::Bool),
         };
         found.push(item);
         Ok(())
     }
 
     /// Items, with arrays opened in lax mode.
-    fn opened(&self, expr: &PathExpr, place: Place<'_>) -> Result<Vec<Value>> {
+    fn opened(&self, expr: &'a PathExpr, place: Place<'_, 'a>) -> Result<Vec<Item<'a>>> {
         let items = self.items(expr, place)?;
-        if self.strict || !items.iter().any(Value::is_array) {
+        if self.strict || !items.iter().any(|item| matches!(item, Item::Array(_))) {
             return Ok(items);
         }
         let mut opened = Vec::with_capacity(items.len());
         for item in items {
             match item {
-                Value::Array(elements) => opened.extend(elements),
+                Item::Array(elements) => {
+                    for element in elements.iter() {
+                        poll()?;
+                        opened.push(Item::of(element)?);
+                    }
+                }
                 item => opened.push(item),
             }
         }
         Ok(opened)
     }
 
-    fn operand(&self, expr: &PathExpr, place: Place<'_>, operator: PathOperator, side: &str) -> Result<Numeric> {
+    fn operand(&self, expr: &'a PathExpr, place: Place<'_, 'a>, operator: PathOperator, side: &str) -> Result<Numeric> {
         match self.opened(expr, place)?.as_slice() {
-            [Value::Number(number)] => Ok(json::to_numeric(number)),
+            [Item::Number(number)] => Ok(json::to_numeric(number)),
             _ => {
                 let symbol = operator.symbol();
                 let message = format!("{side} operand of jsonpath operator {symbol} is not a single numeric value");
@@ -186,7 +188,7 @@ impl Run<'_> {
     }
 
     /// Goes on from an item along the steps.
-    fn steps(&self, item: &Value, steps: &[PathStep], place: Place<'_>, found: &mut Vec<Value>) -> Result<()> {
+    fn steps(&self, item: &Item<'a>, steps: &'a [PathStep], place: Place<'_, 'a>, found: &mut Vec<Item<'a>>) -> Result<()> {
         descend()?;
         let Some((step, rest)) = steps.split_first() else {
             found.push(item.clone());
@@ -195,7 +197,7 @@ impl Run<'_> {
         let lenient = place.lenient || !self.strict;
         let place = Place { lenient: false, ..place };
         // Most steps look into the elements of an array, in lax mode.
-        if let (Value::Array(elements), false) = (item, self.strict)
+        if let (Item::Array(elements), false) = (item, self.strict)
             && !matches!(
                 step,
                 PathStep::AnyElement
@@ -204,41 +206,39 @@ impl Run<'_> {
                     | PathStep::Method(PathMethod::Type | PathMethod::Size)
             )
         {
-            return elements.iter().try_for_each(|element| self.step(element, step, rest, place, lenient, found));
+            return elements.iter().try_for_each(|element| {
+                poll()?;
+                self.step(&Item::of(element)?, step, rest, place, lenient, found)
+            });
         }
         self.step(item, step, rest, place, lenient, found)
     }
 
     fn step(
         &self,
-        item: &Value,
-        step: &PathStep,
-        rest: &[PathStep],
-        place: Place<'_>,
+        item: &Item<'a>,
+        step: &'a PathStep,
+        rest: &'a [PathStep],
+        place: Place<'_, 'a>,
         lenient: bool,
-        found: &mut Vec<Value>,
+        found: &mut Vec<Item<'a>>,
     ) -> Result<()> {
         match (step, item) {
-            (PathStep::Key(name), Value::Object(map)) => match map.get(name) {
-                Some(value) => self.steps(value, rest, place, found),
+            (PathStep::Key(name), Item::Object(map)) => match map.get(name)? {
+                Some(value) => self.steps(&value, rest, place, found),
                 None if lenient => Ok(()),
                 None => {
                     let message = format!("JSON object does not contain key \"{name}\"");
                     error(SqlState::SQL_JSON_MEMBER_NOT_FOUND, message)
                 }
             },
-            (PathStep::AnyKey, Value::Object(map)) => {
-                map.values().try_for_each(|value| self.steps(value, rest, place, found))
-            }
-            (PathStep::AnyElement, Value::Array(items)) => {
-                items.iter().try_for_each(|value| self.steps(value, rest, place, found))
+            (PathStep::AnyKey, Item::Object(map)) => map.visit(|_, value| self.steps(&value, rest, place, found)),
+            (PathStep::AnyElement, Item::Array(items)) => {
+                items.iter().try_for_each(|value| self.steps(&Item::of(value)?, rest, place, found))
             }
             (PathStep::AnyElement, item) if !self.strict => self.steps(item, rest, place, found),
-            (PathStep::Elements(subscripts), Value::Array(items)) => {
-                self.elements(items, subscripts, rest, place, lenient, found)
-            }
-            (PathStep::Elements(subscripts), item) if !self.strict => {
-                self.elements(std::slice::from_ref(item), subscripts, rest, place, lenient, found)
+            (PathStep::Elements(subscripts), item) if !self.strict || matches!(item, Item::Array(_)) => {
+                self.elements(item, subscripts, rest, place, lenient, found)
             }
             (PathStep::Any { first, last }, item) => self.any(item, 0, (*first, *last), rest, place, found),
             (PathStep::Filter(condition), item) => {
@@ -249,7 +249,7 @@ impl Run<'_> {
             }
             (PathStep::Template(template), item) => {
                 let moment = Moment::by_template(moment_text(item, PathMethod::Datetime)?, template)?;
-                self.steps(&moment.item(), rest, place, found)
+                self.steps(&Item::Moment(moment), rest, place, found)
             }
             (PathStep::Method(method), item) => {
                 let values = self.method(*method, item, lenient)?;
@@ -273,33 +273,37 @@ impl Run<'_> {
         }
     }
 
+    /// Goes on from the elements at the subscripts. An item that is no array counts as an array of one.
     fn elements(
         &self,
-        items: &[Value],
-        subscripts: &[(PathExpr, Option<PathExpr>)],
-        rest: &[PathStep],
-        place: Place<'_>,
+        item: &Item<'a>,
+        subscripts: &'a [(PathExpr, Option<PathExpr>)],
+        rest: &'a [PathStep],
+        place: Place<'_, 'a>,
         lenient: bool,
-        found: &mut Vec<Value>,
+        found: &mut Vec<Item<'a>>,
     ) -> Result<()> {
-        let inside = Place { length: Some(items.len()), ..place };
+        let array = if let Item::Array(array) = item { Some(*array) } else { None };
+        let length = array.map_or(1, JsonArray::len);
+        let inside = Place { length: Some(length), ..place };
         for (from, to) in subscripts {
             let from = self.index(from, inside)?;
             let to = to.as_ref().map_or(Ok(from), |to| self.index(to, inside))?;
-            if !lenient && (from < 0 || from > to || to >= items.len() as i64) {
+            if !lenient && (from < 0 || from > to || to >= length as i64) {
                 let message = "jsonpath array subscript is out of bounds";
                 return error(SqlState::INVALID_SQL_JSON_SUBSCRIPT, message);
             }
-            for index in from.max(0)..=to.min(items.len() as i64 - 1) {
-                self.steps(&items[index as usize], rest, place, found)?;
+            for index in from.max(0)..=to.min(length as i64 - 1) {
+                let element = array.and_then(|array| array.get(index as usize)).map(Item::of).transpose()?;
+                self.steps(element.as_ref().unwrap_or(item), rest, place, found)?;
             }
         }
         Ok(())
     }
 
-    fn index(&self, expr: &PathExpr, place: Place<'_>) -> Result<i64> {
+    fn index(&self, expr: &'a PathExpr, place: Place<'_, 'a>) -> Result<i64> {
         let items = self.items(expr, place)?;
-        let [Value::Number(number)] = items.as_slice() else {
+        let [Item::Number(number)] = items.as_slice() else {
             let message = "jsonpath array subscript is not a single numeric value";
             return error(SqlState::INVALID_SQL_JSON_SUBSCRIPT, message);
         };
@@ -315,43 +319,43 @@ impl Run<'_> {
     /// `.**`: the item and all that it holds, from one level to another.
     fn any(
         &self,
-        item: &Value,
+        item: &Item<'a>,
         level: u32,
         (first, last): (u32, u32),
-        rest: &[PathStep],
-        place: Place<'_>,
-        found: &mut Vec<Value>,
+        rest: &'a [PathStep],
+        place: Place<'_, 'a>,
+        found: &mut Vec<Item<'a>>,
     ) -> Result<()> {
         descend()?;
-        let leaf = !item.is_array() && !item.is_object();
+        let leaf = !matches!(item, Item::Array(_) | Item::Object(_));
         if level >= first || first == u32::MAX && leaf {
             self.steps(item, rest, Place { lenient: true, ..place }, found)?;
         }
         if level >= last {
             return Ok(());
         }
-        let mut go = |inner: &Value| self.any(inner, level + 1, (first, last), rest, place, found);
+        let mut go = |inner: &Item<'a>| self.any(inner, level + 1, (first, last), rest, place, found);
         match item {
-            Value::Array(items) => items.iter().try_for_each(&mut go),
-            Value::Object(map) => map.values().try_for_each(&mut go),
+            Item::Array(items) => items.iter().try_for_each(|inner| go(&Item::of(inner)?)),
+            Item::Object(map) => map.visit(|_, inner| go(&inner)),
             _ => Ok(()),
         }
     }
 
-    fn method(&self, method: PathMethod, item: &Value, lenient: bool) -> Result<Vec<Value>> {
+    fn method(&self, method: PathMethod, item: &Item<'a>, lenient: bool) -> Result<Vec<Item<'a>>> {
         let name = method.name();
         Ok(vec![match (method, item) {
-            (PathMethod::Type, item) => Value::String(type_name(item).to_owned()),
-            (PathMethod::Size, Value::Array(items)) => Value::Number(Number::from(items.len())),
-            (PathMethod::Size, _) if lenient => Value::Number(Number::from(1)),
+            (PathMethod::Type, item) => Item::String(type_name(item).into()),
+            (PathMethod::Size, Item::Array(items)) => Item::integer(items.len() as i64),
+            (PathMethod::Size, _) if lenient => Item::integer(1),
             (PathMethod::Size, _) => {
                 let message = "jsonpath item method .size() can only be applied to an array";
                 return error(SqlState::SQL_JSON_ARRAY_NOT_FOUND, message);
             }
-            (PathMethod::Abs, Value::Number(value)) => number(&json::to_numeric(value).abs()),
-            (PathMethod::Floor, Value::Number(value)) => number(&json::to_numeric(value).floor()),
-            (PathMethod::Ceiling, Value::Number(value)) => number(&json::to_numeric(value).ceil()),
-            (PathMethod::Double, Value::Number(value)) => {
+            (PathMethod::Abs, Item::Number(value)) => Item::number(&json::to_numeric(value).abs()),
+            (PathMethod::Floor, Item::Number(value)) => Item::number(&json::to_numeric(value).floor()),
+            (PathMethod::Ceiling, Item::Number(value)) => Item::number(&json::to_numeric(value).ceil()),
+            (PathMethod::Double, Item::Number(value)) => {
                 let double = json::to_numeric(value).to_f64();
                 if !double.is_finite() {
                     let message =
@@ -360,8 +364,8 @@ impl Run<'_> {
                 }
                 item.clone()
             }
-            (PathMethod::Double, item) if let Some(text) = string_of(item) => match crate::text::parse_float8(text) {
-                Ok(double) if double.is_finite() => number(&Numeric::from_f64(double)),
+            (PathMethod::Double, Item::String(text)) => match crate::text::parse_float8(text) {
+                Ok(double) if double.is_finite() => Item::number(&Numeric::from_f64(double)),
                 _ => {
                     let message = "string argument of jsonpath item method .double() is not a valid representation of a double precision number";
                     return error(SqlState::NON_NUMERIC_SQL_JSON_ITEM, message);
@@ -371,16 +375,14 @@ impl Run<'_> {
                 let message = "jsonpath item method .double() can only be applied to a string or numeric value";
                 return error(SqlState::NON_NUMERIC_SQL_JSON_ITEM, message);
             }
-            (PathMethod::KeyValue, Value::Object(map)) => {
+            (PathMethod::KeyValue, Item::Object(map)) => {
                 let id = self.objects.replace(self.objects.get() + 1);
-                let pair = |(key, value): (&String, &Value)| {
-                    let mut pair = Map::with_capacity(3);
-                    pair.insert("id".to_owned(), Value::Number(Number::from(id)));
-                    pair.insert("key".to_owned(), Value::String(key.clone()));
-                    pair.insert("value".to_owned(), value.clone());
-                    Value::Object(pair)
-                };
-                return Ok(map.iter().map(pair).collect());
+                let mut pairs = Vec::new();
+                map.visit(|key, value| {
+                    pairs.push(Item::Object(Object::pair(id, key, value)));
+                    poll()
+                })?;
+                return Ok(pairs);
             }
             (PathMethod::KeyValue, _) => {
                 let message = "jsonpath item method .keyvalue() can only be applied to an object";
@@ -395,7 +397,7 @@ impl Run<'_> {
     }
 
     /// A condition's truth; `None` is unknown.
-    fn condition(&self, expr: &PathExpr, place: Place<'_>) -> Result<Option<bool>> {
+    fn condition(&self, expr: &'a PathExpr, place: Place<'_, 'a>) -> Result<Option<bool>> {
         descend()?;
         Ok(match expr {
             PathExpr::Binary(PathOperator::And, left, right) => match self.condition(left, place)? {
@@ -427,12 +429,12 @@ impl Run<'_> {
             PathExpr::LikeRegex { expr, pattern, flags } => {
                 let Some(items) = hidden(self.opened(expr, place))? else { return Ok(None) };
                 let pattern = path_pattern(pattern, flags)?;
-                self.any_pair(&items, &[Value::Null], |item, _| {
-                    string_of(item).map_or(Ok(None), |text| hidden(pattern.is_match(text)))
+                self.any_pair(&items, &[Item::Null], |item, _| {
+                    item.as_str().map_or(Ok(None), |text| hidden(pattern.is_match(text)))
                 })?
             }
             other => match self.items(other, place)?.as_slice() {
-                [Value::Bool(value)] => Some(*value),
+                [Item::Bool(value)] => Some(*value),
                 _ => None,
             },
         })
@@ -441,9 +443,9 @@ impl Run<'_> {
     /// Whether a test holds for any pair. In strict mode an unknown one decides.
     fn any_pair(
         &self,
-        left: &[Value],
-        right: &[Value],
-        test: impl Fn(&Value, &Value) -> Result<Option<bool>>,
+        left: &[Item<'a>],
+        right: &[Item<'a>],
+        test: impl Fn(&Item<'a>, &Item<'a>) -> Result<Option<bool>>,
     ) -> Result<Option<bool>> {
         let (mut unknown, mut found) = (false, false);
         for left in left {
@@ -475,18 +477,18 @@ fn is_arithmetic(operator: PathOperator) -> bool {
     matches!(operator, Add | Subtract | Multiply | Divide | Modulo)
 }
 
-fn compare(operator: PathOperator, left: &Value, right: &Value, zone: Option<&EvalContext>) -> Result<Option<bool>> {
+fn compare(operator: PathOperator, left: &Item<'_>, right: &Item<'_>, zone: Option<&EvalContext>) -> Result<Option<bool>> {
     if operator == PathOperator::StartsWith {
-        return Ok(string_of(left).zip(string_of(right)).map(|(text, start)| text.starts_with(start)));
+        return Ok(left.as_str().zip(right.as_str()).map(|(text, start)| text.starts_with(start)));
     }
     let order = match (left, right) {
-        (Value::Null, Value::Null) => Some(Ordering::Equal),
+        (Item::Null, Item::Null) => Some(Ordering::Equal),
         // null is only unlike everything else.
-        (Value::Null, _) | (_, Value::Null) => return Ok(Some(operator == PathOperator::NotEqual)),
-        (Value::Bool(left), Value::Bool(right)) => Some(left.cmp(right)),
-        (Value::Number(left), Value::Number(right)) => Some(json::to_numeric(left).cmp(&json::to_numeric(right))),
-        _ if let Some((left, right)) = Moment::of(left).zip(Moment::of(right)) => left.compare(&right, zone)?,
-        _ => string_of(left).zip(string_of(right)).map(|(left, right)| left.cmp(right)),
+        (Item::Null, _) | (_, Item::Null) => return Ok(Some(operator == PathOperator::NotEqual)),
+        (Item::Bool(left), Item::Bool(right)) => Some(left.cmp(right)),
+        (Item::Number(left), Item::Number(right)) => Some(json::to_numeric(left).cmp(&json::to_numeric(right))),
+        (Item::Moment(left), Item::Moment(right)) => left.compare(right, zone)?,
+        _ => left.as_str().zip(right.as_str()).map(|(left, right)| left.cmp(right)),
     };
     Ok(order.map(|order| match operator {
         PathOperator::Equal => order.is_eq(),

@@ -132,7 +132,7 @@ fn test(_: &EvalContext, args: &[Datum], _: &[DataType]) -> Result<Datum> {
     let mut printed = String::new();
     let text = match &args[0] {
         Datum::Jsonb(document) => {
-            json::format(document, &mut printed)?;
+            json::format(document.root(), &mut printed)?;
             &printed
         }
         Datum::Bytea(bytes) => std::str::from_utf8(bytes).unwrap_or_default(),

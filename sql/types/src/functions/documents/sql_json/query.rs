@@ -1,14 +1,12 @@
 //! JSON_EXISTS, JSON_VALUE and JSON_QUERY. Their arguments are those of [`super::Form::Exists`].
 
-use std::sync::Arc;
-
 use alluvium_base::error::{Result, SqlError, SqlState};
-use serde_json::Value;
 
 use crate::functions::EvalContext;
 use crate::functions::documents::json_member::convert_item;
 use crate::functions::documents::jsonpath;
 use crate::functions::framework::define::int4;
+use crate::json::{Draft, Json, Jsonb};
 use crate::{BaseType, DataType, Datum, json, text};
 
 /// The clauses of a call that are no values.
@@ -73,9 +71,9 @@ fn misshapen(args: &[Datum], state: &'static str, function: &str, wanted: &str) 
     SqlError::new(SqlState::new(state), format!("JSON path expression {place} must return {wanted}"))
 }
 
-fn printed(item: &Value) -> Result<String> {
+fn printed(item: &Jsonb) -> Result<String> {
     let mut out = String::new();
-    json::format(item, &mut out)?;
+    json::format(item.root(), &mut out)?;
     Ok(out)
 }
 
@@ -98,17 +96,19 @@ pub(super) fn value(context: &EvalContext, args: &[Datum], types: &[DataType]) -
     let to = types[5];
     answer(context, args, types[5], |_| {
         let items = jsonpath::found(&args[..3], false, None)?;
-        let text = match items.as_slice() {
+        let item = match items.as_slice() {
             [] => return Ok(None),
-            [Value::Array(_) | Value::Object(_)] => {
+            [item] => item,
+            _ => return Err(misshapen(args, "22034", "JSON_VALUE", "single scalar item")),
+        };
+        let text = match item.root().read()? {
+            Json::Array(_) | Json::Object(_) => {
                 return Err(misshapen(args, "2203F", "JSON_VALUE", "single scalar item"));
             }
-            [Value::Null] => return Ok(Some(Datum::Null)),
-            [item] if is_document(to) => printed(item)?,
-            [Value::String(text)] => text.clone(),
-            [Value::Bool(value)] => if *value { "t" } else { "f" }.to_owned(),
-            [item] => printed(item)?,
-            _ => return Err(misshapen(args, "22034", "JSON_VALUE", "single scalar item")),
+            Json::Null => return Ok(Some(Datum::Null)),
+            _ if is_document(to) => printed(item)?,
+            Json::String(text) | Json::Number(text) => text.to_owned(),
+            Json::Bool(value) => if value { "t" } else { "f" }.to_owned(),
         };
         text::parse(&text, to, context).map(Some)
     })
@@ -121,19 +121,19 @@ pub(super) fn query(context: &EvalContext, args: &[Datum], types: &[DataType]) -
         let item = match items.len() {
             0 => return Ok(None),
             1 if !flags.wraps_one => items.remove(0),
-            _ if flags.wraps_several => Value::Array(items),
+            _ if flags.wraps_several => Draft::array(items.iter().map(Jsonb::root))?.build()?,
             _ => {
                 let error = misshapen(args, "22034", "JSON_QUERY", "single item when no wrapper is requested");
                 return Err(error.with_hint("Use the WITH WRAPPER clause to wrap SQL/JSON items into an array."));
             }
         };
-        Ok(Some(match &item {
-            Value::String(text) if flags.omits_quotes => text::parse(text, to, context)?,
-            _ if to.same_type(DataType::JSONB) => Datum::Jsonb(Arc::new(item)),
-            Value::Null if to.array || to.is_record() => Datum::Null,
+        Ok(Some(match item.root().read()? {
+            Json::String(text) if flags.omits_quotes => text::parse(text, to, context)?,
+            _ if to.same_type(DataType::JSONB) => Datum::Jsonb(item.clone()),
+            Json::Null if to.array || to.is_record() => Datum::Null,
             // With its quotes, a string is no array or row.
-            Value::String(_) => text::parse(&printed(&item)?, to, context)?,
-            _ if to.array || to.is_record() => convert_item(&item, to, context)?,
+            Json::String(_) => text::parse(&printed(&item)?, to, context)?,
+            _ if to.array || to.is_record() => convert_item(item.root(), to, context)?,
             _ => text::parse(&printed(&item)?, to, context)?,
         }))
     })

@@ -7,6 +7,7 @@ use alluvium_base::error::Result;
 use crate::functions::documents::jsonpath;
 use crate::functions::framework::define::{array, boolean};
 use crate::functions::{EvalContext, FunctionRows, TableFunction, TableFunctionRef};
+use crate::json::Jsonb;
 use crate::{Array, BaseType, DataType as T, Datum, Row};
 
 static ROWS: TableFunction = TableFunction {
@@ -40,7 +41,7 @@ struct Rows {
 /// An open path.
 struct Level {
     path: usize,
-    rest: std::vec::IntoIter<serde_json::Value>,
+    rest: std::vec::IntoIter<Jsonb>,
     /// The current item; null before the first.
     item: Datum,
     ordinal: i32,
@@ -85,7 +86,7 @@ impl Rows {
             } else if !level.is_shown {
                 return Ok(Some(self.show()));
             } else if let Some(item) = level.rest.next() {
-                (level.item, level.opened, level.is_shown) = (Datum::Jsonb(Arc::new(item)), 0, false);
+                (level.item, level.opened, level.is_shown) = (Datum::Jsonb(item), 0, false);
                 level.ordinal += 1;
             } else {
                 self.stack.pop();
