@@ -11,6 +11,8 @@ mod parse;
 mod print;
 mod storage;
 #[cfg(test)]
+mod storage_tests;
+#[cfg(test)]
 mod tests;
 
 use std::cmp::Ordering;
