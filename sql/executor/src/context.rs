@@ -15,7 +15,7 @@ use hashbrown::HashMap;
 use super::ExecContext;
 use super::expr::{ConstantList, SubqueryState};
 use super::memory::Reservation;
-use super::operators::{CteState, MemoizeCache};
+use super::operators::{Counters, CteState, MemoizeCache};
 use super::row_writer::references::References;
 use crate::table::{TableAccess, WriteContext};
 
@@ -83,6 +83,7 @@ pub(crate) struct Context {
     /// Rows that the statement's main INSERT, UPDATE or DELETE has changed.
     pub(super) rows_affected: Cell<u64>,
     measured: Option<RefCell<HashMap<usize, NodeActuals>>>,
+    pub(super) counters: Counters,
     pub(super) references: References,
     pub(super) members: RefCell<Option<Box<super::hierarchy::OpenMembers>>>,
     /// Rows that searches may still read.
@@ -115,6 +116,7 @@ impl Context {
             memoized: RefCell::default(),
             rows_affected: Cell::new(0),
             measured: instrumented.then(RefCell::default),
+            counters: Counters::default(),
             references: References::default(),
             members: RefCell::default(),
             allowance: Cell::new(u32::MAX),
@@ -140,6 +142,7 @@ impl Context {
             memoized: RefCell::default(),
             rows_affected: Cell::new(0),
             measured: None,
+            counters: Counters::default(),
             references: References::default(),
             members: RefCell::default(),
             allowance: Cell::new(u32::MAX),

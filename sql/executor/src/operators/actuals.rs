@@ -1,10 +1,27 @@
 //! Instrumentation of operators, for EXPLAIN ANALYZE.
 
+use std::cell::Cell;
+
 use alluvium_base::error::Result;
 use alluvium_types::Row;
 
 use super::Operator;
 use crate::context::Context;
+
+/// Counts of the running operator that its output does not show; see [`alluvium_planner::plan::NodeActuals`].
+/// They are kept in every execution, because an increment costs less than a test for instrumentation.
+#[derive(Default)]
+pub(crate) struct Counters {
+    pub(super) removed: Cell<u64>,
+    pub(super) lookups: Cell<u64>,
+    pub(super) found: Cell<u64>,
+}
+
+impl Counters {
+    fn replace(&self, [removed, lookups, found]: [u64; 3]) -> [u64; 3] {
+        [self.removed.replace(removed), self.lookups.replace(lookups), self.found.replace(found)]
+    }
+}
 
 /// An operator with its counters.
 pub(super) struct Measured {
@@ -24,10 +41,15 @@ impl Operator for Measured {
     fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
         let reads_before = cx.exec().store.page_reads();
         let started_us = (cx.eval().clock)();
+        let of_parent = cx.counters.replace([0; 3]);
         let result = self.inner.next(cx, out);
+        let [removed, lookups, found] = cx.counters.replace(of_parent);
         let elapsed_us = (cx.eval().clock)().saturating_sub(started_us).max(0) as u64;
         cx.measure(self.identity, |node| {
             node.loops += u64::from(!self.begun);
+            node.removed += removed;
+            node.lookups += lookups;
+            node.found += found;
             node.total_us += elapsed_us;
             node.reads += cx.exec().store.page_reads() - reads_before;
             if !self.got_row {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use alluvium_base::error::Result;
 use alluvium_types::Row;
 
-use super::{Factory, Node, Operator, eval_into};
+use super::{Factory, Node, Operator, eval_into, passes};
 use crate::{CompiledExpr, Context};
 
 /// Keeps the rows for which the predicate is true.
@@ -28,7 +28,7 @@ impl Factory for FilterCode {
 impl Operator for Filter {
     fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
         while self.input.next(cx, out)? {
-            if self.code.predicate.test(out, cx)? {
+            if passes(Some(&self.code.predicate), out, cx)? {
                 return Ok(true);
             }
         }

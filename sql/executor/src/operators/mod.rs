@@ -57,6 +57,7 @@ pub(super) use writes::merge::{MergeActionCode, MergeClauseCode, MergeCode};
 pub(super) use writes::modify::{Command, ModifyCode};
 pub(super) use writes::update::UpdateCode;
 
+pub(super) use self::actuals::Counters;
 use self::actuals::Measured;
 use super::{CompiledExpr, Context};
 
@@ -110,8 +111,13 @@ pub(super) fn eval_into(codes: &[CompiledExpr], row: &[Datum], cx: &Context, out
     Ok(())
 }
 
-/// True without a condition.
+/// True without a condition. A row that fails is counted as removed.
 #[inline]
 pub(super) fn passes(condition: Option<&CompiledExpr>, row: &[Datum], cx: &Context) -> Result<bool> {
-    condition.map_or(Ok(true), |condition| condition.test(row, cx))
+    let Some(condition) = condition else { return Ok(true) };
+    let is_true = condition.test(row, cx)?;
+    if !is_true {
+        cx.counters.removed.update(|count| count + 1);
+    }
+    Ok(is_true)
 }

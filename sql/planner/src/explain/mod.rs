@@ -6,6 +6,7 @@
 pub(crate) mod buffers;
 pub(crate) mod deparse;
 pub(crate) mod format;
+mod rows_read;
 mod streaming;
 mod scans;
 
@@ -241,6 +242,7 @@ impl Explainer<'_> {
                 }
                 _ => shown.never_run = shown.actual.is_none(),
             }
+            rows_read::add(plan, actuals, &mut shown);
         }
         shown
     }
@@ -660,7 +662,7 @@ fn to_json(shown: &Shown, label: Option<&str>, options: &ExplainOptions) -> Valu
         node.insert("Actual Loops".into(), json!(loops));
     }
     for (name, value) in &shown.properties {
-        node.insert((*name).to_owned(), json!(value));
+        node.insert((*name).to_owned(), rows_read::field(name, value));
     }
     if let Some(reads) = &shown.reads {
         buffers::add_fields(reads, options.timing, &mut node);

@@ -12,6 +12,12 @@ pub struct NodeActuals {
     pub rows: u64,
     /// How often the operator was started.
     pub loops: u64,
+    /// Rows that failed a condition of the node.
+    pub removed: u64,
+    /// Searches of an index join.
+    pub lookups: u64,
+    /// Rows that those searches found and that passed the join's condition.
+    pub found: u64,
     /// Time to the first row of each loop, microseconds.
     pub startup_us: u64,
     /// Time in all calls, the node's inputs included, microseconds.

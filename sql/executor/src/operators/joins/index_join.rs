@@ -75,6 +75,7 @@ impl Operator for IndexJoin {
                 self.search = searched.start(&output.access, &self.row, cx)?;
                 self.searching = true;
                 self.matched = false;
+                cx.counters.lookups.update(|count| count + 1);
             }
             let left = &self.row;
             let found = searched.next(output, cx, &mut self.search, |key, value| {
@@ -88,6 +89,7 @@ impl Operator for IndexJoin {
             })?;
             if found {
                 self.matched = true;
+                cx.counters.found.update(|count| count + 1);
                 match kind {
                     JoinKind::Inner | JoinKind::Left => return Ok(true),
                     JoinKind::Semi => {

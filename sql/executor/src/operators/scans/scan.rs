@@ -7,7 +7,7 @@ use alluvium_base::store::{Cursor, Direction, KeyRange};
 use alluvium_planner::plan::ScanOutput;
 use alluvium_types::{Datum, Row};
 
-use crate::operators::{Factory, Operator};
+use crate::operators::{Factory, Operator, passes};
 use crate::read_ahead::{RowLoader, Window};
 use crate::table::{ColumnDecoder, TableAccess, decode_columns, scan_in_key_order};
 use crate::{CompiledExpr, Context};
@@ -108,7 +108,7 @@ impl RowOutput {
         if self.key_first {
             out[self.all.len()] = self.access.locator(key, reader.has_long_fields());
         }
-        if !filter.test(out, cx)? {
+        if !passes(Some(filter), out, cx)? {
             return Ok(false);
         }
         for (at, decoder) in &self.late {
