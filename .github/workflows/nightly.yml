@@ -30,6 +30,10 @@ jobs:
             command: >-
               tests/setup && ALLUVIUM_DIFFERENTIAL_SEED=$SEED ALLUVIUM_DIFFERENTIAL_SECONDS=3600
               cargo test --locked --test program differential::statements -- --nocapture
+          - name: oracle of work
+            command: >-
+              tests/setup && ALLUVIUM_WORK_SEED=$SEED ALLUVIUM_WORK_SECONDS=3600
+              cargo test --locked --release --test program work_oracle::queries -- --nocapture
           - name: fuzz targets
             command: >-
               ALLUVIUM_FUZZ_SEED=$SEED ALLUVIUM_FUZZ_SECONDS=600

@@ -16,3 +16,4 @@ pub(crate) mod privileges;
 pub(crate) mod query_forms;
 pub(crate) mod replay;
 pub(crate) mod routines;
+pub(crate) mod work_oracle;

@@ -7,7 +7,7 @@
 
 mod client;
 mod compare;
-mod grammar;
+pub(super) mod grammar;
 mod literals;
 mod sessions;
 mod step;
