@@ -47,6 +47,11 @@ def cpu_seconds(pid, with_children):
     return ticks / TICKS
 
 
+def exact_cpu_seconds(pid):
+    """CPU of a process without its children, from the clock that `clock_getcpuclockid` names."""
+    return time.clock_gettime((~pid << 3) | 2)
+
+
 def postgres_identity():
     """Who PostgreSQL's programs run as: they refuse to run as root."""
     if os.getuid() != 0:
@@ -80,12 +85,12 @@ class Server:
         with open(f"/proc/{self.process.pid}/status") as status:
             return int(re.search(r"VmHWM:\s*(\d+)", status.read()).group(1)) >> 10
 
-    def wait_until_idle(self):
+    def wait_until_idle(self, quiet_seconds=3):
         """Waits for background work to end, ten minutes at most, so that its CPU is not counted for a query."""
-        for _ in range(200):
+        for _ in range(int(600 / quiet_seconds)):
             before = self.cpu()
-            time.sleep(3)
-            if self.cpu() - before < 0.15:
+            time.sleep(quiet_seconds)
+            if self.cpu() - before < quiet_seconds / 20:
                 return
 
     def wait(self):
@@ -116,7 +121,7 @@ class PostgreSQL(Server):
     name = "postgres"
     with_children = True
 
-    def __init__(self, directory, programs, shared_buffers="1GB"):
+    def __init__(self, directory, programs, shared_buffers="1GB", more_settings=(), initdb_options=()):
         port = free_port()
         self.url = f"postgresql://postgres@127.0.0.1:{port}/postgres"
         data = os.path.join(directory, "postgres")
@@ -125,11 +130,11 @@ class PostgreSQL(Server):
         if identity:
             os.chown(data, identity["user"], identity["group"])
             os.chmod(directory, 0o755)
-        initialize = [f"{programs}/initdb", "-D", data, "-U", "postgres", "-A", "trust", "--no-sync"]
+        initialize = [f"{programs}/initdb", "-D", data, "-U", "postgres", "-A", "trust", "--no-sync", *initdb_options]
         if not os.listdir(data):
             subprocess.run(initialize, check=True, capture_output=True, **identity)
         settings = {"port": port, "shared_buffers": shared_buffers, "listen_addresses": "127.0.0.1", "max_wal_size": "4GB"}
-        settings |= {"unix_socket_directories": "", "fsync": "on", "autovacuum": "on"}
+        settings |= {"unix_socket_directories": "", "fsync": "on", "autovacuum": "on"} | dict(more_settings)
         command = [f"{programs}/postgres", "-D", data]
         command += [part for name, value in settings.items() for part in ("-c", f"{name}={value}")]
         self.process = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, **identity)
