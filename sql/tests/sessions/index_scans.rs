@@ -199,3 +199,17 @@ fn rows_are_found_by_ctid_under_every_kind_of_key() {
         );
     }
 }
+
+#[test]
+fn a_comparison_of_a_composite_value_does_not_imply_that_its_fields_are_set() {
+    let table = "create type pair as (x int, y int); create table p (a int, r pair, q pair);
+        insert into p values (1, '(1,1)', '(0,0)'), (1, '(1,)', '(0,0)')";
+    check(
+        &[table, "create index on p (a) where r > q"],
+        &[("select count(*) from p where a = 1 and r > q and r is not null", &["Index Cond", "Filter"])],
+    );
+    check(
+        &[table, "create index on p (a) where r is not null"],
+        &[("select count(*) from p where a = 1 and r > q", &["Seq Scan"])],
+    );
+}

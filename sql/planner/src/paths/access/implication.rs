@@ -3,7 +3,7 @@
 //! The test is conservative: an unrecognised form counts as not implied.
 
 use alluvium_types::functions::Comparison;
-use alluvium_types::{DataType, Datum};
+use alluvium_types::{BaseType, DataType, Datum};
 
 use crate::logical::column_set::ColumnSet;
 use crate::logical::scalar::Scalar;
@@ -62,7 +62,9 @@ fn one_implies(known: &Scalar, wanted: &Scalar) -> bool {
         (Scalar::BooleanTest { expr, value: true, negated: false }, _) => return expr.same(wanted),
         (_, Scalar::BooleanTest { expr, value: true, negated: false }) => return expr.same(known),
         (_, Scalar::IsNull { expr, negated: true }) => {
-            return matches!(&**expr, Scalar::Column { .. }) && rejects_null(known, &ColumnSet::of(expr));
+            // The test of a composite value is also false if one of its fields is NULL.
+            let is_composite = expr.data_type().base == BaseType::Record && !expr.data_type().array;
+            return !is_composite && matches!(&**expr, Scalar::Column { .. }) && rejects_null(known, &ColumnSet::of(expr));
         }
         _ => {}
     }
