@@ -8,6 +8,7 @@
 mod check;
 mod cursor;
 mod handle;
+mod hinted_read;
 mod large;
 mod load;
 mod locks;

@@ -16,7 +16,7 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
-use alluvium_storage::{Lsn, TreeId};
+use alluvium_storage::{Lsn, PageNo, TreeId};
 use bytes::Bytes;
 
 use super::{
@@ -51,6 +51,15 @@ pub enum StatementOutcome {
     Release,
 }
 
+/// The place where the last [`Statement::get_near`] ended. It pins nothing, and only the store reads or changes it.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct LeafHint {
+    /// The tree and the LSN for which the page numbers hold.
+    pub version: (TreeId, Lsn),
+    /// The leaf and its parent.
+    pub pages: [Option<PageNo>; 2],
+}
+
 /// The part of a [`Transaction`] that depends on a statement. Stores implement it; other code calls it through [`Statement`], which
 /// documents the methods. A statement that has ended answers with an error.
 #[allow(missing_docs)]
@@ -61,6 +70,10 @@ pub trait Statements {
     fn hold_statement(&self, id: StatementId) -> Result<()>;
     fn snapshot_lsn(&self, id: StatementId) -> Result<Lsn>;
     fn get(&self, id: StatementId, tree: TreeId, key: &[u8]) -> Result<Option<Bytes>>;
+    fn get_near(&self, id: StatementId, tree: TreeId, key: &[u8], hint: &mut LeafHint, out: &mut Vec<u8>) -> Result<bool> {
+        let _ = hint;
+        Ok(self.get(id, tree, key)?.inspect(|value| out.extend_from_slice(value)).is_some())
+    }
     fn scan(&self, id: StatementId, tree: TreeId, range: KeyRange, direction: Direction) -> Result<Box<dyn Cursor>>;
     fn note_read_of_copy(&self, id: StatementId, tree: TreeId);
     fn lock_row(
@@ -226,6 +239,13 @@ impl Statement {
     #[inline]
     pub fn get(&self, tree: TreeId, key: &[u8]) -> Result<Option<Bytes>> {
         self.transaction.get(self.id, tree, key)
+    }
+
+    /// [`Statement::get`] that appends the value to `out`, and returns whether there is one. A key near the last one of the same
+    /// `hint` is found without a descent from the root.
+    #[inline]
+    pub fn get_near(&self, tree: TreeId, key: &[u8], hint: &mut LeafHint, out: &mut Vec<u8>) -> Result<bool> {
+        self.transaction.get_near(self.id, tree, key, hint, out)
     }
 
     /// Rows of a range, in key order. A tree that did not exist at the snapshot reads as empty

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{
-    Cursor, CursorMark, Direction, KeyBatch, KeyRange, Leaf, LeafSample, LockedRow, PageProblem, PeekVisitor,
+    Cursor, CursorMark, Direction, KeyBatch, KeyRange, Leaf, LeafHint, LeafSample, LockedRow, PageProblem, PeekVisitor,
     RowLockMode, SavepointId, StatementId, StatementMode, StatementOutcome, Statements, WaitPolicy,
 };
 use alluvium_storage::btree::Depth;
@@ -16,10 +16,18 @@ use crate::cache::tree_error;
 use crate::serializable::RecordingCursor;
 use crate::transaction::check::check_pages;
 use crate::transaction::cursor::{self, MergeCursor};
+use crate::transaction::hinted_read::get_near;
 use crate::transaction::own_trees::TreesMark;
 use crate::transaction::read;
 use crate::transaction::statements::Open;
 use crate::transaction::writes::Write;
+
+/// The place where a statement finds a key.
+enum Source {
+    /// The value follows without a page: the transaction has written it, or sees no pages of the tree.
+    Known(Option<Bytes>),
+    Pages(Lsn),
+}
 
 impl EngineTransaction {
     /// Makes the snapshot of the newest READ COMMITTED statement final, before its first read: it must hold what earlier statements
@@ -68,6 +76,21 @@ impl EngineTransaction {
             Some(own) => own.loaded.filter(|_| own.loaded_at < id.0),
             None => (!self.engine.sequencer.attached_after(tree, at)).then_some(at),
         })
+    }
+
+    /// Prepares a statement's read of a key, and records it for SERIALIZABLE.
+    #[inline]
+    fn begin_read(&self, id: StatementId, tree: TreeId, key: &[u8]) -> Result<Source> {
+        self.settle()?;
+        let state = self.shared.state.lock();
+        let at = self.base_of(&state, id, tree)?;
+        if let Some(write) = state.overlay.visible(id, tree, key)? {
+            return Ok(Source::Known(write.value().cloned()));
+        }
+        if let Some(reads) = self.read_set(&state, id) {
+            reads.lock().add_key(tree, key);
+        }
+        Ok(at.map_or(Source::Known(None), Source::Pages))
     }
 
     /// Prepares a statement's write, and returns whether the statement is nested in another writer.
@@ -180,19 +203,17 @@ impl Statements for EngineTransaction {
     }
 
     fn get(&self, id: StatementId, tree: TreeId, key: &[u8]) -> Result<Option<Bytes>> {
-        self.settle()?;
-        let at = {
-            let state = self.shared.state.lock();
-            let at = self.base_of(&state, id, tree)?;
-            if let Some(write) = state.overlay.visible(id, tree, key)? {
-                return Ok(write.value().cloned());
-            }
-            if let Some(reads) = self.read_set(&state, id) {
-                reads.lock().add_key(tree, key);
-            }
-            at
-        };
-        at.map_or(Ok(None), |at| read::get_at(&self.engine.cache, tree, key, at))
+        match self.begin_read(id, tree, key)? {
+            Source::Known(value) => Ok(value),
+            Source::Pages(at) => read::get_at(&self.engine.cache, tree, key, at),
+        }
+    }
+
+    fn get_near(&self, id: StatementId, tree: TreeId, key: &[u8], hint: &mut LeafHint, out: &mut Vec<u8>) -> Result<bool> {
+        match self.begin_read(id, tree, key)? {
+            Source::Known(value) => Ok(value.inspect(|value| out.extend_from_slice(value)).is_some()),
+            Source::Pages(at) => get_near(&self.engine.cache, (tree, at), key, hint, out),
+        }
     }
 
     fn scan(&self, id: StatementId, tree: TreeId, range: KeyRange, direction: Direction) -> Result<Box<dyn Cursor>> {

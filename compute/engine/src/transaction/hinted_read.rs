@@ -1,0 +1,64 @@
+//! Point reads that begin at the leaf of the last one, or at its parent. A tree never changes at one LSN, so page numbers are
+//! enough to return there.
+
+use std::sync::Arc;
+
+use alluvium_base::error::Result;
+use alluvium_base::store::LeafHint;
+use alluvium_storage::btree::PageReader;
+use alluvium_storage::page::{EntryValue, Page};
+use alluvium_storage::{Lsn, TreeId};
+
+use super::read::get_at;
+use crate::cache::{GuardedReader, PageCache};
+
+/// See [`alluvium_base::store::Statement::get_near`]. Misses, overflow pages and damage are left to [`get_at`].
+pub(super) fn get_near(
+    cache: &Arc<PageCache>,
+    (tree, at): (TreeId, Lsn),
+    key: &[u8],
+    hint: &mut LeafHint,
+    out: &mut Vec<u8>,
+) -> Result<bool> {
+    if hint.version != (tree, at) {
+        *hint = LeafHint { version: (tree, at), pages: [None; 2] };
+    }
+    let reader = GuardedReader::new(cache, at);
+    if let Some(leaf) = find_leaf(&reader, key, hint) {
+        let Ok(slot) = leaf.search(key) else { return Ok(false) };
+        if let EntryValue::Inline(value) = leaf.value(slot) {
+            out.extend_from_slice(value);
+            return Ok(true);
+        }
+    }
+    Ok(get_at(cache, tree, key, at)?.inspect(|value| out.extend_from_slice(value)).is_some())
+}
+
+/// The leaf of a key; `None` if a page on the way cannot be read or is not part of the tree.
+fn find_leaf<'r, R: PageReader>(reader: &'r R, key: &[u8], hint: &mut LeafHint) -> Option<R::Ref<'r>> {
+    let tree = hint.version.0;
+    let read = |number| {
+        let page = reader.page(number).ok()?;
+        page.prefetch();
+        (page.is_slotted() && page.tree() == tree && (page.is_leaf() || page.slot_count() > 0)).then_some(page)
+    };
+    let near = hint.pages.into_iter().flatten().find_map(|number| {
+        let page = read(number)?;
+        (number == tree.0 || encloses(&page, key)).then_some((number, page))
+    });
+    let (mut number, mut page) = near.or_else(|| Some((tree.0, read(tree.0)?)))?;
+    while !page.is_leaf() {
+        let level = page.level();
+        hint.pages[1] = Some(number);
+        number = page.child(page.child_slot(key));
+        page = read(number).filter(|child| child.level().checked_add(1) == Some(level))?;
+    }
+    hint.pages[0] = Some(number);
+    Some(page)
+}
+
+/// Whether a key lies between the first and the last key of a page.
+fn encloses(page: &Page, key: &[u8]) -> bool {
+    let (first, count) = (page.first_key_slot(), page.slot_count());
+    first < count && page.compare_key(count - 1, key).is_ge() && page.compare_key(first, key).is_le()
+}

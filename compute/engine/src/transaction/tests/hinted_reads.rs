@@ -1,0 +1,57 @@
+//! Point reads with a hint: the answers of plain ones, from fewer pages.
+
+use alluvium_base::store::{LeafHint, StatementOutcome};
+use alluvium_base::testing::Sequential;
+use alluvium_storage::TreeId;
+
+use super::{World, put};
+use crate::cache::thread_reads;
+
+const KEYS: usize = 4000;
+
+/// Neighbours differ only at the end, so separators are long and the tree has three levels.
+fn key(number: usize) -> String {
+    format!("{:03}{}{number:04}", number / 100, "k".repeat(300))
+}
+
+fn write(world: &World, tree: TreeId, step: usize, value_bytes: usize) -> Sequential {
+    let transaction = world.begin();
+    for number in (0..KEYS).step_by(step) {
+        put(&transaction, tree, &key(number), &format!("{number:value_bytes$}"));
+    }
+    transaction.end_statement(StatementOutcome::Keep);
+    transaction
+}
+
+/// Reads all keys, `stride` apart, and returns the pages that the hinted reads used.
+fn check(transaction: &Sequential, tree: TreeId, stride: usize, hint: &mut LeafHint) -> usize {
+    let statement = transaction.statement().expect("statement");
+    let pages = || thread_reads().pages.iter().sum::<u64>() as usize;
+    let read = |number: usize| {
+        let (key, before, mut value) = (key(number * stride % KEYS), pages(), Vec::new());
+        let is_found = statement.get_near(tree, key.as_bytes(), hint, &mut value).expect("get");
+        let used = pages() - before;
+        assert_eq!(is_found.then_some(&value[..]), statement.get(tree, key.as_bytes()).expect("get").as_deref());
+        used
+    };
+    (0..KEYS).map(read).sum()
+}
+
+#[test]
+fn a_hint_saves_descents_and_changes_no_answer() {
+    let (mut world, hint) = (World::new(1024), &mut LeafHint::default());
+    let (tree, empty) = (world.tree(), world.tree());
+    world.commit(&write(&world, tree, 2, 200)).expect("commit");
+    for stride in [1, KEYS - 1] {
+        let pages = check(&world.begin(), tree, stride, hint);
+        assert!((KEYS..KEYS * 3 / 2).contains(&pages), "{pages} pages");
+    }
+    check(&world.begin(), empty, 1, hint);
+    // Values in overflow pages, pages that are not in memory, and uncommitted writes.
+    world.commit(&write(&world, tree, 501, 20_000)).expect("commit");
+    world.restart(1024);
+    let own = write(&world, tree, 7, 10);
+    own.delete(tree, key(2).as_bytes()).expect("delete");
+    own.end_statement(StatementOutcome::Keep);
+    check(&own, tree, 137, hint);
+}
