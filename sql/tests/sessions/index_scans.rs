@@ -213,3 +213,20 @@ fn a_comparison_of_a_composite_value_does_not_imply_that_its_fields_are_set() {
         &[("select count(*) from p where a = 1 and r > q", &["Seq Scan"])],
     );
 }
+
+#[test]
+fn batches_of_lookups_keep_the_order_of_the_index() {
+    let own = "begin; update t set s = repeat('own', 300) where id % 3 = 0; delete from t where id % 11 = 0";
+    // With little memory, a batch does not hold all its rows.
+    for memory in ["set work_mem = '4MB'", "set work_mem = '64kB'"] {
+        check(
+            &[TABLE, "create index on t (b)", own, memory],
+            &[
+                ("select id, length(s) from t where b > 1 and a <> 3 order by b desc, id desc", &["Index Scan"]),
+                ("select id, n from t where b > 1 order by b, id offset 700 limit 300", EXACT),
+                ("select n, id from t where b in (1, 2, 3) and a > 9 order by b, id offset 70", &["Index Scan"]),
+                ("select x, n from (values (1), (99)) v (x) left join t on b = x and a > x order by n, x limit 30", &[]),
+            ],
+        );
+    }
+}

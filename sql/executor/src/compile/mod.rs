@@ -192,10 +192,21 @@ impl Compiler {
     }
 
     fn output(&mut self, table: &Arc<Table>, output: &ScanOutput, filter: Option<&Expr>) -> Result<RowOutput> {
+        self.output_after(0, table, output, filter)
+    }
+
+    /// The output of a scan that follows `start` other columns, which the filter may read too.
+    fn output_after(
+        &mut self,
+        start: usize,
+        table: &Arc<Table>,
+        output: &ScanOutput,
+        filter: Option<&Expr>,
+    ) -> Result<RowOutput> {
         let reads = filter.map(expression::columns_read);
         let filter = self.optional(filter)?;
         let access = self.access(table);
-        Ok(RowOutput::new(access, output, filter, reads.flatten().as_deref()))
+        Ok(RowOutput::new(access, output, filter, reads.flatten().as_deref(), start))
     }
 
     fn boxed(&mut self, plan: &Plan) -> Result<Node> {
@@ -238,8 +249,7 @@ impl Compiler {
                 Arc::new(IndexOnlyScanCode {
                     entries: EntryOutput::new(self.access(table), &searched, output)?,
                     searched: Searched { entries_only: true, ..searched },
-                    output: self.output(table, output, None)?,
-                    filter: self.optional(filter.as_ref())?,
+                    output: self.output(table, output, filter.as_ref())?,
                 })
             }
             plan::Node::IndexScan { table, index, range, backward, covered: false, output, filter } => {
@@ -304,6 +314,7 @@ impl Compiler {
                 if matches!(kind, JoinKind::Right | JoinKind::Full) {
                     return Err(SqlError::internal("an index join cannot be a right or full join"));
                 }
+                let left_width = left.columns.len();
                 let (left, is_pure) = self.pure(|inner| inner.boxed(left))?;
                 let (mut searched, is_repeatable) =
                     self.repeatable(|inner| inner.searched(table, index.as_ref(), range, false))?;
@@ -316,8 +327,7 @@ impl Compiler {
                     searched,
                     may_read_ahead: is_pure && is_repeatable,
                     is_limited: self.is_limited,
-                    output: self.output(table, output, None)?,
-                    filter: self.optional(filter.as_ref())?,
+                    output: self.output_after(left_width, table, output, filter.as_ref())?,
                 })
             }
             plan::Node::HashJoin { kind, left, right, left_keys, right_keys, null_safe, filter } => {

@@ -5,7 +5,7 @@ use std::cell::Cell;
 use alluvium_base::error::Result;
 use alluvium_types::Row;
 
-use super::Operator;
+use super::{Need, Operator};
 use crate::context::Context;
 
 /// Counts of the running operator that its output does not show; see [`alluvium_planner::plan::NodeActuals`].
@@ -39,10 +39,14 @@ impl Measured {
 
 impl Operator for Measured {
     fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
+        self.next_for(Need::Row, cx, out)
+    }
+
+    fn next_for(&mut self, need: Need<'_>, cx: &Context, out: &mut Row) -> Result<bool> {
         let reads_before = cx.exec().store.page_reads();
         let started_us = (cx.eval().clock)();
         let of_parent = cx.counters.replace([0; 3]);
-        let result = self.inner.next(cx, out);
+        let result = self.inner.next_for(need, cx, out);
         let [removed, lookups, found] = cx.counters.replace(of_parent);
         let elapsed_us = (cx.eval().clock)().saturating_sub(started_us).max(0) as u64;
         cx.measure(self.identity, |node| {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use alluvium_base::error::Result;
 use alluvium_types::Row;
 
-use super::{Factory, Node, Operator, eval_into, passes};
+use super::{Factory, Need, Node, Operator, eval_into, passes};
 use crate::{CompiledExpr, Context};
 
 /// Keeps the rows for which the predicate is true.
@@ -64,5 +64,25 @@ impl Operator for Project {
         }
         eval_into(&self.code.exprs, &self.row, cx, out)?;
         Ok(true)
+    }
+
+    fn next_for(&mut self, need: Need<'_>, cx: &Context, out: &mut Row) -> Result<bool> {
+        let exprs = &self.code.exprs;
+        // Any other expression may fail or have an effect, and PostgreSQL evaluates it for every row.
+        if !exprs.iter().all(|expr| matches!(expr, CompiledExpr::Column(_) | CompiledExpr::Literal(_))) {
+            return self.next(cx, out);
+        }
+        let need = match need {
+            Need::Row => Need::Row,
+            Need::Nothing => return self.input.next_for(need, cx, &mut self.row),
+            Need::UpTo(column, cutoff) => match exprs[column] {
+                CompiledExpr::Column(source) => Need::UpTo(source, cutoff),
+                _ => Need::Row,
+            },
+        };
+        if !self.input.next_for(need, cx, &mut self.row)? {
+            return Ok(false);
+        }
+        eval_into(exprs, &self.row, cx, out).map(|()| true)
     }
 }

@@ -63,7 +63,7 @@ impl IncrementalSort {
             return Ok(true);
         }
         let (mut first, mut has_more) = (Some(std::mem::take(out)), true);
-        let read = |row: &mut Row| -> Result<bool> {
+        let read = |row: &mut Row, _: Option<&Row>| -> Result<bool> {
             match first.take() {
                 Some(first) => *row = first,
                 None if has_more => has_more = reader.advance(code, row, cx)?,

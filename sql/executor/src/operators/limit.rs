@@ -6,7 +6,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_types::Row;
 
 use super::sort::{SortOrder, row_count};
-use super::{Factory, Node, Operator};
+use super::{Factory, Need, Node, Operator};
 use crate::{CompiledExpr, Context};
 
 pub(crate) struct LimitCode {
@@ -45,7 +45,7 @@ impl Operator for Limit {
                 let offset = self.code.offset.as_ref().map(|offset| row_count(offset, cx, true)).transpose()?.flatten();
                 let left = empty.insert(limit.unwrap_or(u64::MAX));
                 for _ in 0..offset.unwrap_or(0) {
-                    if *left == 0 || !self.input.next(cx, out)? {
+                    if *left == 0 || !self.input.next_for(Need::Nothing, cx, out)? {
                         *left = 0;
                         break;
                     }

@@ -59,12 +59,29 @@ pub(super) use writes::update::UpdateCode;
 
 pub(super) use self::actuals::Counters;
 use self::actuals::Measured;
+use self::sort::Cutoff;
 use super::{CompiledExpr, Context};
 
 /// A running operator.
 pub(super) trait Operator: Send {
     /// Replaces `out` by the next row; false at the end, and from then on.
     fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool>;
+
+    /// [`Operator::next`] that may leave out the values for which there is no need. Rows, errors of expressions and side effects
+    /// are the same.
+    fn next_for(&mut self, _need: Need<'_>, cx: &Context, out: &mut Row) -> Result<bool> {
+        self.next(cx, out)
+    }
+}
+
+/// The part of the next row that its consumer will read.
+#[derive(Clone, Copy)]
+pub(crate) enum Need<'a> {
+    Row,
+    /// The row is only counted, as by OFFSET. It may have any width.
+    Nothing,
+    /// One column, and the others unless a top-N sort rejects the row by that one. They may then be NULL.
+    UpTo(usize, &'a Cutoff<'a>),
 }
 
 /// A compiled operator.

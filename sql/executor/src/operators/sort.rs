@@ -9,7 +9,7 @@ use alluvium_planner::plan::SortKey;
 use alluvium_storage::key::KeyOrder;
 use alluvium_types::{Datum, Row};
 
-use super::{Factory, Node, Operator};
+use super::{Factory, Need, Node, Operator};
 use crate::expr::compare;
 use crate::memory::owned_bytes;
 use crate::spill::{RowSorter, SortedRows};
@@ -87,6 +87,18 @@ impl SortOrder {
         self.extend(row, cx).map(|()| true)
     }
 
+    /// [`SortOrder::read`] for a sort that rejects the rows after `last`. Those may have only their first key.
+    #[inline]
+    fn read_up_to(&self, input: &mut dyn Operator, row: &mut Row, last: Option<&Row>, cx: &Context) -> Result<bool> {
+        match (last, self.keys.first()) {
+            (Some(last), Some(&(column, order))) if self.computed.is_empty() => {
+                cx.poll()?;
+                input.next_for(Need::UpTo(column, &Cutoff { value: &last[column], order }), cx, row)
+            }
+            _ => self.read(input, row, cx),
+        }
+    }
+
     /// Takes the computed keys off again.
     pub(crate) fn strip(&self, row: &mut Row) {
         row.truncate(self.width);
@@ -95,31 +107,39 @@ impl SortOrder {
     /// Order of two extended rows.
     #[inline]
     pub(crate) fn compare(&self, a: &[Datum], b: &[Datum]) -> Ordering {
-        for (at, KeyOrder { descending, nulls_first }) in &self.keys {
-            let order = match (&a[*at], &b[*at]) {
-                (Datum::Null, Datum::Null) => Ordering::Equal,
-                (Datum::Null, _) => {
-                    if *nulls_first {
-                        Ordering::Less
-                    } else {
-                        Ordering::Greater
-                    }
-                }
-                (_, Datum::Null) => {
-                    if *nulls_first {
-                        Ordering::Greater
-                    } else {
-                        Ordering::Less
-                    }
-                }
-                (a, b) if *descending => compare(b, a),
-                (a, b) => compare(a, b),
-            };
+        for (at, key) in &self.keys {
+            let order = compare_keys(&a[*at], &b[*at], *key);
             if order.is_ne() {
                 return order;
             }
         }
         Ordering::Equal
+    }
+}
+
+#[inline]
+fn compare_keys(a: &Datum, b: &Datum, order: KeyOrder) -> Ordering {
+    let of_null = if order.nulls_first { Ordering::Less } else { Ordering::Greater };
+    match (a, b) {
+        (Datum::Null, Datum::Null) => Ordering::Equal,
+        (Datum::Null, _) => of_null,
+        (_, Datum::Null) => of_null.reverse(),
+        _ if order.descending => compare(b, a),
+        _ => compare(a, b),
+    }
+}
+
+/// The first key of the last row that a top-N sort holds.
+pub(crate) struct Cutoff<'a> {
+    value: &'a Datum,
+    order: KeyOrder,
+}
+
+impl Cutoff<'_> {
+    /// Whether a row with this first key is rejected, whatever its other keys are.
+    #[inline]
+    pub(crate) fn rejects(&self, value: &Datum) -> bool {
+        compare_keys(value, self.value, self.order).is_gt()
     }
 }
 
@@ -156,7 +176,8 @@ impl Operator for Sort {
         if self.sorted.is_none() {
             self.rows_left = self.code.wanted_rows(cx)?;
             let order = &self.code.order;
-            self.sorted = Some(sort_rows(order, self.rows_left, |row| order.read(&mut *self.input, row, cx), cx)?);
+            let read = |row: &mut Row, last: Option<&Row>| order.read_up_to(&mut *self.input, row, last, cx);
+            self.sorted = Some(sort_rows(order, self.rows_left, read, cx)?);
         }
         cx.poll()?;
         let more = self.rows_left > 0 && self.sorted.as_mut().expect("sorted above").next(out)?;
@@ -170,11 +191,12 @@ impl Operator for Sort {
     }
 }
 
-/// Sorts the extended rows that `read` gives. Those beyond `limit` may be left out.
+/// Sorts the extended rows that `read` gives. Those beyond `limit` may be left out: `read` also gets the last row
+/// within the limit, once there is one.
 pub(super) fn sort_rows(
     order: &Arc<SortOrder>,
     limit: u64,
-    read: impl FnMut(&mut Row) -> Result<bool>,
+    read: impl FnMut(&mut Row, Option<&Row>) -> Result<bool>,
     cx: &Context,
 ) -> Result<SortedRows> {
     if limit <= HEAP_ROWS { first_rows(order, limit as usize, read, cx) } else { all_rows(order, Vec::new(), read, cx) }
@@ -184,13 +206,13 @@ pub(super) fn sort_rows(
 fn first_rows(
     order: &Arc<SortOrder>,
     limit: usize,
-    mut read: impl FnMut(&mut Row) -> Result<bool>,
+    mut read: impl FnMut(&mut Row, Option<&Row>) -> Result<bool>,
     cx: &Context,
 ) -> Result<SortedRows> {
     let mut heap: BinaryHeap<Entry> = BinaryHeap::new();
     let (mut row, mut memory) = (Row::new(), cx.work_memory());
     let (mut number, mut fits) = (0, true);
-    while limit > 0 && fits && read(&mut row)? {
+    while limit > 0 && fits && read(&mut row, heap.peek().filter(|_| heap.len() == limit).map(|last| &last.row))? {
         number += 1;
         if heap.len() == limit {
             let mut last = heap.peek_mut().expect("the limit is above zero");
@@ -218,13 +240,13 @@ fn first_rows(
 fn all_rows(
     order: &Arc<SortOrder>,
     earlier: Vec<Row>,
-    mut read: impl FnMut(&mut Row) -> Result<bool>,
+    mut read: impl FnMut(&mut Row, Option<&Row>) -> Result<bool>,
     cx: &Context,
 ) -> Result<SortedRows> {
     let mut sorter = RowSorter::new(order, order.width, cx);
     earlier.into_iter().try_for_each(|mut row| sorter.push(&mut row, cx))?;
     let mut row = Row::new();
-    while read(&mut row)? {
+    while read(&mut row, None)? {
         sorter.push(&mut row, cx)?;
     }
     sorter.finish(cx)

@@ -9,11 +9,11 @@ use alluvium_types::{Datum, Row};
 use crate::operators::scans::index_only_scan::EntryOutput;
 use crate::operators::scans::index_scan::{Search, Searched};
 use crate::operators::scans::scan::RowOutput;
-use crate::operators::{Factory, Node, Operator, passes};
+use crate::operators::{Factory, Need, Node, Operator};
 use crate::read_ahead::{FIRST_ROWS_IF_LIMITED, LookAheadBuffer};
-use crate::{CompiledExpr, Context};
+use crate::Context;
 
-/// The compiled join. `output` has no filter of its own.
+/// The compiled join. The filter of `output` reads the left row followed by the table's columns.
 pub(crate) struct IndexJoinCode {
     pub(crate) kind: JoinKind,
     pub(crate) left: Node,
@@ -21,8 +21,6 @@ pub(crate) struct IndexJoinCode {
     pub(crate) searched: Searched,
     /// Set if the search gives entries, not rows.
     pub(crate) entries: Option<EntryOutput>,
-    /// Reads the left row followed by the table's columns.
-    pub(crate) filter: Option<CompiledExpr>,
     /// The left side and the search keys have no side effects, so they may be evaluated early.
     pub(crate) may_read_ahead: bool,
     /// The consumer may stop early.
@@ -57,7 +55,11 @@ impl Factory for IndexJoinCode {
 
 impl Operator for IndexJoin {
     fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
-        let IndexJoinCode { kind, output, searched, entries, filter, may_read_ahead, .. } = &*self.code;
+        self.next_for(Need::Row, cx, out)
+    }
+
+    fn next_for(&mut self, need: Need<'_>, cx: &Context, out: &mut Row) -> Result<bool> {
+        let IndexJoinCode { kind, output, searched, entries, may_read_ahead, .. } = &*self.code;
         loop {
             if !self.searching {
                 let mut left = |row: &mut Row| self.left.next(cx, row);
@@ -72,7 +74,7 @@ impl Operator for IndexJoin {
                 if !has_row {
                     return Ok(false);
                 }
-                self.search = searched.start(&output.access, &self.row, cx)?;
+                searched.restart(&mut self.search, &output.access, &self.row, cx)?;
                 self.searching = true;
                 self.matched = false;
                 cx.counters.lookups.update(|count| count + 1);
@@ -81,11 +83,9 @@ impl Operator for IndexJoin {
             let found = searched.next(output, cx, &mut self.search, |key, value| {
                 out.clear();
                 out.extend_from_slice(left);
-                match entries {
-                    Some(entries) => entries.append(searched, key, value, cx, out)?,
-                    None => output.append(key, value, cx, out)?,
-                }
-                passes(filter.as_ref(), out, cx)
+                let Some(entries) = entries else { return output.append(key, value, need, cx, out) };
+                entries.append(searched, key, value, cx, out)?;
+                output.passes(out, cx)
             })?;
             if found {
                 self.matched = true;

@@ -13,9 +13,9 @@ use alluvium_types::{Datum, Row};
 
 use super::index_scan::{Search, Searched};
 use super::scan::RowOutput;
-use crate::operators::{Factory, Operator, passes};
+use crate::operators::{Factory, Need, Operator};
 use crate::table::{TableAccess, full_row_key, take_field};
-use crate::{CompiledExpr, Context};
+use crate::Context;
 
 /// The place in the output of each field of a key or value, up to the last one that has any.
 type Places = Vec<Option<usize>>;
@@ -97,12 +97,11 @@ fn decode_key_columns(key: &[u8], columns: &[KeyColumn], places: &[Option<usize>
     Ok(())
 }
 
-/// The compiled scan. `output` serves only read-ahead.
+/// The compiled scan. `output` serves only the filter and read-ahead.
 pub(crate) struct IndexOnlyScanCode {
     pub(crate) output: RowOutput,
     pub(crate) searched: Searched,
     pub(crate) entries: EntryOutput,
-    pub(crate) filter: Option<CompiledExpr>,
 }
 
 struct IndexOnlyScan {
@@ -118,15 +117,22 @@ impl Factory for IndexOnlyScanCode {
 
 impl Operator for IndexOnlyScan {
     fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
-        let IndexOnlyScanCode { output, searched, entries, filter } = &*self.code;
+        self.next_for(Need::Row, cx, out)
+    }
+
+    fn next_for(&mut self, need: Need<'_>, cx: &Context, out: &mut Row) -> Result<bool> {
+        let IndexOnlyScanCode { output, searched, entries } = &*self.code;
         let search = match &mut self.search {
             Some(search) => search,
             empty => empty.insert(searched.start(&output.access, &[], cx)?),
         };
         searched.next(output, cx, search, |key, value| {
+            if output.ignores_row(need) {
+                return Ok(true);
+            }
             out.clear();
             entries.append(searched, key, value, cx, out)?;
-            passes(filter.as_ref(), out, cx)
+            output.passes(out, cx)
         })
     }
 }

@@ -12,9 +12,10 @@ use alluvium_types::{Datum, Place, Row, SearchEnd, place};
 
 use super::key_prefixes::KeyPrefixes;
 use super::range_ends::{Ends, SearchKey};
+use super::row_lookups::{Finder, LookupBatch};
 use super::scan::RowOutput;
 use crate::Context;
-use crate::operators::{Factory, Operator};
+use crate::operators::{Factory, Need, Operator};
 use crate::read_ahead::{FIRST_ROWS_IF_LIMITED, Window};
 use crate::table::{IndexAccess, IndexCursor, RunContext, TableAccess, full_row_key, scan_in_key_order, stored_key};
 
@@ -39,6 +40,11 @@ pub(crate) struct Searched {
 pub(crate) struct Search {
     current: Reading,
     later: Option<Box<LaterRanges>>,
+    /// The lookups in the table and in a unique index. Both outlast a restart.
+    rows: Finder,
+    entries: Finder,
+    /// The next row is only counted, so its entry is enough.
+    is_skipping: bool,
 }
 
 /// The state of one range.
@@ -51,7 +57,14 @@ enum Reading {
     /// A range of the primary key.
     Rows(Box<dyn Cursor>, Window),
     /// A range of a secondary index.
-    Entries(IndexCursor, Window),
+    Entries(EntryRange),
+}
+
+struct EntryRange {
+    /// `None` once a batch has taken the last entry.
+    cursor: Option<IndexCursor>,
+    window: Window,
+    batch: LookupBatch,
 }
 
 /// The ranges that a search by lists, or a skip scan, has not begun.
@@ -200,12 +213,21 @@ impl Searched {
     /// Starts a search over `row`.
     #[inline]
     pub(crate) fn start(&self, access: &Arc<TableAccess>, row: &[Datum], cx: &Context) -> Result<Search> {
+        let mut search = Search::default();
+        self.restart(&mut search, access, row, cx)?;
+        Ok(search)
+    }
+
+    /// Replaces a search by one over `row`.
+    #[inline]
+    pub(crate) fn restart(&self, search: &mut Search, access: &Arc<TableAccess>, row: &[Datum], cx: &Context) -> Result<()> {
         if !self.range.is_single() {
             let (prefixes, window) = (KeyPrefixes::new(self, row, cx)?, Window::new(self.is_limited));
             let later = self.ends(row, cx)?.map(|ends| LaterRanges { prefixes, ends, window, ahead: VecDeque::new() });
-            return Ok(Search { current: Reading::Ended, later: later.map(Box::new) });
+            (search.current, search.later) = (Reading::Ended, later.map(Box::new));
+            return Ok(());
         }
-        let current = match self.prefix(row, cx)? {
+        search.current = match self.prefix(row, cx)? {
             None => Reading::Ended,
             Some(key) if self.point => Reading::Point(key),
             Some(prefix) => match self.ends(row, cx)? {
@@ -213,14 +235,17 @@ impl Searched {
                 None => Reading::Ended,
             },
         };
-        Ok(Search { current, later: None })
+        Ok(())
     }
 
     fn open(&self, access: &Arc<TableAccess>, range: KeyRange, cx: &Context) -> Result<Reading> {
         let (direction, window) = (self.direction(), Window::new(self.is_limited));
         Ok(match &self.index {
             None => Reading::Rows(scan_in_key_order(access, range, direction, cx)?, window),
-            Some(index) => Reading::Entries(IndexCursor::open(cx.statement(), index, range, direction)?, window),
+            Some(index) => {
+                let cursor = Some(IndexCursor::open(cx.statement(), index, range, direction)?);
+                Reading::Entries(EntryRange { cursor, window, batch: LookupBatch::default() })
+            }
         })
     }
 
@@ -248,7 +273,7 @@ impl Searched {
         search: &mut Search,
         mut each: impl FnMut(&[u8], &[u8]) -> Result<bool>,
     ) -> Result<bool> {
-        while !self.next_in_range(output, cx, &mut search.current, &mut each)? {
+        while !self.next_in_range(output, cx, search, &mut each)? {
             let Some(later) = &mut search.later else { return Ok(false) };
             match self.open_next(output, later, cx)? {
                 Some(next) => search.current = next,
@@ -283,26 +308,33 @@ impl Searched {
         &self,
         output: &RowOutput,
         cx: &Context,
-        reading: &mut Reading,
+        search: &mut Search,
         each: &mut impl FnMut(&[u8], &[u8]) -> Result<bool>,
     ) -> Result<bool> {
-        let access = &*output.access;
+        let (table, reads_rows) = (output.access.tree(), !self.entries_only && !search.is_skipping);
+        let Search { current: reading, rows, entries, .. } = search;
         match reading {
             Reading::Ended => return Ok(false),
             Reading::Point(_) => {
                 let Reading::Point(key) = std::mem::take(reading) else { return Ok(false) };
-                let (tree, stored) = (self.index.as_ref().map_or(access.tree(), IndexAccess::tree), stored_key(&key));
-                return match (cx.statement().get(tree, &stored)?, &self.index) {
-                    (None, _) => Ok(false),
-                    (Some(row), None) => each(&stored, &row),
-                    (Some(value), Some(index)) => self.visit(index, access, (&key[..], &value[..]), cx, each),
+                let stored = stored_key(&key);
+                let Some(index) = &self.index else {
+                    return rows.find(table, &stored, cx)?.map_or(Ok(false), |row| each(&stored, row));
+                };
+                return match entries.find(index.tree(), &stored, cx)? {
+                    None => Ok(false),
+                    Some(value) if !reads_rows => each(&key, value),
+                    Some(value) => {
+                        let row_key = index.row_key(&key, value)?;
+                        each(row_key, rows.find(table, row_key, cx)?.ok_or_else(|| index.dangling_entry())?)
+                    }
                 };
             }
             Reading::Rows(cursor, window) => {
                 while cursor.advance()? {
                     cx.poll()?;
                     cx.spend()?;
-                    if !self.entries_only {
+                    if reads_rows {
                         output.pass(&**cursor, window, cx)?;
                     }
                     if each(cursor.key(), cursor.value())? {
@@ -310,18 +342,28 @@ impl Searched {
                     }
                 }
             }
-            Reading::Entries(cursor, window) => {
+            Reading::Entries(range) => {
                 let index = self.index.as_ref().expect("entries belong to an index");
                 loop {
-                    if !self.entries_only
-                        && let Some(rows) = window.advance(&*cx.exec().store)
-                    {
-                        window.cover(load_rows_ahead(cursor, index, output, rows, cx)?);
-                    }
-                    let Some(entry) = next_entry(cursor, index, access, cx)? else { break };
                     cx.poll()?;
+                    if reads_rows {
+                        range.read_ahead(index, output, self.is_limited, rows, cx)?;
+                    }
+                    let (key, value) = match (range.batch.pop(), &mut range.cursor) {
+                        (Some(taken), _) => taken,
+                        (None, None) => break,
+                        (None, Some(cursor)) => match next_entry(cursor, index, &output.access, cx)? {
+                            None => break,
+                            Some((key, value)) if reads_rows => (index.row_key(key, value)?, None),
+                            Some((key, value)) => (key, Some(value)),
+                        },
+                    };
                     cx.spend()?;
-                    if self.visit(index, access, entry, cx, each)? {
+                    let value = match value {
+                        Some(value) => value,
+                        None => rows.find(table, key, cx)?.ok_or_else(|| index.dangling_entry())?,
+                    };
+                    if each(key, value)? {
                         return Ok(true);
                     }
                 }
@@ -330,40 +372,51 @@ impl Searched {
         *reading = Reading::Ended;
         Ok(false)
     }
-
-    /// Gives `each` an entry of a secondary index, or its row.
-    #[inline]
-    fn visit(
-        &self,
-        index: &IndexAccess,
-        access: &TableAccess,
-        (key, value): (&[u8], &[u8]),
-        cx: &Context,
-        each: &mut impl FnMut(&[u8], &[u8]) -> Result<bool>,
-    ) -> Result<bool> {
-        if self.entries_only {
-            return each(key, value);
-        }
-        let row_key = index.row_key(key, value)?;
-        let row = cx.statement().get(access.tree(), row_key)?.ok_or_else(|| index.dangling_entry())?;
-        each(row_key, &row)
-    }
 }
 
-/// Loads the rows of the next entries of a scan of a secondary index, and returns for how many.
-#[cold]
-fn load_rows_ahead(
-    cursor: &IndexCursor,
-    index: &IndexAccess,
-    output: &RowOutput,
-    rows: usize,
-    cx: &Context,
-) -> Result<usize> {
-    let mut keys = KeyBatch::default();
-    cursor.peek(&mut |key, value| {
-        index.row_key(key, value).map(|key| keys.push(output.access.tree(), key)).is_ok() && keys.len() < rows
-    })?;
-    output.loader(cx).load_rows(&keys)
+impl EntryRange {
+    /// To be called before each row: loads the pages of the coming rows after a miss, and otherwise reads a batch when one is due.
+    #[inline]
+    fn read_ahead(
+        &mut self,
+        index: &IndexAccess,
+        output: &RowOutput,
+        is_limited: bool,
+        finder: &mut Finder,
+        cx: &Context,
+    ) -> Result<()> {
+        if !self.window.is_due() {
+            return Ok(());
+        }
+        if let Some(rows) = self.window.check(&*cx.exec().store) {
+            return self.load_pages(index, output, rows, cx);
+        }
+        let (Some(cursor), Some(rows)) = (&mut self.cursor, self.batch.advance(is_limited, cx)) else { return Ok(()) };
+        let has_more = self.batch.take_keys(rows, cx, |keys| {
+            let Some((key, value)) = next_entry(cursor, index, &output.access, cx)? else { return Ok(false) };
+            keys.extend_from_slice(index.row_key(key, value)?);
+            Ok(true)
+        })?;
+        if !has_more {
+            self.cursor = None;
+        }
+        self.batch.read_rows(output.access.tree(), finder, cx)
+    }
+
+    #[cold]
+    fn load_pages(&mut self, index: &IndexAccess, output: &RowOutput, rows: usize, cx: &Context) -> Result<()> {
+        let (tree, mut keys) = (output.access.tree(), KeyBatch::default());
+        self.batch.pending_keys().take(rows).for_each(|key| keys.push(tree, key));
+        if let Some(cursor) = &self.cursor
+            && keys.len() < rows
+        {
+            cursor.peek(&mut |key, value| {
+                index.row_key(key, value).map(|key| keys.push(tree, key)).is_ok() && keys.len() < rows
+            })?;
+        }
+        self.window.cover(output.loader(cx).load_rows(&keys)?);
+        Ok(())
+    }
 }
 
 /// The next full key and value of a scan of a secondary index.
@@ -404,11 +457,16 @@ impl Factory for IndexScanCode {
 
 impl Operator for IndexScan {
     fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
+        self.next_for(Need::Row, cx, out)
+    }
+
+    fn next_for(&mut self, need: Need<'_>, cx: &Context, out: &mut Row) -> Result<bool> {
         let IndexScanCode { output, searched } = &*self.code;
         let search = match &mut self.search {
             Some(search) => search,
             empty => empty.insert(searched.start(&output.access, &[], cx)?),
         };
-        searched.next(output, cx, search, |key, value| output.put(key, value, cx, out))
+        search.is_skipping = output.ignores_row(need);
+        searched.next(output, cx, search, |key, value| output.put(key, value, need, cx, out))
     }
 }

@@ -8,10 +8,11 @@ use alluvium_base::store::{Cursor, Direction, KeyBatch, KeyRange};
 use alluvium_catalog::access_method::RowKeys;
 use alluvium_types::Row;
 
+use super::row_lookups::Finder;
 use super::row_search::RowSearchCode;
 use super::scan::RowOutput;
 use crate::Context;
-use crate::operators::{Factory, Operator};
+use crate::operators::{Factory, Need, Operator};
 use crate::read_ahead::Window;
 
 /// The compiled scan.
@@ -42,6 +43,7 @@ struct KeyScan {
     code: Arc<KeyScanCode>,
     search: Option<Search>,
     window: Window,
+    rows: Finder,
     /// Keys that have been taken from the search, and whose rows have been loaded.
     ahead: VecDeque<Vec<u8>>,
 }
@@ -52,6 +54,7 @@ impl Factory for KeyScanCode {
             window: Window::new(self.is_limited),
             code: self,
             search: None,
+            rows: Finder::default(),
             ahead: VecDeque::new(),
         })
     }
@@ -59,6 +62,10 @@ impl Factory for KeyScanCode {
 
 impl Operator for KeyScan {
     fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
+        self.next_for(Need::Row, cx, out)
+    }
+
+    fn next_for(&mut self, need: Need<'_>, cx: &Context, out: &mut Row) -> Result<bool> {
         let output = &self.code.output;
         let search = match &mut self.search {
             Some(search) => search,
@@ -69,7 +76,7 @@ impl Operator for KeyScan {
                 while cursor.advance()? {
                     cx.poll()?;
                     output.pass(&**cursor, &mut self.window, cx)?;
-                    if output.put(cursor.key(), cursor.value(), cx, out)? {
+                    if output.put(cursor.key(), cursor.value(), need, cx, out)? {
                         return Ok(true);
                     }
                 }
@@ -89,11 +96,11 @@ impl Operator for KeyScan {
                 let key = if taken.is_some() { taken.as_deref() } else { keys.next_key(cx.statement())? };
                 let Some(key) = key else { break };
                 cx.poll()?;
-                let Some(value) = cx.statement().get(output.access.tree(), key)? else {
+                let Some(value) = self.rows.find(output.access.tree(), key, cx)? else {
                     self.code.search.missing_row(output.access.table()).map_or(Ok(()), Err)?;
                     continue;
                 };
-                if output.put(key, &value, cx, out)? {
+                if output.put(key, value, need, cx, out)? {
                     return Ok(true);
                 }
             },

@@ -7,6 +7,7 @@ mod key_prefixes;
 pub(crate) mod key_scan;
 pub(crate) mod nearest_scan;
 pub(crate) mod range_ends;
+mod row_lookups;
 pub(crate) mod row_search;
 pub(crate) mod scan;
 pub(crate) mod values;

@@ -17,7 +17,7 @@ use alluvium_types::{DataType, Datum, Row};
 
 use super::scan::RowOutput;
 use crate::entry_sorter::{EntrySorter, SortedEntries};
-use crate::operators::{Factory, Operator};
+use crate::operators::{Factory, Need, Operator};
 use crate::read_ahead::Window;
 use crate::table::IndexAccess;
 use crate::{CompiledExpr, Context, Reservation};
@@ -62,7 +62,7 @@ impl NearestScanCode {
     fn fetch(&self, key: &[u8], cx: &Context, out: &mut Row) -> Result<bool> {
         cx.poll()?;
         let value = cx.statement().get(self.output.access.tree(), key)?.ok_or_else(|| self.index.dangling_entry())?;
-        self.output.put(key, &value, cx, out)
+        self.output.put(key, &value, Need::Row, cx, out)
     }
 
     fn distance_of(&self, row: &[Datum], cx: &Context) -> Result<Distance> {
@@ -75,7 +75,7 @@ impl NearestScanCode {
         let mut cursor = cx.statement().scan(self.output.access.tree(), KeyRange::ALL, Direction::Forward)?;
         while cursor.advance()? {
             cx.poll()?;
-            if self.output.put(cursor.key(), cursor.value(), cx, row)? {
+            if self.output.put(cursor.key(), cursor.value(), Need::Row, cx, row)? {
                 let distance = self.distance_of(row, cx)?;
                 if distance.as_slice() >= bound {
                     sorter.push(&distance, cursor.key())?;

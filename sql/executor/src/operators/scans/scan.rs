@@ -7,7 +7,7 @@ use alluvium_base::store::{Cursor, Direction, KeyRange};
 use alluvium_planner::plan::ScanOutput;
 use alluvium_types::{Datum, Row};
 
-use crate::operators::{Factory, Operator, passes};
+use crate::operators::{Factory, Need, Operator, passes};
 use crate::read_ahead::{RowLoader, Window};
 use crate::table::{ColumnDecoder, TableAccess, decode_columns, scan_in_key_order};
 use crate::{CompiledExpr, Context};
@@ -16,7 +16,7 @@ use crate::{CompiledExpr, Context};
 const ROWS_BETWEEN_CHECKS: usize = 16;
 
 /// Which columns of a stored row are put out, under which condition. Columns that only the output needs are
-/// decoded after the filter has let the row through.
+/// decoded after the filter has let the row through, and only if the consumer has a [`Need`] for them.
 pub(crate) struct RowOutput {
     pub(crate) access: Arc<TableAccess>,
     with_key: bool,
@@ -28,24 +28,27 @@ pub(crate) struct RowOutput {
     /// The others.
     late: Vec<(usize, ColumnDecoder)>,
     all: Vec<ColumnDecoder>,
-    /// Table positions of the columns whose long values are read of every row, whatever the filter says.
+    /// Table positions of the columns whose long values are read ahead for every row, whatever the filter says.
     long_columns: Vec<usize>,
 }
 
 impl RowOutput {
-    /// `reads`: which output columns the filter reads; `None` when it may read any.
+    /// `reads`: which columns the filter reads; `None` when it may read any. `start`: the columns of a join's left row, which come
+    /// before those of the output.
     pub(crate) fn new(
         access: Arc<TableAccess>,
         output: &ScanOutput,
         filter: Option<CompiledExpr>,
         reads: Option<&[usize]>,
+        start: usize,
     ) -> Self {
         let all = access.codec().decoders(&output.columns, &output.unread);
+        let is_tested = |at: usize| filter.is_some() && reads.is_none_or(|reads| reads.contains(&(start + at)));
         let numbered = all.iter().cloned().enumerate();
-        let (early, late): (Vec<_>, _) = numbered.partition(|(at, _)| reads.is_none_or(|reads| reads.contains(at)));
-        let key_first = output.with_key && reads.is_none_or(|reads| reads.contains(&all.len()));
-        let always =
-            all.iter().enumerate().filter(|(at, _)| filter.is_none() || early.iter().any(|(early, _)| early == at));
+        let (early, late): (Vec<_>, _) = numbered.partition(|(at, _)| is_tested(*at));
+        let key_first = output.with_key && is_tested(all.len());
+        // Most rows that a join finds pass its filter.
+        let always = all.iter().enumerate().filter(|(at, _)| filter.is_none() || start > 0 || is_tested(*at));
         let long = always.filter(|(_, decoder)| access.codec().reads_out_of_line(decoder));
         let long_columns = long.map(|(_, decoder)| decoder.column).collect();
         Self { access, with_key: output.with_key, key_first, filter, early, late, all, long_columns }
@@ -88,46 +91,72 @@ impl RowOutput {
         self.all.len() + usize::from(self.with_key)
     }
 
+    /// Whether neither the filter nor the consumer reads a row. [`RowOutput::put`] then takes any key and value.
+    #[inline]
+    pub(crate) fn ignores_row(&self, need: Need<'_>) -> bool {
+        matches!(need, Need::Nothing) && self.filter.is_none()
+    }
+
+    /// Whether a row that has been decoded elsewhere passes the filter.
+    #[inline]
+    pub(crate) fn passes(&self, row: &[Datum], cx: &Context) -> Result<bool> {
+        passes(self.filter.as_ref(), row, cx)
+    }
+
     /// Replaces `out` by the row if it passes the filter.
     #[inline]
-    pub(crate) fn put(&self, key: &[u8], value: &[u8], cx: &Context, out: &mut Row) -> Result<bool> {
-        let reader = self.access.codec().reader(value)?;
+    pub(crate) fn put(&self, key: &[u8], value: &[u8], need: Need<'_>, cx: &Context, out: &mut Row) -> Result<bool> {
         out.clear();
+        self.append(key, value, need, cx, out)
+    }
+
+    /// Appends the output columns to `out`, and returns whether the whole passes the filter.
+    #[inline]
+    pub(crate) fn append(&self, key: &[u8], value: &[u8], need: Need<'_>, cx: &Context, out: &mut Row) -> Result<bool> {
+        if self.ignores_row(need) {
+            return Ok(true);
+        }
+        let (reader, start) = (self.access.codec().reader(value)?, out.len());
         out.reserve(self.width());
-        let Some(filter) = &self.filter else {
+        if self.filter.is_none() && matches!(need, Need::Row) {
             decode_columns(&reader, &self.all, cx.statement(), out)?;
             if self.with_key {
                 out.push(self.access.locator(key, reader.has_long_fields()));
             }
             return Ok(true);
-        };
-        out.resize(self.width(), Datum::Null);
+        }
+        out.resize_with(start + self.width(), || Datum::Null);
         for (at, decoder) in &self.early {
-            out[*at] = decoder.read(&reader, cx.statement())?;
+            out[start + at] = decoder.read(&reader, cx.statement())?;
         }
+        let key_at = start + self.all.len();
         if self.key_first {
-            out[self.all.len()] = self.access.locator(key, reader.has_long_fields());
+            out[key_at] = self.access.locator(key, reader.has_long_fields());
         }
-        if !passes(Some(filter), out, cx)? {
+        if !self.passes(out, cx)? {
             return Ok(false);
         }
-        for (at, decoder) in &self.late {
-            out[*at] = decoder.read(&reader, cx.statement())?;
+        let mut decoded = None;
+        match need {
+            Need::Nothing => return Ok(true),
+            Need::UpTo(column, cutoff) if column < key_at => {
+                if let Some((at, decoder)) = self.late.iter().find(|(at, _)| start + at == column) {
+                    out[column] = decoder.read(&reader, cx.statement())?;
+                    decoded = Some(*at);
+                }
+                if cutoff.rejects(&out[column]) {
+                    return Ok(true);
+                }
+            }
+            Need::Row | Need::UpTo(..) => {}
+        }
+        for (at, decoder) in self.late.iter().filter(|(at, _)| decoded != Some(*at)) {
+            out[start + at] = decoder.read(&reader, cx.statement())?;
         }
         if self.with_key && !self.key_first {
-            out[self.all.len()] = self.access.locator(key, reader.has_long_fields());
+            out[key_at] = self.access.locator(key, reader.has_long_fields());
         }
         Ok(true)
-    }
-
-    /// Appends the output columns to `out`; the filter is not applied.
-    pub(crate) fn append(&self, key: &[u8], value: &[u8], cx: &Context, out: &mut Row) -> Result<()> {
-        let reader = self.access.codec().reader(value)?;
-        decode_columns(&reader, &self.all, cx.statement(), out)?;
-        if self.with_key {
-            out.push(self.access.locator(key, reader.has_long_fields()));
-        }
-        Ok(())
     }
 }
 
@@ -152,6 +181,10 @@ impl Factory for SeqScanCode {
 
 impl Operator for SeqScan {
     fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
+        self.next_for(Need::Row, cx, out)
+    }
+
+    fn next_for(&mut self, need: Need<'_>, cx: &Context, out: &mut Row) -> Result<bool> {
         let output = &self.code.output;
         let cursor = match &mut self.cursor {
             Some(cursor) => cursor,
@@ -160,7 +193,7 @@ impl Operator for SeqScan {
         while cursor.advance()? {
             cx.poll()?;
             output.pass(&**cursor, &mut self.window, cx)?;
-            if output.put(cursor.key(), cursor.value(), cx, out)? {
+            if output.put(cursor.key(), cursor.value(), need, cx, out)? {
                 return Ok(true);
             }
         }
