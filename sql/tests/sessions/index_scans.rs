@@ -39,7 +39,9 @@ const EXACT: &[&str] = &["Index Cond", "!Filter", "!Sort"];
 
 #[test]
 fn conditions_and_orders_match_columns_expressions_and_partial_indexes_alike() {
-    for (key, index, condition) in [("a", "(a)", "true"), ("(a + 1)", "((a + 1))", "true"), ("a", "(a) where b > 9", "b > 9")] {
+    for (key, index, condition) in
+        [("a", "(a)", "true"), ("(a + 1)", "((a + 1))", "true"), ("a", "(a) where b > 9", "b > 9")]
+    {
         let conditions = [
             "# in (7, null, 3, 7, 5000000000)",
             "# = any (array(select 9 - g / 2 from generate_series(2, 6) g))",
@@ -225,7 +227,10 @@ fn batches_of_lookups_keep_the_order_of_the_index() {
                 ("select id, length(s) from t where b > 1 and a <> 3 order by b desc, id desc", &["Index Scan"]),
                 ("select id, n from t where b > 1 order by b, id offset 700 limit 300", EXACT),
                 ("select n, id from t where b in (1, 2, 3) and a > 9 order by b, id offset 70", &["Index Scan"]),
-                ("select x, n from (values (1), (99)) v (x) left join t on b = x and a > x order by n, x limit 30", &[]),
+                (
+                    "select x, n from (values (1), (99)) v (x) left join t on b = x and a > x order by n, x limit 30",
+                    &[],
+                ),
             ],
         );
     }

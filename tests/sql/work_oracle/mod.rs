@@ -27,7 +27,8 @@ const COLUMNS: &str = "x.id, x.k, x.parent, x.hot, x.a, x.b, x.made, x.email, x.
 /// Plan nodes that the compared queries must have run.
 const NODES: [&str; 5] = ["Merge Join", "Memoize", "Incremental Sort", "GroupAggregate", "Merge Append"];
 /// The columnar engine counts no rows. The timeout only limits the harm of a very bad plan.
-const SESSION: &str = "SET ROLE reader; SET alluvium.columnar = off; SET statement_timeout = '60s'; SET work_mem = '32MB'";
+const SESSION: &str =
+    "SET ROLE reader; SET alluvium.columnar = off; SET statement_timeout = '60s'; SET work_mem = '32MB'";
 
 fn file(name: &str) -> String {
     let path = repository().join("tests/sql/work_oracle").join(name);
@@ -160,7 +161,9 @@ async fn queries_give_the_answers_of_postgresql_and_read_about_as_few_rows() {
     let wasteful = generated.verdicts.get(&Verdict::TooManyRowsRead).copied().unwrap_or(0);
     let percent = 100.0 * wasteful as f64 / generated.compared.max(1) as f64;
     println!("shapes: {shapes:?}\ngenerated: {generated:?}\nplan nodes: {nodes:?}\ntime: {:.0?}", begun.elapsed());
-    println!("{percent:.2} % of the generated queries that both servers answered read {FACTOR} times PostgreSQL's rows");
+    println!(
+        "{percent:.2} % of the generated queries that both servers answered read {FACTOR} times PostgreSQL's rows"
+    );
     if seeds.is_gate {
         let known: BTreeSet<String> = entries("known_failures.txt").into_iter().collect();
         let failed: BTreeSet<String> = findings.into_keys().collect();

@@ -87,7 +87,8 @@ pub fn compare(ours: &Outcome, theirs: &Outcome) -> (Verdict, String) {
             (Verdict::OtherAnswer, format!("row {at} is {}, in PostgreSQL {}", show(ours), show(theirs)))
         }
         (Ok(Work { rows_read: ours, .. }), Ok(Work { rows_read: theirs, .. })) => {
-            let verdict = if *ours < FACTOR * MIN_ROWS.max(*theirs) { Verdict::Passed } else { Verdict::TooManyRowsRead };
+            let verdict =
+                if *ours < FACTOR * MIN_ROWS.max(*theirs) { Verdict::Passed } else { Verdict::TooManyRowsRead };
             (verdict, format!("{ours} rows read, in PostgreSQL {theirs}"))
         }
     }

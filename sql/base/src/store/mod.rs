@@ -22,7 +22,9 @@ use bytes::Bytes;
 
 pub use self::differences::{changed_ranges, snapshot_reader};
 pub use self::key_batch::KeyBatch;
-pub use self::statement::{LeafHint, OpenStatement, Statement, StatementId, StatementMode, StatementOutcome, Statements};
+pub use self::statement::{
+    LeafHint, OpenStatement, Statement, StatementId, StatementMode, StatementOutcome, Statements,
+};
 use crate::catalog_history::CatalogDelta;
 use crate::error::{Result, SqlError};
 use crate::page_reads::PageReads;

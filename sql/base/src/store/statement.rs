@@ -70,7 +70,14 @@ pub trait Statements {
     fn hold_statement(&self, id: StatementId) -> Result<()>;
     fn snapshot_lsn(&self, id: StatementId) -> Result<Lsn>;
     fn get(&self, id: StatementId, tree: TreeId, key: &[u8]) -> Result<Option<Bytes>>;
-    fn get_near(&self, id: StatementId, tree: TreeId, key: &[u8], hint: &mut LeafHint, out: &mut Vec<u8>) -> Result<bool> {
+    fn get_near(
+        &self,
+        id: StatementId,
+        tree: TreeId,
+        key: &[u8],
+        hint: &mut LeafHint,
+        out: &mut Vec<u8>,
+    ) -> Result<bool> {
         let _ = hint;
         Ok(self.get(id, tree, key)?.inspect(|value| out.extend_from_slice(value)).is_some())
     }

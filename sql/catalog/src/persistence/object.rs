@@ -17,8 +17,8 @@ use super::statistics::StoredStatistics;
 use crate::relations::extended_statistics::StatisticsObject;
 use crate::stored::Definition;
 use crate::{
-    Check, Column, CustomType, Database, Extension, ForeignKey, Grant, Identity, Index, Materialized,
-    Oid, PrimaryKey, Role, Schema, Sequence, Table, TableStatistics, View,
+    Check, Column, CustomType, Database, Extension, ForeignKey, Grant, Identity, Index, Materialized, Oid, PrimaryKey,
+    Role, Schema, Sequence, Table, TableStatistics, View,
 };
 
 /// Version of the rows' format.

@@ -261,7 +261,9 @@ mod tests {
     #[test]
     fn a_similar_text_must_share_enough_trigrams() {
         let terms = |text: &str| TermClass::Trigrams.terms(&Datum::text(text), DataType::TEXT).unwrap();
-        for (text, threshold, is_found) in [("abc", 0.3, true), ("ab", 0.3, false), ("abc", 0.31, false), ("", 0.0, true)] {
+        for (text, threshold, is_found) in
+            [("abc", 0.3, true), ("ab", 0.3, false), ("abc", 0.31, false), ("", 0.0, true)]
+        {
             let search = TermSearch::similar(terms("abcdefghi"), threshold);
             assert_eq!(passes(&search, &terms(text)), is_found, "{text} at {threshold}");
         }

@@ -3,8 +3,8 @@
 mod cte;
 mod expression;
 mod lookups;
-mod streaming;
 mod search;
+mod streaming;
 mod window;
 mod write;
 
@@ -13,9 +13,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
 use alluvium_catalog::Table;
-use alluvium_planner::plan::{
-    self, AggregateCall, Expr, JoinKind, Plan, ScanOutput, SortKey, identity,
-};
+use alluvium_planner::plan::{self, AggregateCall, Expr, JoinKind, Plan, ScanOutput, SortKey, identity};
 use alluvium_storage::key::KeyOrder;
 use alluvium_types::functions::EvalContext;
 
@@ -299,7 +297,8 @@ impl Compiler {
                 if *lateral && matches!(kind, JoinKind::Right | JoinKind::Full) {
                     return Err(SqlError::internal("a lateral join cannot be a right or full join"));
                 }
-                let (left_code, right_code) = self.input_of(plan, left, |inner| inner.loop_side(*kind, right, *lateral))?;
+                let (left_code, right_code) =
+                    self.input_of(plan, left, |inner| inner.loop_side(*kind, right, *lateral))?;
                 Arc::new(NestedLoopCode {
                     kind: *kind,
                     left: left_code,

@@ -134,7 +134,11 @@ impl Deduplicator {
 /// The origin of an operator's rows: another operator, and later a partition.
 pub(crate) enum Source {
     Input(Box<dyn Operator>),
-    Partition { rows: Arc<RowFile>, next: usize, cursor: Box<RowCursor> },
+    Partition {
+        rows: Arc<RowFile>,
+        next: usize,
+        cursor: Box<RowCursor>,
+    },
     /// A row that was read ahead, and the rest.
     Peeked(Row, Box<Source>),
     Nothing,

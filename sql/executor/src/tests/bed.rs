@@ -8,7 +8,9 @@ use alluvium_base::plan_options::EngineUse;
 use alluvium_base::store::{IsolationLevel, Statement, Store, Transaction, TransactionOptions};
 use alluvium_base::testing::MemoryStore;
 use alluvium_catalog::{Catalog, Column, Index, IndexColumn, PrimaryKey, Table};
-use alluvium_planner::plan::{AggregateCall, Expr, IndexRange, KeyMatch, Node, OutputColumn, Plan, ScanOutput, SortKey};
+use alluvium_planner::plan::{
+    AggregateCall, Expr, IndexRange, KeyMatch, Node, OutputColumn, Plan, ScanOutput, SortKey,
+};
 use alluvium_types::functions::framework::define::scalar;
 use alluvium_types::functions::{
     AggregateFunction, AggregateState, EvalContext, FunctionRef, ScalarFunction, SessionFunction, SessionFunctions,

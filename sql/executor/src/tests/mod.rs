@@ -5,5 +5,5 @@ mod dml;
 mod joins;
 mod queries;
 mod spilling;
-mod unread_rows;
 mod streaming;
+mod unread_rows;

@@ -136,8 +136,12 @@ fn a_sorted_aggregate_equals_a_hashed_one() {
         for (count, groups, presorted) in [(200, 3, 1), (200, 3, 2), (60, 50, 1), (0, 1, 1)] {
             let (input, keys) = (Box::new(sort(mixed(count, groups), ascending(presorted))), vec![col(0), col(1)]);
             let width = 2 + aggregates.len();
-            let hashed =
-                Node::Aggregate { input: input.clone(), keys: keys.clone(), aggregates: aggregates.clone(), sets: None };
+            let hashed = Node::Aggregate {
+                input: input.clone(),
+                keys: keys.clone(),
+                aggregates: aggregates.clone(),
+                sets: None,
+            };
             let tested = plan(Node::GroupAggregate { input, keys, aggregates: aggregates.clone(), presorted }, width);
             // Only the order within a run is open.
             let tested = Node::IncrementalSort { input: Box::new(tested), keys: ascending(2), presorted, limit: None };
@@ -215,10 +219,16 @@ fn three_rows_are_found_without_reading_further() {
     assert_eq!(read(merge_join(JoinKind::Semi, tens(), tens(), ascending(1), None)), [3, 1]);
     assert_eq!(read(nested_loop(JoinKind::Inner, tens(), tens(), None, false)), [1, 3]);
     assert_eq!(read(nested_loop(JoinKind::Semi, tens(), tens(), None, false)), [3, 1]);
-    assert_eq!(read(plan(Node::Append { inputs: vec![tens(), tens()], pruning: None, order: ascending(2) }, 2)), [2, 2]);
+    assert_eq!(
+        read(plan(Node::Append { inputs: vec![tens(), tens()], pruning: None, order: ascending(2) }, 2)),
+        [2, 2]
+    );
 
     let input = || Box::new(tens());
-    assert_eq!(read(plan(Node::IncrementalSort { input: input(), keys: ascending(2), presorted: 1, limit: None }, 2)), [11]);
+    assert_eq!(
+        read(plan(Node::IncrementalSort { input: input(), keys: ascending(2), presorted: 1, limit: None }, 2)),
+        [11]
+    );
     let groups = |keys, aggregates| Node::GroupAggregate { input: input(), keys, aggregates, presorted: 1 };
     assert_eq!(read(plan(groups(vec![col(0)], vec![aggregate(&SUM, col(1))]), 2)), [31]);
     assert_eq!(read(plan(groups(vec![col(0)], Vec::new()), 1)), [21]);

@@ -7,8 +7,8 @@ pub(crate) mod buffers;
 pub(crate) mod deparse;
 pub(crate) mod format;
 mod rows_read;
-mod streaming;
 mod scans;
+mod streaming;
 
 use std::cell::RefCell;
 
@@ -250,9 +250,11 @@ impl Explainer<'_> {
     /// Names of the row that a node's expressions read.
     fn input_names(&self, plan: &Plan) -> Vec<String> {
         match &plan.node {
-            Node::SeqScan { .. } | Node::IndexScan { .. } | Node::KeyScan { .. } | Node::NearestScan { .. } | Node::SystemScan { .. } => {
-                self.names(plan)
-            }
+            Node::SeqScan { .. }
+            | Node::IndexScan { .. }
+            | Node::KeyScan { .. }
+            | Node::NearestScan { .. }
+            | Node::SystemScan { .. } => self.names(plan),
             Node::NestedLoopJoin { left, right, .. }
             | Node::HashJoin { left, right, .. }
             | Node::MergeJoin { left, right, .. } => {

@@ -46,7 +46,10 @@ fn leaf(title: String, label: &'static str, terms: Vec<String>) -> Shown {
 }
 
 fn parent(title: &str, table: &Table, parts: &[RowSearch], names: &Names<'_>) -> Shown {
-    Shown { children: parts.iter().map(|part| (None, row_search(table, part, names))).collect(), ..titled(title.into()) }
+    Shown {
+        children: parts.iter().map(|part| (None, row_search(table, part, names))).collect(),
+        ..titled(title.into())
+    }
 }
 
 fn row_search(table: &Table, search: &RowSearch, names: &Names<'_>) -> Shown {

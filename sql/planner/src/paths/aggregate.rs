@@ -82,9 +82,15 @@ impl Planner<'_> {
         Ok(prune([hashed].into_iter().chain(streamed), demand.limit))
     }
 
-    pub(super) fn distinct_paths<'r>(&mut self, input: &'r Rel, columns: &[ColumnId], demand: &Demand<'_>) -> Result<Vec<PathRef<'r>>> {
+    pub(super) fn distinct_paths<'r>(
+        &mut self,
+        input: &'r Rel,
+        columns: &[ColumnId],
+        demand: &Demand<'_>,
+    ) -> Result<Vec<PathRef<'r>>> {
         let columns = unique(columns.iter().copied());
-        let sorted = SortedGrouping::new(columns.iter().map(|id| (*id, self.columns.scalar(*id))).collect(), &[], demand);
+        let sorted =
+            SortedGrouping::new(columns.iter().map(|id| (*id, self.columns.scalar(*id))).collect(), &[], demand);
         let inputs = self.paths(input, &sorted.demand(&columns, demand))?;
         let groups = self.groups_of(input, sorted.grouping.keys.iter().map(|(_, key)| key), inputs[0].estimate.rows);
         let hashed = inputs.iter().map(|path| hash_distinct_path(path, columns.clone(), groups));
@@ -93,12 +99,21 @@ impl Planner<'_> {
     }
 
     /// `None` if the order of `input`, a path of `rel`, is of no use.
-    fn group_aggregate_path<'r>(&self, rel: &Rel, input: &PathRef<'r>, sorted: &SortedGrouping<'r>, groups: f64) -> Option<Path<'r>> {
+    fn group_aggregate_path<'r>(
+        &self,
+        rel: &Rel,
+        input: &PathRef<'r>,
+        sorted: &SortedGrouping<'r>,
+        groups: f64,
+    ) -> Option<Path<'r>> {
         let (presorted, rows, grouping) = (input.sorted_keys, input.estimate.rows, sorted.grouping.clone());
         let (runs, hashing) = match presorted {
             0 => return None,
             _ if presorted == grouping.keys.len() => (groups, 0.0),
-            _ => (self.runs(&sorted.order[..presorted], &self.constant_columns(rel), rows)?, cost::HASH_PROBE + cost::OPERATOR),
+            _ => (
+                self.runs(&sorted.order[..presorted], &self.constant_columns(rel), rows)?,
+                cost::HASH_PROBE + cost::OPERATOR,
+            ),
         };
         let each = cost::OPERATOR * (grouping.keys.len() + grouping.aggregates.len()) as f64 + hashing;
         let all = input.estimate.streamed(groups, rows * each + groups * cost::ROW);

@@ -53,7 +53,12 @@ impl Planner<'_> {
         Ok(vec![Rc::new(Path::new(step, estimate, [&left, &right]))])
     }
 
-    fn union_all_paths<'r>(&mut self, rel: &'r Rel, columns: &'r [ColumnId], demand: &Demand<'_>) -> Result<Vec<PathRef<'r>>> {
+    fn union_all_paths<'r>(
+        &mut self,
+        rel: &'r Rel,
+        columns: &'r [ColumnId],
+        demand: &Demand<'_>,
+    ) -> Result<Vec<PathRef<'r>>> {
         let wanted = unique(demand.columns.iter().copied());
         let positions: Vec<usize> = wanted.iter().filter_map(|id| columns.iter().position(|own| own == id)).collect();
         let select = |all: &[ColumnId]| -> Vec<ColumnId> { positions.iter().map(|at| all[*at]).collect() };
@@ -97,7 +102,9 @@ impl<'r> Append<'r> {
     /// The Append of one path for each input, all of which have `order`.
     fn path(&self, chosen: Vec<PathRef<'r>>, columns: &[ColumnId], order: &[Order]) -> Path<'r> {
         let count = self.pruning.as_ref().map_or(chosen.len() as f64, |pruning| pruning.root.expected_inputs());
-        let sum = |of: fn(Estimate) -> f64| chosen.iter().map(|path| of(path.estimate)).sum::<f64>() * count / chosen.len() as f64;
+        let sum = |of: fn(Estimate) -> f64| {
+            chosen.iter().map(|path| of(path.estimate)).sum::<f64>() * count / chosen.len() as f64
+        };
         let (rows, total) = (sum(|input| input.rows).max(1.0), sum(|input| input.total));
         let merged_by = if self.are_consecutive { Vec::new() } else { order.to_vec() };
         let estimate = if merged_by.is_empty() {
@@ -106,7 +113,8 @@ impl<'r> Append<'r> {
             let merging = rows * cost::OPERATOR * count.max(2.0).log2();
             Estimate::new(rows, sum(|input| input.cost_to(Some(1.0))), total + merging)
         };
-        let inputs = chosen.iter().zip(&self.inputs).map(|(path, input)| (path.clone(), input.columns.clone())).collect();
+        let inputs =
+            chosen.iter().zip(&self.inputs).map(|(path, input)| (path.clone(), input.columns.clone())).collect();
         let step = Step::Append { inputs, columns: columns.to_vec(), merged_by, pruning: self.pruning.clone() };
         Path::new(step, estimate, &chosen).sorted_by(order.len())
     }
@@ -115,7 +123,15 @@ impl<'r> Append<'r> {
 /// The branches of a chain of UNION ALL, which leans to the left, each with its columns.
 fn branches<'r>(mut rel: &'r Rel, mut output: &'r [ColumnId]) -> Vec<(&'r Rel, &'r [ColumnId])> {
     let mut branches: Vec<(&Rel, &[ColumnId])> = Vec::new();
-    while let Rel::SetOp { operation: SetOperation::Union, all: true, left, left_columns, right, right_columns, columns } = rel
+    while let Rel::SetOp {
+        operation: SetOperation::Union,
+        all: true,
+        left,
+        left_columns,
+        right,
+        right_columns,
+        columns,
+    } = rel
         && columns.as_slice() == output
     {
         branches.push((right, right_columns));

@@ -20,7 +20,12 @@ const MAX_EXTREMA: usize = 8;
 
 impl Planner<'_> {
     /// One ordered scan for each aggregate, if all are `min` or `max` and that beats reading the input, which costs `whole`.
-    pub(super) fn min_max_path<'r>(&mut self, input: &Rel, aggregates: &[&'r (ColumnId, Aggregate)], whole: f64) -> Result<Option<PathRef<'r>>> {
+    pub(super) fn min_max_path<'r>(
+        &mut self,
+        input: &Rel,
+        aggregates: &[&'r (ColumnId, Aggregate)],
+        whole: f64,
+    ) -> Result<Option<PathRef<'r>>> {
         let keys: Option<Vec<Order>> = aggregates.iter().map(|(_, aggregate)| extremum_order(aggregate)).collect();
         let Some(keys) = keys.filter(|keys| keys.len() <= MAX_EXTREMA && self.scans.index) else { return Ok(None) };
         if !reads_only_tables(input) || input.is_volatile() || self.is_single_row(input) {
@@ -36,7 +41,8 @@ impl Planner<'_> {
                 Some(left) => {
                     let total = left.estimate.total + right.estimate.total;
                     let (kind, method) = (JoinKind::Inner, JoinMethod::Materialized);
-                    let step = Step::Join { kind, left: left.clone(), right: right.clone(), method, filter: Vec::new() };
+                    let step =
+                        Step::Join { kind, left: left.clone(), right: right.clone(), method, filter: Vec::new() };
                     Rc::new(Path::new(step, Estimate::new(1.0, total, total), [&left, &right]))
                 }
             });
@@ -64,7 +70,8 @@ impl Planner<'_> {
         };
         let (columns, keys) = (input_columns(input, &[], [&key.expr]), vec![key]);
         let (cost, required_outer) = {
-            let mut paths = self.paths(&rel, &Demand { columns: &columns, order: &keys, limit: Some(1.0), top: None })?;
+            let mut paths =
+                self.paths(&rel, &Demand { columns: &columns, order: &keys, limit: Some(1.0), top: None })?;
             paths.retain(|path| path.sorted_keys == 1);
             if paths.is_empty() {
                 return Ok(None);

@@ -95,7 +95,9 @@ impl Planner<'_> {
 
     fn operator_paths<'r>(&mut self, rel: &'r Rel, demand: &Demand<'_>) -> Result<Vec<PathRef<'r>>> {
         match rel {
-            Rel::Values { .. } | Rel::System { .. } | Rel::Function { .. } | Rel::Cte { .. } => self.source_paths(rel, &[]),
+            Rel::Values { .. } | Rel::System { .. } | Rel::Function { .. } | Rel::Cte { .. } => {
+                self.source_paths(rel, &[])
+            }
             Rel::Scan(scan) => self.scan_paths(scan, &[], demand),
             Rel::Filter { input, predicates } => self.filter_paths(input, predicates, demand),
             Rel::Barrier { input } => self.paths(input, demand),
@@ -109,7 +111,9 @@ impl Planner<'_> {
             Rel::Distinct { input, columns, on: None } => self.distinct_paths(input, columns, demand),
             Rel::Distinct { input, on: Some(keys), .. } => self.distinct_on_paths(input, keys, demand),
             Rel::Sort { input, keys } => self.sort_paths(input, keys, demand),
-            Rel::Limit { input, limit, offset, ties } => self.limit_paths(input, limit.as_ref(), offset.as_ref(), ties, demand),
+            Rel::Limit { input, limit, offset, ties } => {
+                self.limit_paths(input, limit.as_ref(), offset.as_ref(), ties, demand)
+            }
             Rel::SetOp { .. } => self.set_operation_paths(rel, demand),
             Rel::With { ctes, input } => self.with_paths(ctes, input, demand),
             Rel::Lock { input, targets, recheck, .. } => self.lock_paths(rel, input, targets, recheck, demand),

@@ -73,28 +73,84 @@ pub(crate) enum JoinMethod {
 /// The top operator of a path.
 pub(crate) enum Step<'r> {
     /// VALUES, a function, a CTE or a system view. Only the last has predicates.
-    Source { rel: &'r Rel, predicates: &'r [Scalar] },
+    Source {
+        rel: &'r Rel,
+        predicates: &'r [Scalar],
+    },
     /// No rows.
-    Empty { columns: Vec<ColumnId> },
-    Scan { target: Rc<ScanTarget>, access: AccessPath },
+    Empty {
+        columns: Vec<ColumnId>,
+    },
+    Scan {
+        target: Rc<ScanTarget>,
+        access: AccessPath,
+    },
     /// A table of a hierarchy, with the definitions of its parent's columns.
-    Member { input: PathRef<'r>, exprs: Rc<[(ColumnId, Scalar)]> },
-    Filter { input: PathRef<'r>, predicates: Rc<[Scalar]> },
+    Member {
+        input: PathRef<'r>,
+        exprs: Rc<[(ColumnId, Scalar)]>,
+    },
+    Filter {
+        input: PathRef<'r>,
+        predicates: Rc<[Scalar]>,
+    },
     /// Puts out `columns`, which are those of `exprs` or of the input.
-    Project { input: PathRef<'r>, exprs: &'r [(ColumnId, Scalar)], columns: Rc<[ColumnId]> },
-    ProjectSet { input: PathRef<'r>, sets: &'r [SetCall], passed: Rc<[ColumnId]> },
-    Join { kind: JoinKind, left: PathRef<'r>, right: PathRef<'r>, method: JoinMethod, filter: Vec<Scalar> },
+    Project {
+        input: PathRef<'r>,
+        exprs: &'r [(ColumnId, Scalar)],
+        columns: Rc<[ColumnId]>,
+    },
+    ProjectSet {
+        input: PathRef<'r>,
+        sets: &'r [SetCall],
+        passed: Rc<[ColumnId]>,
+    },
+    Join {
+        kind: JoinKind,
+        left: PathRef<'r>,
+        right: PathRef<'r>,
+        method: JoinMethod,
+        filter: Vec<Scalar>,
+    },
     /// Caches the input's rows by the values of the outer columns `keys`.
-    Memoize { input: PathRef<'r>, keys: ColumnSet },
+    Memoize {
+        input: PathRef<'r>,
+        keys: ColumnSet,
+    },
     /// The input is already sorted by `presorted` keys. If those are all, no operator is needed.
-    Sort { input: PathRef<'r>, keys: Vec<Order>, presorted: usize, top: Option<Scalar> },
+    Sort {
+        input: PathRef<'r>,
+        keys: Vec<Order>,
+        presorted: usize,
+        top: Option<Scalar>,
+    },
     /// It reads a `share` of the input's rows.
-    Limit { input: PathRef<'r>, share: f64, limit: Option<&'r Scalar>, offset: Option<&'r Scalar>, ties: &'r [Order] },
+    Limit {
+        input: PathRef<'r>,
+        share: f64,
+        limit: Option<&'r Scalar>,
+        offset: Option<&'r Scalar>,
+        ties: &'r [Order],
+    },
     /// The input is sorted by `presorted` keys; with none, all groups are hashed.
-    Aggregate { input: PathRef<'r>, grouping: Rc<Grouping<'r>>, presorted: usize },
-    Window { input: PathRef<'r>, calls: &'r [(ColumnId, WindowCall)], is_presorted: bool },
-    HashDistinct { input: PathRef<'r>, columns: Vec<ColumnId> },
-    DistinctOn { input: PathRef<'r>, keys: &'r [Scalar] },
+    Aggregate {
+        input: PathRef<'r>,
+        grouping: Rc<Grouping<'r>>,
+        presorted: usize,
+    },
+    Window {
+        input: PathRef<'r>,
+        calls: &'r [(ColumnId, WindowCall)],
+        is_presorted: bool,
+    },
+    HashDistinct {
+        input: PathRef<'r>,
+        columns: Vec<ColumnId>,
+    },
+    DistinctOn {
+        input: PathRef<'r>,
+        keys: &'r [Scalar],
+    },
     /// Each input comes with its own ids for `columns`. With keys in `merged_by`, it is a Merge Append.
     Append {
         inputs: Vec<(PathRef<'r>, Vec<ColumnId>)>,
@@ -103,23 +159,42 @@ pub(crate) enum Step<'r> {
         pruning: Option<Rc<RuntimePruning>>,
     },
     /// A [`Rel::SetOp`] other than UNION ALL.
-    SetOperation { rel: &'r Rel, left: PathRef<'r>, right: PathRef<'r> },
+    SetOperation {
+        rel: &'r Rel,
+        left: PathRef<'r>,
+        right: PathRef<'r>,
+    },
     /// Each CTE comes with the paths of its query and of its recursive term.
-    With { ctes: Rc<[(&'r Cte, PathRef<'r>, Option<PathRef<'r>>)]>, input: PathRef<'r> },
+    With {
+        ctes: Rc<[(&'r Cte, PathRef<'r>, Option<PathRef<'r>>)]>,
+        input: PathRef<'r>,
+    },
     /// A [`Rel::Lock`]. The statement reads the columns `read` above it.
-    Lock { rel: &'r Rel, input: PathRef<'r>, read: Vec<ColumnId> },
+    Lock {
+        rel: &'r Rel,
+        input: PathRef<'r>,
+        read: Vec<ColumnId>,
+    },
     /// A data change in WITH, which has one plan.
     Write(Box<Physical>),
     /// A rewritten copy of a subtree, in no order. Its paths would borrow from the copy, so they are made again for its plan.
-    Rewritten { rel: Box<Rel>, demand: OwnedDemand },
+    Rewritten {
+        rel: Box<Rel>,
+        demand: OwnedDemand,
+    },
     /// Marks `input` as a path for all of `rel`, which the columnar engine may take over.
-    Subtree { rel: &'r Rel, demand: Rc<OwnedDemand>, input: PathRef<'r> },
+    Subtree {
+        rel: &'r Rel,
+        demand: Rc<OwnedDemand>,
+        input: PathRef<'r>,
+    },
 }
 
 impl<'r> Path<'r> {
     /// A path in no order, with the outer columns and scans of its inputs.
     pub fn new<'i>(step: Step<'r>, estimate: Estimate, inputs: impl IntoIterator<Item = &'i PathRef<'i>>) -> Self {
-        let mut path = Self { step, estimate, sorted_keys: 0, required_outer: ColumnSet::default(), has_full_scan: false };
+        let mut path =
+            Self { step, estimate, sorted_keys: 0, required_outer: ColumnSet::default(), has_full_scan: false };
         for input in inputs {
             path.required_outer.union_with(&input.required_outer);
             path.has_full_scan |= input.has_full_scan;
@@ -197,7 +272,8 @@ mod tests {
     use super::*;
 
     fn kept(limit: Option<f64>) -> Vec<f64> {
-        let costs = [(0, 90.0, 100.0), (0, 50.0, 200.0), (0, 0.0, 300.0), (1, 5.0, 500.0), (2, 5.0, 400.0), (0, 90.0, 100.0)];
+        let costs =
+            [(0, 90.0, 100.0), (0, 50.0, 200.0), (0, 0.0, 300.0), (1, 5.0, 500.0), (2, 5.0, 400.0), (0, 90.0, 100.0)];
         let paths = costs.map(|(keys, startup, total)| {
             Path::new(Step::Empty { columns: Vec::new() }, Estimate::new(1000.0, startup, total), []).sorted_by(keys)
         });

@@ -13,7 +13,12 @@ use crate::logical::scalar::{ColumnId, Scalar};
 use crate::rewrite::simplify::{may_substitute, substitute};
 
 impl Planner<'_> {
-    pub(super) fn project_paths<'r>(&mut self, input: &'r Rel, exprs: &'r [(ColumnId, Scalar)], demand: &Demand<'_>) -> Result<Vec<PathRef<'r>>> {
+    pub(super) fn project_paths<'r>(
+        &mut self,
+        input: &'r Rel,
+        exprs: &'r [(ColumnId, Scalar)],
+        demand: &Demand<'_>,
+    ) -> Result<Vec<PathRef<'r>>> {
         // A volatile expression is computed for its side effects even where nothing reads it.
         let volatile = exprs.iter().filter(|(_, expr)| expr.is_volatile()).map(|(id, _)| *id);
         let columns = unique(demand.columns.iter().copied().chain(volatile));
@@ -31,12 +36,21 @@ impl Planner<'_> {
         let project = |input: &PathRef<'r>| {
             let rows = input.estimate.rows;
             let estimate = input.estimate.streamed(rows, rows * cost::OPERATOR * columns.len() as f64);
-            Rc::new(Path::over(input, Step::Project { input: input.clone(), exprs, columns: columns.clone() }, estimate))
+            Rc::new(Path::over(
+                input,
+                Step::Project { input: input.clone(), exprs, columns: columns.clone() },
+                estimate,
+            ))
         };
         Ok(inputs.iter().map(project).collect())
     }
 
-    pub(super) fn project_set_paths<'r>(&mut self, input: &'r Rel, sets: &'r [SetCall], demand: &Demand<'_>) -> Result<Vec<PathRef<'r>>> {
+    pub(super) fn project_set_paths<'r>(
+        &mut self,
+        input: &'r Rel,
+        sets: &'r [SetCall],
+        demand: &Demand<'_>,
+    ) -> Result<Vec<PathRef<'r>>> {
         let produced: ColumnSet = sets.iter().map(|set| set.column).collect();
         let passed: Rc<[ColumnId]> = input_columns(input, demand.columns, []).into();
         let wanted = input_columns(input, &passed, sets.iter().flat_map(|set| &set.args));

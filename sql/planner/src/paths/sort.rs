@@ -16,7 +16,12 @@ use crate::logical::scalar::{Order, Scalar};
 const UNKNOWN_LIMIT: f64 = 100.0;
 
 impl Planner<'_> {
-    pub(super) fn sort_paths<'r>(&mut self, input: &'r Rel, keys: &[Order], demand: &Demand<'_>) -> Result<Vec<PathRef<'r>>> {
+    pub(super) fn sort_paths<'r>(
+        &mut self,
+        input: &'r Rel,
+        keys: &[Order],
+        demand: &Demand<'_>,
+    ) -> Result<Vec<PathRef<'r>>> {
         let columns = input_columns(input, demand.columns, keys.iter().map(|key| &key.expr));
         let sorting = Demand { columns: &columns, order: keys, ..*demand };
         let inputs = self.paths(input, &Demand { top: None, ..sorting })?;
@@ -46,7 +51,8 @@ impl Planner<'_> {
 
     /// The number of runs of equal `keys` in sorted rows; `None` if all keys are constant.
     pub(super) fn runs(&self, keys: &[Order], constants: &ColumnSet, rows: f64) -> Option<f64> {
-        let varying = keys.iter().map(|key| key.expr.ordered_by().0).filter(|key| !ColumnSet::of(key).is_subset(constants));
+        let varying =
+            keys.iter().map(|key| key.expr.ordered_by().0).filter(|key| !ColumnSet::of(key).is_subset(constants));
         let varying: Vec<Scalar> = varying.cloned().collect();
         (!varying.is_empty()).then(|| self.group_count(&varying, rows))
     }
@@ -84,13 +90,22 @@ impl Planner<'_> {
             let all = input.estimate;
             let rows = (all.rows * all.share(fetched) - skipped).max(all.rows.min(1.0));
             let estimate = Estimate::new(rows, all.cost_to(Some(skipped)), all.cost_to(fetched));
-            Path::over(input, Step::Limit { input: input.clone(), share: all.share(fetched), limit, offset, ties }, estimate)
+            Path::over(
+                input,
+                Step::Limit { input: input.clone(), share: all.share(fetched), limit, offset, ties },
+                estimate,
+            )
         });
         Ok(prune(limited, demand.limit))
     }
 
     /// DISTINCT ON, whose input is sorted by its keys.
-    pub(super) fn distinct_on_paths<'r>(&mut self, input: &'r Rel, keys: &'r [Scalar], demand: &Demand<'_>) -> Result<Vec<PathRef<'r>>> {
+    pub(super) fn distinct_on_paths<'r>(
+        &mut self,
+        input: &'r Rel,
+        keys: &'r [Scalar],
+        demand: &Demand<'_>,
+    ) -> Result<Vec<PathRef<'r>>> {
         let columns = input_columns(input, demand.columns, keys);
         let inputs = self.paths(input, &Demand { columns: &columns, top: None, ..*demand })?;
         let rows = inputs[0].estimate.rows;

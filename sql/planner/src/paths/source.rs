@@ -15,8 +15,10 @@ use crate::logical::scalar::{ColumnId, Scalar};
 
 impl Planner<'_> {
     pub(super) fn source_paths<'r>(&self, rel: &'r Rel, predicates: &'r [Scalar]) -> Result<Vec<PathRef<'r>>> {
-        let path = |rows: f64, cost: f64| Path::new(Step::Source { rel, predicates }, Estimate::new(rows, 0.0, cost), []);
-        let whole = |rows: f64| Path { has_full_scan: rows * cost::ROW > cost::SMALL_SCAN, ..path(rows, rows * cost::ROW) };
+        let path =
+            |rows: f64, cost: f64| Path::new(Step::Source { rel, predicates }, Estimate::new(rows, 0.0, cost), []);
+        let whole =
+            |rows: f64| Path { has_full_scan: rows * cost::ROW > cost::SMALL_SCAN, ..path(rows, rows * cost::ROW) };
         Ok(vec![Rc::new(match rel {
             Rel::Values { rows, .. } => whole(rows.len() as f64),
             Rel::Function { function, args, .. } => whole(self.function_rows(function, args)),
@@ -34,7 +36,12 @@ impl Planner<'_> {
     }
 
     /// The paths of a table with its predicates.
-    pub(super) fn scan_paths(&mut self, scan: &Scan, predicates: &[Scalar], demand: &Demand<'_>) -> Result<Vec<PathRef<'static>>> {
+    pub(super) fn scan_paths(
+        &mut self,
+        scan: &Scan,
+        predicates: &[Scalar],
+        demand: &Demand<'_>,
+    ) -> Result<Vec<PathRef<'static>>> {
         if scan.inherit {
             return self.hierarchy_paths(scan, predicates, demand);
         }
@@ -42,7 +49,12 @@ impl Planner<'_> {
     }
 
     /// All paths of a table without descendants, dominated ones included.
-    pub(super) fn table_paths(&mut self, scan: &Scan, predicates: Vec<Scalar>, demand: &Demand<'_>) -> Result<Vec<Path<'static>>> {
+    pub(super) fn table_paths(
+        &mut self,
+        scan: &Scan,
+        predicates: Vec<Scalar>,
+        demand: &Demand<'_>,
+    ) -> Result<Vec<Path<'static>>> {
         let found = self.access_paths(scan, &predicates, demand)?;
         let target = Rc::new(ScanTarget { scan: scan.clone(), predicates, columns: demand.columns.to_vec() });
         let path = |access: AccessPath| Path {
@@ -55,7 +67,12 @@ impl Planner<'_> {
         Ok(found.into_iter().map(path).collect())
     }
 
-    pub(super) fn filter_paths<'r>(&mut self, input: &'r Rel, predicates: &'r [Scalar], demand: &Demand<'_>) -> Result<Vec<PathRef<'r>>> {
+    pub(super) fn filter_paths<'r>(
+        &mut self,
+        input: &'r Rel,
+        predicates: &'r [Scalar],
+        demand: &Demand<'_>,
+    ) -> Result<Vec<PathRef<'r>>> {
         let never =
             |predicate: &Scalar| matches!(predicate, Scalar::Literal { value: Datum::Bool(false) | Datum::Null, .. });
         match input {
@@ -97,5 +114,7 @@ pub(super) fn filter_path(input: PathRef<'_>, predicates: Rc<[Scalar]>, rows: f6
 
 /// A path without rows, which has any order.
 pub(super) fn empty_path(columns: &[ColumnId], sorted_keys: usize) -> PathRef<'static> {
-    Rc::new(Path::new(Step::Empty { columns: columns.to_vec() }, Estimate::new(0.0, 0.0, 0.0), []).sorted_by(sorted_keys))
+    Rc::new(
+        Path::new(Step::Empty { columns: columns.to_vec() }, Estimate::new(0.0, 0.0, 0.0), []).sorted_by(sorted_keys),
+    )
 }

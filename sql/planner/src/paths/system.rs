@@ -32,7 +32,8 @@ impl Planner<'_> {
     ) -> SystemEstimate {
         let catalog = &*self.context.catalog;
         let size = view.size(catalog);
-        let (owners, rows_per_owner) = size.map_or((cost::UNKNOWN_ROWS, 1.0), |size| (size.owners, size.rows_per_owner));
+        let (owners, rows_per_owner) =
+            size.map_or((cost::UNKNOWN_ROWS, 1.0), |size| (size.owners, size.rows_per_owner));
         let all_rows = owners * rows_per_owner;
         let rows = (all_rows * self.selectivity_of_all(predicates)).max(1.0);
         // Every column of a row is computed.

@@ -12,7 +12,12 @@ use crate::logical::rel::{Rel, WindowCall, WindowFunction};
 use crate::logical::scalar::{ColumnId, Order};
 
 impl Planner<'_> {
-    pub(super) fn window_paths<'r>(&mut self, input: &'r Rel, calls: &'r [(ColumnId, WindowCall)], demand: &Demand<'_>) -> Result<Vec<PathRef<'r>>> {
+    pub(super) fn window_paths<'r>(
+        &mut self,
+        input: &'r Rel,
+        calls: &'r [(ColumnId, WindowCall)],
+        demand: &Demand<'_>,
+    ) -> Result<Vec<PathRef<'r>>> {
         let mut read = Vec::new();
         calls.iter().for_each(|(_, call)| call.for_each_scalar(&mut |scalar| read.push(scalar)));
         let columns = input_columns(input, demand.columns, read);

@@ -15,7 +15,12 @@ use crate::rewrite::ctes::{count_readers, has_effects};
 const RECURSION_GROWTH: f64 = 10.0;
 
 impl Planner<'_> {
-    pub(super) fn with_paths<'r>(&mut self, ctes: &'r [Cte], input: &'r Rel, demand: &Demand<'_>) -> Result<Vec<PathRef<'r>>> {
+    pub(super) fn with_paths<'r>(
+        &mut self,
+        ctes: &'r [Cte],
+        input: &'r Rel,
+        demand: &Demand<'_>,
+    ) -> Result<Vec<PathRef<'r>>> {
         let (mut planned, mut readers) = (Vec::with_capacity(ctes.len()), Vec::new());
         count_readers(input, &mut readers);
         for cte in ctes {
@@ -45,7 +50,10 @@ impl Planner<'_> {
             let (added, Estimate { rows, startup, total }) = (costs.sum::<f64>(), input.estimate);
             let step = Step::With { ctes: planned.clone(), input: input.clone() };
             // Its CTEs would be computed again with each repetition.
-            Rc::new(Path { has_full_scan: true, ..Path::over(input, step, Estimate::new(rows, startup + added, total + added)) })
+            Rc::new(Path {
+                has_full_scan: true,
+                ..Path::over(input, step, Estimate::new(rows, startup + added, total + added))
+            })
         };
         Ok(self.paths(input, demand)?.iter().map(with).collect())
     }

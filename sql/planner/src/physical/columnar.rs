@@ -102,7 +102,13 @@ impl<'c> Planner<'c> {
     }
 
     /// Creates the plan of `path`, which computes `rel` for `demand`, or a columnar part in its place.
-    pub(super) fn choose_engine(&mut self, rel: &Rel, demand: &Demand<'_>, path: &Path<'_>, consumer: Consumer) -> Result<Physical> {
+    pub(super) fn choose_engine(
+        &mut self,
+        rel: &Rel,
+        demand: &Demand<'_>,
+        path: &Path<'_>,
+        consumer: Consumer,
+    ) -> Result<Physical> {
         if !self.choice.is_open || changes_rows(rel) {
             return self.create_plan(path, consumer);
         }
@@ -123,7 +129,14 @@ impl<'c> Planner<'c> {
     }
 
     /// The whole subtree as one part whose rows come in `order`, if that is possible and cheaper than `path`.
-    fn whole_part(&mut self, rel: &Rel, demand: &Demand<'_>, path: &Path<'_>, order: &[Order], consumer: Consumer) -> Result<Option<Physical>> {
+    fn whole_part(
+        &mut self,
+        rel: &Rel,
+        demand: &Demand<'_>,
+        path: &Path<'_>,
+        order: &[Order],
+        consumer: Consumer,
+    ) -> Result<Option<Physical>> {
         let columns = self.by_rows_with(ScanMethods::SEQUENTIAL, |planner| planner.plan_rel(rel, demand))?;
         // A plan that ends in its own ORDER BY has the order, and sorting it again by fewer keys would destroy the rest.
         let order = if columns.plan.is_sorted() { &[] } else { order };

@@ -45,7 +45,9 @@ impl Planner<'_> {
         alluvium_base::supervision::descend()?;
         let consumer = consumer.with_order(consumer.needs_order && path.sorted_keys > 0);
         let (node, layout) = match &path.step {
-            Step::Subtree { rel, demand, input } => return self.choose_engine(rel, &demand.borrowed(), input, consumer),
+            Step::Subtree { rel, demand, input } => {
+                return self.choose_engine(rel, &demand.borrowed(), input, consumer);
+            }
             Step::Rewritten { rel, demand } => return self.plan_rel(rel, &demand.borrowed()),
             Step::Write(planned) => return Ok(Physical::clone(planned)),
             Step::Scan { target, access } => {
@@ -57,7 +59,9 @@ impl Planner<'_> {
             Step::Sort { input, keys, presorted, .. } if *presorted == keys.len() => {
                 return self.create_plan(input, consumer.with_order(true));
             }
-            Step::Sort { input, keys, presorted, top } => self.create_sort(input, keys, *presorted, top.as_ref(), consumer),
+            Step::Sort { input, keys, presorted, top } => {
+                self.create_sort(input, keys, *presorted, top.as_ref(), consumer)
+            }
             Step::Source { rel, predicates } => self.create_source(rel, predicates),
             Step::Empty { columns } => Ok((Node::Values { rows: Vec::new() }, columns.clone())),
             Step::Member { input, exprs } => self.create_member(input, exprs),
@@ -69,7 +73,9 @@ impl Planner<'_> {
                 let share = limit.map(|_| *share).or(consumer.share);
                 self.create_limit(input, [*limit, *offset], ties, Consumer { share, ..consumer })
             }
-            Step::Aggregate { input, grouping, presorted } => self.create_aggregate(input, grouping, *presorted, consumer),
+            Step::Aggregate { input, grouping, presorted } => {
+                self.create_aggregate(input, grouping, *presorted, consumer)
+            }
             Step::Window { input, calls, is_presorted } => self.create_window(input, calls, *is_presorted, consumer),
             Step::HashDistinct { input, columns } => self
                 .create_arranged(input, columns, consumer)
@@ -130,7 +136,13 @@ impl Planner<'_> {
         Ok((Node::Filter { input, predicate }, layout))
     }
 
-    fn create_project(&mut self, input: &Path<'_>, exprs: &[(ColumnId, Scalar)], columns: &[ColumnId], consumer: Consumer) -> Result<Operator> {
+    fn create_project(
+        &mut self,
+        input: &Path<'_>,
+        exprs: &[(ColumnId, Scalar)],
+        columns: &[ColumnId],
+        consumer: Consumer,
+    ) -> Result<Operator> {
         let (input, layout) = self.create_input(input, consumer)?;
         let (mut output, mut lowered) = (Vec::with_capacity(columns.len()), Vec::with_capacity(columns.len()));
         for id in columns {
@@ -144,7 +156,13 @@ impl Planner<'_> {
         Ok((Node::Project { input, exprs: lowered }, output))
     }
 
-    fn create_project_set(&mut self, input: &Path<'_>, sets: &[SetCall], passed: &[ColumnId], consumer: Consumer) -> Result<Operator> {
+    fn create_project_set(
+        &mut self,
+        input: &Path<'_>,
+        sets: &[SetCall],
+        passed: &[ColumnId],
+        consumer: Consumer,
+    ) -> Result<Operator> {
         let (input, layout) = self.create_input(input, consumer)?;
         let mut exprs = Vec::with_capacity(passed.len() + sets.len());
         for id in passed {
@@ -154,7 +172,10 @@ impl Planner<'_> {
             let args = self.lower_all(&set.args, &layout)?;
             exprs.push(ProjectSetItem::Set { function: set.function.clone(), args, row_type: set.row_type.clone() });
         }
-        Ok((Node::ProjectSet { input, exprs }, passed.iter().copied().chain(sets.iter().map(|set| set.column)).collect()))
+        Ok((
+            Node::ProjectSet { input, exprs },
+            passed.iter().copied().chain(sets.iter().map(|set| set.column)).collect(),
+        ))
     }
 
     fn create_memoize(&mut self, input: &Path<'_>, keys: &ColumnSet) -> Result<Operator> {
@@ -164,7 +185,14 @@ impl Planner<'_> {
         Ok((Node::Memoize { input, keys: self.lower_all(&keys, &[])? }, layout))
     }
 
-    fn create_sort(&mut self, input: &Path<'_>, keys: &[Order], presorted: usize, top: Option<&Scalar>, consumer: Consumer) -> Result<Operator> {
+    fn create_sort(
+        &mut self,
+        input: &Path<'_>,
+        keys: &[Order],
+        presorted: usize,
+        top: Option<&Scalar>,
+        consumer: Consumer,
+    ) -> Result<Operator> {
         let (input, layout) = self.create_input(input, consumer.if_sorted(presorted > 0))?;
         let (keys, limit) = (self.lower_order(keys, &layout)?, top.map(|top| self.lower(top, &[])).transpose()?);
         match presorted {
@@ -173,13 +201,25 @@ impl Planner<'_> {
         }
     }
 
-    fn create_limit(&mut self, input: &Path<'_>, bounds: [Option<&Scalar>; 2], ties: &[Order], consumer: Consumer) -> Result<Operator> {
+    fn create_limit(
+        &mut self,
+        input: &Path<'_>,
+        bounds: [Option<&Scalar>; 2],
+        ties: &[Order],
+        consumer: Consumer,
+    ) -> Result<Operator> {
         let (input, layout) = self.create_input(input, consumer)?;
         let [limit, offset] = bounds.map(|bound| bound.map(|bound| self.lower(bound, &[])).transpose());
         Ok((Node::Limit { input, limit: limit?, offset: offset?, ties: self.lower_order(ties, &layout)? }, layout))
     }
 
-    fn create_aggregate(&mut self, input: &Path<'_>, grouping: &Grouping<'_>, presorted: usize, consumer: Consumer) -> Result<Operator> {
+    fn create_aggregate(
+        &mut self,
+        input: &Path<'_>,
+        grouping: &Grouping<'_>,
+        presorted: usize,
+        consumer: Consumer,
+    ) -> Result<Operator> {
         let (input, layout) = self.create_input(input, consumer.if_sorted(presorted > 0))?;
         let keys = grouping.keys.iter().map(|(_, key)| self.lower(key, &layout)).collect::<Result<_>>()?;
         let aggregates = grouping.aggregates.iter().map(|(_, call)| self.lower_aggregate(call, &layout));
@@ -192,14 +232,22 @@ impl Planner<'_> {
         Ok((node, output.collect()))
     }
 
-    fn create_window(&mut self, input: &Path<'_>, calls: &[(ColumnId, WindowCall)], is_presorted: bool, consumer: Consumer) -> Result<Operator> {
+    fn create_window(
+        &mut self,
+        input: &Path<'_>,
+        calls: &[(ColumnId, WindowCall)],
+        is_presorted: bool,
+        consumer: Consumer,
+    ) -> Result<Operator> {
         let (input, mut layout) = self.create_input(input, consumer.if_sorted(is_presorted))?;
         let mut lowered = Vec::with_capacity(calls.len());
         for (_, call) in calls {
             lowered.push(plan::WindowCall {
                 function: match &call.function {
                     WindowFunction::Plain(plain) => plain.clone(),
-                    WindowFunction::Aggregate(aggregate) => plan::WindowFunction::Aggregate(self.lower_aggregate(aggregate, &layout)?),
+                    WindowFunction::Aggregate(aggregate) => {
+                        plan::WindowFunction::Aggregate(self.lower_aggregate(aggregate, &layout)?)
+                    }
                 },
                 args: self.lower_all(&call.args, &layout)?,
                 partition_by: self.lower_all(&call.partition_by, &layout)?,
@@ -229,12 +277,19 @@ impl Planner<'_> {
         pruning: Option<&RuntimePruning>,
         consumer: Consumer,
     ) -> Result<Operator> {
-        let inputs = inputs.iter().map(|(input, own)| self.create_arranged(input, own, consumer)).collect::<Result<_>>()?;
+        let inputs =
+            inputs.iter().map(|(input, own)| self.create_arranged(input, own, consumer)).collect::<Result<_>>()?;
         let pruning = pruning.map(|pruning| self.lower_pruning(pruning)).transpose()?;
         Ok((Node::Append { inputs, pruning, order: self.lower_order(merged_by, columns)? }, columns.to_vec()))
     }
 
-    fn create_set_operation(&mut self, rel: &Rel, left: &Path<'_>, right: &Path<'_>, consumer: Consumer) -> Result<Operator> {
+    fn create_set_operation(
+        &mut self,
+        rel: &Rel,
+        left: &Path<'_>,
+        right: &Path<'_>,
+        consumer: Consumer,
+    ) -> Result<Operator> {
         let Rel::SetOp { operation, all, left_columns, right_columns, columns, .. } = rel else {
             return Err(SqlError::internal("not a set operation"));
         };
@@ -243,7 +298,12 @@ impl Planner<'_> {
         Ok((Node::SetOp { operation: *operation, all: *all, left, right }, columns.clone()))
     }
 
-    fn create_with(&mut self, ctes: &[(&Cte, PathRef<'_>, Option<PathRef<'_>>)], input: &Path<'_>, consumer: Consumer) -> Result<Operator> {
+    fn create_with(
+        &mut self,
+        ctes: &[(&Cte, PathRef<'_>, Option<PathRef<'_>>)],
+        input: &Path<'_>,
+        consumer: Consumer,
+    ) -> Result<Operator> {
         let mut planned = Vec::with_capacity(ctes.len());
         for (cte, query, term) in ctes {
             let plan = self.create_arranged(query, &cte.output, Consumer::ALL)?;

@@ -24,7 +24,15 @@ impl Planner<'_> {
         let left = self.create_plan(left, consumer.with_order(consumer.needs_order || is_merged))?;
         let (right, right_layout) = match (method, &right.step) {
             (JoinMethod::Parameterized, Step::Scan { target, access }) if access.supports_index_join() => {
-                let joined = self.create_index_join(access, &target.scan, &target.predicates, &target.columns, kind, left, filter)?;
+                let joined = self.create_index_join(
+                    access,
+                    &target.scan,
+                    &target.predicates,
+                    &target.columns,
+                    kind,
+                    left,
+                    filter,
+                )?;
                 return Ok(self.estimated(joined.plan.node, joined.layout, estimate));
             }
             (JoinMethod::Parameterized, _) => {

@@ -96,7 +96,6 @@ impl Planner<'_> {
         let available = ColumnSet::output(input);
         wanted.retain(|id| available.contains(*id));
     }
-
 }
 
 /// Adds the columns of a scalar to a wish list.

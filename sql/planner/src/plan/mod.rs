@@ -9,8 +9,8 @@ mod frame;
 mod part;
 mod point;
 mod pruning;
-mod system_search;
 mod search;
+mod system_search;
 mod trigger;
 mod walk;
 
@@ -29,8 +29,8 @@ pub use frame::{FrameBound, FrameUnits, WindowFrame};
 pub use part::{PartOptions, PartPlanner, PlannedPart};
 pub(crate) use pruning::{Branch, KeyComparison, KeyCondition, PruningLevel};
 pub use pruning::{Operand, Pruning};
-pub use system_search::SystemKey;
 pub use search::{IndexRange, KeyMatch, RangeEnd, RowSearch};
+pub use system_search::SystemKey;
 pub use trigger::PlannedTrigger;
 
 /// An operator with its inputs, and the planner's estimates.

@@ -37,7 +37,10 @@ pub enum KeyMatch<V = Expr> {
     /// `= ANY (array)`
     Array(V),
     /// A skip scan: each value that the index has between these ends. Without ends, NULL too.
-    Skip { lower: Option<RangeEnd<V>>, upper: Option<RangeEnd<V>> },
+    Skip {
+        lower: Option<RangeEnd<V>>,
+        upper: Option<RangeEnd<V>>,
+    },
 }
 
 /// One end of a range: one value, or several that are compared with as many columns as a row, `(a, b) > (1, 2)`. Without a value it

@@ -43,7 +43,11 @@ impl<'e> SystemKey<'e, Expr> {
 
 impl<'e> SystemKey<'e, Scalar> {
     /// The keys of the filter that these predicates become.
-    pub(crate) fn of_predicates(view: &SystemView, columns: &[ColumnId], predicates: &'e [Scalar]) -> Option<Vec<Self>> {
+    pub(crate) fn of_predicates(
+        view: &SystemView,
+        columns: &[ColumnId],
+        predicates: &'e [Scalar],
+    ) -> Option<Vec<Self>> {
         Logical { view, columns }.cheapest(predicates)
     }
 }

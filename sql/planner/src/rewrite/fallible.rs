@@ -34,7 +34,9 @@ pub(super) fn aggregate_may_fail(call: &Aggregate) -> bool {
 pub(super) fn node_may_fail(scalar: &Scalar) -> bool {
     let is_safe = match scalar {
         Scalar::Call { function, args, data_type } => match function.intrinsic() {
-            Some(Intrinsic::Add | Intrinsic::Subtract | Intrinsic::Multiply | Intrinsic::Absolute) => is_wide(*data_type),
+            Some(Intrinsic::Add | Intrinsic::Subtract | Intrinsic::Multiply | Intrinsic::Absolute) => {
+                is_wide(*data_type)
+            }
             Some(Intrinsic::Round | Intrinsic::Ceiling | Intrinsic::Floor | Intrinsic::Descend { .. }) => true,
             Some(Intrinsic::Divide | Intrinsic::Modulo) => {
                 matches!(&args[1], Scalar::Literal { value, .. } if *value >= Datum::Int4(1))

@@ -164,7 +164,11 @@ impl PullUp<'_> {
             }
             _ => (id, expr),
         };
-        if matches!(kind, JoinKind::Semi | JoinKind::Anti) { Vec::new() } else { definitions.into_iter().map(above).collect() }
+        if matches!(kind, JoinKind::Semi | JoinKind::Anti) {
+            Vec::new()
+        } else {
+            definitions.into_iter().map(above).collect()
+        }
     }
 
     /// A test that is true of exactly the rows of a left join that have a match: that of a right column which the conditions

@@ -94,7 +94,8 @@ impl Planner<'_> {
             }
             Rel::Window { mut input, calls } => {
                 let keys: Vec<&[Scalar]> = calls.iter().map(|(_, call)| call.partition_by.as_slice()).collect();
-                let stay = self.push_to_groups(&mut input, &keys, calls.iter().map(|(id, _)| *id).collect(), predicates);
+                let stay =
+                    self.push_to_groups(&mut input, &keys, calls.iter().map(|(id, _)| *id).collect(), predicates);
                 Rel::Window { input, calls }.filtered(stay)
             }
             Rel::Sort { input, keys } => {
@@ -151,7 +152,8 @@ impl Planner<'_> {
         predicates: Vec<Scalar>,
     ) -> Vec<Scalar> {
         input.for_each_output(&mut |id| own.insert(id));
-        let (stay, go) = split(predicates, |p| p.is_volatile() || !keys.iter().all(|keys| depends_only_on(p, keys, &own)));
+        let (stay, go) =
+            split(predicates, |p| p.is_volatile() || !keys.iter().all(|keys| depends_only_on(p, keys, &own)));
         *input = self.push(input.take(), go);
         stay
     }
@@ -220,7 +222,8 @@ impl Placement {
                         placed.right.push(condition);
                     } else {
                         for (side, list) in [(left, &mut placed.left), (right, &mut placed.right)] {
-                            if let Some(implied) = implied_by_or(&condition, side).filter(|_| !condition.is_volatile()) {
+                            if let Some(implied) = implied_by_or(&condition, side).filter(|_| !condition.is_volatile())
+                            {
                                 conjuncts(implied, list);
                             }
                         }

@@ -55,7 +55,13 @@ pub(super) fn like_prefix(pattern: &str) -> &str {
 
 impl Variable {
     /// The share of the rows for which an operator holds whose operand number `side` is this variable.
-    pub fn matching(&self, function: &FunctionRef, args: &[Scalar], side: usize, known: KnownValues<'_>) -> Option<f64> {
+    pub fn matching(
+        &self,
+        function: &FunctionRef,
+        args: &[Scalar],
+        side: usize,
+        known: KnownValues<'_>,
+    ) -> Option<f64> {
         let operator = function.intrinsic().filter(|_| is_callable(function))?;
         let default = default_share(operator)?;
         let statistics = self.statistics().filter(|found| found.data_type.same_type(self.data_type))?;
@@ -130,7 +136,9 @@ fn share_with_terms(elements: &ElementStatistics, search: &TermSearch) -> f64 {
     match search {
         TermSearch::Term(term) => elements.share(term),
         TermSearch::All(parts) => parts.iter().map(|part| share_with_terms(elements, part)).product(),
-        TermSearch::Any(parts) => 1.0 - parts.iter().map(|part| 1.0 - share_with_terms(elements, part)).product::<f64>(),
+        TermSearch::Any(parts) => {
+            1.0 - parts.iter().map(|part| 1.0 - share_with_terms(elements, part)).product::<f64>()
+        }
         TermSearch::Range(prefix, end) if prefix == end => {
             let common = elements.common.iter().filter(|(term, _)| term.starts_with(prefix)).map(|(_, share)| *share);
             // A prefix stands for a few rare terms as well.

@@ -66,7 +66,9 @@ enum Measure {
 impl Measure {
     fn level(&self, known: KnownValues<'_>) -> Option<u8> {
         let rows = match self {
-            Self::Restriction(variable, predicate, side) => variable.rows * variable.selectivity(predicate, *side, known)?,
+            Self::Restriction(variable, predicate, side) => {
+                variable.rows * variable.selectivity(predicate, *side, known)?
+            }
             Self::Range(variable, ends) => {
                 let end = |at: usize| RangeEnd::of(&ends[at].0, ends[at].1);
                 variable.rows * variable.within(&[end(0)?, end(1)?], known)?

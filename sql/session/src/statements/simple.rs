@@ -74,7 +74,8 @@ impl Session {
     fn known_shape(&mut self, text: &str) -> Result<Option<(Arc<Prepared>, Arc<[Datum]>)>> {
         let Some(shape) = alluvium_syntax::shape(text) else { return Ok(None) };
         let Some(prepared) = self.known(&shape.text, &types(&shape), false)? else { return Ok(None) };
-        let bound = self.bind_shape(&prepared, &shape).filter(|(plan, values)| plan.is_ready_for(values, &self.context));
+        let bound =
+            self.bind_shape(&prepared, &shape).filter(|(plan, values)| plan.is_ready_for(values, &self.context));
         Ok(bound.map(|(_, values)| (prepared, values)))
     }
 

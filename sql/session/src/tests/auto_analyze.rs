@@ -11,7 +11,8 @@ use alluvium_ddl::{gather_statistics, store_statistics};
 use super::{connect, query};
 use crate::{AutoAnalyzer, ConnectionRequest, Server, Session};
 
-const TABLE: &str = "CREATE TABLE t (a int PRIMARY KEY, b int); INSERT INTO t SELECT n, n FROM generate_series(1, 500) n";
+const TABLE: &str =
+    "CREATE TABLE t (a int PRIMARY KEY, b int); INSERT INTO t SELECT n, n FROM generate_series(1, 500) n";
 
 struct World {
     store: MemoryStore,

@@ -18,7 +18,8 @@ fn analyzed() -> Session {
 
 fn check(session: &mut Session, from: &str, rows: f64) {
     let plan = query(session, &format!("EXPLAIN SELECT 1 FROM {from}"));
-    let estimate: f64 = plan.split("rows=").nth(1).and_then(|rest| rest.split([' ', ')']).next()).expect(&plan).parse().unwrap();
+    let estimate: f64 =
+        plan.split("rows=").nth(1).and_then(|rest| rest.split([' ', ')']).next()).expect(&plan).parse().unwrap();
     assert!((rows / 2.0..=rows * 2.0).contains(&estimate), "{from} has {rows} rows: {plan}");
 }
 

@@ -61,7 +61,8 @@ fn the_value_of_a_partial_index_gets_custom_plans() {
 #[test]
 fn values_beyond_the_kept_classes_get_custom_plans() {
     let terms: Vec<_> = (0..6).map(|bit| format!("(($1 & {}) = 0 OR state + {bit} > 0)", 1 << bit)).collect();
-    let mut session = with_statement(&format!("(int) AS SELECT n FROM t WHERE state + 1 > $1 AND {}", terms.join(" AND ")));
+    let mut session =
+        with_statement(&format!("(int) AS SELECT n FROM t WHERE state + 1 > $1 AND {}", terms.join(" AND ")));
     let kept = (0..40).filter(|value| settled_plan(&mut session, &value.to_string()).contains("$1")).count();
     assert_eq!(kept, 32);
 }

@@ -209,7 +209,14 @@ impl Statements for EngineTransaction {
         }
     }
 
-    fn get_near(&self, id: StatementId, tree: TreeId, key: &[u8], hint: &mut LeafHint, out: &mut Vec<u8>) -> Result<bool> {
+    fn get_near(
+        &self,
+        id: StatementId,
+        tree: TreeId,
+        key: &[u8],
+        hint: &mut LeafHint,
+        out: &mut Vec<u8>,
+    ) -> Result<bool> {
         match self.begin_read(id, tree, key)? {
             Source::Known(value) => Ok(value.inspect(|value| out.extend_from_slice(value)).is_some()),
             Source::Pages(at) => get_near(&self.engine.cache, (tree, at), key, hint, out),

@@ -6,12 +6,12 @@ use alluvium_base::error::{Result, SqlError};
 use alluvium_planner::plan::JoinKind;
 use alluvium_types::{Datum, Row};
 
+use crate::Context;
 use crate::operators::scans::index_only_scan::EntryOutput;
 use crate::operators::scans::index_scan::{Search, Searched};
 use crate::operators::scans::scan::RowOutput;
 use crate::operators::{Factory, Need, Node, Operator};
 use crate::read_ahead::{FIRST_ROWS_IF_LIMITED, LookAheadBuffer};
-use crate::Context;
 
 /// The compiled join. The filter of `output` reads the left row followed by the table's columns.
 pub(crate) struct IndexJoinCode {

@@ -13,9 +13,9 @@ use alluvium_types::{Datum, Row};
 
 use super::index_scan::{Search, Searched};
 use super::scan::RowOutput;
+use crate::Context;
 use crate::operators::{Factory, Need, Operator};
 use crate::table::{TableAccess, full_row_key, take_field};
-use crate::Context;
 
 /// The place in the output of each field of a key or value, up to the last one that has any.
 type Places = Vec<Option<usize>>;
@@ -46,7 +46,14 @@ impl EntryOutput {
     }
 
     /// Appends the output columns of an entry that `searched` has found.
-    pub(crate) fn append(&self, searched: &Searched, key: &[u8], value: &[u8], cx: &Context, out: &mut Row) -> Result<()> {
+    pub(crate) fn append(
+        &self,
+        searched: &Searched,
+        key: &[u8],
+        value: &[u8],
+        cx: &Context,
+        out: &mut Row,
+    ) -> Result<()> {
         let index = searched.index.as_ref().expect("checked when it was compiled");
         let (table, start) = (self.access.table(), out.len());
         out.resize(start + self.width, Datum::Null);

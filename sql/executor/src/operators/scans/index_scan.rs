@@ -220,7 +220,13 @@ impl Searched {
 
     /// Replaces a search by one over `row`.
     #[inline]
-    pub(crate) fn restart(&self, search: &mut Search, access: &Arc<TableAccess>, row: &[Datum], cx: &Context) -> Result<()> {
+    pub(crate) fn restart(
+        &self,
+        search: &mut Search,
+        access: &Arc<TableAccess>,
+        row: &[Datum],
+        cx: &Context,
+    ) -> Result<()> {
         if !self.range.is_single() {
             let (prefixes, window) = (KeyPrefixes::new(self, row, cx)?, Window::new(self.is_limited));
             let later = self.ends(row, cx)?.map(|ends| LaterRanges { prefixes, ends, window, ahead: VecDeque::new() });
@@ -250,7 +256,12 @@ impl Searched {
     }
 
     /// The first full key of a range, in the direction of the scan.
-    pub(super) fn first_key(&self, access: &Arc<TableAccess>, range: KeyRange, cx: &Context) -> Result<Option<Vec<u8>>> {
+    pub(super) fn first_key(
+        &self,
+        access: &Arc<TableAccess>,
+        range: KeyRange,
+        cx: &Context,
+    ) -> Result<Option<Vec<u8>>> {
         cx.poll()?;
         cx.spend()?;
         if let Some(index) = &self.index {

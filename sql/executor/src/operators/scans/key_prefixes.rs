@@ -51,10 +51,12 @@ impl KeyPrefixes {
         for (at, values) in searched.range.leading.iter().enumerate() {
             let values = match values {
                 KeyMatch::Paired(_) => continue,
-                KeyMatch::Skip { lower, upper } => match Ends::eval([lower, upper], &searched.columns[at..], row, cx)? {
-                    Some(ends) => Values::Present(at, ends),
-                    None => Values::Listed(Vec::new()),
-                },
+                KeyMatch::Skip { lower, upper } => {
+                    match Ends::eval([lower, upper], &searched.columns[at..], row, cx)? {
+                        Some(ends) => Values::Present(at, ends),
+                        None => Values::Listed(Vec::new()),
+                    }
+                }
                 _ => Values::Listed(listed(searched, at, row, cx)?),
             };
             if let Values::Listed(list) = &values {

@@ -36,7 +36,9 @@ impl Ends {
         cx: &Context,
     ) -> Result<Option<Self>> {
         let mut ends = Self { lower: None, upper: None };
-        for (code, side, end) in [(lower, SearchEnd::Lower, &mut ends.lower), (upper, SearchEnd::Upper, &mut ends.upper)] {
+        for (code, side, end) in
+            [(lower, SearchEnd::Lower, &mut ends.lower), (upper, SearchEnd::Upper, &mut ends.upper)]
+        {
             let Some(code) = code else { continue };
             *end = eval_end(code, side, columns, row, cx)?;
             if end.is_none() {

@@ -108,7 +108,9 @@ fn keys_of_tids(tids: &KeyMatch<CompiledExpr>, table: &Table, cx: &Context) -> R
                 array.elements.iter().try_for_each(add)?;
             }
         }
-        KeyMatch::Paired(_) | KeyMatch::Skip { .. } => return Err(SqlError::internal("a search by ctid has no values")),
+        KeyMatch::Paired(_) | KeyMatch::Skip { .. } => {
+            return Err(SqlError::internal("a search by ctid has no values"));
+        }
     }
     in_order(sorter, cx)
 }

@@ -68,7 +68,13 @@ impl CallState {
     }
 
     /// Moves to a row, and returns the rows that [`CallState::value`] needs for it.
-    pub(super) fn prepare(&mut self, call: &WindowCallCode, number: usize, row: &[Datum], cx: &Context) -> Result<Reach> {
+    pub(super) fn prepare(
+        &mut self,
+        call: &WindowCallCode,
+        number: usize,
+        row: &[Datum],
+        cx: &Context,
+    ) -> Result<Reach> {
         use WindowFunctionCode as F;
         Ok(match &call.function {
             F::RowNumber | F::Rank | F::DenseRank => Reach::default(),

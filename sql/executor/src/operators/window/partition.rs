@@ -79,7 +79,8 @@ impl Partition {
                 self.is_complete = true;
                 break;
             };
-            let difference = code.order.keys().iter().zip(&self.last_keys).position(|((at, _), last)| row[*at] != *last);
+            let difference =
+                code.order.keys().iter().zip(&self.last_keys).position(|((at, _), last)| row[*at] != *last);
             match difference {
                 Some(key) if key < code.partition_keys => (self.ahead, self.is_complete) = (Some(row), true),
                 Some(key) => {

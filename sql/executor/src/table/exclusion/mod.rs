@@ -87,12 +87,7 @@ impl Exclusion {
             Ok(Overloads::builtin(symbol).operator(Some(column.data_type), column.data_type)?.function)
         });
         let read: Vec<usize> = (0..table.columns.len()).filter(|column| index.reads(*column)).collect();
-        Ok(Self {
-            operators: operators.collect::<Result<_>>()?,
-            decoders: codec.decoders(&read, &[]),
-            codec,
-            index,
-        })
+        Ok(Self { operators: operators.collect::<Result<_>>()?, decoders: codec.decoders(&read, &[]), codec, index })
     }
 
     pub fn index(&self) -> &IndexAccess {

@@ -64,7 +64,9 @@ fn one_implies(known: &Scalar, wanted: &Scalar) -> bool {
         (_, Scalar::IsNull { expr, negated: true }) => {
             // The test of a composite value is also false if one of its fields is NULL.
             let is_composite = expr.data_type().base == BaseType::Record && !expr.data_type().array;
-            return !is_composite && matches!(&**expr, Scalar::Column { .. }) && rejects_null(known, &ColumnSet::of(expr));
+            return !is_composite
+                && matches!(&**expr, Scalar::Column { .. })
+                && rejects_null(known, &ColumnSet::of(expr));
         }
         _ => {}
     }

@@ -84,10 +84,12 @@ impl Matcher<'_> {
     fn compared<'p>(self, predicate: &'p Scalar, key: Operand<'_>) -> Option<(Comparison, &'p Scalar, SearchFit)> {
         let Scalar::Call { function, args, .. } = predicate else { return None };
         let (Some(operator), [left, right]) = (searchable(function), args.as_slice()) else { return None };
-        [(operator, left, right), (operator.commutator(), right, left)].into_iter().find_map(|(operator, side, value)| {
-            let fit = key.fit(side, operator, value.data_type())?;
-            is_search_value(value, self.own).then_some((operator, value, fit))
-        })
+        [(operator, left, right), (operator.commutator(), right, left)].into_iter().find_map(
+            |(operator, side, value)| {
+                let fit = key.fit(side, operator, value.data_type())?;
+                is_search_value(value, self.own).then_some((operator, value, fit))
+            },
+        )
     }
 
     /// Whether a search of a key by `value`, or by its elements of `data_type`, finds exactly the rows where `side` equals it.
@@ -196,7 +198,8 @@ impl Matcher<'_> {
             let (is_lower, mut values) = (operator.is_lower_bound(), vec![value.clone()]);
             return Some(match self.row_end(within, rest) {
                 Some((is_within_lower, end, is_complete))
-                    if is_within_lower == is_lower && rest[0].column.order.descending == next.column.order.descending =>
+                    if is_within_lower == is_lower
+                        && rest[0].column.order.descending == next.column.order.descending =>
                 {
                     values.extend(end.values);
                     // A NULL beside an equal column leaves the comparison open, but has a place in the index.

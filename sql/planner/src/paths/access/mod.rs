@@ -148,7 +148,8 @@ impl Planner<'_> {
         let table_order = request.order.of_table(&indexes);
         let mut paths = Vec::new();
         for (index, searches) in indexes.iter().zip(ranges) {
-            let useful = searches.into_iter().filter(|search| search.is_narrowed || self.is_useful_pass(&request, index));
+            let useful =
+                searches.into_iter().filter(|search| search.is_narrowed || self.is_useful_pass(&request, index));
             paths.extend(useful.map(|search| self.range_path(&request, index, search)));
             paths.extend(self.nearest_path(&request, index));
         }

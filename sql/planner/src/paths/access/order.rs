@@ -69,7 +69,9 @@ impl<'a> WantedOrder<'a> {
     /// Whether no two rows agree in the first `count` keys of an index, so that later keys of an order decide nothing.
     fn identifies_rows(&self, index: &IndexInfo, count: usize) -> bool {
         count == index.keys.len() && self.matcher.scan.table.primary_key.is_some()
-            || index.is_unique && count >= index.width && index.keys[..index.width].iter().all(|key| self.has_no_null(key))
+            || index.is_unique
+                && count >= index.width
+                && index.keys[..index.width].iter().all(|key| self.has_no_null(key))
     }
 
     /// Whether a key of the order is the reverse of one of an index; `None` if it is neither that nor the same.

@@ -173,7 +173,8 @@ impl Planner<'_> {
             let left = (found * set.found / matcher.table_rows).max(1.0);
             let is_independent = !set.used.iter().any(|at| used.contains(at));
             if is_independent && found >= MIN_INTERSECTED_ROWS && set.total_cost < (found - left) * fetch {
-                (found, startup_cost, total_cost) = (left, startup_cost + set.startup_cost, total_cost + set.total_cost);
+                (found, startup_cost, total_cost) =
+                    (left, startup_cost + set.startup_cost, total_cost + set.total_cost);
                 used.extend(set.used);
                 parts.push(set.search);
             }

@@ -23,8 +23,8 @@ use super::append::{Append, AppendInput};
 use super::path::{Path, PathRef, Step};
 use super::source::empty_path;
 use super::{Demand, leading, unique};
-use crate::logical::column_set::ColumnSet;
 use crate::Planner;
+use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::{Rel, Scan};
 use crate::logical::scalar::{ColumnId, Order, Scalar};
 use crate::plan::{Branch, KeyCondition, Operand, Pruning, PruningLevel};
@@ -43,7 +43,12 @@ pub(crate) struct RuntimePruning {
 
 impl Planner<'_> {
     /// The paths of a scan that includes the table's descendants.
-    pub(super) fn hierarchy_paths(&mut self, scan: &Scan, predicates: &[Scalar], demand: &Demand<'_>) -> Result<Vec<PathRef<'static>>> {
+    pub(super) fn hierarchy_paths(
+        &mut self,
+        scan: &Scan,
+        predicates: &[Scalar],
+        demand: &Demand<'_>,
+    ) -> Result<Vec<PathRef<'static>>> {
         self.reads_members = true;
         let (mut tables, mut operands) = (Vec::new(), Operands::new(scan));
         let mut root = match scan.table.is_partitioned() {
@@ -81,7 +86,12 @@ impl Planner<'_> {
         for (at, table) in tables.iter().enumerate() {
             alluvium_base::supervision::poll()?;
             let paths = self.member_paths(scan, table, format!("{}_{}", scan.alias, at + 1), predicates, &demand)?;
-            inputs.push(AppendInput { paths, columns: output.clone(), order: demand.order.to_vec(), constants: constants.clone() });
+            inputs.push(AppendInput {
+                paths,
+                columns: output.clone(),
+                order: demand.order.to_vec(),
+                constants: constants.clone(),
+            });
         }
         let pruning = root.filter(|_| operands.has_unknown()).map(|root| {
             let tables = tables.iter().map(|table| table.oid).collect();
@@ -99,7 +109,8 @@ impl Planner<'_> {
             key.same(expression)
         };
         let complete = scan.table.indexes.iter().filter(|index| index.valid && index.predicate.is_none());
-        let mut bound = complete.flat_map(|index| crate::stored::BoundIndex::of(index, &scan.table, &self.context.eval));
+        let mut bound =
+            complete.flat_map(|index| crate::stored::BoundIndex::of(index, &scan.table, &self.context.eval));
         scan.table.is_partitioned() && bound.any(|index| index.expressions.iter().any(is_same))
     }
 
@@ -154,14 +165,22 @@ impl Planner<'_> {
     }
 
     pub(crate) fn lower_pruning(&mut self, pruning: &RuntimePruning) -> Result<Arc<Pruning>> {
-        let lower = |(value, is_zoned): &(Scalar, bool)| Ok(Operand { expr: self.lower(value, &[])?, is_zoned: *is_zoned });
+        let lower =
+            |(value, is_zoned): &(Scalar, bool)| Ok(Operand { expr: self.lower(value, &[])?, is_zoned: *is_zoned });
         let operands = pruning.operands.iter().map(lower).collect::<Result<_>>()?;
         let (tables, root) = (pruning.tables.clone(), pruning.root.clone());
         Ok(Arc::new(Pruning { operands, tables, is_single: root.expected_inputs() <= 1.0, root }))
     }
 
     /// The paths of one table of a hierarchy. They put out exactly the demanded columns of `scan`.
-    fn member_paths(&mut self, scan: &Scan, table: &Arc<Table>, alias: String, predicates: &[Scalar], demand: &Demand<'_>) -> Result<Vec<PathRef<'static>>> {
+    fn member_paths(
+        &mut self,
+        scan: &Scan,
+        table: &Arc<Table>,
+        alias: String,
+        predicates: &[Scalar],
+        demand: &Demand<'_>,
+    ) -> Result<Vec<PathRef<'static>>> {
         let member = Scan { first: self.columns.add_table(table, &alias), table: table.clone(), alias, inherit: false };
         let column = |(id, position): (ColumnId, Option<usize>)| match position {
             Some(position) => (id, self.columns.scalar(member.first + position)),

@@ -52,7 +52,13 @@ impl<'r> Leaf<'r> {
             Rel::Filter { input, predicates } => (input.as_ref(), predicates.as_slice()),
             rel => (rel, &[][..]),
         };
-        if let Rel::Scan(scan) = rel && !scan.inherit { Some((scan, predicates)) } else { None }
+        if let Rel::Scan(scan) = rel
+            && !scan.inherit
+        {
+            Some((scan, predicates))
+        } else {
+            None
+        }
     }
 
     /// Whether it may be the first input of a join.
@@ -100,7 +106,9 @@ impl Condition {
         match self.on {
             Some(leaf) => right == 1 << leaf,
             None => {
-                self.leaves & right != 0 && self.leaves & !(left | right) == 0 && (self.leaves & left != 0 || right.is_power_of_two())
+                self.leaves & right != 0
+                    && self.leaves & !(left | right) == 0
+                    && (self.leaves & left != 0 || right.is_power_of_two())
             }
         }
     }
@@ -143,7 +151,9 @@ impl<'r> JoinGraph<'r> {
                 self.flatten(right, conditions, joins);
                 conditions.extend(on.iter().map(|condition| (condition, None)));
             }
-            Rel::Join { kind: kind @ (JoinKind::Left | JoinKind::Semi | JoinKind::Anti), left, right, on } if *joins > 0 => {
+            Rel::Join { kind: kind @ (JoinKind::Left | JoinKind::Semi | JoinKind::Anti), left, right, on }
+                if *joins > 0 =>
+            {
                 *joins -= 1;
                 self.flatten(left, conditions, joins);
                 conditions.extend(on.iter().map(|condition| (condition, Some(self.leaves.len()))));
@@ -170,7 +180,8 @@ impl<'r> JoinGraph<'r> {
         let owners = |scalar: &Scalar| self.owners(&ColumnSet::of(scalar));
         let (leaves, sides) = (owners(&scalar), equi_sides(&scalar).map(|(left, right)| (owners(left), owners(right))));
         let columns = equated_columns(&scalar).filter(|_| leaves.count_ones() == 2 && sides.is_some());
-        let is_transitive = columns.is_some() && on.is_none() && members(leaves).all(|at| self.leaves[at].kind == JoinKind::Inner);
+        let is_transitive =
+            columns.is_some() && on.is_none() && members(leaves).all(|at| self.leaves[at].kind == JoinKind::Inner);
         let is_volatile = scalar.is_volatile();
         self.conditions.push(Condition { scalar, leaves, on, sides, columns, is_transitive, is_volatile });
     }
@@ -266,7 +277,11 @@ impl<'r> JoinGraph<'r> {
         let key = |condition: &Scalar| {
             let (a, b) = equi_sides(condition).filter(|_| !matches!(condition, Scalar::Distinct { .. }))?;
             [(a, b), (b, a)].into_iter().find_map(|(own, other)| match own {
-                Scalar::Column { id, .. } if leaf.columns.contains(*id) && !ColumnSet::of(other).intersects(&leaf.columns) => Some(*id),
+                Scalar::Column { id, .. }
+                    if leaf.columns.contains(*id) && !ColumnSet::of(other).intersects(&leaf.columns) =>
+                {
+                    Some(*id)
+                }
                 _ => None,
             })
         };
@@ -289,7 +304,8 @@ impl EqualColumns {
     pub fn add(&mut self, condition: &Condition) -> bool {
         let Some((a, b)) = condition.columns.filter(|_| condition.is_transitive) else { return true };
         // A column's link is older than its parent's, so one pass reaches the root.
-        let [a, b] = [a, b].map(|id| self.0.iter().fold(id, |id, (child, parent)| if *child == id { *parent } else { id }));
+        let [a, b] =
+            [a, b].map(|id| self.0.iter().fold(id, |id, (child, parent)| if *child == id { *parent } else { id }));
         if a != b {
             self.0.push((a, b));
         }

@@ -44,7 +44,13 @@ pub(super) struct Input<'r> {
 
 impl Planner<'_> {
     /// The paths of leaf `at`, for those of its columns that are `wanted`.
-    pub(super) fn join_input<'r>(&mut self, graph: &JoinGraph<'r>, at: usize, wanted: &[ColumnId], demand: &Demand<'_>) -> Result<Input<'r>> {
+    pub(super) fn join_input<'r>(
+        &mut self,
+        graph: &JoinGraph<'r>,
+        at: usize,
+        wanted: &[ColumnId],
+        demand: &Demand<'_>,
+    ) -> Result<Input<'r>> {
         let leaf = &graph.leaves[at];
         let columns: Vec<ColumnId> = wanted.iter().copied().filter(|id| leaf.columns.contains(*id)).collect();
         let order = if leaf.may_start() { self.order_of_leaf(graph, at, demand.order) } else { Vec::new() };
@@ -64,9 +70,13 @@ impl Planner<'_> {
         }
         // The columnar engine can take over hash joins, but not merge joins.
         let may_merge = rows >= MIN_MERGED_ROWS && self.scans.index && !leaf.is_lateral && !self.may_use_columnar();
-        let equated = graph.conditions.iter().filter(|_| may_merge).filter_map(|condition| condition.columns_towards(leaf));
+        let equated =
+            graph.conditions.iter().filter(|_| may_merge).filter_map(|condition| condition.columns_towards(leaf));
         let merge_keys = unique(equated.map(|(_, own)| own).filter(|id| !constants.contains(*id)));
-        let ordered_by = merge_keys.iter().copied().find(|id| order.first().is_some_and(|key| key.same(&ascending(self.columns.scalar(*id)))));
+        let ordered_by = merge_keys
+            .iter()
+            .copied()
+            .find(|id| order.first().is_some_and(|key| key.same(&ascending(self.columns.scalar(*id)))));
 
         let fixed_keys = order.iter().take_while(|key| ColumnSet::of(&key.expr).is_subset(&constants)).count();
         let mut candidates = Vec::with_capacity(paths.len());
@@ -78,14 +88,19 @@ impl Planner<'_> {
         for key in merge_keys.into_iter().filter(|key| nesting == 0 && Some(*key) != ordered_by) {
             let order = [ascending(self.columns.scalar(key))];
             let paths = self.paths(leaf.rel, &Demand { order: &order, ..Demand::all(&columns) })?;
-            candidates.extend(paths.into_iter().filter(|path| path.sorted_keys > 0).map(|path| candidate(at, path, 0, Some(key))));
+            candidates.extend(
+                paths.into_iter().filter(|path| path.sorted_keys > 0).map(|path| candidate(at, path, 0, Some(key))),
+            );
         }
 
         let table_rows = match leaf.rel {
             Rel::Values { rows, .. } => Some(rows.len() as f64),
             _ => leaf.scan().map(|(scan, _)| self.table_rows(&scan.table)),
         };
-        let is_searchable = self.scans.index && !leaf.is_lateral && nesting <= MAX_NESTING && (leaf.scan().is_some() || is_repeatable(leaf.rel));
+        let is_searchable = self.scans.index
+            && !leaf.is_lateral
+            && nesting <= MAX_NESTING
+            && (leaf.scan().is_some() || is_repeatable(leaf.rel));
         let (lookups, is_single) = (is_searchable.then(|| Lookups::new(leaf)), self.is_single_row(leaf.rel));
         Ok(Input { columns, rows, table_rows, is_single, constants, whole, candidates, lookups })
     }
@@ -94,7 +109,11 @@ impl Planner<'_> {
     pub(super) fn distinct_input<'r>(&self, input: &Input<'r>, at: usize, keys: Vec<ColumnId>) -> Input<'r> {
         let scalars: Vec<Scalar> = keys.iter().map(|id| self.columns.scalar(*id)).collect();
         // Where nothing is known of the keys they may all differ.
-        let rows = if keys.iter().all(|id| self.has_statistics(*id)) { self.group_count(&scalars, input.rows) } else { input.rows };
+        let rows = if keys.iter().all(|id| self.has_statistics(*id)) {
+            self.group_count(&scalars, input.rows)
+        } else {
+            input.rows
+        };
         let whole = Rc::new(hash_distinct_path(&input.whole, keys.clone(), rows));
         let candidates = vec![candidate(at, whole.clone(), 0, None)];
         Input { columns: keys, rows, whole, candidates, lookups: None, ..input.clone() }
@@ -135,7 +154,9 @@ fn nesting(rel: &Rel, is_joined: bool, joins: &mut usize) -> usize {
         }
         _ => {
             let mut deepest = 0;
-            rel.for_each_input(&mut |input| deepest = deepest.max(nesting(input, is_joined && matches!(rel, Rel::Filter { .. }), joins)));
+            rel.for_each_input(&mut |input| {
+                deepest = deepest.max(nesting(input, is_joined && matches!(rel, Rel::Filter { .. }), joins))
+            });
             deepest
         }
     }

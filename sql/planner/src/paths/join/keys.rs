@@ -28,20 +28,20 @@ pub(super) fn hash_keys(conditions: Vec<Scalar>, left: &ColumnSet, right: &Colum
     (keys, rest)
 }
 
-    /// Both sides of an equality that a hash join can use.
-    pub(crate) fn equi_sides(scalar: &Scalar) -> Option<(&Scalar, &Scalar)> {
-        match scalar {
-            Scalar::Distinct { left, right, negated: true } => Some((left.as_ref(), right.as_ref())),
-            scalar => {
-                let (left, right) = equality(scalar)?;
-                // Values of different types have different hashes.
-                hash_compatible(left, right).then_some((left, right))
-            }
+/// Both sides of an equality that a hash join can use.
+pub(crate) fn equi_sides(scalar: &Scalar) -> Option<(&Scalar, &Scalar)> {
+    match scalar {
+        Scalar::Distinct { left, right, negated: true } => Some((left.as_ref(), right.as_ref())),
+        scalar => {
+            let (left, right) = equality(scalar)?;
+            // Values of different types have different hashes.
+            hash_compatible(left, right).then_some((left, right))
         }
-        .filter(|(left, right)| {
-            !left.is_volatile() && !right.is_volatile() && !left.has_subquery() && !right.has_subquery()
-        })
     }
+    .filter(|(left, right)| {
+        !left.is_volatile() && !right.is_volatile() && !left.has_subquery() && !right.has_subquery()
+    })
+}
 
 /// Whether equal values of both have equal hashes: numbers compare across widths by value, so only one
 /// representation is safe.
@@ -69,4 +69,3 @@ pub(super) fn of_one_type(condition: &mut Scalar) {
         *function = operator;
     }
 }
-

@@ -49,7 +49,10 @@ pub(super) struct Lookups {
 
 impl Lookups {
     pub fn new(leaf: &Leaf<'_>) -> Self {
-        Self { known: Vec::new(), capacity: if leaf.scan().is_some() { MAX_TABLE_LOOKUPS } else { MAX_SUBTREE_LOOKUPS } }
+        Self {
+            known: Vec::new(),
+            capacity: if leaf.scan().is_some() { MAX_TABLE_LOOKUPS } else { MAX_SUBTREE_LOOKUPS },
+        }
     }
 }
 
@@ -74,7 +77,12 @@ impl<'r> JoinSearch<'_, '_, 'r> {
     }
 
     /// The path for exactly these join conditions, for which `costed` has stood in, and the conditions that it decides.
-    pub fn lookup_path(&mut self, at: usize, conditions: &[usize], costed: &Lookup) -> Result<(PathRef<'r>, Conditions)> {
+    pub fn lookup_path(
+        &mut self,
+        at: usize,
+        conditions: &[usize],
+        costed: &Lookup,
+    ) -> Result<(PathRef<'r>, Conditions)> {
         let (_, conditions) = self.parameters(at, conditions);
         let lookup = if conditions == costed.conditions { costed.clone() } else { self.make_lookup(at, conditions)? };
         Ok((lookup.path, lookup.conditions))
@@ -106,12 +114,14 @@ impl<'r> JoinSearch<'_, '_, 'r> {
         let path = self.planner.with_outer_columns(&others, |planner| -> Result<PathRef<'static>> {
             if let Some((scan, own)) = leaf.scan() {
                 let paths = planner.table_paths(scan, own.iter().cloned().chain(scalars).collect(), &demand)?;
-                let (indexed, rest): (Vec<_>, Vec<_>) = paths.into_iter().map(Rc::new).partition(|path| is_indexed(path));
+                let (indexed, rest): (Vec<_>, Vec<_>) =
+                    paths.into_iter().map(Rc::new).partition(|path| is_indexed(path));
                 return Ok(cheapest(if indexed.is_empty() { &rest } else { &indexed }, demand.limit));
             }
             let rel = Box::new(planner.push(leaf.rel.clone(), scalars));
             let path = planner.by_rows(|planner| planner.cheapest_path(&rel, &demand))?;
-            let (estimate, required_outer, has_full_scan) = (path.estimate, path.required_outer.clone(), path.has_full_scan);
+            let (estimate, required_outer, has_full_scan) =
+                (path.estimate, path.required_outer.clone(), path.has_full_scan);
             drop(path);
             let step = Step::Rewritten { rel, demand: OwnedDemand::of(&demand) };
             Ok(Rc::new(Path { step, estimate, sorted_keys: 0, required_outer, has_full_scan }))

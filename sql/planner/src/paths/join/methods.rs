@@ -24,12 +24,25 @@ const MAX_CACHED_ROWS: f64 = 20_000.0;
 #[derive(Clone)]
 pub(super) enum Method<'r> {
     /// `is_exchanged`: the left side becomes the hash table.
-    Hash { right: Rc<Candidate<'r>>, is_exchanged: bool },
+    Hash {
+        right: Rc<Candidate<'r>>,
+        is_exchanged: bool,
+    },
     /// By one `condition`, which equates the left and the right of `keys`.
-    Merge { right: Rc<Candidate<'r>>, condition: usize, keys: (ColumnId, ColumnId) },
-    Materialized { right: Rc<Candidate<'r>> },
+    Merge {
+        right: Rc<Candidate<'r>>,
+        condition: usize,
+        keys: (ColumnId, ColumnId),
+    },
+    Materialized {
+        right: Rc<Candidate<'r>>,
+    },
     /// A leaf that runs for each left row: a lateral one as it is, any other as a `lookup`.
-    Parameterized { leaf: usize, lookup: Option<Rc<Lookup>>, is_memoized: bool },
+    Parameterized {
+        leaf: usize,
+        lookup: Option<Rc<Lookup>>,
+        is_memoized: bool,
+    },
 }
 
 /// Two sets that are joined.
@@ -59,7 +72,8 @@ impl<'r> JoinSearch<'_, '_, 'r> {
         let Some(at) = leaf else { return Ok(()) };
         self.add_merge_joins(pair, at);
         if let Some(lookup) = self.lookup(at, &conditions)?
-            && (lookup.is_indexed || left.is_single && lookup.path.estimate.total < self.inputs[at].whole.estimate.total)
+            && (lookup.is_indexed
+                || left.is_single && lookup.path.estimate.total < self.inputs[at].whole.estimate.total)
         {
             self.add_parameterized(pair, at, Some(lookup));
         }
@@ -82,10 +96,14 @@ impl<'r> JoinSearch<'_, '_, 'r> {
     fn add_materialized(&self, pair: &mut Pair<'_, 'r>, is_hashable: bool) {
         let (left, right) = (pair.left, pair.right);
         let is_small = right.is_single
-            || single(right.leaves).and_then(|at| self.inputs[at].table_rows).is_some_and(|rows| rows <= MAX_LOOPED_ROWS);
+            || single(right.leaves)
+                .and_then(|at| self.inputs[at].table_rows)
+                .is_some_and(|rows| rows <= MAX_LOOPED_ROWS);
         let loops = u32::from(!is_hashable && !left.is_single && !right.is_single);
         let (kept, each) = (right.cheapest(), right.rows * cost::OPERATOR * 2.0);
-        for outer in left.candidates.iter().filter(|outer| !is_hashable || is_small && self.share < 1.0 && outer.sorted_keys > 0) {
+        for outer in
+            left.candidates.iter().filter(|outer| !is_hashable || is_small && self.share < 1.0 && outer.sorted_keys > 0)
+        {
             let startup = outer.estimate.cost_to(Some(1.0)) + kept.estimate.total;
             let total = outer.estimate.total + kept.estimate.total + left.rows * each;
             self.offer(pair, outer, Method::Materialized { right: kept.clone() }, (startup, total), loops);
@@ -95,8 +113,10 @@ impl<'r> JoinSearch<'_, '_, 'r> {
     /// Merge joins of inputs that have their order anyway: sorting costs more than hashing.
     fn add_merge_joins(&self, pair: &mut Pair<'_, 'r>, at: usize) {
         let (left, right, numbers) = (pair.left, pair.right, pair.conditions);
-        let equalities = numbers.iter().filter(|number| self.graph.conditions[**number].is_hashable(left.leaves, right.leaves));
-        let equalities = equalities.map(|number| (*number, self.graph.conditions[*number].columns_towards(&self.graph.leaves[at])));
+        let equalities =
+            numbers.iter().filter(|number| self.graph.conditions[**number].is_hashable(left.leaves, right.leaves));
+        let equalities =
+            equalities.map(|number| (*number, self.graph.conditions[*number].columns_towards(&self.graph.leaves[at])));
         for inner in right.candidates.iter().filter(|inner| inner.merge_key.is_some()) {
             // Merging by a part of the key would compare each row of a run with each.
             if equalities.clone().any(|(_, keys)| keys.map(|(_, own)| own) != inner.merge_key) {
@@ -105,15 +125,23 @@ impl<'r> JoinSearch<'_, '_, 'r> {
             for (condition, keys) in equalities.clone().filter_map(|(number, keys)| Some((number, keys?))) {
                 for outer in left.candidates.iter().filter(|outer| outer.merge_key == Some(keys.0)) {
                     let startup = outer.estimate.cost_of(MERGE_SKIPPED) + inner.estimate.cost_of(MERGE_SKIPPED);
-                    let total = outer.estimate.total + inner.estimate.total + (left.rows + right.rows) * cost::OPERATOR * 2.0;
-                    self.offer(pair, outer, Method::Merge { right: inner.clone(), condition, keys }, (startup, total), 0);
+                    let total =
+                        outer.estimate.total + inner.estimate.total + (left.rows + right.rows) * cost::OPERATOR * 2.0;
+                    self.offer(
+                        pair,
+                        outer,
+                        Method::Merge { right: inner.clone(), condition, keys },
+                        (startup, total),
+                        0,
+                    );
                 }
             }
         }
     }
 
     fn add_parameterized(&mut self, pair: &mut Pair<'_, 'r>, at: usize, lookup: Option<Rc<Lookup>>) {
-        let (left, inner) = (pair.left, lookup.as_ref().map_or(self.inputs[at].whole.estimate, |lookup| lookup.path.estimate));
+        let (left, inner) =
+            (pair.left, lookup.as_ref().map_or(self.inputs[at].whole.estimate, |lookup| lookup.path.estimate));
         let each = inner.cost_to(self.graph.leaves[at].limit());
         let keys = self.distinct_keys(at, if lookup.is_some() { pair.conditions } else { &[] }, left.rows);
         let keys = keys.filter(|keys| keys * 2.0 <= left.rows && keys * inner.rows <= MAX_CACHED_ROWS);
@@ -146,7 +174,14 @@ impl<'r> JoinSearch<'_, '_, 'r> {
     }
 
     /// Adds one candidate. Its costs are those before it puts out rows.
-    fn offer(&self, pair: &mut Pair<'_, 'r>, left: &Rc<Candidate<'r>>, method: Method<'r>, (startup, total): (f64, f64), loops: u32) {
+    fn offer(
+        &self,
+        pair: &mut Pair<'_, 'r>,
+        left: &Rc<Candidate<'r>>,
+        method: Method<'r>,
+        (startup, total): (f64, f64),
+        loops: u32,
+    ) {
         let JoinRel { leaves, rows, .. } = *pair.joined;
         let is_joined_later = |key: &ColumnId| {
             let mut later = self.graph.conditions.iter().filter(|condition| condition.leaves & !leaves != 0);
@@ -157,7 +192,8 @@ impl<'r> JoinSearch<'_, '_, 'r> {
             _ => (left.sorted_keys, left.merge_key.filter(is_joined_later)),
         };
         let estimate = Estimate::new(rows, startup, total + rows * cost::ROW);
-        let candidate = Candidate { leaves, estimate, sorted_keys, merge_key, source: Source::Join(left.clone(), method) };
+        let candidate =
+            Candidate { leaves, estimate, sorted_keys, merge_key, source: Source::Join(left.clone(), method) };
         pair.joined.add(candidate, pair.left.loops + pair.right.loops + loops, self.share);
     }
 }

@@ -29,7 +29,12 @@ use crate::plan::JoinKind;
 
 impl Planner<'_> {
     /// The paths of a join tree with predicates over it.
-    pub(super) fn join_paths<'r>(&mut self, rel: &'r Rel, predicates: &[Scalar], demand: &Demand<'_>) -> Result<Vec<PathRef<'r>>> {
+    pub(super) fn join_paths<'r>(
+        &mut self,
+        rel: &'r Rel,
+        predicates: &[Scalar],
+        demand: &Demand<'_>,
+    ) -> Result<Vec<PathRef<'r>>> {
         if let Rel::Join { kind: JoinKind::Full, left, right, on } = rel {
             let joined = self.full_join_path([left, right], on, predicates, demand)?;
             return Ok(self.filter_each(vec![joined], predicates));
@@ -41,19 +46,28 @@ impl Planner<'_> {
         graph.conditions.iter().for_each(|condition| read.add(&condition.scalar));
         graph.leaves.iter().for_each(|leaf| read.union_with(&leaf.free));
         let wanted = unique(demand.columns.iter().copied().chain(read.iter()));
-        let inputs = (0..graph.leaves.len()).map(|at| self.join_input(&graph, at, &wanted, demand)).collect::<Result<Vec<_>>>()?;
+        let inputs = (0..graph.leaves.len())
+            .map(|at| self.join_input(&graph, at, &wanted, demand))
+            .collect::<Result<Vec<_>>>()?;
         // Predicates that read no leaf at all: those of outer queries, and volatile ones.
         let above = graph.scalars(&graph.select(|condition| condition.leaves == 0 && condition.on.is_none()));
 
         let sizes = JoinSizes::new(self, &graph, &inputs);
         let rows = sizes.rows(&graph, graph.all());
         let (share, is_ordered) = (demand.fetched(rows) / rows, !demand.order.is_empty());
-        let mut search = JoinSearch { planner: self, graph, inputs, sizes, share, is_ordered, distinct: Default::default() };
+        let mut search =
+            JoinSearch { planner: self, graph, inputs, sizes, share, is_ordered, distinct: Default::default() };
         let paths = prune(search.paths(rows)?, demand.limit);
         Ok(self.filter_each(paths, &above))
     }
 
-    fn full_join_path<'r>(&mut self, sides: [&'r Rel; 2], on: &[Scalar], predicates: &[Scalar], demand: &Demand<'_>) -> Result<PathRef<'r>> {
+    fn full_join_path<'r>(
+        &mut self,
+        sides: [&'r Rel; 2],
+        on: &[Scalar],
+        predicates: &[Scalar],
+        demand: &Demand<'_>,
+    ) -> Result<PathRef<'r>> {
         let mut side = |rel: &'r Rel| {
             let columns = input_columns(rel, demand.columns, on.iter().chain(predicates));
             self.cheapest_path(rel, &Demand::all(&columns)).map(|path| (path, ColumnSet::output(rel)))
@@ -66,7 +80,8 @@ impl Planner<'_> {
         let [(left, left_columns), (right, right_columns)] = sides;
         let (keys, filter) = hash_keys(on.to_vec(), &left_columns, &right_columns);
         let method = if keys.is_empty() { JoinMethod::Materialized } else { JoinMethod::Hash(keys) };
-        let (rows, (startup, total)) = (left.estimate.rows + right.estimate.rows, hash_join_cost(left.estimate, right.estimate));
+        let (rows, (startup, total)) =
+            (left.estimate.rows + right.estimate.rows, hash_join_cost(left.estimate, right.estimate));
         let step = Step::Join { kind: JoinKind::Full, left: left.clone(), right: right.clone(), method, filter };
         Ok(Rc::new(Path::new(step, Estimate::new(rows, startup, total + rows * cost::ROW), [&left, &right])))
     }
@@ -116,7 +131,9 @@ impl<'r> JoinSearch<'_, '_, 'r> {
         };
         let (left_set, right_set) = (outer.leaves, candidate.leaves & !outer.leaves);
         // The conditions of the first leaf alone that were not pushed into it, which are the volatile ones.
-        let own = self.graph.select(|condition| left_set.is_power_of_two() && condition.leaves == left_set && condition.on.is_none());
+        let own = self
+            .graph
+            .select(|condition| left_set.is_power_of_two() && condition.leaves == left_set && condition.on.is_none());
         let mut left = filter_path(self.path(outer)?, self.graph.scalars(&own).into(), outer.estimate.rows);
         let (mut right, decided) = match method {
             Method::Hash { right, .. } | Method::Materialized { right } => (self.path(right)?, Conditions::new()),

@@ -141,7 +141,12 @@ impl<'r> JoinSearch<'_, '_, 'r> {
     }
 
     /// Joins a set with each of `rights` that may follow it.
-    fn extend(&mut self, left: &JoinRel<'r>, rights: &[JoinRel<'r>], joined: &mut BTreeMap<Leaves, JoinRel<'r>>) -> Result<()> {
+    fn extend(
+        &mut self,
+        left: &JoinRel<'r>,
+        rights: &[JoinRel<'r>],
+        joined: &mut BTreeMap<Leaves, JoinRel<'r>>,
+    ) -> Result<()> {
         if single(left.leaves).is_some_and(|at| !self.graph.leaves[at].may_start()) {
             return Ok(());
         }
@@ -149,10 +154,12 @@ impl<'r> JoinSearch<'_, '_, 'r> {
         for right in rights.iter().filter(|right| right.leaves & left.leaves == 0) {
             let is_leaf = right.leaves.is_power_of_two();
             // A Cartesian product is tried only where nothing else is left, or with a single row.
-            let is_useful = right.leaves & connected != 0 || connected == 0 || is_leaf && left.is_single && right.is_single;
+            let is_useful =
+                right.leaves & connected != 0 || connected == 0 || is_leaf && left.is_single && right.is_single;
             if is_useful && (!is_leaf || right.leaves & ready != 0) {
                 let set = left.leaves | right.leaves;
-                let rel = joined.entry(set).or_insert_with(|| JoinRel::new(set, self.sizes.rows(&self.graph, set), false));
+                let rel =
+                    joined.entry(set).or_insert_with(|| JoinRel::new(set, self.sizes.rows(&self.graph, set), false));
                 self.add_joins(left, right, rel)?;
             }
         }

@@ -59,7 +59,9 @@ impl JoinSizes {
             let on = graph.select(|condition| condition.on == Some(at) && !is_settled(condition));
             let matches = input.rows * on.iter().map(|at| selectivities[*at]).product::<f64>();
             let matched = || {
-                let share = |on: &usize| matched_share(planner, &graph.conditions[*on].scalar, &graph.leaves[at].columns, input.rows);
+                let share = |on: &usize| {
+                    matched_share(planner, &graph.conditions[*on].scalar, &graph.leaves[at].columns, input.rows)
+                };
                 on.iter().map(share).product::<f64>()
             };
             log(match graph.leaves[at].kind {
@@ -70,7 +72,9 @@ impl JoinSizes {
             })
         };
         let mut inner = graph.select(|condition| condition.on.is_none() && condition.leaves != 0);
-        inner.sort_by(|a, b| is_composite[*b].cmp(&is_composite[*a]).then(selectivities[*b].total_cmp(&selectivities[*a])));
+        inner.sort_by(|a, b| {
+            is_composite[*b].cmp(&is_composite[*a]).then(selectivities[*b].total_cmp(&selectivities[*a]))
+        });
         let conditions = inner.iter().map(|at| (*at, log(selectivities[*at]))).collect();
         Self { leaves: inputs.iter().enumerate().map(factor).collect(), conditions }
     }
@@ -92,7 +96,8 @@ impl JoinSizes {
 /// they cover has rows, and never more than the larger side.
 fn composite_key_values(graph: &JoinGraph<'_>, inputs: &[Input<'_>], equalities: &[usize]) -> Option<f64> {
     let [first, _, ..] = equalities else { return None };
-    let equated: ColumnSet = equalities.iter().filter_map(|at| graph.conditions[*at].columns).flat_map(|(a, b)| [a, b]).collect();
+    let equated: ColumnSet =
+        equalities.iter().filter_map(|at| graph.conditions[*at].columns).flat_map(|(a, b)| [a, b]).collect();
     let covers_key = |at: &usize| {
         graph.leaves[*at].scan().is_some_and(|(scan, _)| {
             unique_keys(&scan.table).any(|key| key.iter().all(|position| equated.contains(scan.first + position)))

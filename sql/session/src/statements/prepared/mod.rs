@@ -273,7 +273,12 @@ impl Prepared {
 
     /// The estimated memory of its plans.
     pub(crate) fn plan_bytes(&self) -> usize {
-        self.plans.lock().generic.iter().map(|plan| plan.bytes + plan.variants.as_ref().map_or(0, Variants::bytes)).sum()
+        self.plans
+            .lock()
+            .generic
+            .iter()
+            .map(|plan| plan.bytes + plan.variants.as_ref().map_or(0, Variants::bytes))
+            .sum()
     }
 
     /// The generic plan, if one is there that still holds.

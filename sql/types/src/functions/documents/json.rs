@@ -13,7 +13,9 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("jsonb_typeof", &[T::JSONB], T::TEXT, |_, args| type_name(jsonb(&args[0])?)),
     scalar("json_typeof", &[T::JSON], T::TEXT, |_, args| type_name(json::parse_jsonb(string(&args[0])?)?.root())),
     scalar("jsonb_array_length", &[T::JSONB], T::INT4, |_, args| array_length(jsonb(&args[0])?)),
-    scalar("json_array_length", &[T::JSON], T::INT4, |_, args| array_length(json::parse_jsonb(string(&args[0])?)?.root())),
+    scalar("json_array_length", &[T::JSON], T::INT4, |_, args| {
+        array_length(json::parse_jsonb(string(&args[0])?)?.root())
+    }),
     scalar("jsonb_pretty", &[T::JSONB], T::TEXT, |_, args| {
         let mut out = String::new();
         json::format_pretty(jsonb(&args[0])?, 0, &mut out)?;

@@ -34,10 +34,8 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     scalar("->>", &[T::JSON, T::INT4], T::TEXT, |_, args| element(&args[0], int4(&args[1])?, true)).infix(),
     scalar("#>", &[T::JSON, TEXTS], T::JSON, |_, args| slice(&args[0], &path(&args[1])?, false)).infix(),
     scalar("#>>", &[T::JSON, TEXTS], T::TEXT, |_, args| slice(&args[0], &path(&args[1])?, true)).infix(),
-    scalar("json_extract_path", &[T::JSON, T::TEXT], T::JSON, |_, args| {
-        slice(&args[0], &words(&args[1..])?, false)
-    })
-    .variadic(),
+    scalar("json_extract_path", &[T::JSON, T::TEXT], T::JSON, |_, args| slice(&args[0], &words(&args[1..])?, false))
+        .variadic(),
     scalar("json_extract_path_text", &[T::JSON, T::TEXT], T::TEXT, |_, args| {
         slice(&args[0], &words(&args[1..])?, true)
     })

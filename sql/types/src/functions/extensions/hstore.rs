@@ -186,9 +186,7 @@ pub static FUNCTIONS: &[ScalarFunction] = &[
     typed("populate_record", &[ELEMENT, T::HSTORE], ELEMENT, populate_record).nullable(),
     typed("#=", &[ELEMENT, T::HSTORE], ELEMENT, populate_record).nullable().infix(),
     scalar("akeys", &[T::HSTORE], TEXTS, |_, args| texts(map(&args[0])?.iter().map(|(key, _)| Datum::text(key)))),
-    scalar("avals", &[T::HSTORE], TEXTS, |_, args| {
-        texts(map(&args[0])?.iter().map(|(_, item)| text(Some(item))))
-    }),
+    scalar("avals", &[T::HSTORE], TEXTS, |_, args| texts(map(&args[0])?.iter().map(|(_, item)| text(Some(item))))),
     scalar("hstore_to_array", &[T::HSTORE], TEXTS, |_, args| {
         texts(map(&args[0])?.iter().flat_map(|(key, value)| [Datum::text(key), text(Some(value))]))
     }),

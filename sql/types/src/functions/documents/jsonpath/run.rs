@@ -55,7 +55,12 @@ pub(super) fn run(
 }
 
 /// Whether a path leads to any item.
-pub(super) fn exists(path: &JsonPath, root: JsonRef<'_>, variables: JsonObject<'_>, zone: Option<&EvalContext>) -> Result<bool> {
+pub(super) fn exists(
+    path: &JsonPath,
+    root: JsonRef<'_>,
+    variables: JsonObject<'_>,
+    zone: Option<&EvalContext>,
+) -> Result<bool> {
     let run = Run { root: Item::of(root)?, variables, strict: path.strict, zone, objects: Cell::new(0) };
     run.exists(&path.expr, Place { current: &run.root, length: None, lenient: false })
 }
@@ -188,7 +193,13 @@ impl<'a> Run<'a> {
     }
 
     /// Goes on from an item along the steps.
-    fn steps(&self, item: &Item<'a>, steps: &'a [PathStep], place: Place<'_, 'a>, found: &mut Vec<Item<'a>>) -> Result<()> {
+    fn steps(
+        &self,
+        item: &Item<'a>,
+        steps: &'a [PathStep],
+        place: Place<'_, 'a>,
+        found: &mut Vec<Item<'a>>,
+    ) -> Result<()> {
         descend()?;
         let Some((step, rest)) = steps.split_first() else {
             found.push(item.clone());
@@ -477,7 +488,12 @@ fn is_arithmetic(operator: PathOperator) -> bool {
     matches!(operator, Add | Subtract | Multiply | Divide | Modulo)
 }
 
-fn compare(operator: PathOperator, left: &Item<'_>, right: &Item<'_>, zone: Option<&EvalContext>) -> Result<Option<bool>> {
+fn compare(
+    operator: PathOperator,
+    left: &Item<'_>,
+    right: &Item<'_>,
+    zone: Option<&EvalContext>,
+) -> Result<Option<bool>> {
     if operator == PathOperator::StartsWith {
         return Ok(left.as_str().zip(right.as_str()).map(|(text, start)| text.starts_with(start)));
     }
