@@ -24,14 +24,13 @@ pub struct Wanted {
 }
 
 impl Wanted {
-    /// Adds the owners of the rows that have a value, or any element of an array, in a key column. False: they may be any.
+    /// Adds the owners of the rows that have a value in a key column. False: they may be any.
     #[must_use]
     pub fn add(&mut self, catalog: &Catalog, kind: KeyKind, value: &Datum) -> bool {
         let is_reference = matches!(kind, KeyKind::Referenced | KeyKind::ReferencedOrZero);
         let mut named: Vec<Oid> = Vec::new();
         match value {
             Datum::Null => {}
-            Datum::Array(array) => return array.elements.iter().all(|element| self.add(catalog, kind, element)),
             Datum::Text(name) => {
                 // The name of an array type is that of its elements after an underscore.
                 for name in [Some(&**name), name.strip_prefix('_')].into_iter().flatten() {

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use alluvium_base::error::SqlState;
+use alluvium_base::interrupt::InterruptReason;
+use alluvium_base::store::IsolationLevel;
 use alluvium_planner::plan::{
     Cte, Expr, FrameBound, FrameUnits, Node, Plan, SetOperation, SortKey, Subquery, SubqueryKind, WindowCall,
     WindowFrame, WindowFunction,
@@ -387,4 +389,16 @@ fn instrumented_runs_count_rows_and_loops() {
     assert_eq!(counts(prepared.plan()), Some((6, 1)));
     assert_eq!(counts(left), Some((3, 1)));
     assert_eq!(counts(right), Some((6, 3)));
+}
+
+#[test]
+fn a_search_of_a_system_view_is_cancelled_before_it_has_a_row() {
+    let view = alluvium_catalog::system::views().find(|view| view.name == "pg_sequence").unwrap();
+    let filter = Expr::InList { expr: Box::new(col(0)), list: vec![int(1), int(2)], negated: false };
+    let search = plan(Node::SystemScan { view, filter: Some(filter) }, view.columns.len());
+    let bed = Bed::new();
+    assert!(bed.rows(search.clone()).is_empty());
+    let transaction = bed.begin(IsolationLevel::ReadCommitted);
+    transaction.interrupt().raise(InterruptReason::UserCancel);
+    assert_eq!(bed.run_in(&transaction, search, &[]).unwrap_err().state(), SqlState::QUERY_CANCELED);
 }

@@ -6,7 +6,7 @@ use std::vec::IntoIter;
 use alluvium_base::error::Result;
 use alluvium_catalog::system::{KeyKind, Wanted};
 use alluvium_catalog::{SystemContext, SystemView};
-use alluvium_types::Row;
+use alluvium_types::{Datum, Row};
 
 use crate::operators::{Factory, Operator, eval_into, passes};
 use crate::{CompiledExpr, Context};
@@ -74,13 +74,26 @@ pub(crate) struct SystemScanCode {
 impl SystemScanCode {
     /// The rows that may pass the filter.
     fn rows(&self, cx: &Context) -> Result<Vec<Row>> {
-        let exec = cx.exec();
-        let (mut wanted, mut is_search) = (Wanted::default(), !self.keys.is_empty());
-        for (kind, value) in &self.keys {
-            is_search = is_search && wanted.add(&exec.catalog, *kind, &value.eval(&[], cx)?);
-        }
-        let (store, wanted) = (&*exec.store, is_search.then_some(&wanted));
+        let (exec, wanted) = (cx.exec(), self.wanted(cx)?);
+        let (store, wanted) = (&*exec.store, wanted.as_ref());
         (self.view.rows)(&SystemContext { catalog: &exec.catalog, store, eval: &exec.eval, wanted })
+    }
+
+    /// The objects that the keys name; `None` if they may be any.
+    fn wanted(&self, cx: &Context) -> Result<Option<Wanted>> {
+        let mut wanted = Wanted::default();
+        for (kind, key) in &self.keys {
+            let key = key.eval(&[], cx)?;
+            let values = if let Datum::Array(array) = &key { &array.elements[..] } else { std::slice::from_ref(&key) };
+            for value in values {
+                // One value can name thousands of objects.
+                cx.poll()?;
+                if !wanted.add(&cx.exec().catalog, *kind, value) {
+                    return Ok(None);
+                }
+            }
+        }
+        Ok((!self.keys.is_empty()).then_some(wanted))
     }
 }
 
