@@ -169,10 +169,14 @@ async fn queries_give_the_answers_of_postgresql_and_read_about_as_few_rows() {
         let failed: BTreeSet<String> = findings.into_keys().collect();
         assert!(failed.is_subset(&known), "new failures: {:#?}", &failed - &known);
         assert!(known.is_subset(&failed), "remove from known_failures.txt: {:#?}", &known - &failed);
-        assert!(generated.with_rows * 3 > GATE_SEEDS * 2, "too few queries have rows: {generated:?}");
     } else {
         assert!(findings.values().all(|verdict| *verdict == Verdict::TooManyRowsRead), "answers or errors differ");
         assert!(percent < 1.0, "too many queries read too many rows");
+    }
+    // The share says nothing when a few seeds are repeated.
+    let queries: u64 = generated.verdicts.values().sum();
+    if seeds.is_gate || queries >= GATE_SEEDS {
+        assert!(generated.with_rows * 3 > queries.max(GATE_SEEDS) * 2, "too few queries have rows: {generated:?}");
     }
     assert!(!shapes.verdicts.contains_key(&Verdict::NotCompared), "PostgreSQL fails on a query of shapes.sql");
     for node in NODES {
