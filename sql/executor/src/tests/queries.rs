@@ -380,7 +380,7 @@ fn instrumented_runs_count_rows_and_loops() {
         crate::Prepared::new(Arc::new(join), &Arc::new(alluvium_types::functions::EvalContext::detached()))
             .expect("compiles"),
     );
-    let transaction = bed.begin(alluvium_base::store::IsolationLevel::ReadCommitted);
+    let transaction = bed.begin(IsolationLevel::ReadCommitted);
     let statement = transaction.begin_statement().expect("statement");
     let context = bed.context(statement.handle(), &[]);
     let actuals = crate::run_instrumented(Arc::clone(&prepared), context, statement).expect("runs");
