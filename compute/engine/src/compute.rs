@@ -511,6 +511,10 @@ impl Store for Compute {
         self.engine.sequencer.catalog_version()
     }
 
+    fn schema_version(&self) -> u64 {
+        self.engine.sequencer.schema_version()
+    }
+
     fn catalog_changes(&self, after: Lsn, until: Lsn) -> Option<CatalogDelta> {
         self.engine.sequencer.catalog_changes(after, until)
     }

@@ -43,6 +43,8 @@ pub struct CatalogManager {
     store: Arc<dyn Store>,
     /// Database → newest committed catalog.
     cached: Mutex<HashMap<Oid, Arc<Catalog>>>,
+    /// Held by the session of a replica that reads new statistics.
+    reading_statistics: Mutex<()>,
     oids: OidAllocator,
     sequences: Sequences,
     transactions: TransactionNumbers,
@@ -161,6 +163,7 @@ impl CatalogManager {
             index_builds: IndexBuilds::default(),
             analyses: Analyses::default(),
             cached: Mutex::default(),
+            reading_statistics: Mutex::default(),
             store,
         })
     }
@@ -203,6 +206,14 @@ impl CatalogManager {
         let known = match self.cached.lock().get(&database).cloned() {
             Some(catalog) if catalog.version() >= version => return Ok(catalog),
             known => known,
+        };
+        // A replica scans the whole catalog for changes. If only statistics are new, one session does, and the others do not wait.
+        let _reading = match &known {
+            Some(known) if self.store.is_standby() && known.version() >= self.store.schema_version() => {
+                let Some(reading) = self.reading_statistics.try_lock() else { return Ok(Arc::clone(known)) };
+                Some(reading)
+            }
+            _ => None,
         };
         let read = unsupervised(|| self.read(database, known, version))?;
         let mut cached = self.cached.lock();

@@ -7,7 +7,7 @@ use smallvec::SmallVec;
 
 use super::filtered::FilteredLog;
 use super::part::{Part, PartReader};
-use super::{FLAG_CATALOG, FLAG_CONTINUES, FLAG_MORE, MAX_BATCH_BYTES};
+use super::{FLAG_CATALOG, FLAG_CONTINUES, FLAG_MORE, FLAG_STATISTICS_ONLY, MAX_BATCH_BYTES};
 use crate::ids::{Epoch, Lsn, PageNo};
 use crate::record::Record;
 use crate::varint::{DecodeError, Input};
@@ -50,6 +50,8 @@ pub struct Batch {
     pub record_count: u64,
     /// Whether it changes the SQL catalog.
     pub changes_catalog: bool,
+    /// Whether it changes more of the catalog than statistics.
+    pub changes_schema: bool,
     /// Payloads of the parts.
     payloads: SmallVec<[Bytes; 1]>,
 }
@@ -239,6 +241,7 @@ impl BatchDecoder {
             commit_time_us,
             record_count: 0,
             changes_catalog: flags & FLAG_CATALOG != 0,
+            changes_schema: flags & (FLAG_CATALOG | FLAG_STATISTICS_ONLY) == FLAG_CATALOG,
             payloads: SmallVec::new(),
         });
         if batch.commit_time_us != commit_time_us {

@@ -19,7 +19,7 @@
 use bytes::{BufMut, Bytes};
 
 use super::part::Part;
-use super::{BatchError, FLAG_CATALOG, FLAG_CONTINUES, FLAG_MORE, HEADER_BYTES, MAX_BATCH_BYTES};
+use super::{BatchError, HEADER_BYTES, KNOWN_FLAGS, MAX_BATCH_BYTES};
 use crate::ids::{Epoch, Lsn};
 use crate::varint::{DecodeError, Input, put_varint};
 
@@ -111,7 +111,7 @@ impl FilteredLog {
             let flags = input.byte().map_err(short)?;
             let length = input.varint().map_err(short)?;
             time = time.wrapping_add(unzigzag(input.varint().map_err(short)?));
-            if flags & !(FLAG_CONTINUES | FLAG_MORE | FLAG_CATALOG | FLAG_NONE_HERE) != 0 {
+            if flags & !(KNOWN_FLAGS | FLAG_NONE_HERE) != 0 {
                 return Err(damaged("unknown flags"));
             }
             if !(HEADER_BYTES as u64..=MAX_BATCH_BYTES).contains(&length) {

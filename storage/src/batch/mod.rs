@@ -4,7 +4,8 @@
 //!   0  length   u32   bytes of this part, header included
 //!   4  crc      u32   over the part's start LSN (u64) and everything after this field
 //!   8  version  u8    1
-//!   9  flags    u8    bit 0: an earlier part exists · bit 1: a later part follows · bit 3: the catalog changes
+//!   9  flags    u8    bit 0: an earlier part exists · bit 1: a later part follows · bit 3: the catalog changes ·
+//!                     bit 4: only its statistics do
 //!  10  records  u32   in this part
 //!  14  time     u64   commit time, microseconds since 1970 UTC; the same in all parts
 //!  22  records, each as in module `record`
@@ -48,6 +49,18 @@ const FLAG_CONTINUES: u8 = 1;
 const FLAG_MORE: u8 = 2;
 /// Readers that cache the catalog must look at it again. Bit 2 has a meaning in filtered log.
 const FLAG_CATALOG: u8 = 8;
+/// With [`FLAG_CATALOG`]: no definition changes, so plans stay right.
+const FLAG_STATISTICS_ONLY: u8 = 16;
+const KNOWN_FLAGS: u8 = FLAG_CONTINUES | FLAG_MORE | FLAG_CATALOG | FLAG_STATISTICS_ONLY;
+
+/// The extent of a commit's changes to the SQL catalog.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CatalogChange {
+    /// Only the results of ANALYZE.
+    Statistics,
+    /// Any rows.
+    Schema,
+}
 
 /// Where a finished batch lies in the log and in the encoder's buffer.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,8 +86,8 @@ pub struct BatchEncoder {
     part_starts: Vec<usize>,
     /// Parts of the batch being encoded, the last one open: start and records.
     open: Vec<(usize, u32)>,
-    /// The batch being encoded changes the catalog.
-    changes_catalog: bool,
+    /// The flags for the catalog changes of the batch being encoded.
+    catalog_flags: u8,
 }
 
 impl BatchEncoder {
@@ -87,7 +100,7 @@ impl BatchEncoder {
             part_limit_bytes,
             part_starts: Vec::new(),
             open: Vec::new(),
-            changes_catalog: false,
+            catalog_flags: 0,
         }
     }
 
@@ -111,8 +124,11 @@ impl BatchEncoder {
     }
 
     /// Marks the open batch as one that changes the SQL catalog.
-    pub fn mark_catalog(&mut self) {
-        self.changes_catalog = true;
+    pub fn mark_catalog(&mut self, change: CatalogChange) {
+        self.catalog_flags = match change {
+            CatalogChange::Statistics => FLAG_CATALOG | FLAG_STATISTICS_ONLY,
+            CatalogChange::Schema => FLAG_CATALOG,
+        };
     }
 
     /// True when the open batch has no record yet.
@@ -128,7 +144,7 @@ impl BatchEncoder {
     /// Closes the open batch.
     pub fn finish(&mut self, commit_time_us: u64) -> BatchSpan {
         let parts = std::mem::take(&mut self.open);
-        let catalog = if std::mem::take(&mut self.changes_catalog) { FLAG_CATALOG } else { 0 };
+        let catalog = std::mem::take(&mut self.catalog_flags);
         let first = parts.first().expect("a batch is open").0;
         for (number, &(start, records)) in parts.iter().enumerate() {
             let next = parts.get(number + 1).map(|&(start, _)| start);
@@ -160,7 +176,7 @@ impl BatchEncoder {
             self.buffer.truncate(start);
         }
         self.open.clear();
-        self.changes_catalog = false;
+        self.catalog_flags = 0;
     }
 
     /// LSN after the last finished batch (while none is open).

@@ -3,7 +3,7 @@
 use bytes::{Buf, Bytes, BytesMut};
 
 use super::{
-    BATCH_VERSION, BatchError, CRC, FLAG_CATALOG, FLAG_CONTINUES, FLAG_MORE, HEADER_BYTES, MAX_BATCH_BYTES, checksum,
+    BATCH_VERSION, BatchError, CRC, HEADER_BYTES, KNOWN_FLAGS, MAX_BATCH_BYTES, checksum,
 };
 use crate::ids::{Epoch, Lsn};
 use crate::varint::Input;
@@ -132,7 +132,7 @@ fn next_part(at: Lsn, pending: &[u8], held_bytes: u64) -> Result<Option<Part>, B
     let flags = header.byte().map_err(short)?;
     let records = header.u32().map_err(short)?;
     let commit_time_us = header.u64().map_err(short)?;
-    if flags & !(FLAG_CONTINUES | FLAG_MORE | FLAG_CATALOG) != 0 {
+    if flags & !KNOWN_FLAGS != 0 {
         return Err(damaged("unknown flags"));
     }
     Ok(Some(Part { length: length as u64, flags, records, commit_time_us, payload: Bytes::new() }))

@@ -42,7 +42,6 @@ impl Sequencer {
         let outcome = {
             let mut inner = self.enter()?;
             let outcome = self.validate(&inner, batch.commit).and_then(|()| {
-                inner.writes_catalog = self.writes_catalog(batch.commit);
                 self.batch(&mut inner, Some(batch.commit), &mut [], |writer| {
                     // Leaves that are freed go there.
                     writer.latest(alluvium_storage::page::meta::META_PAGE)?;

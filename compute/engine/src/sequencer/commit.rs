@@ -4,7 +4,9 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::STATISTICS_KEY_PREFIX;
 use alluvium_base::supervision::check_interrupt;
+use alluvium_storage::batch::CatalogChange;
 use alluvium_storage::btree::{self, Depth, LocatedPages, Prepared};
 use alluvium_storage::page::PAGE_SIZE_BYTES;
 use alluvium_storage::{Lsn, PageNo, TreeId};
@@ -228,7 +230,6 @@ impl Sequencer {
         supplies: &mut Supplies,
     ) -> Result<Lsn, SequencerError> {
         self.validate(inner, commit)?;
-        inner.writes_catalog = self.writes_catalog(commit);
         self.batch(inner, Some(commit), &mut supplies.copies, |writer| {
             let mut prepared: SmallVec<[Prepared; 8]> = SmallVec::new();
             for tree in &commit.trees {
@@ -243,9 +244,11 @@ impl Sequencer {
         })
     }
 
-    /// Whether replicas must look at the catalog again.
-    pub(super) fn writes_catalog(&self, commit: &Commit) -> bool {
-        commit.trees.iter().any(|tree| tree.tree == self.catalog_tree)
+    /// A commit's change to the catalog, if any. Spilled writes are not read here, and may be of any kind.
+    fn catalog_change(&self, commit: &Commit) -> Option<CatalogChange> {
+        let writes = commit.trees.iter().find(|tree| tree.tree == self.catalog_tree)?.writes.in_memory();
+        let is_statistics = writes.is_some_and(|writes| writes.keys().all(|key| key.starts_with(&[STATISTICS_KEY_PREFIX])));
+        Some(if is_statistics { CatalogChange::Statistics } else { CatalogChange::Schema })
     }
 
     /// Refuses a commit that would revive a dropped tree, or that is serializable and has read what has changed since.
@@ -272,6 +275,9 @@ impl Sequencer {
         if let Some(catalog) = commit.trees.iter().find(|tree| tree.tree == self.catalog_tree) {
             let keys = |writes: &TreeWrites| writes.keys().map(|key| Bytes::copy_from_slice(key)).collect();
             inner.catalog_history.record(lsn, catalog.writes.in_memory().map(keys));
+            if self.catalog_change(commit) == Some(CatalogChange::Schema) {
+                self.schema_version.store(lsn.0, Ordering::Release);
+            }
             self.catalog_version.store(lsn.0, Ordering::Release);
         }
     }
@@ -322,8 +328,8 @@ impl Sequencer {
         let guard = reclamation::pin();
         let _residency = self.cache.hold_residency();
         inner.encoder.begin();
-        if std::mem::take(&mut inner.writes_catalog) {
-            inner.encoder.mark_catalog();
+        if let Some(extent) = commit.and_then(|commit| self.catalog_change(commit)) {
+            inner.encoder.mark_catalog(extent);
         }
         let outcome = {
             let Inner { encoder, changes, freed, applying, .. } = inner;

@@ -70,6 +70,8 @@ pub(crate) struct Sequencer {
     sealed: Condvar,
     /// LSN of the newest applied commit that wrote to the catalog tree.
     catalog_version: AtomicU64,
+    /// The same without commits that wrote only statistics. It is raised first.
+    schema_version: AtomicU64,
     pub(crate) catalog_tree: TreeId,
     pub(crate) pending_frees_tree: TreeId,
     commits: AtomicU64,
@@ -104,8 +106,6 @@ pub(crate) struct Inner {
     /// The trees that were freed last, oldest first.
     freed_trees: std::collections::VecDeque<TreeId>,
     catalog_history: CatalogHistory,
-    /// The next batch writes to the catalog tree.
-    writes_catalog: bool,
 }
 
 /// Room of a buffer for groups. Most groups are a few hundred bytes.
@@ -189,7 +189,6 @@ impl Sequencer {
             dropped: hashbrown::HashSet::new(),
             freed_trees: Default::default(),
             catalog_history: CatalogHistory::new(end),
-            writes_catalog: false,
         };
         Self {
             inner: Mutex::new(inner),
@@ -201,6 +200,7 @@ impl Sequencer {
             waiting: Mutex::new(()),
             sealed: Condvar::new(),
             catalog_version: AtomicU64::new(end.0),
+            schema_version: AtomicU64::new(end.0),
             catalog_tree: alluvium_storage::page::meta::CATALOG_TREE,
             pending_frees_tree: alluvium_storage::page::meta::PENDING_FREES_TREE,
             commits: AtomicU64::new(0),
@@ -213,6 +213,11 @@ impl Sequencer {
 
     pub(crate) fn catalog_version(&self) -> u64 {
         self.catalog_version.load(Ordering::Acquire)
+    }
+
+    /// See `Store::schema_version`.
+    pub(crate) fn schema_version(&self) -> u64 {
+        self.schema_version.load(Ordering::Acquire)
     }
 
     /// See `Store::catalog_changes`. Whatever is durable was noted before its commit left the lock.

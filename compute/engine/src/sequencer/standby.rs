@@ -45,9 +45,12 @@ impl Sequencer {
     }
 
     /// Makes the end of the last batch the newest snapshot. `catalog`: end of the last batch that has changed the catalog
-    /// since the one before.
-    pub(crate) fn publish(&self, end_lsn: Lsn, catalog: Option<Lsn>) {
+    /// since the one before. `schema`: of the last that has changed more than statistics.
+    pub(crate) fn publish(&self, end_lsn: Lsn, catalog: Option<Lsn>, schema: Option<Lsn>) {
         self.positions.set_sealed(end_lsn);
+        if let Some(version) = schema {
+            self.schema_version.store(version.0, Ordering::Release);
+        }
         if let Some(version) = catalog {
             // Which keys have changed is not worked out here: the catalog is read whole.
             self.lock_inner().catalog_history.record(version, None);
@@ -60,7 +63,7 @@ impl Sequencer {
     pub(crate) fn publish_end(&self, end_lsn: Lsn) {
         if end_lsn > self.positions.applied() {
             self.positions.set_applied(end_lsn);
-            self.publish(end_lsn, None);
+            self.publish(end_lsn, None, None);
         }
     }
 }

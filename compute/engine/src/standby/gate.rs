@@ -2,7 +2,7 @@
 //!
 //! On a primary table locks do this. A replica cannot hold up the primary's DDL, so it holds up its own reading of the log
 //! instead, for the microseconds between a statement's last look at the catalog and its snapshot. DDL never waits for a
-//! statement that runs: its snapshot keeps the old state readable.
+//! statement that runs: its snapshot keeps the old state readable. New statistics make no plan wrong, and bypass the gate.
 
 use std::time::Duration;
 

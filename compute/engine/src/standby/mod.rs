@@ -92,8 +92,9 @@ fn apply_ready(engine: &Engine, decoder: &mut BatchDecoder) -> Result<(), SqlErr
             standby.last_commit_us.fetch_max(last.commit_time_us, Ordering::AcqRel);
         }
         let changed = batches.iter().rfind(|batch| batch.changes_catalog).map(|batch| batch.end_lsn);
-        let publish = || engine.sequencer.publish(last.end_lsn, changed);
-        match (&engine.standby, changed) {
+        let schema = batches.iter().rfind(|batch| batch.changes_schema).map(|batch| batch.end_lsn);
+        let publish = || engine.sequencer.publish(last.end_lsn, changed, schema);
+        match (&engine.standby, schema) {
             (Some(standby), Some(_)) => standby.gate.change(publish),
             _ => publish(),
         }

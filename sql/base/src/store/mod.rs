@@ -29,6 +29,9 @@ use crate::catalog_history::CatalogDelta;
 use crate::error::{Result, SqlError};
 use crate::page_reads::PageReads;
 
+/// The first byte of the keys of statistics in the catalog tree. They affect only the speed of plans.
+pub const STATISTICS_KEY_PREFIX: u8 = 5;
+
 /// SQL isolation levels.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum IsolationLevel {
@@ -517,6 +520,10 @@ pub trait Store: Send + Sync {
     /// it), published before that commit's locks are released. Catalog and plan caches are keyed by it:
     /// a statement that holds a table lock and finds its catalog's version here can rely on the table's definition.
     fn catalog_version(&self) -> u64;
+    /// As [`Store::catalog_version`], but commits that wrote only statistics need not count.
+    fn schema_version(&self) -> u64 {
+        self.catalog_version()
+    }
     /// Rows of the catalog tree that commits after the LSN `after`, up to `until`, have written; `None` when that is not
     /// known: then the whole tree must be read. `until` is durable.
     fn catalog_changes(&self, after: Lsn, until: Lsn) -> Option<CatalogDelta> {

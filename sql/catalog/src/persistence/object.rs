@@ -51,6 +51,8 @@ pub enum ObjectKind {
     Collation = 45,
 }
 
+const _: () = assert!(ObjectKind::Statistics as u8 == alluvium_base::store::STATISTICS_KEY_PREFIX);
+
 impl ObjectKind {
     const ALL: [ObjectKind; 16] = {
         use ObjectKind::*;

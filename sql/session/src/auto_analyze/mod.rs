@@ -1,7 +1,7 @@
 //! Automatic ANALYZE. It has no thread and no timer: the program calls [`AutoAnalyzer::run_round`] about once a second.
 //!
 //! A round finds the tables that are due in the databases that have been used (`schedule`), samples as many as its time allows, and
-//! stores their statistics in one commit for each database. Replicas and cached plans see that commit as they see DDL.
+//! stores their statistics in one commit for each database. It invalidates cached plans, but fails no statement on a replica.
 //!
 //! Its sessions are not in the activity table, so they keep neither the server from suspending nor a database from being dropped.
 //! They lock no table (`sql/ddl/src/maintenance/automatic.rs`), unless a function in an index does: see [`AutoAnalyzer::supervise`].

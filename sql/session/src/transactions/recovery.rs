@@ -31,7 +31,7 @@ impl SessionContext {
         }
         let statement = transaction.begin_query()?;
         let mut catalog = self.server.catalogs.committed(self.database)?;
-        if store.catalog_version() > statement.snapshot_lsn()?.0 {
+        if store.schema_version() > statement.snapshot_lsn()?.0 {
             catalog = Catalog::load(&statement, store, self.database)?;
         }
         self.changes.lock().pin(catalog);

@@ -463,7 +463,7 @@ impl TableSource {
             let is_locked = transaction.lock_table(self.lock_key, TableLockMode::AccessShare, WaitPolicy::Skip)?;
             let statement = transaction.begin_statement_at_newest()?;
             // A replica has no locks of the primary: its snapshot tells.
-            if !is_locked || store.catalog_version() > self.catalog_version {
+            if !is_locked || store.schema_version() > self.catalog_version {
                 return Err(busy(format!("table {} may have a concurrent schema change", self.table.name)));
             }
             read(&statement, &*store)

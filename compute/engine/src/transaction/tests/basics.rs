@@ -530,3 +530,13 @@ fn a_commit_records_its_lsn_where_other_sessions_can_read_it() {
     let lsn = transaction.commit().expect("commit").expect("it wrote");
     assert_eq!(recorded.get(), Some(&lsn));
 }
+
+#[test]
+fn statistics_alone_do_not_change_the_schema_version() {
+    let world = World::spilling(1024, 64 << 10);
+    let (compute, before) = (&world.compute, world.compute.schema_version());
+    world.put(compute.catalog_tree(), &[("\x05statistics", "1")]);
+    assert!(compute.schema_version() == before && compute.catalog_version() > before);
+    world.put(compute.catalog_tree(), &[("\x05statistics", "2"), ("\x06table", "2")]);
+    assert_eq!(compute.schema_version(), compute.catalog_version());
+}
