@@ -101,6 +101,8 @@ pub(crate) struct Planner<'c> {
     outer_columns: ColumnSet,
     /// Values of the parameters that estimates assume; empty: none. The plan must be right for any others.
     typical_values: Vec<Datum>,
+    /// The context in which estimates evaluate expressions.
+    estimate_eval: alluvium_types::functions::EvalContext,
     /// Selectivities that were expensive to compute.
     sampled_shares: std::cell::RefCell<Vec<(Scalar, f64)>>,
     /// Columns that an outer join or a grouping set may fill with NULL.
@@ -127,6 +129,7 @@ impl<'c> Planner<'c> {
             derived: Default::default(),
             outer_columns: ColumnSet::default(),
             typical_values: Vec::new(),
+            estimate_eval: context.eval.without_effects(),
             sampled_shares: Default::default(),
             null_extended: ColumnSet::default(),
             unread: ColumnSet::default(),

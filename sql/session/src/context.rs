@@ -445,6 +445,14 @@ impl SessionContext {
         }
     }
 
+    /// Runs work that the client has not asked for, and discards its notices.
+    pub(crate) fn without_notices<T>(&self, work: impl FnOnce() -> T) -> T {
+        let earlier = std::mem::take(&mut *self.notices.lock());
+        let result = work();
+        *self.notices.lock() = earlier;
+        result
+    }
+
     /// The notices since the last call.
     pub fn take_notices(&self) -> Vec<Notice> {
         let mut notices = self.notices.lock();

@@ -12,6 +12,7 @@ const UNKNOWN_ELEMENTS: f64 = 10.0;
 /// The inputs of expressions that read no row.
 #[derive(Clone, Copy)]
 pub(super) struct KnownValues<'a> {
+    /// A result of [`EvalContext::without_effects`].
     pub eval: &'a EvalContext,
     /// Empty for a generic plan.
     pub parameters: &'a [Datum],
@@ -81,7 +82,7 @@ pub(super) fn is_callable(function: &FunctionRef) -> bool {
 
 impl Planner<'_> {
     pub(super) fn known_values(&self) -> KnownValues<'_> {
-        KnownValues { eval: &self.context.eval, parameters: &self.typical_values }
+        KnownValues { eval: &self.estimate_eval, parameters: &self.typical_values }
     }
 
     /// The value of a scalar, for estimates only. A stable function or a parameter may have another one when the plan runs.

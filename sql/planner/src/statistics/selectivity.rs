@@ -58,6 +58,9 @@ impl Planner<'_> {
     fn operator_selectivity(&self, predicate: &Scalar, operator: Intrinsic, args: &[Scalar]) -> f64 {
         match operator {
             Intrinsic::EQUAL => match (self.own_variable(&args[0]), self.own_variable(&args[1])) {
+                (Some(left), Some(right)) if left.joins_by_values() && right.joins_by_values() => {
+                    self.remembered(predicate, || Some(left.joined_with(&right))).unwrap_or(EQUAL)
+                }
                 (Some(left), Some(right)) => left.joined_with(&right),
                 (Some(left), None) => left.equal_to(&args[1], self.known_values()),
                 (None, Some(right)) => right.equal_to(&args[0], self.known_values()),
@@ -86,14 +89,19 @@ impl Planner<'_> {
         variable.selectivity(predicate, side, self.known_values())
     }
 
-    /// [`Planner::restricted_share`] for an operator that is applied to hundreds of values. Each path asks for it again.
+    /// [`Planner::restricted_share`] for an operator that is applied to hundreds of values.
     fn sampled_share(&self, predicate: &Scalar) -> Option<f64> {
         let (variable, side) = self.restricted_variable(predicate)?;
+        self.remembered(predicate, || variable.selectivity(predicate, side, self.known_values()))
+    }
+
+    /// An expensive selectivity, computed once although each path asks for it.
+    fn remembered(&self, predicate: &Scalar, compute: impl FnOnce() -> Option<f64>) -> Option<f64> {
         let mut shares = self.sampled_shares.borrow_mut();
         if let Some((_, share)) = shares.iter().find(|(known, _)| known.same(predicate)) {
             return Some(*share);
         }
-        let share = variable.selectivity(predicate, side, self.known_values())?;
+        let share = compute()?;
         shares.truncate(MAX_SAMPLED_SHARES - 1);
         shares.push((predicate.clone(), share));
         Some(share)

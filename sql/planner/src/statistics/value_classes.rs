@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use alluvium_types::functions::{EvalContext, Intrinsic, Volatility};
-use alluvium_types::{DataType, Datum};
+use alluvium_types::{DataType, Datum, cast};
 use smallvec::SmallVec;
 
 use super::known_values::{KnownValues, is_callable};
@@ -89,6 +89,7 @@ impl Measure {
 impl ValueClassifier {
     /// The class of these values.
     pub fn classify(&self, values: &[Datum], eval: &EvalContext) -> ValueClass {
+        let eval = &eval.without_effects();
         let known = KnownValues { eval, parameters: values };
         let nulls = self.tested_parameters.iter().map(|index| u8::from(values[*index].is_null()));
         ValueClass {
@@ -239,11 +240,8 @@ fn tests_equality(predicate: &Scalar) -> bool {
 fn is_decidable(scalar: &Scalar) -> bool {
     !scalar.any(&|part| match part {
         Scalar::Call { function, .. } => !is_callable(function) || function.volatility() != Volatility::Immutable,
-        Scalar::Literal { .. }
-        | Scalar::Parameter { .. }
-        | Scalar::Cast { .. }
-        | Scalar::IsNull { .. }
-        | Scalar::Coalesce { .. } => false,
+        Scalar::Cast { expr, to, .. } => !cast::is_immutable(expr.data_type(), *to),
+        Scalar::Literal { .. } | Scalar::Parameter { .. } | Scalar::IsNull { .. } | Scalar::Coalesce { .. } => false,
         _ => true,
     })
 }

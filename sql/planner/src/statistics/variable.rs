@@ -185,6 +185,11 @@ impl Variable {
         search_fit(self.data_type, from).map(|_| place(value, self.data_type, SearchEnd::Equal, eval))
     }
 
+    /// Whether the estimate of a join may compare its common values with those of the other side.
+    pub fn joins_by_values(&self) -> bool {
+        !self.is_derived && self.with_common_values().is_some()
+    }
+
     /// The share of the pairs of rows in which two variables are equal.
     pub fn joined_with(&self, other: &Variable) -> f64 {
         let uniform = (self.not_null() * other.not_null() / self.distinct.max(other.distinct)).max(f64::MIN_POSITIVE);

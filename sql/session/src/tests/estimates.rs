@@ -76,3 +76,17 @@ fn sampled_values_reach_no_error_and_no_routine() {
     check(&mut session, "t WHERE s ~ '('", 200.0);
     assert!(session.take_notices().is_empty());
 }
+
+#[test]
+fn estimates_send_no_notice_and_check_no_domain() {
+    let mut session = analyzed();
+    let setup = "CREATE SEQUENCE calls; CREATE FUNCTION counted() RETURNS bool LANGUAGE sql AS $$ SELECT nextval('calls') > 0 $$;
+        CREATE DOMAIN checked AS int CHECK (counted()); SET default_text_search_config = 'pg_catalog.english'";
+    assert_eq!(query(&mut session, setup), "SET");
+    session.take_notices();
+    for condition in ["words @@ to_tsquery('the')", "flag = pg_input_is_valid('1', 'checked')"] {
+        let plan = query(&mut session, &format!("EXPLAIN SELECT 1 FROM t WHERE {condition}"));
+        assert!(plan.contains("rows=") && session.take_notices().is_empty(), "{condition}: {plan}");
+    }
+    assert_eq!(query(&mut session, "SELECT nextval('calls')"), "1 SELECT 1");
+}

@@ -77,3 +77,10 @@ fn a_simple_query_reuses_only_the_plan_of_its_class() {
     assert!(session.run_repeated(&text(0)).unwrap().is_none());
     assert!(session.run_repeated(&text(9)).unwrap().is_some());
 }
+
+#[test]
+fn a_cast_that_depends_on_settings_is_left_to_the_execution() {
+    let mut session = with_statement("(text) AS SELECT count(*) FROM t WHERE $1::date > '2000-02-01' OR state + 1 = 0");
+    let plan = settled_plan(&mut session, "'01/03/2000'");
+    assert!(plan.contains("2000-02-01"), "{plan}");
+}

@@ -141,7 +141,8 @@ impl Runner {
         if let Some(variants) = &generic.variants
             && let Lookup::New(class) = variants.look_up(values, &self.context)
         {
-            Planning { runner: self, prepared, generic, variants, values }.add_class(class)?;
+            let planning = Planning { runner: self, prepared, generic, variants, values };
+            self.context.without_notices(|| planning.add_class(class))?;
         }
         Ok(())
     }

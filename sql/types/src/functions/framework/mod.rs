@@ -2,6 +2,7 @@
 
 pub mod define;
 pub(crate) mod detached;
+mod effect_free;
 pub(crate) mod format_settings;
 pub(crate) mod intrinsic;
 pub mod oids;
