@@ -90,6 +90,8 @@ pub struct ElementStatistics {
     pub common: Vec<(Term, f64)>,
     /// The mean share of any other term.
     pub rare_share: f64,
+    /// The share of the arrays that have a NULL element.
+    pub null_share: f64,
 }
 
 impl ElementStatistics {

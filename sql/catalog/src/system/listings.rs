@@ -6,7 +6,7 @@ use alluvium_types::{Array, DataType, Datum};
 use super::SystemContext;
 use super::relations::indexes_of;
 use super::rows::{Rows, float4_array, row, system_views};
-use crate::{Oid, Privilege};
+use crate::{ElementStatistics, Oid, Privilege};
 
 system_views! { "pg_catalog"
     12033 pg_tables = pg_tables {
@@ -125,8 +125,22 @@ fn pg_stats(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
             }
             row!(rows,
                 schemaname: schema(context, table.schema), tablename: &table.name, attname: &column.name,
-                inherited: false);
+                inherited: table.is_partitioned());
             amend_statistics(rows, found);
+        }
+        // No privilege can be granted on an index.
+        if table.is_partitioned() || !context.catalog.acts_as(reader, table.owner) {
+            continue;
+        }
+        for (oid, expressions) in &statistics.indexes {
+            let Some(index) = table.index(*oid) else { continue };
+            for column in &index.columns {
+                let Some(found) = column.expression().and_then(|at| expressions.get(at)) else { continue };
+                let name = index.attribute_name(table, column);
+                row!(rows,
+                    schemaname: schema(context, table.schema), tablename: &index.name, attname: &name, inherited: false);
+                amend_statistics(rows, found);
+            }
         }
     }
     Ok(())
@@ -141,4 +155,24 @@ pub(super) fn amend_statistics(rows: &mut Rows, found: &crate::ColumnStatistics)
     rows.amend("most_common_vals", any_array(found.data_type, values));
     rows.amend("most_common_freqs", if shares.is_empty() { Datum::Null } else { float4_array(shares) });
     rows.amend("histogram_bounds", any_array(found.data_type, found.histogram.clone()));
+    if let Some((elements, shares)) = common_elements(found) {
+        rows.amend("most_common_elems", elements);
+        rows.amend("most_common_elem_freqs", shares);
+    }
+}
+
+/// The common elements and their shares. As in PostgreSQL, the least and the greatest share follow, and for arrays that of NULL.
+fn common_elements(found: &crate::ColumnStatistics) -> Option<(Datum, Datum)> {
+    let (elements, class) = (found.elements.as_ref()?, ElementStatistics::class_of(found.data_type)?);
+    let is_array = found.data_type.array;
+    let element = if is_array { found.data_type.element()? } else { DataType::TEXT };
+    let mut common: Vec<_> = elements.common.iter().collect();
+    if !is_array {
+        common.sort_by_key(|(lexeme, _)| lexeme.len());
+    }
+    let (values, mut shares): (Vec<Datum>, Vec<f32>) =
+        common.into_iter().filter_map(|(term, share)| Some((class.element_of(term, element)?, *share as f32))).unzip();
+    let extremes = [shares.iter().copied().reduce(f32::min)?, shares.iter().copied().reduce(f32::max)?];
+    shares.extend(extremes.into_iter().chain(is_array.then_some(elements.null_share as f32)));
+    Some((any_array(element, values), float4_array(shares)))
 }

@@ -10,7 +10,7 @@ mod search;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::KeyRange;
 use alluvium_storage::key::{KeyOrder, KeyReader, MalformedKey, put_bytes};
-use alluvium_types::codec::encode_key;
+use alluvium_types::codec::{decode_key, encode_key};
 use alluvium_types::functions::extensions::trigram::{self, Trigram};
 use alluvium_types::json::{Json, JsonRef};
 use alluvium_types::text_search::{Query, Vector};
@@ -98,6 +98,16 @@ impl TermClass {
             }
         }
         Ok(distinct(terms))
+    }
+
+    /// The array element or the lexeme, of type `element`, that a term stands for. `None` if the term does not tell, as a hashed one.
+    pub(crate) fn element_of(self, term: &[u8], element: DataType) -> Option<Datum> {
+        match self {
+            _ if term.len() >= MAX_TERM_BYTES => None,
+            Self::Array => decode_key(&mut KeyReader::new(term), element, KeyOrder::ASCENDING).ok(),
+            Self::Lexemes => std::str::from_utf8(term).ok().map(Datum::text),
+            _ => None,
+        }
     }
 }
 

@@ -33,7 +33,9 @@ pub(super) fn element_statistics(data_type: DataType, values: &[&Datum]) -> Opti
     let others = counted - common.iter().map(|(_, count)| count).sum::<usize>();
     let rare_count = (others as f64 / (distinct - common.len()).max(1) as f64).max(0.5);
     let common = common.into_iter().map(|(term, count)| (term, count as f64 / taken)).collect();
-    Some(ElementStatistics { common, rare_share: rare_count / taken })
+    let has_null = |value: &Datum| matches!(value, Datum::Array(array) if array.elements.iter().any(Datum::is_null));
+    let null_share = values.iter().filter(|value| has_null(value)).count() as f64 / values.len() as f64;
+    Some(ElementStatistics { common, rare_share: rare_count / taken, null_share })
 }
 
 #[cfg(test)]

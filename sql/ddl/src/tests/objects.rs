@@ -45,7 +45,7 @@ fn every_kind_comes_back() {
         distinct: 3.0,
         common: vec![(Datum::text("é"), 0.5), (Datum::Null, 0.25)],
         histogram: vec![Datum::text("a"), Datum::text("")],
-        elements: Some(alluvium_catalog::ElementStatistics { common: vec![(vec![0, 255], 0.5)], rare_share: 0.25 }),
+        elements: Some(alluvium_catalog::ElementStatistics { common: vec![(vec![0, 255], 0.5)], rare_share: 0.25, null_share: 0.125 }),
     };
     let extended = vec![ExtendedStatistics {
         object: 20_002,

@@ -90,3 +90,21 @@ fn estimates_send_no_notice_and_check_no_domain() {
     }
     assert_eq!(query(&mut session, "SELECT nextval('calls')"), "1 SELECT 1");
 }
+
+#[test]
+fn pg_stats_shows_elements_and_to_the_owner_index_expressions() {
+    let mut session = analyzed();
+    let of_index = "SELECT attname, n_distinct FROM pg_stats WHERE tablename = 't_expr_idx'";
+    for (text, expected) in [
+        (
+            "SELECT most_common_elems, most_common_elem_freqs FROM pg_stats WHERE attname = 'tags'",
+            "{0,1,2,3}|{0.25,0.25,0.25,0.25,0.25,0.25,0} SELECT 1",
+        ),
+        ("SELECT most_common_elems FROM pg_stats WHERE attname = 'words'", "{a0,a1,b0,b1,b2} SELECT 1"),
+        (of_index, "expr|3 SELECT 1"),
+        ("CREATE ROLE reader; GRANT SELECT ON t TO reader; SET ROLE reader", "SET"),
+        (of_index, "SELECT 0"),
+    ] {
+        assert_eq!(query(&mut session, text), expected, "{text}");
+    }
+}
