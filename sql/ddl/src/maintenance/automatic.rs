@@ -10,7 +10,7 @@ use alluvium_base::memory::limit_bytes;
 use alluvium_base::store::{TableLockMode, WaitPolicy};
 use alluvium_catalog::persistence::object::Object;
 use alluvium_catalog::relations::analyses::WrittenRows;
-use alluvium_catalog::{Catalog, Oid, TableStatistics, catalog_bytes};
+use alluvium_catalog::{Catalog, Charge, Oid, TableStatistics, catalog_bytes};
 
 use super::analyze::gather;
 use super::sample::SampleLimits;
@@ -29,6 +29,8 @@ pub struct Gathered {
     pub written: WrittenRows,
     /// The catalog with the definition that was sampled.
     pub catalog: Arc<Catalog>,
+    /// Counts the result against the memory of the catalogs while it waits.
+    _charge: Arc<Charge>,
 }
 
 /// Samples a table. `None` if it has just been altered or dropped.
@@ -49,7 +51,10 @@ pub fn gather_statistics(context: &DdlContext<'_>, oid: Oid) -> Result<Option<Ga
             return Ok(None);
         }
         let statistics = gather(work, &table, SampleLimits { bytes: LIMITS.bytes.min(limit_bytes() / 32), ..LIMITS })?;
-        Ok(Some(Gathered { table: oid, statistics, written, catalog }))
+        // The limits apply here, to the owner and to this table alone: a superuser stores the results of many tables at once.
+        let object = Object::Statistics(oid, statistics.clone());
+        let charge = catalog.admit(table.owner, object.key(context.database), &object, &object.encode()?)?;
+        Ok(Some(Gathered { table: oid, statistics, written, catalog, _charge: charge }))
     })
 }
 
