@@ -4,7 +4,6 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::store::STATISTICS_KEY_PREFIX;
 use alluvium_base::supervision::check_interrupt;
 use alluvium_storage::batch::CatalogChange;
 use alluvium_storage::btree::{self, Depth, LocatedPages, Prepared};
@@ -76,6 +75,8 @@ pub(crate) struct Commit {
     pub(crate) validation: Option<Box<Validation>>,
     /// Gets the commit's LSN inside the sequencer, and so before its batch is sealed.
     pub(crate) lsn: Option<Arc<OnceLock<Lsn>>>,
+    /// Whether its writes to the catalog, if any, are known to be only statistics.
+    pub(crate) keeps_schema: bool,
 }
 
 /// Resources that a commit gathers before it enters the sequencer.
@@ -244,11 +245,10 @@ impl Sequencer {
         })
     }
 
-    /// A commit's change to the catalog, if any. Spilled writes are not read here, and may be of any kind.
+    /// A commit's change to the catalog, if any.
     fn catalog_change(&self, commit: &Commit) -> Option<CatalogChange> {
-        let writes = commit.trees.iter().find(|tree| tree.tree == self.catalog_tree)?.writes.in_memory();
-        let is_statistics = writes.is_some_and(|writes| writes.keys().all(|key| key.starts_with(&[STATISTICS_KEY_PREFIX])));
-        Some(if is_statistics { CatalogChange::Statistics } else { CatalogChange::Schema })
+        let change = if commit.keeps_schema { CatalogChange::Statistics } else { CatalogChange::Schema };
+        commit.trees.iter().any(|tree| tree.tree == self.catalog_tree).then_some(change)
     }
 
     /// Refuses a commit that would revive a dropped tree, or that is serializable and has read what has changed since.
@@ -275,7 +275,7 @@ impl Sequencer {
         if let Some(catalog) = commit.trees.iter().find(|tree| tree.tree == self.catalog_tree) {
             let keys = |writes: &TreeWrites| writes.keys().map(|key| Bytes::copy_from_slice(key)).collect();
             inner.catalog_history.record(lsn, catalog.writes.in_memory().map(keys));
-            if self.catalog_change(commit) == Some(CatalogChange::Schema) {
+            if !commit.keeps_schema {
                 self.schema_version.store(lsn.0, Ordering::Release);
             }
             self.catalog_version.store(lsn.0, Ordering::Release);

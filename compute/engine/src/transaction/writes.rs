@@ -122,6 +122,14 @@ impl Writes {
         self.runs.is_empty().then(|| keys.map(|key| Bytes::copy_from_slice(key)).collect())
     }
 
+    /// Whether all keys are known to begin with a byte. The commit reports a run that cannot be read.
+    pub(super) fn all_begin_with(&self, byte: u8) -> bool {
+        [true, false].into_iter().all(|forward| {
+            let end = self.cursor(Bound::Unbounded, Bound::Unbounded, forward);
+            end.is_ok_and(|end| end.peek().is_none_or(|(key, _)| key.starts_with(&[byte])))
+        })
+    }
+
     /// A cursor over a range, before its first write.
     pub(crate) fn cursor(&self, lower: Bound<&[u8]>, upper: Bound<&[u8]>, forward: bool) -> Result<WritesCursor> {
         let open = |map: &Arc<TreeWrites>| MapCursor::new(map.clone(), lower, upper, forward);

@@ -232,7 +232,9 @@ impl EngineTransaction {
             trees.sort_unstable_by_key(|writes| writes.tree);
         }
         let (validation, lsn) = (self.validation(state), self.commit_lsn.get().cloned());
-        (Commit { trees, dropped: gone, attached, validation, lsn }, reclaim)
+        let catalog = trees.iter().find(|writes| writes.tree == alluvium_storage::page::meta::CATALOG_TREE);
+        let keeps_schema = catalog.is_none_or(|tree| tree.writes.all_begin_with(alluvium_base::store::STATISTICS_KEY_PREFIX));
+        (Commit { keeps_schema, trees, dropped: gone, attached, validation, lsn }, reclaim)
     }
 }
 

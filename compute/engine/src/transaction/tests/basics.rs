@@ -532,11 +532,21 @@ fn a_commit_records_its_lsn_where_other_sessions_can_read_it() {
 }
 
 #[test]
-fn statistics_alone_do_not_change_the_schema_version() {
+fn statistics_fail_no_statement_on_a_replica_even_if_spilled() {
     let world = World::spilling(1024, 64 << 10);
-    let (compute, before) = (&world.compute, world.compute.schema_version());
-    world.put(compute.catalog_tree(), &[("\x05statistics", "1")]);
-    assert!(compute.schema_version() == before && compute.catalog_version() > before);
-    world.put(compute.catalog_tree(), &[("\x05statistics", "2"), ("\x06table", "2")]);
-    assert_eq!(compute.schema_version(), compute.catalog_version());
+    let following = crate::Compute::follow(config(1024), world.log.clone(), world.pages.clone());
+    let (replica, value) = (world.runtime.block_on(following).expect("follow"), "x".repeat(100));
+    for (count, last, keeps_schema) in [(1, "\x05last", true), (3000, "\x05last", true), (1, "\x06table", false)] {
+        let reader = super::begin(&replica, IsolationLevel::ReadCommitted);
+        reader.lock_table(1, TableLockMode::AccessShare, WaitPolicy::Block).expect("lock");
+        let keys: Vec<String> = (0..count).map(|number| format!("\x05{number}")).chain([last.to_owned()]).collect();
+        let written: Vec<_> = keys.iter().map(|key| (key.as_str(), value.as_str())).collect();
+        world.put(world.compute.catalog_tree(), &written);
+        let version = world.compute.catalog_version();
+        replica.block_until_durable(alluvium_storage::Lsn(version)).expect("replay");
+        assert_eq!(reader.begin_statement().is_ok(), keeps_schema);
+        for compute in [&world.compute, &replica] {
+            assert_eq!((compute.catalog_version(), compute.schema_version() < version), (version, keeps_schema));
+        }
+    }
 }
