@@ -28,6 +28,8 @@ use crate::transaction::{TreeWrites, Write, Writes};
 #[derive(Default)]
 pub struct MemoryLog {
     state: Mutex<LogState>,
+    /// Ends the subscriptions at each append, so that a replica asks for the rest.
+    appended: watch::Sender<()>,
     /// While true, appends are taken and not answered.
     held: watch::Sender<bool>,
     /// Before an append is answered.
@@ -123,6 +125,7 @@ impl MemoryLog {
         }
         state.end_lsn = start_lsn.advance(bytes.len() as u64);
         state.chunks.push(LogChunk { start_lsn, epoch, bytes });
+        self.appended.send_replace(());
         if fault.is_some() {
             return Err(LogError::Unavailable { reason: "the answer was lost".into() });
         }
@@ -156,9 +159,11 @@ impl LogClient for MemoryLog {
         from_lsn: Lsn,
     ) -> Result<BoxStream<'static, Result<LogChunk, LogError>>, LogError> {
         let _ = branch;
+        let mut appended = self.appended.subscribe();
+        let end = futures::stream::pending().take_until(async move { appended.changed().await.is_ok() });
         let chunks = self.state.lock().chunks.clone();
         let later = chunks.into_iter().filter(move |chunk| chunk.start_lsn.0 + chunk.bytes.len() as u64 > from_lsn.0);
-        Ok(futures::stream::iter(later.map(Ok)).chain(futures::stream::pending()).boxed())
+        Ok(futures::stream::iter(later.map(Ok)).chain(end).boxed())
     }
 
     async fn status(&self, _branch: BranchId) -> Result<BranchStatus, LogError> {
