@@ -113,6 +113,8 @@ pub(crate) struct Planner<'c> {
     run_once: Vec<(physical::subquery::Identity, Arc<Plan>)>,
     /// Whether the descendants of a table are scanned.
     reads_members: bool,
+    /// Whether the statement reads through a policy or a `security_barrier` view.
+    has_barriers: bool,
 }
 
 impl<'c> Planner<'c> {
@@ -135,6 +137,7 @@ impl<'c> Planner<'c> {
             unread: ColumnSet::default(),
             run_once: Vec::new(),
             reads_members: false,
+            has_barriers: false,
         }
     }
 }

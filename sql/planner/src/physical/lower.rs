@@ -104,7 +104,8 @@ impl Planner<'_> {
             [] => None,
             [one] => Some(self.lower(one, layout)?),
             several => {
-                let lowered = cheapest_first(several).into_iter().map(|predicate| self.lower(predicate, layout));
+                let ordered = cheapest_first(several, self.has_barriers);
+                let lowered = ordered.into_iter().map(|predicate| self.lower(predicate, layout));
                 Some(Expr::And(lowered.collect::<Result<_>>()?))
             }
         })

@@ -2,6 +2,9 @@
 //!
 //! SQL promises no order, but applications rely on that of PostgreSQL: `v::int = 1 AND kind = 'n'` casts only rows of that kind.
 //! Conditions that a barrier separates are in different operators, or form a single AND, whose terms keep their order.
+//! Leakproof ones may have passed the barrier, and then follow its own conditions in the list.
+
+use std::cmp::{Ordering, max_by};
 
 use super::leakproof::is_leakproof;
 use super::simplify::equality;
@@ -12,7 +15,7 @@ use crate::logical::scalar::Scalar;
 const EXPENSIVE: f64 = 100.0;
 
 /// The precedence among conditions of equal cost.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Precedence {
     First,
     Normal,
@@ -21,14 +24,40 @@ enum Precedence {
     Last,
 }
 
-/// The conditions in the order of their evaluation. The sort is stable.
-pub(crate) fn cheapest_first(conditions: &[Scalar]) -> Vec<&Scalar> {
+type Rank = (f64, Precedence);
+
+/// The conditions in the order of their evaluation. The sort is stable. `has_barriers`: some of them may hide rows.
+pub(crate) fn cheapest_first(conditions: &[Scalar], has_barriers: bool) -> Vec<&Scalar> {
     let mut ranked: Vec<_> = conditions.iter().map(|condition| (rank(condition), condition)).collect();
-    ranked.sort_by(|(a, _), (b, _)| a.0.total_cmp(&b.0).then_with(|| a.1.cmp(&b.1)));
+    if has_barriers {
+        let mut highest = (0.0, Precedence::First);
+        for (own, condition) in &mut ranked {
+            highest = max_by(highest, *own, compare);
+            if may_reveal_rows(condition) {
+                *own = highest;
+            }
+        }
+    }
+    ranked.sort_by(|(a, _), (b, _)| compare(a, b));
     ranked.into_iter().map(|(_, condition)| condition).collect()
 }
 
-fn rank(condition: &Scalar) -> (f64, Precedence) {
+fn compare(a: &Rank, b: &Rank) -> Ordering {
+    a.0.total_cmp(&b.0).then_with(|| a.1.cmp(&b.1))
+}
+
+/// Whether a condition passes barriers although a part of it may fail. That part reads no row, but its error shows that a row has
+/// reached it, as in `secret <> 7 OR fails()`.
+fn may_reveal_rows(condition: &Scalar) -> bool {
+    let may_fail = |part: &Scalar| match part {
+        Scalar::Literal { .. } | Scalar::Parameter { .. } => false,
+        Scalar::Subquery(_) => true,
+        other => other.is_stable_constant(),
+    };
+    is_leakproof(condition, &ColumnSet::default()) && condition.any(&may_fail)
+}
+
+fn rank(condition: &Scalar) -> Rank {
     let cost = condition.cost();
     if condition.is_volatile() {
         (cost, Precedence::Last)

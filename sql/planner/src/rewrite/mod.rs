@@ -39,6 +39,7 @@ struct Constructs {
     has_eager_columns: bool,
     has_projections: bool,
     has_limits: bool,
+    has_barriers: bool,
 }
 
 impl Constructs {
@@ -50,6 +51,7 @@ impl Constructs {
             found.has_eager_columns |= matches!(rel, Rel::SetOp { .. } | Rel::Window { .. });
             found.has_projections |= matches!(rel, Rel::Map { .. });
             found.has_limits |= matches!(rel, Rel::Limit { .. });
+            found.has_barriers |= matches!(rel, Rel::Barrier { .. });
         });
         found
     }
@@ -68,6 +70,7 @@ impl Planner<'_> {
         constant_folding::fold_tree(rel, &self.context.eval);
         after("constant folding", rel)?;
         let constructs = Constructs::of(rel);
+        self.has_barriers = constructs.has_barriers;
         if constructs.has_joins || constructs.has_eager_columns {
             self.prune_columns(rel, output);
             after("column pruning", rel)?;
