@@ -215,6 +215,7 @@ impl Planner<'_> {
         }
         let mut keys: Vec<(ColumnId, Scalar)> = Vec::new();
         let mut on = Vec::new();
+        let is_guarded = pulled.len() > 1;
         for condition in pulled {
             let (left, right) = equality(&condition)?;
             let inside =
@@ -225,6 +226,10 @@ impl Planner<'_> {
                 (_, true) => (right.clone(), true),
                 _ => return None,
             };
+            // Keys are computed for all rows, also for those that another condition would have kept from them.
+            if is_guarded && own.any(&node_may_fail) {
+                return None;
+            }
             let id = match keys.iter().find(|(_, key)| key.same(&own)) {
                 Some((id, _)) => *id,
                 None => {
