@@ -31,7 +31,7 @@ pub(super) fn aggregate_may_fail(call: &Aggregate) -> bool {
 }
 
 /// Whether the top node of a scalar may fail for some values of its operands.
-pub(super) fn node_may_fail(scalar: &Scalar) -> bool {
+pub(crate) fn node_may_fail(scalar: &Scalar) -> bool {
     let is_safe = match scalar {
         Scalar::Call { function, args, data_type } => match function.intrinsic() {
             Some(Intrinsic::Add | Intrinsic::Subtract | Intrinsic::Multiply | Intrinsic::Absolute) => {

@@ -10,7 +10,7 @@ pub(crate) mod ctes;
 pub(crate) mod decorrelate;
 pub(crate) mod equal_values;
 pub(crate) mod equivalence;
-mod fallible;
+pub(crate) mod fallible;
 mod join_removal;
 pub(crate) mod known_values;
 mod late_projection;

@@ -12,10 +12,14 @@ use super::graph::{Conditions, Leaf};
 use super::inputs::is_repeatable;
 use super::search::JoinSearch;
 use crate::logical::column_set::ColumnSet;
-use crate::logical::scalar::ColumnId;
+use crate::logical::rel::Rel;
+use crate::logical::scalar::{ColumnId, Scalar};
 use crate::paths::Demand;
 use crate::paths::path::{OwnedDemand, Path, PathRef, Step, cheapest};
+use crate::plan::SetOperation;
 use crate::rewrite::ctes::count_readers;
+use crate::rewrite::fallible::node_may_fail;
+use crate::rewrite::leakproof::leaky_columns;
 
 /// Sets of conditions for which a table is costed. Further sets make do with one of their subsets.
 const MAX_TABLE_LOOKUPS: usize = 64;
@@ -45,6 +49,8 @@ pub(super) struct Lookup {
 pub(super) struct Lookups {
     known: Vec<(SmallVec<[Parameter; 4]>, Rc<Lookup>)>,
     capacity: usize,
+    /// The columns whose definitions may fail, if the leaf [`has_groups`].
+    fallible: Option<ColumnSet>,
 }
 
 impl Lookups {
@@ -52,14 +58,35 @@ impl Lookups {
         Self {
             known: Vec::new(),
             capacity: if leaf.scan().is_some() { MAX_TABLE_LOOKUPS } else { MAX_SUBTREE_LOOKUPS },
+            fallible: has_groups(leaf.rel).then(|| leaky_columns(leaf.rel)),
         }
     }
+
+    /// Whether a join condition, moved into the leaf, may fail on a row that PostgreSQL keeps from it.
+    fn may_fail(&self, leaf: &Leaf<'_>, condition: &Scalar) -> bool {
+        self.fallible.as_ref().is_some_and(|fallible| {
+            condition.any(&|part| match part {
+                Scalar::Column { id, .. } => fallible.contains(*id),
+                other => node_may_fail(other) && ColumnSet::of(other).intersects(&leaf.columns),
+            })
+        })
+    }
+}
+
+/// Whether a subtree has an operator over groups of rows. PostgreSQL moves no join condition below one.
+fn has_groups(rel: &Rel) -> bool {
+    let mut found = match rel {
+        Rel::SetOp { operation, all, .. } => *operation != SetOperation::Union || !*all,
+        other => matches!(other, Rel::Aggregate { .. } | Rel::Distinct { .. } | Rel::Window { .. }),
+    };
+    rel.for_each_input(&mut |input| found = found || has_groups(input));
+    found
 }
 
 impl<'r> JoinSearch<'_, '_, 'r> {
     /// A lookup into leaf `at` that costs what one by these join conditions does.
     pub fn lookup(&mut self, at: usize, conditions: &[usize]) -> Result<Option<Rc<Lookup>>> {
-        let Some(Lookups { known, capacity }) = &self.inputs[at].lookups else { return Ok(None) };
+        let Some(Lookups { known, capacity, .. }) = &self.inputs[at].lookups else { return Ok(None) };
         let (parameters, conditions) = self.parameters(at, conditions);
         let mut usable = known.iter().filter(|(own, _)| own.iter().all(|own| parameters.contains(own)));
         if parameters.is_empty() || known.len() == *capacity {
@@ -97,7 +124,9 @@ impl<'r> JoinSearch<'_, '_, 'r> {
                 Some((_, own)) if condition.is_transitive => Parameter::Column(own),
                 _ => Parameter::Condition(*number),
             };
-            let may_move = !condition.is_volatile && (leaf.scan().is_some() || !condition.scalar.has_subquery());
+            let may_move = !condition.is_volatile
+                && (leaf.scan().is_some() || !condition.scalar.has_subquery())
+                && self.inputs[at].lookups.as_ref().is_none_or(|lookups| !lookups.may_fail(leaf, &condition.scalar));
             if may_move && condition.leaves & 1 << at != 0 && !parameters.contains(&parameter) {
                 parameters.push(parameter);
                 moved.push(*number);
