@@ -62,7 +62,10 @@ impl Planner<'_> {
                 return Ok(None);
             }
             is_nullable = self.null_extended.contains(*id)
-                || self.columns.table_column(*id).is_none_or(|(table, at)| !table.columns[at].not_null);
+                || self.columns.table_column(*id).is_none_or(|(table, at)| {
+                    // Unlike a partition, a child may lack the constraint.
+                    !table.columns[at].not_null || !table.is_partitioned() && self.context.catalog.is_parent(table)
+                });
         }
         let rel = match is_nullable {
             true => self.push(input.clone(), vec![Scalar::IsNull { expr: Box::new(value.clone()), negated: true }]),
