@@ -96,6 +96,8 @@ pub(crate) struct Planner<'c> {
     outer: Vec<Vec<ColumnId>>,
     /// Estimated rows of CTEs by id.
     cte_rows: Vec<f64>,
+    /// The conditions that CTEs have taken from their readers, by id.
+    cte_filters: std::collections::BTreeMap<usize, Vec<logical::scalar::Scalar>>,
     derived: statistics::derived::DerivedColumns,
     /// Columns that have one value during each scan of the subtree that is being planned. They are estimated like parameters.
     outer_columns: ColumnSet,
@@ -128,6 +130,7 @@ impl<'c> Planner<'c> {
             parameters,
             outer: Vec::new(),
             cte_rows: Vec::new(),
+            cte_filters: std::collections::BTreeMap::new(),
             derived: Default::default(),
             outer_columns: ColumnSet::default(),
             typical_values: Vec::new(),

@@ -95,3 +95,35 @@ fn operators_spill_or_leave_their_part_to_the_row_engine() {
     check_with_little_memory("SELECT kind, count(*) FROM t GROUP BY 1 ORDER BY 1", true, "3 segments");
     check_with_little_memory(&format!("SELECT bit_xor(id) FROM {wide} AS w, of_kind"), true, "need more memory");
 }
+
+#[test]
+fn a_shared_cte_computes_what_its_readers_need() {
+    let directory = tempfile::tempdir().unwrap();
+    let session = &mut connect(&server_with(&Arc::default(), directory.path(), (MUCH, MUCH), None));
+    run(session, TABLES);
+    let pairs = "SELECT a.id, b.n FROM w a JOIN w b ON a.n = b.n WHERE a.id < 3 AND b.id < 3";
+    let groups = "SELECT id, count(*) AS n FROM t GROUP BY 1";
+    assert!(check_whole(session, &format!("WITH w AS ({groups}) {pairs}")).contains("2 skipped"));
+    assert!(check_whole(session, &format!("WITH w AS MATERIALIZED ({groups}) {pairs}")).contains("0 skipped"));
+    run(session, "SET alluvium.columnar = off");
+    let body = "SELECT day, t.id, 100 / (t.id - 7) AS n, kind FROM t JOIN of_kind USING (kind) WHERE name <> 'name 0'";
+    for readers in [
+        pairs,
+        "SELECT (SELECT count(*) FROM w WHERE n = 2), (SELECT max(id) FROM w WHERE n = 3)",
+        "SELECT id FROM w WHERE id < 9 AND kind = 'kind 1' UNION ALL SELECT n FROM w WHERE id = 2 AND n < 0",
+        "SELECT id, (SELECT count(*) FROM w) FROM w WHERE id < 9",
+        "SELECT id, (SELECT max(b.day) FROM w b WHERE b.id = a.id + 7) FROM w a WHERE id < 3",
+    ] {
+        let [narrowed, whole] = ["", "MATERIALIZED"].map(|how| run(session, &format!("WITH w AS {how} ({body}) {readers}")));
+        assert_eq!(narrowed, whole, "{readers}");
+    }
+    // The division shows whether the unread column is computed.
+    for (length, is_dropped) in [(1, true), (8, true), (9, false)] {
+        let mut query = "WITH w0 AS (SELECT id, 1 / (id - 1) AS unread FROM t WHERE id = 1)".to_owned();
+        for at in 1..length {
+            query += &format!(", w{at} AS (SELECT a.* FROM w{0} a JOIN w{0} b USING (id))", at - 1);
+        }
+        query += &format!(" SELECT id FROM w{0} a JOIN w{0} b USING (id)", length - 1);
+        assert_eq!(try_run(session, &query).is_ok(), is_dropped, "{query}");
+    }
+}

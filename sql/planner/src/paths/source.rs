@@ -80,6 +80,16 @@ impl Planner<'_> {
             Rel::Scan(scan) => self.scan_paths(scan, predicates, demand),
             Rel::Join { .. } => self.join_paths(input, predicates, demand),
             Rel::System { .. } => self.source_paths(input, predicates),
+            // The CTE's rows are already reduced by a part of these predicates.
+            Rel::Cte { id, .. } if self.cte_filters.contains_key(id) => {
+                let applied = self.selectivity_of_all(&self.cte_filters[id]).max(f64::MIN_POSITIVE);
+                let share = (self.selectivity_of_all(predicates) / applied).min(1.0);
+                let filter = |scan: PathRef<'r>| {
+                    let rows = (scan.estimate.rows * share).max(1.0);
+                    filter_path(scan, predicates.into(), rows)
+                };
+                Ok(self.source_paths(input, &[])?.into_iter().map(filter).collect())
+            }
             _ => {
                 let columns = input_columns(input, demand.columns, predicates);
                 let limit = demand.limit.map(|limit| limit / self.selectivity_of_all(predicates).max(f64::EPSILON));

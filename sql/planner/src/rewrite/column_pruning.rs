@@ -67,7 +67,7 @@ fn remove_unread(rel: &mut Rel, read: &ColumnSet, is_volatile: bool) {
 }
 
 /// Adds the columns that an operator reads without a scalar.
-fn add_listed(rel: &Rel, read: &mut ColumnSet) {
+pub(super) fn add_listed(rel: &Rel, read: &mut ColumnSet) {
     match rel {
         Rel::Distinct { columns, on: None, .. } => columns.iter().for_each(|id| read.insert(*id)),
         Rel::SetOp { left_columns, right_columns, .. } => {

@@ -18,6 +18,7 @@ pub(crate) mod lateral;
 pub(crate) mod leakproof;
 mod projection_pull_up;
 pub(crate) mod pushdown;
+mod shared_ctes;
 pub(crate) mod simplify;
 mod uniqueness;
 
@@ -40,6 +41,7 @@ struct Constructs {
     has_projections: bool,
     has_limits: bool,
     has_barriers: bool,
+    has_ctes: bool,
 }
 
 impl Constructs {
@@ -50,6 +52,7 @@ impl Constructs {
             rel.for_each_scalar(&mut |scalar| found.has_joins = found.has_joins || scalar.has_subquery());
             found.has_eager_columns |= matches!(rel, Rel::SetOp { .. } | Rel::Window { .. });
             found.has_projections |= matches!(rel, Rel::Map { .. });
+            found.has_ctes |= matches!(rel, Rel::With { .. });
             found.has_limits |= matches!(rel, Rel::Limit { .. });
             found.has_barriers |= matches!(rel, Rel::Barrier { .. });
         });
@@ -96,6 +99,10 @@ impl Planner<'_> {
         if constructs.has_joins {
             self.prune_columns(rel, output);
             after("the second column pruning", rel)?;
+        }
+        if constructs.has_ctes {
+            self.narrow_ctes(rel, output);
+            after("pushdown into CTEs", rel)?;
         }
         if constructs.has_limits {
             rel.for_each_rel_mut(&mut late_projection::postpone);
