@@ -127,3 +127,37 @@ fn a_shared_cte_computes_what_its_readers_need() {
         assert_eq!(try_run(session, &query).is_ok(), is_dropped, "{query}");
     }
 }
+
+#[test]
+fn subqueries_in_expressions_become_joins() {
+    let directory = tempfile::tempdir().unwrap();
+    let session = &mut connect(&server_with(&Arc::default(), directory.path(), (MUCH, MUCH), None));
+    run(session, TABLES);
+    run(session, "INSERT INTO t (id) VALUES (0)");
+    // Keys with duplicates, with a NULL, and none.
+    for rows in ["id IN (1, 2, 8)", "id < 3", "id < 0"] {
+        for test in [
+            format!("kind IN (SELECT kind FROM t WHERE {rows})"),
+            format!("kind NOT IN (SELECT kind FROM t WHERE {rows})"),
+            format!("EXISTS (SELECT FROM t WHERE kind = o.kind AND {rows})"),
+            format!("NOT EXISTS (SELECT FROM t WHERE kind = o.kind AND id + 7 = o.id AND {rows})"),
+        ] {
+            check_whole(session, &format!("SELECT count(*), sum(id) FROM t o WHERE amount > 9 OR {test}"));
+            check_whole(session, &format!("SELECT {test}, count(*) FROM t o GROUP BY 1"));
+        }
+    }
+    for readers in [
+        "SELECT day FROM w WHERE s = (SELECT max(s) FROM w)",
+        "SELECT (SELECT count(*) FROM w), (SELECT max(s) FROM w HAVING count(*) = 0)",
+        "SELECT count(*) FROM w WHERE s < 50 OR day IN (SELECT day FROM w WHERE s > 70)",
+    ] {
+        check_whole(session, &format!("WITH w AS (SELECT day, sum(amount) AS s FROM t GROUP BY 1) {readers}"));
+    }
+    // No row needs the subquery, which would fail.
+    check(session, "SELECT count(*) FROM t WHERE id >= 0 OR id IN (SELECT 1 / id FROM t)");
+    for (subqueries, is_refused) in [(32, false), (33, true)] {
+        let tests: Vec<_> = (0..subqueries).map(|n| format!("kind IN (SELECT kind FROM t WHERE id = {n})")).collect();
+        let explained = check(session, &format!("SELECT count(*) FROM of_kind WHERE {}", tests.join(" OR ")));
+        assert_eq!(explained.contains("left to the row engine"), is_refused, "{explained}");
+    }
+}

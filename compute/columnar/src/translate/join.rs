@@ -191,6 +191,17 @@ impl Translator<'_> {
         Ok(Piece { operator: Arc::new(join.map_err(untranslated)?), outputs })
     }
 
+    /// A left join without a condition. The right side, usually the one row of a subquery, is kept in memory.
+    pub(super) fn left_product(&mut self, left: &Plan, right: &Plan, wanted: &BTreeSet<usize>) -> Result<Piece> {
+        let width = left.columns.len();
+        let probe = self.node(left, &wanted.range(..width).copied().collect())?;
+        let build = self.node(right, &wanted.range(width..).map(|index| index - width).collect())?;
+        let offset = build.operator.schema().fields().len();
+        let outputs = probe.outputs.iter().map(|output| output.moved(offset)).chain(build.outputs).collect();
+        let join = NestedLoopJoinExec::try_new(gathered(build.operator), probe.operator, None, &JoinType::Right, None);
+        Ok(Piece { operator: Arc::new(join.map_err(untranslated)?), outputs })
+    }
+
     /// A condition over rows of both sides, the first of which has `width` columns.
     fn join_filter(
         &self,

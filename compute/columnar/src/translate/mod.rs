@@ -318,6 +318,9 @@ impl<'s> Translator<'s> {
             Node::NestedLoopJoin { kind: JoinKind::Inner, left, right, on, lateral: false } => {
                 self.nested_loop(left, right, on.as_ref(), wanted)
             }
+            Node::NestedLoopJoin { kind: JoinKind::Left, left, right, on: None, lateral: false } => {
+                self.left_product(left, right, wanted)
+            }
             Node::Distinct { input, on: None } => {
                 let keys = (0..input.columns.len())
                     .map(|index| Expr::Column { index, data_type: input.columns[index].data_type });

@@ -21,7 +21,7 @@ use crate::logical::rel::Rel;
 use crate::logical::scalar::{ColumnId, Order};
 use crate::paths::path::Path;
 use crate::paths::{Demand, cost};
-use crate::plan::{BULK_COST, Expr, Node, PartOptions, PartPlanner, Plan, SortKey};
+use crate::plan::{BULK_COST, Expr, JoinKind, Node, PartOptions, PartPlanner, Plan, SortKey};
 
 /// Deeper subtrees stay with the row engine, because each level plans everything below it twice more.
 const MAX_DEPTH: usize = 48;
@@ -129,15 +129,10 @@ impl<'c> Planner<'c> {
     }
 
     /// The whole subtree as one part whose rows come in `order`, if that is possible and cheaper than `path`.
-    fn whole_part(
-        &mut self,
-        rel: &Rel,
-        demand: &Demand<'_>,
-        path: &Path<'_>,
-        order: &[Order],
-        consumer: Consumer,
-    ) -> Result<Option<Physical>> {
-        let columns = self.by_rows_with(ScanMethods::SEQUENTIAL, |planner| planner.plan_rel(rel, demand))?;
+    fn whole_part(&mut self, rel: &Rel, demand: &Demand<'_>, path: &Path<'_>, order: &[Order], consumer: Consumer) -> Result<Option<Physical>> {
+        let joined = self.with_mark_joins(rel);
+        let offered = joined.as_ref().unwrap_or(rel);
+        let columns = self.by_rows_with(ScanMethods::SEQUENTIAL, |planner| planner.plan_rel(offered, demand))?;
         // A plan that ends in its own ORDER BY has the order, and sorting it again by fewer keys would destroy the rest.
         let order = if columns.plan.is_sorted() { &[] } else { order };
         if order.len() > demand.plain_order().len() {
@@ -262,6 +257,7 @@ fn reduces(plan: &Plan) -> bool {
         | Node::SetOp { .. }
         | Node::SeqScan { filter: Some(_), .. } => true,
         Node::Project { input, .. } | Node::With { input, .. } => reduces(input),
+        Node::NestedLoopJoin { kind: JoinKind::Left, left, right, on: None, .. } => reduces(left) || reduces(right),
         // Without a sort below it, the row engine can stop early.
         Node::Limit { input, .. } => input.is_sorted(),
         _ => false,

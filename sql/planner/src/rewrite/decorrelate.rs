@@ -285,7 +285,7 @@ impl Planner<'_> {
     }
 
     /// Whether a scalar may be NULL.
-    fn nullable(&self, scalar: &Scalar) -> bool {
+    pub(super) fn nullable(&self, scalar: &Scalar) -> bool {
         match scalar {
             Scalar::Literal { value, .. } => value.is_null(),
             Scalar::Column { id, .. } => {
@@ -302,7 +302,7 @@ impl Planner<'_> {
 
     /// Whether a query's output column may be NULL: it is not when it is a NOT NULL column that no outer
     /// join has filled.
-    fn nullable_output(&self, query: &Rel, id: ColumnId) -> bool {
+    pub(super) fn nullable_output(&self, query: &Rel, id: ColumnId) -> bool {
         match query {
             Rel::Scan(_) => self.nullable(&self.columns.scalar(id)),
             Rel::Filter { input, .. } | Rel::Sort { input, .. } | Rel::Limit { input, .. } => {

@@ -16,6 +16,7 @@ pub(crate) mod known_values;
 mod late_projection;
 pub(crate) mod lateral;
 pub(crate) mod leakproof;
+mod mark_joins;
 mod projection_pull_up;
 pub(crate) mod pushdown;
 mod shared_ctes;

@@ -59,7 +59,7 @@ fn hash_compatible(left: &Scalar, right: &Scalar) -> bool {
 }
 
 /// Brings an equality of a date with a timestamp, or of one with a time zone, to one type: then it can be hashed.
-pub(super) fn of_one_type(condition: &mut Scalar) {
+pub(crate) fn of_one_type(condition: &mut Scalar) {
     let Scalar::Call { function, args, .. } = condition else { return };
     if !function.is_equality() {
         return;
