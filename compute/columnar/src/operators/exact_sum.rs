@@ -3,7 +3,7 @@
 use std::sync::{Arc, LazyLock};
 
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Decimal128Array};
-use arrow::datatypes::{DataType, Decimal128Type, Field, FieldRef};
+use arrow::datatypes::{DataType, Decimal128Type, Field, FieldRef, Int64Type};
 use datafusion_common::{Result, ScalarValue, exec_datafusion_err};
 use datafusion_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, EmitTo, GroupsAccumulator, Signature, Volatility};
@@ -87,6 +87,16 @@ struct One {
 
 impl Accumulator for One {
     fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
+        // The integers of one batch cannot overflow 128 bits.
+        if let Some(integers) = values[0].as_primitive_opt::<Int64Type>() {
+            let sum: i128 = match integers.null_count() {
+                nulls if nulls == integers.len() => return Ok(()),
+                0 => integers.values().iter().copied().map(i128::from).sum(),
+                _ => integers.iter().flatten().map(i128::from).sum(),
+            };
+            self.sum = Some(add(self.sum.unwrap_or(0), sum)?);
+            return Ok(());
+        }
         let values = mantissas(&values[0], self.scale)?;
         for value in values.as_primitive::<Decimal128Type>().iter().flatten() {
             self.sum = Some(add(self.sum.unwrap_or(0), value)?);

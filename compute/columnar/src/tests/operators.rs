@@ -161,3 +161,30 @@ fn subqueries_in_expressions_become_joins() {
         assert_eq!(explained.contains("left to the row engine"), is_refused, "{explained}");
     }
 }
+
+#[test]
+fn sums_that_share_their_states_keep_their_overflows() {
+    let directory = tempfile::tempdir().unwrap();
+    let session = &mut connect(&server_with(&Arc::default(), directory.path(), (MUCH, MUCH), None));
+    run(session, TABLES);
+    run(session, "CREATE TABLE s AS SELECT kind, nullif(id % 7 - 3, 0)::int2 AS x FROM t");
+    let sums = "sum(x + 1), sum(2 - x), sum(x * -3), sum(x - 4::int8), sum(x + 2147483644), sum(x - 2147483645)";
+    for rest in ["", "GROUP BY ROLLUP (kind)", "WHERE x > 3"] {
+        check_whole(session, &format!("SELECT {sums} FROM s {rest}"));
+    }
+    for term in ["x + 2147483645", "x - 2147483646", "x * 11000::int2", "9223372036854775805 - x"] {
+        assert_eq!(try_run(session, &format!("SELECT {sums}, sum({term}) FROM s")).unwrap_err().code(), "22003");
+    }
+}
+
+#[test]
+fn extremes_come_from_the_bounds_of_unchanged_segments() {
+    let directory = tempfile::tempdir().unwrap();
+    let session = &mut connect(&server_with(&Arc::default(), directory.path(), (MUCH, MUCH), None));
+    run(session, TABLES);
+    let extremes = "SELECT min(id), max(id), min(day), max(amount), max(kind) FROM t";
+    assert!(check_whole(session, extremes).contains("3 answered by their bounds"));
+    assert!(!check_whole(session, &format!("{extremes} WHERE amount < 5")).contains("their bounds"));
+    run(session, "DELETE FROM t WHERE id = 1; UPDATE t SET day = '-infinity', amount = 'NaN' WHERE id = 9");
+    check_whole(session, extremes);
+}

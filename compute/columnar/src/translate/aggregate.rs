@@ -8,7 +8,8 @@ use std::mem::take;
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
-use alluvium_planner::plan::{AggregateCall, Expr, Plan};
+use alluvium_planner::plan::{AggregateCall, Expr, Node, Plan};
+use alluvium_types::functions::Intrinsic;
 use arrow::array::{ArrayRef, Int32Array, RecordBatch, new_null_array};
 use arrow::datatypes::{DataType, Field, Schema};
 use datafusion_physical_expr::Partitioning;
@@ -23,6 +24,7 @@ use super::calls::Calls;
 use super::expression::{is_not_null, only_if};
 use super::forms::type_of;
 use super::partial_groups::{Functions, Groups, functions, partial_groups};
+use super::shifted_sums::ShiftedSum;
 use super::{FEW_ROWS, Output, Piece, Translator, column, columns_of, gathered, projected, untranslated};
 use crate::execution::supervised::counted_key;
 use crate::fragments::GatherExec;
@@ -58,7 +60,10 @@ impl Translator<'_> {
         for index in wanted.range(grouping.keys.len()..) {
             grouping.aggregates[index - grouping.keys.len()].for_each_expr(&mut |expr| columns_of(expr, &mut needed));
         }
-        let branches = self.branches(input, &needed)?;
+        self.wants_extremes = grouping.keys.is_empty() && grouping.aggregates.iter().all(is_extreme) && is_whole_tables(input);
+        let branches = self.branches(input, &needed);
+        self.wants_extremes = false;
+        let branches = branches?;
         let apart = (!has_small_groups(plan, input.rows)).then(|| self.groups_apart(&branches, grouping, wanted));
         let (groups, partial) = match apart.flatten() {
             Some((groups, partial)) => {
@@ -113,11 +118,15 @@ impl Translator<'_> {
             groups.push((key, format!("k{at}")));
         }
         fields.extend(sets.map(|_| set_field()));
-        let mut calls = Calls::new(schema, fields);
+        let mut calls = Calls::new(schema.clone(), fields);
+        let shifted = ShiftedSum::among(aggregates);
         let (mut results, mut uses) = (Vec::new(), Vec::new());
         for index in wanted.iter().copied() {
             let result = match values.get(index) {
-                None => self.aggregate_call(&aggregates[index - keys.len()], &piece.outputs, &mut calls)?,
+                None => match &shifted[index - keys.len()] {
+                    Some(sum) => self.shifted_sum(sum, &piece.outputs, &schema, &mut calls)?,
+                    None => self.aggregate_call(&aggregates[index - keys.len()], &piece.outputs, &mut calls)?,
+                },
                 Some(value) if value.is_own_key() => column(&calls.schema(), index),
                 // Equal values may look different. A group shows its first, unless its set lacks the key.
                 Some(value) => {
@@ -181,6 +190,23 @@ impl Translator<'_> {
         };
         let last = AggregateExec::try_new(mode, by, functions, filters, first, schema);
         Ok(Arc::new(last.map_err(untranslated)?))
+    }
+}
+
+/// Whether an aggregate is `min` or `max` of all values of a column.
+fn is_extreme(call: &AggregateCall) -> bool {
+    matches!(call.function.intrinsic(), Some(Intrinsic::Min | Intrinsic::Max))
+        && matches!(call.args[..], [Expr::Column { .. }])
+        && call.filter.is_none()
+        && call.order_by.is_empty()
+}
+
+/// Whether a plan gives all rows of tables, and their columns as they are.
+fn is_whole_tables(plan: &Plan) -> bool {
+    match &plan.node {
+        Node::Project { input, exprs } => exprs.iter().all(|expr| matches!(expr, Expr::Column { .. })) && is_whole_tables(input),
+        Node::Append { inputs, .. } => inputs.iter().all(is_whole_tables),
+        node => matches!(node, Node::SeqScan { filter: None, .. }),
     }
 }
 

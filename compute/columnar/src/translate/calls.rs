@@ -11,12 +11,13 @@ use arrow::compute::SortOptions;
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion_common::ScalarValue;
 use datafusion_expr::Operator;
+use datafusion_physical_expr::expressions::Column;
 
 use super::by_rows::result_form;
 use super::expression::{is_not_null, joined, only_if};
 use super::forms::{Operand, cast_to, literal, type_of};
 use super::sort::options;
-use super::{Output, Physical, Translator, column, has_one_value, is_same, untranslated};
+use super::{Output, Physical, Translator, has_one_value, is_same, untranslated};
 use crate::columns::values::{BYTES, comes_back};
 use crate::copies::layout::refused;
 use crate::expressions::function::{float, number};
@@ -81,7 +82,7 @@ impl Calls {
             self.calls.len() - 1
         });
         self.added.push(at);
-        Ok(column(&self.schema(), given + at))
+        Ok(Arc::new(Column::new(self.name(at), given + at)))
     }
 
     /// The number of rows, or of values.
@@ -92,7 +93,7 @@ impl Calls {
         self.add(Primitive::Count, &[&counted], filter)
     }
 
-    fn sum(&mut self, value: &Operand, filter: &Option<Physical>) -> Result<Physical> {
+    pub(super) fn sum(&mut self, value: &Operand, filter: &Option<Physical>) -> Result<Physical> {
         let summed = if value.form.is_integer() { value.converted(&DataType::Int64) } else { value.clone() };
         self.add(Primitive::Sum(value.of), &[&summed.expr], filter)
     }

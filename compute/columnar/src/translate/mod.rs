@@ -14,6 +14,7 @@ mod join;
 mod partial_groups;
 mod paths;
 mod scan;
+mod shifted_sums;
 mod sort;
 mod time;
 mod window;
@@ -94,6 +95,8 @@ pub(crate) struct Translator<'s> {
     reads_odd_times: bool,
     /// The plan computes such fields. Otherwise infinite times cost nothing.
     has_time_fields: bool,
+    /// Only the least and the greatest value of each column are wanted of the scans at hand.
+    wants_extremes: bool,
     /// The CTEs in scope, by their ids.
     ctes: HashMap<usize, cte::Reference>,
     inlines_ctes: bool,
@@ -236,6 +239,7 @@ impl<'s> Translator<'s> {
             widened: Arc::default(),
             reads_odd_times: false,
             has_time_fields: false,
+            wants_extremes: false,
             ctes: HashMap::new(),
             inlines_ctes: false,
             rank_limit: None,

@@ -143,10 +143,12 @@ impl Translator<'_> {
             let divided = this.divided.as_ref().filter(|divided| std::ptr::eq(divided.scan, plan));
             this.input(copy, columns, filter, divided.map(|divided| &divided.ranges[..]))
         })?;
+        let summarized = if self.wants_extremes { input.read_only_bounds() } else { 0 };
         let (segments, changed) = (copy.segments.len(), copy.changed_rows());
         let (name, skipped, bytes) = (&columns.table.name, input.skipped, input.bytes());
         self.seen
             .push(format!("{name}: {segments} segments, {skipped} skipped, {changed} changed rows, {bytes} bytes"));
+        self.seen.extend((summarized > 0).then(|| format!("{summarized} answered by their bounds")));
         let partitions = self.partitions;
         let scan = |input| piece(Arc::new(ScanExec::new(input, partitions)));
         let ordinary = self.may_branch().then(|| input.take_ordinary(self.has_time_fields));

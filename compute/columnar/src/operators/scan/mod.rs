@@ -29,9 +29,10 @@ use odd::Share;
 use crate::columns::bounds;
 use crate::columns::forms::{common_form, converted};
 use crate::columns::id::ColumnId;
+use crate::columns::keys::is_own_key;
 use crate::columns::numeric_bytes::decimals_or_zeros;
 use crate::columns::packed::{Column, Rows, bits};
-use crate::columns::values::BYTES;
+use crate::columns::values::{BYTES, has_odd_times};
 use crate::copies::cache::CachedColumn;
 use crate::copies::copy::TableCopy;
 use crate::copies::masked::Masked;
@@ -54,6 +55,8 @@ struct Piece {
     bounds: Vec<ArrayRef>,
     /// For the columns that the segment holds in another form than the scan gives: their type, and that form.
     conversions: Vec<Option<(alluvium_types::DataType, DataType)>>,
+    /// The bounds come out in place of the rows.
+    gives_bounds: bool,
     rows: usize,
     /// The rows that count; none: all.
     live: Option<BooleanBuffer>,
@@ -219,7 +222,7 @@ impl Input {
             if bounds::may_pass(&tests, schema, &bounds).unwrap_or(true) {
                 let columns = places.iter().map(|place| (segment.columns[*place].clone(), OnceLock::new())).collect();
                 let (rows, widened) = (segment.rows, widened.clone());
-                pieces.push(Piece { columns, bounds, conversions: Vec::new(), rows, live, share: None, widened });
+                pieces.push(Piece { columns, bounds, gives_bounds: false, conversions: Vec::new(), rows, live, share: None, widened });
             } else if at < copy.segments.len() {
                 skipped += 1;
             }
@@ -258,6 +261,16 @@ impl Input {
         common_form(of, self.pieces.iter().map(|piece| &piece.bounds[column]))
     }
 
+    /// Replaces the rows of each piece by its bounds, where these are its least and greatest values. Returns the number of such pieces.
+    pub(crate) fn read_only_bounds(&mut self) -> usize {
+        let are_exact = |bounds: &ArrayRef| !bounds.is_empty() && is_own_key(bounds.data_type()) && !has_odd_times(bounds);
+        for piece in self.pieces.iter_mut().filter(|piece| !piece.bounds.is_empty()) {
+            let is_whole = piece.live.as_ref().is_none_or(|live| live.count_set_bits() == live.len());
+            piece.gives_bounds = is_whole && piece.bounds.iter().all(are_exact);
+        }
+        self.pieces.iter().filter(|piece| piece.gives_bounds).count()
+    }
+
     /// The packed size of the columns that it may read.
     pub(crate) fn bytes(&self) -> usize {
         self.pieces.iter().flat_map(|piece| &piece.columns).map(|(column, _)| column.bytes).sum()
@@ -265,6 +278,13 @@ impl Input {
 
     /// The rows of a part of a piece that pass the filters.
     fn read(&self, piece: &Piece, from: usize, of_joins: &[Arc<ScanFilter>]) -> Result<RecordBatch> {
+        if piece.gives_bounds && piece.share.is_none() {
+            let bounds = self.columns.iter().map(|at| piece.in_form(*at, piece.bounds[*at].clone()));
+            return Ok(match from {
+                0 => RecordBatch::try_new(self.schema.clone(), bounds.collect::<Result<_>>()?)?,
+                _ => RecordBatch::new_empty(self.schema.clone()),
+            });
+        }
         let length = BATCH_ROWS.min(piece.rows - from);
         let live = piece.live.as_ref().map(|rows| rows.slice(from, length));
         let mut passing = live.filter(|live| live.count_set_bits() < length);
