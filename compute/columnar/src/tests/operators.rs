@@ -188,3 +188,13 @@ fn extremes_come_from_the_bounds_of_unchanged_segments() {
     run(session, "DELETE FROM t WHERE id = 1; UPDATE t SET day = '-infinity', amount = 'NaN' WHERE id = 9");
     check_whole(session, extremes);
 }
+
+#[test]
+fn lengths_of_texts_are_computed_over_arrays() {
+    let directory = tempfile::tempdir().unwrap();
+    let session = &mut connect(&server_with(&Arc::default(), directory.path(), (MUCH, MUCH), None));
+    run(session, TABLES);
+    run(session, "INSERT INTO t VALUES (0, NULL), (-1, ''), (-2, 'Заголовок страницы ')");
+    let explained = check_whole(session, "SELECT length(kind), octet_length(kind), count(*) FROM t GROUP BY 1, 2");
+    assert!(!explained.contains("row by row"), "{explained}");
+}

@@ -230,7 +230,7 @@ impl Translator<'_> {
             I::AtTimeZone | I::DateBin | I::DatePart | I::DateTruncate | I::Extract => {
                 self.time_function(function, args, outputs, schema)?
             }
-            function @ (I::Like | I::NotLike | I::Substring | I::Left | I::Ascii) => {
+            function @ (I::Like | I::NotLike | I::Substring | I::Left | I::Ascii | I::Length | I::OctetLength) => {
                 self.text_function(function, &operands()?, args, schema)?
             }
             _ => None,
@@ -266,6 +266,8 @@ impl Translator<'_> {
                 _ => None,
             },
             (Intrinsic::Left, [_, length]) => whole(length).map(|length| text::substring(value, 0, length)),
+            (Intrinsic::Length, [_]) => Some(stoppable(text::length(value))),
+            (Intrinsic::OctetLength, [_]) => Some(text::octet_length(value)),
             (Intrinsic::Ascii, [_]) => Some(text::ascii(value)),
             _ => None,
         })

@@ -29,6 +29,21 @@ pub(crate) fn ascii(text: Physical) -> Physical {
     })
 }
 
+/// The number of characters.
+pub(crate) fn length(text: Physical) -> Physical {
+    Function::total("length", vec![text], DataType::Int32, |arrays| {
+        let count = |text: &str| if text.is_ascii() { text.len() } else { text.chars().count() };
+        Ok(Arc::new(Int32Array::from_unary(arrays[0].as_string_view(), |text| count(text) as i32)))
+    })
+}
+
+/// The number of bytes.
+pub(crate) fn octet_length(text: Physical) -> Physical {
+    Function::total("octet_length", vec![text], DataType::Int32, |arrays| {
+        Ok(Arc::new(Int32Array::from_unary(arrays[0].as_string_view(), |text| text.len() as i32)))
+    })
+}
+
 #[cfg(test)]
 mod tests {
     #[test]

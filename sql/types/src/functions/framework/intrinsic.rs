@@ -118,6 +118,9 @@ pub enum Intrinsic {
 
     Ascii,
     Left,
+    /// The length of a value of any type; of a text, in characters.
+    Length,
+    OctetLength,
     Substring,
     /// [`crate::functions::strings::collation::SORT_KEY`].
     SortKey,
@@ -240,6 +243,8 @@ impl Intrinsic {
             "date_trunc" => Self::DateTruncate,
             "extract" => Self::Extract,
             "left" => Self::Left,
+            "length" | "char_length" | "character_length" => Self::Length,
+            "octet_length" => Self::OctetLength,
             "substr" | "substring" => Self::Substring,
             "pg_current_snapshot" | "txid_current_snapshot" => Self::Snapshot,
             "pg_typeof" | "pg_collation_for" => Self::TypeOf,
