@@ -51,7 +51,8 @@ pub(super) struct Prefilter {
 #[derive(Default)]
 struct Translation {
     size: usize,
-    is_ambiguous: bool,
+    /// Alternatives and repeated groups, which the library may divide otherwise than PostgreSQL.
+    ambiguities: usize,
 }
 
 impl Translation {
@@ -79,7 +80,7 @@ impl Translation {
             Kind::Sequence(nodes) => Hir::concat(all(nodes)?),
             Kind::Alternatives(nodes) => {
                 let alternatives = Hir::alternation(all(nodes)?);
-                self.is_ambiguous = true;
+                self.ambiguities += 1;
                 alternatives
             }
             Kind::Group(None, inner) => self.node(inner, depth + 1)?,
@@ -87,11 +88,40 @@ impl Translation {
                 Hir::capture(Capture { index: *number as u32, name: None, sub: Box::new(self.node(inner, depth + 1)?) })
             }
             Kind::Repetition(bounds, inner) => {
-                self.is_ambiguous |= matches!(inner.kind, Kind::Group(..));
+                self.ambiguities += usize::from(matches!(inner.kind, Kind::Group(..)));
                 let (greedy, sub) = (node.traits.greedy != Some(false), Box::new(self.node(inner, depth + 1)?));
                 Hir::repetition(Repetition { min: bounds.least, max: bounds.most, greedy, sub })
             }
         })
+    }
+}
+
+/// Whether a pattern repeats a group of fixed length just before its first capture, as `^https?://(?:www\.)?(.*)$` does, in a way
+/// that both rules agree on. The repetition can begin at one place only and the match must end with the text, so both take the most
+/// repetitions that let the rest match.
+fn skips_prefix(tree: &Node) -> bool {
+    let Kind::Sequence(nodes) = &tree.kind else { return false };
+    let Some(capture) = nodes.iter().position(|node| node.traits.captures) else { return false };
+    let [before @ .., Node { kind: Kind::Repetition(_, repeated), .. }] = &nodes[..capture] else { return false };
+    let has_one_end = |at: usize| match (&nodes[at].kind, &nodes[at + 1].kind) {
+        (Kind::Anchor(_), _) => true,
+        (Kind::Repetition(_, inner), Kind::Char(next)) => matches!(&inner.kind, Kind::Char(own) if own != next),
+        _ => has_fixed_length(&nodes[at]),
+    };
+    tree.traits.greedy == Some(true)
+        && matches!(nodes[capture].kind, Kind::Group(Some(_), _))
+        && matches!(nodes[nodes.len() - 1].kind, Kind::Anchor(Anchor::TextEnd))
+        && matches!(repeated.kind, Kind::Group(..))
+        && has_fixed_length(repeated)
+        && (0..before.len()).all(has_one_end)
+}
+
+/// Whether a node is a series of single characters.
+fn has_fixed_length(node: &Node) -> bool {
+    match &node.kind {
+        Kind::Group(None, inner) => has_fixed_length(inner),
+        Kind::Sequence(nodes) => nodes.iter().all(has_fixed_length),
+        other => matches!(other, Kind::Char(_) | Kind::Set(_)),
     }
 }
 
@@ -102,7 +132,7 @@ impl Prefilter {
         let expression = translation.node(tree, 0)?;
         // The library copies the slots of all groups with each state.
         let groups = expression.properties().explicit_captures_len();
-        let is_exact = !translation.is_ambiguous && !tree.traits.mixed && groups <= 32;
+        let is_exact = translation.ambiguities == usize::from(skips_prefix(tree)) && !tree.traits.mixed && groups <= 32;
         let captures = if is_exact { WhichCaptures::All } else { WhichCaptures::Implicit };
         let config = meta::Config::new().which_captures(captures).nfa_size_limit(Some(MAX_NFA_BYTES));
         Some(Self {

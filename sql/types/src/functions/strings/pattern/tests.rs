@@ -34,3 +34,21 @@ fn large_patterns_match_or_are_refused() {
         assert_eq!(compile(&source).err(), Some(too_complex()), "{}", &source[..20]);
     }
 }
+
+#[test]
+fn the_library_divides_a_match_after_an_optional_prefix() {
+    for (source, is_complete) in [
+        ("^c?a(?:ba)?([^c]+)c.*$", true),
+        ("(?:ab)*(.+)$", true),
+        ("a?(?:ab)?(.*)$", false),
+        ("(?:ab)?(a?b?a?c?)", false),
+        ("(?:a|ab)?(.*)$", false),
+    ] {
+        let mut pattern = Pattern::compile(source, Options::default()).unwrap();
+        let texts = ["", "ab", "abac", "ababc", "cabaéc\nc", "abab"];
+        let fast = texts.map(|text| all(&pattern, text));
+        let outcome = pattern.prefilter.take().unwrap().find("ababc", 0, &mut smallvec![None; 2]).unwrap();
+        assert_eq!(matches!(outcome, Outcome::Complete), is_complete, "{source}");
+        assert_eq!(texts.map(|text| all(&pattern, text)), fast, "{source}");
+    }
+}
