@@ -2,6 +2,7 @@
 
 mod auto_analyze;
 mod estimates;
+mod lookup_batches;
 mod notifications;
 mod plan_variants;
 

@@ -2,6 +2,7 @@
 //!
 //! A long range takes its entries in batches, reads their rows in the order of the table, and returns them in that of the index.
 //! Batches are for pages in memory. After a miss, [read-ahead](crate::read_ahead) takes over until it finds none missing.
+//! They use only spare operator memory, and are not taken under SERIALIZABLE.
 
 use std::ops::Range;
 
@@ -10,6 +11,7 @@ use alluvium_base::store::{IsolationLevel, LeafHint};
 use alluvium_storage::TreeId;
 
 use crate::Context;
+use crate::memory::Reservation;
 
 const MIN_BATCH_ROWS: usize = 16;
 const MAX_BATCH_ROWS: usize = 1024;
@@ -49,8 +51,10 @@ pub(super) struct LookupBatch {
     slots: Vec<Slot>,
     /// The position of the next slot to return.
     next: usize,
-    /// The rows of the range that have been asked for.
+    /// The rows of the range that have been asked for since memory was last short.
     requested: usize,
+    /// The capacity of the buffers, from the first batch on.
+    memory: Option<Reservation>,
 }
 
 impl LookupBatch {
@@ -59,8 +63,13 @@ impl LookupBatch {
     pub(super) fn advance(&mut self, is_limited: bool, cx: &Context) -> Option<usize> {
         self.requested += 1;
         let rows = batch_rows(self.requested, is_limited).filter(|_| self.next == self.slots.len())?;
-        // A row beyond the limit would count as read, and a change to it would refuse the commit.
-        let is_recorded = is_limited && cx.statement().options().isolation == IsolationLevel::Serializable;
+        let memory = &cx.exec().operator_memory;
+        if memory.taken_bytes() >= memory.spill_threshold_bytes() {
+            *self = Self::default();
+            return None;
+        }
+        // Any plan may stop early, as that of a cursor does. A change to a row that it never returned would refuse the commit.
+        let is_recorded = cx.statement().options().isolation == IsolationLevel::Serializable;
         (!is_recorded).then_some(rows)
     }
 
@@ -99,6 +108,9 @@ impl LookupBatch {
                 self.slots[at].value = Some(start..self.values.len());
             }
         }
+        let memory = self.memory.get_or_insert_with(|| Reservation::new(&cx.exec().operator_memory, MAX_BATCH_BYTES));
+        memory.reuse();
+        memory.grow(self.keys.capacity() + self.values.capacity() + self.slots.capacity() * size_of::<Slot>());
         Ok(())
     }
 

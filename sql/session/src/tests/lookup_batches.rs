@@ -1,0 +1,41 @@
+//! The rows that index scans read ahead of a cursor: their memory, and their effect on SERIALIZABLE.
+
+use super::{connect, query, server};
+
+const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, k int, body text); CREATE INDEX ON t (k);
+    INSERT INTO t SELECT n, n, repeat('x', 200) FROM generate_series(1, 300) n;
+    SET enable_seqscan = off; SET enable_bitmapscan = off";
+
+fn cursor(number: usize) -> String {
+    format!("DECLARE c{number} NO SCROLL CURSOR FOR SELECT body FROM t ORDER BY k; FETCH 70 FROM c{number}")
+}
+
+#[test]
+fn batches_take_only_spare_operator_memory() {
+    let server = server();
+    let (mut session, memory) = (connect(&server), &server.operator_memory);
+    assert_eq!(query(&mut session, TABLE), "SET");
+    memory.set_limit(128 << 10);
+    query(&mut session, "BEGIN");
+    for number in 0..40 {
+        assert!(query(&mut session, &cursor(number)).ends_with("FETCH 70"));
+    }
+    assert!((64 << 10..128 << 10).contains(&memory.taken_bytes()), "{memory:?}");
+    assert!(query(&mut session, "FETCH ALL FROM c0").ends_with("FETCH 230"));
+    query(&mut session, "COMMIT");
+    assert_eq!(memory.taken_bytes(), 0);
+}
+
+#[test]
+fn only_fetched_rows_conflict_under_serializable() {
+    for (changed, outcome) in [(70, "40001"), (75, "COMMIT")] {
+        let server = server();
+        let (mut reader, mut writer) = (connect(&server), connect(&server));
+        let begin = "BEGIN ISOLATION LEVEL SERIALIZABLE";
+        let update = |id: i32| format!("UPDATE t SET body = '' WHERE id = {id}; COMMIT");
+        assert_eq!(query(&mut reader, TABLE), "SET");
+        assert!(query(&mut reader, &format!("{begin}; {}", cursor(0))).ends_with("FETCH 70"));
+        assert_eq!(query(&mut writer, &format!("{begin}; {}", update(changed))), "COMMIT");
+        assert_eq!(query(&mut reader, &update(300)), outcome);
+    }
+}
