@@ -46,7 +46,7 @@ async fn run(analyzer: Arc<AutoAnalyzer>) {
         };
         match outcome {
             Ok(round) => count(round),
-            Err(error) => return tracing::error!(%error, "automatic ANALYZE has stopped"),
+            Err(error) => tracing::error!(%error, "a round of automatic ANALYZE failed"),
         }
     }
 }

@@ -9,6 +9,7 @@
 mod schedule;
 mod settings;
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -23,7 +24,7 @@ use alluvium_types::functions::system::information::BOOTSTRAP_ROLE_OID;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 
-use self::schedule::{Budget, Need, SECOND_US, Survey, TableState, are_equivalent};
+use self::schedule::{Need, OwnerBudget, SECOND_US, ServerBudget, Survey, TableState, are_equivalent};
 pub use self::settings::AutoAnalyzeSettings;
 use crate::Server;
 
@@ -63,7 +64,9 @@ pub struct AutoAnalyzer {
 struct State {
     /// By database and table.
     tables: HashMap<(Oid, Oid), TableState>,
-    budget: Budget,
+    budget: ServerBudget,
+    /// The roles whose tables are due or have been sampled recently.
+    owners: HashMap<Oid, OwnerBudget>,
     /// The end of the log and the databases in use at the previous round.
     seen: (Lsn, Vec<Oid>),
     /// Whether two rounds have seen the same, and the second has found no work. A commit is counted shortly after it is logged.
@@ -119,7 +122,8 @@ impl AutoAnalyzer {
         self.interrupt.ends_session()
     }
 
-    /// The tables to analyze now, with their databases. Those that have waited longest come first.
+    /// The tables to analyze now, with their databases. The owners that have taken the least time come first, and
+    /// then the tables that have waited longest.
     fn find_due(&self, state: &mut State, deadline_us: i64, round: &mut AnalyzeRound) -> Vec<(Oid, Arc<Table>)> {
         let (mut known, mut due) = (std::mem::take(&mut state.tables), Vec::new());
         for &database in &state.seen.1 {
@@ -128,7 +132,7 @@ impl AutoAnalyzer {
             let survey = Survey { server: &self.server, catalog: &catalog, interrupt: &self.interrupt, deadline_us };
             for table in catalog.tables().take_while(|_| !self.is_stopped()) {
                 let mut own = known.remove(&(database, table.oid)).unwrap_or_default();
-                let need = survey.need_of(table, &mut own);
+                let need = self.examine(&survey, table, &mut own, round);
                 state.is_idle &= need == Need::None;
                 if need == Need::Now {
                     due.push((own.attempted_us, database, table.clone()));
@@ -136,8 +140,26 @@ impl AutoAnalyzer {
                 state.tables.insert((database, table.oid), own);
             }
         }
-        due.sort_by_key(|(attempted_us, ..)| *attempted_us);
+        let now_us = (self.server.clock)();
+        state.owners.retain(|_, budget| !budget.is_unused(now_us));
+        let mut available_us = |owner: Oid| state.owners.entry(owner).or_default().available_us(now_us);
+        due.retain(|(.., table)| available_us(table.owner) > 0);
+        due.sort_by_cached_key(|(attempted_us, _, table)| (Reverse(available_us(table.owner)), *attempted_us));
         due.into_iter().take(ROUND_TABLES).map(|(_, database, table)| (database, table)).collect()
+    }
+
+    /// A table's need. After a panic, the table is left out for a growing pause.
+    fn examine(&self, survey: &Survey<'_>, table: &Table, state: &mut TableState, round: &mut AnalyzeRound) -> Need {
+        if state.has_failed_survey && state.is_backing_off((self.server.clock)()) {
+            return Need::Later;
+        }
+        let database = survey.catalog.database_oid();
+        let need = self.guarded(database, Some(table.name.as_str()), round, || Ok(survey.need_of(table, state)));
+        state.has_failed_survey = need.is_none();
+        if state.has_failed_survey {
+            state.attempt((self.server.clock)());
+        }
+        need.unwrap_or(Need::Later)
     }
 
     fn analyze(&self, state: &mut State, due: Vec<(Oid, Arc<Table>)>, deadline_us: i64, round: &mut AnalyzeRound) {
@@ -148,6 +170,7 @@ impl AutoAnalyzer {
             *self.sampling_since_us.lock() = Some(now_us);
             let gathered = self.guarded(database, Some(table.name.as_str()), round, || self.gather(database, &table));
             *self.sampling_since_us.lock() = None;
+            state.owners.entry(table.owner).or_default().spend((self.server.clock)() - now_us);
             match (gathered.flatten(), &table.statistics) {
                 (Some(gathered), Some(old)) if are_equivalent(old, &gathered.statistics) => {
                     round.unchanged += 1;

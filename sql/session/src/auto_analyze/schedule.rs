@@ -10,10 +10,8 @@ use alluvium_ddl::{estimate_changed_share, estimate_rows};
 use crate::Server;
 
 pub(super) const SECOND_US: i64 = 1_000_000;
-/// The time that may be spent at once, as after the load of a database.
-const BURST_US: i64 = 15 * SECOND_US;
-/// Over longer periods, one part in so many of the time is spent.
-const DUTY_CYCLE: i64 = 20;
+/// The most that is charged at once, so that a step of the clock does not stop ANALYZE for days.
+const MAX_CHARGE_US: i64 = 60 * SECOND_US;
 /// The longest pause after failures.
 const MAX_BACKOFF_US: i64 = 3600 * SECOND_US;
 /// A table that has grown by this factor does not wait for `autovacuum_naptime`.
@@ -21,14 +19,19 @@ const GROWTH: f64 = 4.0;
 /// Up to this size, no plan depends on the details of a table's statistics.
 const SMALL_ROWS: f64 = 1000.0;
 
-/// A leaky bucket of working time.
+/// The time for sampling the tables of one owner.
+pub(super) type OwnerBudget = Budget<{ 15 * SECOND_US }, 20>;
+/// The time for all work. One owner cannot exhaust it, even with a run that times out at the end of its burst.
+pub(super) type ServerBudget = Budget<{ 60 * SECOND_US }, 10>;
+
+/// A leaky bucket of working time: `BURST_US` at once, and over longer periods one part in `DUTY_CYCLE` of the time.
 #[derive(Default)]
-pub(super) struct Budget {
+pub(super) struct Budget<const BURST_US: i64, const DUTY_CYCLE: i64> {
     spent_us: i64,
     updated_us: i64,
 }
 
-impl Budget {
+impl<const BURST_US: i64, const DUTY_CYCLE: i64> Budget<BURST_US, DUTY_CYCLE> {
     /// The time that may be spent now; negative after an overrun.
     pub fn available_us(&mut self, now_us: i64) -> i64 {
         let passed_us = (now_us - std::mem::replace(&mut self.updated_us, now_us)).max(0);
@@ -36,9 +39,14 @@ impl Budget {
         BURST_US - self.spent_us
     }
 
-    /// Charges a round. The bound keeps a step of the clock from stopping ANALYZE for days.
+    /// Whether it is as good as a new one.
+    pub fn is_unused(&mut self, now_us: i64) -> bool {
+        self.available_us(now_us) == BURST_US
+    }
+
+    /// Charges work that began after a call of [`Budget::available_us`].
     pub fn spend(&mut self, time_us: i64) {
-        self.spent_us += time_us.clamp(0, 4 * BURST_US);
+        self.spent_us += time_us.clamp(0, MAX_CHARGE_US);
     }
 }
 
@@ -61,6 +69,8 @@ pub(super) struct TableState {
     pub attempted_us: Option<i64>,
     /// The pause after that attempt; 0 if it has succeeded.
     backoff_us: i64,
+    /// Whether its last examination has failed, which counts as an attempt.
+    pub has_failed_survey: bool,
 }
 
 impl TableState {
@@ -74,7 +84,7 @@ impl TableState {
         (self.changed_rows, self.backoff_us) = (0, 0);
     }
 
-    fn is_backing_off(&self, now_us: i64) -> bool {
+    pub fn is_backing_off(&self, now_us: i64) -> bool {
         self.attempted_us.is_some_and(|attempted_us| (now_us - attempted_us).abs() < self.backoff_us)
     }
 }
@@ -174,7 +184,7 @@ mod tests {
 
     #[test]
     fn endless_work_gets_its_burst_and_then_its_share() {
-        let (mut budget, mut worked_seconds) = (Budget::default(), 0);
+        let (mut budget, mut worked_seconds) = (OwnerBudget::default(), 0);
         for second in 0..2000 {
             if budget.available_us(second * SECOND_US) > 0 {
                 budget.spend(SECOND_US);

@@ -8,7 +8,7 @@ use alluvium_base::testing::MemoryStore;
 use alluvium_catalog::{Catalog, POSTGRES_DATABASE_OID, Table};
 use alluvium_ddl::{gather_statistics, store_statistics};
 
-use super::{connect, query};
+use super::{connect, query, server_with_clock};
 use crate::{AutoAnalyzer, ConnectionRequest, Server, Session};
 
 const TABLE: &str =
@@ -164,8 +164,8 @@ fn index_expressions_run_as_the_owner_and_failures_back_off() {
 }
 
 #[test]
-fn an_endless_expression_is_cancelled() {
-    let world = with_index_function("LOOP PERFORM 1; END LOOP;");
+fn an_endless_expression_is_cancelled_and_delays_only_its_owner() {
+    let mut world = with_index_function("LOOP PERFORM 1; END LOOP;");
     let analyzer = &world.analyzer;
     std::thread::scope(|scope| {
         let round = scope.spawn(|| analyzer.run_round());
@@ -176,6 +176,27 @@ fn an_endless_expression_is_cancelled() {
         }
         assert_eq!(round.join().unwrap().failed, 1);
     });
+    world.run("CREATE TABLE own AS SELECT * FROM t; ALTER TABLE own OWNER TO keeper");
+    world.run("CREATE TABLE other AS SELECT * FROM t; DROP TABLE t");
+    assert_eq!(world.pass(2), [1, 0, 0]);
+    assert!(table(&world.catalog(), "other").unwrap().statistics.is_some());
+    assert_eq!(world.pass(1000), [1, 0, 0]);
+}
+
+#[test]
+fn a_panic_in_the_examination_of_a_table_spares_the_others() {
+    let countdown = Arc::new(AtomicI64::new(0));
+    let readings = countdown.clone();
+    let server = server_with_clock(Arc::new(move || {
+        assert_ne!(readings.fetch_sub(1, Ordering::Relaxed), 1, "an injected panic");
+        0
+    }));
+    query(&mut connect(&server), &format!("{TABLE}; CREATE TABLE other AS SELECT * FROM t"));
+    let analyzer = AutoAnalyzer::new(server);
+    // A round reads the clock at its start, and then for each table.
+    countdown.store(2, Ordering::Relaxed);
+    let rounds = [analyzer.run_round(), analyzer.run_round()];
+    assert_eq!(rounds.map(|round| (round.stored, round.failed)), [(1, 1), (0, 0)]);
 }
 
 #[test]
