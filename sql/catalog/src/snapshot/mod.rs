@@ -5,6 +5,7 @@
 //! committed one with the transaction's own rows applied on top. Copies share what has not changed.
 
 pub(crate) mod footprint;
+pub(crate) mod namesakes;
 pub mod older_snapshot;
 mod owners;
 pub(crate) mod past;
@@ -59,6 +60,8 @@ pub struct Catalog {
     constraint_tables: SharedMap<Oid, Oid>,
     /// Pairs of an OID or the hash of a name, and its owner: see [`owners`].
     owners: SharedMap<(u32, Oid), ()>,
+    /// By [`namesakes::NameClass`].
+    name_counts: [namesakes::Namesakes; 4],
     pub(super) dependents: Dependents,
     pub(super) child_index: super::relations::inheritance::ChildIndex,
     /// Table → tables that have foreign keys to it.

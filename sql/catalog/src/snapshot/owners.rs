@@ -7,6 +7,7 @@ use std::hash::BuildHasher;
 
 use foldhash::quality::FixedState;
 
+use super::namesakes::NameClass;
 use super::{constraints, index_names};
 use crate::persistence::object::{ObjectKey, ObjectKind};
 use crate::system::derived_oid;
@@ -79,8 +80,38 @@ impl Catalog {
         }
     }
 
+    /// The number of objects that have a name, or else that of a random object; at least 1.
+    pub(crate) fn namesake_count(&self, class: NameClass, name: Option<&str>) -> f64 {
+        let counts = &self.name_counts[class as usize];
+        name.map_or_else(|| counts.mean(), |name| f64::from(counts.count(name_key(name)))).max(1.0)
+    }
+
+    /// The names of an object and of its parts that count as namesakes.
+    fn counted_names(&self, kind: ObjectKind, oid: Oid) -> Option<Vec<(NameClass, u32)>> {
+        use NameClass::{Constraint, Function, Relation, Trigger};
+        Some(match kind {
+            ObjectKind::Table => {
+                let table = self.table(oid)?;
+                let mut names = vec![(Relation, name_key(&table.name))];
+                names.extend(index_names(table).map(|(name, _)| (Constraint, name_key(name))));
+                names.extend(table.checks.iter().map(|check| (Constraint, name_key(&check.name))));
+                names.extend(table.foreign_keys.iter().map(|key| (Constraint, name_key(&key.name))));
+                names.extend(table.triggers.iter().map(|trigger| (Trigger, name_key(&trigger.name))));
+                names
+            }
+            ObjectKind::View => vec![(Relation, name_key(&self.view(oid)?.name))],
+            ObjectKind::Type => vec![(Relation, name_key(&self.custom_type(oid)?.name))],
+            ObjectKind::Sequence => vec![(Relation, name_key(&self.sequence(oid)?.name))],
+            ObjectKind::Function => vec![(Function, name_key(&self.function(oid)?.name))],
+            _ => return None,
+        })
+    }
+
     /// Adds the entries of an object that has been inserted, or takes away those of one that is about to be removed.
     pub(super) fn index_owner(&mut self, ObjectKey { kind, oid, .. }: ObjectKey, is_present: bool) {
+        for (class, key) in self.counted_names(kind, oid).unwrap_or_default() {
+            self.name_counts[class as usize].update(key, is_present);
+        }
         let keys = match kind {
             ObjectKind::Table => self.table(oid).map(|table| table_keys(table)),
             ObjectKind::View => self.view(oid).map(|view| view_keys(view)),

@@ -8,11 +8,12 @@ use alluvium_types::BaseType;
 use super::SystemView;
 use crate::Catalog;
 use crate::persistence::object::ObjectKind;
+use crate::snapshot::namesakes::NameClass;
 
 /// The relation between the values of a key column and the owner of a row. A value is the OID or the name of an object or of a part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyKind {
-    /// It names the owner, and hardly another row has it.
+    /// It names the owner, and hardly another row of its schema has it.
     Unique,
     /// It names the owner.
     Owner,
@@ -171,11 +172,26 @@ impl SystemView {
         Some(ViewSize { owners: count(owners, catalog), built_in: owners.1 as f64, rows_per_owner })
     }
 
+    /// The estimated number of objects that share one value of a key: `name`, if that is known.
+    pub fn namesakes(&self, column: usize, name: Option<&str>, catalog: &Catalog) -> f64 {
+        let class = match self.columns[column].0 {
+            "nspname" | "collname" => return 1.0,
+            "conname" | "constraint_name" | "unique_constraint_name" => NameClass::Constraint,
+            "indexname" | "indexrelname" => NameClass::Constraint,
+            "tgname" | "trigger_name" => NameClass::Trigger,
+            "proname" => NameClass::Function,
+            key if key.ends_with("name") || key == "event_object_table" => NameClass::Relation,
+            _ => return 1.0,
+        };
+        catalog.namesake_count(class, name)
+    }
+
     /// The estimated distinct values of a key, and of the columns that are known to have few.
     pub fn distinct(&self, column: usize, catalog: &Catalog) -> Option<f64> {
         if let Some(kind) = self.key(column) {
             let ViewSize { owners, rows_per_owner, .. } = self.size(catalog)?;
-            return Some(owners * if kind == KeyKind::Unique { rows_per_owner } else { rows_per_owner.min(1.0) });
+            let named = owners * if kind == KeyKind::Unique { rows_per_owner } else { rows_per_owner.min(1.0) };
+            return Some((named / self.namesakes(column, None, catalog)).max(1.0));
         }
         let (name, data_type) = *self.columns.get(column)?;
         let ends_with = |suffixes: &[&str]| suffixes.iter().any(|suffix| name.ends_with(*suffix));

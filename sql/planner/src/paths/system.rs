@@ -1,6 +1,7 @@
 //! Estimates for scans and searches of system views.
 
 use alluvium_catalog::SystemView;
+use alluvium_types::Datum;
 
 use crate::Planner;
 use crate::logical::column_set::ColumnSet;
@@ -45,8 +46,13 @@ impl Planner<'_> {
         let (mut found, mut total) = (0.0, size.built_in * BUILT_IN_TEST);
         for SystemKey { column, kind, value } in keys {
             let values = if value.data_type().element().is_some() { self.array_length(value) } else { 1.0 };
-            found += values * all_rows / view.distinct(column, catalog).unwrap_or(owners);
-            total += values * (cost::LOOKUP + kind.owners() * owner_cost);
+            let mean = view.namesakes(column, None, catalog);
+            let namesakes = match &self.known_value(value) {
+                Some(Datum::Text(name)) => view.namesakes(column, Some(&**name), catalog),
+                _ => mean,
+            };
+            found += values * (namesakes / mean) * all_rows / view.distinct(column, catalog).unwrap_or(owners);
+            total += values * (cost::LOOKUP + namesakes * kind.owners() * owner_cost);
             add_outside_columns(value, &mut searched_by);
         }
         SystemEstimate { rows: rows.min(found).max(1.0), cost: total, is_search: true, searched_by }

@@ -108,3 +108,23 @@ fn pg_stats_shows_elements_and_to_the_owner_index_expressions() {
         assert_eq!(query(&mut session, text), expected, "{text}");
     }
 }
+
+#[test]
+fn a_search_of_a_system_view_counts_namesakes() {
+    let mut session = connect(&server());
+    for number in 0..60 {
+        let create = format!("CREATE SCHEMA s{number}; CREATE TABLE s{number}.t (id int PRIMARY KEY)");
+        assert_eq!(query(&mut session, &create), "CREATE TABLE");
+    }
+    query(&mut session, "CREATE TABLE single ()");
+    check(&mut session, "pg_class WHERE relname = 't'", 60.0);
+    check(&mut session, "pg_class WHERE relname = 'single'", 1.0);
+    let join = "EXPLAIN SELECT 1 FROM information_schema.table_constraints
+        JOIN information_schema.key_column_usage USING (constraint_schema, constraint_name)";
+    let plan = query(&mut session, join);
+    assert!(plan.contains("Hash Join"), "{plan}");
+    for number in 5..60 {
+        assert_eq!(query(&mut session, &format!("DROP TABLE s{number}.t")), "DROP TABLE");
+    }
+    check(&mut session, "pg_class WHERE relname = 't'", 5.0);
+}

@@ -1,0 +1,49 @@
+//! Counts of the objects that share a name, as in identical schemas. A search of a system view by name computes all of them.
+
+use super::shared_map::SharedMap;
+
+/// The names that are counted together.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum NameClass {
+    /// Tables, views, sequences and types.
+    Relation,
+    /// Constraints and indexes.
+    Constraint,
+    Trigger,
+    Function,
+}
+
+/// The counts for one [`NameClass`].
+#[derive(Clone, Debug, Default)]
+pub(super) struct Namesakes {
+    /// By the hash of the name; none is 0.
+    counts: SharedMap<u32, u32>,
+    sum: u64,
+    sum_of_squares: u64,
+}
+
+impl Namesakes {
+    /// Counts one object more, or one less.
+    pub fn update(&mut self, key: u32, is_present: bool) {
+        let old = self.count(key);
+        let new = if is_present { old + 1 } else { old.saturating_sub(1) };
+        if new == 0 {
+            self.counts.remove(&key);
+        } else {
+            self.counts.insert(key, new);
+        }
+        let (old, new) = (u64::from(old), u64::from(new));
+        self.sum = self.sum + new - old;
+        self.sum_of_squares = self.sum_of_squares + new * new - old * old;
+    }
+
+    /// The objects whose name has this hash.
+    pub fn count(&self, key: u32) -> u32 {
+        self.counts.get(&key).copied().unwrap_or(0)
+    }
+
+    /// The mean count for the name of a random object.
+    pub fn mean(&self) -> f64 {
+        self.sum_of_squares as f64 / self.sum.max(1) as f64
+    }
+}
