@@ -109,6 +109,7 @@ fn a_shared_cte_computes_what_its_readers_need() {
     let body = "SELECT day, t.id, 100 / (t.id - 7) AS n, kind FROM t JOIN of_kind USING (kind) WHERE name <> 'name 0'";
     for readers in [
         pairs,
+        "SELECT coalesce(id, (SELECT max(id) FROM w WHERE id = current_setting('no.such')::int)) FROM w WHERE id = 2",
         "SELECT (SELECT count(*) FROM w WHERE n = 2), (SELECT max(id) FROM w WHERE n = 3)",
         "SELECT id FROM w WHERE id < 9 AND kind = 'kind 1' UNION ALL SELECT n FROM w WHERE id = 2 AND n < 0",
         "SELECT id, (SELECT count(*) FROM w) FROM w WHERE id < 9",
@@ -153,6 +154,9 @@ fn subqueries_in_expressions_become_joins() {
     ] {
         check_whole(session, &format!("WITH w AS (SELECT day, sum(amount) AS s FROM t GROUP BY 1) {readers}"));
     }
+    run(session, "CREATE TYPE pair AS (a int, b int); CREATE TABLE pairs (id int, p pair)");
+    run(session, "INSERT INTO pairs VALUES (1, '(,)'), (2, '(1,2)')");
+    check(session, "SELECT count(*) FROM pairs WHERE id = 0 OR p NOT IN (SELECT p FROM pairs WHERE id = 1)");
     // No row needs the subquery, which would fail.
     check(session, "SELECT count(*) FROM t WHERE id >= 0 OR id IN (SELECT 1 / id FROM t)");
     for (subqueries, is_refused) in [(32, false), (33, true)] {

@@ -6,8 +6,8 @@
 //! The joins compute rows that the statement may not ask for. They are therefore only for columnar parts, whose errors make the
 //! row engine run the original tree.
 
-use alluvium_types::DataType;
 use alluvium_types::functions::{Intrinsic, Overloads};
+use alluvium_types::{BaseType, DataType};
 
 use super::decorrelate::{pull_up, strip_for_exists};
 use crate::Planner;
@@ -138,6 +138,10 @@ impl Joiner<'_, '_> {
         let mut found = is_true(self.mark(query.clone(), equalities)?, false);
         if has_nulls && (*all || !is_condition) {
             let ([value], [id]) = (&left[..], &output[..]) else { return None };
+            // IS NULL is also true of a composite value whose fields are NULL, although that compares like any other.
+            if value.data_type().base == BaseType::Record && !value.data_type().array {
+                return None;
+            }
             // It is NULL for a subquery without rows, which not even NULL is in.
             let is_null_key = is_null(self.planner.columns.scalar(*id), false);
             let has_null = self.join_groups(query.clone(), Vec::new(), Vec::new(), is_null_key)?;

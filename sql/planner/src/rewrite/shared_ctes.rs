@@ -2,6 +2,7 @@
 //!
 //! The readers keep their filters. A CTE that is MATERIALIZED or recursive, or that has side effects, stays as it is.
 
+use alluvium_types::{BaseType, keeps_order};
 use hashbrown::{HashMap, HashSet};
 
 use super::column_pruning::add_listed;
@@ -87,6 +88,12 @@ fn add_readers(rel: &mut Rel, readers: &mut Readers) {
     if let Rel::Cte { id, columns, .. } = source {
         let is_fixed = |part: &Scalar| match part {
             Scalar::Column { id, .. } => !columns.contains(id),
+            Scalar::Literal { .. } | Scalar::Parameter { .. } => false,
+            Scalar::Cast { expr, to, .. } if keeps_order(expr.data_type(), *to) => {
+                matches!(to.base, BaseType::Timestamp | BaseType::Timestamptz)
+            }
+            // It counts as leakproof but may fail, and this reader may never run.
+            other if other.is_stable_constant() => true,
             Scalar::Call { function, .. } | Scalar::Quantified { operator: function, .. } => !function.is_builtin(),
             other => matches!(other, Scalar::Subquery(_)),
         };
