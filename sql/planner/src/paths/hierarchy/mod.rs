@@ -68,7 +68,9 @@ impl Planner<'_> {
         }
         let available = output.iter().copied().collect();
         let order = leading(demand.order, |key| ColumnSet::of(key).is_subset(&available));
-        let are_consecutive = root.as_ref().is_some_and(|root| follows_bounds(scan, root, order));
+        // An older snapshot may show rows outside the present bounds.
+        let are_consecutive = root.as_ref().is_some_and(|root| follows_bounds(scan, root, order))
+            && !self.context.catalog.has_adapted_descendant(scan.table.oid);
         if let Some(root) = root.as_mut().filter(|_| are_consecutive && order[0].descending) {
             tables.reverse();
             root.branches.iter_mut().rev().enumerate().for_each(|(at, (_, branch))| *branch = Branch::Input(at));
