@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use alluvium_catalog::{SystemView, Table};
+use alluvium_catalog::{Oid, SystemView, Table};
 
 use crate::Planner;
 use crate::logical::rel::Rel;
@@ -37,14 +37,29 @@ pub(crate) struct DerivedColumns {
     ctes: hashbrown::HashMap<usize, Vec<ColumnId>>,
     /// The CTEs that are certain to have at most one row, as far as they have been planned.
     pub single_ctes: hashbrown::HashSet<usize>,
+    /// The tables that are read below a barrier. Their statistics have values of hidden rows.
+    pub protected_tables: hashbrown::HashSet<Oid>,
 }
 
 impl DerivedColumns {
     /// The derivations of a statement, its subqueries included.
     pub fn of(rel: &mut Rel) -> Self {
         let mut derived = Self::default();
-        rel.for_each_rel_mut(&mut |rel| derived.note(rel));
+        rel.for_each_rel_mut(&mut |rel| {
+            derived.note(rel);
+            if let Rel::Barrier { input, .. } = rel {
+                derived.protect(input);
+            }
+        });
         derived
+    }
+
+    fn protect(&mut self, rel: &mut Rel) {
+        rel.for_each_rel_mut(&mut |rel| {
+            if let Rel::Scan(scan) = rel {
+                self.protected_tables.insert(scan.table.oid);
+            }
+        });
     }
 
     fn note(&mut self, rel: &Rel) {

@@ -44,6 +44,8 @@ pub(super) struct Variable {
     mean_share: f64,
     /// Whether its values come from a table through a CTE, a group or the like, which may change their frequencies.
     is_derived: bool,
+    /// Whether a barrier hides rows of its table.
+    is_protected: bool,
 }
 
 impl Planner<'_> {
@@ -62,8 +64,9 @@ impl Planner<'_> {
         let (data_type, distinct) = (self.columns.infos[id].data_type, self.distinct(id).max(1.0));
         let is_derived = self.columns.table_column(id).is_none();
         let mut variable =
-            Variable { source: None, data_type, rows: distinct, distinct, mean_share: 1.0 / distinct, is_derived };
+            Variable { source: None, data_type, rows: distinct, distinct, mean_share: 1.0 / distinct, is_derived, is_protected: false };
         if let Some((table, position)) = self.source_column(id) {
+            variable.is_protected = self.derived.protected_tables.contains(&table.oid);
             // The statistics of an empty table tell nothing of the rows that have come since.
             let statistics = table.statistics.clone().filter(|statistics| statistics.rows > 0.0);
             variable.source = statistics.map(|statistics| (statistics, Slot::Column(position)));
@@ -93,7 +96,8 @@ impl Planner<'_> {
             let (rows, data_type) = (self.table_rows(table), scalar.data_type());
             let (distinct, source) =
                 (found.distinct.clamp(1.0, rows), Some((statistics.clone(), Slot::Expression(index, at))));
-            Some(Variable { source, data_type, rows, distinct, mean_share: 1.0 / distinct, is_derived: false })
+            let is_protected = self.derived.protected_tables.contains(&table.oid);
+            Some(Variable { source, data_type, rows, distinct, mean_share: 1.0 / distinct, is_derived: false, is_protected })
         })
     }
 }
@@ -134,6 +138,8 @@ impl Variable {
                 Intrinsic::EQUAL => Some(self.equal_to(&args[1 - side], known)),
                 Intrinsic::NOT_EQUAL => Some(negated_if(true, self.equal_to(&args[1 - side], known))),
                 Intrinsic::Compare(_) => self.within(&[RangeEnd::of(predicate, side)?], known),
+                // The estimates of patterns would spell out hidden values.
+                _ if self.is_protected => None,
                 _ => self.matching(function, args, side, known),
             },
             _ => None,

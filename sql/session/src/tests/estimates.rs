@@ -128,3 +128,16 @@ fn a_search_of_a_system_view_counts_namesakes() {
     }
     check(&mut session, "pg_class WHERE relname = 't'", 5.0);
 }
+
+#[test]
+fn patterns_and_containment_use_no_values_of_hidden_rows() {
+    let mut session = analyzed();
+    let setup = "CREATE VIEW v WITH (security_barrier) AS SELECT * FROM t WHERE n > 2000; CREATE POLICY p ON t USING (n > 2000);
+        ALTER TABLE t ENABLE ROW LEVEL SECURITY; CREATE ROLE reader; GRANT SELECT ON t, v TO reader; SET ROLE reader";
+    assert_eq!(query(&mut session, setup), "SET");
+    for from in ["t", "v"] {
+        check(&mut session, &format!("{from} WHERE s LIKE '%even'"), 100.0);
+        check(&mut session, &format!("{from} WHERE tags @> ARRAY[1]"), 10.0);
+        check(&mut session, &format!("{from} WHERE k = 0"), 1000.0);
+    }
+}

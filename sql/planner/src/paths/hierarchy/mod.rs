@@ -183,6 +183,9 @@ impl Planner<'_> {
         predicates: &[Scalar],
         demand: &Demand<'_>,
     ) -> Result<Vec<PathRef<'static>>> {
+        if self.derived.protected_tables.contains(&scan.table.oid) {
+            self.derived.protected_tables.insert(table.oid);
+        }
         let member = Scan { first: self.columns.add_table(table, &alias), table: table.clone(), alias, inherit: false };
         let column = |(id, position): (ColumnId, Option<usize>)| match position {
             Some(position) => (id, self.columns.scalar(member.first + position)),
