@@ -117,6 +117,8 @@ pub(crate) struct Planner<'c> {
     reads_members: bool,
     /// Whether the statement reads through a policy or a `security_barrier` view.
     has_barriers: bool,
+    /// The left side's columns, while the right side of a parameterized join is lowered.
+    lookup_columns: ColumnSet,
 }
 
 impl<'c> Planner<'c> {
@@ -141,6 +143,7 @@ impl<'c> Planner<'c> {
             run_once: Vec::new(),
             reads_members: false,
             has_barriers: false,
+            lookup_columns: ColumnSet::default(),
         }
     }
 }

@@ -14,6 +14,7 @@ use super::names::{Clause, Item, ItemColumns, Level, Namespace, Scope};
 use crate::logical::rel::{Merge, MergeAction, Rel, Scan};
 use crate::logical::scalar::{ColumnId, Scalar};
 use crate::plan::{PolicyCheck, RowCheck};
+use crate::rewrite::condition_order::order_from;
 
 /// The binder's state for row-level security.
 #[derive(Default)]
@@ -131,6 +132,8 @@ impl Binder<'_> {
             let mut conditions = self.policy_filter(&scan, subject, &[Command::Select])?;
             restrict(&mut merge.input, scan.first, &conditions);
             // A single predicate keeps its order.
+            order_from(&mut conditions, 0);
+            order_from(&mut merge.recheck, 0);
             conditions.append(&mut merge.recheck);
             merge.recheck.push(Scalar::And(conditions));
         }

@@ -37,7 +37,9 @@ impl Planner<'_> {
             }
             (JoinMethod::Parameterized, _) => {
                 self.outer.push(left.layout.clone());
-                let right = self.by_rows_with(self.scans, |planner| planner.create_input(right, Consumer::ALL));
+                let right = self.by_rows_with(self.scans, |planner| {
+                    planner.with_lookup_columns(&left.layout, |planner| planner.create_input(right, Consumer::ALL))
+                });
                 self.outer.pop();
                 right?
             }

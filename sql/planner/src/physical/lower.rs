@@ -7,7 +7,7 @@ use alluvium_types::DataType;
 use crate::Planner;
 use crate::logical::scalar::{Aggregate, ColumnId, Order, Scalar};
 use crate::plan::{AggregateCall, Expr, SortKey};
-use crate::rewrite::condition_order::cheapest_first;
+use crate::rewrite::condition_order::{cheapest_first, postpone_join_conditions};
 
 impl Planner<'_> {
     /// A column as an operator over `layout` reads it.
@@ -86,8 +86,16 @@ impl Planner<'_> {
             Scalar::Record { fields, names } => {
                 Expr::Record { fields: self.lower_all(fields, layout)?, names: names.clone() }
             }
-            Scalar::Subquery(subquery) => self.lower_subquery(subquery, layout)?,
+            Scalar::Subquery(subquery) => self.with_lookup_columns(&[], |planner| planner.lower_subquery(subquery, layout))?,
         })
+    }
+
+    /// Lowers the right side of a parameterized join whose left side has these columns.
+    pub(crate) fn with_lookup_columns<T>(&mut self, left: &[ColumnId], lower: impl FnOnce(&mut Self) -> T) -> T {
+        let around = std::mem::replace(&mut self.lookup_columns, left.iter().copied().collect());
+        let lowered = lower(self);
+        self.lookup_columns = around;
+        lowered
     }
 
     fn boxed(&mut self, scalar: &Scalar, layout: &[ColumnId]) -> Result<Box<Expr>> {
@@ -104,7 +112,8 @@ impl Planner<'_> {
             [] => None,
             [one] => Some(self.lower(one, layout)?),
             several => {
-                let ordered = cheapest_first(several, self.has_barriers);
+                let mut ordered = cheapest_first(several, self.has_barriers);
+                postpone_join_conditions(&mut ordered, &self.lookup_columns);
                 let lowered = ordered.into_iter().map(|predicate| self.lower(predicate, layout));
                 Some(Expr::And(lowered.collect::<Result<_>>()?))
             }

@@ -6,6 +6,7 @@
 
 use std::cmp::{Ordering, max_by};
 
+use super::fallible::node_may_fail;
 use super::leakproof::is_leakproof;
 use super::simplify::equality;
 use crate::logical::column_set::ColumnSet;
@@ -40,6 +41,26 @@ pub(crate) fn cheapest_first(conditions: &[Scalar], has_barriers: bool) -> Vec<&
     }
     ranked.sort_by(|(a, _), (b, _)| compare(a, b));
     ranked.into_iter().map(|(_, condition)| condition).collect()
+}
+
+/// Moves the join conditions of a lookup that may fail behind the table's own conditions, where a hash join tests them. `left` has
+/// the columns of the join's other side.
+pub(crate) fn postpone_join_conditions(conditions: &mut [&Scalar], left: &ColumnSet) {
+    if !left.is_empty() {
+        conditions.sort_by_cached_key(|condition| ColumnSet::of(condition).intersects(left) && condition.any(&node_may_fail));
+    }
+}
+
+/// Orders the conditions from position `start` on, for a single AND. They must all come from one side of a barrier.
+pub(crate) fn order_from(conditions: &mut Vec<Scalar>, start: usize) {
+    let mut terms = Vec::new();
+    for condition in conditions.split_off(start) {
+        match condition {
+            Scalar::And(inner) => terms.extend(inner),
+            other => terms.push(other),
+        }
+    }
+    conditions.extend(cheapest_first(&terms, false).into_iter().cloned());
 }
 
 fn compare(a: &Rank, b: &Rank) -> Ordering {

@@ -9,6 +9,7 @@ use crate::binder::names::Namespace;
 use crate::logical::rel::{Rel, Scan};
 use crate::logical::scalar::{ColumnId, Scalar};
 use crate::plan::JoinKind;
+use crate::rewrite::condition_order::order_from;
 
 /// The tables that a FROM item reads. As in PostgreSQL, those of WITH queries and of subqueries in expressions do not count.
 pub(crate) fn tables_below(rel: &Rel) -> Vec<Scan> {
@@ -36,6 +37,8 @@ pub(crate) struct Recheck {
     /// Computed columns, in terms of the tables' columns.
     definitions: Vec<(ColumnId, Scalar)>,
     reached: Vec<ColumnId>,
+    /// The number of leading conditions whose order is final.
+    ordered: usize,
 }
 
 impl Recheck {
@@ -43,6 +46,7 @@ impl Recheck {
     pub fn of(rel: &Rel, tables: &[ColumnId]) -> Result<Self> {
         let mut recheck = Self::default();
         recheck.collect(rel, tables)?;
+        recheck.fix_order();
         if tables.iter().all(|table| recheck.reached.contains(table)) {
             // The planner does not reorder a single predicate: a row that a view now hides must not meet the reader's conditions.
             if recheck.conditions.len() > 1 {
@@ -66,6 +70,12 @@ impl Recheck {
         });
     }
 
+    /// Orders the conditions so far. Later ones will follow them.
+    fn fix_order(&mut self) {
+        order_from(&mut self.conditions, self.ordered);
+        self.ordered = self.conditions.len();
+    }
+
     fn collect(&mut self, rel: &Rel, tables: &[ColumnId]) -> Result<()> {
         alluvium_base::stack::check()?;
         let reached_before = self.reached.len();
@@ -87,6 +97,7 @@ impl Recheck {
         }
         match rel {
             _ if self.reached.len() == reached_before => {}
+            Rel::Barrier { .. } | Rel::Limit { .. } | Rel::Lock { .. } => self.fix_order(),
             Rel::Filter { predicates, .. } | Rel::Join { kind: JoinKind::Inner, on: predicates, .. } => {
                 for mut condition in predicates.iter().cloned() {
                     self.expand(&mut condition);

@@ -17,6 +17,7 @@ use crate::binder::names::{Clause, Item, ItemColumns, Level, Namespace, Scope};
 use crate::logical::rel::{Rel, Scan};
 use crate::logical::scalar::{ColumnId, Scalar};
 use crate::plan::RowCheck;
+use crate::rewrite::condition_order::order_from;
 
 /// A table that is written to, with the views that the statement sees it through.
 pub(crate) struct WriteTarget {
@@ -58,11 +59,23 @@ impl Seen {
         self.filters.insert(0, ViewFilter { conditions, security_barrier: true });
     }
 
-    /// The test of a row that has changed concurrently: the views' conditions, then the statement's. They form a single
-    /// predicate, which the planner does not reorder, because the change may have hidden the row.
+    /// The test of a row that has changed concurrently: the views' conditions and the statement's. With a barrier they form a
+    /// single predicate, which the planner does not reorder, because the change may have hidden the row.
     pub fn recheck(&self, own: &[Scalar]) -> Vec<Scalar> {
-        let all: Vec<Scalar> = self.filters.iter().flat_map(|filter| &filter.conditions).chain(own).cloned().collect();
-        if all.len() == own.len() { all } else { vec![Scalar::And(all)] }
+        let (mut all, mut ordered) = (Vec::new(), 0);
+        for filter in &self.filters {
+            all.extend_from_slice(&filter.conditions);
+            if filter.security_barrier {
+                order_from(&mut all, ordered);
+                ordered = all.len();
+            }
+        }
+        all.extend_from_slice(own);
+        if ordered == 0 {
+            return all;
+        }
+        order_from(&mut all, ordered);
+        vec![Scalar::And(all)]
     }
 }
 

@@ -63,7 +63,7 @@ impl Planner<'_> {
         let (own, output) = self.scan_output(scan, tested.iter(), if is_filtering { &[] } else { columns });
         let range = range.try_map(&mut |_, value| self.lower(value, &left.layout))?;
         let layout = [&left.layout[..], &own[..]].concat();
-        let filter = self.lower_conjunction(&tested, &layout)?;
+        let filter = self.with_lookup_columns(&left.layout, |planner| planner.lower_conjunction(&tested, &layout))?;
         let (rows, startup) = (left.plan.rows * path.rows, left.plan.startup_cost + path.startup_cost);
         let total = left.plan.total_cost + left.plan.rows * path.total_cost;
         let (table, index, covered) = (scan.table.clone(), index.clone(), is_covered(held.as_ref(), &own));
