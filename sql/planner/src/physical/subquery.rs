@@ -22,6 +22,9 @@ use crate::rewrite::decorrelate::{pull_up, strip_for_exists};
 /// size tells it from a subquery within it, which may agree in all three.
 pub(crate) type Identity = (ColumnId, Vec<ColumnId>, std::mem::Discriminant<SubqueryKind>, usize);
 
+/// The levels of subqueries that a hashed EXISTS may contain. Each level with two plans doubles the plans below it.
+const MAX_HASHED_NESTING: usize = 4;
+
 impl Planner<'_> {
     pub(crate) fn lower_subquery(&mut self, subquery: &Subquery, layout: &[ColumnId]) -> Result<Expr> {
         let output = &subquery.output;
@@ -61,7 +64,7 @@ impl Planner<'_> {
             }
         };
         let hashed = match &subquery.kind {
-            SubqueryKind::Exists { .. } if correlated => {
+            SubqueryKind::Exists { .. } if correlated && !nests_deeper(&subquery.query, MAX_HASHED_NESTING) => {
                 self.hashed_exists(&subquery.query, layout, planned.total_cost)?
             }
             _ => None,
@@ -137,6 +140,14 @@ impl Planner<'_> {
         let after = (plan.total_cost / each.max(1e-6)).ceil();
         Ok(Some(HashedExists { keys, plan, after }))
     }
+}
+
+/// Whether a query has more than so many levels of subqueries.
+fn nests_deeper(query: &Rel, levels: usize) -> bool {
+    let is_deep = |part: &Scalar| matches!(part, Scalar::Subquery(inner) if levels == 0 || nests_deeper(&inner.query, levels - 1));
+    let mut found = false;
+    query.for_each_scalar_deep(&mut |scalar| found = found || scalar.any(&is_deep));
+    found
 }
 
 /// `x IN (SELECT … FOR UPDATE)` as `x = ANY (ARRAY (SELECT … FOR UPDATE))`: what locks rows is run once, and gives the same

@@ -5,6 +5,7 @@ mod estimates;
 mod lookup_batches;
 mod notifications;
 mod plan_variants;
+mod planning_effort;
 
 use std::sync::Arc;
 

@@ -27,6 +27,9 @@ use crate::logical::rel::Rel;
 use crate::logical::scalar::Scalar;
 use crate::plan::JoinKind;
 
+/// The bound of the searches with a semi join made an inner join: their number times the square of the number of leaves.
+const MAX_DISTINCT_EFFORT: usize = 4096;
+
 impl Planner<'_> {
     /// The paths of a join tree with predicates over it.
     pub(super) fn join_paths<'r>(
@@ -93,11 +96,17 @@ impl<'r> JoinSearch<'_, '_, 'r> {
         let rank = |rel: &JoinRel<'_>| (rel.loops, rel.cheapest().estimate.total);
         let solved = self.solve()?;
         let (mut best, mut paths) = (rank(&solved), self.paths_of(&solved)?);
-        for at in 0..self.inputs.len() {
-            if (0, self.inputs[at].whole.estimate.total) >= best {
+        let mut leaves: Vec<usize> = (0..self.inputs.len()).collect();
+        let mut searches = MAX_DISTINCT_EFFORT.div_ceil(leaves.len().pow(2));
+        if searches < leaves.len() {
+            leaves.sort_by(|a, b| self.inputs[*a].rows.total_cmp(&self.inputs[*b].rows));
+        }
+        for at in leaves {
+            if searches == 0 || (0, self.inputs[at].whole.estimate.total) >= best {
                 continue;
             }
             let Some((graph, keys)) = self.graph.with_distinct(at) else { continue };
+            searches -= 1;
             let input = self.planner.distinct_input(&self.inputs[at], at, keys);
             let before = (std::mem::replace(&mut self.graph, graph), std::mem::replace(&mut self.inputs[at], input));
             self.sizes = JoinSizes::new(self.planner, &self.graph, &self.inputs);
