@@ -234,9 +234,12 @@ impl Compiler {
             plan::Node::Constant { rows } => Arc::new(ConstantCode { rows: Arc::clone(rows) }),
             plan::Node::SystemScan { view, filter } => {
                 let keys = filter.as_ref().and_then(|filter| plan::SystemKey::of_filter(view, filter));
+                let has_subquery = keys.iter().flatten().any(|key| expression::columns_read(key.value).is_none());
+                let calls_before = self.routine_calls;
                 let keys = keys.into_iter().flatten().map(|key| Ok((key.kind, self.expr(key.value)?)));
                 let keys = keys.collect::<Result<Vec<_>>>()?;
-                Arc::new(SystemScanCode { view, keys, filter: self.optional(filter.as_ref())? })
+                let are_keys_pure = !has_subquery && self.routine_calls == calls_before && !self.shape.has_hidden_routines;
+                Arc::new(SystemScanCode { view, keys, are_keys_pure, filter: self.optional(filter.as_ref())? })
             }
             plan::Node::SeqScan { table, output, filter } => Arc::new(SeqScanCode {
                 output: self.output(table, output, filter.as_ref())?,

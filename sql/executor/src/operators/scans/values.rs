@@ -68,6 +68,8 @@ pub(crate) struct SystemScanCode {
     pub(crate) view: &'static SystemView,
     /// Only rows that have one of these keys can pass the filter. Empty: any row can.
     pub(crate) keys: Vec<(KeyKind, CompiledExpr)>,
+    /// The keys run no routine and no subquery, so an error in one leaves nothing to roll back.
+    pub(crate) are_keys_pure: bool,
     pub(crate) filter: Option<CompiledExpr>,
 }
 
@@ -83,7 +85,11 @@ impl SystemScanCode {
     fn wanted(&self, cx: &Context) -> Result<Option<Wanted>> {
         let mut wanted = Wanted::default();
         for (kind, key) in &self.keys {
-            let key = key.eval(&[], cx)?;
+            let key = match key.eval(&[], cx) {
+                // An invalid value or name. The filter raises the error again, unless another condition guards the key.
+                Err(error) if self.are_keys_pure && matches!(&error.code()[..2], "22" | "3F" | "42") => return Ok(None),
+                key => key?,
+            };
             let values = if let Datum::Array(array) = &key { &array.elements[..] } else { std::slice::from_ref(&key) };
             for value in values {
                 // One value can name thousands of objects.
