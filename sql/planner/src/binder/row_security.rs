@@ -57,7 +57,7 @@ pub(super) fn restrict(rel: &mut Rel, table: ColumnId, conditions: &[Scalar]) {
         _ if conditions.is_empty() => {}
         Rel::Scan(scan) if scan.first == table => {
             let input = Box::new(Rel::Scan(scan.clone()).filtered(conditions.to_vec()));
-            *rel = Rel::Barrier { input };
+            *rel = Rel::Barrier { input, operands: Vec::new() };
         }
         other => other.for_each_input_mut(&mut |input| restrict(input, table, conditions)),
     }

@@ -55,6 +55,8 @@ pub enum Rel {
     /// The rows of a `security_barrier` view. Only leakproof predicates move below it.
     Barrier {
         input: Box<Rel>,
+        /// Operands of predicates that have passed it, which read no row but may fail. They are evaluated before the input.
+        operands: Vec<Scalar>,
     },
     /// Adds columns to the input's.
     Map {
@@ -317,7 +319,7 @@ macro_rules! visit_inputs {
                 $visit(right);
             }
             Rel::Filter { input, .. }
-            | Rel::Barrier { input }
+            | Rel::Barrier { input, .. }
             | Rel::Map { input, .. }
             | Rel::ProjectSet { input, .. }
             | Rel::Aggregate { input, .. }
@@ -348,7 +350,8 @@ macro_rules! visit_scalars {
     ($of:expr, $visit:ident, $walk:ident, $iter:ident $(, $mut:tt)?) => {
         match $of {
             Rel::Scan(_) | Rel::System { .. } | Rel::Cte { .. } | Rel::SetOp { .. } => {}
-            Rel::With { .. } | Rel::Barrier { .. } => {}
+            Rel::With { .. } => {}
+            Rel::Barrier { operands, .. } => operands.$iter().for_each($visit),
             Rel::Values { rows, .. } => rows.$iter().flatten().for_each($visit),
             Rel::Function { args, .. } => args.$iter().for_each($visit),
             Rel::Join { on, .. } => on.$iter().for_each($visit),
@@ -525,7 +528,7 @@ impl Rel {
                 }
             }
             Rel::Filter { input, .. }
-            | Rel::Barrier { input }
+            | Rel::Barrier { input, .. }
             | Rel::Sort { input, .. }
             | Rel::Limit { input, .. }
             | Rel::Distinct { input, .. }

@@ -106,7 +106,7 @@ fn extremum_order(aggregate: &Aggregate) -> Option<Order> {
 fn reads_only_tables(rel: &Rel) -> bool {
     match rel {
         Rel::Scan(_) => true,
-        Rel::Filter { input, .. } | Rel::Map { input, .. } | Rel::Barrier { input } => reads_only_tables(input),
+        Rel::Filter { input, .. } | Rel::Map { input, .. } | Rel::Barrier { input, .. } => reads_only_tables(input),
         Rel::SetOp { operation: SetOperation::Union, all: true, left, right, .. }
         | Rel::Join { kind: JoinKind::Semi | JoinKind::Anti, left, right, .. } => {
             reads_only_tables(left) && reads_only_tables(right)

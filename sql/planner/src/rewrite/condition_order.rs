@@ -7,7 +7,7 @@
 use std::cmp::{Ordering, max_by};
 
 use super::fallible::node_may_fail;
-use super::leakproof::is_leakproof;
+use super::leakproof::{has_fallible_part, is_leakproof};
 use super::simplify::equality;
 use crate::logical::column_set::ColumnSet;
 use crate::logical::scalar::Scalar;
@@ -70,12 +70,7 @@ fn compare(a: &Rank, b: &Rank) -> Ordering {
 /// Whether a condition passes barriers although a part of it may fail. That part reads no row, but its error shows that a row has
 /// reached it, as in `secret <> 7 OR fails()`.
 fn may_reveal_rows(condition: &Scalar) -> bool {
-    let may_fail = |part: &Scalar| match part {
-        Scalar::Literal { .. } | Scalar::Parameter { .. } => false,
-        Scalar::Subquery(_) => true,
-        other => other.is_stable_constant(),
-    };
-    is_leakproof(condition, &ColumnSet::default()) && condition.any(&may_fail)
+    is_leakproof(condition, &ColumnSet::default()) && has_fallible_part(condition)
 }
 
 fn rank(condition: &Scalar) -> Rank {

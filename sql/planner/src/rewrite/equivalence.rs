@@ -155,7 +155,7 @@ fn add_conditions<'a>(rel: &'a Rel, conditions: &mut Vec<&'a Scalar>) {
         Rel::Aggregate { input, keys, sets: None, .. } if !keys.is_empty() => add_conditions(input, conditions),
         Rel::Join { kind: JoinKind::Left | JoinKind::Semi | JoinKind::Anti, left: input, .. }
         | Rel::Join { kind: JoinKind::Right, right: input, .. }
-        | Rel::Barrier { input }
+        | Rel::Barrier { input, .. }
         | Rel::ProjectSet { input, .. }
         | Rel::Window { input, .. }
         | Rel::Distinct { input, .. }

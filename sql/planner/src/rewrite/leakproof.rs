@@ -2,6 +2,9 @@
 //!
 //! Only these move below a [`Rel::Barrier`], where they may become index conditions. All others stay in an operator above the
 //! view's plan, so that neither engine evaluates them on a hidden row, whatever order it gives to the terms of a filter.
+//!
+//! A part that reads no row may still fail, and its error shows that a row has reached it: `secret = 7 AND x = fails()`. A single
+//! scan tests such a predicate after the barrier's conditions. Any other barrier evaluates the part before it reads a row.
 
 use alluvium_types::functions::FunctionRef;
 use alluvium_types::{BaseType, keeps_order};
@@ -12,7 +15,17 @@ use crate::logical::scalar::{Scalar, SubqueryKind};
 
 /// Whether a scalar is leakproof, given the [`leaky_columns`] of its input.
 pub(crate) fn is_leakproof(scalar: &Scalar, leaky: &ColumnSet) -> bool {
-    let mut leakproof = match scalar {
+    let mut leakproof = is_leakproof_node(scalar, leaky);
+    if !leakproof {
+        // It is given no value of the row.
+        return scalar.is_stable_constant();
+    }
+    scalar.for_each_child(&mut |child| leakproof = leakproof && is_leakproof(child, leaky));
+    leakproof
+}
+
+fn is_leakproof_node(scalar: &Scalar, leaky: &ColumnSet) -> bool {
+    match scalar {
         Scalar::Column { id, .. } => !leaky.contains(*id),
         Scalar::Call { function, args, .. } => is_safe_call(function, args.iter()),
         Scalar::Quantified { expr, operator, array, .. } => is_safe_call(operator, [&**expr, &**array].into_iter()),
@@ -36,13 +49,38 @@ pub(crate) fn is_leakproof(scalar: &Scalar, leaky: &ColumnSet) -> bool {
         | Scalar::Coalesce { .. }
         | Scalar::InList { .. } => true,
         _ => false,
-    };
-    if !leakproof {
-        // It is given no value of the row.
-        return scalar.is_stable_constant();
     }
-    scalar.for_each_child(&mut |child| leakproof = leakproof && is_leakproof(child, leaky));
-    leakproof
+}
+
+/// Whether a leakproof scalar has a part that may fail.
+pub(super) fn has_fallible_part(scalar: &Scalar) -> bool {
+    scalar.any(&|part| match part {
+        Scalar::Literal { .. } | Scalar::Parameter { .. } => false,
+        Scalar::Subquery(_) => true,
+        other => !is_leakproof_node(other, &ColumnSet::default()),
+    })
+}
+
+/// The operands of a leakproof predicate that may fail. `None` if they cannot be evaluated in advance, because they may be guarded.
+pub(super) fn fallible_operands(predicate: &Scalar) -> Option<Vec<&Scalar>> {
+    let mut operands = Vec::new();
+    if !has_fallible_part(predicate) {
+        return Some(operands);
+    }
+    predicate.for_each_child(&mut |child| operands.push(child));
+    operands.retain(|operand| has_fallible_part(operand));
+    let reads_row = |scalar: &Scalar| scalar.any(&|part| matches!(part, Scalar::Column { .. }));
+    let is_comparison = matches!(predicate, Scalar::Call { .. } | Scalar::Quantified { .. } | Scalar::InList { .. });
+    (is_comparison && reads_row(predicate) && !operands.iter().copied().any(reads_row)).then_some(operands)
+}
+
+/// Whether all conditions of a tree are in the filter of one scan.
+pub(super) fn is_single_scan(rel: &Rel) -> bool {
+    match rel {
+        Rel::Filter { input, .. } => matches!(**input, Rel::Scan(_)),
+        Rel::Map { input, .. } | Rel::Sort { input, .. } | Rel::Barrier { input, .. } => is_single_scan(input),
+        other => matches!(other, Rel::Scan(_)),
+    }
 }
 
 /// A leakproof call. Comparisons are, except where they convert a date to a timestamp, which can overflow.

@@ -98,16 +98,9 @@ impl PullUp<'_> {
         }
         let mut definitions = Vec::with_capacity(row.len());
         for (id, value) in take(columns).into_iter().zip(take(row)) {
-            definitions.push((id, if is_quick(&value) { value } else { self.run_once(value) }));
+            definitions.push((id, if is_quick(&value) { value } else { run_once(value, self.columns) }));
         }
         definitions
-    }
-
-    fn run_once(&mut self, value: Scalar) -> Scalar {
-        let data_type = value.data_type();
-        let output = vec![self.columns.add(data_type, "value")];
-        let query = Rel::Values { rows: vec![vec![value]], columns: output.clone() };
-        Scalar::Subquery(Box::new(Subquery { kind: SubqueryKind::Scalar, query, output, data_type }))
     }
 
     fn lift_join(&mut self, rel: &mut Rel) -> Definitions {
@@ -239,6 +232,14 @@ impl PullUp<'_> {
             }
         });
     }
+}
+
+/// A value that reads no row as a subquery, which runs once for all its copies.
+pub(super) fn run_once(value: Scalar, columns: &mut Columns) -> Scalar {
+    let data_type = value.data_type();
+    let output = vec![columns.add(data_type, "value")];
+    let query = Rel::Values { rows: vec![vec![value]], columns: output.clone() };
+    Scalar::Subquery(Box::new(Subquery { kind: SubqueryKind::Scalar, query, output, data_type }))
 }
 
 fn definition_of(id: ColumnId, definitions: &[(ColumnId, Scalar)]) -> Option<&Scalar> {

@@ -59,7 +59,7 @@ impl Planner<'_> {
             {
                 true
             }
-            Rel::Barrier { input }
+            Rel::Barrier { input, .. }
             | Rel::Window { input, .. }
             | Rel::Sort { input, .. }
             | Rel::Limit { input, .. }
@@ -103,7 +103,7 @@ fn plain_column(scalar: &Scalar) -> Option<ColumnId> {
 /// Whether a subtree only filters a table. No other is examined twice, which would double the work with each level of joins.
 fn is_table(rel: &Rel) -> bool {
     match rel {
-        Rel::Filter { input, .. } | Rel::Barrier { input } => is_table(input),
+        Rel::Filter { input, .. } | Rel::Barrier { input, .. } => is_table(input),
         other => matches!(other, Rel::Scan(_)),
     }
 }

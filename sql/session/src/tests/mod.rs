@@ -1,6 +1,7 @@
 //! Sessions on the in-memory engine: blocks, savepoints, failure, prepared statements, cursors, settings.
 
 mod auto_analyze;
+mod barriers;
 mod estimates;
 mod lookup_batches;
 mod notifications;

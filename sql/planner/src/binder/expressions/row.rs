@@ -51,7 +51,7 @@ pub(crate) fn row_of(item: &Item) -> Scalar {
 fn never_null(rel: &Rel) -> Option<ColumnId> {
     match rel {
         Rel::Scan(scan) => Some(scan.key()),
-        Rel::Barrier { input } => never_null(input),
+        Rel::Barrier { input, .. } => never_null(input),
         Rel::Filter { input, .. } | Rel::Map { input, .. } | Rel::Sort { input, .. } | Rel::Limit { input, .. } => {
             never_null(input)
         }

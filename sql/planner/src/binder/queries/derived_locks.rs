@@ -88,7 +88,7 @@ impl Recheck {
             Rel::Join { kind: JoinKind::Left, left: input, .. }
             | Rel::Join { kind: JoinKind::Right, right: input, .. }
             | Rel::Filter { input, .. }
-            | Rel::Barrier { input }
+            | Rel::Barrier { input, .. }
             | Rel::Map { input, .. }
             | Rel::Sort { input, .. }
             | Rel::Limit { input, .. }

@@ -49,7 +49,7 @@ impl Seen {
     pub fn rows(&self, scan: &Scan) -> Rel {
         self.filters.iter().fold(Rel::Scan(scan.clone()), |rel, filter| {
             let rel = rel.filtered(filter.conditions.clone());
-            if filter.security_barrier { Rel::Barrier { input: Box::new(rel) } } else { rel }
+            if filter.security_barrier { Rel::Barrier { input: Box::new(rel), operands: Vec::new() } } else { rel }
         })
     }
 
