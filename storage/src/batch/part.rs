@@ -2,9 +2,7 @@
 
 use bytes::{Buf, Bytes, BytesMut};
 
-use super::{
-    BATCH_VERSION, BatchError, CRC, HEADER_BYTES, KNOWN_FLAGS, MAX_BATCH_BYTES, checksum,
-};
+use super::{BATCH_VERSION, BatchError, CRC, HEADER_BYTES, KNOWN_FLAGS, MAX_BATCH_BYTES, checksum};
 use crate::ids::{Epoch, Lsn};
 use crate::varint::Input;
 

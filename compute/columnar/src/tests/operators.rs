@@ -87,7 +87,8 @@ fn operators_spill_or_leave_their_part_to_the_row_engine() {
     let sorted = checksum(&format!("SELECT id, row_number() OVER (ORDER BY pad, id) AS v FROM {wide} AS w"));
     check_with_little_memory(&sorted, false, "bytes spilled");
     // 35 MB. With less, the join fits if one thread frees its hash table before the other builds its own.
-    let wider = wide.replace("90", "220");
+    // A column that is not strict is computed below a full join.
+    let wider = wide.replace("repeat(id::text, 90)", "coalesce(repeat(id::text, 220), '')");
     let join = format!(
         "SELECT count(*), max(r.pad) FROM {wider} l FULL JOIN {wider} r ON l.id = r.id + 900 AND l.pad < r.pad"
     );
@@ -115,7 +116,8 @@ fn a_shared_cte_computes_what_its_readers_need() {
         "SELECT id, (SELECT count(*) FROM w) FROM w WHERE id < 9",
         "SELECT id, (SELECT max(b.day) FROM w b WHERE b.id = a.id + 7) FROM w a WHERE id < 3",
     ] {
-        let [narrowed, whole] = ["", "MATERIALIZED"].map(|how| run(session, &format!("WITH w AS {how} ({body}) {readers}")));
+        let [narrowed, whole] =
+            ["", "MATERIALIZED"].map(|how| run(session, &format!("WITH w AS {how} ({body}) {readers}")));
         assert_eq!(narrowed, whole, "{readers}");
     }
     // The division shows whether the unread column is computed.

@@ -60,7 +60,8 @@ impl Translator<'_> {
         for index in wanted.range(grouping.keys.len()..) {
             grouping.aggregates[index - grouping.keys.len()].for_each_expr(&mut |expr| columns_of(expr, &mut needed));
         }
-        self.wants_extremes = grouping.keys.is_empty() && grouping.aggregates.iter().all(is_extreme) && is_whole_tables(input);
+        self.wants_extremes =
+            grouping.keys.is_empty() && grouping.aggregates.iter().all(is_extreme) && is_whole_tables(input);
         let branches = self.branches(input, &needed);
         self.wants_extremes = false;
         let branches = branches?;
@@ -204,7 +205,9 @@ fn is_extreme(call: &AggregateCall) -> bool {
 /// Whether a plan gives all rows of tables, and their columns as they are.
 fn is_whole_tables(plan: &Plan) -> bool {
     match &plan.node {
-        Node::Project { input, exprs } => exprs.iter().all(|expr| matches!(expr, Expr::Column { .. })) && is_whole_tables(input),
+        Node::Project { input, exprs } => {
+            exprs.iter().all(|expr| matches!(expr, Expr::Column { .. })) && is_whole_tables(input)
+        }
         Node::Append { inputs, .. } => inputs.iter().all(is_whole_tables),
         node => matches!(node, Node::SeqScan { filter: None, .. }),
     }

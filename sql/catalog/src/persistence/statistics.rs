@@ -67,7 +67,10 @@ impl StoredColumnStatistics {
             distinct: column.distinct,
             common: column.common.iter().map(|(datum, share)| (encode_datum(datum, None), *share)).collect(),
             histogram: column.histogram.iter().map(|datum| encode_datum(datum, None)).collect(),
-            elements: column.elements.as_ref().map(|elements| (encode_keys(&elements.common), [elements.rare_share, elements.null_share])),
+            elements: column
+                .elements
+                .as_ref()
+                .map(|elements| (encode_keys(&elements.common), [elements.rare_share, elements.null_share])),
         }
     }
 
@@ -80,7 +83,9 @@ impl StoredColumnStatistics {
             common: self.common.into_iter().map(|(text, share)| Ok((datum(text)?, share))).collect::<Result<_>>()?,
             histogram: self.histogram.into_iter().map(datum).collect::<Result<_>>()?,
             elements: match self.elements {
-                Some((common, [rare_share, null_share])) => Some(ElementStatistics { common: decode_keys(common)?, rare_share, null_share }),
+                Some((common, [rare_share, null_share])) => {
+                    Some(ElementStatistics { common: decode_keys(common)?, rare_share, null_share })
+                }
                 None => None,
             },
         })

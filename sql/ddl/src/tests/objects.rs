@@ -45,7 +45,11 @@ fn every_kind_comes_back() {
         distinct: 3.0,
         common: vec![(Datum::text("é"), 0.5), (Datum::Null, 0.25)],
         histogram: vec![Datum::text("a"), Datum::text("")],
-        elements: Some(alluvium_catalog::ElementStatistics { common: vec![(vec![0, 255], 0.5)], rare_share: 0.25, null_share: 0.125 }),
+        elements: Some(alluvium_catalog::ElementStatistics {
+            common: vec![(vec![0, 255], 0.5)],
+            rare_share: 0.25,
+            null_share: 0.125,
+        }),
     };
     let extended = vec![ExtendedStatistics {
         object: 20_002,
@@ -71,6 +75,6 @@ fn damaged_keys_are_refused() {
         assert!(ObjectKey::decode(bytes).is_err(), "{bytes:?} was taken as a key");
     }
     let key = ObjectKey::new(ObjectKind::Table, 5, 1);
-    assert_eq!(decode_row(key, b"\x02\x00\x00\x00\x02{}").unwrap_err().code(), "XX001");
-    assert_eq!(decode_row(key, b"\x01\x00\x00\x00\x02{}").unwrap_err().code(), "0A000");
+    assert_eq!(decode_row(key, b"\x03\x00\x00\x00\x02{}").unwrap_err().code(), "XX001");
+    assert_eq!(decode_row(key, b"\x02\x00\x00\x00\x02{}").unwrap_err().code(), "0A000");
 }

@@ -238,7 +238,8 @@ impl Compiler {
                 let calls_before = self.routine_calls;
                 let keys = keys.into_iter().flatten().map(|key| Ok((key.kind, self.expr(key.value)?)));
                 let keys = keys.collect::<Result<Vec<_>>>()?;
-                let are_keys_pure = !has_subquery && self.routine_calls == calls_before && !self.shape.has_hidden_routines;
+                let are_keys_pure =
+                    !has_subquery && self.routine_calls == calls_before && !self.shape.has_hidden_routines;
                 Arc::new(SystemScanCode { view, keys, are_keys_pure, filter: self.optional(filter.as_ref())? })
             }
             plan::Node::SeqScan { table, output, filter } => Arc::new(SeqScanCode {

@@ -24,7 +24,8 @@ impl Planner<'_> {
             return self.paths(input, demand);
         }
         let inputs = self.by_rows(|planner| planner.paths(input, demand))?;
-        let columns: Vec<ColumnId> = operands.iter().map(|operand| self.columns.add(operand.data_type(), "operand")).collect();
+        let columns: Vec<ColumnId> =
+            operands.iter().map(|operand| self.columns.add(operand.data_type(), "operand")).collect();
         let demand = OwnedDemand::of(&Demand::all(&columns));
         let rel = Box::new(Rel::Values { rows: vec![operands.to_vec()], columns });
         let row: PathRef<'r> = Rc::new(Path::new(Step::Rewritten { rel, demand }, Estimate::new(1.0, 0.0, 0.0), []));

@@ -129,7 +129,14 @@ impl<'c> Planner<'c> {
     }
 
     /// The whole subtree as one part whose rows come in `order`, if that is possible and cheaper than `path`.
-    fn whole_part(&mut self, rel: &Rel, demand: &Demand<'_>, path: &Path<'_>, order: &[Order], consumer: Consumer) -> Result<Option<Physical>> {
+    fn whole_part(
+        &mut self,
+        rel: &Rel,
+        demand: &Demand<'_>,
+        path: &Path<'_>,
+        order: &[Order],
+        consumer: Consumer,
+    ) -> Result<Option<Physical>> {
         let joined = self.with_mark_joins(rel);
         let offered = joined.as_ref().unwrap_or(rel);
         let columns = self.by_rows_with(ScanMethods::SEQUENTIAL, |planner| planner.plan_rel(offered, demand))?;

@@ -86,7 +86,9 @@ impl Planner<'_> {
             Scalar::Record { fields, names } => {
                 Expr::Record { fields: self.lower_all(fields, layout)?, names: names.clone() }
             }
-            Scalar::Subquery(subquery) => self.with_lookup_columns(&[], |planner| planner.lower_subquery(subquery, layout))?,
+            Scalar::Subquery(subquery) => {
+                self.with_lookup_columns(&[], |planner| planner.lower_subquery(subquery, layout))?
+            }
         })
     }
 

@@ -47,7 +47,8 @@ pub(crate) fn cheapest_first(conditions: &[Scalar], has_barriers: bool) -> Vec<&
 /// the columns of the join's other side.
 pub(crate) fn postpone_join_conditions(conditions: &mut [&Scalar], left: &ColumnSet) {
     if !left.is_empty() {
-        conditions.sort_by_cached_key(|condition| ColumnSet::of(condition).intersects(left) && condition.any(&node_may_fail));
+        conditions
+            .sort_by_cached_key(|condition| ColumnSet::of(condition).intersects(left) && condition.any(&node_may_fail));
     }
 }
 

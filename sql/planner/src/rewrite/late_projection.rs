@@ -1,20 +1,21 @@
 //! Late projection: a select list is computed after ORDER BY and LIMIT, only for the rows that are returned.
 //!
-//! Volatile expressions stay where the binder has put them, between the sort and the limit: as in PostgreSQL, they also run for the
-//! rows that OFFSET skips. Set-returning functions stay there too, because the limit counts their rows. No expression passes a
+//! As in PostgreSQL, it is also computed for the rows that OFFSET skips. Volatile expressions stay where the binder has put them,
+//! between the sort and the limit. Set-returning functions stay there too, because the limit counts their rows. No expression passes a
 //! row lock, which replaces the columns of a row that has changed.
 
 use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::Rel;
 use crate::logical::scalar::{ColumnId, Scalar};
 
-/// Moves the computed columns that only the readers of a limit need above it. Any other operator is left as it is.
+/// Moves the computed columns that only the readers of a limit need above its sort. Any other operator is left as it is.
 pub(super) fn postpone(rel: &mut Rel) {
     let Rel::Limit { input, limit: Some(_), offset, ties } = rel else { return };
     let (mut read, mut postponed) = (ColumnSet::default(), Vec::new());
     ties.iter().for_each(|key| read.add(&key.expr));
-    extract(input, offset.is_some(), &mut read, &mut postponed);
-    *rel = postponed.into_iter().rfold(rel.take(), Rel::mapped);
+    extract(input, false, &mut read, &mut postponed);
+    let below = if offset.is_some() { input.as_mut() } else { rel };
+    *below = postponed.into_iter().rfold(below.take(), Rel::mapped);
 }
 
 /// Takes the computed columns that are not in `read` out of a tree, the uppermost first. `has_surplus`: the tree produces rows

@@ -91,7 +91,8 @@ impl Joiner<'_, '_> {
 
     /// Replaces the subqueries of a scalar. `is_condition`: NULL has the same effect as false.
     fn scalar(&mut self, scalar: &mut Scalar, is_condition: bool) -> Option<()> {
-        let (mut outcome, has_conditions) = (Some(()), is_condition && matches!(scalar, Scalar::And(_) | Scalar::Or(_)));
+        let (mut outcome, has_conditions) =
+            (Some(()), is_condition && matches!(scalar, Scalar::And(_) | Scalar::Or(_)));
         scalar.for_each_child_mut(&mut |child| outcome = outcome.and_then(|()| self.scalar(child, has_conditions)));
         outcome?;
         let Scalar::Subquery(subquery) = scalar else { return Some(()) };
@@ -106,7 +107,9 @@ impl Joiner<'_, '_> {
         }
         self.joined.push(columns);
         *scalar = match subquery.kind {
-            SubqueryKind::Exists { negated } => is_true(self.mark(strip_for_exists(subquery.query.take()), Vec::new())?, negated),
+            SubqueryKind::Exists { negated } => {
+                is_true(self.mark(strip_for_exists(subquery.query.take()), Vec::new())?, negated)
+            }
             SubqueryKind::Quantified { .. } => self.membership(subquery, is_condition)?,
             SubqueryKind::Scalar if !is_correlated && self.planner.is_single_row(&subquery.query) => {
                 let [id] = subquery.output[..] else { return None };
@@ -178,15 +181,23 @@ impl Joiner<'_, '_> {
     }
 
     /// Joins the groups of an uncorrelated query. Returns the column of `bool_or(test)`.
-    fn join_groups(&mut self, query: Rel, keys: Vec<(ColumnId, Scalar)>, on: Vec<Scalar>, test: Scalar) -> Option<Scalar> {
+    fn join_groups(
+        &mut self,
+        query: Rel,
+        keys: Vec<(ColumnId, Scalar)>,
+        on: Vec<Scalar>,
+        test: Scalar,
+    ) -> Option<Scalar> {
         if !ColumnSet::free(&query).is_empty() {
             return None;
         }
         let data_type = DataType::BOOL;
         let function = Overloads::builtin("bool_or").aggregate(&[data_type]).ok()?.function;
-        let call = Aggregate { function, args: vec![test], distinct: false, filter: None, order_by: Vec::new(), data_type };
+        let call =
+            Aggregate { function, args: vec![test], distinct: false, filter: None, order_by: Vec::new(), data_type };
         let id = self.planner.columns.add(data_type, "mark");
-        self.pending.push((Rel::Aggregate { input: Box::new(query), keys, aggregates: vec![(id, call)], sets: None }, on));
+        self.pending
+            .push((Rel::Aggregate { input: Box::new(query), keys, aggregates: vec![(id, call)], sets: None }, on));
         Some(Scalar::Column { id, data_type })
     }
 }

@@ -144,9 +144,7 @@ impl Planner<'_> {
             split(predicates, |p| !is_leakproof(p, &leaky) || !is_ordered && fallible_operands(p).is_none());
         if !is_ordered {
             // The notices or the time of repeated calls would count hidden rows.
-            let is_routine = |part: &Scalar| {
-                matches!(part, Scalar::Call { function, .. } | Scalar::Quantified { operator: function, .. } if !function.is_builtin())
-            };
+            let is_routine = |part: &Scalar| matches!(part, Scalar::Call { function, .. } | Scalar::Quantified { operator: function, .. } if !function.is_builtin());
             for predicate in &mut go {
                 predicate.for_each_child_mut(&mut |operand| {
                     if has_fallible_part(operand) && operand.any(&is_routine) {

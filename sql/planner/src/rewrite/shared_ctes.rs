@@ -52,10 +52,12 @@ impl Planner<'_> {
         let leaky = leaky_columns(&cte.query);
         let mut branches: Vec<Scalar> = Vec::new();
         for Reader { columns, mut predicates } in readers {
-            let renames: Vec<_> = columns.into_iter().zip(cte.output.iter().map(|id| self.columns.scalar(*id))).collect();
+            let renames: Vec<_> =
+                columns.into_iter().zip(cte.output.iter().map(|id| self.columns.scalar(*id))).collect();
             predicates.iter_mut().for_each(|predicate| substitute(predicate, &renames));
             // They will meet rows that the CTE's own conditions reject, and values that it merges with equal ones.
-            predicates.retain(|predicate| is_leakproof(predicate, &leaky) && !tells_equal_values_apart(predicate, &|_| true));
+            predicates
+                .retain(|predicate| is_leakproof(predicate, &leaky) && !tells_equal_values_apart(predicate, &|_| true));
             if predicates.is_empty() {
                 return;
             }

@@ -63,8 +63,15 @@ impl Planner<'_> {
     fn column_variable(&self, id: ColumnId) -> Variable {
         let (data_type, distinct) = (self.columns.infos[id].data_type, self.distinct(id).max(1.0));
         let is_derived = self.columns.table_column(id).is_none();
-        let mut variable =
-            Variable { source: None, data_type, rows: distinct, distinct, mean_share: 1.0 / distinct, is_derived, is_protected: false };
+        let mut variable = Variable {
+            source: None,
+            data_type,
+            rows: distinct,
+            distinct,
+            mean_share: 1.0 / distinct,
+            is_derived,
+            is_protected: false,
+        };
         if let Some((table, position)) = self.source_column(id) {
             variable.is_protected = self.derived.protected_tables.contains(&table.oid);
             // The statistics of an empty table tell nothing of the rows that have come since.
@@ -97,7 +104,15 @@ impl Planner<'_> {
             let (distinct, source) =
                 (found.distinct.clamp(1.0, rows), Some((statistics.clone(), Slot::Expression(index, at))));
             let is_protected = self.derived.protected_tables.contains(&table.oid);
-            Some(Variable { source, data_type, rows, distinct, mean_share: 1.0 / distinct, is_derived: false, is_protected })
+            Some(Variable {
+                source,
+                data_type,
+                rows,
+                distinct,
+                mean_share: 1.0 / distinct,
+                is_derived: false,
+                is_protected,
+            })
         })
     }
 }

@@ -222,7 +222,16 @@ impl Input {
             if bounds::may_pass(&tests, schema, &bounds).unwrap_or(true) {
                 let columns = places.iter().map(|place| (segment.columns[*place].clone(), OnceLock::new())).collect();
                 let (rows, widened) = (segment.rows, widened.clone());
-                pieces.push(Piece { columns, bounds, gives_bounds: false, conversions: Vec::new(), rows, live, share: None, widened });
+                pieces.push(Piece {
+                    columns,
+                    bounds,
+                    gives_bounds: false,
+                    conversions: Vec::new(),
+                    rows,
+                    live,
+                    share: None,
+                    widened,
+                });
             } else if at < copy.segments.len() {
                 skipped += 1;
             }
@@ -263,7 +272,8 @@ impl Input {
 
     /// Replaces the rows of each piece by its bounds, where these are its least and greatest values. Returns the number of such pieces.
     pub(crate) fn read_only_bounds(&mut self) -> usize {
-        let are_exact = |bounds: &ArrayRef| !bounds.is_empty() && is_own_key(bounds.data_type()) && !has_odd_times(bounds);
+        let are_exact =
+            |bounds: &ArrayRef| !bounds.is_empty() && is_own_key(bounds.data_type()) && !has_odd_times(bounds);
         for piece in self.pieces.iter_mut().filter(|piece| !piece.bounds.is_empty()) {
             let is_whole = piece.live.as_ref().is_none_or(|live| live.count_set_bits() == live.len());
             piece.gives_bounds = is_whole && piece.bounds.iter().all(are_exact);

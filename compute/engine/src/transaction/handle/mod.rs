@@ -233,7 +233,8 @@ impl EngineTransaction {
         }
         let (validation, lsn) = (self.validation(state), self.commit_lsn.get().cloned());
         let catalog = trees.iter().find(|writes| writes.tree == alluvium_storage::page::meta::CATALOG_TREE);
-        let keeps_schema = catalog.is_none_or(|tree| tree.writes.all_begin_with(alluvium_base::store::STATISTICS_KEY_PREFIX));
+        let keeps_schema =
+            catalog.is_none_or(|tree| tree.writes.all_begin_with(alluvium_base::store::STATISTICS_KEY_PREFIX));
         (Commit { keeps_schema, trees, dropped: gone, attached, validation, lsn }, reclaim)
     }
 }

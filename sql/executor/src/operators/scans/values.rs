@@ -87,7 +87,9 @@ impl SystemScanCode {
         for (kind, key) in &self.keys {
             let key = match key.eval(&[], cx) {
                 // An invalid value or name. The filter raises the error again, unless another condition guards the key.
-                Err(error) if self.are_keys_pure && matches!(&error.code()[..2], "22" | "3F" | "42") => return Ok(None),
+                Err(error) if self.are_keys_pure && matches!(&error.code()[..2], "22" | "3F" | "42") => {
+                    return Ok(None);
+                }
                 key => key?,
             };
             let values = if let Datum::Array(array) = &key { &array.elements[..] } else { std::slice::from_ref(&key) };

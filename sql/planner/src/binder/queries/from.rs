@@ -331,8 +331,11 @@ impl Binder<'_> {
         let query = query?;
         let columns = view.columns.iter().zip(&query.output);
         let columns = columns.map(|((name, _), output)| (name.clone(), self.columns.scalar(output.id))).collect();
-        let rel =
-            if view.has_option("security_barrier") { Rel::Barrier { input: Box::new(query.rel), operands: Vec::new() } } else { query.rel };
+        let rel = if view.has_option("security_barrier") {
+            Rel::Barrier { input: Box::new(query.rel), operands: Vec::new() }
+        } else {
+            query.rel
+        };
         Ok((rel, columns))
     }
 
