@@ -145,6 +145,7 @@ impl<'c> Planner<'c> {
         if order.len() > demand.plain_order().len() {
             return Ok(None);
         }
+        let refusals = self.columnar_refusals.len();
         let rows = self.by_rows(|planner| planner.create_plan(path, consumer))?;
         let mut layout = Vec::new();
         for id in demand.columns {
@@ -156,6 +157,10 @@ impl<'c> Planner<'c> {
         let (columns, rows) = (self.arrange(columns, &layout)?, self.arrange(rows, &layout)?);
         let reads_all = matches!(rel, Rel::Aggregate { .. } | Rel::Sort { .. } | Rel::Window { .. });
         let part = self.part(columns, rows, keys, if reads_all { Consumer::ALL } else { consumer });
+        if part.is_some() {
+            // Those of subqueries that only the fallback has.
+            self.columnar_refusals.truncate(refusals);
+        }
         Ok(part.map(|node| self.estimated(node, layout, path.estimate)))
     }
 

@@ -6,7 +6,7 @@
 //! A part that reads no row may still fail, and its error shows that a row has reached it: `secret = 7 AND x = fails()`. A single
 //! scan tests such a predicate after the barrier's conditions. Any other barrier evaluates the part before it reads a row.
 
-use alluvium_types::functions::FunctionRef;
+use alluvium_types::functions::{FunctionRef, ROW_POSITION};
 use alluvium_types::{BaseType, keeps_order};
 
 use crate::logical::column_set::ColumnSet;
@@ -27,7 +27,9 @@ pub(crate) fn is_leakproof(scalar: &Scalar, leaky: &ColumnSet) -> bool {
 fn is_leakproof_node(scalar: &Scalar, leaky: &ColumnSet) -> bool {
     match scalar {
         Scalar::Column { id, .. } => !leaky.contains(*id),
-        Scalar::Call { function, args, .. } => is_safe_call(function, args.iter()),
+        Scalar::Call { function, args, .. } => function.is(&ROW_POSITION) || is_safe_call(function, args.iter()),
+        // Arrays of arrays fail if their dimensions differ.
+        Scalar::ArrayLiteral { elements, .. } => elements.iter().all(|element| !element.data_type().array),
         Scalar::Quantified { expr, operator, array, .. } => is_safe_call(operator, [&**expr, &**array].into_iter()),
         // Conversions of dates and timestamps can overflow.
         Scalar::Cast { expr, to, .. } => {

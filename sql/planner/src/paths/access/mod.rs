@@ -43,6 +43,9 @@ const ENTRY_BYTES: f64 = 16.0;
 /// The cost of taking a row's key from an index entry.
 const ENTRY: f64 = cost::ROW / 2.0;
 
+/// The share of the rows that fail its filter which a sequential scan is assumed to pass before the first match.
+const SKIPPED_SHARE: f64 = 0.002;
+
 /// A way to read a table.
 #[derive(Clone, Debug)]
 pub(crate) struct AccessPath {
@@ -156,7 +159,11 @@ impl Planner<'_> {
         paths.extend(sets.into_iter().map(|set| self.key_set_path(&request, set, table_order)));
         if self.scans.sequential || paths.is_empty() {
             let total = self.pages_cost(&scan.table) + table_rows * request.row_cost(&[]);
-            paths.insert(0, AccessPath { sorted_keys: table_order, ..request.path(Method::Sequential, 0.0, total) });
+            // The rows that a search finds at once may lie together, far into the table.
+            let skipped = total * (1.0 - request.rows / table_rows) * SKIPPED_SHARE;
+            let startup = if paths.iter().any(|path| path.is_search) { cost::LOOKUP + skipped } else { 0.0 };
+            let path = request.path(Method::Sequential, startup, total);
+            paths.insert(0, AccessPath { sorted_keys: table_order, ..path });
         }
         Ok(paths)
     }

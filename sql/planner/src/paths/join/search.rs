@@ -24,7 +24,9 @@ use crate::paths::path::{PathRef, add_unless_dominated};
 /// The sets of each size in the first search.
 const NARROW_BEAM: usize = 6;
 /// The bound of the work of the second search: the width of its beam times the square of the number of leaves.
-const MAX_EFFORT: f64 = 60_000.0;
+const MAX_EFFORT: f64 = 20_000.0;
+/// That work for each unit of the first plan's cost.
+const EFFORT_PER_COST: f64 = 0.1;
 /// The sets of each size that are tried as the right side of a bushy join, at most.
 const MAX_BUSHY: usize = 16;
 /// The cost that later joins are assumed to have for each row of a set.
@@ -106,7 +108,8 @@ impl<'r> JoinSearch<'_, '_, 'r> {
     /// The best joins of all leaves.
     pub fn solve(&mut self) -> Result<JoinRel<'r>> {
         let (mut best, is_exhaustive) = self.search(NARROW_BEAM)?;
-        let effort = if best.loops > 0 { MAX_EFFORT } else { self.score(&best, self.share).min(MAX_EFFORT) };
+        let effort =
+            if best.loops > 0 { MAX_EFFORT } else { (self.score(&best, self.share) * EFFORT_PER_COST).min(MAX_EFFORT) };
         let width = effort as usize / self.inputs.len().pow(2);
         if !is_exhaustive && width >= 2 * NARROW_BEAM {
             let (wide, _) = self.search(width)?;
