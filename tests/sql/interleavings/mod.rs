@@ -200,3 +200,8 @@ async fn constraints_hold_on_every_way_in() {
 async fn partitions_and_children_change_beside_other_sessions() {
     run("hierarchies").await.0.stop();
 }
+
+#[tokio::test]
+async fn outer_joins_and_lateral_columns_follow_a_locked_row() {
+    run("dependent_columns").await.0.stop();
+}

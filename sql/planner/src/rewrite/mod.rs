@@ -29,7 +29,7 @@ use crate::Planner;
 use crate::logical::check::check;
 use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::Rel;
-use crate::logical::scalar::ColumnId;
+use crate::logical::scalar::{ColumnId, Scalar};
 use crate::plan::JoinKind;
 
 /// The constructs of a statement that decide which passes can apply.
@@ -129,7 +129,9 @@ fn null_extended(rel: &mut Rel) -> ColumnSet {
         // Grouping sets, also as a union of aggregations, put out their keys under the ids of the input columns.
         Rel::Aggregate { sets: Some(_), .. } | Rel::SetOp { .. } => rel.for_each_output(&mut |id| set.insert(id)),
         Rel::Map { exprs, .. } => {
-            exprs.iter().filter(|(_, expr)| expr.is_group_value()).for_each(|(id, _)| set.insert(*id));
+            // A guarded column above a lock keeps the origin of a table's column, but not its NOT NULL constraint.
+            let may_be_null = |expr: &Scalar| expr.is_group_value() || matches!(expr, Scalar::Case { .. });
+            exprs.iter().filter(|(_, expr)| may_be_null(expr)).for_each(|(id, _)| set.insert(*id));
         }
         _ => {}
     });

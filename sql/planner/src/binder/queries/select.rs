@@ -4,6 +4,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{RowLockMode, TableLockMode, WaitPolicy};
 use alluvium_syntax::ast::{self, ColumnRef, ExprKind, LockStrength, LockWait, Select, Step};
 
+use super::dependent_columns::DependentColumns;
 use super::derived_locks::Recheck;
 use super::group::ungrouped_arguments;
 use super::order;
@@ -382,7 +383,7 @@ impl Binder<'_> {
         mut rel: Rel,
         locks: &[ast::Locking],
         namespace: &Namespace,
-        conditions: Vec<Scalar>,
+        mut conditions: Vec<Scalar>,
         items: &mut [Item],
     ) -> Result<Rel> {
         let mut targets: Vec<LockItem> = Vec::new();
@@ -440,15 +441,18 @@ impl Binder<'_> {
         for target in &targets {
             is_derived |= self.restrict_locked(&mut rel, &target.scan)?;
         }
-        if is_derived {
+        let mut recheck = if is_derived {
             let tables: Vec<_> = targets.iter().map(|target| target.scan.first).collect();
             let recheck = Recheck::of(&rel, &tables)?;
             items.iter_mut().for_each(|item| recheck.expand(&mut item.scalar));
-            return Ok(Rel::Lock { input: Box::new(rel), targets, recheck: recheck.conditions, wait });
-        }
-        let mut recheck = conditions;
-        collect_join_conditions(&rel, &mut recheck);
-        Ok(Rel::Lock { input: Box::new(rel), targets, recheck, wait })
+            recheck.conditions
+        } else {
+            collect_join_conditions(&rel, &mut conditions);
+            conditions
+        };
+        let dependent = DependentColumns::of(&rel, &targets, &mut recheck, &self.columns)?;
+        let lock = Rel::Lock { input: Box::new(rel), targets, recheck, wait };
+        Ok(dependent.project(lock, items, &mut self.columns))
     }
 }
 
