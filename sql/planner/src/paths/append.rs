@@ -79,19 +79,23 @@ impl Planner<'_> {
 
     /// Paths that put out exactly the demanded columns. Every key of the demanded order must be safe to evaluate on all inputs.
     pub(super) fn append_paths<'r>(&self, append: &Append<'r>, demand: &Demand<'_>) -> Vec<PathRef<'r>> {
-        let is_presorted = |input: &AppendInput<'_>| input.paths.iter().any(|path| path.sorted_keys > 0);
-        let has_order = !demand.order.is_empty() && (append.are_consecutive || append.inputs.iter().any(is_presorted));
+        let presorted =
+            append.inputs.iter().map(|input| input.paths.iter().map(|path| path.sorted_keys).max().unwrap_or(0));
+        let (shared, all) = (presorted.clone().min().unwrap_or(0), demand.order.len());
+        let has_order = all > 0 && (append.are_consecutive || presorted.max() > Some(0));
+        // The whole order, and the part of it that no input has to sort for.
+        let orders = [has_order.then_some(all), (0 < shared && shared < all).then_some(shared)];
         let mut paths = Vec::new();
         for limit in [None].into_iter().chain(demand.limit.map(Some)) {
             let unsorted = append.inputs.iter().map(|input| cheapest(&input.paths, limit));
             paths.push(append.path(unsorted.collect(), demand.columns, &[]));
-            if has_order {
+            for keys in orders.into_iter().flatten() {
                 let sorted = append.inputs.iter().map(|input| {
-                    let sorting = Demand { columns: &input.columns, order: &input.order, limit, top: None };
+                    let sorting = Demand { columns: &input.columns, order: &input.order[..keys], limit, top: None };
                     let sorted = input.paths.iter().map(|path| self.sort_path(path, &input.constants, &sorting));
                     cheapest(&prune(sorted, limit), limit)
                 });
-                paths.push(append.path(sorted.collect(), demand.columns, demand.order));
+                paths.push(append.path(sorted.collect(), demand.columns, &demand.order[..keys]));
             }
         }
         prune(paths, demand.limit)

@@ -11,6 +11,10 @@ pub(crate) const OPERATOR: f64 = 0.0025;
 pub(crate) const PAGE: f64 = 1.0;
 /// Finding one key in a tree.
 pub(crate) const LOOKUP: f64 = 0.25;
+/// Finding a row in the leaf of the one before it.
+pub(crate) const FETCH: f64 = 0.04;
+/// Moving on to another leaf for that.
+pub(crate) const LEAF: f64 = 0.08;
 /// Fetching a page that is not in memory, as one of a batch of scattered pages.
 pub(crate) const RANDOM_MISS: f64 = 4.0;
 /// The same for a page of a scan, whose neighbours come with it.

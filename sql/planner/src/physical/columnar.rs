@@ -21,7 +21,7 @@ use crate::logical::rel::Rel;
 use crate::logical::scalar::{ColumnId, Order};
 use crate::paths::path::Path;
 use crate::paths::{Demand, cost};
-use crate::plan::{BULK_COST, Expr, JoinKind, Node, PartOptions, PartPlanner, Plan, SortKey};
+use crate::plan::{BULK_COST, Expr, JoinKind, Node, PartOptions, PartPlanner, Plan, SortKey, SubqueryKind};
 
 /// Deeper subtrees stay with the row engine, because each level plans everything below it twice more.
 const MAX_DEPTH: usize = 48;
@@ -204,11 +204,12 @@ impl<'c> Planner<'c> {
 
 /// Whether a plan reads much, or a subquery that runs once does, which its cost leaves out.
 fn reads_much(plan: &Plan) -> bool {
-    plan.total_cost >= BULK_COST
-        || has_expr(
-            plan,
-            |expr| matches!(expr, Expr::Subquery(query) if !query.correlated && query.plan.total_cost >= BULK_COST),
-        )
+    let is_large_subquery = |expr: &Expr| {
+        let Expr::Subquery(query) = expr else { return false };
+        let limit = matches!(query.kind, SubqueryKind::Exists { .. }).then_some(1.0);
+        !query.correlated && cost::Estimate::of(&query.plan).cost_to(limit) >= BULK_COST
+    };
+    plan.total_cost >= BULK_COST || has_expr(plan, is_large_subquery)
 }
 
 /// Whether a statement is INSERT … VALUES. A long list is not planned twice.

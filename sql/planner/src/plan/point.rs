@@ -43,8 +43,10 @@ impl Plan {
     pub fn is_range_read(&self) -> bool {
         let mut is_range_read = !self.locks_rows() && !self.is_bulk();
         self.for_each_node(&mut |plan| {
-            is_range_read &=
-                plan.node_is_point() || matches!(plan.node, Node::IndexScan { .. } | Node::Distinct { .. });
+            is_range_read &= plan.node_is_point()
+                || matches!(plan.node, Node::IndexScan { .. } | Node::Distinct { .. })
+                || matches!(&plan.node, Node::IndexJoin { range, .. } if range.is_single())
+                || matches!(&plan.node, Node::Append { inputs, .. } if inputs.len() <= MAX_ROWS);
             plan.for_each_expr(&mut |expr| is_range_read &= !waits(expr));
         });
         is_range_read

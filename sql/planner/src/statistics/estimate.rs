@@ -38,6 +38,12 @@ impl Planner<'_> {
         cost::LOOKUP + self.miss_rate(table) * cost::RANDOM_MISS
     }
 
+    /// The cost of reading one of `rows` rows whose keys an index has given. The more they are, the more share a leaf.
+    pub(crate) fn fetch_cost(&self, table: &Table, rows: f64) -> f64 {
+        let new_leaves = (self.table_pages(table) / rows.max(1.0)).min(1.0);
+        cost::FETCH + new_leaves * cost::LEAF + self.miss_rate(table) * cost::RANDOM_MISS
+    }
+
     /// The cost of reading all pages of a table.
     pub(crate) fn pages_cost(&self, table: &Table) -> f64 {
         self.table_pages(table) * (cost::PAGE + self.miss_rate(table) * cost::SEQUENTIAL_MISS)

@@ -109,7 +109,10 @@ impl DependentColumns {
                     }
                 }
             }
-            Rel::Barrier { input, .. } | Rel::Sort { input, .. } | Rel::Limit { input, .. } | Rel::Lock { input, .. }
+            Rel::Barrier { input, .. }
+            | Rel::Sort { input, .. }
+            | Rel::Limit { input, .. }
+            | Rel::Lock { input, .. }
                 if is_locked =>
             {
                 conditions = self.collect(input, columns)?;

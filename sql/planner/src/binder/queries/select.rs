@@ -469,6 +469,7 @@ fn collect_join_conditions(rel: &Rel, conditions: &mut Vec<Scalar>) {
             collect_join_conditions(input, conditions)
         }
         Rel::Join { kind: JoinKind::Left, left, .. } => collect_join_conditions(left, conditions),
+        Rel::Join { kind: JoinKind::Right, right, .. } => collect_join_conditions(right, conditions),
         _ => {}
     }
 }

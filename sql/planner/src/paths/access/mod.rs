@@ -187,7 +187,9 @@ impl Planner<'_> {
             Some(own) if held.as_ref().is_some_and(|held| covers(held, request, &search.decided)) => {
                 ENTRY_BYTES * (index.width + own.include.len()) as f64 / cost::PAGE_BYTES
             }
-            Some(_) => self.lookup_cost(&scan.table),
+            // The entries of one value are in the order of the table.
+            Some(_) if search.range.leading.len() >= index.width => self.fetch_cost(&scan.table, search.found),
+            Some(_) => self.fetch_cost(&scan.table, 1.0),
         };
         let total = search.cost + search.found * (fetch + request.row_cost(&search.decided));
         let (sorted_keys, backward) = request.order.of_index(index);
@@ -200,7 +202,7 @@ impl Planner<'_> {
     /// `table_order`: the sorted keys of rows in the order of the primary key.
     fn key_set_path(&self, request: &Request<'_>, set: KeySet, table_order: usize) -> AccessPath {
         let table = &request.matcher.scan.table;
-        let total = set.total_cost + set.found * (self.lookup_cost(table) + request.row_cost(&set.decided));
+        let total = set.total_cost + set.found * (self.fetch_cost(table, set.found) + request.row_cost(&set.decided));
         let path = request.path(Method::Keys(set.search), set.startup_cost, total);
         let sorted_keys = if table.may_have_long_keys() { path.sorted_keys } else { table_order };
         AccessPath { sorted_keys, is_search: true, decided: set.decided, ..path }

@@ -134,7 +134,7 @@ impl Planner<'_> {
         at: usize,
         branches: &[Scalar],
     ) -> Result<Option<KeySet>> {
-        let fetch = self.lookup_cost(&matcher.scan.table);
+        let fetch = self.fetch_cost(&matcher.scan.table, 1.0);
         let (mut parts, mut used) = (Vec::with_capacity(branches.len()), vec![at]);
         for branch in branches {
             alluvium_base::supervision::poll()?;
@@ -162,7 +162,7 @@ impl Planner<'_> {
 
     /// The best set, narrowed by each other one that uses other predicates and costs less than the rows that it removes.
     fn intersection_of(&self, matcher: Matcher<'_>, mut sets: Vec<KeySet>) -> Option<KeySet> {
-        let fetch = self.lookup_cost(&matcher.scan.table);
+        let fetch = self.fetch_cost(&matcher.scan.table, 1.0);
         sets.sort_by(|a, b| a.compare(b, fetch));
         let mut sets = sets.into_iter();
         let KeySet { search, mut found, mut startup_cost, mut total_cost, mut used, .. } = sets.next()?;

@@ -11,6 +11,8 @@ use crate::logical::scalar::ColumnId;
 use crate::paths::cost::{self, Estimate};
 use crate::plan::JoinKind;
 
+/// The cost of comparing a left row with a right one in a nested loop.
+const PAIR_COST: f64 = 2.0 * cost::OPERATOR;
 /// The largest table that a loop passes over for each left row to keep their order, although it could be hashed.
 const MAX_LOOPED_ROWS: f64 = 1000.0;
 /// The share of its inputs that a merge join is assumed to skip before its first match.
@@ -61,7 +63,7 @@ impl<'r> JoinSearch<'_, '_, 'r> {
         joined.is_single |= left.is_single && (right.is_single || matches!(kind, JoinKind::Semi | JoinKind::Anti));
         let pair = &mut Pair { left, right, conditions: &conditions, joined };
         if let Some(at) = leaf.filter(|at| self.graph.leaves[*at].is_lateral) {
-            self.add_parameterized(pair, at, None);
+            self.add_parameterized(pair, at, None, 0);
             return Ok(());
         }
         let is_hashable = conditions.iter().any(|at| self.graph.conditions[*at].is_hashable(left.leaves, right.leaves));
@@ -75,7 +77,10 @@ impl<'r> JoinSearch<'_, '_, 'r> {
             && (lookup.is_indexed
                 || left.is_single && lookup.path.estimate.total < self.inputs[at].whole.estimate.total)
         {
-            self.add_parameterized(pair, at, Some(lookup));
+            // A search that is no cheaper than comparing with each row is a loop too.
+            let each = lookup.path.estimate.cost_to(self.graph.leaves[at].limit());
+            let is_loop = !is_hashable && !left.is_single && each > cost::SMALL_SCAN.max(right.rows * PAIR_COST);
+            self.add_parameterized(pair, at, Some(lookup), u32::from(is_loop));
         }
         Ok(())
     }
@@ -100,12 +105,12 @@ impl<'r> JoinSearch<'_, '_, 'r> {
                 .and_then(|at| self.inputs[at].table_rows)
                 .is_some_and(|rows| rows <= MAX_LOOPED_ROWS);
         let loops = u32::from(!is_hashable && !left.is_single && !right.is_single);
-        let (kept, each) = (right.cheapest(), right.rows * cost::OPERATOR * 2.0);
+        let (kept, each) = (right.cheapest(), right.rows * PAIR_COST);
         for outer in
             left.candidates.iter().filter(|outer| !is_hashable || is_small && self.share < 1.0 && outer.sorted_keys > 0)
         {
             let startup = outer.estimate.cost_to(Some(1.0)) + kept.estimate.total;
-            let total = outer.estimate.total + kept.estimate.total + left.rows * each;
+            let total = outer.estimate.total + kept.estimate.total + right.rows * cost::ROW + left.rows * each;
             self.offer(pair, outer, Method::Materialized { right: kept.clone() }, (startup, total), loops);
         }
     }
@@ -139,7 +144,7 @@ impl<'r> JoinSearch<'_, '_, 'r> {
         }
     }
 
-    fn add_parameterized(&mut self, pair: &mut Pair<'_, 'r>, at: usize, lookup: Option<Rc<Lookup>>) {
+    fn add_parameterized(&mut self, pair: &mut Pair<'_, 'r>, at: usize, lookup: Option<Rc<Lookup>>, loops: u32) {
         let (left, inner) =
             (pair.left, lookup.as_ref().map_or(self.inputs[at].whole.estimate, |lookup| lookup.path.estimate));
         let each = inner.cost_to(self.graph.leaves[at].limit());
@@ -148,11 +153,11 @@ impl<'r> JoinSearch<'_, '_, 'r> {
         let method = |is_memoized| Method::Parameterized { leaf: at, lookup: lookup.clone(), is_memoized };
         for outer in &left.candidates {
             let (startup, total) = (outer.estimate.cost_to(Some(1.0)) + inner.startup, outer.estimate.total);
-            self.offer(pair, outer, method(false), (startup, total + left.rows * each), 0);
+            self.offer(pair, outer, method(false), (startup, total + left.rows * each), loops);
             if let Some(keys) = keys {
                 // The cache misses come first.
                 let startup = startup + keys.min(left.rows * self.share) * each;
-                self.offer(pair, outer, method(true), (startup, total + keys * each + left.rows * cost::RESCAN), 0);
+                self.offer(pair, outer, method(true), (startup, total + keys * each + left.rows * cost::RESCAN), loops);
             }
         }
     }
