@@ -7,7 +7,7 @@ use alluvium_catalog::{Deferral, Index, IndexMethod, OperatorClass, Table};
 use alluvium_syntax::ast::{Exclusion, OperatorName};
 use alluvium_types::functions::Overloads;
 
-use crate::indexes::index::index_method;
+use crate::indexes::index::{column_names, index_method};
 use crate::tables::options::{self, OptionTarget};
 use crate::transaction::DdlTransaction;
 
@@ -52,7 +52,7 @@ impl DdlTransaction<'_> {
             .map(|name| crate::indexes::index::position(table, name))
             .collect::<Result<_>>()?;
         self.finish_index(table, written.predicate.as_ref(), &mut index)?;
-        let names: Vec<_> = index.columns.iter().map(|column| index.attribute_name(table, column)).collect();
+        let names = column_names(table, &index);
         index.name = self.index_name(table, name, &names, "excl")?;
         (index.oid, index.constraint_oid) = (self.allocate_oid()?, self.allocate_oid()?);
         index.tree = self.context.transaction.create_tree()?.0.0;

@@ -77,10 +77,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateIndex) -> 
             }
             name
         }
-        None => {
-            let names: Vec<_> = index.columns.iter().map(|column| index.attribute_name(&table, column)).collect();
-            work.index_name(&table, None, &names, "idx")?
-        }
+        None => work.index_name(&table, None, &column_names(&table, &index), "idx")?,
     };
     index.name = name;
     index.oid = work.allocate_oid()?;
@@ -95,6 +92,12 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateIndex) -> 
     }
     work.put_table(changed)?;
     if statement.table.only { Ok(()) } else { work.pass_to_partitions(table.oid, oid) }
+}
+
+/// The names of the keys and the included columns, from which the default name of an index is made.
+pub(crate) fn column_names(table: &Table, index: &Index) -> Vec<String> {
+    let keys = index.columns.iter().map(|column| index.attribute_name(table, column));
+    keys.chain(index.include.iter().map(|at| table.columns[*at].name.clone())).collect()
 }
 
 /// 0A000 if a feature of B-trees is `used` with another method.

@@ -141,7 +141,7 @@ impl DdlTransaction<'_> {
         };
         let columns: Vec<IndexColumn> = index.columns.iter().map(column).collect();
         let include = index.include.iter().map(|at| position(*at)).collect();
-        let names: Vec<String> = columns.iter().map(|column| index.attribute_name(table, column)).collect();
+        let names = crate::indexes::index::column_names(source, index);
         let suffix = if index.primary {
             "pkey"
         } else if index.is_exclusion() {
