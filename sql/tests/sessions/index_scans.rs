@@ -235,3 +235,49 @@ fn batches_of_lookups_keep_the_order_of_the_index() {
         );
     }
 }
+
+#[test]
+fn a_bound_on_a_rank_limits_the_input_of_its_window() {
+    let temporary = tempfile::tempdir().expect("a temporary directory");
+    let mut session = connect(&server(temporary.path()));
+    run(&mut session, TABLE);
+    for (calls, key, is_limited) in [
+        ("row_number() over w, lag(b) over w", "id", true),
+        ("row_number() over w, sum(b) over w", "a", true),
+        ("rank() over w, id", "a desc", true),
+        ("rank() over (), id", "id", false),
+        ("row_number() over w, lead(b) over w", "id", false),
+        ("row_number() over w, lag(b, -1) over w", "id", false),
+        ("row_number() over w, count(*) over ()", "id", false),
+    ] {
+        let query = format!("select count(*), sum(v) from (select {calls} from t window w as (order by {key})) x (r, v)");
+        run(&mut session, &format!("deallocate all; prepare bounded (int8) as {query} where r <= $1"));
+        for bound in ["5", "-1", "null", "9223372036854775807"] {
+            let expected = run(&mut session, &format!("{query} where abs(r) <= {bound}"));
+            assert_eq!(run(&mut session, &format!("{query} where r <= {bound}")), expected, "{calls}: {bound}");
+            assert_eq!(run(&mut session, &format!("execute bounded ({bound})")), expected, "{calls}: {bound}");
+        }
+        let statements = ["5 > r", "r = 5", "r between 2 and 5"].map(|condition| format!("{query} where {condition}"));
+        for statement in statements.iter().map(String::as_str).chain(["execute bounded (5)"]) {
+            let plan = run(&mut session, &format!("explain {statement}"));
+            assert_eq!(plan.matches("Limit").count(), usize::from(is_limited), "{statement}\n{plan}");
+        }
+    }
+}
+
+#[test]
+fn any_of_an_array_column_is_estimated_by_its_elements_unless_rows_are_hidden() {
+    let temporary = tempfile::tempdir().expect("a temporary directory");
+    let mut session = connect(&server(temporary.path()));
+    run(&mut session, "create table t as select g, array[g % 2, 10 + g % 20] tags from generate_series(1, 1000) g");
+    run(&mut session, "create view v with (security_barrier) as select * from t where g > 500");
+    run(&mut session, "analyze");
+    let mut rows = |from: &str| {
+        let plan = run(&mut session, &format!("explain select g from {from}"));
+        plan.split(' ').find(|word| word.starts_with("rows=")).expect("an estimate").to_owned()
+    };
+    for value in [1, 11, 99] {
+        assert_eq!(rows(&format!("t where {value} = any (tags)")), rows(&format!("t where tags @> array[{value}]")));
+    }
+    assert_eq!(rows("v where 1 = any (tags)"), rows("v where 99 = any (tags)"));
+}

@@ -22,6 +22,7 @@ pub(crate) mod pushdown;
 mod shared_ctes;
 pub(crate) mod simplify;
 mod uniqueness;
+mod window_limit;
 
 use alluvium_base::error::{Result, SqlError};
 
@@ -43,6 +44,7 @@ struct Constructs {
     has_limits: bool,
     has_barriers: bool,
     has_ctes: bool,
+    has_windows: bool,
 }
 
 impl Constructs {
@@ -54,6 +56,7 @@ impl Constructs {
             found.has_eager_columns |= matches!(rel, Rel::SetOp { .. } | Rel::Window { .. });
             found.has_projections |= matches!(rel, Rel::Map { .. });
             found.has_ctes |= matches!(rel, Rel::With { .. });
+            found.has_windows |= matches!(rel, Rel::Window { .. });
             found.has_limits |= matches!(rel, Rel::Limit { .. });
             found.has_barriers |= matches!(rel, Rel::Barrier { .. });
         });
@@ -104,6 +107,10 @@ impl Planner<'_> {
         if constructs.has_ctes {
             self.narrow_ctes(rel, output);
             after("pushdown into CTEs", rel)?;
+        }
+        if constructs.has_windows {
+            rel.for_each_rel_mut(&mut |rel| window_limit::limit_input(rel, &self.context.eval));
+            after("window limits", rel)?;
         }
         if constructs.has_limits {
             rel.for_each_rel_mut(&mut late_projection::postpone);

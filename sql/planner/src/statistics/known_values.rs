@@ -49,6 +49,10 @@ impl KnownValues<'_> {
                 let mut values = args.iter().map(|arg| self.of(arg));
                 values.find(|value| !matches!(value, Some(Datum::Null))).unwrap_or(Some(Datum::Null))
             }
+            // The form of a window's limit.
+            Scalar::Extremum { args, greatest: true, data_type } if *data_type == DataType::INT8 => {
+                self.of_all(args)?.into_iter().max_by_key(Datum::as_i64)
+            }
             Scalar::ArrayLiteral { elements, data_type } if !elements.first()?.data_type().array => {
                 let (element, dimensions) = (data_type.element()?, vec![(elements.len() as u32, 1)]);
                 Some(Datum::Array(Array { element, dimensions, elements: self.of_all(elements)? }.into()))

@@ -4,10 +4,10 @@
 //! the bounds of the histogram as a sample of the others. The role may not be allowed to read these values, so only immutable built-in
 //! operators get them, and errors are discarded.
 
-use alluvium_catalog::terms::TermSearch;
+use alluvium_catalog::terms::{TermClass, TermSearch};
 use alluvium_catalog::{ColumnStatistics, ElementStatistics};
 use alluvium_types::functions::{FunctionRef, Intrinsic as I, Volatility};
-use alluvium_types::{Datum, cast};
+use alluvium_types::{Array, Datum, cast};
 
 use super::histogram::part_below;
 use super::known_values::{KnownValues, is_callable};
@@ -54,6 +54,20 @@ pub(super) fn like_prefix(pattern: &str) -> &str {
 }
 
 impl Variable {
+    /// The share of the rows in which this array has an element, as for `@>`.
+    pub fn with_element(&self, value: &Scalar, known: KnownValues<'_>) -> Option<f64> {
+        let statistics = self.statistics().filter(|found| found.data_type.same_type(self.data_type))?;
+        let (elements, element) = (statistics.elements.as_ref()?, self.data_type.element()?);
+        let value = match known.of(value) {
+            None => return Some(CONTAINS),
+            Some(Datum::Null) => return Some(NEVER),
+            Some(found) => cast::cast(&found, value.data_type(), element, false, known.eval).ok()?,
+        };
+        let array = Datum::Array(Array { element, dimensions: vec![(1, 1)], elements: vec![value] }.into());
+        let search = TermClass::Array.search(I::Contains, &array, self.data_type, known.eval).ok()?;
+        Some((self.not_null() * share_with_terms(elements, &search)).max(NEVER))
+    }
+
     /// The share of the rows for which an operator holds whose operand number `side` is this variable.
     pub fn matching(
         &self,

@@ -76,7 +76,10 @@ impl Planner<'_> {
     /// The variable that an operator or a list tests, and its position among the operands.
     pub(super) fn restricted_variable(&self, predicate: &Scalar) -> Option<(Variable, usize)> {
         match predicate {
-            Scalar::InList { expr, .. } | Scalar::Quantified { expr, .. } => Some((self.own_variable(expr)?, 0)),
+            Scalar::InList { expr, .. } => Some((self.own_variable(expr)?, 0)),
+            Scalar::Quantified { expr, array, .. } => {
+                [expr, array].into_iter().enumerate().find_map(|(side, arg)| Some((self.own_variable(arg)?, side)))
+            }
             Scalar::Call { args, .. } if args.len() == 2 => {
                 args.iter().enumerate().find_map(|(side, arg)| Some((self.own_variable(arg)?, side)))
             }

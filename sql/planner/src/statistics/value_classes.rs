@@ -201,7 +201,8 @@ impl Planner<'_> {
             measures.extend(self.measure_for_partial_indexes(right, left));
         }
         let Some((variable, side)) = self.restricted_variable(predicate) else { return };
-        let used = if tests_equality(predicate) { variable.with_common_values() } else { variable.statistics() };
+        let tests_element = side == 1 && matches!(predicate, Scalar::Quantified { .. });
+        let used = if tests_equality(predicate) && !tests_element { variable.with_common_values() } else { variable.statistics() };
         if used.is_some() {
             measures.push(Measure::Restriction(variable, Box::new(predicate.clone()), side));
         }

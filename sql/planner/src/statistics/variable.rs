@@ -145,9 +145,15 @@ impl Variable {
             Scalar::InList { list, negated, .. } => {
                 Some(negated_if(*negated, sum_of(list, |value| self.equal_to(value, known))))
             }
-            Scalar::Quantified { operator, array, all, .. } => {
+            Scalar::Quantified { expr, operator, array, all } => {
                 let is_list = operator.intrinsic()? == if *all { Intrinsic::NOT_EQUAL } else { Intrinsic::EQUAL };
-                is_list.then(|| negated_if(*all, self.among(array, known)))
+                let share = match side {
+                    _ if !is_list => return None,
+                    0 => self.among(array, known),
+                    _ if self.is_protected => return None,
+                    _ => self.with_element(expr, known)?,
+                };
+                Some(negated_if(*all, share))
             }
             Scalar::Call { function, args, .. } => match function.intrinsic()? {
                 Intrinsic::EQUAL => Some(self.equal_to(&args[1 - side], known)),
