@@ -250,7 +250,8 @@ fn a_bound_on_a_rank_limits_the_input_of_its_window() {
         ("row_number() over w, lag(b, -1) over w", "id", false),
         ("row_number() over w, count(*) over ()", "id", false),
     ] {
-        let query = format!("select count(*), sum(v) from (select {calls} from t window w as (order by {key})) x (r, v)");
+        let query =
+            format!("select count(*), sum(v) from (select {calls} from t window w as (order by {key})) x (r, v)");
         run(&mut session, &format!("deallocate all; prepare bounded (int8) as {query} where r <= $1"));
         for bound in ["5", "-1", "null", "9223372036854775807"] {
             let expected = run(&mut session, &format!("{query} where abs(r) <= {bound}"));

@@ -202,7 +202,11 @@ impl Planner<'_> {
         }
         let Some((variable, side)) = self.restricted_variable(predicate) else { return };
         let tests_element = side == 1 && matches!(predicate, Scalar::Quantified { .. });
-        let used = if tests_equality(predicate) && !tests_element { variable.with_common_values() } else { variable.statistics() };
+        let used = if tests_equality(predicate) && !tests_element {
+            variable.with_common_values()
+        } else {
+            variable.statistics()
+        };
         if used.is_some() {
             measures.push(Measure::Restriction(variable, Box::new(predicate.clone()), side));
         }
