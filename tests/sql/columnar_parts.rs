@@ -49,7 +49,7 @@ async fn each_subtree_gets_the_cheaper_engine() {
         ),
         (format!("SELECT last FROM {groups} WHERE last < (SELECT max(id) FROM reading)"), "using reading_pkey"),
         (
-            format!("SELECT value FROM reading JOIN (SELECT last FROM {groups} ORDER BY 1 LIMIT 3) AS t ON id = last"),
+            format!("SELECT value FROM reading JOIN (SELECT last FROM {groups} OFFSET 97 LIMIT 3) AS t ON id = last"),
             "using reading_pkey",
         ),
     ] {

@@ -8,6 +8,9 @@ const TABLE: &str = "create table t (id int primary key, a int, b int, few int, 
     insert into t select g, nullif(g % 50, 9), g % 53, nullif(g % 4, 3), 'Name' || g % 997, g / 8.0
     from generate_series(1, 4000) g";
 
+/// A second index pays only where the rows of the first lie on different leaves.
+const WIDEN: &str = "update t set s = rpad(s, 300)";
+
 fn run(session: &mut Session, statement: &str) -> String {
     let found = answer(session, statement);
     assert!(!found.contains("ERROR"), "{statement}: {found}");
@@ -138,7 +141,7 @@ fn indexes_are_combined_in_bounded_memory() {
         format!("select sum(b) from t where {}", terms.join(" or "))
     };
     check(
-        &[TABLE, "create index on t (a); create index on t (b); create index on t (n); set work_mem = '64kB'"],
+        &[TABLE, WIDEN, "create index on t (a); create index on t (b); create index on t (n); set work_mem = '64kB'"],
         &[
             ("select sum(n) from t where a = 1 and b = 2", &["BitmapAnd"]),
             ("select sum(n) from t where a in (1, 2) and b between 2 and 4", &["BitmapAnd"]),
@@ -155,7 +158,7 @@ fn indexes_are_combined_in_bounded_memory() {
 fn an_intersection_gives_up_a_part_that_is_larger_than_estimated() {
     let large = "b = any (array(select generate_series(1, 4000)))";
     check(
-        &[TABLE, "update t set b = id % 200; create index on t (a); create index on t (b)"],
+        &[TABLE, WIDEN, "update t set b = id % 400; create index on t (a); create index on t (b)"],
         &[(&format!("select sum(n) from t where a = 0 and {large}"), &["BitmapAnd"])],
     );
 }
