@@ -19,6 +19,8 @@
 //!   and, with WITH CHECK OPTION, conditions on new rows (`sql/planner/src/binder/writes/write_target.rs`).
 //! - FOR UPDATE on a view or subquery locks the rows of the base tables, or is refused
 //!   (`sql/planner/src/binder/queries/derived_locks.rs`).
+//! - Under READ COMMITTED, the input of a lock or a write runs again for a row that has changed. The steps for that are
+//!   derived from the input's tree (`sql/planner/src/recheck/`); the binder leaves them empty.
 //! - The cheap conditions of a filter come first (`sql/planner/src/rewrite/condition_order.rs`). Only a `security_barrier`
 //!   view guarantees an order: predicates that are not leakproof stay above its plan, for reads and writes and
 //!   in both engines (`sql/planner/src/rewrite/leakproof.rs`).
@@ -56,6 +58,7 @@ pub mod logical;
 mod paths;
 mod physical;
 pub mod plan;
+mod recheck;
 mod rewrite;
 mod statistics;
 pub mod stored;

@@ -418,7 +418,7 @@ impl Compiler {
             plan::Node::LockRows { input, targets, recheck, wait } => Arc::new(LockRowsCode {
                 input: self.boxed(input)?,
                 targets: targets.iter().map(|target| self.lock_target(target)).collect::<Result<_>>()?,
-                recheck: self.optional(recheck.as_ref())?,
+                recheck: self.recheck(recheck)?,
                 wait: *wait,
             }),
             plan::Node::Insert(insert) => self.insert(insert, main)?,

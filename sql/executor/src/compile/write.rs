@@ -5,12 +5,11 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError};
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::stored::Definition;
-use alluvium_planner::plan::{self, Expr, Plan, ResultRelation};
+use alluvium_planner::plan::{self, Expr, Plan, Recheck, RecheckStep, ResultRelation};
 use alluvium_types::functions::Volatility;
 
 use super::Compiler;
 use super::lookups::is_single;
-use crate::RowWriter;
 use crate::hierarchy::{Members, PartitionLevel};
 use crate::operators::{
     Command, ConflictAction, ConflictUpdateCode, DeleteCode, Factory, InsertCode, MergeActionCode, MergeClauseCode,
@@ -18,6 +17,7 @@ use crate::operators::{
 };
 use crate::row_writer::{Assignments, EarlyValues, WriteForecast};
 use crate::table::{Exclusion, TableAccess, UniqueKey};
+use crate::{CompiledExpr, RowWriter};
 
 /// A longer list of VALUES is inserted like the rows of a query, in the order of its keys.
 const MAX_VALUES_ONE_BY_ONE: usize = 16;
@@ -84,7 +84,7 @@ impl Compiler {
         let access = self.access(&update.target.table);
         let command = UpdateCode {
             assignments: self.assignments(&access, &update.assignments)?,
-            recheck: self.optional(update.recheck.as_ref())?,
+            recheck: self.recheck(&update.recheck)?,
             decoders: access.codec().all_decoders(&update.unread),
         };
         let rows = NewRows { update: Some(&update.assignments), ..NewRows::default() };
@@ -93,7 +93,7 @@ impl Compiler {
 
     pub(super) fn delete(&mut self, delete: &plan::Delete, main: bool) -> Result<Arc<dyn Factory>> {
         let command = DeleteCode {
-            recheck: self.optional(delete.recheck.as_ref())?,
+            recheck: self.recheck(&delete.recheck)?,
             decoders: self.access(&delete.target.table).codec().decoders(&delete.columns, &[]),
         };
         self.modify((command, NewRows::default()), &delete.target, &delete.input, delete.returning.as_deref(), main)
@@ -102,7 +102,7 @@ impl Compiler {
     pub(super) fn merge(&mut self, merge: &plan::Merge, main: bool) -> Result<Arc<dyn Factory>> {
         let access = self.access(&merge.target.table);
         let command = MergeCode {
-            recheck: self.optional(merge.recheck.as_ref())?,
+            recheck: self.recheck(&merge.recheck)?,
             decoders: access.codec().all_decoders(&[]),
             by_source: merge.by_source,
             clauses: merge.clauses.iter().map(|clause| self.merge_clause(&access, clause)).collect::<Result<_>>()?,
@@ -118,6 +118,21 @@ impl Compiler {
         // An empty list tells the matched rows from the others.
         rows.update = rows.update.or(Some(&[]));
         self.modify((command, rows), &merge.target, &merge.input, merge.returning.as_deref(), main)
+    }
+
+    pub(super) fn recheck(&mut self, recheck: &Recheck<Expr>) -> Result<Recheck<CompiledExpr>> {
+        let mut steps = Vec::with_capacity(recheck.steps.len());
+        for step in &recheck.steps {
+            steps.push(match step {
+                RecheckStep::Filter(condition) => RecheckStep::Filter(self.expr(condition)?),
+                RecheckStep::Compute(column, value) => RecheckStep::Compute(*column, self.expr(value)?),
+                RecheckStep::BeginNullable => RecheckStep::BeginNullable,
+                RecheckStep::EndNullable { columns, matched } => {
+                    RecheckStep::EndNullable { columns: columns.clone(), matched: *matched }
+                }
+            });
+        }
+        Ok(Recheck { steps })
     }
 
     fn modify(

@@ -9,6 +9,7 @@ use alluvium_base::store::{IsolationLevel, Statement, Store, Transaction, Transa
 use alluvium_base::testing::MemoryStore;
 use alluvium_catalog::{Catalog, Column, Index, IndexColumn, PrimaryKey, Table};
 use alluvium_planner::plan::{
+    Recheck, RecheckStep,
     AggregateCall, Expr, IndexRange, KeyMatch, Node, OutputColumn, Plan, ScanOutput, SortKey,
 };
 use alluvium_types::functions::framework::define::scalar;
@@ -404,6 +405,10 @@ pub(crate) fn insert(table: &Arc<Table>, input: Plan, returning: Option<Vec<Expr
     plan(Node::Insert(Box::new(insert)), width)
 }
 
+fn recheck(filter: Option<Expr>) -> Recheck<Expr> {
+    Recheck { steps: filter.into_iter().map(RecheckStep::Filter).collect() }
+}
+
 pub(crate) fn update(
     table: &Arc<Table>,
     filter: Option<Expr>,
@@ -414,7 +419,7 @@ pub(crate) fn update(
     let update = alluvium_planner::plan::Update {
         target: result_relation(table),
         input: target_scan(table, filter.clone()),
-        recheck: filter,
+        recheck: recheck(filter),
         unread: Vec::new(),
         assignments,
         returning,
@@ -427,7 +432,7 @@ pub(crate) fn delete(table: &Arc<Table>, filter: Option<Expr>, returning: Option
     let input = target_scan(table, filter.clone());
     let (target, columns) = (result_relation(table), (0..table.columns.len()).collect());
     plan(
-        Node::Delete(Box::new(alluvium_planner::plan::Delete { target, input, recheck: filter, columns, returning })),
+        Node::Delete(Box::new(alluvium_planner::plan::Delete { target, input, recheck: recheck(filter), columns, returning })),
         width,
     )
 }

@@ -14,7 +14,6 @@ use super::names::{Clause, Item, ItemColumns, Level, Namespace, Scope};
 use crate::logical::rel::{Merge, MergeAction, Rel, Scan};
 use crate::logical::scalar::{ColumnId, Scalar};
 use crate::plan::{PolicyCheck, RowCheck};
-use crate::rewrite::condition_order::order_from;
 
 /// The binder's state for row-level security.
 #[derive(Default)]
@@ -129,13 +128,8 @@ impl Binder<'_> {
         let Some(subject) = self.subject(&scan, owner)? else { return Ok(()) };
         let selects = self.reads_row(&scan);
         if selects {
-            let mut conditions = self.policy_filter(&scan, subject, &[Command::Select])?;
+            let conditions = self.policy_filter(&scan, subject, &[Command::Select])?;
             restrict(&mut merge.input, scan.first, &conditions);
-            // A single predicate keeps its order.
-            order_from(&mut conditions, 0);
-            order_from(&mut merge.recheck, 0);
-            conditions.append(&mut merge.recheck);
-            merge.recheck.push(Scalar::And(conditions));
         }
         let mut kinds = Vec::new();
         for clause in &merge.clauses {

@@ -71,8 +71,11 @@ impl ColumnSet {
         scalar.for_each_column(&mut |id| self.insert(id));
     }
 
-    /// Adds the columns that a data change gives to its own scalars: those of the new, old and excluded rows.
+    /// Adds the columns that a write or a lock gives to its own scalars: those of the new, old and excluded rows, and of a recheck.
     pub fn add_written_rows(&mut self, rel: &Rel) {
+        if let Some(recheck) = rel.recheck() {
+            recheck.own_columns().for_each(|id| self.insert(id));
+        }
         match rel {
             Rel::Insert(insert) => {
                 let width = insert.table.columns.len();

@@ -13,7 +13,7 @@ use alluvium_types::functions::{TableFunctionRef, Volatility};
 use alluvium_types::{DataType, RowType};
 
 use super::scalar::{Aggregate, ColumnId, Order, Scalar};
-use crate::plan::{JoinKind, RowCheck, SetOperation, WindowFrame};
+use crate::plan::{JoinKind, Recheck, RowCheck, SetOperation, WindowFrame};
 
 /// A relational operator with its inputs.
 #[derive(Clone, Debug)]
@@ -110,7 +110,7 @@ pub enum Rel {
     Lock {
         input: Box<Rel>,
         targets: Vec<LockItem>,
-        recheck: Vec<Scalar>,
+        recheck: Recheck<Scalar>,
         wait: WaitPolicy,
     },
     Insert(Box<Insert>),
@@ -232,7 +232,7 @@ pub struct ArbiterChoice {
 pub struct Update {
     pub target: Scan,
     pub input: Rel,
-    pub recheck: Vec<Scalar>,
+    pub recheck: Recheck<Scalar>,
     pub assignments: Vec<(usize, Scalar)>,
     /// Over the target's columns, which stand for the new row.
     pub checks: Vec<(RowCheck, Scalar)>,
@@ -247,7 +247,7 @@ pub struct Update {
 pub struct Delete {
     pub target: Scan,
     pub input: Rel,
-    pub recheck: Vec<Scalar>,
+    pub recheck: Recheck<Scalar>,
     pub returning: Option<Vec<(ColumnId, Scalar)>>,
 }
 
@@ -258,7 +258,7 @@ pub struct Merge {
     pub target: Scan,
     /// The source joined with the target, whose columns are NULL where nothing matches.
     pub input: Rel,
-    pub recheck: Vec<Scalar>,
+    pub recheck: Recheck<Scalar>,
     pub clauses: Vec<MergeClause>,
     /// Whether the input has target rows without a source row. Clauses for them are `matched` ones, and the conditions of all
     /// clauses then test for the source row.
@@ -410,6 +410,22 @@ impl Rel {
     /// One empty row.
     pub fn unit() -> Rel {
         Rel::Values { rows: vec![Vec::new()], columns: Vec::new() }
+    }
+
+    /// Whether it is one empty row.
+    pub(crate) fn is_unit(&self) -> bool {
+        matches!(self, Rel::Values { rows, columns } if rows.len() == 1 && columns.is_empty())
+    }
+
+    /// The recheck of an operator that locks rows.
+    pub(crate) fn recheck(&self) -> Option<&Recheck<Scalar>> {
+        match self {
+            Rel::Lock { recheck, .. } => Some(recheck),
+            Rel::Update(update) => Some(&update.recheck),
+            Rel::Delete(delete) => Some(&delete.recheck),
+            Rel::Merge(merge) => Some(&merge.recheck),
+            _ => None,
+        }
     }
 
     /// Moves it out of its place, which is left without rows.

@@ -29,6 +29,7 @@ use crate::Planner;
 use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::{LockItem, Rel};
 use crate::logical::scalar::{ColumnId, Order, Scalar};
+use crate::plan::Recheck;
 
 /// The requirements of the parent operator.
 #[derive(Clone, Copy)]
@@ -128,10 +129,10 @@ impl Planner<'_> {
         rel: &'r Rel,
         input: &'r Rel,
         targets: &[LockItem],
-        recheck: &[Scalar],
+        recheck: &Recheck<Scalar>,
         demand: &Demand<'_>,
     ) -> Result<Vec<PathRef<'r>>> {
-        let read = input_columns(input, demand.columns, recheck);
+        let read = input_columns(input, demand.columns, recheck.iter());
         let output = locked_columns(targets, &read);
         // Rows that are skipped are not counted: the input is told about how many are fetched, not how many at most.
         let inputs = self.paths(input, &Demand { limit: demand.limit, ..Demand::all(&output) })?;

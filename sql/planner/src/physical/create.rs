@@ -331,7 +331,7 @@ impl Planner<'_> {
         }
         let output = locked_columns(targets, read);
         let input = Box::new(self.create_arranged(path, &output, consumer)?);
-        let recheck = self.lower_conjunction(recheck, &output)?;
+        let recheck = self.lower_recheck(recheck, &output)?;
         Ok((Node::LockRows { input, targets: locked, recheck, wait: *wait }, output))
     }
 }

@@ -1,12 +1,14 @@
 //! [`Scalar`] → [`Expr`]: column ids become positions in the operator's input row, or in the row of a
 //! query around it.
 
+use std::borrow::Cow;
+
 use alluvium_base::error::{Result, SqlError};
 use alluvium_types::DataType;
 
 use crate::Planner;
 use crate::logical::scalar::{Aggregate, ColumnId, Order, Scalar};
-use crate::plan::{AggregateCall, Expr, SortKey};
+use crate::plan::{AggregateCall, Expr, Recheck, RecheckStep, SortKey};
 use crate::rewrite::condition_order::{cheapest_first, postpone_join_conditions};
 
 impl Planner<'_> {
@@ -120,6 +122,29 @@ impl Planner<'_> {
                 Some(Expr::And(lowered.collect::<Result<_>>()?))
             }
         })
+    }
+
+    /// A recheck over input rows of `layout`. A column that they lack has no reader, and is not set.
+    pub(crate) fn lower_recheck(&mut self, recheck: &Recheck<Scalar>, layout: &[ColumnId]) -> Result<Recheck<Expr>> {
+        let position = |id: &ColumnId| layout.iter().position(|column| column == id);
+        let mut row = Cow::Borrowed(layout);
+        let mut steps = Vec::with_capacity(recheck.steps.len());
+        for step in &recheck.steps {
+            steps.push(match step {
+                RecheckStep::Filter(condition) => RecheckStep::Filter(self.lower(condition, &row)?),
+                RecheckStep::Compute(id, value) => match position(id) {
+                    Some(at) => RecheckStep::Compute(at, self.lower(value, &row)?),
+                    None => continue,
+                },
+                RecheckStep::BeginNullable => RecheckStep::BeginNullable,
+                RecheckStep::EndNullable { columns, matched } => {
+                    row.to_mut().push(*matched);
+                    let columns = columns.iter().filter_map(position).collect();
+                    RecheckStep::EndNullable { columns, matched: row.len() - 1 }
+                }
+            });
+        }
+        Ok(Recheck { steps })
     }
 
     pub(crate) fn lower_aggregate(&mut self, aggregate: &Aggregate, layout: &[ColumnId]) -> Result<AggregateCall> {

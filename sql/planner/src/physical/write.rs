@@ -97,7 +97,7 @@ impl Planner<'_> {
         let unread = self.mark_unread(&update.target, &update.input, &read);
         let output = target_layout(&update.target, 0..update.target.table.columns.len(), others);
         let input = self.arranged(&update.input, &output)?;
-        let recheck = self.lower_conjunction(&update.recheck, &output)?;
+        let recheck = self.lower_recheck(&update.recheck, &output)?;
         let assignments = self.lower_assignments(&update.assignments, &output)?;
         let row: Vec<ColumnId> = update.target.columns().collect();
         let assigned: Vec<usize> = assignments.iter().map(|(position, _)| *position).collect();
@@ -128,7 +128,7 @@ impl Planner<'_> {
         let columns: Vec<usize> = (0..table.columns.len()).filter(needed).collect();
         let output = target_layout(&delete.target, columns.iter().copied(), others);
         let input = self.arranged(&delete.input, &output)?;
-        let recheck = self.lower_conjunction(&delete.recheck, &output)?;
+        let recheck = self.lower_recheck(&delete.recheck, &output)?;
         let (returning, layout) = self.lower_returning(delete.returning.as_deref(), &output)?;
         let estimate = Estimate::of(&input);
         let target = self.result_relation((&table, delete.target.inherit), &[], &[], Writes::Delete)?;
@@ -177,7 +177,7 @@ impl Planner<'_> {
         let node = Node::Merge(Box::new(plan::Merge {
             alias: Arc::from(merge.target.alias.as_str()),
             input,
-            recheck: self.lower_conjunction(&merge.recheck, &output)?,
+            recheck: self.lower_recheck(&merge.recheck, &output)?,
             clauses,
             by_source: merge.by_source,
             returning,

@@ -9,6 +9,7 @@ mod frame;
 mod part;
 mod point;
 mod pruning;
+mod recheck;
 mod search;
 mod system_search;
 mod trigger;
@@ -29,6 +30,7 @@ pub use frame::{FrameBound, FrameUnits, WindowFrame};
 pub use part::{PartOptions, PartPlanner, PlannedPart};
 pub(crate) use pruning::{Branch, KeyComparison, KeyCondition, PruningLevel};
 pub use pruning::{Operand, Pruning};
+pub use recheck::{Recheck, RecheckStep};
 pub use search::{IndexRange, KeyMatch, RangeEnd, RowSearch};
 pub use system_search::SystemKey;
 pub use trigger::PlannedTrigger;
@@ -300,7 +302,7 @@ pub enum Node {
     LockRows {
         input: Box<Plan>,
         targets: Vec<LockTarget>,
-        recheck: Option<Expr>,
+        recheck: Recheck<Expr>,
         wait: WaitPolicy,
     },
     /// A part that another engine runs, see `executor::engine`. `fallback` gives the same rows when that engine cannot.
@@ -467,8 +469,8 @@ pub struct Update {
     pub target: ResultRelation,
     /// Source rows.
     pub input: Plan,
-    /// The whole WHERE over an input row, evaluated anew when the row has changed since the snapshot.
-    pub recheck: Option<Expr>,
+    /// The repetition of `input` for a row that has changed since the snapshot.
+    pub recheck: Recheck<Expr>,
     /// As in [`ScanOutput`].
     pub unread: Vec<usize>,
     /// Column position and new value, over an input row.
@@ -484,7 +486,7 @@ pub struct Delete {
     pub target: ResultRelation,
     pub columns: Vec<usize>,
     pub input: Plan,
-    pub recheck: Option<Expr>,
+    pub recheck: Recheck<Expr>,
     pub returning: Option<Vec<Expr>>,
 }
 
@@ -497,8 +499,8 @@ pub struct Merge {
     pub alias: Arc<str>,
     /// The source joined with the table.
     pub input: Plan,
-    /// The condition of ON over an input row, evaluated anew when the row has changed since the snapshot.
-    pub recheck: Option<Expr>,
+    /// The test whether a row that has changed since the snapshot still matches the source's.
+    pub recheck: Recheck<Expr>,
     /// The first that fits a row and whose condition holds is done.
     pub clauses: Vec<MergeClause>,
     /// Whether matched clauses also apply to a target row whose source columns are NULL (NOT MATCHED BY SOURCE).

@@ -1,7 +1,7 @@
 //! The order of the conditions of one operator: cheap ones first.
 //!
 //! SQL promises no order, but applications rely on that of PostgreSQL: `v::int = 1 AND kind = 'n'` casts only rows of that kind.
-//! Conditions that a barrier separates are in different operators, or form a single AND, whose terms keep their order.
+//! Conditions that a barrier separates are in different operators, or in different steps of a recheck.
 //! Leakproof ones may have passed the barrier, and then follow its own conditions in the list.
 
 use std::cmp::{Ordering, max_by};
@@ -52,10 +52,13 @@ pub(crate) fn postpone_join_conditions(conditions: &mut [&Scalar], left: &Column
     }
 }
 
-/// Orders the conditions from position `start` on, for a single AND. They must all come from one side of a barrier.
-pub(crate) fn order_from(conditions: &mut Vec<Scalar>, start: usize) {
+/// Splits conditions at AND and orders them. They must all come from one side of a barrier.
+pub(crate) fn order(conditions: &mut Vec<Scalar>) {
+    if conditions.len() < 2 && !matches!(conditions.first(), Some(Scalar::And(_))) {
+        return;
+    }
     let mut terms = Vec::new();
-    for condition in conditions.split_off(start) {
+    for condition in conditions.drain(..) {
         match condition {
             Scalar::And(inner) => terms.extend(inner),
             other => terms.push(other),

@@ -30,7 +30,7 @@ use crate::Planner;
 use crate::logical::check::check;
 use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::Rel;
-use crate::logical::scalar::{ColumnId, Scalar};
+use crate::logical::scalar::ColumnId;
 use crate::plan::JoinKind;
 
 /// The constructs of a statement that decide which passes can apply.
@@ -45,6 +45,7 @@ struct Constructs {
     has_barriers: bool,
     has_ctes: bool,
     has_windows: bool,
+    has_rechecks: bool,
 }
 
 impl Constructs {
@@ -57,6 +58,7 @@ impl Constructs {
             found.has_projections |= matches!(rel, Rel::Map { .. });
             found.has_ctes |= matches!(rel, Rel::With { .. });
             found.has_windows |= matches!(rel, Rel::Window { .. });
+            found.has_rechecks |= rel.recheck().is_some();
             found.has_limits |= matches!(rel, Rel::Limit { .. });
             found.has_barriers |= matches!(rel, Rel::Barrier { .. });
         });
@@ -81,6 +83,10 @@ impl Planner<'_> {
         if constructs.has_joins || constructs.has_eager_columns {
             self.prune_columns(rel, output);
             after("column pruning", rel)?;
+        }
+        if constructs.has_rechecks {
+            rel.for_each_rel_mut(&mut |rel| crate::recheck::derive(rel, &mut self.columns));
+            after("the derivation of rechecks", rel)?;
         }
         if constructs.has_joins {
             self.null_extended = null_extended(rel);
@@ -136,9 +142,7 @@ fn null_extended(rel: &mut Rel) -> ColumnSet {
         // Grouping sets, also as a union of aggregations, put out their keys under the ids of the input columns.
         Rel::Aggregate { sets: Some(_), .. } | Rel::SetOp { .. } => rel.for_each_output(&mut |id| set.insert(id)),
         Rel::Map { exprs, .. } => {
-            // A guarded column above a lock keeps the origin of a table's column, but not its NOT NULL constraint.
-            let may_be_null = |expr: &Scalar| expr.is_group_value() || matches!(expr, Scalar::Case { .. });
-            exprs.iter().filter(|(_, expr)| may_be_null(expr)).for_each(|(id, _)| set.insert(*id));
+            exprs.iter().filter(|(_, expr)| expr.is_group_value()).for_each(|(id, _)| set.insert(*id));
         }
         _ => {}
     });

@@ -114,7 +114,7 @@ impl PullUp<'_> {
             put_back(left, &mut definitions, &pinned);
         }
         let from_right = self.lift(right, true);
-        if *kind == JoinKind::Left && on.is_empty() && is_unit(right) {
+        if *kind == JoinKind::Left && on.is_empty() && right.is_unit() {
             *kind = JoinKind::Inner;
         }
         if !from_right.is_empty() {
@@ -277,18 +277,14 @@ fn is_quick(value: &Scalar) -> bool {
     })
 }
 
-fn is_unit(rel: &Rel) -> bool {
-    matches!(rel, Rel::Values { rows, columns } if rows.len() == 1 && columns.is_empty())
-}
-
 /// Replaces an inner join with one empty row by a filter over its other side. Returns whether it has.
 fn remove_unit(rel: &mut Rel) -> bool {
     let Rel::Join { kind: JoinKind::Inner, left, right, on } = rel else { return false };
     let conditions_of = |side: &mut Rel| match side {
-        Rel::Filter { input, predicates } if is_unit(input) && !predicates.iter().any(Scalar::is_volatile) => {
+        Rel::Filter { input, predicates } if input.is_unit() && !predicates.iter().any(Scalar::is_volatile) => {
             Some(take(predicates))
         }
-        other => is_unit(other).then(Vec::new),
+        other => other.is_unit().then(Vec::new),
     };
     let (other, conditions) = if let Some(conditions) = conditions_of(right) {
         (left.take(), conditions)

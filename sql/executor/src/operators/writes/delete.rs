@@ -2,16 +2,18 @@
 
 use alluvium_base::error::Result;
 use alluvium_base::store::RowLockMode;
+use alluvium_planner::plan::Recheck;
 use alluvium_types::{Datum, Row};
 
 use super::modify::{Changes, Command};
-use crate::operators::{Operator, passes};
+use super::recheck::passes_recheck;
+use crate::operators::Operator;
 use crate::row_writer::TargetState;
 use crate::table::ColumnDecoder;
 use crate::{CompiledExpr, Context, RowWriter};
 
 pub(crate) struct DeleteCode {
-    pub(crate) recheck: Option<CompiledExpr>,
+    pub(crate) recheck: Recheck<CompiledExpr>,
     /// Of the columns that input rows begin with: they read a changed row anew.
     pub(crate) decoders: Vec<ColumnDecoder>,
 }
@@ -25,7 +27,7 @@ impl Command for DeleteCode {
             cx.poll()?;
             let target = match writer.lock(&self.decoders, &mut row, RowLockMode::Exclusive, cx)? {
                 TargetState::Unchanged(target) => target,
-                TargetState::Updated(target) if passes(self.recheck.as_ref(), &row, cx)? => target,
+                TargetState::Updated(target) if passes_recheck(&self.recheck, &mut row, cx)? => target,
                 TargetState::Updated(_) | TargetState::Deleted | TargetState::AlreadyWritten => continue,
             };
             for (decoder, value) in self.decoders.iter().zip(&row) {

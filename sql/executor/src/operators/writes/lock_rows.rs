@@ -4,11 +4,13 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{LockedRow, RowLockMode, WaitPolicy};
+use alluvium_planner::plan::Recheck;
 use alluvium_types::functions::split_member_locator;
 use alluvium_types::{Datum, Row};
 
+use super::recheck::passes_recheck;
 use crate::hierarchy::Members;
-use crate::operators::{Factory, Node, Operator, passes};
+use crate::operators::{Factory, Node, Operator};
 use crate::table::{ColumnDecoder, ForeignKeyAccess, TableAccess, decode_columns};
 use crate::{CompiledExpr, Context};
 
@@ -51,7 +53,7 @@ impl LockTargetCode {
 pub(crate) struct LockRowsCode {
     pub(crate) input: Node,
     pub(crate) targets: Vec<LockTargetCode>,
-    pub(crate) recheck: Option<CompiledExpr>,
+    pub(crate) recheck: Recheck<CompiledExpr>,
     pub(crate) wait: WaitPolicy,
 }
 
@@ -105,7 +107,7 @@ impl LockRowsCode {
                 return Ok(false);
             }
         }
-        if changed { passes(self.recheck.as_ref(), row, cx) } else { Ok(true) }
+        if changed { passes_recheck(&self.recheck, row, cx) } else { Ok(true) }
     }
 
     /// Keeps new references to a row away, as its deletion would.

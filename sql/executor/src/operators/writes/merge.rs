@@ -2,18 +2,20 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{RowLockMode, WaitPolicy};
+use alluvium_planner::plan::Recheck;
 use alluvium_types::functions::member_locator_of;
 use alluvium_types::{Datum, Row};
 
 use super::modify::{Changes, Command};
+use super::recheck::passes_recheck;
 use crate::operators::{Operator, eval_into, passes};
 use crate::row_writer::{Assignments, TargetRow, TargetState};
 use crate::table::ColumnDecoder;
 use crate::{CompiledExpr, Context, InsertBuffer, RowWriter};
 
 pub(crate) struct MergeCode {
-    /// The condition of ON.
-    pub(crate) recheck: Option<CompiledExpr>,
+    /// Whether a changed row still matches the source's.
+    pub(crate) recheck: Recheck<CompiledExpr>,
     /// Read a changed row anew.
     pub(crate) decoders: Vec<ColumnDecoder>,
     pub(crate) clauses: Vec<MergeClauseCode>,
@@ -171,7 +173,7 @@ impl MergeCode {
         let Some((action, mode)) = self.change(row, cx)? else { return Ok(Matched::Left) };
         match writer.lock(&self.decoders, row, mode, cx)? {
             TargetState::Unchanged(target) => Ok(Matched::Row(target, action)),
-            TargetState::Updated(target) if passes(self.recheck.as_ref(), row, cx)? => Ok(self
+            TargetState::Updated(target) if passes_recheck(&self.recheck, row, cx)? => Ok(self
                 .change_anew(writer, &target, row, cx)?
                 .map_or(Matched::Left, |action| Matched::Row(target, action))),
             TargetState::Updated(target) if self.by_source => Ok(Matched::Separated(target)),

@@ -5,4 +5,5 @@ pub(crate) mod insert;
 pub(crate) mod lock_rows;
 pub(crate) mod merge;
 pub(crate) mod modify;
+mod recheck;
 pub(crate) mod update;

@@ -2,17 +2,19 @@
 
 use alluvium_base::error::Result;
 use alluvium_base::store::RowLockMode;
+use alluvium_planner::plan::Recheck;
 use alluvium_types::Row;
 
 use super::modify::{Changes, Command};
-use crate::operators::{Operator, passes};
+use super::recheck::passes_recheck;
+use crate::operators::Operator;
 use crate::row_writer::{Assignments, TargetState};
 use crate::table::ColumnDecoder;
 use crate::{CompiledExpr, Context, RowWriter};
 
 pub(crate) struct UpdateCode {
     pub(crate) assignments: Assignments,
-    pub(crate) recheck: Option<CompiledExpr>,
+    pub(crate) recheck: Recheck<CompiledExpr>,
     /// Read a changed row anew.
     pub(crate) decoders: Vec<ColumnDecoder>,
 }
@@ -24,7 +26,7 @@ impl Command for UpdateCode {
             cx.poll()?;
             let target = match writer.lock(&self.decoders, &mut row, RowLockMode::NoKeyUpdate, cx)? {
                 TargetState::Unchanged(target) => target,
-                TargetState::Updated(target) if passes(self.recheck.as_ref(), &row, cx)? => target,
+                TargetState::Updated(target) if passes_recheck(&self.recheck, &mut row, cx)? => target,
                 TargetState::Updated(_) | TargetState::Deleted | TargetState::AlreadyWritten => continue,
             };
             if !writer.update(target, &row, &self.assignments, &mut new, cx)? {

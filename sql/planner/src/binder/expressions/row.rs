@@ -48,7 +48,7 @@ pub(crate) fn row_of(item: &Item) -> Scalar {
 }
 
 /// A column that is not NULL in any row that a tree puts out, where one is at hand.
-fn never_null(rel: &Rel) -> Option<ColumnId> {
+pub(crate) fn never_null(rel: &Rel) -> Option<ColumnId> {
     match rel {
         Rel::Scan(scan) => Some(scan.key()),
         Rel::Barrier { input, .. } => never_null(input),

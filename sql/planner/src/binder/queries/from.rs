@@ -15,6 +15,7 @@ use crate::binder::calls::builtin_form::BuiltinForm;
 use crate::binder::calls::resolve;
 use crate::binder::calls::routine_call::Meaning;
 use crate::binder::names::{Clause, Item, ItemColumns, Level, Namespace, Scope};
+use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::{Rel, Scan, SetCall, WindowCall};
 use crate::logical::scalar::{ColumnId, Scalar};
 use crate::plan::JoinKind;
@@ -193,7 +194,16 @@ impl Binder<'_> {
         around: Option<&Scope<'_>>,
     ) -> Result<(Rel, Namespace)> {
         let name = alias.map_or_else(String::new, |alias| alias.name.name.clone());
-        let query = self.derived_table(query, around)?;
+        let is_values = matches!(query.body, ast::QueryBody::Values(_));
+        let mut query = self.derived_table(query, around)?;
+        // A lateral row of VALUES is a select list: a recheck computes it again, unlike the row of a function.
+        if is_values
+            && let Rel::Values { rows, columns } = &query.rel
+            && let [row] = rows.as_slice()
+            && !ColumnSet::free(&query.rel).is_empty()
+        {
+            query.rel = Rel::unit().mapped(columns.iter().copied().zip(row.iter().cloned()).collect());
+        }
         let columns: Vec<_> = query.output.into_iter().map(|o| (o.name, self.columns.scalar(o.id))).collect();
         Ok(derived(query.rel, self.listed(name, None, columns, alias)?))
     }

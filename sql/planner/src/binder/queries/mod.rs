@@ -1,6 +1,5 @@
 //! Binding of queries and their clauses.
 
-mod dependent_columns;
 pub(crate) mod derived_locks;
 pub(crate) mod from;
 pub(crate) mod group;

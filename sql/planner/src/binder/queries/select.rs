@@ -4,8 +4,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{RowLockMode, TableLockMode, WaitPolicy};
 use alluvium_syntax::ast::{self, ColumnRef, ExprKind, LockStrength, LockWait, Select, Step};
 
-use super::dependent_columns::DependentColumns;
-use super::derived_locks::Recheck;
+use super::derived_locks::check_lockable;
 use super::group::ungrouped_arguments;
 use super::order;
 use super::output_names::{Item, output_name};
@@ -13,7 +12,7 @@ use crate::binder::names::{Clause, ItemColumns, Level, Namespace, Scope};
 use crate::binder::{Binder, Output, Query};
 use crate::logical::rel::{LockItem, Rel, SetCall};
 use crate::logical::scalar::{ColumnId, Order, Scalar};
-use crate::plan::JoinKind;
+use crate::plan::Recheck;
 
 /// The most columns of a query, as in PostgreSQL (`MaxTupleAttributeNumber`).
 const MAX_TARGETS: usize = 1664;
@@ -90,7 +89,7 @@ impl Binder<'_> {
         }
 
         // Everything is bound: the operators, from the bottom.
-        rel = rel.filtered(conditions.clone());
+        rel = rel.filtered(conditions);
         // `GROUP BY unnest(a)` groups the rows that the function makes.
         let (below, above): (Vec<_>, Vec<_>) = level.sets.take().into_iter().partition(|set| groups.reads(set.column));
         rel = with_sets(rel, below);
@@ -195,7 +194,7 @@ impl Binder<'_> {
             if !keys.is_empty() {
                 rel = Rel::Sort { input: Box::new(rel), keys };
             }
-            rel = self.locked(rel, &tail.locking, &namespace, conditions, &mut items)?;
+            rel = self.locked(rel, &tail.locking, &namespace)?;
             let (exprs, output) = self.project(items, &rel, parent);
             let rel = self.limit(rel.mapped(exprs), tail, parent)?;
             return Ok(Query { rel, output });
@@ -378,14 +377,7 @@ impl Binder<'_> {
     }
 
     /// FOR UPDATE and FOR SHARE.
-    fn locked(
-        &mut self,
-        mut rel: Rel,
-        locks: &[ast::Locking],
-        namespace: &Namespace,
-        mut conditions: Vec<Scalar>,
-        items: &mut [Item],
-    ) -> Result<Rel> {
+    fn locked(&mut self, mut rel: Rel, locks: &[ast::Locking], namespace: &Namespace) -> Result<Rel> {
         let mut targets: Vec<LockItem> = Vec::new();
         let mut is_derived = false;
         let mut wait = WaitPolicy::Block;
@@ -441,36 +433,10 @@ impl Binder<'_> {
         for target in &targets {
             is_derived |= self.restrict_locked(&mut rel, &target.scan)?;
         }
-        let mut recheck = if is_derived {
-            let tables: Vec<_> = targets.iter().map(|target| target.scan.first).collect();
-            let recheck = Recheck::of(&rel, &tables)?;
-            items.iter_mut().for_each(|item| recheck.expand(&mut item.scalar));
-            recheck.conditions
-        } else {
-            collect_join_conditions(&rel, &mut conditions);
-            conditions
-        };
-        let dependent = DependentColumns::of(&rel, &targets, &mut recheck, &self.columns)?;
-        let lock = Rel::Lock { input: Box::new(rel), targets, recheck, wait };
-        Ok(dependent.project(lock, items, &mut self.columns))
-    }
-}
-
-/// The conditions of inner joins below; those of outer joins do not decide whether a row is there.
-fn collect_join_conditions(rel: &Rel, conditions: &mut Vec<Scalar>) {
-    match rel {
-        Rel::Join { kind: JoinKind::Inner, left, right, on } => {
-            conditions.extend(on.iter().cloned());
-            collect_join_conditions(left, conditions);
-            collect_join_conditions(right, conditions);
+        if is_derived {
+            check_lockable(&rel, &targets)?;
         }
-        Rel::Filter { input, .. } | Rel::Sort { input, .. } => collect_join_conditions(input, conditions),
-        Rel::Map { input, exprs } if exprs.iter().all(|(_, expr)| expr.is_volatile()) => {
-            collect_join_conditions(input, conditions)
-        }
-        Rel::Join { kind: JoinKind::Left, left, .. } => collect_join_conditions(left, conditions),
-        Rel::Join { kind: JoinKind::Right, right, .. } => collect_join_conditions(right, conditions),
-        _ => {}
+        Ok(Rel::Lock { input: Box::new(rel), targets, recheck: Recheck::default(), wait })
     }
 }
 

@@ -34,6 +34,11 @@ const fn sampling(name: &'static str, eval: fn(&EvalContext, &[Datum]) -> Result
 static BERNOULLI: ScalarFunction = sampling("bernoulli", |context, args| is_sampled(context, args, 0));
 static SYSTEM: ScalarFunction = sampling("system", |context, args| is_sampled(context, args, NEIGHBOURS_BITS));
 
+/// Whether a condition is that of TABLESAMPLE. A recheck leaves it out: a row stays in the sample when its key changes.
+pub(crate) fn is_sampling(condition: &Scalar) -> bool {
+    matches!(condition, Scalar::Call { function, .. } if function.is(&SYSTEM) || function.is(&BERNOULLI))
+}
+
 fn is_sampled(context: &EvalContext, args: &[Datum], ignored_bits: u8) -> Result<Datum> {
     let invalid = |message: &str| Err(SqlError::new(SqlState::INVALID_TABLESAMPLE_ARGUMENT, message));
     let [Datum::Bytea(key), percent, seed] = args else {

@@ -10,10 +10,11 @@ use super::write_target::{Seen, WriteTarget};
 use crate::binder::expressions::operand::SharedOperands;
 use crate::binder::names::{Clause, Level, Namespace, Scope};
 use crate::binder::queries::value_list::{Value, ValueList};
+use crate::binder::row_security::restrict;
 use crate::binder::{Binder, Query};
 use crate::logical::rel::{Delete, Rel, Scan, Update};
 use crate::logical::scalar::{ColumnId, Scalar};
-use crate::plan::{JoinKind, PolicyCheck};
+use crate::plan::{JoinKind, PolicyCheck, Recheck};
 
 /// The target of UPDATE or DELETE.
 struct Writing {
@@ -27,7 +28,7 @@ struct Writing {
 
 impl Binder<'_> {
     pub(crate) fn update(&mut self, update: &ast::Update, parent: Option<&Scope<'_>>) -> Result<Query> {
-        let Writing { target, scan, mut input, mut seen, namespace, opened } =
+        let Writing { target, scan, mut input, seen, namespace, opened } =
             self.writing(&update.target, &update.from, Write::Update, parent)?;
         let level = Level::default();
         let scope = Scope { namespace: &namespace, parent, level: &level, clause: Clause::Update };
@@ -43,10 +44,10 @@ impl Binder<'_> {
         self.write_columns(&target, opened, Write::Update, &assigned);
         let mut checks = self.checks(&scan)?;
         if let Some(subject) = self.subject(&scan, target.view_owner())? {
-            seen.restrict(&mut input, &scan, self.target_filter(&scan, subject, PolicyCommand::Update)?);
+            restrict(&mut input, scan.first, &self.target_filter(&scan, subject, PolicyCommand::Update)?);
             checks.extend(self.policy_checks(&scan, subject, PolicyCheck::Updated, self.reads_row(&scan))?);
         }
-        let recheck = seen.recheck(&conditions);
+        let recheck = Recheck::default();
         checks.extend(seen.checks);
         let input = input.filtered(conditions);
         let update = Update { target: scan, input, recheck, assignments, checks, returning, old_first };
@@ -54,7 +55,7 @@ impl Binder<'_> {
     }
 
     pub(crate) fn delete(&mut self, delete: &ast::Delete, parent: Option<&Scope<'_>>) -> Result<Query> {
-        let Writing { target, scan, mut input, mut seen, namespace, opened } =
+        let Writing { target, scan, mut input, namespace, opened, .. } =
             self.writing(&delete.target, &delete.using, Write::Delete, parent)?;
         self.write_columns(&target, opened, Write::Delete, &[]);
         let level = Level::default();
@@ -66,9 +67,9 @@ impl Binder<'_> {
         let Returned { returning, output, .. } =
             self.returning(&delete.returning, (0, &scan, Change::Delete), &namespace, parent)?;
         if let Some(subject) = self.subject(&scan, target.view_owner())? {
-            seen.restrict(&mut input, &scan, self.target_filter(&scan, subject, PolicyCommand::Delete)?);
+            restrict(&mut input, scan.first, &self.target_filter(&scan, subject, PolicyCommand::Delete)?);
         }
-        let recheck = seen.recheck(&conditions);
+        let recheck = Recheck::default();
         let input = input.filtered(conditions);
         let delete = Delete { target: scan, input, recheck, returning };
         Ok(Query { rel: Rel::Delete(Box::new(delete)), output })

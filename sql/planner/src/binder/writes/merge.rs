@@ -13,7 +13,7 @@ use crate::binder::names::{Clause, Level, Namespace, Scope};
 use crate::binder::{Binder, Query};
 use crate::logical::rel::{Merge, MergeAction, MergeClause, Rel, Scan};
 use crate::logical::scalar::{ColumnId, Scalar};
-use crate::plan::JoinKind;
+use crate::plan::{JoinKind, Recheck};
 
 impl Binder<'_> {
     pub(crate) fn merge(&mut self, merge: &ast::Merge, parent: Option<&Scope<'_>>) -> Result<Query> {
@@ -53,7 +53,6 @@ impl Binder<'_> {
         let target_scope = Scope { namespace: &target_names, ..scope };
         let mut clauses =
             self.merge_clauses(merge, (&target, &scan, opened), [&scope, &source_scope, &target_scope])?;
-        let mut recheck = on.clone();
         if let Some(id) = source_marker {
             let lacks_source =
                 |lacks: bool| Scalar::IsNull { expr: Box::new(self.columns.scalar(id)), negated: !lacks };
@@ -61,7 +60,6 @@ impl Binder<'_> {
                 let applies = lacks_source(written.when == MergeWhen::NotMatchedBySource);
                 clause.condition = Some(constant::and([applies].into_iter().chain(clause.condition.take()).collect()));
             }
-            recheck = vec![constant::or(vec![lacks_source(true), constant::and(recheck)])];
         }
         let action = self.columns.add(DataType::TEXT, "merge_action");
         let outer_action = self.merge_action.replace(action);
@@ -81,6 +79,7 @@ impl Binder<'_> {
         let input = Rel::Join { kind, left: Box::new(source), right, on };
         let checks = self.checks(&scan)?;
         let returns = returning.is_some();
+        let recheck = Recheck::default();
         let mut merge =
             Merge { target: scan, input, recheck, clauses, by_source, returning, old_first, action, checks };
         self.add_merge_policies(&mut merge, target.view_owner(), returns)?;

@@ -17,7 +17,6 @@ use crate::binder::names::{Clause, Item, ItemColumns, Level, Namespace, Scope};
 use crate::logical::rel::{Rel, Scan};
 use crate::logical::scalar::{ColumnId, Scalar};
 use crate::plan::RowCheck;
-use crate::rewrite::condition_order::order_from;
 
 /// A table that is written to, with the views that the statement sees it through.
 pub(crate) struct WriteTarget {
@@ -51,31 +50,6 @@ impl Seen {
             let rel = rel.filtered(filter.conditions.clone());
             if filter.security_barrier { Rel::Barrier { input: Box::new(rel), operands: Vec::new() } } else { rel }
         })
-    }
-
-    /// Adds the conditions of policies, which come before those of views. `rows` has what [`Seen::rows`] has returned.
-    pub fn restrict(&mut self, rows: &mut Rel, scan: &Scan, conditions: Vec<Scalar>) {
-        crate::binder::row_security::restrict(rows, scan.first, &conditions);
-        self.filters.insert(0, ViewFilter { conditions, security_barrier: true });
-    }
-
-    /// The test of a row that has changed concurrently: the views' conditions and the statement's. With a barrier they form a
-    /// single predicate, which the planner does not reorder, because the change may have hidden the row.
-    pub fn recheck(&self, own: &[Scalar]) -> Vec<Scalar> {
-        let (mut all, mut ordered) = (Vec::new(), 0);
-        for filter in &self.filters {
-            all.extend_from_slice(&filter.conditions);
-            if filter.security_barrier {
-                order_from(&mut all, ordered);
-                ordered = all.len();
-            }
-        }
-        all.extend_from_slice(own);
-        if ordered == 0 {
-            return all;
-        }
-        order_from(&mut all, ordered);
-        vec![Scalar::And(all)]
     }
 }
 

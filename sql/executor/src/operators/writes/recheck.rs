@@ -1,0 +1,33 @@
+//! The recheck of an input row whose locked rows have changed since the snapshot.
+
+use alluvium_base::error::Result;
+use alluvium_planner::plan::{Recheck, RecheckStep};
+use alluvium_types::{Datum, Row};
+
+use crate::operators::passes;
+use crate::{CompiledExpr, Context};
+
+/// Whether the input still gives a row for the new versions in `row`. If so, `row` becomes that row.
+pub(super) fn passes_recheck(recheck: &Recheck<CompiledExpr>, row: &mut Row, cx: &Context) -> Result<bool> {
+    let width = row.len();
+    // The open levels that have no row: the one whose condition has failed, and the nullable sides begun since.
+    let mut empty_levels = 0_usize;
+    for step in &recheck.steps {
+        match step {
+            RecheckStep::Filter(_) | RecheckStep::Compute(..) if empty_levels > 0 => {}
+            RecheckStep::Filter(condition) => empty_levels = usize::from(!passes(Some(condition), row, cx)?),
+            RecheckStep::Compute(column, value) => row[*column] = value.eval(row, cx)?,
+            RecheckStep::BeginNullable => empty_levels += usize::from(empty_levels > 0),
+            RecheckStep::EndNullable { columns, matched } => {
+                assert_eq!(row.len(), *matched, "the columns of a recheck follow the input row");
+                row.push(Datum::Bool(empty_levels == 0));
+                if empty_levels > 0 {
+                    columns.iter().for_each(|column| row[*column] = Datum::Null);
+                    empty_levels -= 1;
+                }
+            }
+        }
+    }
+    row.truncate(width);
+    Ok(empty_levels == 0)
+}

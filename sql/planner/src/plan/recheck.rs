@@ -1,0 +1,61 @@
+//! [`Recheck`]: the input of a lock or a write, as it runs again for one row.
+
+/// The steps that repeat an operator's input under READ COMMITTED, when a locked row has changed since the snapshot. They work in
+/// place on the input row, which has the new versions of the locked rows and the rows that the other relations contributed.
+///
+/// Columns are ids in a logical tree, and positions in a plan.
+#[derive(Clone, Debug)]
+pub struct Recheck<E> {
+    /// In the order of their evaluation.
+    pub steps: Vec<RecheckStep<E>>,
+}
+
+/// A step of a [`Recheck`].
+#[derive(Clone, Debug)]
+pub enum RecheckStep<E> {
+    /// A condition. Unless it is true, the innermost nullable side has no row; outside of one, the row is rejected.
+    Filter(E),
+    /// A column and its new value.
+    Compute(usize, E),
+    /// The start of a nullable side of an outer join.
+    BeginNullable,
+    /// The end of the innermost nullable side.
+    EndNullable {
+        /// The columns that become NULL if the side has no row.
+        columns: Vec<usize>,
+        /// A boolean column for later steps: whether the side has a row. These follow the input row, in the order of their steps.
+        matched: usize,
+    },
+}
+
+impl<E> Default for Recheck<E> {
+    fn default() -> Self {
+        Self { steps: Vec::new() }
+    }
+}
+
+impl<E> Recheck<E> {
+    /// The expressions.
+    pub fn iter(&self) -> impl Iterator<Item = &E> {
+        self.steps.iter().filter_map(|step| match step {
+            RecheckStep::Filter(expr) | RecheckStep::Compute(_, expr) => Some(expr),
+            RecheckStep::BeginNullable | RecheckStep::EndNullable { .. } => None,
+        })
+    }
+
+    /// The expressions, mutably.
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut E> {
+        self.steps.iter_mut().filter_map(|step| match step {
+            RecheckStep::Filter(expr) | RecheckStep::Compute(_, expr) => Some(expr),
+            RecheckStep::BeginNullable | RecheckStep::EndNullable { .. } => None,
+        })
+    }
+
+    /// The columns that it adds to the input row while it runs.
+    pub(crate) fn own_columns(&self) -> impl Iterator<Item = usize> {
+        self.steps.iter().filter_map(|step| match step {
+            RecheckStep::EndNullable { matched, .. } => Some(*matched),
+            _ => None,
+        })
+    }
+}

@@ -1,0 +1,271 @@
+//! Rechecks under READ COMMITTED, the counterpart of PostgreSQL's EvalPlanQual.
+//!
+//! When a locked row has changed since the snapshot, the input of the lock or write runs again. The locked tables give only their
+//! new versions, and every other relation only the row that it contributed. No operator then has more than one row, so the tree
+//! reduces to a list of steps over the input row, a [`Recheck`]:
+//!
+//! ```text
+//! t LEFT JOIN u ON u.id = t.a WHERE t.b > 0      Filter t.b > 0
+//!                                                BeginNullable
+//!                                                  Filter u has contributed a row
+//!                                                  Filter u.id = t.a
+//!                                                EndNullable u.*
+//! ```
+//!
+//! A function, a materialized CTE, and a subquery that is neither locked nor merged into the query each count as one relation.
+//! The steps are derived before decorrelation, so the answer does not depend on which subqueries this planner joins.
+
+mod schedule;
+mod semi_join;
+
+use std::mem::take;
+
+use alluvium_types::DataType;
+use schedule::Schedule;
+
+use crate::binder::Columns;
+use crate::binder::expressions::constant;
+use crate::binder::expressions::row::never_null;
+use crate::binder::queries::table_sample::is_sampling;
+use crate::logical::column_set::ColumnSet;
+use crate::logical::rel::{Rel, Scan};
+use crate::logical::scalar::{ColumnId, Scalar};
+use crate::plan::{JoinKind, Recheck, RecheckStep};
+use crate::rewrite::condition_order::order;
+use crate::rewrite::simplify::with_type;
+
+/// Gives a lock, UPDATE, DELETE or MERGE its recheck. The input may gain columns for it. Other operators are left as they are.
+pub(crate) fn derive(rel: &mut Rel, columns: &mut Columns) {
+    match rel {
+        Rel::Lock { input, targets, recheck, .. } => {
+            let is_locked = |scan: &Scan| targets.iter().any(|target| target.scan.first == scan.first);
+            *recheck = Builder::new(&is_locked, columns).query(input);
+        }
+        Rel::Update(update) => update.recheck = Builder::new(&only(update.target.first), columns).query(&mut update.input),
+        Rel::Delete(delete) => delete.recheck = Builder::new(&only(delete.target.first), columns).query(&mut delete.input),
+        Rel::Merge(merge) => merge.recheck = Builder::new(&only(merge.target.first), columns).merge(&mut merge.input),
+        _ => {}
+    }
+}
+
+/// The test for the scan with this first column.
+fn only(first: ColumnId) -> impl Fn(&Scan) -> bool {
+    move |scan| scan.first == first
+}
+
+/// The operators above a subtree.
+#[derive(Clone, Copy, Default)]
+struct Above {
+    /// An outer join that may have filled the subtree's columns with NULL.
+    has_outer_join: bool,
+    has_barrier: bool,
+}
+
+struct Builder<'a> {
+    is_locked: &'a dyn Fn(&Scan) -> bool,
+    columns: &'a mut Columns,
+    /// The steps of the innermost nullable side, or of the whole recheck.
+    schedule: Schedule,
+    /// Computed columns. Their readers take their definitions and they are stored last, so a rejected row raises no error in them.
+    definitions: Vec<(ColumnId, Scalar)>,
+    /// Copies that the input must make of its columns. They keep the values of the snapshot.
+    old_values: Vec<(ColumnId, Scalar)>,
+}
+
+impl<'a> Builder<'a> {
+    fn new(is_locked: &'a dyn Fn(&Scan) -> bool, columns: &'a mut Columns) -> Self {
+        Self { is_locked, columns, schedule: Schedule::default(), definitions: Vec::new(), old_values: Vec::new() }
+    }
+
+    fn query(mut self, input: &mut Rel) -> Recheck<Scalar> {
+        self.tree(input, Above::default());
+        self.finish(input)
+    }
+
+    /// MERGE only asks whether its two rows still join, because it has actions for both of them if they do not.
+    fn merge(mut self, input: &mut Rel) -> Recheck<Scalar> {
+        let Rel::Join { kind, left: source, right: target, on } = input else {
+            unreachable!("the input of MERGE joins its source and its target");
+        };
+        self.tree(target, Above::default());
+        if matches!(kind, JoinKind::Right | JoinKind::Full) {
+            let has_source = self.has_contributed(source);
+            self.filter_if(has_source, on);
+        } else {
+            on.iter().for_each(|condition| self.filter(condition.clone()));
+        }
+        self.finish(input)
+    }
+
+    fn finish(self, input: &mut Rel) -> Recheck<Scalar> {
+        if !self.old_values.is_empty() {
+            *input = input.take().mapped(self.old_values);
+        }
+        let mut steps = self.schedule.finish();
+        steps.extend(self.definitions.into_iter().map(|(id, value)| RecheckStep::Compute(id, value)));
+        Recheck { steps }
+    }
+
+    /// Adds the steps of a subtree.
+    fn tree(&mut self, rel: &mut Rel, above: Above) {
+        let may_change = self.has_locked_table(rel)
+            || is_merged(rel) && (above.has_outer_join && has_no_from(rel) || !ColumnSet::free(rel).is_empty());
+        if !may_change {
+            return self.relation(rel, above);
+        }
+        match rel {
+            Rel::Filter { input, predicates } => {
+                self.tree(input, above);
+                self.conditions(predicates, &[&**input], above);
+            }
+            Rel::Map { input, exprs } => {
+                self.tree(input, above);
+                exprs.iter().for_each(|(id, value)| self.compute(*id, value.clone()));
+            }
+            Rel::Join { kind: JoinKind::Inner, left, right, on } => {
+                self.tree(left, above);
+                self.tree(right, above);
+                self.conditions(on, &[&**left, &**right], above);
+            }
+            Rel::Join { kind: JoinKind::Left, left: preserved, right: nullable, on }
+            | Rel::Join { kind: JoinKind::Right, left: nullable, right: preserved, on } => {
+                self.tree(preserved, above);
+                self.nullable(nullable, above, |side| on.iter().for_each(|condition| side.filter(condition.clone())));
+            }
+            Rel::Join { kind: JoinKind::Full, left, right, on } => {
+                // Of two rows that no longer join, the locked one is the result.
+                let (kept, other) = if self.has_locked_table(left) { (left, right) } else { (right, left) };
+                let has_kept = self.nullable(kept, above, |_| {});
+                let has_other = self.nullable(other, above, |side| side.filter_if(has_kept.clone(), on));
+                self.filter(Scalar::Or(vec![has_kept, has_other]));
+            }
+            Rel::Barrier { input, .. } => {
+                self.tree(input, Above { has_barrier: true, ..above });
+                self.schedule.fence();
+            }
+            Rel::Limit { input, .. } | Rel::Lock { input, .. } => {
+                self.tree(input, above);
+                self.schedule.fence();
+            }
+            Rel::Sort { input, .. } => self.tree(input, above),
+            // The binder allows no other operator above a locked table.
+            _ => self.relation(rel, above),
+        }
+    }
+
+    fn has_locked_table(&self, rel: &Rel) -> bool {
+        let mut found = matches!(rel, Rel::Scan(scan) if (self.is_locked)(scan));
+        rel.for_each_input(&mut |input| found = found || self.has_locked_table(input));
+        found
+    }
+
+    /// Adds a relation whose row, if it has one, is already in the input row.
+    fn relation(&mut self, rel: &mut Rel, above: Above) {
+        if above.has_outer_join && !rel.is_unit() {
+            let has_row = self.has_contributed(rel);
+            self.schedule.filter_now(has_row);
+        }
+    }
+
+    /// The test whether an input row has a row of a relation, rather than the NULLs of an outer join.
+    fn has_contributed(&mut self, rel: &mut Rel) -> Scalar {
+        let marker = never_null(rel).unwrap_or_else(|| {
+            let id = self.columns.add(DataType::BOOL, "present");
+            *rel = rel.take().mapped(vec![(id, Scalar::bool(true))]);
+            id
+        });
+        Scalar::IsNull { expr: Box::new(self.columns.scalar(marker)), negated: true }
+    }
+
+    /// Adds a nullable side of an outer join, and the conditions that `join` adds to it. Returns the test whether it has a row.
+    fn nullable(&mut self, rel: &mut Rel, above: Above, join: impl FnOnce(&mut Self)) -> Scalar {
+        let (around, first_definition) = (take(&mut self.schedule), self.definitions.len());
+        self.tree(rel, Above { has_outer_join: true, ..above });
+        join(self);
+        let matched = self.columns.add(DataType::BOOL, "matched");
+        let mut steps = vec![RecheckStep::BeginNullable];
+        steps.extend(std::mem::replace(&mut self.schedule, around).finish());
+        steps.push(RecheckStep::EndNullable { columns: ColumnSet::output(rel).iter().collect(), matched });
+        self.schedule.change(steps);
+        let has_row = self.columns.scalar(matched);
+        for (_, value) in &mut self.definitions[first_definition..] {
+            let data_type = value.data_type();
+            *value = Scalar::Case { branches: vec![(has_row.clone(), value.clone())], otherwise: None, data_type };
+        }
+        has_row
+    }
+
+    /// Adds the conditions of a filter or an inner join over `inputs`.
+    fn conditions(&mut self, conditions: &[Scalar], inputs: &[&Rel], above: Above) {
+        for condition in conditions.iter().filter(|condition| !is_sampling(condition)) {
+            // PostgreSQL does not join the subqueries of policies. Below an outer join, the old row may have failed the condition.
+            let joined = match condition {
+                Scalar::Subquery(subquery) if !above.has_outer_join && !above.has_barrier => {
+                    self.semi_join(subquery, inputs)
+                }
+                _ => None,
+            };
+            self.filter(joined.unwrap_or_else(|| condition.clone()));
+        }
+    }
+
+    fn filter(&mut self, mut condition: Scalar) {
+        self.expand(&mut condition);
+        self.schedule.filter(condition);
+    }
+
+    /// Adds conditions that are evaluated only if `applies` is true.
+    fn filter_if(&mut self, applies: Scalar, conditions: &[Scalar]) {
+        let mut conditions = conditions.to_vec();
+        order(&mut conditions);
+        self.filter(constant::or(vec![constant::not(applies), constant::and(conditions)]));
+    }
+
+    fn compute(&mut self, id: ColumnId, mut value: Scalar) {
+        self.expand(&mut value);
+        if value.is_volatile() || value.size() > Scalar::MAX_COPIED_SIZE {
+            self.schedule.change(vec![RecheckStep::Compute(id, value)]);
+        } else {
+            self.definitions.push((id, value));
+        }
+    }
+
+    /// Replaces computed columns by their definitions.
+    fn expand(&self, scalar: &mut Scalar) {
+        if self.definitions.is_empty() {
+            return;
+        }
+        scalar.rewrite(&mut |part| {
+            if let Scalar::Column { id, data_type } = *part
+                && let Some((_, value)) = self.definitions.iter().find(|(column, _)| *column == id)
+            {
+                *part = with_type(value.clone(), data_type);
+            }
+        });
+    }
+}
+
+/// Whether PostgreSQL merges the top operator of a subquery into the query around it.
+fn is_merged(rel: &Rel) -> bool {
+    match rel {
+        Rel::Join { .. } => true,
+        Rel::Map { exprs, .. } if exprs.iter().any(|(_, value)| value.is_volatile() || value.is_group_value()) => false,
+        Rel::Map { .. } | Rel::Filter { .. } => {
+            !matches!(source(rel), Rel::Aggregate { .. } | Rel::Window { .. } | Rel::ProjectSet { .. })
+        }
+        _ => false,
+    }
+}
+
+/// Whether it is a SELECT without FROM. That has its row in a recheck even if an outer join did not match it before.
+fn has_no_from(rel: &Rel) -> bool {
+    source(rel).is_unit()
+}
+
+/// The first operator below filters and projections.
+fn source(mut rel: &Rel) -> &Rel {
+    while let Rel::Map { input, .. } | Rel::Filter { input, .. } = rel {
+        rel = input;
+    }
+    rel
+}

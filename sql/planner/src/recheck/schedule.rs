@@ -1,0 +1,77 @@
+//! The order of a recheck's steps. As in a plan, a condition comes as early as its columns and barriers allow, and cheap ones come
+//! first: it may guard an expression that fails on the row's new version.
+
+use std::mem::take;
+
+use crate::logical::column_set::ColumnSet;
+use crate::logical::scalar::Scalar;
+use crate::plan::RecheckStep;
+use crate::rewrite::condition_order::order;
+
+type Steps = Vec<RecheckStep<Scalar>>;
+
+#[derive(Default)]
+pub(super) struct Schedule {
+    /// The steps whose order is final.
+    steps: Steps,
+    /// The conditions that follow them and read no column of `changes`.
+    conditions: Vec<Scalar>,
+    changes: Vec<Change>,
+}
+
+/// Steps that set columns, and the conditions that must follow them.
+struct Change {
+    steps: Steps,
+    columns: ColumnSet,
+    conditions: Vec<Scalar>,
+}
+
+impl Schedule {
+    /// Adds a condition behind the last change that it reads. A volatile one passes no change.
+    pub fn filter(&mut self, condition: Scalar) {
+        let awaits = |change: &Change| condition.is_volatile() || ColumnSet::of(&condition).intersects(&change.columns);
+        match self.changes.iter().rposition(awaits) {
+            Some(at) => self.changes[at].conditions.push(condition),
+            None => self.conditions.push(condition),
+        }
+    }
+
+    /// Adds a condition before all steps whose order is still open.
+    pub fn filter_now(&mut self, condition: Scalar) {
+        self.steps.push(RecheckStep::Filter(condition));
+    }
+
+    /// Adds steps that set columns. They stay together.
+    pub fn change(&mut self, steps: Steps) {
+        let mut set = ColumnSet::default();
+        for step in &steps {
+            match step {
+                RecheckStep::Compute(id, _) => set.insert(*id),
+                RecheckStep::EndNullable { columns, matched } => {
+                    columns.iter().chain([matched]).for_each(|id| set.insert(*id));
+                }
+                RecheckStep::Filter(_) | RecheckStep::BeginNullable => {}
+            }
+        }
+        self.changes.push(Change { steps, columns: set, conditions: Vec::new() });
+    }
+
+    /// Makes the order so far final. A row that a barrier now hides must not meet later conditions.
+    pub fn fence(&mut self) {
+        self.steps.extend(filters(take(&mut self.conditions)));
+        for change in take(&mut self.changes) {
+            self.steps.extend(change.steps);
+            self.steps.extend(filters(change.conditions));
+        }
+    }
+
+    pub fn finish(mut self) -> Steps {
+        self.fence();
+        self.steps
+    }
+}
+
+fn filters(mut conditions: Vec<Scalar>) -> impl Iterator<Item = RecheckStep<Scalar>> {
+    order(&mut conditions);
+    conditions.into_iter().map(RecheckStep::Filter)
+}

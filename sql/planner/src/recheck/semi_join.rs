@@ -1,0 +1,72 @@
+//! Rechecks of the IN and EXISTS conditions that PostgreSQL turns into joins. Their tables also give only the row that they
+//! contributed, so a changed row finds no new partner.
+//!
+//! The input row does not have that partner. It is identified as a row that matches the old values.
+
+use alluvium_types::functions::FunctionRef;
+
+use super::{Builder, has_no_from, is_merged};
+use crate::binder::expressions::constant;
+use crate::logical::column_set::ColumnSet;
+use crate::logical::rel::Rel;
+use crate::logical::scalar::{Scalar, Subquery, SubqueryKind};
+use crate::rewrite::decorrelate::strip_for_exists;
+
+impl Builder<'_> {
+    /// The test that replaces a condition over `inputs` which the old row has passed. `None`: the subquery is evaluated again.
+    pub(super) fn semi_join(&mut self, subquery: &Subquery, inputs: &[&Rel]) -> Option<Scalar> {
+        let mut own = ColumnSet::default();
+        inputs.iter().for_each(|input| own.union_with(&ColumnSet::output(input)));
+        let free = ColumnSet::free(&subquery.query);
+        match &subquery.kind {
+            SubqueryKind::Quantified { left, operators, all: false }
+                if free.is_empty()
+                    && operators.iter().all(FunctionRef::is_equality)
+                    && left.iter().all(|value| !value.is_volatile() && ColumnSet::of(value).is_subset(&own)) =>
+            {
+                let is_unchanged = |value: &Scalar| Scalar::Distinct {
+                    left: Box::new(value.clone()),
+                    right: Box::new(self.over_old_values(value, &own)),
+                    negated: true,
+                };
+                Some(constant::and(left.iter().map(is_unchanged).collect()))
+            }
+            SubqueryKind::Exists { negated } if !free.is_empty() && free.is_subset(&own) => {
+                let query = strip_for_exists(subquery.query.clone());
+                let Rel::Filter { input, predicates } = &query else { return None };
+                if !is_merged(&query) || has_no_from(&query) || query.is_volatile() || !ColumnSet::free(input).is_empty() {
+                    return None;
+                }
+                if *negated {
+                    // The right side of an anti join has contributed no row.
+                    return Some(Scalar::bool(true));
+                }
+                // Copies of a subquery share their column ids, and so cannot be joined side by side.
+                let ties = predicates.iter().filter(|tie| !tie.has_subquery() && ColumnSet::of(tie).intersects(&own));
+                let old: Vec<Scalar> = ties.map(|tie| self.over_old_values(tie, &own)).collect();
+                Some(Scalar::Subquery(Box::new(Subquery {
+                    kind: SubqueryKind::Exists { negated: false },
+                    query: query.filtered(old),
+                    output: subquery.output.clone(),
+                    data_type: subquery.data_type,
+                })))
+            }
+            _ => None,
+        }
+    }
+
+    /// A copy of a scalar that reads `columns` as they were before the lock.
+    fn over_old_values(&mut self, scalar: &Scalar, columns: &ColumnSet) -> Scalar {
+        let mut copy = scalar.clone();
+        copy.rewrite(&mut |part| {
+            if let Scalar::Column { id, .. } = part
+                && columns.contains(*id)
+            {
+                let value = self.columns.scalar(*id);
+                *id = self.columns.add(value.data_type(), "old");
+                self.old_values.push((*id, value));
+            }
+        });
+        copy
+    }
+}
