@@ -205,3 +205,8 @@ async fn partitions_and_children_change_beside_other_sessions() {
 async fn outer_joins_and_lateral_columns_follow_a_locked_row() {
     run("dependent_columns").await.0.stop();
 }
+
+#[tokio::test]
+async fn a_changed_row_runs_through_its_plan_again() {
+    run("rechecks").await.0.stop();
+}
