@@ -21,7 +21,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::supervision::poll;
 use automaton::Automaton;
-use hashbrown::HashMap;
+use hashbrown::{Equivalent, HashMap};
 pub use options::{ASCII_MARK, Options};
 use parking_lot::Mutex;
 use prefilter::{Outcome, Prefilter};
@@ -62,6 +62,16 @@ struct Cache {
     bytes: usize,
 }
 
+/// A borrowed key of the cache. It has the hash of the owned one.
+#[derive(Hash)]
+struct Key<'a>(&'a str, Options);
+
+impl Equivalent<(String, Options)> for Key<'_> {
+    fn equivalent(&self, (pattern, options): &(String, Options)) -> bool {
+        self.0 == pattern.as_str() && self.1 == *options
+    }
+}
+
 impl Pattern {
     /// Compiles a pattern, or finds it in the cache of the process. 2201B if it is invalid or too large.
     pub fn new(pattern: &str, options: Options) -> Result<Arc<Pattern>> {
@@ -70,8 +80,7 @@ impl Pattern {
         if pattern.len() > MAX_PATTERN_BYTES {
             return Err(too_complex());
         }
-        let key = (pattern.to_owned(), options);
-        if let Some(found) = CACHE.lock().as_ref().and_then(|cache| cache.patterns.get(&key)) {
+        if let Some(found) = CACHE.lock().as_ref().and_then(|cache| cache.patterns.get(&Key(pattern, options))) {
             return Ok(found.clone());
         }
         let compiled = Arc::new(Self::compile(pattern, options)?);
@@ -83,7 +92,7 @@ impl Pattern {
         let is_full = cache.patterns.len() >= CACHED_PATTERNS || cache.bytes > CACHED_BYTES;
         let evicted = is_full.then(|| std::mem::take(cache));
         cache.bytes += bytes;
-        cache.patterns.insert(key, compiled.clone());
+        cache.patterns.insert((pattern.to_owned(), options), compiled.clone());
         drop((guard, evicted));
         Ok(compiled)
     }

@@ -3,6 +3,8 @@
 //! Whether and where a match starts does not depend on the matching rules. Nor do its end and its groups, if the pattern only
 //! repeats single characters and has one preference. A search of the library cannot be interrupted, so it gets a short text, or the
 //! part of a long one in which a lazy DFA that polls has found a match.
+//!
+//! Finding groups costs far more for each byte than finding a match. A final `.*` matches any text, so the library does not get it.
 
 use std::sync::OnceLock;
 
@@ -11,8 +13,10 @@ use alluvium_base::supervision::poll;
 use parking_lot::Mutex;
 use regex_automata::hybrid::dfa::{Cache, DFA};
 use regex_automata::nfa::thompson::{self, NFA, WhichCaptures};
+use regex_automata::util::primitives::NonMaxUsize;
 use regex_automata::{Input, meta};
-use regex_syntax::hir::{Capture, Class, Hir, Look, Repetition};
+use regex_syntax::hir::{Capture, Class, Hir, HirKind, Look, Repetition};
+use smallvec::{SmallVec, smallvec};
 
 use super::Found;
 use super::tree::{Anchor, Kind, Node};
@@ -34,8 +38,17 @@ pub(super) enum Outcome {
     Complete,
 }
 
+/// The end of a pattern that takes all remaining text, such as `.*$` or `(.*)`.
+#[derive(Clone, Copy)]
+struct Tail {
+    /// The number of the group that captures it.
+    group: Option<usize>,
+}
+
 pub(super) struct Prefilter {
+    /// The pattern without its tail.
     expression: Hir,
+    tail: Option<Tail>,
     regex: meta::Regex,
     /// Whether the library finds the same end and groups as PostgreSQL.
     is_exact: bool,
@@ -125,6 +138,21 @@ fn has_fixed_length(node: &Node) -> bool {
     }
 }
 
+/// The part of an expression before its tail, and the tail. The tail never fails, so the library divides that part alike without it.
+fn split_tail(expression: &Hir) -> Option<(Hir, Tail)> {
+    let HirKind::Concat(parts) = expression.kind() else { return None };
+    let is_anchored = matches!(parts.last()?.kind(), HirKind::Look(Look::End));
+    let (last, head) = parts[..parts.len() - usize::from(is_anchored)].split_last()?;
+    let (last, group) = match last.kind() {
+        HirKind::Capture(capture) => (&*capture.sub, Some(capture.index as usize)),
+        _ => (last, None),
+    };
+    let HirKind::Repetition(Repetition { min: 0, max: None, greedy, sub }) = last.kind() else { return None };
+    let HirKind::Class(Class::Unicode(class)) = sub.kind() else { return None };
+    let is_any = matches!(class.ranges(), [all] if all.start() == '\0' && all.end() == char::MAX);
+    (is_any && (*greedy || is_anchored)).then(|| (Hir::concat(head.to_vec()), Tail { group }))
+}
+
 impl Prefilter {
     /// `None` for a pattern that the library cannot match, or that is large. `states` are those of its automaton.
     pub fn new(tree: &Node, states: usize) -> Option<Self> {
@@ -135,12 +163,15 @@ impl Prefilter {
         let is_exact = translation.ambiguities == usize::from(skips_prefix(tree)) && !tree.traits.mixed && groups <= 32;
         let captures = if is_exact { WhichCaptures::All } else { WhichCaptures::Implicit };
         let config = meta::Config::new().which_captures(captures).nfa_size_limit(Some(MAX_NFA_BYTES));
+        let (head, tail) = split_tail(&expression).unzip();
+        let expression = head.unwrap_or(expression);
         Some(Self {
             regex: meta::Builder::new().configure(config).build_from_hir(&expression).ok()?,
             is_exact,
             has_word_anchors: expression.properties().look_set().contains_word(),
             unpolled_bytes: UNPOLLED_STEPS / states,
             expression,
+            tail,
             dfa: OnceLock::new(),
             cache: Mutex::new(None),
         })
@@ -173,20 +204,23 @@ impl Prefilter {
                 _ => return Ok(Outcome::Unknown),
             }
         }
-        if self.is_exact && found.len() > 1 {
-            let mut groups = self.regex.create_captures();
-            self.regex.search_captures(&input, &mut groups);
-            found.iter_mut().zip(groups.iter()).for_each(|(own, group)| *own = group.map(|it| (it.start, it.end)));
-            return Ok(if groups.is_match() { Outcome::Complete } else { Outcome::NoMatch });
+        if !self.is_exact {
+            return Ok(self.regex.search(&input).map_or(Outcome::NoMatch, |first| Outcome::StartsAt(first.start())));
         }
-        Ok(match self.regex.search(&input) {
-            None => Outcome::NoMatch,
-            Some(first) if !self.is_exact => Outcome::StartsAt(first.start()),
-            Some(first) => {
-                found[0] = Some((first.start(), first.end()));
-                Outcome::Complete
+        let mut slots: SmallVec<[Option<NonMaxUsize>; 8]> = smallvec![None; self.regex.group_info().slot_len()];
+        if self.regex.search_slots(&input, &mut slots).is_none() {
+            return Ok(Outcome::NoMatch);
+        }
+        for (group, ends) in found.iter_mut().zip(slots.chunks(2)) {
+            *group = ends[0].zip(ends[1]).map(|(start, end)| (start.get(), end.get()));
+        }
+        if let (Some(tail), Some((start, end))) = (self.tail, found[0]) {
+            found[0] = Some((start, text.len()));
+            if let Some(group) = tail.group {
+                found[group] = Some((end, text.len()));
             }
-        })
+        }
+        Ok(Outcome::Complete)
     }
 
     /// The end of the library's first match, or with `earliest` of any. `None` if the DFA gives up.

@@ -52,3 +52,30 @@ fn the_library_divides_a_match_after_an_optional_prefix() {
         assert_eq!(texts.map(|text| all(&pattern, text)), fast, "{source}");
     }
 }
+
+#[test]
+fn a_tail_that_takes_any_text_is_not_searched() {
+    for head in ["", "^", "a", "(a*)", "(.*)b", "(.+?)b", "(a|ab)", r"b\y", "^c?a(?:ba)?([^c]+)c", "(?n)(a)", "(?w)a"] {
+        for tail in [".*", ".*$", "(.*)", "(.*)$", ".*?", ".*?$", "(.*?)$", ".+$", "(.)*", "((.*))", "[^c]*$"] {
+            let mut pattern = Pattern::compile(&format!("{head}{tail}"), Options::default()).unwrap();
+            let texts = ["", "ab", "éab ab", "cabaéc\nac"];
+            let fast = texts.map(|text| all(&pattern, text));
+            pattern.prefilter = None;
+            assert_eq!(texts.map(|text| all(&pattern, text)), fast, "{head}{tail}");
+        }
+    }
+    // With its tail, this match would be too long for the library.
+    let mut prefilter = Pattern::compile("^(a+)/(.*)$", Options::default()).unwrap().prefilter.unwrap();
+    prefilter.poll_beyond(3);
+    let mut found: Found = smallvec![None; 3];
+    assert!(matches!(prefilter.find("aa/bbbb", 0, &mut found).unwrap(), Outcome::Complete));
+    assert_eq!(found[..], [Some((0, 7)), Some((0, 2)), Some((3, 7))]);
+}
+
+#[test]
+fn a_borrowed_key_finds_a_cached_pattern() {
+    let (options, mut cache) = (Options::default(), Cache::default());
+    cache.patterns.insert(("a".to_owned(), options), Arc::new(Pattern::compile("a", options).unwrap()));
+    assert!(cache.patterns.contains_key(&Key("a", options)));
+    assert!(!cache.patterns.contains_key(&Key("a", Options { ignore_case: true, ..options })));
+}
