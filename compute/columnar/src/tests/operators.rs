@@ -204,3 +204,23 @@ fn lengths_of_texts_are_computed_over_arrays() {
     let explained = check_whole(session, "SELECT length(kind), octet_length(kind), count(*) FROM t GROUP BY 1, 2");
     assert!(!explained.contains("row by row"), "{explained}");
 }
+
+#[test]
+fn keys_that_depend_on_other_keys_are_computed_for_each_group() {
+    let directory = tempfile::tempdir().unwrap();
+    let session = &mut connect(&server_with(&Arc::default(), directory.path(), (MUCH, MUCH), None));
+    run(session, TABLES);
+    // The table's batches are too small to be memoized.
+    run(session, "CREATE TABLE s AS SELECT kind, round(1, id % 3) AS n FROM t WHERE id <= 40");
+    let explained = check_whole(session, "SELECT md5(kind), kind, count(*) FROM s GROUP BY 1, 2");
+    assert!(explained.contains(" 7 values computed row by row"), "{explained}");
+    run(session, "INSERT INTO t VALUES (0, NULL, 'NaN', 'infinity')");
+    for query in [
+        "SELECT 1, id % 3, kind IS NULL, extract(year FROM day), sum(amount) FROM t GROUP BY 1, 2, 3, 4, day, kind",
+        "SELECT kind, length(kind), count(*) FROM t GROUP BY CUBE (1, 2)",
+        "SELECT n::text, count(*) FROM s GROUP BY n, kind, 1",
+    ] {
+        check_whole(session, query);
+    }
+    assert_eq!(try_run(session, "SELECT count(*) FROM t GROUP BY id, 1 / id").unwrap_err().code(), "22012");
+}

@@ -21,6 +21,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 
 use super::branches::Branches;
 use super::calls::Calls;
+use super::dependent_keys::ReducedGrouping;
 use super::expression::{is_not_null, only_if};
 use super::forms::type_of;
 use super::partial_groups::{Functions, Groups, functions, partial_groups};
@@ -55,6 +56,24 @@ impl Translator<'_> {
         wanted: &BTreeSet<usize>,
     ) -> Result<Piece> {
         self.divide(plan, wanted)?;
+        let Some(reduced) = ReducedGrouping::of(grouping) else { return self.group_by(plan, input, grouping, wanted) };
+        let is_fragment = self.is_fragment(plan);
+        let groups = self.group_by(plan, input, Grouping { keys: &reduced.keys, ..grouping }, &reduced.needed(wanted))?;
+        if is_fragment { Ok(groups) } else { self.with_dependent_keys(groups, &reduced, wanted) }
+    }
+
+    /// Whether the partial groups of an aggregate go to another compute.
+    fn is_fragment(&mut self, plan: &Plan) -> bool {
+        self.divided_at(plan).is_some_and(|divided| divided.others.is_none())
+    }
+
+    fn group_by(
+        &mut self,
+        plan: &Plan,
+        input: &Plan,
+        grouping: Grouping<'_>,
+        wanted: &BTreeSet<usize>,
+    ) -> Result<Piece> {
         let mut needed = BTreeSet::new();
         grouping.keys.iter().for_each(|key| columns_of(key, &mut needed));
         for index in wanted.range(grouping.keys.len()..) {
@@ -76,7 +95,7 @@ impl Translator<'_> {
                 (self.groups(piece, grouping, wanted)?, None)
             }
         };
-        let is_fragment = self.divided_at(plan).is_some_and(|divided| divided.others.is_none());
+        let is_fragment = self.is_fragment(plan);
         let operator = self.grouped(&groups, partial, grouping.sets, (plan, input.rows))?;
         match is_fragment {
             true => Ok(Piece { operator, outputs: vec![Output::Left; plan.columns.len()] }),

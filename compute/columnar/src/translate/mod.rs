@@ -8,6 +8,7 @@ mod by_rows;
 mod calls;
 mod constant_rows;
 mod cte;
+mod dependent_keys;
 mod expression;
 mod forms;
 mod join;
