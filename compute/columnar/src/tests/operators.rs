@@ -224,3 +224,18 @@ fn keys_that_depend_on_other_keys_are_computed_for_each_group() {
     }
     assert_eq!(try_run(session, "SELECT count(*) FROM t GROUP BY id, 1 / id").unwrap_err().code(), "22012");
 }
+
+#[test]
+fn the_longest_select_list_is_grouped() {
+    let directory = tempfile::tempdir().unwrap();
+    let session = &mut connect(&server_with(&Arc::default(), directory.path(), (MUCH, MUCH), None));
+    run(session, TABLES);
+    let list = |count: usize, term: &str| (0..count).map(|n| format!("{term} {n}")).collect::<Vec<_>>().join(", ");
+    let wide = format!("SELECT DISTINCT kind, (id % 2)::float8, {} FROM t WHERE id < 1200", list(127, "id % 5 +"));
+    check_whole(session, &wide);
+    for (keys, is_refused) in [(1664, false), (1665, true)] {
+        let query = format!("SELECT count(*) FROM t WHERE id < 9 GROUP BY {}", list(keys, "id / 2 +"));
+        let explained = if is_refused { check(session, &query) } else { check_whole(session, &query) };
+        assert_eq!(explained.contains("too many grouping keys"), is_refused, "{keys}");
+    }
+}

@@ -30,10 +30,13 @@ use super::{FEW_ROWS, Output, Piece, Translator, column, columns_of, gathered, p
 use crate::execution::supervised::counted_key;
 use crate::fragments::GatherExec;
 use crate::operators::aggregates::Primitive;
-use crate::operators::streaming::StreamingExec;
+use crate::operators::streaming::{StreamingExec, in_small_batches};
 
-/// An aggregate computes and copies all keys of a batch in one step, during which its memory is not examined.
-const MAX_KEYS: usize = 128;
+/// The most keys, which is the width of the longest select list. DataFusion's planning of them does not poll.
+const MAX_KEYS: usize = 1664;
+/// An aggregate computes and copies all keys of a batch in one step, during which its memory is not examined. With more keys it
+/// therefore gets small batches. Its groups are then merged by one thread: dividing them takes a full batch for each thread.
+const MAX_NARROW_KEYS: usize = 128;
 
 /// With groups of fewer rows, each thread making its own would hash and hold most groups twice.
 const SMALL_GROUP_ROWS: f64 = 16.0;
@@ -55,6 +58,9 @@ impl Translator<'_> {
         grouping: Grouping<'_>,
         wanted: &BTreeSet<usize>,
     ) -> Result<Piece> {
+        if grouping.keys.len() > MAX_KEYS {
+            return Err(crate::copies::layout::refused("too many grouping keys"));
+        }
         self.divide(plan, wanted)?;
         let Some(reduced) = ReducedGrouping::of(grouping) else { return self.group_by(plan, input, grouping, wanted) };
         let is_fragment = self.is_fragment(plan);
@@ -123,9 +129,6 @@ impl Translator<'_> {
         Grouping { keys, aggregates, sets }: Grouping<'_>,
         wanted: &BTreeSet<usize>,
     ) -> Result<Groups> {
-        if keys.len() > MAX_KEYS {
-            return Err(crate::copies::layout::refused("too many grouping keys"));
-        }
         let schema = piece.operator.schema();
         let values = self.operands(keys, &piece.outputs, &schema)?;
         let (mut groups, mut fields) = (Vec::new(), Vec::new());
@@ -139,6 +142,7 @@ impl Translator<'_> {
         }
         fields.extend(sets.map(|_| set_field()));
         let mut calls = Calls::new(schema.clone(), fields);
+        let key_schema = calls.schema();
         let shifted = ShiftedSum::among(aggregates);
         let (mut results, mut uses) = (Vec::new(), Vec::new());
         for index in wanted.iter().copied() {
@@ -147,11 +151,11 @@ impl Translator<'_> {
                     Some(sum) => self.shifted_sum(sum, &piece.outputs, &schema, &mut calls)?,
                     None => self.aggregate_call(&aggregates[index - keys.len()], &piece.outputs, &mut calls)?,
                 },
-                Some(value) if value.is_own_key() => column(&calls.schema(), index),
+                Some(value) if value.is_own_key() => column(&key_schema, index),
                 // Equal values may look different. A group shows its first, unless its set lacks the key.
                 Some(value) => {
                     let first = calls.add(Primitive::First, &[&value.expr], &None)?;
-                    if sets.is_some() { only_if(is_not_null(&column(&calls.schema(), index)), first)? } else { first }
+                    if sets.is_some() { only_if(is_not_null(&column(&key_schema, index)), first)? } else { first }
                 }
             };
             results.push((index, result));
@@ -161,7 +165,8 @@ impl Translator<'_> {
             calls.count(None, &None)?;
             uses.push((aggregates.len(), take(&mut calls.added)));
         }
-        Ok(Groups { input: piece.operator, values, by: PhysicalGroupBy::new_single(groups), calls, results, uses })
+        let input = if keys.len() > MAX_NARROW_KEYS { in_small_batches(piece.operator) } else { piece.operator };
+        Ok(Groups { input, values, by: PhysicalGroupBy::new_single(groups), calls, results, uses })
     }
 
     /// `partial`: the partial groups of both branches, if `groups` has only the odd one.
@@ -175,12 +180,12 @@ impl Translator<'_> {
         let (input, by, schema) = (groups.input.clone(), groups.by.clone(), groups.input.schema());
         let (functions, filters) = functions(&groups.calls, &schema)?;
         let keys = by.expr().len();
-        let are_few = keys == 0 || plan.rows <= FEW_ROWS || self.partitions == 1;
+        let merges_alone = keys == 0 || keys > MAX_NARROW_KEYS || plan.rows <= FEW_ROWS || self.partitions == 1;
         let divided = self.divided_at(plan).map(|divided| divided.finish());
         // Keys that are expressions would be computed twice.
         let are_columns = by.expr().iter().all(|(key, _)| key.children().is_empty());
         let has_all_rows = divided.is_none() && partial.is_none();
-        if !are_few && are_columns && has_all_rows && sets.is_none() && has_small_groups(plan, input_rows) {
+        if !merges_alone && are_columns && has_all_rows && sets.is_none() && has_small_groups(plan, input_rows) {
             let by_key = Partitioning::Hash(by.input_exprs(), self.partitions);
             let spread = Arc::new(RepartitionExec::try_new(input, by_key).map_err(untranslated)?);
             let all = AggregateExec::try_new(AggregateMode::SinglePartitioned, by, functions, filters, spread, schema);
@@ -202,7 +207,7 @@ impl Translator<'_> {
             }
             None => (first, by.as_final()),
         };
-        let (mode, first) = if are_few {
+        let (mode, first) = if merges_alone {
             (AggregateMode::Final, gathered(first))
         } else {
             let spread = RepartitionExec::try_new(first, Partitioning::Hash(by.input_exprs(), self.partitions));
