@@ -239,3 +239,42 @@ fn the_longest_select_list_is_grouped() {
         assert_eq!(explained.contains("too many grouping keys"), is_refused, "{keys}");
     }
 }
+
+#[test]
+fn subqueries_with_any_correlation_become_joins() {
+    let directory = tempfile::tempdir().unwrap();
+    let session = &mut connect(&server_with(&Arc::default(), directory.path(), (MUCH, MUCH), None));
+    run(session, TABLES);
+    run(session, "CREATE TABLE s AS SELECT * FROM t WHERE id % 293 = 0; INSERT INTO s (id) VALUES (1), (1), (NULL)");
+    run(session, "ANALYZE s");
+    for condition in [
+        "id > o.id",
+        "o.amount >= amount + 5 AND o.id > 900",
+        "day < o.day - interval '1 year'",
+        "kind <> o.kind AND id < 300",
+        "id > o.id AND id < 0",
+        "kind = o.kind AND amount < o.amount",
+        "kind = o.kind AND id <> o.id AND id < 3000",
+        "amount BETWEEN o.amount + 0.1 AND o.amount + 0.2",
+        "kind = o.kind AND id > o.id AND day < o.day",
+        "(id + o.id = 879 OR o.kind IS NULL AND id = 1)",
+    ] {
+        let rows = format!("(SELECT kind FROM s WHERE {condition})");
+        for test in ["EXISTS", "NOT EXISTS", "kind IN", "kind NOT IN"] {
+            check_whole(session, &format!("SELECT count(*), sum(id) FROM s o WHERE {test} {rows}"));
+            check_whole(session, &format!("SELECT count(*), sum(id) FROM s o WHERE amount > 9 OR {test} {rows}"));
+            check_whole(session, &format!("SELECT {test} {rows}, sum(id) FROM s o GROUP BY 1"));
+        }
+    }
+    let by_extreme = check_whole(session, "SELECT count(*) FROM s o WHERE EXISTS (SELECT FROM t WHERE day > o.day)");
+    assert!(by_extreme.contains("answered by their bounds"), "{by_extreme}");
+    // Equal numbers that the condition tells apart.
+    run(session, "CREATE TABLE scaled (n numeric); INSERT INTO scaled VALUES (1.0), (1.00)");
+    check(session, "SELECT count(*) FROM scaled WHERE n = 0 OR EXISTS (SELECT FROM s WHERE scale(n + id) = 2)");
+    for (rows, is_refused) in [(90, false), (110, true)] {
+        run(session, &format!("CREATE TABLE k{rows} AS SELECT 1 AS k, id FROM t WHERE id <= {rows}; ANALYZE k{rows}"));
+        let test = format!("EXISTS (SELECT FROM k{rows} WHERE k = o.id AND id + o.id = 7)");
+        let explained = check(session, &format!("SELECT count(*) FROM s o WHERE amount > 9 OR {test}"));
+        assert_eq!(explained.contains("left to the row engine"), is_refused, "{explained}");
+    }
+}

@@ -22,6 +22,7 @@ use super::sort::sorted;
 use super::{FEW_ROWS, Output, Physical, Piece, Translator, columns_of, extended, gathered, untranslated};
 use crate::copies::layout::refused;
 use crate::expressions::stoppable::{stoppable, stoppable_key};
+use crate::operators::scan::is_by_rows;
 use crate::operators::streaming::in_small_batches;
 
 /// The build side is read once for each branch of the probe side, if it costs at most this share of that side.
@@ -29,6 +30,9 @@ const MAX_REPEATED_SHARE: f64 = 0.25;
 
 /// The most keys of a join. DataFusion's planning of them is quadratic, and does not poll.
 const MAX_KEYS: usize = 32;
+
+/// The cost of having the row engine test a pair of rows, in the planner's units. Converting the values makes it dearer than there.
+const PAIR_BY_ROWS_COST: f64 = 0.01;
 
 /// The cost of the scans below an operator. None if there are other operators than filters, projections, appends and hash joins.
 fn cost_of_scans(plan: &Plan) -> Option<f64> {
@@ -191,14 +195,37 @@ impl Translator<'_> {
         Ok(Piece { operator: Arc::new(join.map_err(untranslated)?), outputs })
     }
 
-    /// A left join without a condition. The right side, usually the one row of a subquery, is kept in memory.
-    pub(super) fn left_product(&mut self, left: &Plan, right: &Plan, wanted: &BTreeSet<usize>) -> Result<Piece> {
-        let width = left.columns.len();
-        let probe = self.node(left, &wanted.range(..width).copied().collect())?;
-        let build = self.node(right, &wanted.range(width..).map(|index| index - width).collect())?;
+    /// A left, semi or anti join without keys. The right side is kept in memory. As in the row engine, a semi or anti join is done
+    /// with a left row at its first match.
+    pub(super) fn probing_loop(
+        &mut self,
+        kind: JoinKind,
+        [left, right]: [&Plan; 2],
+        on: Option<&Expr>,
+        wanted: &BTreeSet<usize>,
+    ) -> Result<Piece> {
+        let theirs = match (kind, on) {
+            (JoinKind::Left, None) => JoinType::Right,
+            (JoinKind::Semi, _) => JoinType::RightSemi,
+            (JoinKind::Anti, _) => JoinType::RightAnti,
+            _ => return Err(refused("a plan node requires the row engine")),
+        };
+        let (width, mut both) = (left.columns.len(), wanted.clone());
+        on.iter().for_each(|on| columns_of(on, &mut both));
+        let probe = self.node(left, &both.range(..width).copied().collect())?;
+        let build = self.node(right, &both.range(width..).map(|index| index - width).collect())?;
+        let filter = on
+            .map(|on| self.join_filter(on, width, (&probe, JoinSide::Right), (&build, JoinSide::Left)))
+            .transpose()?;
+        if filter.as_ref().is_some_and(|filter| is_by_rows(filter.expression())) {
+            self.cost_by_rows += left.rows * right.rows * PAIR_BY_ROWS_COST;
+        }
         let offset = build.operator.schema().fields().len();
-        let outputs = probe.outputs.iter().map(|output| output.moved(offset)).chain(build.outputs).collect();
-        let join = NestedLoopJoinExec::try_new(gathered(build.operator), probe.operator, None, &JoinType::Right, None);
+        let outputs = match kind {
+            JoinKind::Left => probe.outputs.iter().map(|output| output.moved(offset)).chain(build.outputs).collect(),
+            _ => probe.outputs,
+        };
+        let join = NestedLoopJoinExec::try_new(gathered(build.operator), probe.operator, filter, &theirs, None);
         Ok(Piece { operator: Arc::new(join.map_err(untranslated)?), outputs })
     }
 

@@ -323,8 +323,8 @@ impl<'s> Translator<'s> {
             Node::NestedLoopJoin { kind: JoinKind::Inner, left, right, on, lateral: false } => {
                 self.nested_loop(left, right, on.as_ref(), wanted)
             }
-            Node::NestedLoopJoin { kind: JoinKind::Left, left, right, on: None, lateral: false } => {
-                self.left_product(left, right, wanted)
+            Node::NestedLoopJoin { kind, left, right, on, lateral: false } => {
+                self.probing_loop(*kind, [left, right], on.as_ref(), wanted)
             }
             Node::Distinct { input, on: None } => {
                 let keys = (0..input.columns.len())

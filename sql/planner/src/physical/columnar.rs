@@ -264,6 +264,7 @@ fn reduces(plan: &Plan) -> bool {
         Node::Aggregate { .. }
         | Node::Distinct { .. }
         | Node::HashJoin { .. }
+        | Node::NestedLoopJoin { kind: JoinKind::Semi | JoinKind::Anti, lateral: false, .. }
         | Node::Filter { .. }
         | Node::Sort { .. }
         | Node::Window { .. }

@@ -50,7 +50,12 @@ impl Planner<'_> {
                 Some(operator) => self.operator_selectivity(predicate, operator, args),
                 None => self.true_share(predicate).unwrap_or(OTHER),
             },
-            Scalar::Distinct { negated: true, .. } => EQUAL,
+            Scalar::Distinct { left, right, negated: true } => match (&**left, &**right) {
+                (Scalar::Column { .. }, Scalar::Column { .. }) => {
+                    EQUAL.min(1.0 / self.distinct_values(left).max(self.distinct_values(right)))
+                }
+                _ => EQUAL,
+            },
             _ => OTHER,
         }
     }

@@ -1,13 +1,19 @@
 //! Mark joins: the subqueries that decorrelation leaves in expressions, as left joins for the columnar engine.
 //!
 //! - EXISTS and IN become a join with the distinct keys of the subquery. An added column, the mark, is true where a row has a match.
+//!   One inequality is tested on the least or greatest value of each key (`correlation`). Other conditions need a semi join (`matches`).
+//! - A semi or anti join by one inequality alone becomes such a join too, instead of a loop.
 //! - A scalar subquery that reads a CTE of the query around it becomes a join with its only row.
 //!
 //! The joins compute rows that the statement may not ask for. They are therefore only for columnar parts, whose errors make the
 //! row engine run the original tree.
 
-use alluvium_types::functions::{Intrinsic, Overloads};
+mod correlation;
+mod matches;
+
+use alluvium_types::functions::Intrinsic;
 use alluvium_types::{BaseType, DataType};
+use correlation::{Correlation, aggregate};
 
 use super::decorrelate::{pull_up, strip_for_exists};
 use crate::Planner;
@@ -15,7 +21,6 @@ use crate::binder::equal_operator;
 use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::Rel;
 use crate::logical::scalar::{Aggregate, ColumnId, Scalar, Subquery, SubqueryKind};
-use crate::paths::join::keys::{equi_sides, of_one_type};
 use crate::plan::JoinKind;
 
 /// The most subqueries that are joined. Each makes the tree deeper.
@@ -24,12 +29,11 @@ const MAX_SUBQUERIES: usize = 32;
 impl Planner<'_> {
     /// The tree with mark joins. None if it needs none, or if a subquery cannot be joined.
     pub(crate) fn with_mark_joins(&mut self, rel: &Rel) -> Option<Rel> {
-        let mut has_subquery = false;
-        rel.for_each_scalar_deep(&mut |scalar| has_subquery = has_subquery || scalar.has_subquery());
-        if !has_subquery || rel.is_volatile() {
+        if !has_candidate(rel) || rel.is_volatile() {
             return None;
         }
-        let (mut rel, mut joiner) = (rel.clone(), Joiner { planner: self, joined: Vec::new(), pending: Vec::new() });
+        let mut rel = rel.clone();
+        let mut joiner = Joiner { planner: self, joined: Vec::new(), keys: ColumnSet::default(), pending: Vec::new() };
         joiner.tree(&mut rel)?;
         (!joiner.joined.is_empty()).then_some(rel)
     }
@@ -40,12 +44,32 @@ struct Joiner<'p, 'c> {
     planner: &'p mut Planner<'c>,
     /// The columns of each subquery so far. Copies of a subquery share them, and so cannot be joined side by side.
     joined: Vec<ColumnSet>,
-    /// The right sides and the conditions of the joins below the current operator.
-    pending: Vec<(Rel, Vec<Scalar>)>,
+    /// The columns that groups put out as their keys. Further groups of the same subquery need new ones.
+    keys: ColumnSet,
+    /// The joins below the current operator.
+    pending: Vec<Pending>,
+}
+
+/// A left join that waits for its left side.
+enum Pending {
+    /// The right side and the conditions.
+    Join(Rel, Vec<Scalar>),
+    /// The arguments of [`Planner::matched_values`].
+    Matches { query: Rel, on: Vec<Scalar>, mark: ColumnId },
 }
 
 impl Joiner<'_, '_> {
     fn tree(&mut self, rel: &mut Rel) -> Option<()> {
+        if self.joined.len() < MAX_SUBQUERIES
+            && let Some(correlation) = sole_inequality(rel)
+            && let Rel::Join { kind, left, right, .. } = rel
+        {
+            self.joined.push(ColumnSet::output(right));
+            let test = is_true(self.mark_by_groups(right.take(), correlation)?, *kind == JoinKind::Anti);
+            self.input(left)?;
+            *rel = left.take().filtered(vec![test]);
+            return Some(());
+        }
         if let Rel::Join { kind: JoinKind::Inner, on, .. } = rel {
             let above: Vec<Scalar> = on.extract_if(.., |condition| condition.has_subquery()).collect();
             *rel = rel.take().filtered(above);
@@ -80,7 +104,13 @@ impl Joiner<'_, '_> {
         if !self.pending.is_empty() && is_sorted(input) {
             return None;
         }
-        let joins = std::mem::take(&mut self.pending);
+        let mut joins = Vec::new();
+        for pending in std::mem::take(&mut self.pending) {
+            joins.push(match pending {
+                Pending::Join(right, on) => (right, on),
+                Pending::Matches { query, on, mark } => self.planner.matched_values(input, query, on, mark)?,
+            });
+        }
         self.tree(input)?;
         for (mut right, on) in joins {
             self.tree(&mut right)?;
@@ -114,7 +144,7 @@ impl Joiner<'_, '_> {
             SubqueryKind::Scalar if !is_correlated && self.planner.is_single_row(&subquery.query) => {
                 let [id] = subquery.output[..] else { return None };
                 self.planner.null_extended.insert(id);
-                self.pending.push((subquery.query.take(), Vec::new()));
+                self.pending.push(Pending::Join(subquery.query.take(), Vec::new()));
                 Some(self.planner.columns.scalar(id)).filter(|value| value.data_type().same_type(subquery.data_type))?
             }
             SubqueryKind::Scalar | SubqueryKind::Array => return None,
@@ -145,61 +175,101 @@ impl Joiner<'_, '_> {
             if value.data_type().base == BaseType::Record && !value.data_type().array {
                 return None;
             }
-            // It is NULL for a subquery without rows, which not even NULL is in.
             let is_null_key = is_null(self.planner.columns.scalar(*id), false);
-            let has_null = self.join_groups(query.clone(), Vec::new(), Vec::new(), is_null_key)?;
-            let lacks_value = Scalar::And(vec![is_null(value.clone(), false), is_null(has_null.clone(), true)]);
+            let (has_null, has_rows) = if ColumnSet::free(query).is_empty() {
+                let calls = vec![aggregate("bool_or", is_null_key)?];
+                let has_null = self.join_groups(query.clone(), Vec::new(), Vec::new(), calls)?.pop()?;
+                (has_null.clone(), is_null(has_null, true))
+            } else {
+                let has_null = self.mark(query.clone().filtered(vec![is_null_key]), Vec::new())?;
+                (has_null, is_true(self.mark(query.clone(), Vec::new())?, false))
+            };
+            // Not even NULL is in a subquery without rows.
+            let lacks_value = Scalar::And(vec![is_null(value.clone(), false), has_rows]);
             let is_unknown = Scalar::Or(vec![is_true(has_null, false), lacks_value]);
             found = Scalar::Or(vec![found, Scalar::And(vec![is_unknown, Scalar::null(DataType::BOOL)])]);
         }
         Some(if *all { Scalar::Not(Box::new(found)) } else { found })
     }
 
-    /// Joins a query by the equalities `on` and by those that tie it to the rows around it. Returns the mark: true or NULL.
+    /// Joins a query by the conditions `on` and by those that tie it to the rows around it. Returns the mark, which is false or NULL
+    /// for a row without a match.
     fn mark(&mut self, query: Rel, mut on: Vec<Scalar>) -> Option<Scalar> {
         let defined = ColumnSet::defined(&query);
         let query = pull_up(query, &defined, &mut on);
-        let output = ColumnSet::output(&query);
-        let mut keys: Vec<(ColumnId, Scalar)> = Vec::new();
-        for condition in &mut on {
-            of_one_type(condition);
-            let (left, right) = equi_sides(condition)?;
-            let read = [left, right].map(ColumnSet::of);
-            let inner = (0..2_usize).find(|at| read[*at].is_subset(&output) && !read[1 - *at].intersects(&defined))?;
-            let Scalar::Call { args, .. } = condition else { return None };
-            let id = match &args[inner] {
-                Scalar::Column { id, .. } => *id,
-                key => self.planner.columns.add(key.data_type(), "key"),
-            };
-            let key = args[inner].clone();
-            args[inner] = Scalar::Column { id, data_type: key.data_type() };
-            if keys.iter().all(|(known, _)| *known != id) {
-                keys.push((id, key));
-            }
+        if !ColumnSet::free(&query).is_empty() {
+            return None;
         }
-        self.join_groups(query, keys, on, Scalar::bool(true))
+        let correlation = Correlation::of(&query, &on);
+        if !correlation.needs_rows {
+            return self.mark_by_groups(query, correlation);
+        }
+        if self.planner.has_large_key_groups(&query, &correlation.keys) {
+            return None;
+        }
+        let mark = self.planner.columns.add(DataType::BOOL, "mark");
+        self.pending.push(Pending::Matches { query, on, mark });
+        Some(self.planner.columns.scalar(mark))
     }
 
-    /// Joins the groups of an uncorrelated query. Returns the column of `bool_or(test)`.
+    /// The mark for conditions that the groups of an uncorrelated query decide.
+    fn mark_by_groups(&mut self, query: Rel, correlation: Correlation) -> Option<Scalar> {
+        let (mut keys, mut on) = (Vec::new(), Vec::new());
+        for tie in correlation.keys {
+            let data_type = tie.inner.data_type();
+            let id = match &tie.inner {
+                Scalar::Column { id, .. } if !self.keys.contains(*id) => *id,
+                _ => self.planner.columns.add(data_type, "key"),
+            };
+            self.keys.insert(id);
+            on.push(tie.with_inner(&Scalar::Column { id, data_type }));
+            keys.push((id, tie.inner));
+        }
+        let found = match correlation.inequality {
+            None => self.join_groups(query, keys, on, vec![aggregate("bool_or", Scalar::bool(true))?])?.pop()?,
+            Some((tie, extremes)) => {
+                let extremes = self.join_groups(query, keys, on, extremes)?;
+                extremes.iter().map(|extreme| tie.with_inner(extreme)).reduce(|a, b| Scalar::Or(vec![a, b]))?
+            }
+        };
+        let mut terms = correlation.outer;
+        terms.push(found);
+        if terms.len() == 1 { terms.pop() } else { Some(Scalar::And(terms)) }
+    }
+
+    /// Joins the groups of an uncorrelated query. Returns the columns of the calls.
     fn join_groups(
         &mut self,
         query: Rel,
         keys: Vec<(ColumnId, Scalar)>,
         on: Vec<Scalar>,
-        test: Scalar,
-    ) -> Option<Scalar> {
-        if !ColumnSet::free(&query).is_empty() {
+        calls: Vec<Aggregate>,
+    ) -> Option<Vec<Scalar>> {
+        let aggregates: Vec<(ColumnId, Aggregate)> =
+            calls.into_iter().map(|call| (self.planner.columns.add(call.data_type, "mark"), call)).collect();
+        let results = aggregates.iter().map(|(id, _)| self.planner.columns.scalar(*id)).collect();
+        let groups = Rel::Aggregate { input: Box::new(query), keys, aggregates, sets: None };
+        if !ColumnSet::free(&groups).is_empty() {
             return None;
         }
-        let data_type = DataType::BOOL;
-        let function = Overloads::builtin("bool_or").aggregate(&[data_type]).ok()?.function;
-        let call =
-            Aggregate { function, args: vec![test], distinct: false, filter: None, order_by: Vec::new(), data_type };
-        let id = self.planner.columns.add(data_type, "mark");
-        self.pending
-            .push((Rel::Aggregate { input: Box::new(query), keys, aggregates: vec![(id, call)], sets: None }, on));
-        Some(Scalar::Column { id, data_type })
+        self.pending.push(Pending::Join(groups, on));
+        Some(results)
     }
+}
+
+/// Whether a tree has a subquery or a join that the rewrite may replace.
+fn has_candidate(rel: &Rel) -> bool {
+    let mut found = sole_inequality(rel).is_some();
+    rel.for_each_scalar(&mut |scalar| found = found || scalar.has_subquery());
+    rel.for_each_input(&mut |input| found = found || has_candidate(input));
+    found
+}
+
+/// The conditions of a semi or anti join whose sides are tied by one inequality and nothing else.
+fn sole_inequality(rel: &Rel) -> Option<Correlation> {
+    let Rel::Join { kind: JoinKind::Semi | JoinKind::Anti, right, on, .. } = rel else { return None };
+    let found = Correlation::of(right, on);
+    (found.keys.is_empty() && found.inequality.is_some() && !found.needs_rows).then_some(found)
 }
 
 fn is_true(value: Scalar, negated: bool) -> Scalar {
