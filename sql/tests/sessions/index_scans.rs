@@ -285,3 +285,21 @@ fn any_of_an_array_column_is_estimated_by_its_elements_unless_rows_are_hidden() 
     }
     assert_eq!(rows("v where 1 = any (tags)"), rows("v where 99 = any (tags)"));
 }
+
+#[test]
+fn a_full_join_merges_inputs_that_have_the_order_of_its_keys() {
+    let other = "create table u (k int8, v int); create index on u (k) include (v);
+        insert into u select nullif(g / 2 * 3, 30), g % 53 from generate_series(-9, 4000) g";
+    let query = |on: &str| format!("select count(*), sum(id), sum(k), sum(v) from t full join u on {on}");
+    check(
+        &[TABLE, other],
+        &[
+            (&query("k = id"), &["Merge Full Join", "!Sort"]),
+            (&query("k = id and v < b"), &["Hash Full Join"]),
+            (
+                "select count(*) from (select id, k from t full join u on k = id and v = b limit 5) x",
+                &["Merge Full Join"],
+            ),
+        ],
+    );
+}

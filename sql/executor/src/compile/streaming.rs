@@ -25,9 +25,10 @@ impl Compiler {
     ) -> Result<Arc<dyn Factory>> {
         let width = match kind {
             JoinKind::Inner | JoinKind::Left => left.columns.len() + right.columns.len(),
+            JoinKind::Full if filter.is_none() => left.columns.len() + right.columns.len(),
             JoinKind::Semi | JoinKind::Anti => left.columns.len(),
             JoinKind::Right | JoinKind::Full => {
-                return Err(SqlError::internal("a merge join cannot be a right or full join"));
+                return Err(SqlError::internal("a merge join cannot be a right join, or a full join with a filter"));
             }
         };
         let order = left_keys.iter().map(|key| KeyOrder { descending: key.descending, nulls_first: key.nulls_first });

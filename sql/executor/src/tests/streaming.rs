@@ -122,6 +122,12 @@ fn a_merge_join_equals_a_nested_loop() {
                 check(&tested, nested_loop(kind, left.clone(), right.clone(), Some(on), false));
             }
         }
+        for (left, right) in [(&left, &right), (&right, &left)] {
+            let on = Expr::And((0..keys).map(|at| eq(col(at), col(3 + at))).collect());
+            let tested = merge_join(JoinKind::Full, left.clone(), right.clone(), order(descending), None);
+            let reference = nested_loop(JoinKind::Full, left.clone(), right.clone(), Some(on), false);
+            check(&sort(tested, ascending(6)), sort(reference, ascending(6)));
+        }
     }
     let wide = values(&[-(1 << 40), 1, 1 << 40].map(|key| vec![Datum::Int8(key)]));
     let join = merge_join(JoinKind::Inner, keyed(3, |n| n), wide, ascending(1), None);
@@ -216,6 +222,7 @@ fn three_rows_are_found_without_reading_further() {
     let tens = || keyed(1000, |n| n / 10);
     let read = |plan: Plan| rows_read(&Bed::new(), first(plan, 3));
     assert_eq!(read(merge_join(JoinKind::Inner, tens(), tens(), ascending(1), None)), [1, 3]);
+    assert_eq!(read(merge_join(JoinKind::Full, tens(), tens(), ascending(1), None)), [1, 3]);
     assert_eq!(read(merge_join(JoinKind::Semi, tens(), tens(), ascending(1), None)), [3, 1]);
     assert_eq!(read(nested_loop(JoinKind::Inner, tens(), tens(), None, false)), [1, 3]);
     assert_eq!(read(nested_loop(JoinKind::Semi, tens(), tens(), None, false)), [3, 1]);

@@ -52,6 +52,7 @@ pub(crate) struct Grouping<'r> {
 }
 
 /// An equality between the two sides of a join.
+#[derive(Clone)]
 pub(crate) struct JoinKey {
     pub left: Scalar,
     pub right: Scalar,
@@ -62,8 +63,8 @@ pub(crate) struct JoinKey {
 pub(crate) enum JoinMethod {
     /// The right side becomes the hash table.
     Hash(Vec<JoinKey>),
-    /// Both sides are in ascending order of these columns.
-    Merge(ColumnId, ColumnId),
+    /// Both sides are in ascending order of their keys, none of which is null-safe.
+    Merge(Vec<JoinKey>),
     /// The right side runs once and is kept.
     Materialized,
     /// The right side runs for each left row, whose columns it reads.

@@ -30,6 +30,12 @@ impl Planner<'_> {
         Ok(prune(sorted, demand.limit))
     }
 
+    /// Completes the demanded order of the paths of `rel`.
+    pub(super) fn sorted_paths<'r>(&self, rel: &Rel, paths: &[PathRef<'r>], demand: &Demand<'_>) -> Vec<PathRef<'r>> {
+        let constants = self.constant_columns(rel);
+        prune(paths.iter().map(|path| self.sort_path(path, &constants, demand)), demand.limit)
+    }
+
     /// Completes the demanded order of a path, whose rows all agree in the columns `constants`.
     pub(super) fn sort_path<'r>(&self, input: &PathRef<'r>, constants: &ColumnSet, demand: &Demand<'_>) -> Path<'r> {
         let (keys, Estimate { rows, total, .. }) = (demand.order, input.estimate);

@@ -7,8 +7,9 @@ use super::create::Consumer;
 use crate::Planner;
 use crate::logical::scalar::Scalar;
 use crate::paths::cost::Estimate;
+use crate::paths::join::keys::merge_orders;
 use crate::paths::path::{JoinMethod, PathRef, Step};
-use crate::plan::{JoinKind, Node, SortKey};
+use crate::plan::{JoinKind, Node};
 
 impl Planner<'_> {
     pub(super) fn create_join(
@@ -55,10 +56,10 @@ impl Planner<'_> {
                 let null_safe = keys.iter().map(|key| key.is_null_safe).collect();
                 Node::HashJoin { kind, left, right, left_keys, right_keys, null_safe, filter }
             }
-            JoinMethod::Merge(left_key, right_key) => {
-                let expr = self.lower(&self.columns.scalar(*left_key), &left_layout)?;
-                let left_keys = vec![SortKey { expr, descending: false, nulls_first: false }];
-                let right_keys = vec![self.lower(&self.columns.scalar(*right_key), &right_layout)?];
+            JoinMethod::Merge(keys) => {
+                let [left_order, _] = merge_orders(keys);
+                let left_keys = self.lower_order(&left_order, &left_layout)?;
+                let right_keys = keys.iter().map(|key| self.lower(&key.right, &right_layout)).collect::<Result<_>>()?;
                 Node::MergeJoin { kind, left, right, left_keys, right_keys, filter }
             }
             JoinMethod::Materialized => Node::NestedLoopJoin { kind, left, right, on: filter, lateral: false },

@@ -209,7 +209,7 @@ pub enum Node {
         filter: Option<Expr>,
     },
     /// Equal keys, of inputs that are both sorted in the directions of `left_keys`. A NULL matches nothing, wherever it is sorted.
-    /// Keeps the left order. Not `Right` or `Full`.
+    /// Not `Right`. A `Full` one has no filter; the others keep the left order.
     MergeJoin {
         kind: JoinKind,
         left: Box<Plan>,

@@ -11,7 +11,7 @@ use crate::operators::{Factory, Node, Operator, SortOrder, eval_into, passes};
 use crate::spill::{RowBuffer, RowCursor};
 use crate::{CompiledExpr, Context};
 
-/// The compiled join: inner, left, semi or anti.
+/// The compiled join: inner, left, semi, anti, or full without a filter.
 pub(crate) struct MergeJoinCode {
     pub(crate) kind: JoinKind,
     pub(crate) left: Node,
@@ -35,7 +35,7 @@ struct RightSide {
     /// The row that was read last, with its key.
     head: Row,
     head_key: Row,
-    /// That row lies beyond the group.
+    /// That row has been neither added to the group nor passed over.
     is_ahead: bool,
 }
 
@@ -47,7 +47,8 @@ impl RightSide {
                 return Ok(None);
             }
             let order = code.order.compare(&self.head_key, &self.key);
-            self.is_ahead = order.is_gt();
+            // A full join passes over rows only in `next_unmatched`.
+            self.is_ahead = if code.kind == JoinKind::Full { order.is_ne() } else { order.is_gt() };
             if self.is_ahead {
                 return Ok(None);
             }
@@ -58,13 +59,30 @@ impl RightSide {
         self.group.row(number, &mut self.cursor).map(Some)
     }
 
-    /// Reads the next row whose key has no NULL; false at the end.
+    /// Replaces `out` by NULLs and the next row, unless the current left row or a later one may match it. `is_in_tail`: there are none.
+    fn next_unmatched(&mut self, is_in_tail: bool, code: &MergeJoinCode, cx: &Context, out: &mut Row) -> Result<bool> {
+        if !self.is_ahead && !self.read(code, cx)? {
+            return Ok(false);
+        }
+        self.is_ahead = !is_in_tail
+            && !self.head_key.iter().any(Datum::is_null)
+            && code.order.compare(&self.head_key, &self.key).is_ge();
+        if self.is_ahead {
+            return Ok(false);
+        }
+        out.clear();
+        out.resize(code.width - self.head.len(), Datum::Null);
+        out.append(&mut self.head);
+        Ok(true)
+    }
+
+    /// Reads the next row; false at the end. Only a full join needs those with a NULL in their key.
     fn read(&mut self, code: &MergeJoinCode, cx: &Context) -> Result<bool> {
         let Some(input) = &mut self.input else { return Ok(false) };
         while input.next(cx, &mut self.head)? {
             cx.poll()?;
             eval_into(&code.right_keys, &self.head, cx, &mut self.head_key)?;
-            if !self.head_key.iter().any(Datum::is_null) {
+            if code.kind == JoinKind::Full || !self.head_key.iter().any(Datum::is_null) {
                 return Ok(true);
             }
         }
@@ -88,6 +106,8 @@ struct MergeJoin {
     /// The next row of the group to try for the left row; `None` between left rows.
     candidate: Option<usize>,
     matched: bool,
+    /// No further left row is read.
+    is_in_tail: bool,
 }
 
 impl Factory for MergeJoinCode {
@@ -107,6 +127,7 @@ impl Factory for MergeJoinCode {
             },
             candidate: None,
             matched: false,
+            is_in_tail: false,
             code: self,
         })
     }
@@ -151,13 +172,20 @@ impl MergeJoin {
 impl Operator for MergeJoin {
     fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
         let (kind, width) = (self.code.kind, self.code.width);
-        let keeps_left = matches!(kind, JoinKind::Left | JoinKind::Anti);
+        let keeps_left = matches!(kind, JoinKind::Left | JoinKind::Full | JoinKind::Anti);
         loop {
             if self.candidate.is_none() {
                 let is_fruitless = !keeps_left && self.right.is_exhausted();
-                if is_fruitless || !self.next_left(cx)? {
-                    return Ok(false);
-                }
+                self.is_in_tail = self.is_in_tail || is_fruitless || !self.next_left(cx)?;
+            }
+            if kind == JoinKind::Full
+                && (self.is_in_tail || self.candidate == Some(0))
+                && self.right.next_unmatched(self.is_in_tail, &self.code, cx, out)?
+            {
+                return Ok(true);
+            }
+            if self.is_in_tail {
+                return Ok(false);
             }
             if self.next_match(cx, out)? {
                 self.matched = true;

@@ -68,8 +68,7 @@ impl Planner<'_> {
             let sorted: Vec<_> = unsorted.map(|path| Rc::new(self.sort_path(path, &constants, &ahead))).collect();
             paths.extend(sorted);
         }
-        // The columnar engine can take over hash joins, but not merge joins.
-        let may_merge = rows >= MIN_MERGED_ROWS && self.scans.index && !leaf.is_lateral && !self.may_use_columnar();
+        let may_merge = !leaf.is_lateral && self.may_merge(rows);
         let equated =
             graph.conditions.iter().filter(|_| may_merge).filter_map(|condition| condition.columns_towards(leaf));
         let merge_keys = unique(equated.map(|(_, own)| own).filter(|id| !constants.contains(*id)));
@@ -103,6 +102,12 @@ impl Planner<'_> {
             && (leaf.scan().is_some() || is_repeatable(leaf.rel));
         let (lookups, is_single) = (is_searchable.then(|| Lookups::new(leaf)), self.is_single_row(leaf.rel));
         Ok(Input { columns, rows, table_rows, is_single, constants, whole, candidates, lookups })
+    }
+
+    /// Whether merge joins are planned for an input of so many rows.
+    pub(super) fn may_merge(&self, rows: f64) -> bool {
+        // The columnar engine can take over hash joins, but not merge joins.
+        rows >= MIN_MERGED_ROWS && self.scans.index && !self.may_use_columnar()
     }
 
     /// The distinct `keys` of leaf `at`. A search for each left row would bypass the removal of duplicates.

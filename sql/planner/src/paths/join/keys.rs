@@ -2,12 +2,33 @@
 
 use crate::binder::same_type_operator;
 use crate::logical::column_set::ColumnSet;
-use crate::logical::scalar::Scalar;
+use crate::logical::scalar::{Order, Scalar};
+use crate::paths::ascending;
 use crate::paths::path::JoinKey;
 use crate::rewrite::simplify::equality;
 
 /// Splits the conditions of a join between the columns `left` and `right` into hash keys and the rest.
 pub(super) fn hash_keys(conditions: Vec<Scalar>, left: &ColumnSet, right: &ColumnSet) -> (Vec<JoinKey>, Vec<Scalar>) {
+    split(conditions, left, right, true)
+}
+
+/// The same for merge keys, which IS NOT DISTINCT FROM is not.
+pub(super) fn merge_keys(conditions: Vec<Scalar>, left: &ColumnSet, right: &ColumnSet) -> (Vec<JoinKey>, Vec<Scalar>) {
+    split(conditions, left, right, false)
+}
+
+/// The orders that a merge join needs of its left and its right side.
+pub(crate) fn merge_orders(keys: &[JoinKey]) -> [Vec<Order>; 2] {
+    let (left, right) = keys.iter().map(|key| (ascending(key.left.clone()), ascending(key.right.clone()))).unzip();
+    [left, right]
+}
+
+fn split(
+    conditions: Vec<Scalar>,
+    left: &ColumnSet,
+    right: &ColumnSet,
+    takes_null_safe: bool,
+) -> (Vec<JoinKey>, Vec<Scalar>) {
     let reads_only = |scalar: &Scalar, own: &ColumnSet, other: &ColumnSet| {
         let read = ColumnSet::of(scalar);
         read.intersects(own) && !read.intersects(other)
@@ -16,6 +37,7 @@ pub(super) fn hash_keys(conditions: Vec<Scalar>, left: &ColumnSet, right: &Colum
     for condition in conditions {
         let is_null_safe = matches!(condition, Scalar::Distinct { .. });
         let key = equi_sides(&condition)
+            .filter(|_| takes_null_safe || !is_null_safe)
             .into_iter()
             .flat_map(|(a, b)| [(a, b), (b, a)])
             .find(|(a, b)| reads_only(a, left, right) && reads_only(b, right, left))

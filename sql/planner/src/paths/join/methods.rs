@@ -130,8 +130,7 @@ impl<'r> JoinSearch<'_, '_, 'r> {
             for (condition, keys) in equalities.clone().filter_map(|(number, keys)| Some((number, keys?))) {
                 for outer in left.candidates.iter().filter(|outer| outer.merge_key == Some(keys.0)) {
                     let startup = outer.estimate.cost_of(MERGE_SKIPPED) + inner.estimate.cost_of(MERGE_SKIPPED);
-                    let total =
-                        outer.estimate.total + inner.estimate.total + (left.rows + right.rows) * cost::OPERATOR * 2.0;
+                    let total = outer.estimate.total + inner.estimate.total + merge_cost(left.rows + right.rows);
                     self.offer(
                         pair,
                         outer,
@@ -201,6 +200,11 @@ impl<'r> JoinSearch<'_, '_, 'r> {
             Candidate { leaves, estimate, sorted_keys, merge_key, source: Source::Join(left.clone(), method) };
         pair.joined.add(candidate, pair.left.loops + pair.right.loops + loops, self.share);
     }
+}
+
+/// The cost of merging sorted inputs that have so many rows together.
+pub(super) fn merge_cost(rows: f64) -> f64 {
+    rows * cost::OPERATOR * 2.0
 }
 
 /// The start-up and total cost of a hash join, without its output.

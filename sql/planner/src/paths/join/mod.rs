@@ -1,5 +1,6 @@
 //! Paths of joins. A tree of joins becomes a graph, the search finds the best orders and methods, and those become paths.
 
+mod full;
 mod graph;
 mod inputs;
 pub(crate) mod keys;
@@ -13,14 +14,13 @@ use std::rc::Rc;
 use alluvium_base::error::Result;
 use graph::{Conditions, JoinGraph};
 use keys::hash_keys;
-use methods::{Method, hash_join_cost};
+use methods::Method;
 use search::{Candidate, JoinRel, JoinSearch, Source};
 use sizes::JoinSizes;
 
-use super::cost::{self, Estimate};
-use super::path::{JoinMethod, Path, PathRef, Step, prune};
+use super::path::{JoinKey, JoinMethod, Path, PathRef, Step, prune};
 use super::source::filter_path;
-use super::{Demand, input_columns, unique};
+use super::{Demand, unique};
 use crate::Planner;
 use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::Rel;
@@ -39,8 +39,8 @@ impl Planner<'_> {
         demand: &Demand<'_>,
     ) -> Result<Vec<PathRef<'r>>> {
         if let Rel::Join { kind: JoinKind::Full, left, right, on } = rel {
-            let joined = self.full_join_path([left, right], on, predicates, demand)?;
-            return Ok(self.filter_each(vec![joined], predicates));
+            let joined = self.full_join_paths([left, right], on, predicates, demand)?;
+            return Ok(self.filter_each(joined, predicates));
         }
         // The columnar engine computes a join in full.
         let demand = &Demand { limit: demand.limit.filter(|_| self.scans.index), ..*demand };
@@ -62,31 +62,6 @@ impl Planner<'_> {
             JoinSearch { planner: self, graph, inputs, sizes, share, is_ordered, distinct: Default::default() };
         let paths = prune(search.paths(rows)?, demand.limit);
         Ok(self.filter_each(paths, &above))
-    }
-
-    fn full_join_path<'r>(
-        &mut self,
-        sides: [&'r Rel; 2],
-        on: &[Scalar],
-        predicates: &[Scalar],
-        demand: &Demand<'_>,
-    ) -> Result<PathRef<'r>> {
-        let mut side = |rel: &'r Rel| {
-            let columns = input_columns(rel, demand.columns, on.iter().chain(predicates));
-            self.cheapest_path(rel, &Demand::all(&columns)).map(|path| (path, ColumnSet::output(rel)))
-        };
-        let mut sides = [side(sides[0])?, side(sides[1])?];
-        // The smaller side is the one that is kept.
-        if sides[0].0.estimate.rows < sides[1].0.estimate.rows {
-            sides.reverse();
-        }
-        let [(left, left_columns), (right, right_columns)] = sides;
-        let (keys, filter) = hash_keys(on.to_vec(), &left_columns, &right_columns);
-        let method = if keys.is_empty() { JoinMethod::Materialized } else { JoinMethod::Hash(keys) };
-        let (rows, (startup, total)) =
-            (left.estimate.rows + right.estimate.rows, hash_join_cost(left.estimate, right.estimate));
-        let step = Step::Join { kind: JoinKind::Full, left: left.clone(), right: right.clone(), method, filter };
-        Ok(Rc::new(Path::new(step, Estimate::new(rows, startup, total + rows * cost::ROW), [&left, &right])))
     }
 }
 
@@ -165,7 +140,10 @@ impl<'r> JoinSearch<'_, '_, 'r> {
                 (keys, filter) = hash_keys(filter, &columns[0], &columns[1]);
                 JoinMethod::Hash(keys)
             }
-            Method::Merge { keys, .. } => JoinMethod::Merge(keys.0, keys.1),
+            Method::Merge { keys, .. } => {
+                let [left, right] = [keys.0, keys.1].map(|id| self.planner.columns.scalar(id));
+                JoinMethod::Merge(vec![JoinKey { left, right, is_null_safe: false }])
+            }
             Method::Materialized { .. } => JoinMethod::Materialized,
             Method::Parameterized { leaf, is_memoized, .. } => {
                 if *is_memoized && let Some(keys) = self.cache_keys(*leaf, &decided) {
