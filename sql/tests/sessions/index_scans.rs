@@ -303,3 +303,30 @@ fn a_full_join_merges_inputs_that_have_the_order_of_its_keys() {
         ],
     );
 }
+
+#[test]
+fn inverted_indexes_answer_lists_and_arrays() {
+    let indexes = "create extension pg_trgm; create extension btree_gin;
+        create table d as select id, a, s, array[a, b] tags, jsonb_build_object(concat('k', a), b) doc from t;
+        create index on d using gin (a, tags); create index on d using gin (doc);
+        create index on d using gin (s gin_trgm_ops); set work_mem = '64kB'";
+    let searched: &[&str] = &["Index Cond", "!Seq Scan"];
+    let cases = [
+        ("a in (7, null, 3, 7)", searched),
+        ("a = any (array(select generate_series(2, 3000)))", searched),
+        ("a = any (array(select 1 where false))", searched),
+        ("a = any ((select null::int[])::int[])", searched),
+        ("a < any ('{{1},{3}}')", searched),
+        ("tags in ('{1,1}', '{2,3}')", searched),
+        ("doc ? any (array['k1', null, 'k2'])", searched),
+        (r#"doc @> any (array['{"k1": 1}', '{"k2": 3}']::jsonb[])"#, searched),
+        ("s ilike any (array['%ME12%', '%e123'])", searched),
+        // The second pattern has no trigram.
+        ("s like any (array['%me12%', '%7%'])", searched),
+        ("a in (1, 2) or s ~ any (array['me12', 'me34'])", &["BitmapOr"][..]),
+        ("a not in (1, 2)", &["Seq Scan"][..]),
+        ("s like all (array['%me12%', '%123'])", &["Seq Scan"][..]),
+    ]
+    .map(|(condition, parts)| (format!("select count(*), sum(id) from d where {condition}"), parts));
+    check(&[TABLE, indexes], &cases.each_ref().map(|(query, parts)| (query.as_str(), *parts)));
+}

@@ -50,6 +50,10 @@ impl Compiler {
                 let conditions = conditions.iter().map(|condition| condition.try_map(|value| self.expr(value)));
                 RowSearchCode::Conditions(index, conditions.collect::<Result<_>>()?)
             }
+            RowSearch::Listed { index, condition } => {
+                let condition = condition.try_map(|values| values.try_map(0, &mut |_, value| self.expr(value)))?;
+                RowSearchCode::Listed(Box::new(IndexAccess::new(table, index, &self.eval)), condition)
+            }
             RowSearch::Tids(tids) => RowSearchCode::Tids(tids.try_map(0, &mut |_, value| self.expr(value))?),
             RowSearch::All { parts, most_keys } => {
                 RowSearchCode::All { parts: self.row_searches(table, parts)?, most_keys: *most_keys }

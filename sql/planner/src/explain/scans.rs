@@ -18,7 +18,7 @@ pub(super) fn show(node: &Node, names: &Names<'_>) -> Shown {
             let title = format!("Index{only} Scan{direction} using {}", index_name(table, index.as_deref()));
             leaf(title, "Index Cond", range_terms(table, index.as_deref(), range, names))
         }
-        Node::KeyScan { search: search @ RowSearch::Conditions { index, .. }, .. } => {
+        Node::KeyScan { search: search @ (RowSearch::Conditions { index, .. } | RowSearch::Listed { index, .. }), .. } => {
             let title = format!("Index Scan using {}", quote_identifier(&index.name));
             Shown { title, ..row_search(table, search, names) }
         }
@@ -57,11 +57,15 @@ fn row_search(table: &Table, search: &RowSearch, names: &Names<'_>) -> Shown {
         RowSearch::All { parts, .. } => return parent("BitmapAnd", table, parts, names),
         RowSearch::Any(parts) => return parent("BitmapOr", table, parts, names),
         RowSearch::Tids(tids) => {
-            return leaf("Tid Scan".into(), "TID Cond", match_terms(&["ctid".to_owned()], tids, names));
+            return leaf("Tid Scan".into(), "TID Cond", match_terms(&["ctid".to_owned()], "=", tids, names));
         }
         RowSearch::Range { index, range } => (index.as_deref(), range_terms(table, index.as_deref(), range, names)),
         RowSearch::Conditions { index, conditions } => {
             (Some(&**index), conditions.iter().map(|condition| operator_term(table, index, condition, names)).collect())
+        }
+        RowSearch::Listed { index, condition } => {
+            let (column, operator) = column_and_operator(table, index, condition, names);
+            (Some(&**index), match_terms(&[column], operator, &condition.value, names))
         }
     };
     leaf(format!("Bitmap Index Scan on {}", index_name(table, index)), "Index Cond", terms)
@@ -73,9 +77,18 @@ fn index_name(table: &Table, index: Option<&Index>) -> String {
 }
 
 fn operator_term(table: &Table, index: &Index, condition: &IndexCondition<Expr>, names: &Names<'_>) -> String {
-    let column = index.column_name(table, &index.columns[condition.column], names.eval);
-    let operator = condition.operator.symbol().expect("indexes are searched by operators");
+    let (column, operator) = column_and_operator(table, index, condition, names);
     format!("({column} {operator} {})", deparse(&condition.value, names))
+}
+
+fn column_and_operator<V>(
+    table: &Table,
+    index: &Index,
+    condition: &IndexCondition<V>,
+    names: &Names<'_>,
+) -> (String, &'static str) {
+    let column = index.column_name(table, &index.columns[condition.column], names.eval);
+    (column, condition.operator.symbol().expect("indexes are searched by operators"))
 }
 
 fn range_terms(table: &Table, index: Option<&Index>, range: &IndexRange, names: &Names<'_>) -> Vec<String> {
@@ -84,18 +97,18 @@ fn range_terms(table: &Table, index: Option<&Index>, range: &IndexRange, names: 
         None => table.columns[key.column].name.clone(),
     };
     let columns: Vec<String> = table.entry_columns(index).iter().enumerate().map(name).collect();
-    let leading = range.leading.iter().enumerate().flat_map(|(at, values)| match_terms(&columns[at..], values, names));
+    let leading = range.leading.iter().enumerate().flat_map(|(at, values)| match_terms(&columns[at..], "=", values, names));
     leading.chain(end_terms(&columns[range.leading.len()..], [&range.lower, &range.upper], names)).collect()
 }
 
 /// The conditions on the first of some columns.
-fn match_terms(columns: &[String], values: &KeyMatch, names: &Names<'_>) -> Vec<String> {
+fn match_terms(columns: &[String], operator: &str, values: &KeyMatch, names: &Names<'_>) -> Vec<String> {
     let column = &columns[0];
     vec![match values {
-        KeyMatch::Equal(value) => format!("({column} = {})", deparse(value, names)),
+        KeyMatch::Equal(value) => format!("({column} {operator} {})", deparse(value, names)),
         KeyMatch::Null => format!("({column} IS NULL)"),
-        KeyMatch::List(list) | KeyMatch::Paired(list) => format!("({column} = ANY ({}))", array_of(list, names)),
-        KeyMatch::Array(array) => format!("({column} = ANY ({}))", deparse(array, names)),
+        KeyMatch::List(list) | KeyMatch::Paired(list) => format!("({column} {operator} ANY ({}))", array_of(list, names)),
+        KeyMatch::Array(array) => format!("({column} {operator} ANY ({}))", deparse(array, names)),
         KeyMatch::Skip { lower, upper } => return end_terms(columns, [lower, upper], names),
     }]
 }

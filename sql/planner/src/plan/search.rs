@@ -60,6 +60,8 @@ pub enum RowSearch<V = Expr> {
     Range { index: Option<Arc<Index>>, range: IndexRange<V> },
     /// Conditions that the index's access method answers. All must hold.
     Conditions { index: Arc<Index>, conditions: Vec<IndexCondition<V>> },
+    /// One such condition, which must hold for any value of a list or an array.
+    Listed { index: Arc<Index>, condition: IndexCondition<KeyMatch<V>> },
     /// Values of `ctid`.
     Tids(KeyMatch<V>),
     /// The intersection. A part after the first is given up if it has to sort more than `most_keys`.
@@ -160,6 +162,10 @@ impl<V> RowSearch<V> {
                 let conditions = conditions.iter().map(|own| own.try_map(|value| map(own.column, value)));
                 RowSearch::Conditions { index: index.clone(), conditions: conditions.collect::<Result<_>>()? }
             }
+            Self::Listed { index, condition } => {
+                let condition = condition.try_map(|values| values.try_map(condition.column, map))?;
+                RowSearch::Listed { index: index.clone(), condition }
+            }
             Self::Tids(tids) => RowSearch::Tids(tids.try_map(0, map)?),
             Self::All { parts, most_keys } => {
                 let parts = parts.iter().map(|part| part.try_map(map)).collect::<Result<_>>()?;
@@ -174,6 +180,7 @@ impl<V> RowSearch<V> {
         match self {
             Self::Range { range, .. } => range.for_each_value(visit),
             Self::Conditions { conditions, .. } => conditions.iter().for_each(|condition| visit(&condition.value)),
+            Self::Listed { condition, .. } => condition.value.for_each_value(visit),
             Self::Tids(tids) => tids.for_each_value(visit),
             Self::All { parts, .. } | Self::Any(parts) => parts.iter().for_each(|part| part.for_each_value(visit)),
         }

@@ -1,7 +1,7 @@
 //! The share of rows that meet predicates: from statistics where there are any, else by PostgreSQL's defaults.
 
-use alluvium_types::Datum;
 use alluvium_types::functions::Intrinsic;
+use alluvium_types::{DataType, Datum};
 
 use super::matching::default_share;
 use super::variable::Variable;
@@ -15,6 +15,8 @@ const INEQUALITY: f64 = 1.0 / 3.0;
 const RANGE: f64 = 0.005;
 /// Of anything else.
 const OTHER: f64 = 0.25;
+/// The elements of an array of patterns that are estimated. The others are taken to be like them.
+const SAMPLED_ELEMENTS: usize = 8;
 /// Entries of [`Planner::sampled_shares`].
 const MAX_SAMPLED_SHARES: usize = 64;
 
@@ -43,7 +45,9 @@ impl Planner<'_> {
             Scalar::InList { list, negated, .. } => self
                 .restricted_share(predicate)
                 .unwrap_or_else(|| negated_if(*negated, (EQUAL * list.len() as f64).min(1.0))),
-            Scalar::Quantified { .. } => self.restricted_share(predicate).unwrap_or(OTHER),
+            Scalar::Quantified { .. } => {
+                self.restricted_share(predicate).or_else(|| self.any_match_share(predicate)).unwrap_or(OTHER)
+            }
             Scalar::BooleanTest { expr, value: true, negated } => negated_if(*negated, self.selectivity(expr)),
             Scalar::Column { .. } => self.true_share(predicate).unwrap_or(0.5),
             Scalar::Call { function, args, .. } => match function.intrinsic() {
@@ -76,6 +80,24 @@ impl Planner<'_> {
             Intrinsic::Compare(_) => self.restricted_share(predicate).unwrap_or(INEQUALITY),
             _ => default_share(operator).map_or(OTHER, |default| self.sampled_share(predicate).unwrap_or(default)),
         }
+    }
+
+    /// The share of `value operator ANY (array)` for patterns, containment and the like. The elements are taken to be independent.
+    fn any_match_share(&self, predicate: &Scalar) -> Option<f64> {
+        let Scalar::Quantified { expr, operator, array, all: false } = predicate else { return None };
+        let (default, data_type) = (default_share(operator.intrinsic()?)?, array.data_type().element()?);
+        let share = |value: &Datum| {
+            let args = vec![Scalar::clone(expr), Scalar::Literal { value: value.clone(), data_type }];
+            self.selectivity(&Scalar::Call { function: operator.clone(), args, data_type: DataType::BOOL })
+        };
+        let each = match self.known_value(array) {
+            Some(Datum::Array(known)) if !known.elements.is_empty() => {
+                let sample = &known.elements[..known.elements.len().min(SAMPLED_ELEMENTS)];
+                sample.iter().map(share).sum::<f64>() / sample.len() as f64
+            }
+            _ => default,
+        };
+        Some(1.0 - (1.0 - each).powf(self.array_length(array).max(1.0)))
     }
 
     /// The variable that an operator or a list tests, and its position among the operands.

@@ -19,13 +19,14 @@ const SHORT_PREFIX_BYTES: usize = 256;
 pub(crate) enum RowSearchCode {
     Range(Box<Searched>),
     Conditions(Box<IndexAccess>, Vec<IndexCondition<CompiledExpr>>),
+    Listed(Box<IndexAccess>, IndexCondition<KeyMatch<CompiledExpr>>),
     Tids(KeyMatch<CompiledExpr>),
     All { parts: Vec<RowSearchCode>, most_keys: usize },
     Any(Vec<RowSearchCode>),
 }
 
 impl RowSearchCode {
-    /// Starts the search. `None` if it does not narrow the rows down, or would have to sort more than `limit` keys of a range.
+    /// Starts the search. `None` if it does not narrow the rows down, or would have to sort more than `limit` keys of an index.
     pub(super) fn open(&self, output: &RowOutput, limit: usize, cx: &Context) -> Result<Option<RowKeys>> {
         match self {
             Self::Range(searched) => keys_in_ranges(searched, output, limit, cx),
@@ -34,6 +35,7 @@ impl RowSearchCode {
                 let reader = index.reader(cx.statement(), cx.eval(), cx.exec().work_mem_bytes);
                 index.method().search(reader, &known.collect::<Result<Vec<_>>>()?)
             }
+            Self::Listed(index, condition) => keys_of_list(index, condition, limit, cx),
             Self::Tids(tids) => keys_of_tids(tids, output.access.table(), cx).map(Some),
             Self::All { parts, most_keys } => {
                 let limits = std::iter::once(limit).chain(std::iter::repeat(*most_keys));
@@ -49,7 +51,7 @@ impl RowSearchCode {
     /// The error for a key without a row. `None` if that is no sign of damage: a `ctid` need not name a row.
     #[cold]
     pub(super) fn missing_row(&self, table: &Table) -> Option<SqlError> {
-        if let Self::Conditions(index, _) = self {
+        if let Self::Conditions(index, _) | Self::Listed(index, _) = self {
             return Some(index.dangling_entry());
         }
         (!self.has_tids()).then(|| {
@@ -86,6 +88,32 @@ fn keys_in_ranges(searched: &Searched, output: &RowOutput, limit: usize, cx: &Co
     if has_too_many { Ok(None) } else { in_order(sorter, cx).map(Some) }
 }
 
+/// The union of one search for each value. They run in turn, so that only one holds memory.
+fn keys_of_list(
+    index: &IndexAccess,
+    condition: &IndexCondition<KeyMatch<CompiledExpr>>,
+    limit: usize,
+    cx: &Context,
+) -> Result<Option<RowKeys>> {
+    let reader = index.reader(cx.statement(), cx.eval(), cx.exec().work_mem_bytes);
+    let (mut sorter, mut count) = (EntrySorter::within(cx.work_memory(), cx.spill_space()), 0);
+    for value in values_of(&condition.value, cx)? {
+        cx.poll()?;
+        let Some(mut keys) = index.method().search(reader, &[condition.try_map(|_| Ok(value))?])? else {
+            return Ok(None);
+        };
+        while let Some(key) = keys.next_key(cx.statement())? {
+            cx.poll()?;
+            sorter.push(key, &[])?;
+            count += 1;
+            if count > limit {
+                return Ok(None);
+            }
+        }
+    }
+    in_order(sorter, cx).map(Some)
+}
+
 fn keys_of_tids(tids: &KeyMatch<CompiledExpr>, table: &Table, cx: &Context) -> Result<RowKeys> {
     let is_integer = table.has_integer_key();
     let number_bytes = match &table.primary_key {
@@ -94,25 +122,28 @@ fn keys_of_tids(tids: &KeyMatch<CompiledExpr>, table: &Table, cx: &Context) -> R
         Some(_) => 0,
     };
     let mut sorter = EntrySorter::within(cx.work_memory(), cx.spill_space());
-    let mut add = |tid: &Datum| -> Result<()> {
+    for tid in values_of(tids, cx)? {
         cx.poll()?;
-        let Datum::Bytea(tid) = tid else { return Ok(()) };
-        row_key_of_tid(tid, number_bytes, is_integer).map_or(Ok(()), |key| sorter.push(&key, &[]))
-    };
-    match tids {
-        KeyMatch::Null => {}
-        KeyMatch::Equal(tid) => add(&tid.eval(&[], cx)?)?,
-        KeyMatch::List(list) => list.iter().try_for_each(|tid| add(&tid.eval(&[], cx)?))?,
-        KeyMatch::Array(array) => {
-            if let Datum::Array(array) = array.eval(&[], cx)? {
-                array.elements.iter().try_for_each(add)?;
-            }
-        }
-        KeyMatch::Paired(_) | KeyMatch::Skip { .. } => {
-            return Err(SqlError::internal("a search by ctid has no values"));
+        if let Datum::Bytea(tid) = &tid
+            && let Some(key) = row_key_of_tid(tid, number_bytes, is_integer)
+        {
+            sorter.push(&key, &[])?;
         }
     }
     in_order(sorter, cx)
+}
+
+fn values_of(values: &KeyMatch<CompiledExpr>, cx: &Context) -> Result<Vec<Datum>> {
+    match values {
+        KeyMatch::Null => Ok(Vec::new()),
+        KeyMatch::Equal(value) => Ok(vec![value.eval(&[], cx)?]),
+        KeyMatch::List(list) => list.iter().map(|value| value.eval(&[], cx)).collect(),
+        KeyMatch::Array(array) => match array.eval(&[], cx)? {
+            Datum::Array(array) => Ok(array.elements.clone()),
+            _ => Ok(Vec::new()),
+        },
+        KeyMatch::Paired(_) | KeyMatch::Skip { .. } => Err(SqlError::internal("a search for row keys has no values")),
+    }
 }
 
 fn in_order(sorter: EntrySorter, cx: &Context) -> Result<RowKeys> {

@@ -232,6 +232,32 @@ impl Matcher<'_> {
             Some(IndexCondition { column, operator, value: value.clone(), value_type })
         })
     }
+
+    /// The same for `key IN (…)` and `key operator ANY (array)`, with the type of one value.
+    pub fn listed_operation(
+        self,
+        predicate: &Scalar,
+        keys: &[IndexKey],
+        takes: impl Fn(&KeyColumn, Intrinsic, DataType) -> bool,
+    ) -> Option<IndexCondition<KeyMatch<Scalar>>> {
+        let find = |side: &Scalar, operator: Intrinsic, value_type: DataType| {
+            keys.iter().position(|key| takes(&key.column, operator, value_type) && has_value_of(side, &key.expr))
+        };
+        match predicate {
+            Scalar::InList { expr, list, negated: false } => {
+                let (operator, value_type) = (Intrinsic::EQUAL, list.first()?.data_type());
+                let fits = |value: &Scalar| value.data_type().same_type(value_type) && is_search_value(value, self.own);
+                let column = find(expr, operator, value_type).filter(|_| list.iter().all(fits))?;
+                Some(IndexCondition { column, operator, value: KeyMatch::List(list.clone()), value_type })
+            }
+            Scalar::Quantified { expr, operator, array, all: false } => {
+                let (operator, value_type) = (operator.intrinsic()?, array.data_type().element()?);
+                let column = find(expr, operator, value_type).filter(|_| is_search_value(array, self.own))?;
+                Some(IndexCondition { column, operator, value: KeyMatch::Array(Scalar::clone(array)), value_type })
+            }
+            _ => None,
+        }
+    }
 }
 
 /// The terms of an AND; any other scalar is its only term.

@@ -11,7 +11,7 @@ use super::{ENTRY, work_cost};
 use crate::Planner;
 use crate::logical::scalar::{ColumnId, Scalar};
 use crate::paths::cost;
-use crate::plan::RowSearch;
+use crate::plan::{KeyMatch, RowSearch};
 
 /// The branches of all ORs of a scan for which searches are tried.
 const MAX_BRANCHES: usize = 64;
@@ -68,6 +68,9 @@ impl Planner<'_> {
         let mut sets = Vec::new();
         if self.scans.bitmap {
             sets.extend(indexes.iter().filter_map(|index| self.by_operators(matcher, index)));
+            for index in indexes {
+                sets.extend((0..matcher.predicates.len()).filter_map(|at| self.by_list(matcher, index, at)));
+            }
             let mut branches_left = MAX_BRANCHES;
             for (at, predicate) in matcher.predicates.iter().enumerate() {
                 if let Scalar::Or(branches) = predicate
@@ -109,6 +112,23 @@ impl Planner<'_> {
         Some(KeySet { search, found, startup_cost, total_cost, decided: Vec::new(), used })
     }
 
+    /// The searches for each value of the predicate at a position, if an index's method answers its operator.
+    fn by_list(&self, matcher: Matcher<'_>, index: &IndexInfo, at: usize) -> Option<KeySet> {
+        let (predicate, keys, method) = (&matcher.predicates[at], &index.keys[..index.width], index.method);
+        let condition = matcher
+            .listed_operation(predicate, keys, |key, operator, value| method.answers(key, operator, value))
+            .filter(|_| index.has_rows_of(matcher.predicates))?;
+        let count = match &condition.value {
+            KeyMatch::List(list) => list.len() as f64,
+            KeyMatch::Array(array) => self.array_length(array).max(1.0),
+            _ => 1.0,
+        };
+        let found = (matcher.table_rows * self.selectivity(predicate)).max(1.0);
+        let total_cost = count * work_cost(method.search_work(found / count)) + found * SORTED_KEY;
+        let search = RowSearch::Listed { index: index.index.clone()?, condition };
+        Some(KeySet { search, found, startup_cost: total_cost, total_cost, decided: Vec::new(), used: vec![at] })
+    }
+
     fn by_tid(&self, matcher: Matcher<'_>) -> Option<KeySet> {
         if !self.scans.index {
             return None;
@@ -147,6 +167,7 @@ impl Planner<'_> {
             for index in indexes {
                 sets.extend(self.range_searches(within, index).iter().map(|search| KeySet::of_range(index, search)));
                 sets.extend(self.by_operators(within, index));
+                sets.extend((0..own.len()).filter_map(|term| self.by_list(within, index, term)));
             }
             let by_branch = sets.into_iter().filter(|set| set.used.iter().any(|term| *term < own.len()));
             let Some(best) = by_branch.min_by(|a, b| a.compare(b, fetch)) else { return Ok(None) };
