@@ -90,7 +90,7 @@ pub fn statistics_expressions(
 /// Whether a row's index entry depends on a column.
 pub fn index_reads(index: &Index, table: &Table, column: usize, eval: &EvalContext) -> bool {
     index.columns.iter().any(|indexed| indexed.column == column)
-        || index.stored_columns(table).any(|stored| stored == column)
+        || index.stored_columns().contains(&column)
         || !index.is_plain() && BoundIndex::of(index, table, eval).map_or(true, |bound| bound.reads(column))
 }
 

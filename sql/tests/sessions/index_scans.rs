@@ -330,3 +330,20 @@ fn inverted_indexes_answer_lists_and_arrays() {
     .map(|(condition, parts)| (format!("select count(*), sum(id) from d where {condition}"), parts));
     check(&[TABLE, indexes], &cases.each_ref().map(|(query, parts)| (query.as_str(), *parts)));
 }
+
+#[test]
+fn included_composite_values_follow_changes_of_their_type() {
+    check(
+        &[
+            "create type pair as (x int, y text); create type span as range (subtype = float8)",
+            "create table p (a int, r pair, rs pair[], s span); create index on p (a) include (r, rs, s)",
+            "insert into p values (1, '(1,a)', array['(2,b)'::pair, null], '[1,2)'), (2, '(,)', null, 'empty')",
+            "alter type pair add attribute z int",
+            "insert into p values (3, '(3,c,4)'), (4, null), (5, '(5,d,6)')",
+            "alter type pair drop attribute x",
+            "update p set r.z = 7 where a = 5",
+            "do $$ begin assert not exists (select from alluvium_check()); end $$",
+        ],
+        &[("select a, r, (r).z, rs, s from p where a > 0 order by a", &["Index Only Scan"])],
+    );
+}

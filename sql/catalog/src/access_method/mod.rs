@@ -20,11 +20,11 @@ use alluvium_base::error::Result;
 use alluvium_base::store::{KeyRange, Statement};
 use alluvium_storage::TreeId;
 use alluvium_types::functions::{EvalContext, Intrinsic};
-use alluvium_types::{BaseType, DataType, Datum};
+use alluvium_types::{DataType, Datum};
 
 pub use self::key_column::KeyColumn;
 pub use self::row_keys::RowKeys;
-use crate::{Index, IndexMethod, Table};
+use crate::{Index, IndexMethod};
 
 /// A kind of index. The defaults are those of a method that is searched only by ranges.
 pub trait AccessMethod: std::fmt::Debug + Send + Sync {
@@ -154,13 +154,8 @@ pub fn of(index: Option<&Index>) -> &'static dyn AccessMethod {
 }
 
 impl Index {
-    /// The INCLUDE columns that its entries hold. Values of composite and user-defined range types are left out: their stored form
-    /// depends on the type's definition, which can change without a rebuild.
-    pub fn stored_columns<'a>(&'a self, table: &'a Table) -> impl Iterator<Item = usize> + 'a {
-        self.include.iter().copied().filter(move |column| {
-            let base = table.columns[*column].data_type.base;
-            of(Some(self)).ranges() == Ranges::Ordered
-                && !matches!(base, BaseType::Record | BaseType::Range | BaseType::Multirange)
-        })
+    /// The INCLUDE columns that its entries hold: all, if its method has index-only scans.
+    pub fn stored_columns(&self) -> &[usize] {
+        if of(Some(self)).ranges() == Ranges::Ordered { &self.include } else { &[] }
     }
 }

@@ -73,7 +73,9 @@ pub fn check_table(
         let mut stored = Tally::default();
         let mut cursor = statement.scan(index.tree(), KeyRange::ALL, Direction::Forward)?;
         while cursor.advance()? {
-            stored.add(cursor.key(), cursor.value());
+            // A value that cannot be decoded matches no row.
+            let value = index.current_value(access.table(), cursor.value());
+            stored.add(cursor.key(), value.as_deref().unwrap_or(cursor.value()));
         }
         if stored != *expected {
             let text = format!("has {} entries, but its table's rows require {}", stored.entries, expected.entries);
@@ -144,7 +146,7 @@ fn name_differences(
             let expected = index.entry_value(stands, row, key);
             let is_own = |value: &[u8]| index.row_key(entry, value).is_ok_and(|found| found == key);
             match statement.get(index.tree(), entry)? {
-                Some(value) if value[..] == expected[..] => {}
+                Some(value) if index.current_value(access.table(), &value).is_ok_and(|value| value == expected) => {}
                 Some(value) if is_own(&value) => problems.push(format!("entry of row {} has other values", hex(key))),
                 Some(_) => problems.push(format!("entry of row {} points to another row", hex(key))),
                 None => problems.push(format!("row {} has no entry", hex(key))),

@@ -7,21 +7,21 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_types::Datum;
-use alluvium_types::codec::encode_value;
+use alluvium_types::codec::{Shape, encode_shaped};
 
 const NULL: u32 = u32::MAX;
 const LENGTH_BYTES: usize = size_of::<u32>();
 
 /// The value of an entry.
-pub(super) fn encode<'a>(row_key: &[u8], values: impl Iterator<Item = &'a Datum>) -> Vec<u8> {
+pub(super) fn encode<'a>(row_key: &[u8], values: impl Iterator<Item = (&'a Datum, Option<&'a Shape>)>) -> Vec<u8> {
     let mut out = Vec::with_capacity(64);
     out.extend_from_slice(&(row_key.len() as u32).to_le_bytes());
     out.extend_from_slice(row_key);
-    for value in values {
+    for (value, shape) in values {
         out.extend_from_slice(&NULL.to_le_bytes());
         if !value.is_null() {
             let start = out.len();
-            encode_value(value, &mut out);
+            encode_shaped(value, shape, &mut out);
             let length = (out.len() - start) as u32;
             out[start - LENGTH_BYTES..start].copy_from_slice(&length.to_le_bytes());
         }
@@ -50,7 +50,7 @@ mod tests {
 
     #[test]
     fn a_value_is_read_back_unless_it_is_truncated() {
-        let value = encode(b"key", [Datum::Null, Datum::text(""), Datum::Int2(7)].iter());
+        let value = encode(b"key", [Datum::Null, Datum::text(""), Datum::Int2(7)].iter().map(|value| (value, None)));
         assert_eq!(fields(&value).unwrap(), [Some(&b"key"[..]), None, Some(&b""[..]), Some(&b"\x07\0"[..])]);
         for length in 0..value.len() {
             assert_eq!(fields(&value[..length]).unwrap_err().state(), SqlState::DATA_CORRUPTED, "{length}");

@@ -10,6 +10,7 @@ use alluvium_catalog::{Index, IndexColumn, Table};
 use alluvium_storage::TreeId;
 use alluvium_storage::key::KeyReader;
 use alluvium_storage::page::MAX_KEY_BYTES;
+use alluvium_types::codec::{Shape, decode_shaped};
 use alluvium_types::collation::VERSION;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{Datum, Row};
@@ -48,6 +49,8 @@ pub struct IndexAccess {
     ranges: Ranges,
     /// See [`Index::stored_columns`].
     included: Vec<usize>,
+    /// The shape of each of those.
+    shapes: Vec<Option<Arc<Shape>>>,
 }
 
 impl IndexAccess {
@@ -65,7 +68,8 @@ impl IndexAccess {
             bound,
             method,
             ranges: method.ranges(),
-            included: index.stored_columns(table).collect(),
+            included: index.stored_columns().to_vec(),
+            shapes: index.stored_columns().iter().map(|column| table.columns[*column].shape.clone()).collect(),
         }
     }
 
@@ -188,7 +192,26 @@ impl IndexAccess {
         if self.included.is_empty() || stands == Entry::Absent {
             return Cow::Borrowed(row_key);
         }
-        Cow::Owned(included::encode(row_key, self.included.iter().map(|column| &row[*column])))
+        let values = self.included.iter().map(|column| &row[*column]);
+        Cow::Owned(included::encode(row_key, values.zip(self.shapes.iter().map(Option::as_deref))))
+    }
+
+    /// The value of an entry as it would be written now. A stored composite value has the attributes that its type had at the time.
+    pub(super) fn current_value<'v>(&self, table: &Table, mut value: &'v [u8]) -> Result<Cow<'v, [u8]>> {
+        if self.shapes.iter().all(Option::is_none) {
+            return Ok(Cow::Borrowed(value));
+        }
+        let (row_key, mut values) = (included::take_field(&mut value)?.unwrap_or_default(), Row::new());
+        for (column, shape) in self.included.iter().zip(&self.shapes) {
+            values.push(match included::take_field(&mut value)? {
+                Some(bytes) => decode_shaped(table.columns[*column].data_type, shape.as_deref(), bytes)?,
+                None => Datum::Null,
+            });
+        }
+        let mut current = included::encode(row_key, values.iter().zip(self.shapes.iter().map(Option::as_deref)));
+        // Trailing bytes are damage, which a comparison must still see.
+        current.extend_from_slice(value);
+        Ok(Cow::Owned(current))
     }
 
     /// Whether entries begin with the values, and so have their order.

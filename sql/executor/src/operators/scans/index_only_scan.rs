@@ -7,7 +7,7 @@ use alluvium_base::error::{Result, SqlError};
 use alluvium_catalog::access_method::KeyColumn;
 use alluvium_planner::plan::ScanOutput;
 use alluvium_storage::key::KeyReader;
-use alluvium_types::codec::decode_value;
+use alluvium_types::codec::decode_shaped;
 use alluvium_types::collation::key_holds_value;
 use alluvium_types::{Datum, Row};
 
@@ -68,7 +68,8 @@ impl EntryOutput {
             take_field(&mut rest)?;
             for (column, place) in index.included().iter().zip(&self.of_included) {
                 if let (Some(bytes), Some(place)) = (take_field(&mut rest)?, place) {
-                    out[*place] = decode_value(table.columns[*column].data_type, bytes)?;
+                    let column = &table.columns[*column];
+                    out[*place] = decode_shaped(column.data_type, column.shape.as_deref(), bytes)?;
                 }
             }
         }

@@ -65,7 +65,7 @@ impl IndexInfo {
         let columns = self.keys[..keys].iter().map(|key| &key.column).filter(|key| {
             key.column < scan.table.columns.len() && key_holds_value(key.data_type, key.collator.as_ref())
         });
-        let positions = columns.map(|key| key.column).chain(index.stored_columns(&scan.table));
+        let positions = columns.map(|key| key.column).chain(index.stored_columns().iter().copied());
         // A change of the row needs to know whether it has long values, which only the row tells.
         let locator = scan.table.out_of_line.is_none().then_some(scan.key());
         Some(positions.map(|position| scan.first + position).chain(locator).collect())
