@@ -347,3 +347,35 @@ fn included_composite_values_follow_changes_of_their_type() {
         &[("select a, r, (r).z, rs, s from p where a > 0 order by a", &["Index Only Scan"])],
     );
 }
+
+#[test]
+fn a_window_of_one_partition_ends_at_its_run_condition() {
+    let query = |calls: &str, window: &str, condition: &str| {
+        let inner = format!("select {calls}, a from t window w as ({window})");
+        format!("select count(*), sum(v) from ({inner}) x (r, v) where {condition}")
+    };
+    let (ends, reads_all): (&[&str], &[&str]) = (&["Run Condition", "!Sort"], &["!Run Condition"]);
+    let (index, dense) = ("create index on t (a, b)", "dense_rank() over w, id");
+    check(
+        &[TABLE, index],
+        &[
+            (&query(dense, "order by a", "r <= 3"), ends),
+            (&query(dense, "order by a desc", "r = 2"), ends),
+            (&query(dense, "order by a", "0 > r"), ends),
+            (&query(dense, "order by s", "r < 4"), &["Run Condition", "Sort"]),
+            (&query(dense, "partition by a order by b", "r < 4 and a = 7"), ends),
+            (&query("row_number() over w, lead(b) over w", "order by id", "r < 4"), ends),
+            (&query("count(few) over w, id", "order by id", "r = 2"), ends),
+            (&query("count(few) over w, id", "order by id rows 2 preceding", "r <= 2"), reads_all),
+            (&query(dense, "partition by a order by b", "r < 4"), reads_all),
+            (&query(dense, "order by a", "r > 3"), reads_all),
+        ],
+    );
+
+    let temporary = tempfile::tempdir().expect("a temporary directory");
+    let mut session = connect(&server(temporary.path()));
+    run(&mut session, &format!("{TABLE}; {index}; analyze"));
+    let plan = run(&mut session, &format!("explain (analyze, costs off) {}", query(dense, "order by a", "r < 3")));
+    // Two groups of 80 rows, and the first row of the third.
+    assert!(plan.contains("rows=161 "), "{plan}");
+}

@@ -368,8 +368,10 @@ impl Compiler {
             plan::Node::GroupAggregate { input, keys, aggregates, presorted } => {
                 streaming::group_aggregate(self.grouping(plan, input, keys, aggregates, None)?, *presorted)
             }
-            plan::Node::Window { input, calls } => self.windows(input, calls, false)?,
-            plan::Node::SortedWindow { input, calls } => self.windows(input, calls, true)?,
+            plan::Node::Window { input, calls } => self.windows(input, calls, false, None)?,
+            plan::Node::SortedWindow { input, calls, run_condition } => {
+                self.windows(input, calls, true, run_condition.as_ref())?
+            }
             plan::Node::Distinct { input, on: None } => Arc::new(DistinctCode { input: self.boxed(input)? }),
             plan::Node::Distinct { input, on: Some(on) } => {
                 Arc::new(DistinctOnCode { input: self.boxed(input)?, on: self.exprs(on)? })

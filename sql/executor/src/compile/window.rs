@@ -11,9 +11,15 @@ use crate::operators::{Factory, Node, SortOrder, WindowCallCode, WindowCode, Win
 
 impl Compiler {
     /// `is_sorted`: the input has the order that the calls need.
-    pub(super) fn windows(&mut self, input: &Plan, calls: &[WindowCall], is_sorted: bool) -> Result<Arc<dyn Factory>> {
+    pub(super) fn windows(
+        &mut self,
+        input: &Plan,
+        calls: &[WindowCall],
+        is_sorted: bool,
+        run_condition: Option<&Expr>,
+    ) -> Result<Arc<dyn Factory>> {
         let mut width = input.columns.len();
-        let mut input = self.boxed(input)?;
+        let mut input = self.limited(self.is_limited || run_condition.is_some(), |inner| inner.boxed(input))?;
         let window = |call: &WindowCall| format!("{:?} {:?}", call.partition_by, call.order_by);
         let mut runs = calls.chunk_by(|a, b| window(a) == window(b)).peekable();
         while let Some(calls) = runs.next() {
@@ -27,6 +33,7 @@ impl Compiler {
                 partition_keys: partition_by.len(),
                 is_sorted: is_sorted || keys.is_empty(),
                 calls: calls.iter().map(|call| self.window_call(call)).collect::<Result<_>>()?,
+                run_condition: self.optional(run_condition.filter(|_| runs.peek().is_none()))?,
             });
             if runs.peek().is_none() {
                 return Ok(code);

@@ -406,6 +406,10 @@ impl Explainer<'_> {
                 if keys.is_empty() { "Aggregate".into() } else { "HashAggregate".into() }
             }
             Node::Window { input, .. } | Node::SortedWindow { input, .. } => {
+                if let Node::SortedWindow { run_condition: Some(condition), .. } = &plan.node {
+                    let output = self.names(plan);
+                    properties.push(("Run Condition", deparse(condition, &Names { input: &output, ..names })));
+                }
                 children.push((None, self.show(input, outer)));
                 "WindowAgg".into()
             }

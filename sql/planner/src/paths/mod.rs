@@ -13,6 +13,7 @@ pub(crate) mod join;
 mod min_max;
 pub(crate) mod path;
 mod project;
+mod run_condition;
 mod sort;
 mod source;
 mod system;
@@ -109,7 +110,7 @@ impl Planner<'_> {
             Rel::Aggregate { input, keys, aggregates, sets } => {
                 self.aggregate_paths(input, keys, aggregates, sets.as_deref(), demand)
             }
-            Rel::Window { input, calls } => self.window_paths(input, calls, demand),
+            Rel::Window { input, calls } => self.window_paths(input, calls, None, demand),
             Rel::Distinct { input, columns, on: None } => self.distinct_paths(input, columns, demand),
             Rel::Distinct { input, on: Some(keys), .. } => self.distinct_on_paths(input, keys, demand),
             Rel::Sort { input, keys } => self.sort_paths(input, keys, demand),

@@ -143,6 +143,8 @@ pub(crate) enum Step<'r> {
         input: PathRef<'r>,
         calls: &'r [(ColumnId, WindowCall)],
         is_presorted: bool,
+        /// Only of a presorted one: see [`super::run_condition`].
+        run_condition: Option<Scalar>,
     },
     HashDistinct {
         input: PathRef<'r>,

@@ -93,7 +93,11 @@ impl Planner<'_> {
             _ => {
                 let columns = input_columns(input, demand.columns, predicates);
                 let limit = demand.limit.map(|limit| limit / self.selectivity_of_all(predicates).max(f64::EPSILON));
-                let inputs = self.paths(input, &Demand { columns: &columns, order: demand.order, limit, top: None })?;
+                let demand = Demand { columns: &columns, order: demand.order, limit, top: None };
+                let inputs = match self.bounded_window_paths(input, predicates, &demand)? {
+                    Some(paths) => paths,
+                    None => self.paths(input, &demand)?,
+                };
                 Ok(self.filter_each(inputs, predicates))
             }
         }

@@ -6,16 +6,34 @@ use alluvium_base::error::Result;
 
 use super::cost::{self, Estimate};
 use super::path::{Path, PathRef, Step, cheapest, prune};
+use super::run_condition::RunCondition;
 use super::{Demand, ascending, input_columns, shared_keys};
 use crate::Planner;
 use crate::logical::rel::{Rel, WindowCall, WindowFunction};
-use crate::logical::scalar::{ColumnId, Order};
+use crate::logical::scalar::{ColumnId, Order, Scalar};
 
 impl Planner<'_> {
+    /// The paths of `rel`, if it is a window that may end early because of the predicates above it.
+    pub(super) fn bounded_window_paths<'r>(
+        &mut self,
+        rel: &'r Rel,
+        predicates: &[Scalar],
+        demand: &Demand<'_>,
+    ) -> Result<Option<Vec<PathRef<'r>>>> {
+        let Rel::Window { input, calls } = rel else { return Ok(None) };
+        if !self.scans.index || common_order(calls, &[]).is_none() {
+            return Ok(None);
+        }
+        let run = self.run_condition(input, calls, predicates);
+        run.map(|run| self.window_paths(input, calls, Some(&run), demand)).transpose()
+    }
+
+    /// The paths of a window. With a run condition, all of them stream.
     pub(super) fn window_paths<'r>(
         &mut self,
         input: &'r Rel,
         calls: &'r [(ColumnId, WindowCall)],
+        run: Option<&RunCondition<'_>>,
         demand: &Demand<'_>,
     ) -> Result<Vec<PathRef<'r>>> {
         let mut read = Vec::new();
@@ -25,15 +43,20 @@ impl Planner<'_> {
         let order = window.as_deref().unwrap_or_default();
         let shared = shared_keys(order, demand.order);
         let limit = demand.limit.filter(|_| window.is_some() && (shared > 0 || demand.order.is_empty()));
+        let limit = limit.into_iter().chain(run.map(|run| run.bound)).reduce(f64::min);
         let sorting = Demand { columns: &columns, order, limit, top: None };
         let inputs = self.paths(input, &sorting)?;
 
         let whole = cheapest(&inputs, None);
         let rows = whole.estimate.rows;
-        let startup = whole.estimate.total + cost::sort(rows, None);
-        let step = Step::Window { input: whole.clone(), calls, is_presorted: false };
-        let mut paths = vec![Path::new(step, Estimate::new(rows, startup, startup + rows * cost::ROW), [&whole])];
-        for path in inputs.iter().filter(|path| path.sorted_keys > 0 || order.is_empty() && limit.is_some()) {
+        let mut paths = Vec::new();
+        if run.is_none() {
+            let startup = whole.estimate.total + cost::sort(rows, None);
+            let step = Step::Window { input: whole.clone(), calls, is_presorted: false, run_condition: None };
+            paths.push(Path::new(step, Estimate::new(rows, startup, startup + rows * cost::ROW), [&whole]));
+        }
+        let always_streams = run.is_some() || order.is_empty() && limit.is_some();
+        for path in inputs.iter().filter(|path| path.sorted_keys > 0 || always_streams) {
             let constants = self.constant_columns(input);
             let sorted = Rc::new(self.sort_path(path, &constants, &sorting));
             let mut estimate = sorted.estimate.streamed(rows, rows * cost::ROW);
@@ -41,8 +64,13 @@ impl Planner<'_> {
                 let partitions = self.runs(&order[..calls[0].1.partition_by.len()], &constants, rows);
                 estimate.startup = estimate.cost_of(1.0 / partitions.unwrap_or(1.0));
             }
-            let step = Step::Window { input: sorted, calls, is_presorted: true };
-            paths.push(Path::new(step, estimate, [path]).sorted_by(shared));
+            if let Some(run) = run {
+                let passed = run.rows(rows / self.runs(order, &constants, rows).unwrap_or(1.0)).min(rows);
+                estimate = Estimate::new(passed, estimate.startup, estimate.cost_to(Some(passed)));
+            }
+            let run_condition = run.map(|run| run.condition.clone());
+            let step = Step::Window { input: sorted.clone(), calls, is_presorted: true, run_condition };
+            paths.push(Path::new(step, estimate, [&sorted]).sorted_by(shared));
         }
         Ok(prune(paths, demand.limit))
     }

@@ -76,7 +76,9 @@ impl Planner<'_> {
             Step::Aggregate { input, grouping, presorted } => {
                 self.create_aggregate(input, grouping, *presorted, consumer)
             }
-            Step::Window { input, calls, is_presorted } => self.create_window(input, calls, *is_presorted, consumer),
+            Step::Window { input, calls, is_presorted, run_condition } => {
+                self.create_window(input, calls, *is_presorted, run_condition.as_ref(), consumer)
+            }
             Step::HashDistinct { input, columns } => self
                 .create_arranged(input, columns, consumer)
                 .map(|input| (Node::Distinct { input: Box::new(input), on: None }, columns.clone())),
@@ -237,6 +239,7 @@ impl Planner<'_> {
         input: &Path<'_>,
         calls: &[(ColumnId, WindowCall)],
         is_presorted: bool,
+        run_condition: Option<&Scalar>,
         consumer: Consumer,
     ) -> Result<Operator> {
         let (input, mut layout) = self.create_input(input, consumer.if_sorted(is_presorted))?;
@@ -257,8 +260,9 @@ impl Planner<'_> {
             });
         }
         layout.extend(calls.iter().map(|(id, _)| *id));
+        let run_condition = run_condition.map(|condition| self.lower(condition, &layout)).transpose()?;
         match is_presorted {
-            true => Ok((Node::SortedWindow { input, calls: lowered }, layout)),
+            true => Ok((Node::SortedWindow { input, calls: lowered, run_condition }, layout)),
             false => Ok((Node::Window { input, calls: lowered }, layout)),
         }
     }

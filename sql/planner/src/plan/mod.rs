@@ -269,6 +269,8 @@ pub enum Node {
     SortedWindow {
         input: Box<Plan>,
         calls: Vec<WindowCall>,
+        /// A condition on the output, which ends before the first row that fails it.
+        run_condition: Option<Expr>,
     },
     /// DISTINCT, or DISTINCT ON (`on`, over input sorted by it).
     Distinct {

@@ -181,6 +181,9 @@ impl Plan {
                 aggregates.iter().for_each(|call| call.for_each_expr(visit));
             }
             Node::Window { calls, .. } | Node::SortedWindow { calls, .. } => {
+                if let Node::SortedWindow { run_condition: Some(condition), .. } = &self.node {
+                    visit(condition);
+                }
                 for call in calls {
                     call.args.iter().chain(&call.partition_by).for_each(&mut *visit);
                     call.order_by.iter().for_each(|key| visit(&key.expr));

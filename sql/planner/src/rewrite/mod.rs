@@ -22,7 +22,7 @@ pub(crate) mod pushdown;
 mod shared_ctes;
 pub(crate) mod simplify;
 mod uniqueness;
-mod window_limit;
+pub(crate) mod window_limit;
 
 use alluvium_base::error::{Result, SqlError};
 

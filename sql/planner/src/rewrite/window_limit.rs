@@ -53,7 +53,7 @@ pub(super) fn limit_input(rel: &mut Rel, eval: &EvalContext) {
 }
 
 /// An integer that a column does not exceed where a predicate holds. It can be evaluated before any row is read.
-fn upper_bound(predicate: &Scalar, column: ColumnId) -> Option<&Scalar> {
+pub(crate) fn upper_bound(predicate: &Scalar, column: ColumnId) -> Option<&Scalar> {
     let Scalar::Call { function, args, .. } = predicate else { return None };
     let (comparison, bound) = match args.as_slice() {
         [Scalar::Column { id, .. }, bound] if *id == column => (function.comparison()?, bound),
@@ -66,7 +66,7 @@ fn upper_bound(predicate: &Scalar, column: ColumnId) -> Option<&Scalar> {
 }
 
 /// A bound as the argument of LIMIT: zero if it is negative or NULL.
-fn row_count(bound: &Scalar, eval: &EvalContext) -> Scalar {
+pub(crate) fn row_count(bound: &Scalar, eval: &EvalContext) -> Scalar {
     let data_type = DataType::INT8;
     let literal = |count| Scalar::Literal { value: Datum::Int8(count), data_type };
     let mut bound = Scalar::Cast { expr: Box::new(bound.clone()), to: data_type, explicit: false };

@@ -14,7 +14,7 @@ use frame::{Current, Seeker, peer_group};
 use function::CallState;
 use partition::{Partition, Reach};
 
-use super::{AggregateFunctionCode, Factory, Node, Operator, SortOrder};
+use super::{AggregateFunctionCode, Factory, Node, Operator, SortOrder, passes};
 use crate::spill::RowCursor;
 use crate::{CompiledExpr, Context};
 
@@ -50,6 +50,8 @@ pub(crate) struct WindowCode {
     /// The input's partitions are adjacent and sorted already.
     pub(crate) is_sorted: bool,
     pub(crate) calls: Vec<WindowCallCode>,
+    /// The output ends before the first row that fails it.
+    pub(crate) run_condition: Option<CompiledExpr>,
 }
 
 struct Window {
@@ -64,6 +66,8 @@ struct Window {
     peers_end: Seeker,
     /// Empty before the first call of `next`.
     calls: Vec<CallState>,
+    /// A row has failed the run condition.
+    has_ended: bool,
 }
 
 impl Factory for WindowCode {
@@ -76,6 +80,7 @@ impl Factory for WindowCode {
             peers_start: 0,
             peers_end: Seeker::default(),
             calls: Vec::new(),
+            has_ended: false,
             code: self,
         })
     }
@@ -107,7 +112,7 @@ impl Operator for Window {
         if self.calls.is_empty() {
             self.calls = self.code.calls.iter().map(|call| CallState::open(call, cx)).collect::<Result<_>>()?;
         }
-        if !self.load(cx)? {
+        if self.has_ended || !self.load(cx)? {
             return Ok(false);
         }
         cx.poll()?;
@@ -128,6 +133,7 @@ impl Operator for Window {
         for (call, state) in self.code.calls.iter().zip(&mut self.calls) {
             out.push(state.value(call, current, cx)?);
         }
-        Ok(true)
+        self.has_ended = !passes(self.code.run_condition.as_ref(), out, cx)?;
+        Ok(!self.has_ended)
     }
 }
