@@ -22,7 +22,7 @@ pub(super) fn show(node: &Node, names: &Names<'_>) -> Shown {
             let title = format!("Index Scan using {}", quote_identifier(&index.name));
             Shown { title, ..row_search(table, search, names) }
         }
-        Node::KeyScan { search: search @ RowSearch::Tids(_), .. } => row_search(table, search, names),
+        Node::KeyScan { search: search @ (RowSearch::Tids(_) | RowSearch::TidRange(_)), .. } => row_search(table, search, names),
         Node::KeyScan { search, .. } => parent("Bitmap Heap Scan", table, std::slice::from_ref(search), names),
         Node::NearestScan { index, ordering, .. } => {
             let title = format!("Index Scan using {}", quote_identifier(&index.name));
@@ -58,6 +58,10 @@ fn row_search(table: &Table, search: &RowSearch, names: &Names<'_>) -> Shown {
         RowSearch::Any(parts) => return parent("BitmapOr", table, parts, names),
         RowSearch::Tids(tids) => {
             return leaf("Tid Scan".into(), "TID Cond", match_terms(&["ctid".to_owned()], "=", tids, names));
+        }
+        RowSearch::TidRange(range) => {
+            let terms = end_terms(&["ctid".to_owned()], [&range.lower, &range.upper], names);
+            return leaf("Tid Range Scan".into(), "TID Cond", terms);
         }
         RowSearch::Range { index, range } => (index.as_deref(), range_terms(table, index.as_deref(), range, names)),
         RowSearch::Conditions { index, conditions } => {

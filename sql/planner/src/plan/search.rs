@@ -52,7 +52,7 @@ pub struct RangeEnd<V = Expr> {
     pub included: bool,
 }
 
-/// A search that gives keys of rows. It may give too many, unless it is by `ctid` alone.
+/// A search that gives keys of rows. It may give too many, unless it is by values of `ctid` alone.
 #[derive(Clone, Debug)]
 #[allow(missing_docs)]
 pub enum RowSearch<V = Expr> {
@@ -64,6 +64,8 @@ pub enum RowSearch<V = Expr> {
     Listed { index: Arc<Index>, condition: IndexCondition<KeyMatch<V>> },
     /// Values of `ctid`.
     Tids(KeyMatch<V>),
+    /// Ends of `ctid`, without leading values. It is never a part of another search.
+    TidRange(IndexRange<V>),
     /// The intersection. A part after the first is given up if it has to sort more than `most_keys`.
     All { parts: Vec<RowSearch<V>>, most_keys: usize },
     /// The union.
@@ -167,6 +169,7 @@ impl<V> RowSearch<V> {
                 RowSearch::Listed { index: index.clone(), condition }
             }
             Self::Tids(tids) => RowSearch::Tids(tids.try_map(0, map)?),
+            Self::TidRange(range) => RowSearch::TidRange(range.try_map(map)?),
             Self::All { parts, most_keys } => {
                 let parts = parts.iter().map(|part| part.try_map(map)).collect::<Result<_>>()?;
                 RowSearch::All { parts, most_keys: *most_keys }
@@ -178,7 +181,7 @@ impl<V> RowSearch<V> {
     /// Visits its values.
     pub fn for_each_value<'a>(&'a self, visit: &mut dyn FnMut(&'a V)) {
         match self {
-            Self::Range { range, .. } => range.for_each_value(visit),
+            Self::Range { range, .. } | Self::TidRange(range) => range.for_each_value(visit),
             Self::Conditions { conditions, .. } => conditions.iter().for_each(|condition| visit(&condition.value)),
             Self::Listed { condition, .. } => condition.value.for_each_value(visit),
             Self::Tids(tids) => tids.for_each_value(visit),

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
-use alluvium_base::store::{Cursor, Direction, KeyBatch, KeyRange};
+use alluvium_base::store::{Cursor, Direction, KeyBatch};
 use alluvium_catalog::access_method::RowKeys;
 use alluvium_types::Row;
 
@@ -24,18 +24,20 @@ pub(crate) struct KeyScanCode {
 }
 
 enum Search {
-    /// The search does not narrow the rows down.
-    Table(Box<dyn Cursor>),
+    /// The search gives no keys, but ranges of the table. Each is removed at its end.
+    Table(VecDeque<Box<dyn Cursor>>),
     Index(RowKeys),
     Ended,
 }
 
 impl Search {
     fn start(code: &KeyScanCode, cx: &Context) -> Result<Self> {
-        Ok(match code.search.open(&code.output, usize::MAX, cx)? {
-            Some(keys) => Self::Index(keys),
-            None => Self::Table(cx.statement().scan(code.output.access.tree(), KeyRange::ALL, Direction::Forward)?),
-        })
+        if let Some(keys) = code.search.open(&code.output, usize::MAX, cx)? {
+            return Ok(Self::Index(keys));
+        }
+        let ranges = code.search.table_ranges(code.output.access.table(), cx)?;
+        let scan = |range| cx.statement().scan(code.output.access.tree(), range, Direction::Forward);
+        Ok(Self::Table(ranges.into_iter().map(scan).collect::<Result<_>>()?))
     }
 }
 
@@ -72,8 +74,12 @@ impl Operator for KeyScan {
             empty => empty.insert(Search::start(&self.code, cx)?),
         };
         match search {
-            Search::Table(cursor) => {
-                while cursor.advance()? {
+            Search::Table(cursors) => {
+                while let Some(cursor) = cursors.front_mut() {
+                    if !cursor.advance()? {
+                        cursors.pop_front();
+                        continue;
+                    }
                     cx.poll()?;
                     output.pass(&**cursor, &mut self.window, cx)?;
                     if output.put(cursor.key(), cursor.value(), need, cx, out)? {

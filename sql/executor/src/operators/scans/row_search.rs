@@ -1,10 +1,12 @@
 //! Searches that give the keys of rows in ascending order. Keys that an index has in another order are sorted, on disk if need be.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::KeyRange;
 use alluvium_catalog::Table;
 use alluvium_catalog::access_method::{IndexCondition, RowKeys};
-use alluvium_planner::plan::KeyMatch;
-use alluvium_types::{Datum, row_key_of_tid};
+use alluvium_planner::plan::{IndexRange, KeyMatch};
+use alluvium_types::{Datum, row_key_of_tid, row_keys_between_tids};
+use bytes::Bytes;
 
 use super::index_scan::Searched;
 use super::scan::RowOutput;
@@ -21,6 +23,7 @@ pub(crate) enum RowSearchCode {
     Conditions(Box<IndexAccess>, Vec<IndexCondition<CompiledExpr>>),
     Listed(Box<IndexAccess>, IndexCondition<KeyMatch<CompiledExpr>>),
     Tids(KeyMatch<CompiledExpr>),
+    TidRange(IndexRange<CompiledExpr>),
     All { parts: Vec<RowSearchCode>, most_keys: usize },
     Any(Vec<RowSearchCode>),
 }
@@ -37,6 +40,7 @@ impl RowSearchCode {
             }
             Self::Listed(index, condition) => keys_of_list(index, condition, limit, cx),
             Self::Tids(tids) => keys_of_tids(tids, output.access.table(), cx).map(Some),
+            Self::TidRange(_) => Ok(None),
             Self::All { parts, most_keys } => {
                 let limits = std::iter::once(limit).chain(std::iter::repeat(*most_keys));
                 let parts = parts.iter().zip(limits).map(|(part, limit)| part.open(output, limit, cx));
@@ -46,6 +50,18 @@ impl RowSearchCode {
                 Ok(RowKeys::at_least(1, parts.iter().map(|part| part.open(output, limit, cx)).collect::<Result<_>>()?))
             }
         }
+    }
+
+    /// The ascending ranges of the table that are read if [`Self::open`] gives no keys.
+    pub(super) fn table_ranges(&self, table: &Table, cx: &Context) -> Result<Vec<KeyRange>> {
+        let Self::TidRange(range) = self else { return Ok(vec![KeyRange::ALL]) };
+        let mut tids: [Option<Bytes>; 2] = [None, None];
+        for (end, tid) in [&range.lower, &range.upper].into_iter().zip(&mut tids) {
+            let Some(end) = end else { continue };
+            let Datum::Bytea(value) = end.values[0].eval(&[], cx)? else { return Ok(Vec::new()) };
+            *tid = Some(value);
+        }
+        Ok(row_keys_between_tids(tids[0].as_deref(), tids[1].as_deref(), number_bytes(table), table.has_integer_key()))
     }
 
     /// The error for a key without a row. `None` if that is no sign of damage: a `ctid` need not name a row.
@@ -114,13 +130,17 @@ fn keys_of_list(
     in_order(sorter, cx).map(Some)
 }
 
-fn keys_of_tids(tids: &KeyMatch<CompiledExpr>, table: &Table, cx: &Context) -> Result<RowKeys> {
-    let is_integer = table.has_integer_key();
-    let number_bytes = match &table.primary_key {
+/// The size of a table's key if that is one number, and otherwise 0.
+fn number_bytes(table: &Table) -> usize {
+    match &table.primary_key {
         None => size_of::<u64>(),
-        Some(key) if is_integer => table.columns[key.columns[0]].data_type.length() as usize,
+        Some(key) if table.has_integer_key() => table.columns[key.columns[0]].data_type.length() as usize,
         Some(_) => 0,
-    };
+    }
+}
+
+fn keys_of_tids(tids: &KeyMatch<CompiledExpr>, table: &Table, cx: &Context) -> Result<RowKeys> {
+    let (number_bytes, is_integer) = (number_bytes(table), table.has_integer_key());
     let mut sorter = EntrySorter::within(cx.work_memory(), cx.spill_space());
     for tid in values_of(tids, cx)? {
         cx.poll()?;

@@ -172,6 +172,14 @@ impl Matcher<'_> {
         Bounds { lower, upper, used }
     }
 
+    /// The first lower or upper end that an inequality gives an operand.
+    pub fn end(self, key: Operand<'_>, is_lower: bool) -> Option<RangeEnd<Scalar>> {
+        let mut comparisons = self.predicates.iter().filter_map(|predicate| self.compared(predicate, key));
+        let (operator, value, _) =
+            comparisons.find(|(operator, ..)| *operator != Comparison::Equal && operator.is_lower_bound() == is_lower)?;
+        Some(RangeEnd { values: vec![value.clone()], included: operator.is_inclusive() })
+    }
+
     /// Ends around the values that meet a predicate, which is still to be tested: a pattern, or an inexact equality.
     fn enclosing(self, predicate: &Scalar, key: Operand<'_>) -> Option<[Option<RangeEnd<Scalar>>; 2]> {
         let end = |value: Scalar, included: bool| RangeEnd { values: vec![value], included };

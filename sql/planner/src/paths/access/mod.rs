@@ -163,7 +163,13 @@ impl Planner<'_> {
             let skipped = total * (1.0 - request.rows / table_rows) * SKIPPED_SHARE;
             let startup = if paths.iter().any(|path| path.is_search) { cost::LOOKUP + skipped } else { 0.0 };
             let path = request.path(Method::Sequential, startup, total);
-            paths.insert(0, AccessPath { sorted_keys: table_order, ..path });
+            // A range of `ctid` has the same cost, because a single block holds all rows.
+            let (method, sorted_keys) = match self.tid_range(matcher) {
+                Some(search) if scan.table.may_have_long_keys() => (Method::Keys(search), path.sorted_keys),
+                Some(search) => (Method::Keys(search), table_order),
+                None => (Method::Sequential, table_order),
+            };
+            paths.insert(0, AccessPath { method, sorted_keys, ..path });
         }
         Ok(paths)
     }

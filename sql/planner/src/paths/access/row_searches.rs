@@ -11,7 +11,7 @@ use super::{ENTRY, work_cost};
 use crate::Planner;
 use crate::logical::scalar::{ColumnId, Scalar};
 use crate::paths::cost;
-use crate::plan::{KeyMatch, RowSearch};
+use crate::plan::{IndexRange, KeyMatch, RowSearch};
 
 /// The branches of all ORs of a scan for which searches are tried.
 const MAX_BRANCHES: usize = 64;
@@ -129,11 +129,23 @@ impl Planner<'_> {
         Some(KeySet { search, found, startup_cost: total_cost, total_cost, decided: Vec::new(), used: vec![at] })
     }
 
-    fn by_tid(&self, matcher: Matcher<'_>) -> Option<KeySet> {
+    /// The table's `ctid`, if a predicate reads it and it may be searched.
+    fn searched_ctid<'a>(&self, matcher: Matcher<'a>) -> Option<Operand<'a>> {
         if !self.scans.index {
             return None;
         }
-        let ctid = Operand::of(matcher.predicates.iter().find_map(|own| find_ctid(own, matcher.scan.key()))?);
+        matcher.predicates.iter().find_map(|own| find_ctid(own, matcher.scan.key())).map(Operand::of)
+    }
+
+    /// The search by the ends that the predicates give `ctid`. It decides none of them.
+    pub(super) fn tid_range(&self, matcher: Matcher<'_>) -> Option<RowSearch<Scalar>> {
+        let ctid = self.searched_ctid(matcher)?;
+        let range = IndexRange { leading: Vec::new(), lower: matcher.end(ctid, true), upper: matcher.end(ctid, false) };
+        range.has_ends().then_some(RowSearch::TidRange(range))
+    }
+
+    fn by_tid(&self, matcher: Matcher<'_>) -> Option<KeySet> {
+        let ctid = self.searched_ctid(matcher)?;
         let (predicate, tids, found, is_complete) = match matcher.single(ctid) {
             Some((predicate, tid)) => (predicate, tid, 1.0, true),
             None => {

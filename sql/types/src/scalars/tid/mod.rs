@@ -15,9 +15,10 @@
 mod alias;
 
 use std::fmt::Write;
-use std::ops::Range;
+use std::ops::{Bound, Range};
 
 use alluvium_base::error::Result;
+use alluvium_base::store::KeyRange;
 use bytes::Bytes;
 use num_bigint::BigUint;
 
@@ -31,6 +32,8 @@ pub const INVALID_TID: [u8; NARROW_BYTES] = [0xFF, 0xFF, 0xFF, 0xFF, 0, 0];
 const NARROW_BYTES: usize = 6;
 const KEYED_OFFSETS: Range<u16> = 0x4000..0x6000;
 const KEYED_PREFIX: [u8; NARROW_BYTES] = [0, 0, 0, 0, 0x40, 0];
+/// The greatest key whose tid is not keyed. The tid of key 0 is the next one.
+const LAST_PLAIN_KEY: u64 = KEYED_OFFSETS.start as u64 - 1;
 /// The bits of a key that the offset holds.
 const OFFSET_BITS: u32 = 13;
 
@@ -58,9 +61,56 @@ pub(crate) fn of_row_key(key: &[u8], is_integer: bool) -> Bytes {
 /// The stored key of the row that would have a tid; `None` if no row can. `number_bytes` is the size of the row id, or with
 /// `is_integer` that of the primary key's one integer, and 0 for any other primary key.
 pub fn row_key_of_tid(tid: &[u8], number_bytes: usize, is_integer: bool) -> Option<Vec<u8>> {
+    let key = row_key(&key_number(tid)?, number_bytes, is_integer)?;
+    (key.len() <= alluvium_storage::page::MAX_KEY_BYTES && of_row_key(&key, is_integer)[..] == *tid).then_some(key)
+}
+
+/// Ascending ranges of stored keys that hold at least the rows from one tid through another. The other arguments are as for
+/// [`row_key_of_tid`]. Keys that are not one number give all rows or none: their tids sort by length first, unlike the keys.
+pub fn row_keys_between_tids(
+    lower: Option<&[u8]>,
+    upper: Option<&[u8]>,
+    number_bytes: usize,
+    is_integer: bool,
+) -> Vec<KeyRange> {
+    let Some(low) = lower.map_or(Some(0), place) else { return Vec::new() };
+    if number_bytes == 0 {
+        return vec![KeyRange::ALL];
+    }
+    let high = upper.and_then(place).unwrap_or(u64::MAX);
+    let greatest = u64::MAX >> (8 * (size_of::<u64>() - number_bytes));
+    let greatest_positive = greatest >> u32::from(is_integer);
+    // Negative integers have the first keys and the last tids.
+    let negative = is_integer.then(|| (low.max(greatest_positive + 1), high.min(greatest)));
+    let zero = (low..=high).contains(&LAST_PLAIN_KEY).then_some((0, 0));
+    let positive = Some((low.max(1), high.min(greatest_positive)));
+    let end = |number: u64| {
+        let key = row_key(&BigUint::from(number), number_bytes, is_integer);
+        Bound::Included(Bytes::from(key.expect("the number is at most the greatest key")))
+    };
+    let numbers = [negative, zero, positive].into_iter().flatten().filter(|(first, last)| first <= last);
+    numbers.map(|(first, last)| KeyRange { lower: end(first), upper: end(last) }).collect()
+}
+
+/// The greatest key number whose tid does not sort after a tid, leaving key 0 aside. `None` for a tid beyond those of all rows.
+fn place(tid: &[u8]) -> Option<u64> {
+    let number = u64::try_from(&key_number(tid)?).unwrap_or(u64::MAX);
+    match tid.starts_with(&KEYED_PREFIX) {
+        true => Some(number.max(LAST_PLAIN_KEY)),
+        false => (tid < KEYED_PREFIX.as_slice()).then_some(number),
+    }
+}
+
+/// The key of a row's tid, as a number.
+fn key_number(tid: &[u8]) -> Option<BigUint> {
     let (block, offset) = number(tid).split_last_chunk::<2>()?;
     let low_bits = u16::from_be_bytes(*offset) % KEYED_OFFSETS.start;
-    let mut key = ((BigUint::from_bytes_be(block) << OFFSET_BITS) + u32::from(low_bits)).to_bytes_be();
+    Some((BigUint::from_bytes_be(block) << OFFSET_BITS) + u32::from(low_bits))
+}
+
+/// The stored key for such a number; `None` if the number is too large.
+fn row_key(number: &BigUint, number_bytes: usize, is_integer: bool) -> Option<Vec<u8>> {
+    let mut key = number.to_bytes_be();
     if number_bytes > 0 {
         key = [vec![0; number_bytes.checked_sub(key.len())?], key].concat();
     }
@@ -69,7 +119,7 @@ pub fn row_key_of_tid(tid: &[u8], number_bytes: usize, is_integer: bool) -> Opti
         // The marker of a value that is not NULL.
         key.insert(0, 1);
     }
-    (key.len() <= alluvium_storage::page::MAX_KEY_BYTES && of_row_key(&key, is_integer)[..] == *tid).then_some(key)
+    Some(key)
 }
 
 /// The stored form of a block, which is big endian, and an offset. `None` if the block is too large for a tid that is not keyed.
