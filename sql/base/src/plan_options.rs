@@ -11,6 +11,8 @@ pub struct ScanMethods {
     pub index_only: bool,
     /// `enable_bitmapscan`: inverted indexes, and unions and intersections of searches.
     pub bitmap: bool,
+    /// `enable_tidscan`.
+    pub tid: bool,
     /// `enable_partition_pruning`.
     pub pruning: bool,
 }
@@ -18,12 +20,48 @@ pub struct ScanMethods {
 impl ScanMethods {
     /// Whole tables, in no order.
     pub const SEQUENTIAL: Self =
-        Self { sequential: true, index: false, index_only: false, bitmap: false, pruning: true };
+        Self { sequential: true, index: false, index_only: false, bitmap: false, tid: false, pruning: true };
 }
 
 impl Default for ScanMethods {
     fn default() -> Self {
-        Self { sequential: true, index: true, index_only: true, bitmap: true, pruning: true }
+        Self { sequential: true, index: true, index_only: true, bitmap: true, tid: true, pruning: true }
+    }
+}
+
+/// The operators that a plan may use above its scans. All are enabled by default. A disabled one is still used where no other will do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OperatorMethods {
+    /// `enable_hashagg`.
+    pub hash_aggregate: bool,
+    /// `enable_hashjoin`.
+    pub hash_join: bool,
+    /// `enable_incremental_sort`.
+    pub incremental_sort: bool,
+    /// `enable_material`.
+    pub material: bool,
+    /// `enable_memoize`.
+    pub memoize: bool,
+    /// `enable_mergejoin`.
+    pub merge_join: bool,
+    /// `enable_nestloop`.
+    pub nested_loop: bool,
+    /// `enable_sort`.
+    pub sort: bool,
+}
+
+impl Default for OperatorMethods {
+    fn default() -> Self {
+        Self {
+            hash_aggregate: true,
+            hash_join: true,
+            incremental_sort: true,
+            material: true,
+            memoize: true,
+            merge_join: true,
+            nested_loop: true,
+            sort: true,
+        }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use alluvium_base::plan_options::ScanMethods;
+use alluvium_base::plan_options::{OperatorMethods, ScanMethods};
 use alluvium_base::store::TableLockMode;
 use alluvium_catalog::{Access, Catalog, Oid, Table};
 use alluvium_types::DataType;
@@ -36,6 +36,8 @@ pub struct PlanContext<'a> {
     pub other_engine: Option<OtherEngine<'a>>,
     /// The access methods that the session has enabled.
     pub scans: ScanMethods,
+    /// The operators that the session has enabled.
+    pub operators: OperatorMethods,
 }
 
 /// The kind of statement, for the command tag.

@@ -27,6 +27,7 @@ pub fn detached_context(eval: &EvalContext) -> PlanContext<'static> {
         cache_pages: None,
         other_engine: None,
         scans: Default::default(),
+        operators: Default::default(),
     }
 }
 

@@ -144,6 +144,9 @@ const OWN: &[Definition] = &[
         "on",
         "Whether plans may use GIN indexes, or combine several index searches.",
     ),
+    user("enable_hashagg", Kind::Bool, "on", "Whether GROUP BY and DISTINCT may hash where they could sort."),
+    user("enable_hashjoin", Kind::Bool, "on", "Whether plans may use hash joins where another join is possible."),
+    user("enable_incremental_sort", Kind::Bool, "on", "Whether a sort may use a partial order of its input."),
     user("enable_indexonlyscan", Kind::Bool, "on", "Whether plans may answer from an index without reading the rows."),
     user(
         "enable_indexscan",
@@ -151,6 +154,10 @@ const OWN: &[Definition] = &[
         "on",
         "Whether plans may use primary keys and B-tree indexes to find or order rows.",
     ),
+    user("enable_material", Kind::Bool, "on", "Whether a nested loop may keep the rows of its inner table."),
+    user("enable_memoize", Kind::Bool, "on", "Whether a nested loop may cache the results of its lookups."),
+    user("enable_mergejoin", Kind::Bool, "on", "Whether plans may use merge joins."),
+    user("enable_nestloop", Kind::Bool, "on", "Whether plans may use nested loops where another join is possible."),
     user("enable_partition_pruning", Kind::Bool, "on", "Whether plans may skip the partitions that a filter excludes."),
     user(
         "enable_seqscan",
@@ -158,6 +165,8 @@ const OWN: &[Definition] = &[
         "on",
         "Whether plans may read a whole table although an index matches its filter.",
     ),
+    user("enable_sort", Kind::Bool, "on", "Whether plans may sort where an index gives the order."),
+    user("enable_tidscan", Kind::Bool, "on", "Whether plans may find rows by `ctid`."),
     user(
         "extra_float_digits",
         Kind::Integer { min: -15, max: 3, unit: Unit::None },

@@ -10,7 +10,7 @@
 // Tests may read clocks, sleep and draw at random.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]
 
-use alluvium_base::plan_options::{EngineUse, ScanMethods};
+use alluvium_base::plan_options::{EngineUse, OperatorMethods, ScanMethods};
 
 mod accepted;
 pub mod assignment;
@@ -116,6 +116,7 @@ pub struct Typed {
     /// Whether `session_replication_role` is `replica`.
     pub is_replica_session: bool,
     pub scans: ScanMethods,
+    pub operators: OperatorMethods,
     /// Which queries may run on columns in memory.
     pub columnar: EngineUse,
     /// Whether other computes may run a fragment of them.

@@ -53,6 +53,7 @@ pub fn defaults() -> Typed {
         plan_cache_mode: PlanCacheMode::Auto,
         is_replica_session: false,
         scans: Default::default(),
+        operators: Default::default(),
         columnar: EngineUse::On,
         distributed: EngineUse::Off,
         read_after: Lsn::ZERO,
@@ -246,6 +247,15 @@ fn apply(name: &str, text: &str) -> Option<Apply> {
             let value = text == "on";
             Box::new(move |typed| typed.scans.sequential = value)
         }
+        "enable_tidscan" => field(text == "on", |typed| &mut typed.scans.tid),
+        "enable_hashagg" => field(text == "on", |typed| &mut typed.operators.hash_aggregate),
+        "enable_hashjoin" => field(text == "on", |typed| &mut typed.operators.hash_join),
+        "enable_incremental_sort" => field(text == "on", |typed| &mut typed.operators.incremental_sort),
+        "enable_material" => field(text == "on", |typed| &mut typed.operators.material),
+        "enable_memoize" => field(text == "on", |typed| &mut typed.operators.memoize),
+        "enable_mergejoin" => field(text == "on", |typed| &mut typed.operators.merge_join),
+        "enable_nestloop" => field(text == "on", |typed| &mut typed.operators.nested_loop),
+        "enable_sort" => field(text == "on", |typed| &mut typed.operators.sort),
         "session_replication_role" => field(text == "replica", |typed| &mut typed.is_replica_session),
         "plan_cache_mode" => {
             let value = match text {

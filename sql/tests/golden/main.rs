@@ -135,6 +135,7 @@ impl Client {
                 cache_pages: None,
                 other_engine: None,
                 scans: Default::default(),
+                operators: Default::default(),
             },
         )?;
         let statement = open.transaction.begin_statement()?;

@@ -67,6 +67,7 @@ impl Engine {
             cache_pages: None,
             other_engine: None,
             scans: Default::default(),
+            operators: Default::default(),
         };
         Ok((plan(dml, &context)?, catalog))
     }

@@ -71,6 +71,7 @@ impl Database {
             cache_pages: None,
             other_engine: None,
             scans: Default::default(),
+            operators: Default::default(),
         };
         let Statement::Dml(dml) = &statements[0].ast else { panic!("{text} has no plan") };
         plan(dml, &context)

@@ -4,14 +4,14 @@ use alluvium_session::Session;
 
 use super::{answer, connect, server};
 
-const TABLE: &str = "create table t (id int primary key, a int, b int, few int, s text, n numeric);
+pub(super) const TABLE: &str = "create table t (id int primary key, a int, b int, few int, s text, n numeric);
     insert into t select g, nullif(g % 50, 9), g % 53, nullif(g % 4, 3), 'Name' || g % 997, g / 8.0
     from generate_series(1, 4000) g";
 
 /// A second index pays only where the rows of the first lie on different leaves.
 const WIDEN: &str = "update t set s = rpad(s, 300)";
 
-fn run(session: &mut Session, statement: &str) -> String {
+pub(super) fn run(session: &mut Session, statement: &str) -> String {
     let found = answer(session, statement);
     assert!(!found.contains("ERROR"), "{statement}: {found}");
     found

@@ -10,6 +10,7 @@
 mod frames;
 mod index_scans;
 mod limits;
+mod plan_settings;
 mod system_searches;
 
 #[path = "../../../tests/harness/scripts.rs"]

@@ -180,6 +180,7 @@ fn routines_with_built_in_names_are_neither_translated_nor_sent() {
                 cache_pages: None,
                 other_engine: None,
                 scans: Default::default(),
+                operators: Default::default(),
             };
             let parsed = alluvium_syntax::parse(query).unwrap();
             let alluvium_syntax::ast::Statement::Dml(dml) = &parsed[0].ast else { panic!("{query} is a query") };

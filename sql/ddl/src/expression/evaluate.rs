@@ -126,6 +126,7 @@ impl DdlTransaction<'_> {
             cache_pages: None,
             other_engine: None,
             scans: Default::default(),
+            operators: Default::default(),
         }
     }
 

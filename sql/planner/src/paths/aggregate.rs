@@ -78,8 +78,8 @@ impl Planner<'_> {
         }
         let groups = self.groups_of(input, keys.iter().map(|(_, key)| key), whole.estimate.rows);
         let hashed = hash_aggregate_path(&whole, Grouping { keys: keys.to_vec(), aggregates, sets }, groups);
-        let streamed = inputs.iter().filter_map(|path| self.group_aggregate_path(input, path, &sorted, groups));
-        Ok(prune([hashed].into_iter().chain(streamed), demand.limit))
+        let streamed = self.group_aggregate_paths(input, &inputs, &sorted, &sorted.demand(&columns, demand), groups);
+        Ok(prune([hashed.penalized_unless(self.may_hash(&sorted))].into_iter().chain(streamed), demand.limit))
     }
 
     pub(super) fn distinct_paths<'r>(
@@ -94,8 +94,30 @@ impl Planner<'_> {
         let inputs = self.paths(input, &sorted.demand(&columns, demand))?;
         let groups = self.groups_of(input, sorted.grouping.keys.iter().map(|(_, key)| key), inputs[0].estimate.rows);
         let hashed = inputs.iter().map(|path| hash_distinct_path(path, columns.clone(), groups));
-        let streamed = inputs.iter().filter_map(|path| self.group_aggregate_path(input, path, &sorted, groups));
+        let hashed = hashed.map(|path| path.penalized_unless(self.may_hash(&sorted)));
+        let streamed = self.group_aggregate_paths(input, &inputs, &sorted, &sorted.demand(&columns, demand), groups);
         Ok(prune(hashed.chain(streamed), demand.limit))
+    }
+
+    /// Whether hashing is enabled, or a sort cannot replace it. A sort would evaluate the keys a second time.
+    fn may_hash(&self, sorted: &SortedGrouping<'_>) -> bool {
+        self.context.operators.hash_aggregate
+            || sorted.order.is_empty()
+            || sorted.order.iter().any(|key| key.expr.is_volatile() || key.expr.has_subquery())
+    }
+
+    /// The sorted aggregations of `inputs`, the paths of `rel` for `demand`. They are sorted for it only if hashing is disabled.
+    fn group_aggregate_paths<'r>(
+        &self,
+        rel: &Rel,
+        inputs: &[PathRef<'r>],
+        sorted: &SortedGrouping<'r>,
+        demand: &Demand<'_>,
+        groups: f64,
+    ) -> Vec<Path<'r>> {
+        let completed = (!self.may_hash(sorted)).then(|| self.sorted_paths(rel, inputs, demand));
+        let inputs = completed.as_deref().unwrap_or(inputs);
+        inputs.iter().filter_map(|path| self.group_aggregate_path(rel, path, sorted, groups)).collect()
     }
 
     /// `None` if the order of `input`, a path of `rel`, is of no use.

@@ -17,6 +17,11 @@ use crate::plan::JoinKind;
 
 pub(crate) type PathRef<'r> = Rc<Path<'r>>;
 
+/// The [`Path::penalty`] of one operator. That of a disabled one is PostgreSQL's `disable_cost`.
+pub(crate) fn penalty_unless(is_enabled: bool) -> f64 {
+    if is_enabled { 0.0 } else { 1e10 }
+}
+
 /// One way to compute a subtree for a [`Demand`].
 pub(crate) struct Path<'r> {
     pub step: Step<'r>,
@@ -27,6 +32,8 @@ pub(crate) struct Path<'r> {
     pub required_outer: ColumnSet,
     /// Whether it passes over the whole of a relation that is not small. Repeating such a path takes quadratic time.
     pub has_full_scan: bool,
+    /// The extra cost of its disabled operators. It counts only between paths, because the estimate also chooses the engine and the thread.
+    pub penalty: f64,
 }
 
 /// A table with its predicates and the columns that are read.
@@ -194,13 +201,14 @@ pub(crate) enum Step<'r> {
 }
 
 impl<'r> Path<'r> {
-    /// A path in no order, with the outer columns and scans of its inputs.
+    /// A path in no order, with the outer columns, scans and penalties of its inputs.
     pub fn new<'i>(step: Step<'r>, estimate: Estimate, inputs: impl IntoIterator<Item = &'i PathRef<'i>>) -> Self {
         let mut path =
-            Self { step, estimate, sorted_keys: 0, required_outer: ColumnSet::default(), has_full_scan: false };
+            Self { step, estimate, sorted_keys: 0, required_outer: ColumnSet::default(), has_full_scan: false, penalty: 0.0 };
         for input in inputs {
             path.required_outer.union_with(&input.required_outer);
             path.has_full_scan |= input.has_full_scan;
+            path.penalty += input.penalty;
         }
         path
     }
@@ -212,6 +220,16 @@ impl<'r> Path<'r> {
 
     pub fn sorted_by(self, sorted_keys: usize) -> Self {
         Self { sorted_keys, ..self }
+    }
+
+    /// The same with the penalty of its top operator.
+    pub fn penalized_unless(self, is_enabled: bool) -> Self {
+        Self { penalty: self.penalty + penalty_unless(is_enabled), ..self }
+    }
+
+    /// The cost by which it is compared with other paths, for the first `limit` rows or for all.
+    pub fn rank(&self, limit: Option<f64>) -> f64 {
+        self.estimate.cost_to(limit) + self.penalty
     }
 }
 
@@ -234,7 +252,7 @@ pub(crate) fn prune<'r>(paths: impl IntoIterator<Item = Path<'r>>, limit: Option
             &mut kept,
             path,
             |path, other| path.sorted_keys >= other.sorted_keys,
-            |path| [path.estimate.total, path.estimate.cost_to(limit)],
+            |path| [path.rank(None), path.rank(limit)],
         );
     }
     kept
@@ -266,7 +284,7 @@ pub(crate) fn add_unless_dominated<T>(
 
 /// The cheapest of a subtree's paths for its first `limit` rows, or for all.
 pub(crate) fn cheapest<'r>(paths: &[PathRef<'r>], limit: Option<f64>) -> PathRef<'r> {
-    let best = paths.iter().min_by(|a, b| a.estimate.cost_to(limit).total_cmp(&b.estimate.cost_to(limit)));
+    let best = paths.iter().min_by(|a, b| a.rank(limit).total_cmp(&b.rank(limit)));
     best.expect("every subtree has a path").clone()
 }
 

@@ -40,19 +40,29 @@ impl Planner<'_> {
     pub(super) fn sort_path<'r>(&self, input: &PathRef<'r>, constants: &ColumnSet, demand: &Demand<'_>) -> Path<'r> {
         let (keys, Estimate { rows, total, .. }) = (demand.order, input.estimate);
         let (presorted, bound) = (input.sorted_keys.min(keys.len()), demand.top.and(demand.limit));
-        let (presorted, estimate) = if presorted == keys.len() {
-            (presorted, input.estimate)
-        } else if let Some(runs) = self.runs(&keys[..presorted], constants, rows) {
+        let estimate = if presorted == keys.len() {
+            input.estimate
+        } else if self.context.operators.incremental_sort
+            && let Some(runs) = self.runs(&keys[..presorted], constants, rows)
+        {
             let each = cost::sort(rows / runs, bound);
             let startup = input.estimate.cost_of(1.0 / runs) + each;
-            (presorted, Estimate::new(rows, startup, total + runs * each + rows * cost::OPERATOR))
+            Estimate::new(rows, startup, total + runs * each + rows * cost::OPERATOR)
         } else {
-            let startup = total + cost::sort(rows, bound);
-            let rows = if bound.is_some() { demand.fetched(rows) } else { rows };
-            (0, Estimate::new(rows, startup, startup + rows * cost::OPERATOR))
+            return self.full_sort_path(input, demand);
         };
         let step = Step::Sort { input: input.clone(), keys: keys.to_vec(), presorted, top: demand.top.cloned() };
         Path::new(step, estimate, [input]).sorted_by(keys.len())
+    }
+
+    /// Sorts a path into the demanded order, whatever order it has.
+    pub(super) fn full_sort_path<'r>(&self, input: &PathRef<'r>, demand: &Demand<'_>) -> Path<'r> {
+        let (keys, rows, bound) = (demand.order, input.estimate.rows, demand.top.and(demand.limit));
+        let startup = input.estimate.total + cost::sort(rows, bound);
+        let rows = if bound.is_some() { demand.fetched(rows) } else { rows };
+        let estimate = Estimate::new(rows, startup, startup + rows * cost::OPERATOR);
+        let step = Step::Sort { input: input.clone(), keys: keys.to_vec(), presorted: 0, top: demand.top.cloned() };
+        Path::new(step, estimate, [input]).sorted_by(keys.len()).penalized_unless(self.context.operators.sort)
     }
 
     /// The number of runs of equal `keys` in sorted rows; `None` if all keys are constant.

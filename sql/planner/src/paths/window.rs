@@ -53,7 +53,8 @@ impl Planner<'_> {
         if run.is_none() {
             let startup = whole.estimate.total + cost::sort(rows, None);
             let step = Step::Window { input: whole.clone(), calls, is_presorted: false, run_condition: None };
-            paths.push(Path::new(step, Estimate::new(rows, startup, startup + rows * cost::ROW), [&whole]));
+            let path = Path::new(step, Estimate::new(rows, startup, startup + rows * cost::ROW), [&whole]);
+            paths.push(path.penalized_unless(self.context.operators.sort || order.is_empty()));
         }
         let always_streams = run.is_some() || order.is_empty() && limit.is_some();
         for path in inputs.iter().filter(|path| path.sorted_keys > 0 || always_streams) {

@@ -131,7 +131,7 @@ impl Planner<'_> {
 
     /// The table's `ctid`, if a predicate reads it and it may be searched.
     fn searched_ctid<'a>(&self, matcher: Matcher<'a>) -> Option<Operand<'a>> {
-        if !self.scans.index {
+        if !self.scans.index || !self.scans.tid {
             return None;
         }
         matcher.predicates.iter().find_map(|own| find_ctid(own, matcher.scan.key())).map(Operand::of)

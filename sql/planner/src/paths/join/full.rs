@@ -38,8 +38,9 @@ impl Planner<'_> {
         let (hashed, filter) = hash_keys(on.to_vec(), &outputs[probe], &outputs[build]);
         let method = if hashed.is_empty() { JoinMethod::Materialized } else { JoinMethod::Hash(hashed) };
         let costs = hash_join_cost(whole[probe].estimate, whole[build].estimate);
-        let mut paths = vec![full_join([&whole[probe], &whole[build]], method, filter, costs)];
-        if !keys.is_empty() && self.may_merge(whole[probe].estimate.rows) {
+        let unsorted = full_join([&whole[probe], &whole[build]], method, filter, costs);
+        let mut paths = vec![unsorted.penalized_unless(self.context.operators.hash_join)];
+        if !keys.is_empty() && (self.must_merge() || self.may_merge(whole[probe].estimate.rows)) {
             let [left, right] = [0, 1].map(|at: usize| self.sorted_paths(sides[at], &inputs[at], &demands[at]));
             for limit in [None, limit] {
                 paths.push(merged(&cheapest(&left, limit), &cheapest(&right, limit), &keys));

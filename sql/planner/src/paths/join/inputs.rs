@@ -106,8 +106,15 @@ impl Planner<'_> {
 
     /// Whether merge joins are planned for an input of so many rows.
     pub(super) fn may_merge(&self, rows: f64) -> bool {
+        let operators = self.context.operators;
+        let is_worthwhile = rows >= MIN_MERGED_ROWS || !operators.hash_join;
         // The columnar engine can take over hash joins, but not merge joins.
-        rows >= MIN_MERGED_ROWS && self.scans.index && !self.may_use_columnar()
+        operators.merge_join && is_worthwhile && self.scans.index && !self.may_use_columnar()
+    }
+
+    /// Whether merge joins stand in for hash joins, with whatever sorts they need.
+    pub(super) fn must_merge(&self) -> bool {
+        self.context.operators.merge_join && !self.context.operators.hash_join
     }
 
     /// The distinct `keys` of leaf `at`. A search for each left row would bypass the removal of duplicates.
@@ -119,7 +126,8 @@ impl Planner<'_> {
         } else {
             input.rows
         };
-        let whole = Rc::new(hash_distinct_path(&input.whole, keys.clone(), rows));
+        let whole = hash_distinct_path(&input.whole, keys.clone(), rows);
+        let whole = Rc::new(whole.penalized_unless(self.context.operators.hash_aggregate));
         let candidates = vec![candidate(at, whole.clone(), 0, None)];
         Input { columns: keys, rows, whole, candidates, lookups: None, ..input.clone() }
     }
@@ -140,7 +148,7 @@ impl Planner<'_> {
 }
 
 fn candidate(at: usize, path: PathRef<'_>, sorted_keys: usize, merge_key: Option<ColumnId>) -> Candidate<'_> {
-    Candidate { leaves: 1 << at, estimate: path.estimate, sorted_keys, merge_key, source: Source::Leaf(path) }
+    Candidate { leaves: 1 << at, estimate: path.estimate, penalty: path.penalty, sorted_keys, merge_key, source: Source::Leaf(path) }
 }
 
 /// Whether running a subtree more often, or less often, cannot be noticed.

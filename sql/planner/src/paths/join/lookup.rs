@@ -149,11 +149,11 @@ impl<'r> JoinSearch<'_, '_, 'r> {
             }
             let rel = Box::new(planner.push(leaf.rel.clone(), scalars));
             let path = planner.by_rows(|planner| planner.cheapest_path(&rel, &demand))?;
-            let (estimate, required_outer, has_full_scan) =
-                (path.estimate, path.required_outer.clone(), path.has_full_scan);
+            let (estimate, required_outer, has_full_scan, penalty) =
+                (path.estimate, path.required_outer.clone(), path.has_full_scan, path.penalty);
             drop(path);
             let step = Step::Rewritten { rel, demand: OwnedDemand::of(&demand) };
-            Ok(Rc::new(Path { step, estimate, sorted_keys: 0, required_outer, has_full_scan }))
+            Ok(Rc::new(Path { step, estimate, sorted_keys: 0, required_outer, has_full_scan, penalty }))
         })?;
         Ok(Lookup { conditions, is_indexed: is_indexed(&path), path })
     }

@@ -1,14 +1,16 @@
-//! Join methods and their costs. All but the hash join, which may spill, keep the order of their left side.
+//! Join methods and their costs. They keep the order of their left side, unless they sort it or hash, which may spill.
 
 use std::rc::Rc;
 
 use alluvium_base::error::Result;
 
 use super::graph::single;
+use super::inputs::is_repeatable;
 use super::lookup::Lookup;
 use super::search::{Candidate, JoinRel, JoinSearch, Source};
-use crate::logical::scalar::ColumnId;
+use crate::logical::scalar::{ColumnId, Scalar};
 use crate::paths::cost::{self, Estimate};
+use crate::paths::path::penalty_unless;
 use crate::plan::JoinKind;
 
 /// The cost of comparing a left row with a right one in a nested loop.
@@ -36,10 +38,14 @@ pub(super) enum Method<'r> {
         condition: usize,
         keys: (ColumnId, ColumnId),
     },
+    /// By all equalities, after sorting both sides.
+    SortMerge {
+        right: Rc<Candidate<'r>>,
+    },
     Materialized {
         right: Rc<Candidate<'r>>,
     },
-    /// A leaf that runs for each left row: a lateral one as it is, any other as a `lookup`.
+    /// A leaf that runs for each left row: as a `lookup`, or as it is.
     Parameterized {
         leaf: usize,
         lookup: Option<Rc<Lookup>>,
@@ -69,6 +75,9 @@ impl<'r> JoinSearch<'_, '_, 'r> {
         let is_hashable = conditions.iter().any(|at| self.graph.conditions[*at].is_hashable(left.leaves, right.leaves));
         if is_hashable {
             self.add_hash_joins(pair, kind);
+            if self.planner.must_merge() {
+                self.add_sort_merge_join(pair);
+            }
         }
         self.add_materialized(pair, is_hashable);
         let Some(at) = leaf else { return Ok(()) };
@@ -106,12 +115,32 @@ impl<'r> JoinSearch<'_, '_, 'r> {
                 .is_some_and(|rows| rows <= MAX_LOOPED_ROWS);
         let loops = u32::from(!is_hashable && !left.is_single && !right.is_single);
         let (kept, each) = (right.cheapest(), right.rows * PAIR_COST);
-        for outer in
-            left.candidates.iter().filter(|outer| !is_hashable || is_small && self.share < 1.0 && outer.sorted_keys > 0)
-        {
+        let operators = self.planner.context.operators;
+        let is_needed = !is_hashable || !operators.hash_join && !operators.merge_join;
+        let rescanned = single(right.leaves).filter(|at| {
+            !operators.material && self.graph.leaves[*at].scan().is_some() && is_repeatable(self.graph.leaves[*at].rel)
+        });
+        for outer in left.candidates.iter().filter(|outer| is_needed || is_small && self.share < 1.0 && outer.sorted_keys > 0) {
             let startup = outer.estimate.cost_to(Some(1.0)) + kept.estimate.total;
             let total = outer.estimate.total + kept.estimate.total + right.rows * cost::ROW + left.rows * each;
-            self.offer(pair, outer, Method::Materialized { right: kept.clone() }, (startup, total), loops);
+            let (method, rescans) = match rescanned {
+                Some(leaf) => (Method::Parameterized { leaf, lookup: None, is_memoized: false }, left.rows),
+                None => (Method::Materialized { right: kept.clone() }, 0.0),
+            };
+            self.offer(pair, outer, method, (startup, total + rescans * kept.estimate.total), loops);
+        }
+    }
+
+    fn add_sort_merge_join(&self, pair: &mut Pair<'_, 'r>) {
+        let (left, right) = (pair.left, pair.right);
+        let has_key = pair.conditions.iter().map(|at| &self.graph.conditions[*at]).any(|condition| {
+            condition.is_hashable(left.leaves, right.leaves) && !matches!(condition.scalar, Scalar::Distinct { .. })
+        });
+        if has_key {
+            let sorted = |side: &JoinRel<'_>| side.cheapest().estimate.total + cost::sort(side.rows, None);
+            let (startup, rows) = (sorted(left) + sorted(right), left.rows + right.rows);
+            let costs = (startup, startup + rows * cost::OPERATOR + merge_cost(rows));
+            self.offer(pair, left.cheapest(), Method::SortMerge { right: right.cheapest().clone() }, costs, 0);
         }
     }
 
@@ -163,7 +192,7 @@ impl<'r> JoinSearch<'_, '_, 'r> {
 
     /// The number of different lookups that `rows` left rows make, if their results may be cached.
     fn distinct_keys(&mut self, at: usize, conditions: &[usize], rows: f64) -> Option<f64> {
-        if rows * self.share < MIN_MEMOIZED_ROWS || !self.planner.scans.index {
+        if rows * self.share < MIN_MEMOIZED_ROWS || !self.planner.scans.index || !self.planner.context.operators.memoize {
             return None;
         }
         let mut count = 1.0;
@@ -175,6 +204,21 @@ impl<'r> JoinSearch<'_, '_, 'r> {
             count *= if input.table_rows.is_some() { distinct.min(input.rows) } else { distinct };
         }
         Some(count)
+    }
+
+    /// The penalty of a method and of its right side.
+    fn penalty(&self, method: &Method<'_>) -> f64 {
+        let operators = self.planner.context.operators;
+        match method {
+            Method::Hash { right, .. } => right.penalty + penalty_unless(operators.hash_join),
+            Method::Merge { right, .. } => right.penalty,
+            Method::SortMerge { right } => right.penalty + 2.0 * penalty_unless(operators.sort),
+            Method::Materialized { right } => right.penalty + penalty_unless(operators.nested_loop),
+            Method::Parameterized { leaf, lookup, .. } => {
+                let right = lookup.as_ref().map_or(self.inputs[*leaf].whole.penalty, |lookup| lookup.path.penalty);
+                right + penalty_unless(operators.nested_loop)
+            }
+        }
     }
 
     /// Adds one candidate. Its costs are those before it puts out rows.
@@ -192,12 +236,13 @@ impl<'r> JoinSearch<'_, '_, 'r> {
             later.any(|condition| condition.columns.is_some_and(|(a, b)| a == *key || b == *key))
         };
         let (sorted_keys, merge_key) = match method {
-            Method::Hash { .. } => (0, None),
+            Method::Hash { .. } | Method::SortMerge { .. } => (0, None),
             _ => (left.sorted_keys, left.merge_key.filter(is_joined_later)),
         };
         let estimate = Estimate::new(rows, startup, total + rows * cost::ROW);
+        let penalty = left.penalty + self.penalty(&method);
         let candidate =
-            Candidate { leaves, estimate, sorted_keys, merge_key, source: Source::Join(left.clone(), method) };
+            Candidate { leaves, estimate, penalty, sorted_keys, merge_key, source: Source::Join(left.clone(), method) };
         pair.joined.add(candidate, pair.left.loops + pair.right.loops + loops, self.share);
     }
 }

@@ -13,7 +13,7 @@ use std::rc::Rc;
 
 use alluvium_base::error::Result;
 use graph::{Conditions, JoinGraph};
-use keys::hash_keys;
+use keys::{hash_keys, merge_keys, merge_orders};
 use methods::Method;
 use search::{Candidate, JoinRel, JoinSearch, Source};
 use sizes::JoinSizes;
@@ -68,7 +68,7 @@ impl Planner<'_> {
 impl<'r> JoinSearch<'_, '_, 'r> {
     /// The paths of the whole join, which has `rows`: as it stands, and with one semi join after another made an inner join.
     fn paths(&mut self, rows: f64) -> Result<Vec<Path<'r>>> {
-        let rank = |rel: &JoinRel<'_>| (rel.loops, rel.cheapest().estimate.total);
+        let rank = |rel: &JoinRel<'_>| (rel.loops, rel.cheapest().rank(1.0));
         let solved = self.solve()?;
         let (mut best, mut paths) = (rank(&solved), self.paths_of(&solved)?);
         let mut leaves: Vec<usize> = (0..self.inputs.len()).collect();
@@ -120,7 +120,7 @@ impl<'r> JoinSearch<'_, '_, 'r> {
             .select(|condition| left_set.is_power_of_two() && condition.leaves == left_set && condition.on.is_none());
         let mut left = filter_path(self.path(outer)?, self.graph.scalars(&own).into(), outer.estimate.rows);
         let (mut right, decided) = match method {
-            Method::Hash { right, .. } | Method::Materialized { right } => (self.path(right)?, Conditions::new()),
+            Method::Hash { right, .. } | Method::SortMerge { right } | Method::Materialized { right } => (self.path(right)?, Conditions::new()),
             Method::Merge { right, condition, .. } => (self.path(right)?, Conditions::from_slice(&[*condition])),
             Method::Parameterized { leaf, lookup: None, .. } => (self.inputs[*leaf].whole.clone(), Conditions::new()),
             Method::Parameterized { leaf, lookup: Some(lookup), .. } => {
@@ -144,6 +144,14 @@ impl<'r> JoinSearch<'_, '_, 'r> {
                 let [left, right] = [keys.0, keys.1].map(|id| self.planner.columns.scalar(id));
                 JoinMethod::Merge(vec![JoinKey { left, right, is_null_safe: false }])
             }
+            Method::SortMerge { .. } => {
+                let keys;
+                (keys, filter) = merge_keys(filter, &self.graph.columns(left_set), &self.graph.columns(right_set));
+                for (side, order) in [&mut left, &mut right].into_iter().zip(merge_orders(&keys)) {
+                    *side = Rc::new(self.planner.full_sort_path(side, &Demand { order: &order, ..Demand::all(&[]) }));
+                }
+                JoinMethod::Merge(keys)
+            }
             Method::Materialized { .. } => JoinMethod::Materialized,
             Method::Parameterized { leaf, is_memoized, .. } => {
                 if *is_memoized && let Some(keys) = self.cache_keys(*leaf, &decided) {
@@ -153,7 +161,8 @@ impl<'r> JoinSearch<'_, '_, 'r> {
             }
         };
         let step = Step::Join { kind, left: left.clone(), right: right.clone(), method, filter };
-        let joined = Rc::new(Path::new(step, candidate.estimate, [&left, &right]).sorted_by(candidate.sorted_keys));
+        let joined = Path::new(step, candidate.estimate, [&left, &right]).sorted_by(candidate.sorted_keys);
+        let joined = Rc::new(Path { penalty: candidate.penalty, ..joined });
         let after = self.graph.scalars(&self.graph.filter_conditions(left_set, right_set));
         Ok(filter_path(joined, after.into(), candidate.estimate.rows))
     }

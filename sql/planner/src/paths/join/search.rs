@@ -37,11 +37,20 @@ const LATER_COST: f64 = 5.0 * cost::ROW;
 pub(super) struct Candidate<'r> {
     pub leaves: Leaves,
     pub estimate: Estimate,
+    /// See [`crate::paths::path::Path::penalty`].
+    pub penalty: f64,
     /// The number of leading keys of the demanded order by which its rows are sorted.
     pub sorted_keys: usize,
     /// A column of a later join in whose ascending order its rows are.
     pub merge_key: Option<ColumnId>,
     pub source: Source<'r>,
+}
+
+impl Candidate<'_> {
+    /// The cost by which it is compared with other candidates, for a share of its rows.
+    pub fn rank(&self, share: f64) -> f64 {
+        self.estimate.cost_of(share) + self.penalty
+    }
 }
 
 #[derive(Clone)]
@@ -78,14 +87,14 @@ impl<'r> JoinRel<'r> {
                 &mut self.candidates,
                 candidate,
                 |a, b| a.sorted_keys >= b.sorted_keys && (b.merge_key.is_none() || a.merge_key == b.merge_key),
-                |candidate| [candidate.estimate.total, candidate.estimate.cost_of(share)],
+                |candidate| [candidate.rank(1.0), candidate.rank(share)],
             );
         }
     }
 
     /// The cheapest candidate for all rows.
     pub fn cheapest(&self) -> &Rc<Candidate<'r>> {
-        let best = self.candidates.iter().min_by(|a, b| a.estimate.total.total_cmp(&b.estimate.total));
+        let best = self.candidates.iter().min_by(|a, b| a.rank(1.0).total_cmp(&b.rank(1.0)));
         best.expect("every join has a method")
     }
 }
@@ -199,7 +208,7 @@ impl<'r> JoinSearch<'_, '_, 'r> {
     fn score(&self, rel: &JoinRel<'_>, share: f64) -> f64 {
         let costs = rel.candidates.iter().map(|candidate| {
             let share = if self.is_ordered && candidate.sorted_keys == 0 { 1.0 } else { share };
-            candidate.estimate.cost_of(share) + rel.rows * share * LATER_COST
+            candidate.rank(share) + rel.rows * share * LATER_COST
         });
         costs.fold(f64::INFINITY, f64::min)
     }

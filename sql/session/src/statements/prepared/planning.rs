@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
-use alluvium_base::plan_options::{EngineUse, ScanMethods};
+use alluvium_base::plan_options::{EngineUse, OperatorMethods, ScanMethods};
 use alluvium_catalog::Catalog;
 use alluvium_executor::engine::Engine;
 use alluvium_planner::binder::{VariableScope, Variables};
@@ -72,6 +72,10 @@ impl Runner {
         self.context.settings.lock().typed().scans
     }
 
+    fn operator_methods(&self) -> OperatorMethods {
+        self.context.settings.lock().typed().operators
+    }
+
     fn other_engine<'e>(&self, engine: &'e Option<Arc<dyn Engine>>) -> Option<OtherEngine<'e>> {
         let used = self.context.settings.lock().typed().columnar;
         let engine = engine.as_deref().filter(|_| used != EngineUse::Off && !self.transaction.reads_history())?;
@@ -86,6 +90,7 @@ impl Runner {
             cache_pages: self.context.server.store.cache_pages(),
             other_engine: self.other_engine(&self.context.server.engine),
             scans: self.scan_methods(),
+            operators: self.operator_methods(),
             ..context
         })
     }
@@ -116,6 +121,7 @@ impl Runner {
             cache_pages: self.context.server.store.cache_pages(),
             other_engine: self.other_engine(&engine),
             scans: self.scan_methods(),
+            operators: self.operator_methods(),
         };
         let held_bytes = alluvium_base::memory::held_bytes();
         let (made, reads) = self.context.observed(|| -> Result<_> {
@@ -154,6 +160,7 @@ impl Runner {
             cache_pages: self.context.server.store.cache_pages(),
             other_engine: self.other_engine(&engine),
             scans: self.scan_methods(),
+            operators: self.operator_methods(),
         };
         let held_bytes = alluvium_base::memory::held_bytes();
         let mut variant = CachedPlan::new(plan(&context)?, generic.dependencies.clone(), &context.eval)?;
@@ -264,6 +271,7 @@ impl Runner {
             cache_pages: self.context.server.store.cache_pages(),
             other_engine: self.other_engine(&server.engine),
             scans: self.scan_methods(),
+            operators: self.operator_methods(),
         };
         let eval = context.eval.clone();
         CachedPlan::new(
