@@ -19,6 +19,9 @@ pub trait StatementRunner: Send + Sync {
     /// Calls the function of a trigger, and returns the row that it has returned, if any.
     fn call_trigger(self: Arc<Self>, call: &TriggerCall<'_>) -> Result<Option<Row>>;
 
+    /// Runs `work`. If it fails, the statements that it has run are undone.
+    fn in_subtransaction(self: Arc<Self>, work: &mut dyn FnMut() -> Result<()>) -> Result<()>;
+
     /// Whether deferred triggers of a table have yet to fire.
     fn has_pending_triggers(&self, table: Oid) -> Result<bool>;
 

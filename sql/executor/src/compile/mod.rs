@@ -2,6 +2,7 @@
 
 mod cte;
 mod expression;
+mod gate;
 mod lookups;
 mod search;
 mod streaming;
@@ -277,6 +278,7 @@ impl Compiler {
             plan::Node::Filter { input, predicate } => {
                 Arc::new(FilterCode { input: self.boxed(input)?, predicate: self.expr(predicate)? })
             }
+            plan::Node::Gate { input, operands, probe } => Arc::new(self.gate(input, operands, probe.as_ref())?),
             plan::Node::Project { input, exprs } => {
                 let passes = |(at, expr): (usize, &Expr)| matches!(expr, Expr::Column { index, .. } if *index == at);
                 let identity = exprs.len() == input.columns.len() && exprs.iter().enumerate().all(passes);

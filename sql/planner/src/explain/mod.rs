@@ -172,6 +172,7 @@ impl Explainer<'_> {
             | Node::Memoize { input, .. }
             | Node::IncrementalSort { input, .. }
             | Node::Filter { input, .. }
+            | Node::Gate { input, .. }
             | Node::Sort { input, .. }
             | Node::Limit { input, .. }
             | Node::LockRows { input, .. } => self.names(input),
@@ -307,6 +308,13 @@ impl Explainer<'_> {
                     None => shown.properties.push(("Filter", condition)),
                 }
                 return shown;
+            }
+            Node::Gate { input, operands, .. } => {
+                properties.push(("Operands", list(operands)));
+                outer.push(operands.iter().map(text).collect());
+                children.push((None, self.show(input, outer)));
+                outer.pop();
+                "Result".into()
             }
             Node::Values { rows } => match rows.as_slice() {
                 [] => {

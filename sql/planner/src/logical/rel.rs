@@ -15,6 +15,15 @@ use alluvium_types::{DataType, RowType};
 use super::scalar::{Aggregate, ColumnId, Order, Scalar};
 use crate::plan::{JoinKind, Recheck, RowCheck, SetOperation, WindowFrame};
 
+/// The operands that a [`Rel::Barrier`] evaluates before its input.
+#[derive(Clone, Debug, Default)]
+pub struct Gate {
+    /// Operands of predicates that have passed the barrier. They read none of its rows, but may fail.
+    pub operands: Vec<Scalar>,
+    /// The visible rows that reach the operands. If there are none, an error is dropped. The visitors of a tree skip it.
+    pub probe: Option<Arc<Rel>>,
+}
+
 /// A relational operator with its inputs.
 #[derive(Clone, Debug)]
 #[allow(missing_docs)]
@@ -55,8 +64,7 @@ pub enum Rel {
     /// The rows of a `security_barrier` view. Only leakproof predicates move below it.
     Barrier {
         input: Box<Rel>,
-        /// Operands of predicates that have passed it, which read no row but may fail. They are evaluated before the input.
-        operands: Vec<Scalar>,
+        gate: Gate,
     },
     /// Adds columns to the input's.
     Map {
@@ -351,7 +359,7 @@ macro_rules! visit_scalars {
         match $of {
             Rel::Scan(_) | Rel::System { .. } | Rel::Cte { .. } | Rel::SetOp { .. } => {}
             Rel::With { .. } => {}
-            Rel::Barrier { operands, .. } => operands.$iter().for_each($visit),
+            Rel::Barrier { gate, .. } => gate.operands.$iter().for_each($visit),
             Rel::Values { rows, .. } => rows.$iter().flatten().for_each($visit),
             Rel::Function { args, .. } => args.$iter().for_each($visit),
             Rel::Join { on, .. } => on.$iter().for_each($visit),

@@ -5,35 +5,25 @@ use std::rc::Rc;
 use alluvium_base::error::Result;
 
 use super::Demand;
-use super::cost::Estimate;
-use super::path::{JoinMethod, OwnedDemand, Path, PathRef, Step};
+use super::path::{Path, PathRef, Step};
 use crate::Planner;
-use crate::logical::rel::Rel;
-use crate::logical::scalar::{ColumnId, Scalar};
-use crate::plan::JoinKind;
+use crate::logical::rel::{Gate, Rel};
 
 impl Planner<'_> {
-    /// The paths of the input. If there are operands, each runs in a loop over the single row of their values.
+    /// The paths of the input, each behind the gate if that has operands.
     pub(super) fn barrier_paths<'r>(
         &mut self,
         input: &'r Rel,
-        operands: &[Scalar],
+        gate: &'r Gate,
         demand: &Demand<'_>,
     ) -> Result<Vec<PathRef<'r>>> {
-        if operands.is_empty() {
+        if gate.operands.is_empty() {
             return self.paths(input, demand);
         }
-        let inputs = self.by_rows(|planner| planner.paths(input, demand))?;
-        let columns: Vec<ColumnId> =
-            operands.iter().map(|operand| self.columns.add(operand.data_type(), "operand")).collect();
-        let demand = OwnedDemand::of(&Demand::all(&columns));
-        let rel = Box::new(Rel::Values { rows: vec![operands.to_vec()], columns });
-        let row: PathRef<'r> = Rc::new(Path::new(Step::Rewritten { rel, demand }, Estimate::new(1.0, 0.0, 0.0), []));
-        let after_row = |input: &PathRef<'r>| {
-            let (left, right, method) = (row.clone(), input.clone(), JoinMethod::Parameterized);
-            let step = Step::Join { kind: JoinKind::Inner, left, right, method, filter: Vec::new() };
-            Rc::new(Path::over(input, step, input.estimate))
+        let inputs = self.paths(input, demand)?;
+        let gated = |input: &PathRef<'r>| {
+            Rc::new(Path::over(input, Step::Gate { input: input.clone(), gate }, input.estimate))
         };
-        Ok(inputs.iter().map(after_row).collect())
+        Ok(inputs.iter().map(gated).collect())
     }
 }

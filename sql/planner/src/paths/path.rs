@@ -10,7 +10,7 @@ use super::access::AccessPath;
 use super::cost::Estimate;
 use super::hierarchy::RuntimePruning;
 use crate::logical::column_set::ColumnSet;
-use crate::logical::rel::{Cte, Rel, Scan, SetCall, WindowCall};
+use crate::logical::rel::{Cte, Gate, Rel, Scan, SetCall, WindowCall};
 use crate::logical::scalar::{Aggregate, ColumnId, Order, Scalar};
 use crate::physical::Physical;
 use crate::plan::JoinKind;
@@ -101,6 +101,10 @@ pub(crate) enum Step<'r> {
     Filter {
         input: PathRef<'r>,
         predicates: Rc<[Scalar]>,
+    },
+    Gate {
+        input: PathRef<'r>,
+        gate: &'r Gate,
     },
     /// Puts out `columns`, which are those of `exprs` or of the input.
     Project {

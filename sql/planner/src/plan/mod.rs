@@ -218,6 +218,13 @@ pub enum Node {
         right_keys: Vec<Expr>,
         filter: Option<Expr>,
     },
+    /// Evaluates `operands`, and runs `input` with their values as its outer row. If one fails and `probe` finds no row, there are
+    /// no rows and no error. The probe has an empty outer row.
+    Gate {
+        input: Box<Plan>,
+        operands: Vec<Expr>,
+        probe: Option<Arc<Plan>>,
+    },
     /// The right side of a lateral join, cached by identical values of `keys`: all outer columns that `input` reads. The input
     /// reads no CTE and is not volatile.
     Memoize {

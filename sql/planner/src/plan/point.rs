@@ -72,6 +72,7 @@ impl Plan {
                 aggregates.iter().all(|call| call.function.is_quick())
             }
             Node::Filter { .. }
+            | Node::Gate { .. }
             | Node::Project { .. }
             | Node::Limit { .. }
             | Node::Sort { .. }

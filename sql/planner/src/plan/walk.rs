@@ -105,6 +105,10 @@ impl Plan {
                 visit(left);
                 visit(right);
             }
+            Node::Gate { input, probe, .. } => {
+                visit(input);
+                probe.as_deref().into_iter().for_each(visit);
+            }
             Node::Append { inputs, .. } => inputs.iter().for_each(visit),
             // The part itself has the same tables, expressions and subqueries.
             Node::Columnar { fallback, .. } => visit(fallback),
@@ -167,6 +171,7 @@ impl Plan {
             Node::MergeJoin { left_keys, right_keys, filter, .. } => {
                 left_keys.iter().map(|key| &key.expr).chain(right_keys).chain(filter).for_each(visit);
             }
+            Node::Gate { operands, .. } => operands.iter().for_each(visit),
             Node::Memoize { keys, .. } => keys.iter().for_each(visit),
             Node::Sort { keys, limit, .. } | Node::IncrementalSort { keys, limit, .. } => {
                 keys.iter().for_each(|key| visit(&key.expr));

@@ -4,7 +4,7 @@
 //! view's plan, so that neither engine evaluates them on a hidden row, whatever order it gives to the terms of a filter.
 //!
 //! A part that reads no row may still fail, and its error shows that a row has reached it: `secret = 7 AND x = fails()`. A single
-//! scan tests such a predicate after the barrier's conditions. Any other barrier evaluates the part before it reads a row.
+//! scan tests such a predicate after the barrier's conditions. Any other barrier needs a gate ([`super::barriers`]).
 
 use alluvium_types::functions::{FunctionRef, ROW_POSITION};
 use alluvium_types::{BaseType, keeps_order};

@@ -5,8 +5,6 @@
 
 use super::constant_folding::fold;
 use super::equal_values::{depends_only_on, tells_equal_values_apart};
-use super::leakproof::{fallible_operands, has_fallible_part, is_leakproof, is_single_scan, leaky_columns};
-use super::projection_pull_up::run_once;
 use super::simplify::{conjuncts, implied_by_or, may_substitute, rejects_null, substitute};
 use crate::Planner;
 use crate::logical::column_set::ColumnSet;
@@ -37,7 +35,7 @@ impl Planner<'_> {
                 let implied = self.implied_constants(&[&rel], &predicates, &[]);
                 rel.filtered(predicates).filtered(implied.into_iter().map(|(_, condition)| condition).collect())
             }
-            Rel::Barrier { input, operands } => self.push_barrier(*input, operands, predicates),
+            Rel::Barrier { input, gate } => self.push_barrier(*input, gate, predicates),
             Rel::Map { input, exprs } => {
                 let fixed: ColumnSet = exprs
                     .iter()
@@ -136,26 +134,6 @@ impl Planner<'_> {
                 other.filtered(predicates)
             }
         }
-    }
-
-    fn push_barrier(&mut self, input: Rel, mut operands: Vec<Scalar>, predicates: Vec<Scalar>) -> Rel {
-        let (leaky, is_ordered) = (leaky_columns(&input), is_single_scan(&input));
-        let (stay, mut go) =
-            split(predicates, |p| !is_leakproof(p, &leaky) || !is_ordered && fallible_operands(p).is_none());
-        if !is_ordered {
-            // The notices or the time of repeated calls would count hidden rows.
-            let is_routine = |part: &Scalar| matches!(part, Scalar::Call { function, .. } | Scalar::Quantified { operator: function, .. } if !function.is_builtin());
-            for predicate in &mut go {
-                predicate.for_each_child_mut(&mut |operand| {
-                    if has_fallible_part(operand) && operand.any(&is_routine) {
-                        *operand = run_once(operand.clone(), &mut self.columns);
-                    }
-                });
-            }
-            operands.extend(go.iter().filter_map(fallible_operands).flatten().cloned());
-        }
-        let input = Box::new(self.push(input, go));
-        Rel::Barrier { input, operands }.filtered(stay)
     }
 
     /// Pushes the predicates that keep or discard whole groups, by each list of keys, to the input of an operator. `own` has the

@@ -96,6 +96,14 @@ impl StatementRunner for SessionContext {
         self.has_deferred_triggers(table)
     }
 
+    fn in_subtransaction(self: Arc<Self>, work: &mut dyn FnMut() -> Result<()>) -> Result<()> {
+        let runner = Runner::of(self)?;
+        let savepoint = runner.savepoint();
+        let outcome = work().inspect_err(|_| runner.rollback_to(&savepoint));
+        runner.release(&savepoint);
+        outcome
+    }
+
     fn plan_as_query(
         self: Arc<Self>,
         context: PlanContext<'_>,

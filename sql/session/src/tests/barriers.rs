@@ -1,9 +1,10 @@
 //! Errors in a reader's conditions, which must not depend on the rows that a barrier hides.
 
 use super::{connect, query, server};
+use crate::Session;
 
-#[test]
-fn errors_of_constants_reveal_no_hidden_row() {
+/// A session that sees the even rows of `t`, through a policy and through the view `v`. Both have a join.
+fn reader() -> Session {
     let mut session = connect(&server());
     let setup = "CREATE TABLE t (id int PRIMARY KEY, tenant int, secret int, x int);
         INSERT INTO t SELECT n, n % 2, n, n FROM generate_series(1, 2000) n; CREATE TABLE member AS SELECT 0 tenant; ANALYZE t, member;
@@ -12,12 +13,18 @@ fn errors_of_constants_reveal_no_hidden_row() {
         CREATE FUNCTION noisy() RETURNS int LANGUAGE plpgsql STABLE AS $$ BEGIN RAISE NOTICE 'called'; RETURN 0; END $$;
         CREATE ROLE reader; GRANT SELECT ON t, v, member TO reader; SET ROLE reader; SET app.id = '8'";
     assert_eq!(query(&mut session, setup), "SET");
+    session
+}
+
+#[test]
+fn errors_of_constants_reveal_no_hidden_row() {
+    let mut session = reader();
     for from in ["t", "v"] {
         for (condition, expected) in [
             ("CASE WHEN secret = ? THEN current_setting('no.such') = '' END", "SELECT 0"),
             ("CASE WHEN secret = ? THEN (SELECT 1 / tenant FROM member) = 1 END", "SELECT 0"),
             ("secret = ? AND x = current_setting('no.such')::int", "42704"),
-            ("secret = ? AND x = (SELECT 1 / tenant FROM member)", "22012"),
+            ("secret = ? AND x = (SELECT 1 / tenant FROM member)", "SELECT 0"),
         ] {
             for guess in ["7", "7777"] {
                 let select = format!("SELECT id FROM {from} WHERE {}", condition.replace('?', guess));
@@ -35,4 +42,34 @@ fn errors_of_constants_reveal_no_hidden_row() {
         let plan = query(&mut session, &format!("EXPLAIN {search}"));
         assert!(plan.contains("t_pkey"), "{plan}");
     }
+}
+
+#[test]
+fn a_subquery_fails_only_if_a_visible_row_reaches_it() {
+    let mut session = reader();
+    for from in ["t", "v"] {
+        for guard in ["secret = ?", "id = (SELECT ? + tenant FROM member)"] {
+            for (guess, expected) in [("7", "SELECT 0"), ("7777", "SELECT 0"), ("8", "22012")] {
+                let guard = guard.replace('?', guess);
+                let select = format!("SELECT id FROM {from} WHERE x = (SELECT 1 / tenant FROM member) AND {guard}");
+                assert_eq!(query(&mut session, &select), expected, "{select}");
+            }
+        }
+        let bounds: Vec<_> = (1..=4).map(|n| format!("x > (SELECT tenant + {n} FROM member)")).collect();
+        let search = format!("SELECT x FROM {from} WHERE {} AND id = (SELECT tenant + 8 FROM member)", bounds.join(" AND "));
+        assert_eq!(query(&mut session, &search), "8 SELECT 1");
+        let plan = query(&mut session, &format!("EXPLAIN {search}"));
+        assert!(plan.contains("t_pkey") && plan.matches("Operands").count() == 4, "{plan}");
+    }
+}
+
+#[test]
+fn the_writes_before_a_dropped_error_are_undone() {
+    let mut session = reader();
+    let setup = "RESET ROLE; CREATE TABLE calls (n int);
+        CREATE FUNCTION writes() RETURNS int LANGUAGE plpgsql AS $$ BEGIN INSERT INTO calls VALUES (1); RETURN 0; END $$;
+        CREATE FUNCTION fails() RETURNS int LANGUAGE plpgsql STABLE AS $$ BEGIN RETURN 1 / writes(); END $$";
+    assert_eq!(query(&mut session, setup), "CREATE FUNCTION");
+    assert_eq!(query(&mut session, "SELECT id FROM v WHERE secret = 7 AND x = (SELECT fails())"), "SELECT 0");
+    assert_eq!(query(&mut session, "TABLE calls"), "SELECT 0");
 }

@@ -1,0 +1,67 @@
+//! The gate of a security barrier: evaluates the operands that may fail before a hidden row can reach them.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError};
+use alluvium_types::Row;
+
+use super::{Factory, Node, Operator, eval_into};
+use crate::{CompiledExpr, Context};
+
+/// See [`alluvium_planner::plan::Node::Gate`].
+pub(crate) struct GateCode {
+    pub(crate) input: Node,
+    pub(crate) operands: Vec<CompiledExpr>,
+    /// Whether a visible row reaches the operands. `None`: their errors are always raised.
+    pub(crate) probe: Option<CompiledExpr>,
+    /// The operands may run a routine, whose work must be undone if its error is dropped.
+    pub(crate) needs_subtransaction: bool,
+}
+
+impl GateCode {
+    /// Evaluates the operands. False if one has failed that no row needs.
+    fn evaluate(&self, cx: &Context, values: &mut Row) -> Result<bool> {
+        let mut evaluate = || eval_into(&self.operands, &[], cx, values);
+        let Some(probe) = &self.probe else { return evaluate().map(|()| true) };
+        let outcome = match cx.exec().runner.as_ref().filter(|_| self.needs_subtransaction) {
+            Some(runner) => Arc::clone(runner).in_subtransaction(&mut evaluate),
+            None => evaluate(),
+        };
+        let Err(error) = outcome else { return Ok(true) };
+        if is_of_environment(&error) || probe.test(&[], cx)? { Err(error) } else { Ok(false) }
+    }
+}
+
+/// Whether an error concerns the connection, the transaction or the server, and not the expression.
+fn is_of_environment(error: &SqlError) -> bool {
+    error.is_beyond_allowance() || matches!(&error.code()[..2], "08" | "25" | "40" | "53" | "57" | "58" | "72" | "XX")
+}
+
+struct Gate {
+    code: Arc<GateCode>,
+    /// `None` before the operands are evaluated.
+    is_open: Option<bool>,
+    values: Row,
+    input: Option<Box<dyn Operator>>,
+}
+
+impl Factory for GateCode {
+    fn open(self: Arc<Self>, _: &Context) -> Box<dyn Operator> {
+        Box::new(Gate { code: self, is_open: None, values: Row::new(), input: None })
+    }
+}
+
+impl Operator for Gate {
+    fn next(&mut self, cx: &Context, out: &mut Row) -> Result<bool> {
+        if self.is_open.is_none() {
+            self.is_open = Some(self.code.evaluate(cx, &mut self.values)?);
+        }
+        if self.is_open == Some(false) {
+            return Ok(false);
+        }
+        cx.push_outer(std::mem::take(&mut self.values));
+        let more = self.input.get_or_insert_with(|| self.code.input.open(cx)).next(cx, out);
+        self.values = cx.pop_outer();
+        more
+    }
+}

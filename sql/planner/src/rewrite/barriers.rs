@@ -1,0 +1,96 @@
+//! Pushdown through barriers. An operand that may fail passes one only behind a [`Gate`], which evaluates it before any row is read.
+//! Its error therefore does not depend on hidden rows.
+//!
+//! The error of a constant is always raised: PostgreSQL raises it when it estimates the predicate. Any other is raised only if a
+//! visible row meets the other conditions. The gate's *probe* searches for such a row, and runs only after an error.
+
+use std::sync::Arc;
+
+use super::leakproof::{fallible_operands, has_fallible_part, is_leakproof, is_single_scan, leaky_columns};
+use super::projection_pull_up::run_once;
+use super::simplify::equality;
+use crate::Planner;
+use crate::logical::column_set::ColumnSet;
+use crate::logical::rel::{Gate, Rel};
+use crate::logical::scalar::Scalar;
+
+/// The predicates of one filter that get a probe, which plans the barrier once more. Further ones stay above it.
+const MAX_PROBES: usize = 4;
+
+impl Planner<'_> {
+    /// Pushes the predicates that need no probe through a barrier.
+    pub(super) fn push_barrier(&mut self, input: Rel, mut gate: Gate, predicates: Vec<Scalar>) -> Rel {
+        let (leaky, is_ordered) = (leaky_columns(&input), is_single_scan(&input));
+        let (mut go, stay): (Vec<_>, Vec<_>) = predicates.into_iter().partition(|predicate| {
+            is_leakproof(predicate, &leaky)
+                && (is_ordered || !predicate.has_subquery() && fallible_operands(predicate).is_some())
+        });
+        if let Some(probe) = &mut gate.probe {
+            // The input is a barrier too, and takes the operands.
+            *probe = Arc::new(self.push(Rel::clone(probe), go.clone()));
+        } else if !is_ordered {
+            go.iter_mut().for_each(|predicate| gate.operands.extend(self.shared_operands(predicate)));
+        }
+        Rel::Barrier { input: Box::new(self.push(input, go)), gate }.filtered(stay)
+    }
+
+    /// Pushes the predicates that need a probe through the barriers of a tree.
+    pub(crate) fn add_gates(&mut self, rel: &mut Rel) {
+        if let Rel::Filter { input, predicates } = rel
+            && matches!(**input, Rel::Barrier { .. })
+        {
+            *rel = self.gated(input.take(), std::mem::take(predicates));
+        }
+        rel.for_each_input_mut(&mut |input| self.add_gates(input));
+    }
+
+    /// A filtered barrier, with a gate around it for each predicate that passes.
+    fn gated(&mut self, mut barrier: Rel, mut predicates: Vec<Scalar>) -> Rel {
+        let (own, leaky, mut gates) = (ColumnSet::output(&barrier), leaky_columns(&barrier), Vec::new());
+        let may_pass = |predicate: &Scalar| has_subquery_operand(predicate, &leaky);
+        // Outer columns may be gone when the probe is planned, because EXISTS can still be decorrelated.
+        let is_probed = |predicate: &Scalar| !predicate.is_volatile() && is_local(predicate, &own);
+        while gates.len() < MAX_PROBES {
+            // Equalities come first, so that the probes of the others search by them.
+            let passing = (0..predicates.len()).filter(|at| may_pass(&predicates[*at]));
+            let Some(at) = passing.min_by_key(|at| equality(&predicates[*at]).is_none()) else { break };
+            let mut predicate = predicates.remove(at);
+            let others = predicates.iter().filter(|other| is_probed(other)).cloned().collect();
+            let mut gate = Gate { probe: Some(Arc::new(barrier.clone().filtered(others))), ..Gate::default() };
+            gate.operands = self.shared_operands(&mut predicate);
+            barrier.for_each_input_mut(&mut |input| *input = self.push(input.take(), vec![predicate.clone()]));
+            gates.push(gate);
+        }
+        let nested = gates.into_iter().rfold(barrier, |input, gate| Rel::Barrier { input: Box::new(input), gate });
+        nested.filtered(predicates)
+    }
+
+    /// The fallible operands of a leakproof predicate. Those that call a routine become subqueries that run once: the notices or
+    /// the time of repeated calls would count hidden rows.
+    fn shared_operands(&mut self, predicate: &mut Scalar) -> Vec<Scalar> {
+        predicate.for_each_child_mut(&mut |operand| {
+            if has_fallible_part(operand) && operand.any(&is_routine) {
+                *operand = run_once(operand.clone(), &mut self.columns);
+            }
+        });
+        fallible_operands(predicate).into_iter().flatten().cloned().collect()
+    }
+}
+
+fn is_routine(scalar: &Scalar) -> bool {
+    matches!(scalar, Scalar::Call { function, .. } | Scalar::Quantified { operator: function, .. } if !function.is_builtin())
+}
+
+/// Whether a predicate is a leakproof comparison with an uncorrelated subquery.
+fn has_subquery_operand(predicate: &Scalar, leaky: &ColumnSet) -> bool {
+    predicate.has_subquery() && is_leakproof(predicate, leaky) && fallible_operands(predicate).is_some()
+}
+
+/// Whether a predicate reads only these columns.
+fn is_local(predicate: &Scalar, own: &ColumnSet) -> bool {
+    !predicate.any(&|part| match part {
+        Scalar::Column { id, .. } => !own.contains(*id),
+        Scalar::Subquery(subquery) => !ColumnSet::free(&subquery.query).is_subset(own),
+        _ => false,
+    })
+}
