@@ -278,3 +278,21 @@ fn subqueries_with_any_correlation_become_joins() {
         assert_eq!(explained.contains("left to the row engine"), is_refused, "{explained}");
     }
 }
+
+#[test]
+fn barriers_take_operands_that_may_fail_and_reveal_no_row() {
+    let directory = tempfile::tempdir().unwrap();
+    let session = &mut connect(&server_with(&Arc::default(), directory.path(), (MUCH, MUCH), None));
+    run(session, EVENTS);
+    run(session, "CREATE TABLE shown AS SELECT generate_series(2, 100, 2) AS id");
+    run(session, "CREATE VIEW v WITH (security_barrier) AS SELECT e.* FROM e JOIN shown USING (id)");
+    for condition in ["at > now() - interval '1 day'", "id > (SELECT 6 + length(current_user))"] {
+        check_whole(session, &format!("SELECT m, count(*) FROM v WHERE {condition} GROUP BY m"));
+    }
+    // A hidden row, a visible one, and a value for which all segments are skipped.
+    for id in [7, 8, 77_777] {
+        for operand in ["current_setting('no.such')::timestamptz", "(SELECT now() FROM shown)"] {
+            check(session, &format!("SELECT count(*) FROM v WHERE id = {id} AND at > {operand}"));
+        }
+    }
+}

@@ -17,7 +17,8 @@ impl Planner<'_> {
         gate: &'r Gate,
         demand: &Demand<'_>,
     ) -> Result<Vec<PathRef<'r>>> {
-        if gate.operands.is_empty() {
+        // The columnar engine evaluates all constants before it reads a row, and leaves an error to the fallback and its gate.
+        if gate.operands.is_empty() || self.is_for_columnar() {
             return self.paths(input, demand);
         }
         let inputs = self.paths(input, demand)?;

@@ -43,6 +43,8 @@ pub(crate) struct EngineChoice<'a> {
     other: Option<OtherEngine<'a>>,
     /// The subtree may have columnar parts.
     is_open: bool,
+    /// The subtree is planned for the columnar engine.
+    is_offered: bool,
     /// The least cost by rows of any subtree around this one. Below a LIMIT it can be less than this one's own.
     budget: f64,
     depth: usize,
@@ -51,7 +53,7 @@ pub(crate) struct EngineChoice<'a> {
 impl<'a> EngineChoice<'a> {
     /// The state at the top of a query or subquery.
     fn new(other: Option<OtherEngine<'a>>, depth: usize) -> Self {
-        Self { other, is_open: other.is_some(), budget: f64::INFINITY, depth }
+        Self { other, is_open: other.is_some(), is_offered: false, budget: f64::INFINITY, depth }
     }
 
     fn is_forced(&self) -> bool {
@@ -78,6 +80,11 @@ impl<'c> Planner<'c> {
         self.choice.is_open
     }
 
+    /// Whether only the columnar engine will run the subtree that is being planned.
+    pub(crate) fn is_for_columnar(&self) -> bool {
+        self.choice.is_offered
+    }
+
     /// Plans a subquery that runs once. It has a choice of its own, whichever engine runs the expression around it.
     pub(crate) fn independently<T>(&mut self, plan: impl FnOnce(&mut Self) -> T) -> T {
         self.within(EngineChoice::new(self.choice.other, self.choice.depth + SUBQUERY_DEPTH), self.context.scans, plan)
@@ -90,7 +97,7 @@ impl<'c> Planner<'c> {
 
     /// Plans a subtree with these access methods and without columnar parts.
     pub(super) fn by_rows_with<T>(&mut self, scans: ScanMethods, plan: impl FnOnce(&mut Self) -> T) -> T {
-        self.within(EngineChoice { is_open: false, ..self.choice }, scans, plan)
+        self.within(EngineChoice { is_open: false, is_offered: false, ..self.choice }, scans, plan)
     }
 
     fn within<T>(&mut self, choice: EngineChoice<'c>, scans: ScanMethods, plan: impl FnOnce(&mut Self) -> T) -> T {
@@ -139,7 +146,8 @@ impl<'c> Planner<'c> {
     ) -> Result<Option<Physical>> {
         let joined = self.with_mark_joins(rel);
         let offered = joined.as_ref().unwrap_or(rel);
-        let columns = self.by_rows_with(ScanMethods::SEQUENTIAL, |planner| planner.plan_rel(offered, demand))?;
+        let choice = EngineChoice { is_open: false, is_offered: true, ..self.choice };
+        let columns = self.within(choice, ScanMethods::SEQUENTIAL, |planner| planner.plan_rel(offered, demand))?;
         // A plan that ends in its own ORDER BY has the order, and sorting it again by fewer keys would destroy the rest.
         let order = if columns.plan.is_sorted() { &[] } else { order };
         if order.len() > demand.plain_order().len() {
