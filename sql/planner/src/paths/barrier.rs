@@ -7,6 +7,7 @@ use alluvium_base::error::Result;
 use super::Demand;
 use super::path::{Path, PathRef, Step};
 use crate::Planner;
+use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::{Gate, Rel};
 
 impl Planner<'_> {
@@ -21,9 +22,14 @@ impl Planner<'_> {
         if gate.operands.is_empty() || self.is_for_columnar() {
             return self.paths(input, demand);
         }
-        let inputs = self.paths(input, demand)?;
+        let values: ColumnSet = gate.columns.iter().copied().collect();
+        let inputs = self.with_outer_columns(&values, |planner| planner.paths(input, demand))?;
         let gated = |input: &PathRef<'r>| {
-            Rc::new(Path::over(input, Step::Gate { input: input.clone(), gate }, input.estimate))
+            let mut required_outer = input.required_outer.minus(&values);
+            let searched = gate.columns.iter().zip(&gate.operands).filter(|(id, _)| input.required_outer.contains(**id));
+            searched.for_each(|(_, operand)| required_outer.add(operand));
+            let step = Step::Gate { input: input.clone(), gate };
+            Rc::new(Path { required_outer, ..Path::over(input, step, input.estimate) })
         };
         Ok(inputs.iter().map(gated).collect())
     }

@@ -143,7 +143,7 @@ impl Planner<'_> {
 
     fn create_gate(&mut self, input: &Path<'_>, gate: &Gate, consumer: Consumer) -> Result<Operator> {
         let operands = self.lower_all(&gate.operands, &[])?;
-        self.outer.push(Vec::new());
+        self.outer.push(gate.columns.clone());
         let input = self.create_input(input, consumer);
         let probe = gate.probe.as_deref().map(|probe| self.by_rows(|planner| planner.any_output(probe)));
         self.outer.pop();

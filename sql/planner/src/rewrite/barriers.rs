@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use super::leakproof::{fallible_operands, has_fallible_part, is_leakproof, is_single_scan, leaky_columns};
+use super::leakproof::{fallible_operands, has_fallible_part, is_comparison, is_leakproof, is_leakproof_node, is_single_scan, leaky_columns};
 use super::projection_pull_up::run_once;
 use super::simplify::equality;
 use crate::Planner;
@@ -16,6 +16,15 @@ use crate::logical::scalar::Scalar;
 
 /// The predicates of one filter that get a probe, which plans the barrier once more. Further ones stay above it.
 const MAX_PROBES: usize = 4;
+
+/// The operands for which gates are added.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Operands {
+    /// Uncorrelated subqueries.
+    Subqueries,
+    /// Expressions of the left row of a lookup, as in `v.id = x.id + 1`.
+    Outer,
+}
 
 impl Planner<'_> {
     /// Pushes the predicates that need no probe through a barrier.
@@ -35,21 +44,24 @@ impl Planner<'_> {
     }
 
     /// Pushes the predicates that need a probe through the barriers of a tree.
-    pub(crate) fn add_gates(&mut self, rel: &mut Rel) {
+    pub(crate) fn add_gates(&mut self, rel: &mut Rel, operands: Operands) {
         if let Rel::Filter { input, predicates } = rel
             && matches!(**input, Rel::Barrier { .. })
         {
-            *rel = self.gated(input.take(), std::mem::take(predicates));
+            *rel = self.gated(input.take(), std::mem::take(predicates), operands);
         }
-        rel.for_each_input_mut(&mut |input| self.add_gates(input));
+        rel.for_each_input_mut(&mut |input| self.add_gates(input, operands));
     }
 
     /// A filtered barrier, with a gate around it for each predicate that passes.
-    fn gated(&mut self, mut barrier: Rel, mut predicates: Vec<Scalar>) -> Rel {
+    fn gated(&mut self, mut barrier: Rel, mut predicates: Vec<Scalar>, operands: Operands) -> Rel {
         let (own, leaky, mut gates) = (ColumnSet::output(&barrier), leaky_columns(&barrier), Vec::new());
-        let may_pass = |predicate: &Scalar| has_subquery_operand(predicate, &leaky);
-        // Outer columns may be gone when the probe is planned, because EXISTS can still be decorrelated.
-        let is_probed = |predicate: &Scalar| !predicate.is_volatile() && is_local(predicate, &own);
+        let may_pass = |predicate: &Scalar| match operands {
+            Operands::Subqueries => has_subquery_operand(predicate, &leaky),
+            Operands::Outer => has_outer_operand(predicate, &own, &leaky),
+        };
+        // Before paths are made, EXISTS can still be decorrelated, which would leave a probe without its outer columns.
+        let is_probed = |predicate: &Scalar| !predicate.is_volatile() && (operands == Operands::Outer || is_local(predicate, &own));
         while gates.len() < MAX_PROBES {
             // Equalities come first, so that the probes of the others search by them.
             let passing = (0..predicates.len()).filter(|at| may_pass(&predicates[*at]));
@@ -57,12 +69,31 @@ impl Planner<'_> {
             let mut predicate = predicates.remove(at);
             let others = predicates.iter().filter(|other| is_probed(other)).cloned().collect();
             let mut gate = Gate { probe: Some(Arc::new(barrier.clone().filtered(others))), ..Gate::default() };
-            gate.operands = self.shared_operands(&mut predicate);
-            barrier.for_each_input_mut(&mut |input| *input = self.push(input.take(), vec![predicate.clone()]));
+            match operands {
+                Operands::Subqueries => {
+                    gate.operands = self.shared_operands(&mut predicate);
+                    barrier.for_each_input_mut(&mut |input| *input = self.push(input.take(), vec![predicate.clone()]));
+                }
+                Operands::Outer => {
+                    self.move_operands(&mut predicate, &mut gate);
+                    barrier = self.push(barrier, vec![predicate]);
+                }
+            }
             gates.push(gate);
         }
         let nested = gates.into_iter().rfold(barrier, |input, gate| Rel::Barrier { input: Box::new(input), gate });
         nested.filtered(predicates)
+    }
+
+    /// Moves the fallible operands of a predicate into a gate, and puts the gate's columns in their place.
+    fn move_operands(&mut self, predicate: &mut Scalar, gate: &mut Gate) {
+        predicate.for_each_child_mut(&mut |operand| {
+            if has_fallible_part(operand) {
+                let id = self.columns.add(operand.data_type(), "operand");
+                gate.columns.push(id);
+                gate.operands.push(std::mem::replace(operand, self.columns.scalar(id)));
+            }
+        });
     }
 
     /// The fallible operands of a leakproof predicate. Those that call a routine become subqueries that run once: the notices or
@@ -84,6 +115,16 @@ fn is_routine(scalar: &Scalar) -> bool {
 /// Whether a predicate is a leakproof comparison with an uncorrelated subquery.
 fn has_subquery_operand(predicate: &Scalar, leaky: &ColumnSet) -> bool {
     predicate.has_subquery() && is_leakproof(predicate, leaky) && fallible_operands(predicate).is_some()
+}
+
+/// Whether a predicate is a comparison that is leakproof, given the values of operands that read none of the columns `own`.
+fn has_outer_operand(predicate: &Scalar, own: &ColumnSet, leaky: &ColumnSet) -> bool {
+    let reads_own = |scalar: &Scalar| ColumnSet::of(scalar).intersects(own);
+    let mut may_pass = is_comparison(predicate) && is_leakproof_node(predicate, leaky) && reads_own(predicate);
+    predicate.for_each_child(&mut |operand| {
+        may_pass &= !reads_own(operand) || is_leakproof(operand, leaky) && !has_fallible_part(operand);
+    });
+    may_pass && has_fallible_part(predicate) && !predicate.has_subquery() && !predicate.is_volatile()
 }
 
 /// Whether a predicate reads only these columns.

@@ -24,7 +24,8 @@ pub(crate) fn is_leakproof(scalar: &Scalar, leaky: &ColumnSet) -> bool {
     leakproof
 }
 
-fn is_leakproof_node(scalar: &Scalar, leaky: &ColumnSet) -> bool {
+/// Whether the top node of a scalar is leakproof, whatever its operands are.
+pub(super) fn is_leakproof_node(scalar: &Scalar, leaky: &ColumnSet) -> bool {
     match scalar {
         Scalar::Column { id, .. } => !leaky.contains(*id),
         Scalar::Call { function, args, .. } => function.is(&ROW_POSITION) || is_safe_call(function, args.iter()),
@@ -72,8 +73,12 @@ pub(super) fn fallible_operands(predicate: &Scalar) -> Option<Vec<&Scalar>> {
     predicate.for_each_child(&mut |child| operands.push(child));
     operands.retain(|operand| has_fallible_part(operand));
     let reads_row = |scalar: &Scalar| scalar.any(&|part| matches!(part, Scalar::Column { .. }));
-    let is_comparison = matches!(predicate, Scalar::Call { .. } | Scalar::Quantified { .. } | Scalar::InList { .. });
-    (is_comparison && reads_row(predicate) && !operands.iter().copied().any(reads_row)).then_some(operands)
+    (is_comparison(predicate) && reads_row(predicate) && !operands.iter().copied().any(reads_row)).then_some(operands)
+}
+
+/// Whether a predicate has a form in which no operand guards another.
+pub(super) fn is_comparison(predicate: &Scalar) -> bool {
+    matches!(predicate, Scalar::Call { .. } | Scalar::Quantified { .. } | Scalar::InList { .. })
 }
 
 /// Whether all conditions of a tree are in the filter of one scan.

@@ -3,7 +3,7 @@
 //! A pass may leave out an evaluation that PostgreSQL makes. It must not evaluate an expression that can fail on a row that
 //! PostgreSQL keeps from it, nor change how often a volatile one runs for a row. Debug builds check the tree after each pass.
 
-mod barriers;
+pub(crate) mod barriers;
 mod column_pruning;
 pub(crate) mod condition_order;
 mod constant_folding;
@@ -117,7 +117,7 @@ impl Planner<'_> {
         }
         // No later pass may rename or remove columns: it would miss the probes.
         if constructs.has_barriers {
-            rel.for_each_query_mut(&mut |query| self.add_gates(query));
+            rel.for_each_query_mut(&mut |query| self.add_gates(query, barriers::Operands::Subqueries));
             after("pushdown through gates", rel)?;
         }
         if constructs.has_windows {

@@ -73,3 +73,30 @@ fn the_writes_before_a_dropped_error_are_undone() {
     assert_eq!(query(&mut session, "SELECT id FROM v WHERE secret = 7 AND x = (SELECT fails())"), "SELECT 0");
     assert_eq!(query(&mut session, "TABLE calls"), "SELECT 0");
 }
+
+#[test]
+fn an_expression_of_the_outer_row_searches_through_a_barrier() {
+    let mut session = reader();
+    let setup = "RESET ROLE; CREATE TABLE o (n int, zero int); INSERT INTO o VALUES (6, 0), (7, 0), (NULL, 0); ANALYZE o;
+        CREATE VIEW single WITH (security_barrier) AS SELECT * FROM t WHERE tenant = 0;
+        GRANT SELECT ON o, single TO reader; SET ROLE reader";
+    assert_eq!(query(&mut session, setup), "SET");
+    for from in ["t", "v", "single"] {
+        let join = |condition: &str| format!("SELECT count(id) FROM o LEFT JOIN {from} ON {condition}");
+        let plan = query(&mut session, &format!("EXPLAIN {}", join("id = n + 1")));
+        assert!(plan.contains("Operands") && plan.contains("t_pkey"), "{plan}");
+        for (condition, expected) in [
+            ("id = n + 1", "1 SELECT 1"),
+            ("id BETWEEN n - 1 AND n + 1", "3 SELECT 1"),
+            ("id = n / zero AND secret = 7", "0 SELECT 1"),
+            ("id = n / zero AND secret = 7777", "0 SELECT 1"),
+            ("id = n / zero AND secret = 8", "22012"),
+            // The division fails for the left row that has a hidden partner, and then for that with a visible one.
+            ("id = n + 1 AND x > 1 / (n - 6)", "1 SELECT 1"),
+            ("id = n + 1 AND x > 1 / (n - 7)", "22012"),
+            ("zero <> 0 AND id < n / zero", "0 SELECT 1"),
+        ] {
+            assert_eq!(query(&mut session, &join(condition)), expected, "{from}: {condition}");
+        }
+    }
+}

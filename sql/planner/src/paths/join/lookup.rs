@@ -8,7 +8,7 @@ use std::rc::Rc;
 use alluvium_base::error::Result;
 use smallvec::SmallVec;
 
-use super::graph::{Conditions, Leaf};
+use super::graph::{Condition, Conditions, Leaf};
 use super::inputs::is_repeatable;
 use super::search::JoinSearch;
 use crate::logical::column_set::ColumnSet;
@@ -16,7 +16,8 @@ use crate::logical::rel::Rel;
 use crate::logical::scalar::{ColumnId, Scalar};
 use crate::paths::Demand;
 use crate::paths::path::{OwnedDemand, Path, PathRef, Step, cheapest};
-use crate::plan::SetOperation;
+use crate::plan::{JoinKind, SetOperation};
+use crate::rewrite::barriers::Operands;
 use crate::rewrite::ctes::count_readers;
 use crate::rewrite::fallible::node_may_fail;
 use crate::rewrite::leakproof::leaky_columns;
@@ -124,10 +125,7 @@ impl<'r> JoinSearch<'_, '_, 'r> {
                 Some((_, own)) if condition.is_transitive => Parameter::Column(own),
                 _ => Parameter::Condition(*number),
             };
-            let may_move = !condition.is_volatile
-                && (leaf.scan().is_some() || !condition.scalar.has_subquery())
-                && self.inputs[at].lookups.as_ref().is_none_or(|lookups| !lookups.may_fail(leaf, &condition.scalar));
-            if may_move && condition.leaves & 1 << at != 0 && !parameters.contains(&parameter) {
+            if self.may_move(at, condition) && !parameters.contains(&parameter) {
                 parameters.push(parameter);
                 moved.push(*number);
             }
@@ -135,11 +133,30 @@ impl<'r> JoinSearch<'_, '_, 'r> {
         (parameters, moved)
     }
 
+    /// Whether a join condition may move into leaf `at`.
+    fn may_move(&self, at: usize, condition: &Condition) -> bool {
+        let leaf = &self.graph.leaves[at];
+        condition.leaves & 1 << at != 0
+            && !condition.is_volatile
+            && (leaf.scan().is_some() || !condition.scalar.has_subquery())
+            && self.inputs[at].lookups.as_ref().is_none_or(|lookups| !lookups.may_fail(leaf, &condition.scalar))
+    }
+
+    /// Whether a condition stays with the join of leaf `at`. It may guard the operands of those that move.
+    fn has_guard(&self, at: usize) -> bool {
+        let own_join = (self.graph.leaves[at].kind != JoinKind::Inner).then_some(at);
+        self.graph.conditions.iter().any(|condition| {
+            let is_of_join = condition.on == own_join && (own_join.is_some() || condition.leaves & 1 << at != 0);
+            is_of_join && !self.may_move(at, condition)
+        })
+    }
+
     fn make_lookup(&mut self, at: usize, conditions: Conditions) -> Result<Lookup> {
         let (leaf, scalars) = (&self.graph.leaves[at], self.graph.scalars(&conditions));
         let others = self.graph.columns(self.graph.all() & !(1 << at));
         let demand = Demand { limit: leaf.limit(), ..Demand::all(&self.inputs[at].columns) };
         let is_indexed = |path: &Path<'_>| !path.has_full_scan && path.required_outer.intersects(&others);
+        let may_gate = self.planner.has_barriers && !self.has_guard(at);
         let path = self.planner.with_outer_columns(&others, |planner| -> Result<PathRef<'static>> {
             if let Some((scan, own)) = leaf.scan() {
                 let paths = planner.table_paths(scan, own.iter().cloned().chain(scalars).collect(), &demand)?;
@@ -147,7 +164,10 @@ impl<'r> JoinSearch<'_, '_, 'r> {
                     paths.into_iter().map(Rc::new).partition(|path| is_indexed(path));
                 return Ok(cheapest(if indexed.is_empty() { &rest } else { &indexed }, demand.limit));
             }
-            let rel = Box::new(planner.push(leaf.rel.clone(), scalars));
+            let mut rel = Box::new(planner.push(leaf.rel.clone(), scalars));
+            if may_gate {
+                planner.add_gates(&mut rel, Operands::Outer);
+            }
             let path = planner.by_rows(|planner| planner.cheapest_path(&rel, &demand))?;
             let (estimate, required_outer, has_full_scan, penalty) =
                 (path.estimate, path.required_outer.clone(), path.has_full_scan, path.penalty);
