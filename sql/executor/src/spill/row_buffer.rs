@@ -60,6 +60,27 @@ impl RowBuffer {
         }
     }
 
+    /// Whether some rows are in a file.
+    pub(crate) fn has_spilled(&self) -> bool {
+        self.file.is_some()
+    }
+
+    /// Forgets the first rows, and numbers the others from 0. The time is proportional to the rows that remain.
+    pub(crate) fn remove_first(&mut self, count: usize, cx: &Context) -> Result<()> {
+        let in_memory = count.min(self.rows.len());
+        self.memory.shrink(self.rows.drain(..in_memory).map(|row| owned_bytes(&row)).sum());
+        let Some(file) = self.file.take() else { return Ok(()) };
+        self.generation += 1;
+        let mut cursor = RowCursor::default();
+        for number in count - in_memory..file.len() {
+            cx.poll()?;
+            let mut row = Row::new();
+            file.read(number, &mut cursor, &mut row)?;
+            self.push(row)?;
+        }
+        Ok(())
+    }
+
     pub(crate) fn push(&mut self, row: Row) -> Result<()> {
         match &mut self.file {
             Some(file) => file.push(&row),

@@ -7,6 +7,7 @@ mod lookup_batches;
 mod notifications;
 mod plan_variants;
 mod planning_effort;
+mod window_memory;
 
 use std::sync::Arc;
 

@@ -11,7 +11,8 @@ use alluvium_types::{Datum, Interval, Numeric};
 
 use super::WindowCallCode;
 use super::partition::Reach;
-use crate::spill::{RowBuffer, RowCursor};
+use super::rows::PartitionRows;
+use crate::spill::RowCursor;
 use crate::{CompiledExpr, Context, compare};
 
 /// Rows of a partition: the first, and the one behind the last.
@@ -20,7 +21,7 @@ pub(super) type Span = (usize, usize);
 /// The current row of a partition. The partition and the peers may lack rows beyond the [`Reach`] of the calls.
 #[derive(Clone, Copy)]
 pub(super) struct Current<'a> {
-    pub(super) partition: &'a RowBuffer,
+    pub(super) partition: &'a PartitionRows,
     pub(super) number: usize,
     pub(super) row: &'a [Datum],
     pub(super) peers: Span,
@@ -45,13 +46,14 @@ impl Seeker {
         self.number = 0;
     }
 
-    /// Moves past the rows that meet a test, and returns the number of the next one.
+    /// Moves past the rows that meet a test, and returns the number of the next one. Forgotten rows count as passed.
     pub(super) fn pass(
         &mut self,
-        partition: &RowBuffer,
+        partition: &PartitionRows,
         cx: &Context,
         mut test: impl FnMut(&[Datum]) -> Result<bool>,
     ) -> Result<usize> {
+        self.number = self.number.max(partition.first());
         while self.number < partition.len() && test(partition.row(self.number, &mut self.cursor)?)? {
             cx.poll()?;
             self.number += 1;
@@ -161,6 +163,8 @@ impl Edge {
 pub(super) struct Frames {
     start: Edge,
     end: Edge,
+    /// The ends that were found for the last row. The second lies before the first in some empty frames.
+    pub(super) last: Span,
 }
 
 impl Frames {
@@ -187,7 +191,8 @@ impl Frames {
             self.end.seeker.rewind();
         }
         let first = self.start.find(call, false, current, cx)?;
-        let end = self.end.find(call, true, current, cx)?.max(first);
+        self.last = (first, self.end.find(call, true, current, cx)?);
+        let end = self.last.1.max(first);
         let (without, but) = match call.frame.exclude {
             FrameExclusion::None => return Ok([(first, end), (end, end), (end, end)]),
             FrameExclusion::CurrentRow => ((number, number + 1), (0, 0)),

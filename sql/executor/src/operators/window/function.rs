@@ -1,6 +1,7 @@
 //! The value of a window function for the current row.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_planner::plan::FrameBound;
 use alluvium_syntax::ast::FrameExclusion;
 use alluvium_types::functions::AggregateState;
 use alluvium_types::{Datum, Row};
@@ -8,9 +9,9 @@ use alluvium_types::{Datum, Row};
 use super::frame::{Current, Frames, Span, peer_group};
 use super::partition::Reach;
 use super::{WindowCallCode, WindowFunctionCode};
-use crate::Context;
 use crate::operators::AggregateFunctionCode;
 use crate::spill::RowCursor;
+use crate::{CompiledExpr, Context};
 
 /// The state of one call, from row to row.
 #[derive(Default)]
@@ -125,6 +126,25 @@ impl CallState {
             }
         };
         source.map_or(Ok(Datum::Null), |at| argument(call, 0, partition.row(at, &mut self.cursor)?, cx))
+    }
+
+    /// The first row that the call may read for row `next` or a later one, after it has given the value of the row before.
+    pub(super) fn first_needed(&self, call: &WindowCallCode, next: usize) -> usize {
+        use WindowFunctionCode as F;
+        let (first, end) = self.frames.last;
+        let only_grows = matches!(call.frame.start, FrameBound::Unbounded) && call.frame.exclude == FrameExclusion::None;
+        match &call.function {
+            F::RowNumber | F::Rank | F::DenseRank | F::PercentRank | F::CumeDist | F::Ntile => next,
+            F::Lag | F::Lead => match call.args.get(1) {
+                None | Some(CompiledExpr::Literal(_) | CompiledExpr::Parameter(_)) => {
+                    next.saturating_add_signed(self.offset.unwrap_or(0) as isize)
+                }
+                Some(_) => 0,
+            },
+            F::LastValue if only_grows => end.saturating_sub(1),
+            F::Aggregate(_) if only_grows && self.folded.as_ref().is_some_and(|folded| folded.state.resumable()) => end,
+            F::FirstValue | F::LastValue | F::NthValue | F::Aggregate(_) => first.min(end),
+        }
     }
 
     fn ntile(&mut self, call: &WindowCallCode, current: Current<'_>, cx: &Context) -> Result<Datum> {

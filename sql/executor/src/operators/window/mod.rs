@@ -1,9 +1,10 @@
 //! Window functions. Each window is an operator over rows sorted by its keys. It holds one partition at a time, in a buffer that spills,
-//! and reads it only as far ahead of the current row as its calls need.
+//! and reads it only as far ahead of the current row as its calls need. Rows that no call can read again are forgotten.
 
 mod frame;
 mod function;
 mod partition;
+mod rows;
 
 use std::sync::Arc;
 
@@ -132,6 +133,11 @@ impl Operator for Window {
         out.extend_from_slice(&row[..self.code.order.width()]);
         for (call, state) in self.code.calls.iter().zip(&mut self.calls) {
             out.push(state.value(call, current, cx)?);
+        }
+        // A complete partition grows no further.
+        if !self.partition.is_complete {
+            let needed = self.code.calls.iter().zip(&self.calls).map(|(call, state)| state.first_needed(call, self.next));
+            self.partition.rows.trim(needed.fold(self.next, usize::min), cx)?;
         }
         self.has_ended = !passes(self.code.run_condition.as_ref(), out, cx)?;
         Ok(!self.has_ended)

@@ -4,9 +4,10 @@ use alluvium_base::error::Result;
 use alluvium_types::{Datum, Row};
 
 use super::WindowCode;
+use super::rows::PartitionRows;
 use crate::Context;
 use crate::operators::Operator;
-use crate::spill::{RowBuffer, RowSorter, SortedRows};
+use crate::spill::{RowSorter, SortedRows};
 
 /// A beginning of a partition: at least so many rows, and so many complete groups of peers.
 #[derive(Clone, Copy, Default)]
@@ -44,11 +45,11 @@ enum Input {
 pub(super) struct Partition {
     input: Input,
     /// Rows with their computed keys and their [`super::frame::peer_group`].
-    pub(super) rows: RowBuffer,
+    pub(super) rows: PartitionRows,
     /// The group of the last row.
     pub(super) last_group: i64,
     last_keys: Row,
-    is_complete: bool,
+    pub(super) is_complete: bool,
     /// The first row of the next partition.
     ahead: Option<Row>,
 }
@@ -56,7 +57,7 @@ pub(super) struct Partition {
 impl Partition {
     /// An empty partition before the first one.
     pub(super) fn new(input: Box<dyn Operator>, cx: &Context) -> Self {
-        let (input, rows) = (Input::Operator(input), RowBuffer::of(cx));
+        let (input, rows) = (Input::Operator(input), PartitionRows::new(cx));
         Self { input, rows, last_group: 0, last_keys: Row::new(), is_complete: true, ahead: None }
     }
 
