@@ -207,7 +207,7 @@ impl CatalogManager {
             Some(catalog) if catalog.version() >= version => return Ok(catalog),
             known => known,
         };
-        // A replica scans the whole catalog for changes. If only statistics are new, one session does, and the others do not wait.
+        // A replica may have to fetch the changed rows. If only statistics are new, one session does, and the others do not wait.
         let _reading = match &known {
             Some(known) if self.store.is_standby() && known.version() >= self.store.schema_version() => {
                 let Some(reading) = self.reading_statistics.try_lock() else { return Ok(Arc::clone(known)) };

@@ -7,7 +7,7 @@ use smallvec::SmallVec;
 
 use super::filtered::FilteredLog;
 use super::part::{Part, PartReader};
-use super::{FLAG_CATALOG, FLAG_CONTINUES, FLAG_MORE, FLAG_STATISTICS_ONLY, MAX_BATCH_BYTES};
+use super::{CatalogKeys, FLAG_CATALOG, FLAG_CONTINUES, FLAG_MORE, FLAG_STATISTICS_ONLY, MAX_BATCH_BYTES};
 use crate::ids::{Epoch, Lsn, PageNo};
 use crate::record::Record;
 use crate::varint::{DecodeError, Input};
@@ -52,6 +52,8 @@ pub struct Batch {
     pub changes_catalog: bool,
     /// Whether it changes more of the catalog than statistics.
     pub changes_schema: bool,
+    /// The catalog rows that it changes. `None` if they are too many, and in filtered log.
+    pub catalog_keys: Option<CatalogKeys>,
     /// Payloads of the parts.
     payloads: SmallVec<[Bytes; 1]>,
 }
@@ -226,7 +228,7 @@ impl BatchDecoder {
 
     /// Adds a part that begins at `start_lsn` to its batch.
     fn join(&mut self, start_lsn: Lsn, part: Part) -> Result<(), BatchError> {
-        let Part { length, flags, records, commit_time_us, payload } = part;
+        let Part { length, flags, records, commit_time_us, catalog_keys, payload } = part;
         let end_lsn = start_lsn.advance(length);
         if (flags & FLAG_CONTINUES != 0) != self.unfinished.is_some() {
             return Err(BatchError::Damaged {
@@ -242,6 +244,7 @@ impl BatchDecoder {
             record_count: 0,
             changes_catalog: flags & FLAG_CATALOG != 0,
             changes_schema: flags & (FLAG_CATALOG | FLAG_STATISTICS_ONLY) == FLAG_CATALOG,
+            catalog_keys,
             payloads: SmallVec::new(),
         });
         if batch.commit_time_us != commit_time_us {

@@ -133,7 +133,7 @@ impl FilteredLog {
                 payload = bytes.slice_ref(taken);
             }
             let flags = flags & !FLAG_NONE_HERE;
-            parts.push(Part { length, flags, commit_time_us: time, records, payload });
+            parts.push(Part { length, flags, commit_time_us: time, records, catalog_keys: None, payload });
             total = total.saturating_add(length);
         }
         if parts.is_empty() || at.0.checked_add(total) != Some(end_lsn.0) {

@@ -5,7 +5,7 @@
 //!   4  crc      u32   over the part's start LSN (u64) and everything after this field
 //!   8  version  u8    1
 //!   9  flags    u8    bit 0: an earlier part exists · bit 1: a later part follows · bit 3: the catalog changes ·
-//!                     bit 4: only its statistics do
+//!                     bit 4: only its statistics do · bit 5: the keys of its changed rows precede the records
 //!  10  records  u32   in this part
 //!  14  time     u64   commit time, microseconds since 1970 UTC; the same in all parts
 //!  22  records, each as in module `record`
@@ -15,6 +15,7 @@
 //! bit 1. A page's LSN after a batch is the batch's end: the end of its last part. The checksum covers the
 //! start LSN, so bytes that land at another place of the log are noticed.
 
+mod catalog_keys;
 mod decode;
 mod filter;
 #[cfg(test)]
@@ -27,6 +28,7 @@ mod tests;
 use crate::ids::{Lsn, PageNo};
 use crate::record::{Record, RedoOp};
 
+pub use catalog_keys::CatalogKeys;
 pub use decode::{Batch, BatchDecoder, BatchError, Records};
 pub use filter::{BatchFilter, FILTER_VERSION, FilterError, MAX_FILTER_BYTES, PageFilter};
 pub use filtered::{FILTERED_VERSION, FilteredLog};
@@ -51,7 +53,9 @@ const FLAG_MORE: u8 = 2;
 const FLAG_CATALOG: u8 = 8;
 /// With [`FLAG_CATALOG`]: no definition changes, so plans stay right.
 const FLAG_STATISTICS_ONLY: u8 = 16;
-const KNOWN_FLAGS: u8 = FLAG_CONTINUES | FLAG_MORE | FLAG_CATALOG | FLAG_STATISTICS_ONLY;
+/// Only in the first part: its header is followed by [`CatalogKeys`].
+const FLAG_CATALOG_KEYS: u8 = 32;
+const KNOWN_FLAGS: u8 = FLAG_CONTINUES | FLAG_MORE | FLAG_CATALOG | FLAG_STATISTICS_ONLY | FLAG_CATALOG_KEYS;
 
 /// The extent of a commit's changes to the SQL catalog.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -131,6 +135,13 @@ impl BatchEncoder {
         };
     }
 
+    /// Names the catalog rows that the open batch changes. It follows [`BatchEncoder::mark_catalog`], before any record.
+    pub fn list_catalog_keys(&mut self, keys: &CatalogKeys) {
+        assert_eq!(self.open_bytes(), HEADER_BYTES, "the keys follow the header");
+        keys.encode(&mut self.buffer);
+        self.catalog_flags |= FLAG_CATALOG_KEYS;
+    }
+
     /// True when the open batch has no record yet.
     pub fn is_empty_batch(&self) -> bool {
         self.open.iter().all(|&(_, records)| records == 0)
@@ -156,7 +167,7 @@ impl BatchEncoder {
             let part = &mut self.buffer[start..end];
             part[..4].copy_from_slice(&length.to_le_bytes());
             part[8] = BATCH_VERSION;
-            part[9] = continues | more | catalog;
+            part[9] = continues | more | if number == 0 { catalog } else { catalog & !FLAG_CATALOG_KEYS };
             part[10..14].copy_from_slice(&records.to_le_bytes());
             part[14..22].copy_from_slice(&commit_time_us.to_le_bytes());
             let crc = checksum(lsn, part);

@@ -2,7 +2,7 @@
 
 use bytes::{Buf, Bytes, BytesMut};
 
-use super::{BATCH_VERSION, BatchError, CRC, HEADER_BYTES, KNOWN_FLAGS, MAX_BATCH_BYTES, checksum};
+use super::{BATCH_VERSION, BatchError, CRC, CatalogKeys, FLAG_CATALOG_KEYS, HEADER_BYTES, KNOWN_FLAGS, MAX_BATCH_BYTES, checksum};
 use crate::ids::{Epoch, Lsn};
 use crate::varint::Input;
 
@@ -13,6 +13,7 @@ pub(super) struct Part {
     pub flags: u8,
     pub records: u32,
     pub commit_time_us: u64,
+    pub catalog_keys: Option<CatalogKeys>,
     pub payload: Bytes,
 }
 
@@ -90,10 +91,17 @@ impl PartReader {
 
     /// The next part, once all of it is there. `held_bytes`: of its batch, before it.
     pub(super) fn next(&mut self, held_bytes: u64) -> Result<Option<Part>, BatchError> {
-        let Some(part) = next_part(self.lsn, &self.pending, held_bytes)? else { return Ok(None) };
+        let Some(mut part) = next_part(self.lsn, &self.pending, held_bytes)? else { return Ok(None) };
         let length = usize::try_from(part.length).expect("it is in memory");
         let mut payload = self.pending.split_to(length);
         payload.advance(HEADER_BYTES);
+        if part.flags & FLAG_CATALOG_KEYS != 0 {
+            let mut input = Input::new(&payload);
+            let keys = CatalogKeys::decode(&mut input);
+            part.catalog_keys = Some(keys.map_err(|error| BatchError::Damaged { at: self.lsn, reason: error.0 })?);
+            let listed_bytes = payload.len() - input.rest().len();
+            payload.advance(listed_bytes);
+        }
         self.pass(part.length);
         Ok(Some(Part { payload, ..part }))
     }
@@ -133,5 +141,5 @@ fn next_part(at: Lsn, pending: &[u8], held_bytes: u64) -> Result<Option<Part>, B
     if flags & !KNOWN_FLAGS != 0 {
         return Err(damaged("unknown flags"));
     }
-    Ok(Some(Part { length: length as u64, flags, records, commit_time_us, payload: Bytes::new() }))
+    Ok(Some(Part { length: length as u64, flags, records, commit_time_us, catalog_keys: None, payload: Bytes::new() }))
 }

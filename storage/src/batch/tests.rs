@@ -178,3 +178,25 @@ fn an_abandoned_batch_leaves_no_trace() {
     encoder.abandon();
     assert_eq!((encoder.end_lsn(), encoder.buffered_bytes()), (BASE, 0));
 }
+
+#[test]
+fn catalog_keys_precede_the_records_and_are_checked() {
+    let list = |count: usize| (0..count).try_fold(CatalogKeys::default(), |keys, _| keys.with(b"key"));
+    assert_eq!(list(8193), None);
+    let mut encoder = BatchEncoder::new(BASE, MIN_PART_BYTES);
+    encoder.begin();
+    encoder.mark_catalog(CatalogChange::Statistics);
+    encoder.list_catalog_keys(&list(8192).unwrap());
+    (0..10).for_each(|page| encoder.push(PageNo(page), &data_op(&[5; 4000])));
+    assert_eq!(encoder.finish(1).parts, 2);
+    let (_, mut bytes, starts) = encoder.take(Vec::new());
+    let batch = decode(&bytes, &[]).unwrap().remove(0);
+    assert_eq!(lengths_of(&batch), [4000; 10]);
+    assert_eq!(batch.catalog_keys.unwrap().to_vec(), vec![Bytes::from_static(b"key"); 8192]);
+
+    // The last key reaches beyond the list, whose length has three bytes.
+    bytes[HEADER_BYTES + 3 + 4 * 8191] += 1;
+    let crc = checksum(BASE, &bytes[..starts[1]]);
+    bytes[CRC..CHECKED].copy_from_slice(&crc.to_le_bytes());
+    assert!(matches!(decode(&bytes, &[]), Err(BatchError::Damaged { .. })));
+}

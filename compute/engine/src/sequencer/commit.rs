@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::supervision::check_interrupt;
-use alluvium_storage::batch::CatalogChange;
+use alluvium_storage::batch::{CatalogChange, CatalogKeys};
 use alluvium_storage::btree::{self, Depth, LocatedPages, Prepared};
 use alluvium_storage::page::PAGE_SIZE_BYTES;
 use alluvium_storage::{Lsn, PageNo, TreeId};
@@ -77,6 +77,8 @@ pub(crate) struct Commit {
     pub(crate) lsn: Option<Arc<OnceLock<Lsn>>>,
     /// Whether its writes to the catalog, if any, are known to be only statistics.
     pub(crate) keeps_schema: bool,
+    /// The keys of those writes, if they are known.
+    pub(crate) catalog_keys: Option<CatalogKeys>,
 }
 
 /// Resources that a commit gathers before it enters the sequencer.
@@ -274,7 +276,8 @@ impl Sequencer {
         }
         if let Some(catalog) = commit.trees.iter().find(|tree| tree.tree == self.catalog_tree) {
             let keys = |writes: &TreeWrites| writes.keys().map(|key| Bytes::copy_from_slice(key)).collect();
-            inner.catalog_history.record(lsn, catalog.writes.in_memory().map(keys));
+            let listed = || commit.catalog_keys.as_ref().map(CatalogKeys::to_vec);
+            inner.catalog_history.record(lsn, catalog.writes.in_memory().map(keys).or_else(listed));
             if !commit.keeps_schema {
                 self.schema_version.store(lsn.0, Ordering::Release);
             }
@@ -330,6 +333,9 @@ impl Sequencer {
         inner.encoder.begin();
         if let Some(extent) = commit.and_then(|commit| self.catalog_change(commit)) {
             inner.encoder.mark_catalog(extent);
+            if let Some(keys) = commit.and_then(|commit| commit.catalog_keys.as_ref()) {
+                inner.encoder.list_catalog_keys(keys);
+            }
         }
         let outcome = {
             let Inner { encoder, changes, freed, applying, .. } = inner;

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_storage::Lsn;
-use alluvium_storage::batch::Batch;
+use alluvium_storage::batch::{Batch, CatalogKeys};
 use alluvium_storage::record::redo::redo;
 
 use super::{Inner, Sequencer};
@@ -37,6 +37,9 @@ impl Sequencer {
             unsafe { self.cache.stamp(changes, batch.end_lsn, made) };
             changes.clear();
             std::mem::swap(&mut replaced, made);
+            if batch.changes_catalog {
+                inner.catalog_history.record(batch.end_lsn, batch.catalog_keys.as_ref().map(CatalogKeys::to_vec));
+            }
         }
         self.positions.set_applied(batch.end_lsn);
         self.commits.fetch_add(1, Ordering::Relaxed);
@@ -52,8 +55,6 @@ impl Sequencer {
             self.schema_version.store(version.0, Ordering::Release);
         }
         if let Some(version) = catalog {
-            // Which keys have changed is not worked out here: the catalog is read whole.
-            self.lock_inner().catalog_history.record(version, None);
             self.catalog_version.store(version.0, Ordering::Release);
         }
         self.shipper.followed(end_lsn, &self.cache);

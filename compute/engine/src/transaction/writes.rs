@@ -7,6 +7,7 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_storage::TreeId;
 use alluvium_storage::spill::{Merge, Run, SpillError};
+use alluvium_storage::batch::CatalogKeys;
 use bytes::Bytes;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -128,6 +129,16 @@ impl Writes {
             let end = self.cursor(Bound::Unbounded, Bound::Unbounded, forward);
             end.is_ok_and(|end| end.peek().is_none_or(|(key, _)| key.starts_with(&[byte])))
         })
+    }
+
+    /// Their keys as the log lists them, unless they are too many. The commit reports a run that cannot be read.
+    pub(super) fn catalog_keys(&self) -> Option<CatalogKeys> {
+        let mut cursor = self.cursor(Bound::Unbounded, Bound::Unbounded, true).ok()?;
+        let mut keys = CatalogKeys::default();
+        while let Some((key, _)) = cursor.pop().ok()? {
+            keys = keys.with(&key)?;
+        }
+        Some(keys)
     }
 
     /// A cursor over a range, before its first write.

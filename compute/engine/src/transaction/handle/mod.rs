@@ -235,7 +235,8 @@ impl EngineTransaction {
         let catalog = trees.iter().find(|writes| writes.tree == alluvium_storage::page::meta::CATALOG_TREE);
         let keeps_schema =
             catalog.is_none_or(|tree| tree.writes.all_begin_with(alluvium_base::store::STATISTICS_KEY_PREFIX));
-        (Commit { keeps_schema, trees, dropped: gone, attached, validation, lsn }, reclaim)
+        let catalog_keys = catalog.and_then(|tree| tree.writes.catalog_keys());
+        (Commit { keeps_schema, catalog_keys, trees, dropped: gone, attached, validation, lsn }, reclaim)
     }
 }
 

@@ -541,12 +541,15 @@ fn statistics_fail_no_statement_on_a_replica_even_if_spilled() {
         reader.lock_table(1, TableLockMode::AccessShare, WaitPolicy::Block).expect("lock");
         let keys: Vec<String> = (0..count).map(|number| format!("\x05{number}")).chain([last.to_owned()]).collect();
         let written: Vec<_> = keys.iter().map(|key| (key.as_str(), value.as_str())).collect();
+        let before = replica.durable_lsn();
         world.put(world.compute.catalog_tree(), &written);
         let version = world.compute.catalog_version();
         replica.block_until_durable(alluvium_storage::Lsn(version)).expect("replay");
         assert_eq!(reader.begin_statement().is_ok(), keeps_schema);
         for compute in [&world.compute, &replica] {
             assert_eq!((compute.catalog_version(), compute.schema_version() < version), (version, keeps_schema));
+            let delta = compute.catalog_changes(before, alluvium_storage::Lsn(version)).expect("the keys are known");
+            assert_eq!((delta.version.0, delta.keys.len()), (version, keys.len()));
         }
     }
 }
