@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use alluvium_base::error::{Result, SqlError};
+use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::interrupt::{Interrupt, InterruptReason};
 use alluvium_base::supervision;
 use alluvium_catalog::{Oid, Table};
@@ -56,8 +56,8 @@ pub struct AutoAnalyzer {
     interrupt: Arc<Interrupt>,
     /// Locked for a whole round.
     state: Mutex<State>,
-    /// The start of the sampling that is running.
-    sampling_since_us: Mutex<Option<i64>>,
+    /// The start of the sampling that is running, and the interrupt of its session.
+    sampling: Mutex<Option<(i64, Arc<Interrupt>)>>,
 }
 
 #[derive(Default)]
@@ -77,7 +77,7 @@ impl AutoAnalyzer {
     /// One that has examined no table yet.
     pub fn new(server: Arc<Server>) -> Self {
         let interrupt = Arc::new(Interrupt::of_process(PROCESS));
-        Self { server, interrupt, state: Mutex::default(), sampling_since_us: Mutex::default() }
+        Self { server, interrupt, state: Mutex::default(), sampling: Mutex::default() }
     }
 
     /// Analyzes tables that are due. It blocks, and needs the stack of a statement.
@@ -106,16 +106,20 @@ impl AutoAnalyzer {
 
     /// Cancels the sampling of a table if it takes too long, or holds up a session. To be called often while a round runs.
     pub fn supervise(&self) {
-        let since_us = self.sampling_since_us.lock();
+        let Some((since_us, interrupt)) = self.sampling.lock().clone() else { return };
         let is_blocking = || self.server.store.locks().iter().any(|lock| lock.blocked_by.contains(&PROCESS));
-        if since_us.is_some_and(|since_us| (self.server.clock)() - since_us > TABLE_TIMEOUT_US || is_blocking()) {
-            self.interrupt.raise(InterruptReason::UserCancel);
+        if (self.server.clock)() - since_us > TABLE_TIMEOUT_US || is_blocking() {
+            // A function could catch a cancellation.
+            interrupt.raise(InterruptReason::Shutdown);
         }
     }
 
     /// Interrupts the running round. Later ones do nothing.
     pub fn stop(&self) {
         self.interrupt.raise(InterruptReason::Shutdown);
+        if let Some((_, interrupt)) = &*self.sampling.lock() {
+            interrupt.raise(InterruptReason::Shutdown);
+        }
     }
 
     fn is_stopped(&self) -> bool {
@@ -167,9 +171,10 @@ impl AutoAnalyzer {
         for (database, table) in due {
             let now_us = (self.server.clock)();
             state.tables.entry((database, table.oid)).or_default().attempt(now_us);
-            *self.sampling_since_us.lock() = Some(now_us);
-            let gathered = self.guarded(database, Some(table.name.as_str()), round, || self.gather(database, &table));
-            *self.sampling_since_us.lock() = None;
+            let interrupt = Arc::new(Interrupt::of_process(PROCESS));
+            *self.sampling.lock() = Some((now_us, interrupt.clone()));
+            let gathered = self.guarded(database, Some(table.name.as_str()), round, || self.gather(database, &table, &interrupt));
+            *self.sampling.lock() = None;
             state.owners.entry(table.owner).or_default().spend((self.server.clock)() - now_us);
             match (gathered.flatten(), &table.statistics) {
                 (Some(gathered), Some(old)) if are_equivalent(old, &gathered.statistics) => {
@@ -195,10 +200,17 @@ impl AutoAnalyzer {
     }
 
     /// Samples a table in a session of its owner, whose transaction is rolled back.
-    fn gather(&self, database: Oid, table: &Table) -> Result<Option<Gathered>> {
-        let session = self.server.background_session(database, table.owner, self.interrupt.clone())?;
-        let Some(mut session) = session else { return Ok(None) };
-        session.runner()?.with_ddl(|context| gather_statistics(context, table.oid))
+    fn gather(&self, database: Oid, table: &Table, interrupt: &Arc<Interrupt>) -> Result<Option<Gathered>> {
+        let _waits = supervision::interruptible(interrupt);
+        let gathered = supervision::supervise(interrupt, || {
+            let session = self.server.background_session(database, table.owner, interrupt.clone())?;
+            let Some(mut session) = session else { return Ok(None) };
+            session.runner()?.with_ddl(|context| gather_statistics(context, table.oid))
+        });
+        if gathered.is_err() && interrupt.ends_session() {
+            return Err(SqlError::new(SqlState::QUERY_CANCELED, "the sampling took too long or blocked a session"));
+        }
+        gathered
     }
 
     /// Commits the statistics that still apply, and returns them.

@@ -165,7 +165,9 @@ fn index_expressions_run_as_the_owner_and_failures_back_off() {
 
 #[test]
 fn an_endless_expression_is_cancelled_and_delays_only_its_owner() {
-    let mut world = with_index_function("LOOP PERFORM 1; END LOOP;");
+    // The function catches every cancellation.
+    let body = "LOOP BEGIN LOOP PERFORM 1; END LOOP; EXCEPTION WHEN query_canceled OR OTHERS THEN NULL; END; END LOOP;";
+    let mut world = with_index_function(body);
     let analyzer = &world.analyzer;
     std::thread::scope(|scope| {
         let round = scope.spawn(|| analyzer.run_round());
