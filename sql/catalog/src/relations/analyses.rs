@@ -8,15 +8,15 @@ use parking_lot::Mutex;
 
 use crate::{Catalog, Oid, Table};
 
-/// [`Store::written_rows`] for each tree that has rows of a table.
+/// [`Store::written_rows`] for each tree that has rows of a table, with the table's truncations: a later tree may get the same root.
 #[derive(Debug, Default)]
-pub struct WrittenRows(HashMap<TreeId, u64>);
+pub struct WrittenRows(HashMap<(TreeId, u64), u64>);
 
 impl WrittenRows {
     /// The counts as they are now.
     pub fn of(table: &Table, catalog: &Catalog, store: &dyn Store) -> Self {
-        let trees = catalog.sampled_tables(table).into_iter().map(|sampled| sampled.tree);
-        Self(trees.map(|tree| (tree, store.written_rows(tree))).collect())
+        let trees = catalog.sampled_tables(table).into_iter().map(|sampled| (sampled.tree, sampled.truncations));
+        Self(trees.map(|key| (key, store.written_rows(key.0))).collect())
     }
 }
 
@@ -52,7 +52,8 @@ impl Analyses {
         let (databases, none) = (self.0.lock(), Entry::default());
         let entry = databases.get(&catalog.database_oid()).and_then(|tables| tables.get(&table.oid)).unwrap_or(&none);
         let changed = |sampled: &Table| {
-            store.written_rows(sampled.tree).saturating_sub(entry.written.0.get(&sampled.tree).copied().unwrap_or(0))
+            let before = entry.written.0.get(&(sampled.tree, sampled.truncations));
+            store.written_rows(sampled.tree).saturating_sub(before.copied().unwrap_or(0))
         };
         let changed_rows = catalog.sampled_tables(table).into_iter().map(changed).sum();
         TableAnalyses { changed_rows, manual: entry.manual, automatic: entry.automatic }

@@ -1,7 +1,7 @@
 //! Options in `WITH (…)`, `SET (…)` and `RESET (…)` of tables, columns, indexes and views.
 //!
-//! All are checked as PostgreSQL checks them, so that a dump restores there. Those of views have their effect. The others are
-//! tuning hints without meaning here: pages have no fill factor, and there is no vacuum to tune.
+//! All are checked as PostgreSQL checks them, so that a dump restores there. Those of views and of automatic ANALYZE have their effect.
+//! The others are tuning hints without meaning here: pages have no fill factor, and there is no vacuum to tune.
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_catalog::IndexMethod;

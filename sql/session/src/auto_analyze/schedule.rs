@@ -1,5 +1,6 @@
 //! The schedule of automatic ANALYZE: which tables are due, which results are worth storing, and the time that it may take.
 
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
@@ -61,8 +62,12 @@ pub(super) enum Need {
 /// The state that is kept of a table between rounds.
 #[derive(Default)]
 pub(super) struct TableState {
-    /// The estimated changes between its last ANALYZE and the start of this server; `None` until it has been examined.
+    /// The estimated changes since its last ANALYZE that no counter has: those before the start of this server, and those of
+    /// TRUNCATE, ATTACH and DETACH. `None` until they have been estimated.
     uncounted_rows: Option<f64>,
+    /// The end of its last ANALYZE, and the digest of its trees, at the previous round.
+    analyzed_us: Option<i64>,
+    trees: Option<u64>,
     /// The counted changes at the previous round.
     changed_rows: u64,
     /// The start of the last attempt.
@@ -81,7 +86,7 @@ impl TableState {
     }
 
     pub fn succeed(&mut self) {
-        (self.changed_rows, self.backoff_us) = (0, 0);
+        (self.changed_rows, self.backoff_us, self.uncounted_rows) = (0, 0, Some(0.0));
     }
 
     pub fn is_backing_off(&self, now_us: i64) -> bool {
@@ -107,8 +112,15 @@ impl Survey<'_> {
         let (runs, now_us) = (server.catalogs.analyses().of(table, catalog, &*server.store), (server.clock)());
         let (changed, last_us) = (runs.changed_rows as f64, runs.manual.last_us.max(runs.automatic.last_us));
         let is_quiet = std::mem::replace(&mut state.changed_rows, runs.changed_rows) == runs.changed_rows;
+        if std::mem::replace(&mut state.analyzed_us, last_us) != last_us {
+            state.uncounted_rows = Some(0.0);
+        }
+        let trees = self.digest_of_trees(table);
+        if state.trees.replace(trees).is_some_and(|before| before != trees) {
+            state.uncounted_rows = None;
+        }
         let uncounted = match state.uncounted_rows {
-            _ if last_us.is_some() || changed > threshold => 0.0,
+            _ if changed > threshold => 0.0,
             Some(rows) => rows,
             None if now_us >= self.deadline_us => return Need::Later,
             None => {
@@ -131,6 +143,15 @@ impl Survey<'_> {
         } else {
             Need::Later
         }
+    }
+
+    /// A number that changes when a table's rows are replaced, or it gains or loses a partition.
+    fn digest_of_trees(&self, table: &Table) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        for sampled in self.catalog.sampled_tables(table) {
+            (sampled.tree, sampled.truncations).hash(&mut hasher);
+        }
+        hasher.finish()
     }
 
     /// The rows that have changed since a table's statistics were gathered, by its size and its fingerprint.

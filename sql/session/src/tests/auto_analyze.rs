@@ -124,6 +124,21 @@ fn changes_before_a_restart_are_found() {
 }
 
 #[test]
+fn rows_that_ddl_removes_count_as_changed() {
+    let parent = "CREATE TABLE p (a int NOT NULL, b int) PARTITION BY LIST (a); ALTER TABLE p ATTACH PARTITION t DEFAULT";
+    for (ddl, stored) in [
+        ("TRUNCATE t; INSERT INTO t SELECT generate_series(1, 60)", 2),
+        ("ALTER TABLE p DETACH PARTITION t", 1),
+        ("CREATE TABLE unused PARTITION OF p FOR VALUES IN (0)", 0),
+    ] {
+        let mut world = World::new(&format!("{TABLE}; {parent}"));
+        assert_eq!(world.pass(3), [2, 0, 0]);
+        world.run(ddl);
+        assert_eq!(world.pass(5), [stored, 0, 0], "{ddl}");
+    }
+}
+
+#[test]
 fn no_lock_is_awaited() {
     let mut world = World::new(TABLE);
     world.run("BEGIN; DROP TABLE t");
