@@ -210,3 +210,8 @@ async fn outer_joins_and_lateral_columns_follow_a_locked_row() {
 async fn a_changed_row_runs_through_its_plan_again() {
     run("rechecks").await.0.stop();
 }
+
+#[tokio::test]
+async fn a_recheck_takes_no_further_job_from_a_queue() {
+    run("job_queues").await.0.stop();
+}

@@ -1,7 +1,7 @@
 //! CTE inlining. A CTE that is read once, has no side effects and is not declared MATERIALIZED is merged into the query
 //! that reads it, as in PostgreSQL since version 12, so that predicates can be pushed into it.
 
-use crate::logical::rel::Rel;
+use crate::logical::rel::{Cte, Rel};
 use crate::logical::scalar::{ColumnId, Scalar};
 
 /// Merges all such CTEs of a statement.
@@ -14,10 +14,7 @@ pub(crate) fn merge(rel: &mut Rel, output: &mut [ColumnId]) {
             let Rel::With { ctes, input } = rel else { return };
             if taken.is_none()
                 && let Some(at) = ctes.iter().position(|cte| {
-                    !cte.materialized
-                        && cte.recursive.is_none()
-                        && counts.get(cte.id).copied() == Some(1)
-                        && !has_effects(&cte.query)
+                    cte.recursive.is_none() && counts.get(cte.id).copied() == Some(1) && !runs_as_written(cte)
                 })
             {
                 let cte = ctes.remove(at);
@@ -119,6 +116,19 @@ fn count_in(scalar: &Scalar, counts: &mut Vec<usize>) {
         count_readers(&subquery.query, counts);
     }
     scalar.for_each_child(&mut |child| count_in(child, counts));
+}
+
+/// Whether a CTE may be neither merged nor narrowed. A copy in a recheck could take further jobs from a queue.
+pub(super) fn runs_as_written(cte: &Cte) -> bool {
+    cte.materialized || has_effects(&cte.query) || cte.query.is_volatile() || locks_at_any_level(&cte.query)
+}
+
+/// Whether a query or one of its subqueries has a locking clause.
+fn locks_at_any_level(query: &Rel) -> bool {
+    let locks = |part: &Scalar| matches!(part, Scalar::Subquery(inner) if locks_at_any_level(&inner.query));
+    let mut found = query.locks_rows();
+    query.for_each_scalar_deep(&mut |scalar| found = found || scalar.any(&locks));
+    found
 }
 
 /// Whether it writes, locks rows or calls something volatile.

@@ -6,7 +6,7 @@ use alluvium_types::{BaseType, keeps_order};
 use hashbrown::{HashMap, HashSet};
 
 use super::column_pruning::add_listed;
-use super::ctes::has_effects;
+use super::ctes::runs_as_written;
 use super::equal_values::tells_equal_values_apart;
 use super::leakproof::{is_leakproof, leaky_columns};
 use super::simplify::{conjuncts, implied_by_or, substitute};
@@ -127,7 +127,7 @@ fn open_ctes(rel: &mut Rel) -> HashSet<usize> {
     rel.for_each_rel_mut(&mut |rel| {
         let Rel::With { ctes, .. } = &*rel else { return };
         for cte in ctes {
-            if seen.insert(cte.id) && !cte.materialized && !has_effects(&cte.query) && !cte.query.is_volatile() {
+            if seen.insert(cte.id) && !runs_as_written(cte) {
                 open.insert(cte.id);
             } else {
                 open.remove(&cte.id);
