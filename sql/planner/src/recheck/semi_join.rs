@@ -11,6 +11,7 @@ use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::Rel;
 use crate::logical::scalar::{Scalar, Subquery, SubqueryKind};
 use crate::rewrite::decorrelate::strip_for_exists;
+use crate::rewrite::simplify::equality;
 
 impl Builder<'_> {
     /// The test that replaces a condition over `inputs` which the old row has passed. `None`: the subquery is evaluated again.
@@ -24,26 +25,28 @@ impl Builder<'_> {
                     && operators.iter().all(FunctionRef::is_equality)
                     && left.iter().all(|value| !value.is_volatile() && ColumnSet::of(value).is_subset(&own)) =>
             {
-                let is_unchanged = |value: &Scalar| Scalar::Distinct {
-                    left: Box::new(value.clone()),
-                    right: Box::new(self.over_old_values(value, &own)),
-                    negated: true,
-                };
-                Some(constant::and(left.iter().map(is_unchanged).collect()))
+                Some(self.are_unchanged(left, &own))
             }
             SubqueryKind::Exists { negated } if !free.is_empty() && free.is_subset(&own) => {
                 let query = strip_for_exists(subquery.query.clone());
                 let Rel::Filter { input, predicates } = &query else { return None };
-                if !is_merged(&query) || has_no_from(&query) || query.is_volatile() || !ColumnSet::free(input).is_empty() {
+                let is_volatile = predicates.iter().any(Scalar::is_volatile);
+                if !is_merged(&query) || has_no_from(&query) || is_volatile || !ColumnSet::free(input).is_empty() {
                     return None;
                 }
                 if *negated {
                     // The right side of an anti join has contributed no row.
                     return Some(Scalar::bool(true));
                 }
+                let ties = || predicates.iter().filter(|tie| ColumnSet::of(tie).intersects(&own));
+                // Equal keys decide without a second run of the query, which may lock rows or have other effects.
+                let keys: Option<Vec<Scalar>> = ties().map(|tie| outer_key(tie, &own).cloned()).collect();
+                if let Some(keys) = keys {
+                    return Some(self.are_unchanged(&keys, &own));
+                }
                 // Copies of a subquery share their column ids, and so cannot be joined side by side.
-                let ties = predicates.iter().filter(|tie| !tie.has_subquery() && ColumnSet::of(tie).intersects(&own));
-                let old: Vec<Scalar> = ties.map(|tie| self.over_old_values(tie, &own)).collect();
+                let copied = ties().filter(|tie| !tie.has_subquery());
+                let old: Vec<Scalar> = copied.map(|tie| self.over_old_values(tie, &own)).collect();
                 Some(Scalar::Subquery(Box::new(Subquery {
                     kind: SubqueryKind::Exists { negated: false },
                     query: query.filtered(old),
@@ -53,6 +56,16 @@ impl Builder<'_> {
             }
             _ => None,
         }
+    }
+
+    /// The test whether values over `columns` are the same as before the lock.
+    fn are_unchanged(&mut self, values: &[Scalar], columns: &ColumnSet) -> Scalar {
+        let is_unchanged = |value: &Scalar| Scalar::Distinct {
+            left: Box::new(value.clone()),
+            right: Box::new(self.over_old_values(value, columns)),
+            negated: true,
+        };
+        constant::and(values.iter().map(is_unchanged).collect())
     }
 
     /// A copy of a scalar that reads `columns` as they were before the lock.
@@ -69,4 +82,11 @@ impl Builder<'_> {
         });
         copy
     }
+}
+
+/// The side of an equality that reads only `outer` columns, if the other side reads none of them.
+fn outer_key<'a>(condition: &'a Scalar, outer: &ColumnSet) -> Option<&'a Scalar> {
+    let (left, right) = equality(condition)?;
+    let (key, other) = if ColumnSet::of(left).intersects(outer) { (left, right) } else { (right, left) };
+    (ColumnSet::of(key).is_subset(outer) && !ColumnSet::of(other).intersects(outer)).then_some(key)
 }
