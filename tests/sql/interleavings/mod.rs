@@ -215,3 +215,8 @@ async fn a_changed_row_runs_through_its_plan_again() {
 async fn a_recheck_takes_no_further_job_from_a_queue() {
     run("job_queues").await.0.stop();
 }
+
+#[tokio::test]
+async fn merge_rechecks_rows_that_are_not_matched_by_source() {
+    run("merge_by_source").await.0.stop();
+}

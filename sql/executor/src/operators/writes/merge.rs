@@ -65,7 +65,10 @@ impl Command for MergeCode {
                 Matched::Separated(target) => {
                     let mut alone = row.clone();
                     alone[columns + 1..].fill(Datum::Null);
-                    if let Some(action) = self.change_anew(writer, &target, &alone, cx)? {
+                    // Without a source row the recheck tests only the policies. A row that they now hide must meet no clause.
+                    if passes_recheck(&self.recheck, &mut alone, cx)?
+                        && let Some(action) = self.change_anew(writer, &target, &alone, cx)?
+                    {
                         output.change(target, action, &mut alone, cx)?;
                     }
                 }
