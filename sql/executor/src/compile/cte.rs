@@ -31,7 +31,10 @@ impl Compiler {
 
     pub(super) fn cte(&mut self, cte: &plan::Cte) -> Result<Arc<CteCode>> {
         let slot = self.cte_slot();
-        let modifies = matches!(cte.plan.node, plan::Node::Insert(_) | plan::Node::Update(_) | plan::Node::Delete(_));
+        let modifies = matches!(
+            cte.plan.node,
+            plan::Node::Insert(_) | plan::Node::Update(_) | plan::Node::Delete(_) | plan::Node::Merge(_)
+        );
         let ((node, recursive, is_pure), is_constant) = self.in_scope(slot, |inner| {
             let (node, is_pure) = inner.pure(|inner| inner.boxed(&cte.plan))?;
             let Some((term, all)) = &cte.recursive else { return Ok((node, None, is_pure)) };
