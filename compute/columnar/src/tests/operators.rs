@@ -296,3 +296,34 @@ fn barriers_take_operands_that_may_fail_and_reveal_no_row() {
         }
     }
 }
+
+#[test]
+fn subqueries_that_repeat_a_scan_count_in_the_choice_of_engine() {
+    let directory = tempfile::tempdir().unwrap();
+    let session = &mut connect(&server_with(&Arc::default(), directory.path(), (MUCH, MUCH), None));
+    run(session, TABLES);
+    // EXPLAIN shows a part only if its columns exist.
+    check_whole(session, "SELECT max(id), max(kind), max(amount), max(day) FROM t");
+    run(session, "SET alluvium.columnar = on; CREATE TABLE r (n bigint)");
+    let (count, later) = ("SELECT count(*) FROM t o WHERE", "EXISTS (SELECT FROM t WHERE day > o.day)");
+    for (query, is_columnar) in [
+        (format!("{count} amount > 9 OR {later}"), true),
+        (format!("{count} id < 500 AND (amount > 9 OR NOT {later})"), true),
+        (format!("{count} amount > 9 OR kind NOT IN (SELECT kind FROM t WHERE day = o.day)"), true),
+        (format!("{count} amount > 9 OR EXISTS (SELECT FROM t WHERE id + o.id = 7 LIMIT 1)"), true),
+        (format!("INSERT INTO r {count} amount > 9 OR {later}"), true),
+        (format!("SELECT {later}, count(*) FROM t o GROUP BY 1"), true),
+        (format!("SELECT id FROM t o WHERE amount > 9 OR {later} ORDER BY amount LIMIT 20"), true),
+        // A page, one row, and no row that reaches the subquery.
+        (format!("SELECT id FROM t o WHERE amount > 9 OR {later} ORDER BY id LIMIT 20"), false),
+        (format!("{count} id = 7 AND (amount > 9 OR {later})"), false),
+        (format!("{count} day IS NOT NULL OR {later}"), false),
+        // An index, remembered answers, and a hash set.
+        (format!("{count} amount > 9 OR EXISTS (SELECT FROM t WHERE id > o.id)"), false),
+        (format!("{count} amount > 9 OR EXISTS (SELECT FROM t WHERE kind > o.kind)"), false),
+        (format!("{count} amount > 9 OR EXISTS (SELECT FROM t WHERE day = o.day)"), false),
+    ] {
+        let explained = run(session, &format!("EXPLAIN {query}")).join("\n");
+        assert_eq!(explained.contains("Custom Scan"), is_columnar, "{query}\n{explained}");
+    }
+}

@@ -67,7 +67,13 @@ impl<'c> Planner<'c> {
         let choice = EngineChoice::new(self.context.other_engine, 0);
         if !choice.is_forced() {
             let rows = self.by_rows_with(self.scans, |planner| planner.arranged(rel, output))?;
-            if !choice.is_open || !self.scans.sequential || !reads_much(&rows) {
+            if !choice.is_open || !self.scans.sequential {
+                return Ok(rows);
+            }
+            let is_large = reads_much(&rows)
+                || has_expr(&rows, is_costly_test)
+                    && rows.total_cost + self.statement_subquery_cost(rel, output)? >= BULK_COST;
+            if !is_large {
                 return Ok(rows);
             }
             self.run_once.clear();
@@ -122,20 +128,22 @@ impl<'c> Planner<'c> {
         let order = &demand.order[..if consumer.needs_order { path.sorted_keys } else { 0 }];
         let sort = if order.is_empty() { 0.0 } else { cost::sort(path.estimate.rows, None) };
         let budget = self.choice.budget.min(path.estimate.cost_of(consumer.share.unwrap_or(1.0)));
-        let is_cheap = !self.choice.is_forced() && budget <= cost::COLUMNAR_STARTUP;
+        let subquery_cost = if self.choice.is_forced() { 0.0 } else { self.subquery_cost(path, budget)? };
+        let is_cheap = !self.choice.is_forced() && budget + subquery_cost <= cost::COLUMNAR_STARTUP;
         // A correlated subtree runs once for each outer row.
         if is_cheap || self.choice.depth >= MAX_DEPTH || !ColumnSet::free(rel).is_empty() {
             return self.by_rows(|planner| planner.create_plan(path, consumer));
         }
         let choice = EngineChoice { budget, depth: self.choice.depth + 1, ..self.choice };
         let whole = EngineChoice { budget: budget - sort, ..choice };
-        match self.within(whole, self.scans, |planner| planner.whole_part(rel, demand, path, order, consumer))? {
+        let as_part = |planner: &mut Self| planner.whole_part(rel, demand, path, order, consumer, subquery_cost);
+        match self.within(whole, self.scans, as_part)? {
             Some(part) => Ok(part),
             None => self.within(choice, self.scans, |planner| planner.create_plan(path, consumer)),
         }
     }
 
-    /// The whole subtree as one part whose rows come in `order`, if that is possible and cheaper than `path`.
+    /// The whole subtree as one part whose rows come in `order`, if that is possible and cheaper than `path` with its subqueries.
     fn whole_part(
         &mut self,
         rel: &Rel,
@@ -143,6 +151,7 @@ impl<'c> Planner<'c> {
         path: &Path<'_>,
         order: &[Order],
         consumer: Consumer,
+        subquery_cost: f64,
     ) -> Result<Option<Physical>> {
         let joined = self.with_mark_joins(rel);
         let offered = joined.as_ref().unwrap_or(rel);
@@ -164,7 +173,8 @@ impl<'c> Planner<'c> {
         let keys = self.lower_order(order, &layout)?;
         let (columns, rows) = (self.arrange(columns, &layout)?, self.arrange(rows, &layout)?);
         let reads_all = matches!(rel, Rel::Aggregate { .. } | Rel::Sort { .. } | Rel::Window { .. });
-        let part = self.part(columns, rows, keys, if reads_all { Consumer::ALL } else { consumer });
+        let subquery_cost = if joined.is_some() { subquery_cost } else { 0.0 };
+        let part = self.part(columns, rows, keys, if reads_all { Consumer::ALL } else { consumer }, subquery_cost);
         if part.is_some() {
             // Those of subqueries that only the fallback has.
             self.columnar_refusals.truncate(refusals);
@@ -178,7 +188,7 @@ impl<'c> Planner<'c> {
             let (mut columns, mut rows) = (joined.plan.clone(), joined.plan.clone());
             dissolve_parts(&mut columns, true);
             dissolve_parts(&mut rows, false);
-            if let Some(node) = self.part(columns, rows, Vec::new(), consumer) {
+            if let Some(node) = self.part(columns, rows, Vec::new(), consumer, 0.0) {
                 joined.plan.node = node;
             }
         }
@@ -186,9 +196,18 @@ impl<'c> Planner<'c> {
     }
 
     /// Offers `columns` to the engine, if it is cheaper there than `rows`, which gives the same rows sorted by `order`.
-    fn part(&mut self, columns: Plan, rows: Plan, order: Vec<SortKey>, consumer: Consumer) -> Option<Node> {
+    /// `subquery_cost` is that of the subqueries which `columns` has as joins.
+    fn part(
+        &mut self,
+        columns: Plan,
+        rows: Plan,
+        order: Vec<SortKey>,
+        consumer: Consumer,
+        subquery_cost: f64,
+    ) -> Option<Node> {
         let (engine, is_forced) = (self.choice.other?.engine, self.choice.is_forced());
-        let saving = self.choice.budget.min(rows.total_cost) - cost::columnar(columns.total_cost, columns.rows);
+        let by_rows = self.choice.budget.min(rows.total_cost) + subquery_cost;
+        let saving = by_rows - cost::columnar(columns.total_cost, columns.rows);
         if !reduces(&columns) || !is_forced && saving <= 0.0 {
             return None;
         }
@@ -218,6 +237,16 @@ fn reads_much(plan: &Plan) -> bool {
         !query.correlated && cost::Estimate::of(&query.plan).cost_to(limit) >= BULK_COST
     };
     plan.total_cost >= BULK_COST || has_expr(plan, is_large_subquery)
+}
+
+/// Whether an expression is an EXISTS or IN whose query may read more than a small table.
+fn is_costly_test(expr: &Expr) -> bool {
+    let Expr::Subquery(query) = expr else { return false };
+    let mut found = false;
+    if matches!(query.kind, SubqueryKind::Exists { .. } | SubqueryKind::Quantified { .. }) {
+        query.plan.for_each_node(&mut |plan| found |= plan.total_cost > cost::SMALL_SCAN);
+    }
+    found
 }
 
 /// Whether a statement is INSERT … VALUES. A long list is not planned twice.

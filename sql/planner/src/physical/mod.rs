@@ -6,6 +6,7 @@ mod join;
 pub(crate) mod lower;
 pub(crate) mod older_snapshot;
 pub(crate) mod subquery;
+mod subquery_cost;
 pub(crate) mod triggers;
 pub(crate) mod write;
 
