@@ -36,7 +36,7 @@ use crate::operators::streaming::{StreamingExec, in_small_batches};
 const MAX_KEYS: usize = 1664;
 /// An aggregate computes and copies all keys of a batch in one step, during which its memory is not examined. With more keys it
 /// therefore gets small batches. Its groups are then merged by one thread: dividing them takes a full batch for each thread.
-const MAX_NARROW_KEYS: usize = 128;
+pub(super) const MAX_NARROW_KEYS: usize = 128;
 
 /// With groups of fewer rows, each thread making its own would hash and hold most groups twice.
 const SMALL_GROUP_ROWS: f64 = 16.0;

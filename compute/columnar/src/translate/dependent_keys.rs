@@ -6,10 +6,11 @@ use alluvium_base::error::Result;
 use alluvium_planner::plan::Expr;
 use alluvium_types::{BaseType, DataType};
 
-use super::aggregate::Grouping;
+use super::aggregate::{Grouping, MAX_NARROW_KEYS};
 use super::{Piece, Translator, column, columns_of, projected};
 use crate::columns::keys::is_own_key;
 use crate::columns::values::{arrow_type, comes_back};
+use crate::operators::streaming::in_small_batches;
 
 /// A grouping without its dependent keys.
 pub(super) struct ReducedGrouping {
@@ -86,6 +87,13 @@ impl Translator<'_> {
         for (origin, key) in &reduced.dependent {
             results.push((*origin, self.expr(key, &groups.outputs, &schema)?));
         }
-        projected(groups.operator, results, groups.outputs.len())?.narrowed(wanted)
+        let width = groups.outputs.len();
+        if reduced.dependent.len() <= MAX_NARROW_KEYS {
+            return projected(groups.operator, results, width)?.narrowed(wanted);
+        }
+        // All keys of a batch are computed in one step. DataFusion also notes an equivalence for each, which every operator above
+        // would process in quadratic time; small batches do not pass those on.
+        let Piece { operator, outputs } = projected(in_small_batches(groups.operator), results, width)?;
+        Piece { operator: in_small_batches(operator), outputs }.narrowed(wanted)
     }
 }
