@@ -155,10 +155,14 @@ impl Sum<'_, '_> {
     }
 }
 
+/// Whether each condition on the outer row equates a value of that row with one of the query.
 fn is_tied_by_equalities(query: &Rel) -> bool {
-    let mut ties = Vec::new();
-    pull_up(query.clone(), &ColumnSet::defined(query), &mut ties);
-    ties.iter().all(|tie| equi_sides(tie).is_some())
+    let (defined, mut ties) = (ColumnSet::defined(query), Vec::new());
+    pull_up(query.clone(), &defined, &mut ties);
+    let is_key = |own: &Scalar, outer: &Scalar| {
+        ColumnSet::of(own).is_subset(&defined) && !ColumnSet::of(outer).intersects(&defined)
+    };
+    ties.iter().all(|tie| equi_sides(tie).is_some_and(|(a, b)| is_key(a, b) || is_key(b, a)))
 }
 
 /// The inputs of an operator, without the recursive terms of CTEs.
