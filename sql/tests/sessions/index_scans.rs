@@ -329,6 +329,11 @@ fn inverted_indexes_answer_lists_and_arrays() {
     ]
     .map(|(condition, parts)| (format!("select count(*), sum(id) from d where {condition}"), parts));
     check(&[TABLE, indexes], &cases.each_ref().map(|(query, parts)| (query.as_str(), *parts)));
+
+    // The keys of a repeated value are collected once, so they fit into memory.
+    let repeated = "select sum(id) from t where a = any (array(select g % 2 from generate_series(1, 400) g))";
+    let index = "create extension btree_gin; create index on t using gin (a)";
+    check(&[TABLE, index, "set work_mem = '256kB'; set temp_file_limit = 0"], &[(repeated, searched)]);
 }
 
 #[test]

@@ -104,7 +104,7 @@ fn keys_in_ranges(searched: &Searched, output: &RowOutput, limit: usize, cx: &Co
     if has_too_many { Ok(None) } else { in_order(sorter, cx).map(Some) }
 }
 
-/// The union of one search for each value. They run in turn, so that only one holds memory.
+/// The union of one search for each distinct value. They run in turn, so that only one holds memory.
 fn keys_of_list(
     index: &IndexAccess,
     condition: &IndexCondition<KeyMatch<CompiledExpr>>,
@@ -113,7 +113,10 @@ fn keys_of_list(
 ) -> Result<Option<RowKeys>> {
     let reader = index.reader(cx.statement(), cx.eval(), cx.exec().work_mem_bytes);
     let (mut sorter, mut count) = (EntrySorter::within(cx.work_memory(), cx.spill_space()), 0);
-    for value in values_of(&condition.value, cx)? {
+    let mut values = values_of(&condition.value, cx)?;
+    values.sort_unstable();
+    values.dedup_by(|a, b| a.is_identical(b));
+    for value in values {
         cx.poll()?;
         let Some(mut keys) = index.method().search(reader, &[condition.try_map(|_| Ok(value))?])? else {
             return Ok(None);
