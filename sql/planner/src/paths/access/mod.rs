@@ -182,7 +182,8 @@ impl Planner<'_> {
         }
         // Only if the index was declared for these columns: every index has the primary key, and the rows would lose its order.
         let declared = index.held(request.matcher.scan, index.width).filter(|_| self.scans.index_only);
-        declared.is_some_and(|held| covers(&held, request, &[]))
+        // A range of `ctid` has the cost of the whole table, but may read none of it.
+        declared.is_some_and(|held| covers(&held, request, &[])) && self.tid_range(request.matcher).is_none()
     }
 
     fn range_path(&self, request: &Request<'_>, index: &IndexInfo, search: RangeSearch) -> AccessPath {
