@@ -14,7 +14,11 @@ pub(crate) fn tokenize(source: &str) -> (Vec<Token>, Option<SqlError>) {
     let mut tokens = Vec::with_capacity((source.len() / 4 + 2).min(1024));
     loop {
         let scanned = lexer.token();
-        tokens.push(Token { kind: scanned.unwrap_or(Tk::Error), start: lexer.start as u32, end: lexer.at as u32 });
+        let kind = match scanned {
+            Ok(Tk::Word) => Kw::of(&source[lexer.start..lexer.at]).map_or(Tk::Word, Tk::Keyword),
+            other => other.unwrap_or(Tk::Error),
+        };
+        tokens.push(Token { kind, start: lexer.start as u32, end: lexer.at as u32 });
         match scanned {
             Ok(Tk::End) => return (tokens, None),
             Ok(_) => {
@@ -58,6 +62,12 @@ pub(crate) struct Lexer<'s> {
 impl<'s> Lexer<'s> {
     pub fn new(source: &'s str, at: usize) -> Self {
         Self { source, start: at, at, signs_end: 0 }
+    }
+
+    /// The next token, without the lookup of keywords: they are [`Tk::Word`] too.
+    pub fn raw_token(&mut self) -> Token {
+        let kind = self.token().unwrap_or(Tk::Error);
+        Token { kind, start: self.start as u32, end: self.at as u32 }
     }
 
     /// The byte `places` ahead, or 0 past the end.
@@ -114,7 +124,7 @@ impl<'s> Lexer<'s> {
             (b':', _) => self.take(1, Tk::Colon),
             (first, _) if begins_word(first) => {
                 self.skip_while(continues_word);
-                Ok(Kw::of(&self.source[self.start..self.at]).map_or(Tk::Word, Tk::Keyword))
+                Ok(Tk::Word)
             }
             (first, _) if is_operator_byte(first) => self.operator(),
             _ => self.take(1, Tk::Other),

@@ -9,7 +9,7 @@ use std::fmt::Write;
 use alluvium_base::error::Result;
 
 use crate::ast::{Assignment, Dml, Expr, ExprKind, Literal, OperatorName, QueryBody};
-use crate::lexer::tokenize;
+use crate::lexer::Lexer;
 use crate::parser::MAX_STATEMENT_BYTES;
 use crate::precedence::Level;
 use crate::token::Tk;
@@ -48,8 +48,10 @@ pub fn shape(text: &str) -> Option<Shape> {
         return None;
     }
     let mut shape = Shape { text: String::with_capacity(text.len() + 16), literals: Vec::new() };
-    let mut copied = 0;
-    for token in tokenize(text).0 {
+    let (mut lexer, mut copied) = (Lexer::new(text, 0), 0);
+    loop {
+        alluvium_base::supervision::poll().ok()?;
+        let token = lexer.raw_token();
         let literal = match token.kind {
             Tk::Integer => match token.text(text).parse::<i64>() {
                 // With a minus before it, it is of the narrower type.
@@ -58,6 +60,7 @@ pub fn shape(text: &str) -> Option<Shape> {
             },
             Tk::String if token.text(text).starts_with('\'') => ShapeValue::Text(unquote::string(token, text).ok()?),
             Tk::Semicolon | Tk::Parameter | Tk::Error => return None,
+            Tk::End => break,
             _ => continue,
         };
         shape.literals.push(literal);
