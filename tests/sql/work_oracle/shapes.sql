@@ -23,6 +23,10 @@ SELECT min(lower(email)), max(lower(email)) FROM {t}
 SELECT min(made), max(made) FROM {t}
 SELECT id FROM {t} ORDER BY parent LIMIT 15
 SELECT sum(id) FROM {t} WHERE ctid = ANY (ARRAY(SELECT ctid FROM {t} WHERE id < 15)) AND id + 0 < 15
+SELECT count(*), sum(v) FROM {t} WHERE ctid >= '(0,0)' AND ctid < '(1000000,0)'
+SELECT count(*) FROM item WHERE ctid >= '(1000000,0)'
+SELECT id FROM {t} WHERE span && ANY (ARRAY[int8range(5, 9), NULL, int8range(7, 30)]) ORDER BY id
+SELECT id FROM {t} WHERE tags IN (ARRAY[5, -6], ARRAY[9, -10], ARRAY[-9, 8]) ORDER BY id
 
 -- Conditions through views.
 SELECT id, v FROM {t}_ranked WHERE k = 123 ORDER BY id
@@ -38,6 +42,13 @@ SELECT DISTINCT k FROM {t} ORDER BY k LIMIT 15
 SELECT id, lag(v) OVER (ORDER BY id) FROM {t} ORDER BY id LIMIT 15
 SELECT id FROM {t} ORDER BY k, email, id LIMIT 15
 SELECT count(*), sum(x.v * y.b) FROM item x JOIN {t} y ON y.id = x.id
+SELECT count(*), count(x.id), sum(y.v) FROM {t} x FULL JOIN item y ON y.parent = x.id
+SELECT count(*) FROM (SELECT x.v, y.b FROM {t} x FULL JOIN item y ON y.id = x.id LIMIT 15) s
+
+-- Windows that end early, or forget rows.
+SELECT id, r FROM (SELECT id, dense_rank() OVER (ORDER BY k) AS r FROM {t}) s WHERE r <= 3 ORDER BY id
+SELECT id FROM (SELECT id, count(a) OVER (ORDER BY id) AS n FROM {t}) s WHERE n = 52 ORDER BY id
+SELECT sum(id * n) FROM (SELECT id, sum(v) OVER (ORDER BY k GROUPS 2 PRECEDING EXCLUDE TIES) AS n FROM {t}) s
 
 -- Lookups of repeated keys.
 SELECT sum(x.v * y.v) FROM item x JOIN {t} y ON y.id = x.d WHERE x.id < 500
