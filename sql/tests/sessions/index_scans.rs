@@ -397,7 +397,7 @@ fn a_range_of_ctid_reads_only_its_part_of_the_table() {
         [("", true), (", primary key (i)", true), (", primary key (w)", true), (", primary key (s)", false)]
     {
         let table = format!(
-            "create table c (i int2, w int8, s text{key}); create index on c (w, i);
+            "create table c (i int2, w int8, s text{key});
              insert into c select g * 200, g * 5000000000, g from generate_series(-100, 100) g"
         );
         check(&[&table], &cases);
@@ -410,4 +410,8 @@ fn a_range_of_ctid_reads_only_its_part_of_the_table() {
             assert_eq!(plan.contains("Rows Removed"), !is_exact, "{key}\n{plan}");
         }
     }
+    check(
+        &["create table c (i int); create index on c (i); insert into c select generate_series(1, 200)"],
+        &[("select count(*) from c where ctid > '(0,190)'", &["Tid Range Scan"])],
+    );
 }
