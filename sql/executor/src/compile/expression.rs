@@ -188,7 +188,7 @@ impl Compiler {
             }
         }
         let list_code = self.exprs(list)?.into();
-        if list.len() > HASHED_LIST && list.iter().all(is_fixed) && self.has_slots {
+        if list.len() > HASHED_LIST && list.iter().all(|item| self.is_fixed(item)) && self.has_slots {
             return Ok(CompiledExpr::InOnce {
                 inner,
                 source: ListSource::Items(list_code),
@@ -205,11 +205,34 @@ impl Compiler {
         self.note_call(operator);
         let listed = is_membership_test(operator, all);
         let alike = array.data_type().element().is_some_and(|element| is_ordered_alike(expr.data_type(), element));
-        if listed && alike && is_fixed(array) && self.has_slots {
+        if listed && alike && self.is_fixed(array) && self.has_slots {
             let source = ListSource::Array(array_code);
             return Ok(CompiledExpr::InOnce { inner, source, slot: self.list(), negated: all });
         }
         Ok(CompiledExpr::Quantified { inner, operator: operator.clone(), array: array_code, all })
+    }
+
+    /// Whether an expression has one value in the whole execution.
+    pub(super) fn is_fixed(&self, expr: &Expr) -> bool {
+        let here = match expr {
+            Expr::Column { .. } => false,
+            Expr::Outer { depth, index, .. } => {
+                self.level.checked_sub(*depth).is_some_and(|level| self.fixed_operands.contains(&(level, *index)))
+            }
+            Expr::Call { function, .. } | Expr::Quantified { operator: function, .. } => {
+                function.volatility() != Volatility::Volatile
+            }
+            Expr::Subquery(subquery) => {
+                let mut fixed = !subquery.correlated;
+                // A recursive query's working table changes.
+                subquery.plan.for_each_node(&mut |plan| fixed &= !matches!(plan.node, Node::CteScan { .. }));
+                fixed
+            }
+            _ => true,
+        };
+        let mut below = true;
+        expr.for_each_child(&mut |child| below = below && self.is_fixed(child));
+        here && below
     }
 
     fn list(&mut self) -> usize {
@@ -297,26 +320,6 @@ fn is_ordered_alike(left: DataType, right: DataType) -> bool {
         || string(left) && string(right)
         || float(left) && float(right)
         || single(left) && left == right
-}
-
-/// Whether an expression has one value in the whole execution.
-fn is_fixed(expr: &Expr) -> bool {
-    let here = match expr {
-        Expr::Column { .. } | Expr::Outer { .. } => false,
-        Expr::Call { function, .. } | Expr::Quantified { operator: function, .. } => {
-            function.volatility() != Volatility::Volatile
-        }
-        Expr::Subquery(subquery) => {
-            let mut fixed = !subquery.correlated;
-            // A recursive query's working table changes.
-            subquery.plan.for_each_node(&mut |plan| fixed &= !matches!(plan.node, Node::CteScan { .. }));
-            fixed
-        }
-        _ => true,
-    };
-    let mut below = true;
-    expr.for_each_child(&mut |child| below = below && is_fixed(child));
-    here && below
 }
 
 /// Whether [`Arithmetic`] has a fast path for the types.

@@ -15,9 +15,13 @@ impl Compiler {
         // A subquery may read a CTE, whose calls have been compiled before.
         let has_subquery = operands.iter().any(|operand| columns_read(operand).is_none());
         let calls_before = if has_subquery { 0 } else { self.routine_calls };
+        let level = self.level;
+        let fixed: Vec<usize> = (0..operands.len()).filter(|at| self.is_fixed(&operands[*at])).collect();
         let (operands, is_pure) = self.pure(|inner| inner.exprs(operands))?;
         let needs_subtransaction = self.routine_calls > calls_before || self.shape.has_hidden_routines;
+        self.fixed_operands.extend(fixed.into_iter().map(|at| (level, at)));
         let input = self.nested(|inner| inner.boxed(input))?;
+        self.fixed_operands.retain(|(own, _)| *own < level);
         // The effects of a CTE cannot be undone for one of its readers.
         let question = CompiledSubqueryKind::Exists { negated: false };
         let probe = probe.filter(|_| is_pure).map(|probe| self.asked(question, probe, true)).transpose()?;

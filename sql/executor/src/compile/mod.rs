@@ -109,6 +109,8 @@ struct Compiler {
     /// Number of enclosing recursive terms.
     recursive_terms: usize,
     scopes: Vec<Scope>,
+    /// The level and the position of each operand of an enclosing gate that has one value in the whole execution.
+    fixed_operands: BTreeSet<(usize, usize)>,
     ctes: HashMap<usize, CteBinding>,
     accesses: HashMap<*const Table, Arc<TableAccess>>,
     /// The slot of each subquery's latest copy. Copies of a subquery that is run once share it.
@@ -130,6 +132,7 @@ impl Compiler {
             level: 0,
             recursive_terms: 0,
             scopes: Vec::new(),
+            fixed_operands: BTreeSet::new(),
             ctes: HashMap::new(),
             accesses: HashMap::new(),
             run_once: HashMap::new(),

@@ -20,7 +20,7 @@ use crate::plan::{JoinKind, Recheck, RowCheck, SetOperation, WindowFrame};
 pub struct Gate {
     /// Operands of predicates that have passed the barrier. They read none of its rows, but may fail.
     pub operands: Vec<Scalar>,
-    /// The outer columns by which the input reads their values. Empty if it has copies of the operands.
+    /// The outer columns by which the input reads their values.
     pub columns: Vec<ColumnId>,
     /// The visible rows that reach the operands. If there are none, an error is dropped. The visitors of a tree skip it.
     pub probe: Option<Arc<Rel>>,

@@ -3,16 +3,24 @@
 //!
 //! The error of a constant is always raised: PostgreSQL raises it when it estimates the predicate. Any other is raised only if a
 //! visible row meets the other conditions. The gate's *probe* searches for such a row, and runs only after an error.
+//!
+//! No operand is evaluated again below its gate: even a stable one may fail the second time, after `set_config`, or raise a notice.
+//! An operand that reads no outer row keeps its place in the predicate, for estimates and for the columnar engine. It is *marked*
+//! there, and is lowered to a reference to the gate's column.
 
 use std::sync::Arc;
 
-use super::leakproof::{fallible_operands, has_fallible_part, is_comparison, is_leakproof, is_leakproof_node, is_single_scan, leaky_columns};
+use alluvium_types::functions::FunctionRef;
+use alluvium_types::functions::framework::operand::GATED_OPERAND;
+use alluvium_types::{DataType, Datum};
+
+use super::leakproof::{has_fallible_part, has_gateable_operands, is_comparison, is_leakproof, is_leakproof_node, is_single_scan, leaky_columns};
 use super::projection_pull_up::run_once;
 use super::simplify::equality;
 use crate::Planner;
 use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::{Gate, Rel};
-use crate::logical::scalar::Scalar;
+use crate::logical::scalar::{ColumnId, Scalar};
 
 /// The predicates of one filter that get a probe, which plans the barrier once more. Further ones stay above it.
 const MAX_PROBES: usize = 4;
@@ -32,13 +40,13 @@ impl Planner<'_> {
         let (leaky, is_ordered) = (leaky_columns(&input), is_single_scan(&input));
         let (mut go, stay): (Vec<_>, Vec<_>) = predicates.into_iter().partition(|predicate| {
             is_leakproof(predicate, &leaky)
-                && (is_ordered || !predicate.has_subquery() && fallible_operands(predicate).is_some())
+                && (is_ordered || !predicate.has_subquery() && has_gateable_operands(predicate))
         });
         if let Some(probe) = &mut gate.probe {
             // The input is a barrier too, and takes the operands.
             *probe = Arc::new(self.push(Rel::clone(probe), go.clone()));
         } else if !is_ordered {
-            go.iter_mut().for_each(|predicate| gate.operands.extend(self.shared_operands(predicate)));
+            go.iter_mut().for_each(|predicate| self.share_operands(predicate, &mut gate));
         }
         Rel::Barrier { input: Box::new(self.push(input, go)), gate }.filtered(stay)
     }
@@ -71,7 +79,7 @@ impl Planner<'_> {
             let mut gate = Gate { probe: Some(Arc::new(barrier.clone().filtered(others))), ..Gate::default() };
             match operands {
                 Operands::Subqueries => {
-                    gate.operands = self.shared_operands(&mut predicate);
+                    self.share_operands(&mut predicate, &mut gate);
                     barrier.for_each_input_mut(&mut |input| *input = self.push(input.take(), vec![predicate.clone()]));
                 }
                 Operands::Outer => {
@@ -96,16 +104,31 @@ impl Planner<'_> {
         });
     }
 
-    /// The fallible operands of a leakproof predicate. Those that call a routine become subqueries that run once: the notices or
-    /// the time of repeated calls would count hidden rows.
-    fn shared_operands(&mut self, predicate: &mut Scalar) -> Vec<Scalar> {
+    /// Adds the fallible operands of a leakproof predicate to a gate, and marks them with its columns. Those that call a routine
+    /// become subqueries, which the columnar engine takes for constants.
+    fn share_operands(&mut self, predicate: &mut Scalar, gate: &mut Gate) {
         predicate.for_each_child_mut(&mut |operand| {
-            if has_fallible_part(operand) && operand.any(&is_routine) {
+            if !has_fallible_part(operand) {
+                return;
+            }
+            if operand.any(&is_routine) {
                 *operand = run_once(operand.clone(), &mut self.columns);
             }
+            let data_type = operand.data_type();
+            let id = self.columns.add(data_type, "operand");
+            let column = Scalar::Literal { value: Datum::Int8(id as i64), data_type: DataType::INT8 };
+            let (function, args) = (FunctionRef::builtin(&GATED_OPERAND), vec![column, operand.clone()]);
+            gate.columns.push(id);
+            gate.operands.push(std::mem::replace(operand, Scalar::Call { function, args, data_type }));
         });
-        fallible_operands(predicate).into_iter().flatten().cloned().collect()
     }
+}
+
+/// The gate's column and the value of a marked operand.
+pub(crate) fn gated_operand(scalar: &Scalar) -> Option<(ColumnId, &Scalar)> {
+    let Scalar::Call { function, args, .. } = scalar else { return None };
+    let [Scalar::Literal { value: Datum::Int8(id), .. }, value] = args.as_slice() else { return None };
+    function.is(&GATED_OPERAND).then_some((*id as ColumnId, value))
 }
 
 fn is_routine(scalar: &Scalar) -> bool {
@@ -114,7 +137,7 @@ fn is_routine(scalar: &Scalar) -> bool {
 
 /// Whether a predicate is a leakproof comparison with an uncorrelated subquery.
 fn has_subquery_operand(predicate: &Scalar, leaky: &ColumnSet) -> bool {
-    predicate.has_subquery() && is_leakproof(predicate, leaky) && fallible_operands(predicate).is_some()
+    predicate.has_subquery() && is_leakproof(predicate, leaky) && has_gateable_operands(predicate)
 }
 
 /// Whether a predicate is a comparison that is leakproof, given the values of operands that read none of the columns `own`.

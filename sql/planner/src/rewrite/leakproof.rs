@@ -6,6 +6,7 @@
 //! A part that reads no row may still fail, and its error shows that a row has reached it: `secret = 7 AND x = fails()`. A single
 //! scan tests such a predicate after the barrier's conditions. Any other barrier needs a gate ([`super::barriers`]).
 
+use alluvium_types::functions::framework::operand::GATED_OPERAND;
 use alluvium_types::functions::{FunctionRef, ROW_POSITION};
 use alluvium_types::{BaseType, keeps_order};
 
@@ -28,7 +29,9 @@ pub(crate) fn is_leakproof(scalar: &Scalar, leaky: &ColumnSet) -> bool {
 pub(super) fn is_leakproof_node(scalar: &Scalar, leaky: &ColumnSet) -> bool {
     match scalar {
         Scalar::Column { id, .. } => !leaky.contains(*id),
-        Scalar::Call { function, args, .. } => function.is(&ROW_POSITION) || is_safe_call(function, args.iter()),
+        Scalar::Call { function, args, .. } => {
+            function.is(&ROW_POSITION) || function.is(&GATED_OPERAND) || is_safe_call(function, args.iter())
+        }
         // Arrays of arrays fail if their dimensions differ.
         Scalar::ArrayLiteral { elements, .. } => elements.iter().all(|element| !element.data_type().array),
         Scalar::Quantified { expr, operator, array, .. } => is_safe_call(operator, [&**expr, &**array].into_iter()),
@@ -64,16 +67,12 @@ pub(super) fn has_fallible_part(scalar: &Scalar) -> bool {
     })
 }
 
-/// The operands of a leakproof predicate that may fail. `None` if they cannot be evaluated in advance, because they may be guarded.
-pub(super) fn fallible_operands(predicate: &Scalar) -> Option<Vec<&Scalar>> {
-    let mut operands = Vec::new();
-    if !has_fallible_part(predicate) {
-        return Some(operands);
-    }
-    predicate.for_each_child(&mut |child| operands.push(child));
-    operands.retain(|operand| has_fallible_part(operand));
+/// Whether all fallible parts of a leakproof predicate can be evaluated in advance, because no part that reads a row guards them.
+pub(super) fn has_gateable_operands(predicate: &Scalar) -> bool {
     let reads_row = |scalar: &Scalar| scalar.any(&|part| matches!(part, Scalar::Column { .. }));
-    (is_comparison(predicate) && reads_row(predicate) && !operands.iter().copied().any(reads_row)).then_some(operands)
+    let mut is_guarded = false;
+    predicate.for_each_child(&mut |operand| is_guarded |= has_fallible_part(operand) && reads_row(operand));
+    !has_fallible_part(predicate) || is_comparison(predicate) && reads_row(predicate) && !is_guarded
 }
 
 /// Whether a predicate has a form in which no operand guards another.

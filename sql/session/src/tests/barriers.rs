@@ -100,3 +100,38 @@ fn an_expression_of_the_outer_row_searches_through_a_barrier() {
         }
     }
 }
+
+#[test]
+fn no_operand_is_evaluated_again_for_a_hidden_row() {
+    let mut session = reader();
+    // A nested loop returns its first row before it reads the second.
+    assert_eq!(query(&mut session, "SET enable_hashjoin = off; SET enable_mergejoin = off"), "SET");
+    for (from, guess) in [("t", 7), ("t", 7777), ("v", 7), ("v", 7777)] {
+        for operand in ["current_setting('app.id')::int", "coalesce((SELECT NULL::int), current_setting('app.id')::int)"] {
+            assert_eq!(query(&mut session, "SET app.id = '8'"), "SET");
+            let select =
+                format!("SELECT set_config('app.id', 'bad', false) FROM {from} WHERE id IN (2, {guess}) AND x < {operand}");
+            assert_eq!(query(&mut session, &select), "bad SELECT 1", "{select}");
+        }
+        // The copies of these subqueries share no answer.
+        let count = format!("SELECT count(*) FROM {from} WHERE secret = {guess}");
+        for select in [
+            format!("{count} AND (x > 0) = EXISTS (SELECT WHERE noisy() = 0)"),
+            format!("SELECT (WITH c AS MATERIALIZED (SELECT m.tenant) {count} AND x = (SELECT noisy() FROM c)) FROM member m"),
+        ] {
+            session.take_notices();
+            assert_eq!(query(&mut session, &select), "0 SELECT 1", "{select}");
+            assert_eq!(session.take_notices().len(), 1, "{select}");
+        }
+    }
+}
+
+#[test]
+fn a_rescan_evaluates_the_operands_again() {
+    let mut session = reader();
+    for condition in ["id = (SELECT n FROM c)", "x = ANY (ARRAY(SELECT n FROM c))"] {
+        let inner = format!("WITH c AS MATERIALIZED (SELECT n) SELECT x FROM v WHERE {condition}");
+        let select = format!("SELECT ({inner}) FROM generate_series(6, 8, 2) n");
+        assert_eq!(query(&mut session, &select), "6 8 SELECT 2", "{select}");
+    }
+}

@@ -2,6 +2,8 @@
 //!
 //! The executor implements them, and no call by name reaches them. Both are volatile, so the planner neither copies nor folds
 //! them. Their first argument is a literal: the number of a slot that is unique in the statement.
+//!
+//! [`GATED_OPERAND`] marks an operand that is shared through a security barrier. Only the planner sees it.
 
 use alluvium_base::error::{Result, SqlError};
 
@@ -16,7 +18,11 @@ pub static WITH_OPERAND: ScalarFunction =
 /// `(slot)`: the value last stored in the slot.
 pub static OPERAND: ScalarFunction = scalar("operand", &[DataType::INT4], ANY, uncompiled).volatile().nullable();
 
-/// Whether a function is one of the two.
+/// `(column, value)`: `value`, which the gate of a security barrier also has in one of its columns.
+pub static GATED_OPERAND: ScalarFunction =
+    scalar("gated operand", &[DataType::INT8, ANY], ANY, |_, args| Ok(args[1].clone()));
+
+/// Whether a function is [`WITH_OPERAND`] or [`OPERAND`].
 pub fn takes_slot(function: &FunctionRef) -> bool {
     function.is(&WITH_OPERAND) || function.is(&OPERAND)
 }
