@@ -143,7 +143,7 @@ impl Planner<'_> {
 }
 
 /// Whether a query has more than so many levels of subqueries.
-fn nests_deeper(query: &Rel, levels: usize) -> bool {
+pub(crate) fn nests_deeper(query: &Rel, levels: usize) -> bool {
     let is_deep = |part: &Scalar| matches!(part, Scalar::Subquery(inner) if levels == 0 || nests_deeper(&inner.query, levels - 1));
     let mut found = false;
     query.for_each_scalar_deep(&mut |scalar| found = found || scalar.any(&is_deep));

@@ -21,9 +21,12 @@ use crate::Planner;
 use crate::logical::column_set::ColumnSet;
 use crate::logical::rel::{Gate, Rel};
 use crate::logical::scalar::{ColumnId, Scalar};
+use crate::physical::subquery::nests_deeper;
 
 /// The predicates of one filter that get a probe, which plans the barrier once more. Further ones stay above it.
 const MAX_PROBES: usize = 4;
+/// The levels of subqueries that a filtered barrier with probes may contain. Each level multiplies the copies of those below it.
+const MAX_NESTING: usize = 4;
 
 /// The operands for which gates are added.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -53,8 +56,9 @@ impl Planner<'_> {
 
     /// Pushes the predicates that need a probe through the barriers of a tree.
     pub(crate) fn add_gates(&mut self, rel: &mut Rel, operands: Operands) {
-        if let Rel::Filter { input, predicates } = rel
-            && matches!(**input, Rel::Barrier { .. })
+        if matches!(&*rel, Rel::Filter { input, .. } if matches!(**input, Rel::Barrier { .. }))
+            && !nests_deeper(rel, MAX_NESTING)
+            && let Rel::Filter { input, predicates } = rel
         {
             *rel = self.gated(input.take(), std::mem::take(predicates), operands);
         }
