@@ -101,6 +101,8 @@ impl PartReader {
             part.catalog_keys = Some(keys.map_err(|error| BatchError::Damaged { at: self.lsn, reason: error.0 })?);
             let listed_bytes = payload.len() - input.rest().len();
             payload.advance(listed_bytes);
+            // Filtered log repeats the flags, but not the keys.
+            part.flags &= !FLAG_CATALOG_KEYS;
         }
         self.pass(part.length);
         Ok(Some(Part { payload, ..part }))

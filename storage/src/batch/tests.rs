@@ -4,7 +4,8 @@ use bytes::Bytes;
 use proptest::prelude::*;
 
 use super::*;
-use crate::ids::Epoch;
+use crate::ids::{Epoch, ShardId};
+use crate::layout::ShardLayout;
 use crate::page::OVERFLOW_CAPACITY_BYTES;
 use crate::record::PageRun;
 
@@ -193,6 +194,13 @@ fn catalog_keys_precede_the_records_and_are_checked() {
     let batch = decode(&bytes, &[]).unwrap().remove(0);
     assert_eq!(lengths_of(&batch), [4000; 10]);
     assert_eq!(batch.catalog_keys.unwrap().to_vec(), vec![Bytes::from_static(b"key"); 8192]);
+
+    let mut filter = BatchFilter::new(PageFilter::new(ShardLayout::new(1, 1024).unwrap(), [ShardId(0)]), BASE);
+    let filtered = filter.feed(BASE, Epoch(1), Bytes::copy_from_slice(&bytes)).unwrap().unwrap();
+    assert!(filtered.parts().unwrap().iter().all(|part| part.flags & FLAG_CATALOG_KEYS == 0));
+    let mut decoder = BatchDecoder::new(BASE);
+    decoder.feed_filtered(&filtered).unwrap();
+    assert_eq!(lengths_of(&decoder.next_batch().unwrap()), [4000; 10]);
 
     // The last key reaches beyond the list, whose length has three bytes.
     bytes[HEADER_BYTES + 3 + 4 * 8191] += 1;

@@ -5,7 +5,7 @@
 //! read any more. A new version gets a new file *beside* the old one, which stays readable. `BLESS=1` writes files that
 //! are missing; it never replaces one.
 
-use alluvium_storage::batch::{BatchDecoder, BatchEncoder, BatchError, MIN_PART_BYTES};
+use alluvium_storage::batch::{BatchDecoder, BatchEncoder, BatchError, CatalogChange, CatalogKeys, MIN_PART_BYTES};
 use alluvium_storage::commit::Commit;
 use alluvium_storage::layer::format::LayerIdentity;
 use alluvium_storage::layer::{
@@ -214,6 +214,23 @@ fn batches_and_every_record() {
     crc.update(&newer[8..]);
     newer[4..8].copy_from_slice(&crc.finalize().to_le_bytes());
     assert_eq!(read(&newer), Err(BatchError::Version { at: start, version: 2 }));
+}
+
+#[test]
+fn a_batch_with_catalog_keys() {
+    let (start, keys) = (Lsn(1 << 33), CatalogKeys::default().with(b"one").and_then(|keys| keys.with(b"two")));
+    let mut encoder = BatchEncoder::new(start, MIN_PART_BYTES);
+    encoder.begin();
+    encoder.mark_catalog(CatalogChange::Schema);
+    encoder.list_catalog_keys(keys.as_ref().expect("the list is short"));
+    encoder.push(PAGE, &RedoOp::Free);
+    encoder.finish(1_700_000_000_000_000);
+    let bytes = golden("batch_catalog_keys", &encoder.take(Vec::new()).1);
+    refuses_damage("batch_catalog_keys", &bytes, |bytes| {
+        let mut decoder = BatchDecoder::new(start);
+        decoder.feed(start, Epoch(3), Bytes::copy_from_slice(bytes)).is_ok()
+            && decoder.next_batch().is_some_and(|batch| batch.catalog_keys == keys)
+    });
 }
 
 fn layer(kind: LayerKind) -> (LayerDescriptor, Vec<LayerEntry>) {
