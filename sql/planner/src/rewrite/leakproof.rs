@@ -105,12 +105,17 @@ pub(crate) fn leaky_columns(rel: &Rel) -> ColumnSet {
     leaky
 }
 
+/// A fallible constant counts too: it would enter a predicate only below the gate.
+fn is_leaky(definition: &Scalar, leaky: &ColumnSet) -> bool {
+    !is_leakproof(definition, leaky) || has_fallible_part(definition)
+}
+
 fn collect(rel: &Rel, leaky: &mut ColumnSet) {
     rel.for_each_input(&mut |input| collect(input, leaky));
     match rel {
         Rel::Map { exprs, .. } | Rel::Aggregate { keys: exprs, .. } => {
             for (id, expr) in exprs {
-                if !is_leakproof(expr, leaky) {
+                if is_leaky(expr, leaky) {
                     leaky.insert(*id);
                 }
             }
@@ -118,7 +123,7 @@ fn collect(rel: &Rel, leaky: &mut ColumnSet) {
         // A single row may be pulled up like a projection.
         Rel::Values { rows, columns } if rows.len() == 1 => {
             for (id, value) in columns.iter().zip(&rows[0]) {
-                if !is_leakproof(value, leaky) {
+                if is_leaky(value, leaky) {
                     leaky.insert(*id);
                 }
             }

@@ -45,6 +45,18 @@ fn errors_of_constants_reveal_no_hidden_row() {
 }
 
 #[test]
+fn errors_of_a_constant_column_of_the_view_reveal_no_hidden_row() {
+    let mut session = reader();
+    let setup = "RESET ROLE; CREATE VIEW w WITH (security_barrier) AS
+            SELECT t.*, current_setting('app.id')::int AS viewer FROM t JOIN member USING (tenant);
+        GRANT SELECT ON w TO reader; SET ROLE reader; SET app.id = 'bad'";
+    assert_eq!(query(&mut session, setup), "SET");
+    for (guess, expected) in [(7, "SELECT 0"), (7777, "SELECT 0"), (8, "22P02")] {
+        assert_eq!(query(&mut session, &format!("SELECT id FROM w WHERE secret = {guess} AND x = viewer")), expected);
+    }
+}
+
+#[test]
 fn a_subquery_fails_only_if_a_visible_row_reaches_it() {
     let mut session = reader();
     for from in ["t", "v"] {
