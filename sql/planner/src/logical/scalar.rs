@@ -50,6 +50,9 @@ pub struct Subquery {
     pub output: Vec<ColumnId>,
     /// Type of the answer.
     pub data_type: DataType,
+    /// Whether it was written in a form that PostgreSQL does not turn into a join, although simplification may have removed that
+    /// form. A recheck then evaluates it again.
+    pub is_subplan: bool,
 }
 
 #[derive(Clone, Debug)]

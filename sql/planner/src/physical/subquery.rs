@@ -95,7 +95,7 @@ impl Planner<'_> {
             *operator = wider;
         }
         let kind = SubqueryKind::Quantified { left, operators, all: *all };
-        Some(Subquery { kind, query: subquery.query.clone().mapped(converted), output, data_type: subquery.data_type })
+        Some(Subquery { kind, query: subquery.query.clone().mapped(converted), output, ..*subquery })
     }
 
     /// The set that answers EXISTS, if all that ties the subquery to the rows around it are equalities.
@@ -174,6 +174,7 @@ fn in_locking(scalar: &mut Scalar) {
         query: subquery.query.clone(),
         output: subquery.output.clone(),
         data_type: element.bare().to_array(),
+        is_subplan: false,
     };
     *scalar = Scalar::Quantified {
         expr: Box::new(left.clone()),

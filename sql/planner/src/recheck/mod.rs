@@ -200,7 +200,7 @@ impl<'a> Builder<'a> {
         for condition in conditions.iter().filter(|condition| !is_sampling(condition)) {
             // PostgreSQL does not join the subqueries of policies. Below an outer join, the old row may have failed the condition.
             let joined = match condition {
-                Scalar::Subquery(subquery) if !above.has_outer_join && !above.has_barrier => {
+                Scalar::Subquery(subquery) if !subquery.is_subplan && !above.has_outer_join && !above.has_barrier => {
                     self.semi_join(subquery, inputs)
                 }
                 _ => None,

@@ -51,7 +51,7 @@ impl Builder<'_> {
                     kind: SubqueryKind::Exists { negated: false },
                     query: query.filtered(old),
                     output: subquery.output.clone(),
-                    data_type: subquery.data_type,
+                    ..*subquery
                 })))
             }
             _ => None,

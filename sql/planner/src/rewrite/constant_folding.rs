@@ -107,7 +107,7 @@ fn coalesce(mut args: Vec<Scalar>, data_type: DataType) -> Scalar {
     }
     match args.len() {
         0 => Scalar::null(data_type),
-        1 => args.remove(0),
+        1 => constant::with_subplans(args.remove(0)),
         _ => Scalar::Coalesce { args, data_type },
     }
 }

@@ -239,7 +239,7 @@ pub(super) fn run_once(value: Scalar, columns: &mut Columns) -> Scalar {
     let data_type = value.data_type();
     let output = vec![columns.add(data_type, "value")];
     let query = Rel::Values { rows: vec![vec![value]], columns: output.clone() };
-    Scalar::Subquery(Box::new(Subquery { kind: SubqueryKind::Scalar, query, output, data_type }))
+    Scalar::Subquery(Box::new(Subquery { kind: SubqueryKind::Scalar, query, output, data_type, is_subplan: false }))
 }
 
 fn definition_of(id: ColumnId, definitions: &[(ColumnId, Scalar)]) -> Option<&Scalar> {

@@ -96,9 +96,22 @@ pub(crate) fn or(terms: Vec<Scalar>) -> Scalar {
     }
     match kept.len() {
         0 => Scalar::bool(false),
-        1 => kept.remove(0),
+        1 => with_subplans(kept.remove(0)),
         _ => Scalar::Or(kept),
     }
+}
+
+/// Marks the subqueries that could become conjuncts when the construct around a scalar is folded away.
+pub(crate) fn with_subplans(mut scalar: Scalar) -> Scalar {
+    fn mark(scalar: &mut Scalar) {
+        match scalar {
+            Scalar::Subquery(subquery) => subquery.is_subplan = true,
+            Scalar::And(_) | Scalar::Or(_) | Scalar::Not(_) => scalar.for_each_child_mut(&mut mark),
+            _ => {}
+        }
+    }
+    mark(&mut scalar);
+    scalar
 }
 
 /// NOT of a condition.
@@ -137,7 +150,7 @@ pub(crate) fn case(branches: Vec<(Scalar, Scalar)>, otherwise: Option<Box<Scalar
         }
     }
     if kept.is_empty() {
-        return otherwise.map_or_else(|| Scalar::null(data_type), |otherwise| *otherwise);
+        return otherwise.map_or_else(|| Scalar::null(data_type), |otherwise| with_subplans(*otherwise));
     }
     Scalar::Case { branches: kept, otherwise, data_type }
 }

@@ -16,7 +16,8 @@ use crate::logical::scalar::{Scalar, Subquery, SubqueryKind};
 
 impl Binder<'_> {
     pub(crate) fn exists(&mut self, query: &ast::Query, negated: bool, scope: &Scope<'_>) -> Result<Scalar> {
-        Ok(answer(SubqueryKind::Exists { negated }, self.subquery(query, scope)?, DataType::BOOL))
+        let test = answer(SubqueryKind::Exists { negated }, self.subquery(query, scope)?, DataType::BOOL);
+        Ok(if query.with.is_some() { constant::with_subplans(test) } else { test })
     }
 
     pub(crate) fn scalar_subquery(&mut self, query: &ast::Query, pos: Pos, scope: &Scope<'_>) -> Result<Scalar> {
@@ -153,7 +154,7 @@ impl Binder<'_> {
         }
         rel = rel.mapped(converted);
         let kind = SubqueryKind::Quantified { left: coerced, operators, all };
-        Ok(Scalar::Subquery(Box::new(Subquery { kind, query: rel, output: columns, data_type: DataType::BOOL })))
+        Ok(Scalar::Subquery(Box::new(Subquery { kind, query: rel, output: columns, data_type: DataType::BOOL, is_subplan: false })))
     }
 
     /// `(a, b) < ANY|ALL (query)`, as `true = ANY|ALL` of the comparisons with each row of the query.
@@ -166,7 +167,7 @@ impl Binder<'_> {
         let equal = resolve::builtin_operator("=", Some(DataType::BOOL), DataType::BOOL)?.function;
         let kind = SubqueryKind::Quantified { left: vec![Scalar::bool(true)], operators: vec![equal], all };
         let query = query.rel.mapped(vec![(id, compared)]);
-        Ok(Scalar::Subquery(Box::new(Subquery { kind, query, output: vec![id], data_type: DataType::BOOL })))
+        Ok(Scalar::Subquery(Box::new(Subquery { kind, query, output: vec![id], data_type: DataType::BOOL, is_subplan: false })))
     }
 
     /// 42601 unless a subquery has as many columns as the row that it is compared with.
@@ -183,7 +184,7 @@ impl Binder<'_> {
         let fields: Vec<Scalar> = query.output.iter().map(|output| self.columns.scalar(output.id)).collect();
         let id = self.columns.add(DataType::RECORD, "row");
         let query = query.rel.mapped(vec![(id, Scalar::Record { fields: fields.clone(), names: None })]);
-        let row = Subquery { kind: SubqueryKind::Scalar, query, output: vec![id], data_type: DataType::RECORD };
+        let row = Subquery { kind: SubqueryKind::Scalar, query, output: vec![id], data_type: DataType::RECORD, is_subplan: false };
         let row = self.share(Scalar::Subquery(Box::new(row)), shared);
         fields.iter().enumerate().map(|(at, field)| field_at(row.clone(), at, field.data_type())).collect()
     }
@@ -302,5 +303,5 @@ impl Binder<'_> {
 
 fn answer(kind: SubqueryKind, query: Query, data_type: DataType) -> Scalar {
     let output = query.output.iter().map(|output| output.id).collect();
-    Scalar::Subquery(Box::new(Subquery { kind, query: query.rel, output, data_type }))
+    Scalar::Subquery(Box::new(Subquery { kind, query: query.rel, output, data_type, is_subplan: false }))
 }
