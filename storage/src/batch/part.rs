@@ -2,7 +2,10 @@
 
 use bytes::{Buf, Bytes, BytesMut};
 
-use super::{BATCH_VERSION, BatchError, CRC, CatalogKeys, FLAG_CATALOG_KEYS, HEADER_BYTES, KNOWN_FLAGS, MAX_BATCH_BYTES, checksum};
+use super::{
+    BATCH_VERSION, BatchError, CRC, CatalogKeys, FLAG_CATALOG_KEYS, HEADER_BYTES, KNOWN_FLAGS, MAX_BATCH_BYTES,
+    checksum,
+};
 use crate::ids::{Epoch, Lsn};
 use crate::varint::Input;
 

@@ -233,7 +233,10 @@ fn the_longest_select_list_is_grouped() {
     let list = |count: usize, term: &str| (0..count).map(|n| format!("{term} {n}")).collect::<Vec<_>>().join(", ");
     let wide = format!("SELECT DISTINCT kind, (id % 2)::float8, {} FROM t WHERE id < 1200", list(127, "id % 5 +"));
     check_whole(session, &wide);
-    check_whole(session, &format!("SELECT id + 128, count(*) FROM t WHERE id < 600 GROUP BY id, {}", list(129, "id +")));
+    check_whole(
+        session,
+        &format!("SELECT id + 128, count(*) FROM t WHERE id < 600 GROUP BY id, {}", list(129, "id +")),
+    );
     for (keys, is_refused) in [(1664, false), (1665, true)] {
         let query = format!("SELECT count(*) FROM t WHERE id < 9 GROUP BY {}", list(keys, "id / 2 +"));
         let explained = if is_refused { check(session, &query) } else { check_whole(session, &query) };

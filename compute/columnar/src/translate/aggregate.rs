@@ -64,7 +64,8 @@ impl Translator<'_> {
         self.divide(plan, wanted)?;
         let Some(reduced) = ReducedGrouping::of(grouping) else { return self.group_by(plan, input, grouping, wanted) };
         let is_fragment = self.is_fragment(plan);
-        let groups = self.group_by(plan, input, Grouping { keys: &reduced.keys, ..grouping }, &reduced.needed(wanted))?;
+        let groups =
+            self.group_by(plan, input, Grouping { keys: &reduced.keys, ..grouping }, &reduced.needed(wanted))?;
         if is_fragment { Ok(groups) } else { self.with_dependent_keys(groups, &reduced, wanted) }
     }
 

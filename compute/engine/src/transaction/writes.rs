@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_storage::TreeId;
-use alluvium_storage::spill::{Merge, Run, SpillError};
 use alluvium_storage::batch::CatalogKeys;
+use alluvium_storage::spill::{Merge, Run, SpillError};
 use bytes::Bytes;
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -260,7 +260,12 @@ impl Compiler {
         Ok(CompiledExpr::Subquery(Box::new(code)))
     }
 
-    pub(super) fn asked(&mut self, question: CompiledSubqueryKind, plan: &Arc<Plan>, correlated: bool) -> Result<SubqueryCode> {
+    pub(super) fn asked(
+        &mut self,
+        question: CompiledSubqueryKind,
+        plan: &Arc<Plan>,
+        correlated: bool,
+    ) -> Result<SubqueryCode> {
         // Copies of a subquery that is run once share its answer.
         let shared = if correlated { None } else { self.run_once.get(&Arc::as_ptr(plan)).copied() };
         let slot = shared.unwrap_or_else(|| {

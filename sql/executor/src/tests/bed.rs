@@ -9,8 +9,7 @@ use alluvium_base::store::{IsolationLevel, Statement, Store, Transaction, Transa
 use alluvium_base::testing::MemoryStore;
 use alluvium_catalog::{Catalog, Column, Index, IndexColumn, PrimaryKey, Table};
 use alluvium_planner::plan::{
-    Recheck, RecheckStep,
-    AggregateCall, Expr, IndexRange, KeyMatch, Node, OutputColumn, Plan, ScanOutput, SortKey,
+    AggregateCall, Expr, IndexRange, KeyMatch, Node, OutputColumn, Plan, Recheck, RecheckStep, ScanOutput, SortKey,
 };
 use alluvium_types::functions::framework::define::scalar;
 use alluvium_types::functions::{
@@ -432,7 +431,13 @@ pub(crate) fn delete(table: &Arc<Table>, filter: Option<Expr>, returning: Option
     let input = target_scan(table, filter.clone());
     let (target, columns) = (result_relation(table), (0..table.columns.len()).collect());
     plan(
-        Node::Delete(Box::new(alluvium_planner::plan::Delete { target, input, recheck: recheck(filter), columns, returning })),
+        Node::Delete(Box::new(alluvium_planner::plan::Delete {
+            target,
+            input,
+            recheck: recheck(filter),
+            columns,
+            returning,
+        })),
         width,
     )
 }

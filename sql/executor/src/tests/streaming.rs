@@ -185,7 +185,11 @@ fn a_sorted_window_equals_one_that_reads_whole_partitions() {
     ] {
         let calls = vec![call.clone(), unframed(WindowFunction::Ntile, vec![int(2)])];
         let whole = Box::new(plan(Node::Window { input: Box::new(mixed(100, 3)), calls }, 5));
-        let tested = Node::SortedWindow { input: Box::new(sort(mixed(100, 3), ascending(2))), calls: vec![call], run_condition: None };
+        let tested = Node::SortedWindow {
+            input: Box::new(sort(mixed(100, 3), ascending(2))),
+            calls: vec![call],
+            run_condition: None,
+        };
         check(&plan(tested, 4), plan(Node::Project { input: whole, exprs: (0..4).map(col).collect() }, 4));
     }
 }

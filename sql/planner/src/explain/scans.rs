@@ -18,11 +18,16 @@ pub(super) fn show(node: &Node, names: &Names<'_>) -> Shown {
             let title = format!("Index{only} Scan{direction} using {}", index_name(table, index.as_deref()));
             leaf(title, "Index Cond", range_terms(table, index.as_deref(), range, names))
         }
-        Node::KeyScan { search: search @ (RowSearch::Conditions { index, .. } | RowSearch::Listed { index, .. }), .. } => {
+        Node::KeyScan {
+            search: search @ (RowSearch::Conditions { index, .. } | RowSearch::Listed { index, .. }),
+            ..
+        } => {
             let title = format!("Index Scan using {}", quote_identifier(&index.name));
             Shown { title, ..row_search(table, search, names) }
         }
-        Node::KeyScan { search: search @ (RowSearch::Tids(_) | RowSearch::TidRange(_)), .. } => row_search(table, search, names),
+        Node::KeyScan { search: search @ (RowSearch::Tids(_) | RowSearch::TidRange(_)), .. } => {
+            row_search(table, search, names)
+        }
         Node::KeyScan { search, .. } => parent("Bitmap Heap Scan", table, std::slice::from_ref(search), names),
         Node::NearestScan { index, ordering, .. } => {
             let title = format!("Index Scan using {}", quote_identifier(&index.name));
@@ -101,7 +106,8 @@ fn range_terms(table: &Table, index: Option<&Index>, range: &IndexRange, names: 
         None => table.columns[key.column].name.clone(),
     };
     let columns: Vec<String> = table.entry_columns(index).iter().enumerate().map(name).collect();
-    let leading = range.leading.iter().enumerate().flat_map(|(at, values)| match_terms(&columns[at..], "=", values, names));
+    let leading =
+        range.leading.iter().enumerate().flat_map(|(at, values)| match_terms(&columns[at..], "=", values, names));
     leading.chain(end_terms(&columns[range.leading.len()..], [&range.lower, &range.upper], names)).collect()
 }
 
@@ -111,7 +117,9 @@ fn match_terms(columns: &[String], operator: &str, values: &KeyMatch, names: &Na
     vec![match values {
         KeyMatch::Equal(value) => format!("({column} {operator} {})", deparse(value, names)),
         KeyMatch::Null => format!("({column} IS NULL)"),
-        KeyMatch::List(list) | KeyMatch::Paired(list) => format!("({column} {operator} ANY ({}))", array_of(list, names)),
+        KeyMatch::List(list) | KeyMatch::Paired(list) => {
+            format!("({column} {operator} ANY ({}))", array_of(list, names))
+        }
         KeyMatch::Array(array) => format!("({column} {operator} ANY ({}))", deparse(array, names)),
         KeyMatch::Skip { lower, upper } => return end_terms(columns, [lower, upper], names),
     }]

@@ -26,7 +26,8 @@ impl Planner<'_> {
         let inputs = self.with_outer_columns(&values, |planner| planner.paths(input, demand))?;
         let gated = |input: &PathRef<'r>| {
             let mut required_outer = input.required_outer.minus(&values);
-            let searched = gate.columns.iter().zip(&gate.operands).filter(|(id, _)| input.required_outer.contains(**id));
+            let searched =
+                gate.columns.iter().zip(&gate.operands).filter(|(id, _)| input.required_outer.contains(**id));
             searched.for_each(|(_, operand)| required_outer.add(operand));
             let step = Step::Gate { input: input.clone(), gate };
             Rc::new(Path { required_outer, ..Path::over(input, step, input.estimate) })

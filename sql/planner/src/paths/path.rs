@@ -207,8 +207,14 @@ pub(crate) enum Step<'r> {
 impl<'r> Path<'r> {
     /// A path in no order, with the outer columns, scans and penalties of its inputs.
     pub fn new<'i>(step: Step<'r>, estimate: Estimate, inputs: impl IntoIterator<Item = &'i PathRef<'i>>) -> Self {
-        let mut path =
-            Self { step, estimate, sorted_keys: 0, required_outer: ColumnSet::default(), has_full_scan: false, penalty: 0.0 };
+        let mut path = Self {
+            step,
+            estimate,
+            sorted_keys: 0,
+            required_outer: ColumnSet::default(),
+            has_full_scan: false,
+            penalty: 0.0,
+        };
         for input in inputs {
             path.required_outer.union_with(&input.required_outer);
             path.has_full_scan |= input.has_full_scan;

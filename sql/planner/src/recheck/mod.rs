@@ -41,8 +41,12 @@ pub(crate) fn derive(rel: &mut Rel, columns: &mut Columns) {
             let is_locked = |scan: &Scan| targets.iter().any(|target| target.scan.first == scan.first);
             *recheck = Builder::new(&is_locked, columns).query(input);
         }
-        Rel::Update(update) => update.recheck = Builder::new(&only(update.target.first), columns).query(&mut update.input),
-        Rel::Delete(delete) => delete.recheck = Builder::new(&only(delete.target.first), columns).query(&mut delete.input),
+        Rel::Update(update) => {
+            update.recheck = Builder::new(&only(update.target.first), columns).query(&mut update.input)
+        }
+        Rel::Delete(delete) => {
+            delete.recheck = Builder::new(&only(delete.target.first), columns).query(&mut delete.input)
+        }
         Rel::Merge(merge) => merge.recheck = Builder::new(&only(merge.target.first), columns).merge(&mut merge.input),
         _ => {}
     }

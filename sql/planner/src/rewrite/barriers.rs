@@ -14,7 +14,10 @@ use alluvium_types::functions::FunctionRef;
 use alluvium_types::functions::framework::operand::GATED_OPERAND;
 use alluvium_types::{DataType, Datum};
 
-use super::leakproof::{has_fallible_part, has_gateable_operands, is_comparison, is_leakproof, is_leakproof_node, is_single_scan, leaky_columns};
+use super::leakproof::{
+    has_fallible_part, has_gateable_operands, is_comparison, is_leakproof, is_leakproof_node, is_single_scan,
+    leaky_columns,
+};
 use super::projection_pull_up::run_once;
 use super::simplify::equality;
 use crate::Planner;
@@ -73,7 +76,8 @@ impl Planner<'_> {
             Operands::Outer => has_outer_operand(predicate, &own, &leaky),
         };
         // Before paths are made, EXISTS can still be decorrelated, which would leave a probe without its outer columns.
-        let is_probed = |predicate: &Scalar| !predicate.is_volatile() && (operands == Operands::Outer || is_local(predicate, &own));
+        let is_probed =
+            |predicate: &Scalar| !predicate.is_volatile() && (operands == Operands::Outer || is_local(predicate, &own));
         while gates.len() < MAX_PROBES {
             // Equalities come first, so that the probes of the others search by them.
             let passing = (0..predicates.len()).filter(|at| may_pass(&predicates[*at]));

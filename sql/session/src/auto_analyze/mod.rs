@@ -173,7 +173,8 @@ impl AutoAnalyzer {
             state.tables.entry((database, table.oid)).or_default().attempt(now_us);
             let interrupt = Arc::new(Interrupt::of_process(PROCESS));
             *self.sampling.lock() = Some((now_us, interrupt.clone()));
-            let gathered = self.guarded(database, Some(table.name.as_str()), round, || self.gather(database, &table, &interrupt));
+            let gathered =
+                self.guarded(database, Some(table.name.as_str()), round, || self.gather(database, &table, &interrupt));
             *self.sampling.lock() = None;
             state.owners.entry(table.owner).or_default().spend((self.server.clock)() - now_us);
             match (gathered.flatten(), &table.statistics) {

@@ -125,7 +125,8 @@ fn changes_before_a_restart_are_found() {
 
 #[test]
 fn rows_that_ddl_removes_count_as_changed() {
-    let parent = "CREATE TABLE p (a int NOT NULL, b int) PARTITION BY LIST (a); ALTER TABLE p ATTACH PARTITION t DEFAULT";
+    let parent =
+        "CREATE TABLE p (a int NOT NULL, b int) PARTITION BY LIST (a); ALTER TABLE p ATTACH PARTITION t DEFAULT";
     for (ddl, stored) in [
         ("TRUNCATE t; INSERT INTO t SELECT generate_series(1, 60)", 2),
         ("ALTER TABLE p DETACH PARTITION t", 1),

@@ -68,7 +68,8 @@ fn a_subquery_fails_only_if_a_visible_row_reaches_it() {
             }
         }
         let bounds: Vec<_> = (1..=4).map(|n| format!("x > (SELECT tenant + {n} FROM member)")).collect();
-        let search = format!("SELECT x FROM {from} WHERE {} AND id = (SELECT tenant + 8 FROM member)", bounds.join(" AND "));
+        let search =
+            format!("SELECT x FROM {from} WHERE {} AND id = (SELECT tenant + 8 FROM member)", bounds.join(" AND "));
         assert_eq!(query(&mut session, &search), "8 SELECT 1");
         let plan = query(&mut session, &format!("EXPLAIN {search}"));
         assert!(plan.contains("t_pkey") && plan.matches("Operands").count() == 4, "{plan}");
@@ -89,7 +90,8 @@ fn the_writes_before_a_dropped_error_are_undone() {
 #[test]
 fn an_expression_of_the_outer_row_searches_through_a_barrier() {
     let mut session = reader();
-    let setup = "RESET ROLE; CREATE TABLE o (n int, zero int); INSERT INTO o VALUES (6, 0), (7, 0), (NULL, 0); ANALYZE o;
+    let setup =
+        "RESET ROLE; CREATE TABLE o (n int, zero int); INSERT INTO o VALUES (6, 0), (7, 0), (NULL, 0); ANALYZE o;
         CREATE VIEW single WITH (security_barrier) AS SELECT * FROM t WHERE tenant = 0;
         GRANT SELECT ON o, single TO reader; SET ROLE reader";
     assert_eq!(query(&mut session, setup), "SET");
@@ -119,17 +121,22 @@ fn no_operand_is_evaluated_again_for_a_hidden_row() {
     // A nested loop returns its first row before it reads the second.
     assert_eq!(query(&mut session, "SET enable_hashjoin = off; SET enable_mergejoin = off"), "SET");
     for (from, guess) in [("t", 7), ("t", 7777), ("v", 7), ("v", 7777)] {
-        for operand in ["current_setting('app.id')::int", "coalesce((SELECT NULL::int), current_setting('app.id')::int)"] {
+        for operand in
+            ["current_setting('app.id')::int", "coalesce((SELECT NULL::int), current_setting('app.id')::int)"]
+        {
             assert_eq!(query(&mut session, "SET app.id = '8'"), "SET");
-            let select =
-                format!("SELECT set_config('app.id', 'bad', false) FROM {from} WHERE id IN (2, {guess}) AND x < {operand}");
+            let select = format!(
+                "SELECT set_config('app.id', 'bad', false) FROM {from} WHERE id IN (2, {guess}) AND x < {operand}"
+            );
             assert_eq!(query(&mut session, &select), "bad SELECT 1", "{select}");
         }
         // The copies of these subqueries share no answer.
         let count = format!("SELECT count(*) FROM {from} WHERE secret = {guess}");
         for select in [
             format!("{count} AND (x > 0) = EXISTS (SELECT WHERE noisy() = 0)"),
-            format!("SELECT (WITH c AS MATERIALIZED (SELECT m.tenant) {count} AND x = (SELECT noisy() FROM c)) FROM member m"),
+            format!(
+                "SELECT (WITH c AS MATERIALIZED (SELECT m.tenant) {count} AND x = (SELECT noisy() FROM c)) FROM member m"
+            ),
         ] {
             session.take_notices();
             assert_eq!(query(&mut session, &select), "0 SELECT 1", "{select}");

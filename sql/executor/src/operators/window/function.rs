@@ -132,7 +132,8 @@ impl CallState {
     pub(super) fn first_needed(&self, call: &WindowCallCode, next: usize) -> usize {
         use WindowFunctionCode as F;
         let (first, end) = self.frames.last;
-        let only_grows = matches!(call.frame.start, FrameBound::Unbounded) && call.frame.exclude == FrameExclusion::None;
+        let only_grows =
+            matches!(call.frame.start, FrameBound::Unbounded) && call.frame.exclude == FrameExclusion::None;
         match &call.function {
             F::RowNumber | F::Rank | F::DenseRank | F::PercentRank | F::CumeDist | F::Ntile => next,
             F::Lag | F::Lead => match call.args.get(1) {

@@ -136,7 +136,8 @@ impl Operator for Window {
         }
         // A complete partition grows no further.
         if !self.partition.is_complete {
-            let needed = self.code.calls.iter().zip(&self.calls).map(|(call, state)| state.first_needed(call, self.next));
+            let needed =
+                self.code.calls.iter().zip(&self.calls).map(|(call, state)| state.first_needed(call, self.next));
             self.partition.rows.trim(needed.fold(self.next, usize::min), cx)?;
         }
         self.has_ended = !passes(self.code.run_condition.as_ref(), out, cx)?;

@@ -154,7 +154,13 @@ impl Binder<'_> {
         }
         rel = rel.mapped(converted);
         let kind = SubqueryKind::Quantified { left: coerced, operators, all };
-        Ok(Scalar::Subquery(Box::new(Subquery { kind, query: rel, output: columns, data_type: DataType::BOOL, is_subplan: false })))
+        Ok(Scalar::Subquery(Box::new(Subquery {
+            kind,
+            query: rel,
+            output: columns,
+            data_type: DataType::BOOL,
+            is_subplan: false,
+        })))
     }
 
     /// `(a, b) < ANY|ALL (query)`, as `true = ANY|ALL` of the comparisons with each row of the query.
@@ -167,7 +173,13 @@ impl Binder<'_> {
         let equal = resolve::builtin_operator("=", Some(DataType::BOOL), DataType::BOOL)?.function;
         let kind = SubqueryKind::Quantified { left: vec![Scalar::bool(true)], operators: vec![equal], all };
         let query = query.rel.mapped(vec![(id, compared)]);
-        Ok(Scalar::Subquery(Box::new(Subquery { kind, query, output: vec![id], data_type: DataType::BOOL, is_subplan: false })))
+        Ok(Scalar::Subquery(Box::new(Subquery {
+            kind,
+            query,
+            output: vec![id],
+            data_type: DataType::BOOL,
+            is_subplan: false,
+        })))
     }
 
     /// 42601 unless a subquery has as many columns as the row that it is compared with.
@@ -184,7 +196,13 @@ impl Binder<'_> {
         let fields: Vec<Scalar> = query.output.iter().map(|output| self.columns.scalar(output.id)).collect();
         let id = self.columns.add(DataType::RECORD, "row");
         let query = query.rel.mapped(vec![(id, Scalar::Record { fields: fields.clone(), names: None })]);
-        let row = Subquery { kind: SubqueryKind::Scalar, query, output: vec![id], data_type: DataType::RECORD, is_subplan: false };
+        let row = Subquery {
+            kind: SubqueryKind::Scalar,
+            query,
+            output: vec![id],
+            data_type: DataType::RECORD,
+            is_subplan: false,
+        };
         let row = self.share(Scalar::Subquery(Box::new(row)), shared);
         fields.iter().enumerate().map(|(at, field)| field_at(row.clone(), at, field.data_type())).collect()
     }

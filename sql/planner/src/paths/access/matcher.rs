@@ -175,8 +175,8 @@ impl Matcher<'_> {
     /// The first lower or upper end that an inequality gives an operand.
     pub fn end(self, key: Operand<'_>, is_lower: bool) -> Option<RangeEnd<Scalar>> {
         let mut comparisons = self.predicates.iter().filter_map(|predicate| self.compared(predicate, key));
-        let (operator, value, _) =
-            comparisons.find(|(operator, ..)| *operator != Comparison::Equal && operator.is_lower_bound() == is_lower)?;
+        let (operator, value, _) = comparisons
+            .find(|(operator, ..)| *operator != Comparison::Equal && operator.is_lower_bound() == is_lower)?;
         Some(RangeEnd { values: vec![value.clone()], included: operator.is_inclusive() })
     }
 

@@ -148,7 +148,14 @@ impl Planner<'_> {
 }
 
 fn candidate(at: usize, path: PathRef<'_>, sorted_keys: usize, merge_key: Option<ColumnId>) -> Candidate<'_> {
-    Candidate { leaves: 1 << at, estimate: path.estimate, penalty: path.penalty, sorted_keys, merge_key, source: Source::Leaf(path) }
+    Candidate {
+        leaves: 1 << at,
+        estimate: path.estimate,
+        penalty: path.penalty,
+        sorted_keys,
+        merge_key,
+        source: Source::Leaf(path),
+    }
 }
 
 /// Whether running a subtree more often, or less often, cannot be noticed.

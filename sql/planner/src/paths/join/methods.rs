@@ -120,7 +120,9 @@ impl<'r> JoinSearch<'_, '_, 'r> {
         let rescanned = single(right.leaves).filter(|at| {
             !operators.material && self.graph.leaves[*at].scan().is_some() && is_repeatable(self.graph.leaves[*at].rel)
         });
-        for outer in left.candidates.iter().filter(|outer| is_needed || is_small && self.share < 1.0 && outer.sorted_keys > 0) {
+        for outer in
+            left.candidates.iter().filter(|outer| is_needed || is_small && self.share < 1.0 && outer.sorted_keys > 0)
+        {
             let startup = outer.estimate.cost_to(Some(1.0)) + kept.estimate.total;
             let total = outer.estimate.total + kept.estimate.total + right.rows * cost::ROW + left.rows * each;
             let (method, rescans) = match rescanned {
@@ -192,7 +194,8 @@ impl<'r> JoinSearch<'_, '_, 'r> {
 
     /// The number of different lookups that `rows` left rows make, if their results may be cached.
     fn distinct_keys(&mut self, at: usize, conditions: &[usize], rows: f64) -> Option<f64> {
-        if rows * self.share < MIN_MEMOIZED_ROWS || !self.planner.scans.index || !self.planner.context.operators.memoize {
+        if rows * self.share < MIN_MEMOIZED_ROWS || !self.planner.scans.index || !self.planner.context.operators.memoize
+        {
             return None;
         }
         let mut count = 1.0;

@@ -120,7 +120,9 @@ impl<'r> JoinSearch<'_, '_, 'r> {
             .select(|condition| left_set.is_power_of_two() && condition.leaves == left_set && condition.on.is_none());
         let mut left = filter_path(self.path(outer)?, self.graph.scalars(&own).into(), outer.estimate.rows);
         let (mut right, decided) = match method {
-            Method::Hash { right, .. } | Method::SortMerge { right } | Method::Materialized { right } => (self.path(right)?, Conditions::new()),
+            Method::Hash { right, .. } | Method::SortMerge { right } | Method::Materialized { right } => {
+                (self.path(right)?, Conditions::new())
+            }
             Method::Merge { right, condition, .. } => (self.path(right)?, Conditions::from_slice(&[*condition])),
             Method::Parameterized { leaf, lookup: None, .. } => (self.inputs[*leaf].whole.clone(), Conditions::new()),
             Method::Parameterized { leaf, lookup: Some(lookup), .. } => {

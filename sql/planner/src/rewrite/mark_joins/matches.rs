@@ -23,7 +23,8 @@ impl Planner<'_> {
             return false;
         }
         let keys: Vec<Scalar> = keys.iter().map(|key| key.inner.clone()).collect();
-        let rows = self.by_rows(|planner| planner.cheapest_path(query, &Demand::all(&[])).map(|path| path.estimate.rows));
+        let rows =
+            self.by_rows(|planner| planner.cheapest_path(query, &Demand::all(&[])).map(|path| path.estimate.rows));
         !rows.is_ok_and(|rows| rows <= self.group_count(&keys, rows) * MAX_ROWS_PER_KEY)
     }
 
@@ -38,7 +39,8 @@ impl Planner<'_> {
     ) -> Option<(Rel, Vec<Scalar>)> {
         let (columns, mut values) = (ColumnSet::output(outer), Vec::new());
         on.iter().for_each(|condition| add_outer_values(condition, &columns, &mut values));
-        let is_decided = |condition: &Scalar| !condition.has_subquery() && depends_only_on(condition, &values, &columns);
+        let is_decided =
+            |condition: &Scalar| !condition.has_subquery() && depends_only_on(condition, &values, &columns);
         if !is_deterministic(outer) || !on.iter().all(is_decided) {
             return None;
         }
@@ -78,12 +80,7 @@ fn can_be_key(of: DataType) -> bool {
 fn is_deterministic(rel: &Rel) -> bool {
     let mut found = matches!(
         rel,
-        Rel::Scan(_)
-            | Rel::Values { .. }
-            | Rel::Cte { .. }
-            | Rel::Filter { .. }
-            | Rel::Map { .. }
-            | Rel::Join { .. }
+        Rel::Scan(_) | Rel::Values { .. } | Rel::Cte { .. } | Rel::Filter { .. } | Rel::Map { .. } | Rel::Join { .. }
     );
     rel.for_each_scalar(&mut |scalar| found = found && !scalar.has_subquery());
     rel.for_each_input(&mut |input| found = found && is_deterministic(input));
