@@ -43,6 +43,8 @@ struct Current {
     object: Versioned,
     stored: StoredManifest,
     next_part: u64,
+    /// An update has begun and not succeeded, so the stored manifest may be newer than `manifest`.
+    is_in_doubt: bool,
 }
 
 fn transient(error: SwapError) -> OwnerError {
@@ -121,7 +123,7 @@ impl ManifestOwner {
                 reader: StoredManifest::new(store, branch, shard),
                 generation: manifest.generation,
                 writer,
-                current: Mutex::new(Current { manifest, object, stored, next_part: FIRST_PART }),
+                current: Mutex::new(Current { manifest, object, stored, next_part: FIRST_PART, is_in_doubt: false }),
                 repaired: parking_lot::Mutex::default(),
             };
             owner.note_repaired(owner.rewritten(damage).into_iter().chain(replaced));
@@ -211,6 +213,9 @@ impl ManifestOwner {
     /// Changes the manifest. Returns only once the change is in or the shard is lost: as long as the outcome of a write
     /// is in doubt, no other change may be based on the old manifest. `pause` is called with the reason before each
     /// further trial.
+    ///
+    /// # Errors
+    /// After a call that failed or was cancelled, every call answers [`OwnerError::Abandoned`]. The next owner reads what is stored.
     pub async fn update<P: Future<Output = bool>>(
         &self,
         change: impl FnOnce(&mut Manifest),
@@ -219,6 +224,9 @@ impl ManifestOwner {
     ) -> Result<Manifest, OwnerError> {
         let mut guard = self.current.lock().await;
         let current = &mut *guard;
+        if std::mem::replace(&mut current.is_in_doubt, true) {
+            return Err(OwnerError::Abandoned);
+        }
         let mut next = current.manifest.successor();
         change(&mut next);
         let next_name = || {
@@ -230,8 +238,6 @@ impl ManifestOwner {
         loop {
             match self.write(current, (&next, &head), &mut parts).await {
                 Ok(()) => break,
-                // Giving up leaves `current` behind what may be stored. That happens only when the server stops; the next
-                // one reads what is stored.
                 Err(OwnerError::Object(error)) if !pause(error.to_string()).await => return Err(OwnerError::Abandoned),
                 Err(OwnerError::Object(_)) => {}
                 Err(error) => return Err(error),
@@ -239,6 +245,7 @@ impl ManifestOwner {
         }
         show(&next);
         current.manifest = next.clone();
+        current.is_in_doubt = false;
         Ok(next)
     }
 

@@ -177,6 +177,30 @@ async fn an_overtaken_owner_does_not_take_damage_for_its_own() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_abandoned_update_is_not_overwritten() {
+    use crate::shard::error::OwnerError;
+    use crate::shard::owner::ManifestOwner;
+
+    for is_cancelled in [false, true] {
+        let fate = Arc::new(parking_lot::Mutex::new(Fate::Answered));
+        let decided = fate.clone();
+        let faulty = FaultyStore::new(Arc::new(object_store::memory::InMemory::new()), move |_| *decided.lock());
+        let store = ObjectStore::new(Arc::new(faulty), Path::default(), RetryPolicy::none());
+        let (config, writer) = (config(), (uuid::Uuid::nil(), alluvium_storage::Generation(0)));
+        let owner = ManifestOwner::attach(&store, None, &config.branch_history, (config.shard, config.layout), writer);
+        let owner = owner.await.unwrap();
+        *fate.lock() = Fate::AnswerLost;
+        let pause = |_| async move { is_cancelled && std::future::pending::<bool>().await };
+        let flush = owner.update(|manifest| manifest.durable_lsn = Lsn(500), pause, |_| {});
+        assert_eq!(tokio::time::timeout(Duration::from_secs(1), flush).await.is_err(), is_cancelled);
+        *fate.lock() = Fate::Answered;
+        let outcome = owner.update(|_| {}, |_| async { false }, |_| {}).await;
+        assert_eq!(Head::decode(&store.get(KEY).await.unwrap()).unwrap().manifest.durable_lsn, Lsn(500));
+        assert!(matches!(outcome, Err(OwnerError::Abandoned)), "{outcome:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_shard_that_has_layers_does_not_begin_empty() {
     let mut fixture = Fixture::new(4, 30);
     let server = fixture.start(config()).await;
