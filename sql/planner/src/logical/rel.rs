@@ -22,7 +22,8 @@ pub struct Gate {
     pub operands: Vec<Scalar>,
     /// The outer columns by which the input reads their values.
     pub columns: Vec<ColumnId>,
-    /// The visible rows that reach the operands. If there are none, an error is dropped. The visitors of a tree skip it.
+    /// The visible rows that reach the operands. If there are none, an error is dropped. Of the visitors of a tree, only
+    /// [`Rel::for_each_scalar_deep_mut`] enters it.
     pub probe: Option<Arc<Rel>>,
 }
 
@@ -517,6 +518,10 @@ impl Rel {
     /// All scalars of the tree, mutably; queries inside scalars are left to the visitor.
     pub fn for_each_scalar_deep_mut(&mut self, visit: &mut dyn FnMut(&mut Scalar)) {
         self.for_each_scalar_mut(visit);
+        // A probe reads the same outer columns as the input, and each partition of the outer table renames them.
+        if let Rel::Barrier { gate: Gate { probe: Some(probe), .. }, .. } = self {
+            Arc::make_mut(probe).for_each_scalar_deep_mut(visit);
+        }
         self.for_each_input_mut(&mut |input| input.for_each_scalar_deep_mut(visit));
     }
 

@@ -165,3 +165,13 @@ fn only_the_innermost_of_nested_subqueries_get_gates() {
     });
     assert_eq!(gates, [3, 4, 4]);
 }
+
+#[test]
+fn a_probe_reads_the_outer_row_of_a_partition() {
+    let mut session = reader();
+    let setup = "RESET ROLE; CREATE TABLE p (k int) PARTITION BY LIST (k); CREATE TABLE p1 PARTITION OF p DEFAULT;
+        INSERT INTO p VALUES (5), (7777)";
+    assert_eq!(query(&mut session, setup), "INSERT 0 2");
+    let select = "SELECT k FROM p WHERE k = 0 OR EXISTS (SELECT FROM v WHERE secret > k AND x > (TABLE member))";
+    assert_eq!(query(&mut session, select), "5 SELECT 1");
+}
