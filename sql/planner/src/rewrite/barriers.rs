@@ -14,6 +14,7 @@ use alluvium_types::functions::FunctionRef;
 use alluvium_types::functions::framework::operand::GATED_OPERAND;
 use alluvium_types::{DataType, Datum};
 
+use super::ctes::locks_at_any_level;
 use super::leakproof::{
     has_fallible_part, has_gateable_operands, is_comparison, is_leakproof, is_leakproof_node, is_single_scan,
     leaky_columns,
@@ -22,7 +23,7 @@ use super::projection_pull_up::run_once;
 use super::simplify::equality;
 use crate::Planner;
 use crate::logical::column_set::ColumnSet;
-use crate::logical::rel::{Gate, Rel};
+use crate::logical::rel::{Gate, Rel, Scan};
 use crate::logical::scalar::{ColumnId, Scalar};
 use crate::physical::subquery::nests_deeper;
 
@@ -71,8 +72,11 @@ impl Planner<'_> {
     /// A filtered barrier, with a gate around it for each predicate that passes.
     fn gated(&mut self, mut barrier: Rel, mut predicates: Vec<Scalar>, operands: Operands) -> Rel {
         let (own, leaky, mut gates) = (ColumnSet::output(&barrier), leaky_columns(&barrier), Vec::new());
+        let unindexed = unindexed_columns(&barrier);
         let may_pass = |predicate: &Scalar| match operands {
-            Operands::Subqueries => has_subquery_operand(predicate, &leaky),
+            Operands::Subqueries => {
+                has_subquery_operand(predicate, &leaky) && !locks_without_search(predicate, &unindexed)
+            }
             Operands::Outer => has_outer_operand(predicate, &own, &leaky),
         };
         // Before paths are made, EXISTS can still be decorrelated, which would leave a probe without its outer columns.
@@ -146,6 +150,24 @@ fn is_routine(scalar: &Scalar) -> bool {
 /// Whether a predicate is a leakproof comparison with an uncorrelated subquery.
 fn has_subquery_operand(predicate: &Scalar, leaky: &ColumnSet) -> bool {
     predicate.has_subquery() && is_leakproof(predicate, leaky) && has_gateable_operands(predicate)
+}
+
+/// Whether a predicate locks rows and cannot be an index condition. A gate would wait for locks that no visible row needs.
+fn locks_without_search(predicate: &Scalar, unindexed: &ColumnSet) -> bool {
+    predicate.any(&|part| matches!(part, Scalar::Subquery(subquery) if locks_at_any_level(&subquery.query)))
+        && !predicate.any(&|part| matches!(part, Scalar::Column { id, .. } if !unindexed.contains(*id)))
+}
+
+/// The columns of a tree's tables that are known to be a key of no index.
+fn unindexed_columns(rel: &Rel) -> ColumnSet {
+    let mut found = ColumnSet::default();
+    if let Rel::Scan(Scan { table, first, inherit: false, .. }) = rel {
+        let indexes = table.primary_key.iter().map(|_| None).chain(table.indexes.iter().map(|index| Some(&**index)));
+        let keys: Vec<usize> = indexes.flat_map(|index| table.entry_columns(index)).map(|key| key.column).collect();
+        (0..table.columns.len()).filter(|at| !keys.contains(at)).for_each(|at| found.insert(first + at));
+    }
+    rel.for_each_input(&mut |input| found.union_with(&unindexed_columns(input)));
+    found
 }
 
 /// Whether a predicate is a comparison that is leakproof, given the values of operands that read none of the columns `own`.

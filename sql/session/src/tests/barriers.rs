@@ -175,3 +175,15 @@ fn a_probe_reads_the_outer_row_of_a_partition() {
     let select = "SELECT k FROM p WHERE k = 0 OR EXISTS (SELECT FROM v WHERE secret > k AND x > (TABLE member))";
     assert_eq!(query(&mut session, select), "5 SELECT 1");
 }
+
+#[test]
+fn a_locking_subquery_passes_only_to_search_an_index() {
+    let mut session = reader();
+    assert_eq!(query(&mut session, "RESET ROLE"), "RESET");
+    for (id, expected) in [(7, "SELECT 0"), (7777, "SELECT 0"), (8, "21000")] {
+        let select = format!("SELECT id FROM v WHERE id = {id} AND x = (SELECT x FROM t FOR UPDATE)");
+        assert_eq!(query(&mut session, &select), expected, "{select}");
+    }
+    let plan = query(&mut session, "EXPLAIN SELECT x FROM v WHERE id = (SELECT tenant FROM member FOR UPDATE)");
+    assert!(plan.contains("t_pkey"), "{plan}");
+}
