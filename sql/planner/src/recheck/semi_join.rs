@@ -44,22 +44,15 @@ impl Builder<'_> {
                 if let Some(keys) = keys {
                     return Some(self.are_unchanged(&keys, &own));
                 }
-                // So do other comparisons, as long as their columns have not changed.
-                let compared: Option<Vec<Scalar>> = ties().map(|tie| compared_column(tie, &own).cloned()).collect();
-                let unchanged = compared.map(|columns| self.are_unchanged(&columns, &own));
                 // Copies of a subquery share their column ids, and so cannot be joined side by side.
                 let copied = ties().filter(|tie| !tie.has_subquery());
                 let old: Vec<Scalar> = copied.map(|tie| self.over_old_values(tie, &own)).collect();
-                let rerun = Scalar::Subquery(Box::new(Subquery {
+                Some(Scalar::Subquery(Box::new(Subquery {
                     kind: SubqueryKind::Exists { negated: false },
                     query: query.filtered(old),
                     output: subquery.output.clone(),
                     ..*subquery
-                }));
-                Some(match unchanged {
-                    Some(unchanged) => Scalar::Or(vec![unchanged, rerun]),
-                    None => rerun,
-                })
+                })))
             }
             _ => None,
         }
@@ -96,12 +89,4 @@ fn outer_key<'a>(condition: &'a Scalar, outer: &ColumnSet) -> Option<&'a Scalar>
     let (left, right) = equality(condition)?;
     let (key, other) = if ColumnSet::of(left).intersects(outer) { (left, right) } else { (right, left) };
     (ColumnSet::of(key).is_subset(outer) && !ColumnSet::of(other).intersects(outer)).then_some(key)
-}
-
-/// The operand of a comparison that is one of the `outer` columns, if the other operand reads none of them.
-fn compared_column<'a>(condition: &'a Scalar, outer: &ColumnSet) -> Option<&'a Scalar> {
-    let Scalar::Call { function, args, .. } = condition else { return None };
-    let mut operands = args.iter().filter(|operand| ColumnSet::of(operand).intersects(outer));
-    let column = operands.next().filter(|operand| matches!(operand, Scalar::Column { .. }))?;
-    (function.comparison().is_some() && operands.next().is_none()).then_some(column)
 }
