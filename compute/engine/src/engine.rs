@@ -63,8 +63,8 @@ impl Engine {
             return Ok(());
         }
         self.shipper.group_commit.hurry(lsn);
-        if lsn > self.positions.sealed() {
-            self.sequencer.seal_more();
+        if lsn > self.positions.shipped() {
+            self.sequencer.ship_more();
         }
         let _wait = crate::blocking::waiting(alluvium_base::interrupt::Wait::Log);
         block_on(&self.runtime, self.shipper.wait_durable(lsn))?

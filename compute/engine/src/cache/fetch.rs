@@ -275,7 +275,13 @@ impl PageCache {
         Some(Box::new(unsafe { self.pool.page(frame) }.clone()))
     }
 
+    /// The request for a version that was not found in memory. That version is durable, so it is asked for at a durable LSN: no tier
+    /// has a later one yet, and after a failover it belongs to other records. Only freeing a page leaves no version in memory.
     pub(super) fn request_for(&self, page: PageNo, at: Lsn, priority: Priority) -> GetPage {
+        let absent_change = Lsn(self.directory.slot(page).evicted_lsn.load(Ordering::Acquire));
+        let durable = self.positions.durable();
+        let is_freed = durable < absent_change && absent_change <= at;
+        let at = if is_freed { at } else { at.min(durable) };
         GetPage { page, at, not_modified_since: self.last_change(page).min(at), priority }
     }
 

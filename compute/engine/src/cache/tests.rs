@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use alluvium_logstore::client::EpochGrant;
+use alluvium_pageserver::client::Priority;
 use alluvium_storage::{BranchId, Epoch, Lsn, PageNo};
 use tokio::runtime::Runtime;
 
@@ -232,4 +233,14 @@ fn a_frame_is_free_again_once_its_last_pin_is_gone() {
     assert_eq!(pool.available(), 1);
     pool.unpin(frames[0]);
     assert_eq!(pool.available(), 2);
+}
+
+#[test]
+fn a_miss_of_an_undurable_snapshot_is_fetched_at_the_durable_lsn() {
+    let runtime = runtime();
+    let cache = cache(&runtime, 64);
+    let asked_at = |at| cache.request_for(PAGE, Lsn(at), Priority::Foreground).at.0;
+    assert_eq!([50, 150].map(asked_at), [50, 100]);
+    cache.outdate(PAGE, Lsn(140));
+    assert_eq!([130, 150].map(asked_at), [100, 150], "a freed page has no version in memory");
 }

@@ -1,10 +1,10 @@
-//! For each lock, the commit LSN of its last holder. The next holder waits until it is durable before it reads.
+//! For each lock, the commit LSN of its last holder. The next holder's snapshots hold it, and its commit waits for it.
 //!
 //! Commits give back their locks before they are durable. The next holder builds on what others cannot see yet, and
 //! a snapshot taken at the durable LSN would not show it either: a statement that reads after one that locked would find rows
 //! as they were before. So commits leave their LSN with the names of their locks.
 //!
-//! Lock names share slots by hash. A collision causes an unnecessary wait, as long as a group takes to become durable.
+//! Lock names share slots by hash. A collision causes an unnecessary dependency, until a group is durable.
 
 use std::hash::BuildHasher;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -56,8 +56,8 @@ impl GroupCommit {
         }
     }
 
-    /// Whether a group of so many commits leaves now: then it does. `sealed`: the end of the one before. By the sequencer's holder.
-    pub(crate) fn try_leave(&self, commits: usize, sealed: Lsn) -> bool {
+    /// Whether a group of so many commits leaves now: then it does. `shipped`: the end of the one before. By the sequencer's holder.
+    pub(crate) fn try_leave(&self, commits: usize, shipped: Lsn) -> bool {
         if !self.is_open() {
             return true;
         }
@@ -65,7 +65,7 @@ impl GroupCommit {
         if complete {
             self.misses.store(0, Ordering::Relaxed);
         }
-        let leaves = complete || self.awaited.load(Ordering::Acquire) > sealed.0;
+        let leaves = complete || self.awaited.load(Ordering::Acquire) > shipped.0;
         if leaves {
             // Nothing is written otherwise: the driver may be giving up just now.
             self.open.store(false, Ordering::Relaxed);
@@ -151,21 +151,21 @@ mod tests {
         writers
     }
 
-    const SEALED: Lsn = Lsn(1_000);
+    const SHIPPED: Lsn = Lsn(1_000);
 
     #[test]
     fn a_group_waits_for_as_many_as_are_still_writing() {
         let group_commit = GroupCommit::default();
         let mut writers = writing(&group_commit, 8);
-        assert!(group_commit.try_leave(1, SEALED), "nobody has answered yet: the first leaves at once");
+        assert!(group_commit.try_leave(1, SHIPPED), "nobody has answered yet: the first leaves at once");
         group_commit.answered();
         for commits in 1..4 {
-            assert!(!group_commit.try_leave(commits, SEALED), "{commits}");
+            assert!(!group_commit.try_leave(commits, SHIPPED), "{commits}");
             group_commit.writers().ended(&mut writers.pop().expect("one of eight"));
         }
         group_commit.writers().ended(&mut writers.pop().expect("one of eight"));
-        assert!(group_commit.try_leave(4, SEALED));
-        assert!(group_commit.try_leave(1, SEALED), "it has left; the log says when the next may wait");
+        assert!(group_commit.try_leave(4, SHIPPED));
+        assert!(group_commit.try_leave(1, SHIPPED), "it has left; the log says when the next may wait");
     }
 
     #[test]
@@ -173,18 +173,18 @@ mod tests {
         let group_commit = GroupCommit::default();
         let _writer = writing(&group_commit, 1);
         group_commit.answered();
-        assert!(group_commit.try_leave(1, SEALED));
+        assert!(group_commit.try_leave(1, SHIPPED));
     }
 
     #[test]
     fn who_goes_on_afterwards_does_not_wait_for_others() {
         let group_commit = GroupCommit::default();
         let _writers = writing(&group_commit, 8);
-        group_commit.hurry(SEALED);
+        group_commit.hurry(SHIPPED);
         group_commit.answered();
-        assert!(!group_commit.try_leave(1, SEALED), "that group has left");
-        group_commit.hurry(Lsn(SEALED.0 + 1));
-        assert!(group_commit.try_leave(1, SEALED));
+        assert!(!group_commit.try_leave(1, SHIPPED), "that group has left");
+        group_commit.hurry(Lsn(SHIPPED.0 + 1));
+        assert!(group_commit.try_leave(1, SHIPPED));
     }
 
     #[test]
@@ -194,7 +194,7 @@ mod tests {
         let mut waits = 0;
         for _ in 0..1_000 {
             group_commit.answered();
-            if !group_commit.try_leave(1, SEALED) {
+            if !group_commit.try_leave(1, SHIPPED) {
                 group_commit.give_up(false);
                 waits += 1;
             }
@@ -203,7 +203,7 @@ mod tests {
         while !group_commit.is_open() {
             group_commit.answered();
         }
-        assert!(group_commit.try_leave(8, SEALED));
+        assert!(group_commit.try_leave(8, SHIPPED));
         group_commit.answered();
         assert!(group_commit.is_open(), "a wait that was worth it makes up for them");
         group_commit.give_up(true);

@@ -5,12 +5,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use alluvium_storage::Lsn;
 use crossbeam_utils::CachePadded;
 
-/// Invariant: durable ≤ sealed ≤ applied; none ever falls. Durable and sealed are group boundaries, applied
-/// is a batch boundary.
+/// Invariant: durable ≤ shipped ≤ sealed ≤ applied; none ever falls. Durable and shipped are group boundaries, the
+/// others are batch boundaries.
 #[derive(Debug)]
 pub(crate) struct Positions {
     applied: CachePadded<AtomicU64>,
     sealed: CachePadded<AtomicU64>,
+    shipped: CachePadded<AtomicU64>,
     durable: CachePadded<AtomicU64>,
 }
 
@@ -18,7 +19,7 @@ impl Positions {
     /// All at the end of the log as it was found.
     pub(crate) fn new(end: Lsn) -> Self {
         let at = || CachePadded::new(AtomicU64::new(end.0));
-        Self { applied: at(), sealed: at(), durable: at() }
+        Self { applied: at(), sealed: at(), shipped: at(), durable: at() }
     }
 
     /// End of the newest batch whose pages are in the cache.
@@ -26,9 +27,14 @@ impl Positions {
         Lsn(self.applied.load(Ordering::Acquire))
     }
 
-    /// End of the newest group that takes no more batches: versions up to here never change again.
+    /// The newest LSN that can be read outside the sequencer: versions up to here never change again.
     pub(crate) fn sealed(&self) -> Lsn {
         Lsn(self.sealed.load(Ordering::Acquire))
+    }
+
+    /// End of the newest group that takes no more batches.
+    pub(crate) fn shipped(&self) -> Lsn {
+        Lsn(self.shipped.load(Ordering::Acquire))
     }
 
     /// End of the newest group that a majority has on disk: what new snapshots read.
@@ -44,6 +50,12 @@ impl Positions {
     pub(crate) fn set_sealed(&self, lsn: Lsn) {
         debug_assert!(lsn <= self.applied());
         self.sealed.store(lsn.0, Ordering::Release);
+    }
+
+    /// Ends a group with the last applied batch, which seals it.
+    pub(crate) fn set_shipped(&self, lsn: Lsn) {
+        self.set_sealed(lsn);
+        self.shipped.store(lsn.0, Ordering::Release);
     }
 
     /// By the shipper only; `lsn` is the end of a sealed group.

@@ -4,7 +4,7 @@
 //!   sequencer ──group──► driver task ──append──► log          up to `MAX_GROUPS` under way, in order
 //!                             │◄─────durable────┘
 //!                             ├─► durable LSN, waiting sessions
-//!                             └─► sequencer: seal what has gathered meanwhile
+//!                             └─► sequencer: ship what has gathered meanwhile
 //! ```
 //!
 //! An idle shipper sends at once; a busy one lets commits gather until an append is answered, and a page is copied once per
@@ -193,7 +193,7 @@ impl Shipper {
         if self.under_way.load(Ordering::Acquire) >= limit || self.failed.load(Ordering::Acquire) {
             return false;
         }
-        if one_at_a_time && !self.group_commit.try_leave(commits, self.positions.sealed()) {
+        if one_at_a_time && !self.group_commit.try_leave(commits, self.positions.shipped()) {
             return false;
         }
         self.under_way.fetch_add(1, Ordering::AcqRel);
@@ -363,7 +363,7 @@ pub(crate) async fn drive(
                     }
                     shipper.durable(end_lsn, versions_made, &cache);
                     let Some(sequencer) = sequencer.upgrade() else { continue };
-                    sequencer.seal_more();
+                    sequencer.ship_more();
                     if shipper.group_commit.is_open() {
                         patience.as_mut().reset(Instant::now() + group_commit::LONGEST);
                     }
@@ -378,9 +378,9 @@ pub(crate) async fn drive(
                 None => return,
             },
             () = &mut patience, if shipper.group_commit.is_open() => {
-                shipper.group_commit.give_up(shipper.positions.applied() == shipper.positions.sealed());
+                shipper.group_commit.give_up(shipper.positions.applied() == shipper.positions.shipped());
                 let Some(sequencer) = sequencer.upgrade() else { continue };
-                sequencer.seal_more();
+                sequencer.ship_more();
             }
             _ = looks.tick() => {
                 shipper.group_commit.writers().next_period();

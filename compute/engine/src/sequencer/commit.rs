@@ -29,7 +29,7 @@ const SMOOTHED_STEP_US: u64 = 1_000_000;
 const COPY_AHEAD_LIMIT: usize = 256;
 /// Log bytes applied and not yet taken by the log, beyond which commits wait outside: an eighth of the page cache,
 /// within these bounds.
-const UNSEALED_LIMITS_BYTES: (u64, u64) = (4 << 20, 32 << 20);
+const UNSHIPPED_LIMITS_BYTES: (u64, u64) = (4 << 20, 32 << 20);
 /// Longest batch that we make; consumers refuse more.
 pub(super) const BATCH_LIMIT_BYTES: usize = (alluvium_storage::batch::MAX_BATCH_BYTES / 2) as usize;
 
@@ -137,17 +137,17 @@ impl Sequencer {
     /// Backpressure: what is applied stays in memory until the log has it.
     pub(crate) fn wait_for_log(&self) -> Result<()> {
         let limit_bytes = u64::from(self.cache.capacity_pages()) * PAGE_SIZE_BYTES as u64 / 8;
-        let limit_bytes = limit_bytes.clamp(UNSEALED_LIMITS_BYTES.0, UNSEALED_LIMITS_BYTES.1);
-        if self.unsealed_bytes.load(Ordering::Relaxed) < limit_bytes {
+        let limit_bytes = limit_bytes.clamp(UNSHIPPED_LIMITS_BYTES.0, UNSHIPPED_LIMITS_BYTES.1);
+        if self.unshipped_bytes.load(Ordering::Relaxed) < limit_bytes {
             return self.shipper.check();
         }
         let _wait = crate::blocking::waiting(alluvium_base::interrupt::Wait::Log);
         blocking(|| {
             let mut waiting = self.waiting.lock();
-            while self.unsealed_bytes.load(Ordering::Relaxed) >= limit_bytes {
+            while self.unshipped_bytes.load(Ordering::Relaxed) >= limit_bytes {
                 self.shipper.check()?;
                 check_interrupt()?;
-                threads::wait_for(&self.sealed, &mut waiting, INTERRUPT_POLL);
+                threads::wait_for(&self.shipped, &mut waiting, INTERRUPT_POLL);
             }
             Ok(())
         })
@@ -376,10 +376,10 @@ impl Sequencer {
         inner.applying = false;
         crate::backpressure::charge(lsn.since(self.positions.applied()));
         self.positions.set_applied(lsn);
-        self.unsealed_bytes.store(inner.encoder.buffered_bytes() as u64, Ordering::Relaxed);
+        self.unshipped_bytes.store(inner.encoder.buffered_bytes() as u64, Ordering::Relaxed);
         inner.gathered += 1;
         commit.inspect(|commit| self.committed(inner, commit, lsn));
-        self.seal(inner);
+        self.ship(inner);
         Ok(lsn)
     }
 

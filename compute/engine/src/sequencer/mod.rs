@@ -20,6 +20,7 @@ mod commit;
 mod rebuilt;
 mod standby;
 mod trees;
+mod undurable;
 mod writer;
 
 use std::sync::Arc;
@@ -62,12 +63,12 @@ pub(crate) struct Sequencer {
     pub(crate) cache: Arc<PageCache>,
     pub(crate) positions: Arc<Positions>,
     pub(crate) shipper: Arc<Shipper>,
-    /// Bytes applied and not yet sealed, for backpressure without the lock.
-    unsealed_bytes: AtomicU64,
-    /// Held while checking for room, so that no waiter misses [`Sequencer::sealed`].
+    /// Bytes applied and not yet shipped, for backpressure without the lock.
+    unshipped_bytes: AtomicU64,
+    /// Held while checking for room, so that no waiter misses [`Sequencer::shipped`].
     waiting: Mutex<()>,
-    /// Told when everything applied has been sealed.
-    sealed: Condvar,
+    /// Told when everything applied has been shipped.
+    shipped: Condvar,
     /// LSN of the newest applied commit that wrote to the catalog tree.
     catalog_version: AtomicU64,
     /// The same without commits that wrote only statistics. It is raised first.
@@ -90,7 +91,7 @@ pub(crate) struct Inner {
     encoder: BatchEncoder,
     /// The encoder's next buffer.
     spare: Vec<u8>,
-    /// Batches that have not been sealed.
+    /// Batches that have not been shipped.
     gathered: usize,
     /// Pages of the open batch.
     changes: Vec<Change>,
@@ -196,9 +197,9 @@ impl Sequencer {
             cache,
             positions,
             shipper,
-            unsealed_bytes: AtomicU64::new(0),
+            unshipped_bytes: AtomicU64::new(0),
             waiting: Mutex::new(()),
-            sealed: Condvar::new(),
+            shipped: Condvar::new(),
             catalog_version: AtomicU64::new(end.0),
             schema_version: AtomicU64::new(end.0),
             catalog_tree: alluvium_storage::page::meta::CATALOG_TREE,
@@ -262,8 +263,8 @@ impl Sequencer {
         cause.clone()
     }
 
-    /// Seals what was applied, if the log can take a group now and there is something.
-    fn seal(&self, inner: &mut Inner) {
+    /// Ships what was applied, if the log can take a group now and there is something.
+    fn ship(&self, inner: &mut Inner) {
         let bytes = inner.encoder.buffered_bytes();
         if bytes == 0 || !self.shipper.begin_group(bytes, inner.gathered) {
             return;
@@ -271,10 +272,10 @@ impl Sequencer {
         let (start_lsn, buffer, cuts) = inner.encoder.take(std::mem::take(&mut inner.spare));
         let end_lsn = inner.encoder.end_lsn();
         inner.gathered = 0;
-        self.positions.set_sealed(end_lsn);
-        self.unsealed_bytes.store(0, Ordering::Relaxed);
+        self.positions.set_shipped(end_lsn);
+        self.unshipped_bytes.store(0, Ordering::Relaxed);
         drop(self.waiting.lock());
-        self.sealed.notify_all();
+        self.shipped.notify_all();
         // Within the lock, so that groups reach the log in order.
         let bytes = group_bytes(buffer, &mut inner.spare);
         let (versions_made, _) = self.cache.versions_made();
@@ -310,10 +311,10 @@ impl Sequencer {
     }
 
     /// Called when the log has room again.
-    pub(crate) fn seal_more(&self) {
+    pub(crate) fn ship_more(&self) {
         let mut inner = self.inner.lock();
         if !inner.applying {
-            self.seal(&mut inner);
+            self.ship(&mut inner);
         }
     }
 }

@@ -50,7 +50,7 @@ impl Sequencer {
     /// Makes the end of the last batch the newest snapshot. `catalog`: end of the last batch that has changed the catalog
     /// since the one before. `schema`: of the last that has changed more than statistics.
     pub(crate) fn publish(&self, end_lsn: Lsn, catalog: Option<Lsn>, schema: Option<Lsn>) {
-        self.positions.set_sealed(end_lsn);
+        self.positions.set_shipped(end_lsn);
         if let Some(version) = schema {
             self.schema_version.store(version.0, Ordering::Release);
         }

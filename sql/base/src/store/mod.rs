@@ -283,7 +283,12 @@ pub trait Transaction: Statements + Send + Sync {
     /// The snapshot of a REPEATABLE READ transaction, once it has taken one.
     fn transaction_snapshot(&self) -> Result<Option<Lsn>>;
     /// The snapshot of the newest open statement, which is final from now on and stays readable until the transaction ends.
+    /// Waits until it is durable.
     fn retain_snapshot(&self) -> Result<Lsn>;
+    /// The newest commit that the transaction may have seen under its locks, unless that is durable. Valid after its end, too.
+    fn undurable_dependency(&self) -> Option<Lsn> {
+        None
+    }
     fn options(&self) -> TransactionOptions;
     /// Refuses writes from now on, or accepts them again. A transaction that began read-only, or reads history, stays so.
     fn set_read_only(&self, read_only: bool);

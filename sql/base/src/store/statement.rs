@@ -32,7 +32,7 @@ pub struct StatementId(pub u64);
 /// The snapshot that a statement takes, and whether it may write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StatementMode {
-    /// Reads and locks rows. Its snapshot is the durable LSN under READ COMMITTED, else the transaction's.
+    /// Reads and locks rows. Its snapshot is a new one under READ COMMITTED, else the transaction's.
     Query,
     /// The same snapshot; it may write.
     Write,
@@ -237,7 +237,13 @@ impl Statement {
         Ok(OpenStatement { statement: self.clone(), outcome: Some(StatementOutcome::Release) })
     }
 
-    /// The LSN that it reads at. Like every read this makes the snapshot final, which may still advance before that.
+    /// Makes the snapshot final, as every read does. It may still advance before that.
+    pub fn fix_snapshot(&self) -> Result<()> {
+        self.hold().map(drop)
+    }
+
+    /// The LSN that it reads at, which is final from now on. Waits until it is durable: callers label shared caches and files with it,
+    /// and send it to other computes.
     pub fn snapshot_lsn(&self) -> Result<Lsn> {
         self.transaction.snapshot_lsn(self.id)
     }

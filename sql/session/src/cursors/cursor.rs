@@ -135,8 +135,7 @@ impl Runner {
         };
         let mut tables = None;
         if let Source::Execution(execution) = &source {
-            // The snapshot is final from here on.
-            execution.statement().snapshot_lsn()?;
+            execution.statement().fix_snapshot()?;
             tables = Some(self.use_tables_of(&plan));
             if let Some(table) = &mut table {
                 table.mark = execution.statement().mark_cursor(query.locks_rows)?;

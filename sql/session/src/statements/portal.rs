@@ -93,7 +93,7 @@ impl Running {
     /// Prepares a query to stay open while other statements run: its snapshot becomes final, and its tables are in use.
     fn suspend(&mut self, context: &SessionContext) -> Result<()> {
         if let Some(statement) = self.statement() {
-            statement.snapshot_lsn()?;
+            statement.fix_snapshot()?;
             self.tables.get_or_insert_with(|| context.use_tables(self.planned.tables.iter().map(|(oid, _)| *oid)));
         }
         Ok(())

@@ -155,6 +155,10 @@ impl Session {
         if self.context.server.store.is_standby() && read_after > self.context.server.store.durable_lsn() {
             self.context.server.store.block_until_durable(read_after)?;
         }
+        if let Some(seen) = self.seen_lsn.take().filter(|seen| *seen > self.context.server.store.durable_lsn()) {
+            // A commit whose outcome is unknown is no error of this transaction.
+            _ = self.context.server.store.block_until_durable(seen);
+        }
         let lag_ms = if max_lag_ms > 0 { self.context.server.store.lag().as_millis() } else { 0 };
         if lag_ms > u128::from(max_lag_ms) {
             let message = format!("this replica is {lag_ms} ms behind the primary");
@@ -364,6 +368,9 @@ impl Session {
             }
         };
         let committed = open.runner.transaction.commit();
+        if committed.is_err() {
+            self.seen_lsn = open.runner.transaction.undurable_dependency();
+        }
         let changes =
             self.context.end_transaction(committed.as_ref().ok().map(|lsn| lsn.unwrap_or(alluvium_storage::Lsn(0))));
         self.commit_lsn = committed?.or(self.commit_lsn);
@@ -381,6 +388,7 @@ impl Session {
         self.end_portals();
         if let Some(open) = open {
             open.runner.transaction.rollback();
+            self.seen_lsn = open.runner.transaction.undurable_dependency();
         }
         self.context.end_transaction(None);
     }
@@ -420,6 +428,7 @@ impl Session {
                 self.end_portals();
                 self.context.end_exports();
                 open.runner.transaction.rollback();
+                self.seen_lsn = open.runner.transaction.undurable_dependency();
                 self.block = Block::Failed(None);
             }
             Block::Explicit(open) => {

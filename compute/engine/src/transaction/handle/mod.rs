@@ -48,9 +48,13 @@ pub(crate) struct EngineTransaction {
     owner: OwnerId,
     /// The registration of one open statement, or of the last one. Statements beside it have their own.
     snapshot: Snapshot,
-    /// Commits up to here may have given back locks that this transaction has got.
+    /// Commits up to here may have given back locks that this transaction has got, or be in one of its snapshots.
     builds_on: AtomicU64,
-    /// The LSN that must be durable before the newest statement reads its snapshot, which is taken then; 0: it has been taken.
+    /// Whether it has taken a lock other than a plain query's.
+    may_read_undurable: AtomicBool,
+    /// Its last snapshot that other transactions could not see yet, or 0.
+    undurable_snapshot: AtomicU64,
+    /// The LSN that the newest statement's snapshot must hold, which is taken at its first read; 0: it has been taken.
     unsettled: AtomicU64,
     /// Present under SERIALIZABLE, unless the transaction began read-only.
     reads: Option<Arc<Mutex<ReadSet>>>,
@@ -86,6 +90,8 @@ impl EngineTransaction {
             owner,
             snapshot: engine.snapshots.register(lsn),
             builds_on: AtomicU64::new(0),
+            may_read_undurable: AtomicBool::new(false),
+            undurable_snapshot: AtomicU64::new(0),
             unsettled: AtomicU64::new(0),
             reads: (options.isolation == IsolationLevel::Serializable && !options.read_only).then(Arc::default),
             shared: Arc::new(Shared { interrupt, state: Mutex::new(state) }),
@@ -95,6 +101,9 @@ impl EngineTransaction {
 
     /// A lock was granted.
     fn build_on(&self, name: LockName, modes: LockModes) {
+        if !name.is_table() || modes != LockModes::of(TableLockMode::AccessShare) {
+            self.may_read_undurable.store(true, Ordering::Relaxed);
+        }
         let released = self.engine.locks.commit_lsns.released_at(name, modes);
         if released.0 > self.builds_on.load(Ordering::Relaxed) {
             self.builds_on.fetch_max(released.0, Ordering::AcqRel);
@@ -290,10 +299,16 @@ impl Transaction for EngineTransaction {
 
     fn retain_snapshot(&self) -> Result<Lsn> {
         self.settle()?;
-        let state = &mut *self.shared.state.lock();
+        let mut state = self.shared.state.lock();
         let lsn = state.statements.newest().ok_or_else(|| SqlError::internal("no statement is open"))?.snapshot;
-        self.retain(state, lsn);
+        self.retain(&mut state, lsn);
+        drop(state);
+        self.engine.block_durable(lsn)?;
         Ok(lsn)
+    }
+
+    fn undurable_dependency(&self) -> Option<Lsn> {
+        self.undurable()
     }
 
     fn options(&self) -> TransactionOptions {

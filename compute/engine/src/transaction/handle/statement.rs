@@ -31,7 +31,7 @@ enum Source {
 
 impl EngineTransaction {
     /// Makes the snapshot of the newest READ COMMITTED statement final, before its first read: it must hold what earlier statements
-    /// found under locks. Only readers wait, so that a contended row is not held until the update before is durable.
+    /// found under locks. A statement that only writes is spared the seal.
     #[inline]
     pub(super) fn settle(&self) -> Result<()> {
         match self.unsettled.load(Ordering::Acquire) {
@@ -41,15 +41,31 @@ impl EngineTransaction {
     }
 
     fn settle_after(&self, lsn: Lsn) -> Result<()> {
-        self.engine.block_durable(lsn)?;
+        let snapshot = self.snapshot_holding(lsn)?;
         let mut state = self.shared.state.lock();
         if self.unsettled.swap(0, Ordering::AcqRel) != 0 {
-            let durable = self.engine.positions.durable();
             let open = state.statements.newest().expect("an unsettled statement is open");
-            open.snapshot = durable;
-            open.registration.as_ref().unwrap_or(&self.snapshot).set(durable);
+            open.snapshot = snapshot;
+            open.registration.as_ref().unwrap_or(&self.snapshot).set(snapshot);
         }
         Ok(())
+    }
+
+    /// A snapshot that holds the applied commit at `lsn`. If it is not durable, the transaction's commit waits for all that it shows.
+    fn snapshot_holding(&self, lsn: Lsn) -> Result<Lsn> {
+        let known = self.engine.positions.durable().max(Lsn(self.undurable_snapshot.load(Ordering::Acquire)));
+        if lsn <= known {
+            return Ok(known);
+        }
+        if self.may_read_undurable.load(Ordering::Relaxed)
+            && let Some(sealed) = self.engine.sequencer.seal(lsn)
+        {
+            self.builds_on.fetch_max(sealed.0, Ordering::AcqRel);
+            self.undurable_snapshot.store(sealed.0, Ordering::Release);
+            return Ok(sealed);
+        }
+        self.engine.block_durable(lsn)?;
+        Ok(self.engine.positions.durable())
     }
 
     /// Keeps history from `lsn` on until the transaction ends.
@@ -136,7 +152,9 @@ impl Statements for EngineTransaction {
             && let Some(lsn) = self.undurable()
             && self.shared.state.lock().transaction_snapshot.is_none()
         {
-            self.engine.block_durable(lsn)?;
+            let snapshot = self.snapshot_holding(lsn)?;
+            self.snapshot.set(snapshot);
+            self.shared.state.lock().transaction_snapshot = Some(snapshot);
         }
         let state = &mut *self.shared.state.lock();
         if state.finished {
@@ -199,7 +217,9 @@ impl Statements for EngineTransaction {
 
     fn snapshot_lsn(&self, id: StatementId) -> Result<Lsn> {
         self.settle()?;
-        Ok(self.shared.state.lock().statements.get(id)?.snapshot)
+        let snapshot = self.shared.state.lock().statements.get(id)?.snapshot;
+        self.engine.block_durable(snapshot)?;
+        Ok(snapshot)
     }
 
     fn get(&self, id: StatementId, tree: TreeId, key: &[u8]) -> Result<Option<Bytes>> {
@@ -275,8 +295,9 @@ impl Statements for EngineTransaction {
 
     fn mark_cursor(&self, id: StatementId, locks_rows: bool) -> Result<CursorMark> {
         let follows_commits = self.options.isolation.is_by_statement() && !self.options.read_only && !locks_rows;
-        let snapshot = follows_commits.then(|| self.snapshot_lsn(id)).transpose()?;
+        self.settle()?;
         let state = &mut *self.shared.state.lock();
+        let snapshot = follows_commits.then(|| state.statements.get(id).map(|open| open.snapshot)).transpose()?;
         // Moves are remembered for registered snapshots only.
         if let Some(snapshot) = snapshot {
             self.retain(state, snapshot);

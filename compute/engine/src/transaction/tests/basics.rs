@@ -154,7 +154,7 @@ fn a_commit_is_seen_by_writers_before_it_is_durable_and_by_snapshots_after() {
 }
 
 /// A lock's next holder sees the previous holder's commit before it is durable: in statements after the lock, and in a
-/// REPEATABLE READ transaction that begins with it. No client receives data that may still be lost.
+/// REPEATABLE READ transaction that begins with it. Its own commit waits for that one.
 #[test]
 fn statements_after_a_lock_see_what_its_holder_before_committed() {
     type Lock = fn(&Sequential, alluvium_storage::TreeId) -> alluvium_base::error::Result<()>;
@@ -191,23 +191,17 @@ fn statements_after_a_lock_see_what_its_holder_before_committed() {
                 assert_eq!(next.commit().expect("commit"), Some(lsn), "what it was shown must last");
                 continue;
             }
-            let reading = next.clone();
-            let reader = thread::spawn(move || {
-                // The first statement reads nothing, and still fixes the snapshot of REPEATABLE READ.
-                reading.begin_statement().expect("statement");
-                reading.end_statement(StatementOutcome::Keep);
-                reading.begin_statement().expect("statement");
-                text(reading.get(tree, b"b").expect("get"))
-            });
-            thread::sleep(Duration::from_millis(20));
-            assert!(!reader.is_finished(), "it has read before the commit that it builds on was durable");
-            world.log.hold(false);
-            assert_eq!(reader.join().expect("no panic"), Some("2".into()));
+            // The first statement reads nothing, and still fixes the snapshot of REPEATABLE READ.
+            next.begin_statement().expect("statement");
+            next.begin_statement().expect("statement");
+            assert_eq!(text(next.get(tree, b"b").expect("get")), Some("2".into()));
+            assert_eq!(text(world.begin().get(tree, b"b").expect("get")), Some("1".into()));
+            assert_eq!(next.commit().expect("commit"), Some(lsn), "what it has read must last");
         }
     }
 }
 
-/// Only a transaction that depends on the earlier commit and then reads has to wait.
+/// Only a transaction that takes one of its locks depends on the earlier commit.
 #[test]
 fn statements_wait_for_no_commit_that_they_do_not_build_on() {
     let world = World::new(256);

@@ -11,6 +11,7 @@ mod model;
 mod record;
 mod round_trips;
 mod serializable;
+mod undurable;
 
 use std::sync::Arc;
 

@@ -1,0 +1,107 @@
+//! Commits that are read before they are durable.
+
+use std::thread;
+use std::time::Duration;
+
+use alluvium_base::error::SqlState;
+use alluvium_base::store::{Store, TableLockMode, WaitPolicy};
+use alluvium_base::testing::Sequential;
+use alluvium_logstore::client::LogClient;
+use alluvium_storage::{BranchId, Lsn, TreeId};
+
+use super::{World, put, text};
+
+/// A counter at 0, and a log that does not answer.
+fn counter(cache_pages: usize) -> (World, TreeId) {
+    let world = World::new(cache_pages);
+    let tree = world.tree();
+    world.put(tree, &[("n", "0")]);
+    world.log.hold(true);
+    (world, tree)
+}
+
+fn read(transaction: &Sequential, tree: TreeId) -> u32 {
+    text(transaction.get(tree, b"n").expect("get")).expect("a row").parse().expect("a number")
+}
+
+fn locking(world: &World, tree: TreeId) -> Sequential {
+    let transaction = world.begin();
+    transaction.lock_key(tree, b"n").expect("free");
+    transaction
+}
+
+fn increment(transaction: &Sequential, tree: TreeId) -> Lsn {
+    put(transaction, tree, "n", &(read(transaction, tree) + 1).to_string());
+    transaction.commit().expect("commit").expect("wrote")
+}
+
+/// Asserts that `work` ends only when the log answers again.
+fn waits_for_log(world: &World, work: impl FnOnce() + Send) {
+    thread::scope(|scope| {
+        let working = scope.spawn(work);
+        thread::sleep(Duration::from_millis(50));
+        assert!(!working.is_finished());
+        world.log.hold(false);
+    });
+}
+
+#[test]
+fn a_hot_row_takes_many_commits_in_one_round_trip() {
+    let (world, tree) = counter(1024);
+    for _ in 0..20 {
+        increment(&locking(&world, tree), tree);
+    }
+    assert_eq!(read(&world.begin(), tree), 0);
+    let other = |value| world.compute.put_immediate(tree, b"other", bytes::Bytes::from_static(value)).expect("put");
+    let shown = other(b"1");
+    let holder = locking(&world, tree);
+    assert_eq!(read(&holder, tree), 20);
+    other(b"2");
+    assert_eq!(text(holder.get(tree, b"other").expect("get")), Some("1".into()));
+    assert_eq!(holder.commit(), Ok(Some(shown)), "it depends on its whole snapshot");
+}
+
+#[test]
+fn a_reader_of_a_lost_commit_does_not_commit() {
+    let (world, tree) = counter(256);
+    world.runtime.block_on(world.log.acquire_epoch(BranchId(1))).expect("another primary");
+    increment(&locking(&world, tree), tree);
+    let holder = locking(&world, tree);
+    assert_eq!(read(&holder, tree), 1);
+    world.log.hold(false);
+    assert_eq!(world.commit(&holder).expect_err("lost").state(), SqlState::TRANSACTION_RESOLUTION_UNKNOWN);
+}
+
+#[test]
+fn a_snapshot_leaves_its_transaction_only_when_it_is_durable() {
+    for exports in [false, true] {
+        let (world, tree) = counter(256);
+        let lsn = increment(&locking(&world, tree), tree);
+        let holder = locking(&world, tree);
+        let statement = holder.statement().expect("statement");
+        waits_for_log(&world, || {
+            assert_eq!(if exports { holder.retain_snapshot() } else { statement.snapshot_lsn() }, Ok(lsn));
+        });
+    }
+}
+
+#[test]
+fn a_plain_query_reads_nothing_undurable() {
+    let (world, tree) = counter(256);
+    let (writer, query) = (world.begin(), world.begin());
+    writer.lock_table(7, TableLockMode::AccessExclusive, WaitPolicy::Block).expect("free");
+    increment(&writer, tree);
+    query.lock_table(7, TableLockMode::AccessShare, WaitPolicy::Block).expect("free");
+    waits_for_log(&world, || assert_eq!(read(&query, tree), 1));
+}
+
+#[test]
+fn undurable_versions_take_a_bounded_part_of_the_cache() {
+    let (world, tree) = counter(64);
+    waits_for_log(&world, || {
+        for _ in 0..12 {
+            increment(&locking(&world, tree), tree);
+        }
+    });
+    assert_eq!(read(&locking(&world, tree), tree), 12);
+}
