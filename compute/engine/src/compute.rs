@@ -463,6 +463,10 @@ impl Store for Compute {
         self.engine.positions.durable()
     }
 
+    fn visible_lsn(&self) -> Lsn {
+        self.engine.positions.visible()
+    }
+
     fn wait_durable(&self, lsn: Lsn) -> Pin<Box<dyn Future<Output = Result<()>> + Send>> {
         Box::pin(self.engine.shipper.wait_durable(lsn))
     }

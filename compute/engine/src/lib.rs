@@ -8,7 +8,7 @@
 //!               └────► sequencer ──────┘──groups──► shipper ──► log
 //! ```
 //!
-//! Invariants: a commit is acknowledged only when the log has it on a majority's disks; nothing that is
+//! Invariants: a synchronous commit is acknowledged only when the log has it on a majority's disks; nothing that is
 //! not committed enters the log; the order of commits in the sequencer, in the log and in what snapshots see
 //! is one and the same. Absent: any durable state on local disk, undo, recovery.
 //!

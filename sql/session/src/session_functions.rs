@@ -141,9 +141,8 @@ impl SessionFunctions for SessionContext {
                 let error = SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "recovery is in progress");
                 Err(error.with_hint("WAL control functions cannot be executed during recovery."))
             }
-            (F::PgCurrentWalLsn | F::PgCurrentWalFlushLsn | F::PgCurrentWalInsertLsn, []) => {
-                Ok(Datum::PgLsn(self.server.store.durable_lsn().0))
-            }
+            (F::PgCurrentWalLsn | F::PgCurrentWalInsertLsn, []) => Ok(Datum::PgLsn(self.server.store.visible_lsn().0)),
+            (F::PgCurrentWalFlushLsn, []) => Ok(Datum::PgLsn(self.server.store.durable_lsn().0)),
             (F::PgLastWalReplayLsn | F::PgLastWalReceiveLsn | F::PgLastXactReplayTimestamp, [])
             | (F::PgIsWalReplayPaused | F::PgGetWalReplayPauseState, []) => self.recovery_information(function),
             (F::PgCreateRestorePoint, [Datum::Text(name)]) => self.create_restore_point(name),

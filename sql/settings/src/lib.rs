@@ -127,6 +127,8 @@ pub struct Typed {
     pub as_of: Option<Arc<str>>,
     /// How old the state may be that a read replica shows; 0: as old as it is.
     pub max_lag_ms: u64,
+    /// Whether a commit is acknowledged only when it is durable.
+    pub synchronous_commit: bool,
 }
 
 /// Options of the client's socket. Zero selects the operating system's default.

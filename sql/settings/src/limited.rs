@@ -70,8 +70,8 @@ pub const LIMITED: &[Definition] = &[
     limited(
         "synchronous_commit",
         Kind::Enum(&["local", "remote_write", "remote_apply", "on", "off"]),
-        &["on", "remote_write", "local"],
-        "A commit always waits for a majority of log nodes, and never for replicas (see alluvium.read_after).",
+        &["on", "remote_write", "local", "off"],
+        "Unless off, a commit waits for a majority of log nodes. It never waits for replicas (see alluvium.read_after).",
     ),
     limited("timezone_abbreviations", Kind::Text, &["Default"], "There is one set of time zone abbreviations."),
     superuser(limited("track_activities", Kind::Bool, &["on"], "Running statements are shown in pg_stat_activity.")),

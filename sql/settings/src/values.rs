@@ -59,6 +59,7 @@ pub fn defaults() -> Typed {
         read_after: Lsn::ZERO,
         as_of: None,
         max_lag_ms: 0,
+        synchronous_commit: true,
     }
 }
 
@@ -162,6 +163,7 @@ fn apply(name: &str, text: &str) -> Option<Apply> {
         }
         "transaction_timeout" => field(unsigned(), |typed| &mut typed.transaction_timeout_ms),
         "deadlock_timeout" => field(unsigned(), |typed| &mut typed.deadlock_timeout_ms),
+        "synchronous_commit" => field(text != "off", |typed| &mut typed.synchronous_commit),
         "bytea_output" => field(text == "escape", |typed| &mut typed.escapes_bytea),
         "tcp_keepalives_idle" => field(unsigned(), |typed| &mut typed.tcp.keepalive_idle_s),
         "tcp_keepalives_interval" => field(unsigned(), |typed| &mut typed.tcp.keepalive_interval_s),

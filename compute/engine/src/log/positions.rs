@@ -13,13 +13,15 @@ pub(crate) struct Positions {
     sealed: CachePadded<AtomicU64>,
     shipped: CachePadded<AtomicU64>,
     durable: CachePadded<AtomicU64>,
+    /// End of the newest commit that was acknowledged before it was durable.
+    acknowledged: CachePadded<AtomicU64>,
 }
 
 impl Positions {
     /// All at the end of the log as it was found.
     pub(crate) fn new(end: Lsn) -> Self {
         let at = || CachePadded::new(AtomicU64::new(end.0));
-        Self { applied: at(), sealed: at(), shipped: at(), durable: at() }
+        Self { applied: at(), sealed: at(), shipped: at(), durable: at(), acknowledged: at() }
     }
 
     /// End of the newest batch whose pages are in the cache.
@@ -37,9 +39,14 @@ impl Positions {
         Lsn(self.shipped.load(Ordering::Acquire))
     }
 
-    /// End of the newest group that a majority has on disk: what new snapshots read.
+    /// End of the newest group that a majority has on disk.
     pub(crate) fn durable(&self) -> Lsn {
         Lsn(self.durable.load(Ordering::Acquire))
+    }
+
+    /// The LSN of new snapshots. All commits between the durable LSN and this one are asynchronous.
+    pub(crate) fn visible(&self) -> Lsn {
+        self.durable().max(Lsn(self.acknowledged.load(Ordering::Acquire)))
     }
 
     /// By the sequencer's holder only, as the next.
@@ -56,6 +63,12 @@ impl Positions {
     pub(crate) fn set_shipped(&self, lsn: Lsn) {
         self.set_sealed(lsn);
         self.shipped.store(lsn.0, Ordering::Release);
+    }
+
+    /// Seals the last applied batch and shows it to new snapshots.
+    pub(crate) fn set_visible(&self, lsn: Lsn) {
+        self.set_sealed(lsn);
+        self.acknowledged.store(lsn.0, Ordering::Release);
     }
 
     /// By the shipper only; `lsn` is the end of a sealed group.

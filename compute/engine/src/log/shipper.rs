@@ -98,6 +98,8 @@ pub(crate) struct Shipper {
     log_is_full: AtomicBool,
     /// Commits up to here were answered with 08007 while the log could not be reached.
     given_up: AtomicU64,
+    /// The applied LSN of one to two [`LOOK_EVERY`] ago.
+    overdue: AtomicU64,
     pub(crate) group_count: AtomicU64,
     pub(crate) group_bytes: AtomicU64,
     /// From the sequencer's answer to durability.
@@ -151,6 +153,7 @@ impl Shipper {
             failed_notice: tokio::sync::Notify::new(),
             log_is_full: AtomicBool::new(false),
             given_up: AtomicU64::new(0),
+            overdue: AtomicU64::new(0),
             group_count: AtomicU64::new(0),
             group_bytes: AtomicU64::new(0),
             commit_latency_us: histogram!("alluvium_compute_commit_latency_us"),
@@ -179,6 +182,11 @@ impl Shipper {
     /// Whether commits are refused until the log has room again.
     pub(crate) fn log_is_full(&self) -> bool {
         self.log_is_full.load(Ordering::Relaxed)
+    }
+
+    /// Whether a batch has been waiting for the log for long: true after half a second at the latest.
+    pub(crate) fn is_late(&self) -> bool {
+        self.overdue.load(Ordering::Relaxed) > self.positions.durable().0
     }
 
     /// Why writing has ended for good, if it has. A full log is not that: writing resumes.
@@ -349,6 +357,7 @@ pub(crate) async fn drive(
     let mut under_way = FuturesUnordered::new();
     let mut answers = Answers::default();
     let mut seen = VecDeque::new();
+    let mut last_seen = Lsn::ZERO;
     let mut looks = tokio::time::interval(LOOK_EVERY);
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let patience = tokio::time::sleep(group_commit::LONGEST);
@@ -384,6 +393,8 @@ pub(crate) async fn drive(
             }
             _ = looks.tick() => {
                 shipper.group_commit.writers().next_period();
+                shipper.overdue.store(last_seen.0, Ordering::Relaxed);
+                last_seen = shipper.positions.applied();
                 shipper.give_up_when_due(&mut seen, under_way.is_empty());
             }
         }

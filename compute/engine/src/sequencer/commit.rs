@@ -62,9 +62,20 @@ impl CommitTree {
     }
 }
 
+/// The way in which a commit becomes durable.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum CommitMode {
+    /// It is visible when its group is durable.
+    #[default]
+    Synchronous,
+    /// It may be visible before.
+    Asynchronous,
+}
+
 /// All that one commit changes.
 #[derive(Default)]
 pub(crate) struct Commit {
+    pub(crate) mode: CommitMode,
     /// Ascending by tree, none empty.
     pub(crate) trees: Vec<CommitTree>,
     /// Trees that this commit drops; their pages stay until they are given back in the background.
@@ -248,7 +259,7 @@ impl Sequencer {
     }
 
     /// A commit's change to the catalog, if any.
-    fn catalog_change(&self, commit: &Commit) -> Option<CatalogChange> {
+    pub(super) fn catalog_change(&self, commit: &Commit) -> Option<CatalogChange> {
         let change = if commit.keeps_schema { CatalogChange::Statistics } else { CatalogChange::Schema };
         commit.trees.iter().any(|tree| tree.tree == self.catalog_tree).then_some(change)
     }
@@ -378,7 +389,10 @@ impl Sequencer {
         self.positions.set_applied(lsn);
         self.unshipped_bytes.store(inner.encoder.buffered_bytes() as u64, Ordering::Relaxed);
         inner.gathered += 1;
-        commit.inspect(|commit| self.committed(inner, commit, lsn));
+        if let Some(commit) = commit {
+            self.committed(inner, commit, lsn);
+            self.show_if_asynchronous(inner, commit, lsn);
+        }
         self.ship(inner);
         Ok(lsn)
     }

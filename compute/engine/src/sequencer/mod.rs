@@ -34,7 +34,7 @@ use alluvium_storage::btree::TreeError;
 use alluvium_storage::{Lsn, PageNo, TreeId};
 pub(crate) use attach::{Attached, LargeBatch};
 use bytes::Bytes;
-pub(crate) use commit::{Commit, CommitTree};
+pub(crate) use commit::{Commit, CommitMode, CommitTree};
 use hashbrown::HashMap;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 pub(crate) use rebuilt::{RebuiltLeaf, RebuiltLeaves};
@@ -99,6 +99,8 @@ pub(crate) struct Inner {
     freed: Vec<PageNo>,
     replaced: Vec<ReplacedVersion>,
     last_commit_time_us: u64,
+    /// End of the newest commit that must be durable before it is visible.
+    last_synchronous: Lsn,
     /// Set from a batch's first record until it is stamped. Found set by the next holder, it says that applying
     /// failed half way, and nothing may be applied any more.
     applying: bool,
@@ -186,6 +188,7 @@ impl Sequencer {
             freed: Vec::new(),
             replaced: Vec::new(),
             last_commit_time_us: 0,
+            last_synchronous: end,
             applying: false,
             dropped: hashbrown::HashSet::new(),
             freed_trees: Default::default(),

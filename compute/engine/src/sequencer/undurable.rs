@@ -2,13 +2,17 @@
 //!
 //! Such a snapshot needs a seal of its own. The next commit then copies the pages that it changes, and no version can be evicted
 //! before it is durable, so their number is bounded.
+//!
+//! The next holder of a lock takes one for itself. An asynchronous commit makes one the snapshot of all new statements.
 
 use alluvium_storage::Lsn;
 
-use super::Sequencer;
+use super::{Commit, CommitMode, Inner, Sequencer};
 
 /// The part of the page cache (1/n) that undurable versions may take before only whole groups are sealed.
 const UNDURABLE_SHARE: u32 = 8;
+/// The most log that is acknowledged and not durable.
+const ASYNCHRONOUS_TAIL_BYTES: u64 = 1 << 20;
 
 impl Sequencer {
     /// A readable LSN that holds the applied commit at `lsn`. `None`: the caller must wait until that is durable.
@@ -19,6 +23,24 @@ impl Sequencer {
             self.positions.set_sealed(self.positions.applied());
         }
         Some(self.positions.sealed())
+    }
+
+    /// Makes the commit that was just applied visible, if it is asynchronous and the tail is within its bounds. Otherwise it becomes
+    /// visible when it is durable.
+    pub(super) fn show_if_asynchronous(&self, inner: &mut Inner, commit: &Commit, lsn: Lsn) {
+        if commit.mode != CommitMode::Asynchronous || self.catalog_change(commit).is_some() {
+            inner.last_synchronous = lsn;
+            return;
+        }
+        let durable = self.positions.durable();
+        // A snapshot holds all earlier commits, and a synchronous one must not be seen while it can be lost.
+        if inner.last_synchronous <= durable
+            && lsn.since(durable) <= ASYNCHRONOUS_TAIL_BYTES
+            && !self.shipper.is_late()
+            && self.has_room_for_seal()
+        {
+            self.positions.set_visible(lsn);
+        }
     }
 
     fn has_room_for_seal(&self) -> bool {

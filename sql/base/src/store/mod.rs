@@ -389,6 +389,9 @@ pub trait Transaction: Statements + Send + Sync {
     /// Loads into a tree created by this transaction and still empty. No other statement may write to it before the load is finished.
     fn bulk_load(&self, tree: TreeId) -> Result<Box<dyn BulkLoader>>;
 
+    /// Lets the commit become visible before it is durable. If [`Store::visible_lsn`] then holds it, it may be acknowledged at once.
+    /// A store whose commits are durable at once has nothing to do.
+    fn allow_asynchronous_commit(&self) {}
     /// Validates, applies and logs. `None`: nothing was written. The commit may be acknowledged once
     /// [`Store::wait_durable`] has answered for the LSN. The transaction is over, whatever comes back.
     fn commit(&self) -> Result<Option<Lsn>>;
@@ -470,6 +473,10 @@ pub trait Store: Send + Sync {
     fn begin(&self, options: TransactionOptions, interrupt: Arc<Interrupt>) -> Result<Arc<dyn Transaction>>;
     /// The newest LSN that a majority of the log has on disk.
     fn durable_lsn(&self) -> Lsn;
+    /// The LSN of new snapshots: the durable one, or that of a later asynchronous commit.
+    fn visible_lsn(&self) -> Lsn {
+        self.durable_lsn()
+    }
     /// Resolves when `lsn` is durable; 08007 when its fate cannot be known any more.
     fn wait_durable(&self, lsn: Lsn) -> std::pin::Pin<Box<dyn Future<Output = Result<()>> + Send>>;
     /// Waits on this thread until `lsn` is durable. An engine that is driven by a runtime overrides it, so that

@@ -114,8 +114,8 @@ impl TransactionNumbers {
         let states = self.states.lock();
         let committing = states.running.get(&number).and_then(|commit| commit.get()).map(|lsn| (number, Some(*lsn)));
         Ok(match committing.as_ref().or_else(|| states.ended.iter().rfind(|(ended, _)| *ended == number)) {
-            // A commit that is not durable can still be lost.
-            Some((_, Some(lsn))) if *lsn > store.durable_lsn() => Some("in progress"),
+            // A synchronous commit counts only when it is durable.
+            Some((_, Some(lsn))) if *lsn > store.visible_lsn() => Some("in progress"),
             Some((_, commit)) => Some(if commit.is_some() { "committed" } else { "aborted" }),
             None if (1..FIRST).contains(&number) => Some("committed"),
             None => states.running.contains_key(&number).then_some("in progress"),

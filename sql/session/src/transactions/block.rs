@@ -155,7 +155,7 @@ impl Session {
         if self.context.server.store.is_standby() && read_after > self.context.server.store.durable_lsn() {
             self.context.server.store.block_until_durable(read_after)?;
         }
-        if let Some(seen) = self.seen_lsn.take().filter(|seen| *seen > self.context.server.store.durable_lsn()) {
+        if let Some(seen) = self.seen_lsn.take().filter(|seen| *seen > self.context.server.store.visible_lsn()) {
             // A commit whose outcome is unknown is no error of this transaction.
             _ = self.context.server.store.block_until_durable(seen);
         }
@@ -367,13 +367,19 @@ impl Session {
                 return Err(error);
             }
         };
+        // Notifications are passed on by the session that has waited for their commit.
+        let is_asynchronous = announcing.is_none() && !self.context.settings.lock().typed().synchronous_commit;
+        if is_asynchronous {
+            open.runner.transaction.allow_asynchronous_commit();
+        }
         let committed = open.runner.transaction.commit();
         if committed.is_err() {
             self.seen_lsn = open.runner.transaction.undurable_dependency();
         }
         let changes =
             self.context.end_transaction(committed.as_ref().ok().map(|lsn| lsn.unwrap_or(alluvium_storage::Lsn(0))));
-        self.commit_lsn = committed?.or(self.commit_lsn);
+        let awaited = committed?.filter(|lsn| !is_asynchronous || *lsn > self.context.server.store.visible_lsn());
+        self.commit_lsn = awaited.max(self.commit_lsn);
         if let Some(announcing) = announcing {
             let lsn = self.commit_lsn.unwrap_or_else(|| self.context.server.store.durable_lsn());
             announcing.committed(&self.context, lsn);

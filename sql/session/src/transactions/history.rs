@@ -124,6 +124,8 @@ impl SessionContext {
             let message = "permission denied for function pg_create_restore_point";
             return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
         }
+        // The point must hold the asynchronous commits before it.
+        self.server.store.block_until_durable(self.server.store.visible_lsn())?;
         Ok(Datum::PgLsn(self.server.history("pg_create_restore_point")?.create_restore_point(name)?.0))
     }
 }

@@ -31,7 +31,7 @@ use super::{large, read};
 use crate::engine::Engine;
 use crate::lock::{Acquired, LockModes, LockName, OwnerId};
 use crate::log::group_commit::LastWrite;
-use crate::sequencer::{Commit, CommitTree, PageRun};
+use crate::sequencer::{Commit, CommitMode, CommitTree, PageRun};
 use crate::serializable::ReadSet;
 use crate::transaction::snapshot::Snapshot;
 
@@ -45,6 +45,8 @@ pub(crate) struct EngineTransaction {
     commit_lsn: OnceLock<Arc<OnceLock<Lsn>>>,
     temporary_writes: AtomicBool,
     reads_history: AtomicBool,
+    /// See [`Transaction::allow_asynchronous_commit`].
+    is_asynchronous: AtomicBool,
     owner: OwnerId,
     /// The registration of one open statement, or of the last one. Statements beside it have their own.
     snapshot: Snapshot,
@@ -87,6 +89,7 @@ impl EngineTransaction {
             commit_lsn: OnceLock::new(),
             temporary_writes: AtomicBool::new(false),
             reads_history: AtomicBool::new(false),
+            is_asynchronous: AtomicBool::new(false),
             owner,
             snapshot: engine.snapshots.register(lsn),
             builds_on: AtomicU64::new(0),
@@ -199,6 +202,10 @@ impl EngineTransaction {
         }
     }
 
+    fn commit_mode(&self) -> CommitMode {
+        if self.is_asynchronous.load(Ordering::Relaxed) { CommitMode::Asynchronous } else { CommitMode::Synchronous }
+    }
+
     /// The writes with what the tree of pending frees must learn.
     fn assemble(&self, state: &mut State) -> (Commit, Vec<PendingFree>) {
         let mut trees: Vec<CommitTree> = state.overlay.take().into_iter().map(CommitTree::new).collect();
@@ -245,7 +252,8 @@ impl EngineTransaction {
         let keeps_schema =
             catalog.is_none_or(|tree| tree.writes.all_begin_with(alluvium_base::store::STATISTICS_KEY_PREFIX));
         let catalog_keys = catalog.and_then(|tree| tree.writes.catalog_keys());
-        (Commit { keeps_schema, catalog_keys, trees, dropped: gone, attached, validation, lsn }, reclaim)
+        let mode = self.commit_mode();
+        (Commit { mode, keeps_schema, catalog_keys, trees, dropped: gone, attached, validation, lsn }, reclaim)
     }
 }
 
@@ -580,6 +588,10 @@ impl Transaction for EngineTransaction {
             state.loads += 1;
         }
         Ok(Box::new(Loader::new(self.engine.clone(), self.shared.clone(), tree)))
+    }
+
+    fn allow_asynchronous_commit(&self) {
+        self.is_asynchronous.store(true, Ordering::Relaxed);
     }
 
     fn commit(&self) -> Result<Option<Lsn>> {

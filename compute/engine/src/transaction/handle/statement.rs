@@ -51,9 +51,9 @@ impl EngineTransaction {
         Ok(())
     }
 
-    /// A snapshot that holds the applied commit at `lsn`. If it is not durable, the transaction's commit waits for all that it shows.
+    /// A snapshot that holds the applied commit at `lsn`. If others cannot see it yet, the transaction's commit waits for all that it shows.
     fn snapshot_holding(&self, lsn: Lsn) -> Result<Lsn> {
-        let known = self.engine.positions.durable().max(Lsn(self.undurable_snapshot.load(Ordering::Acquire)));
+        let known = self.engine.positions.visible().max(Lsn(self.undurable_snapshot.load(Ordering::Acquire)));
         if lsn <= known {
             return Ok(known);
         }
@@ -65,7 +65,7 @@ impl EngineTransaction {
             return Ok(sealed);
         }
         self.engine.block_durable(lsn)?;
-        Ok(self.engine.positions.durable())
+        Ok(self.engine.positions.visible())
     }
 
     /// Keeps history from `lsn` on until the transaction ends.
@@ -160,11 +160,11 @@ impl Statements for EngineTransaction {
         if state.finished {
             return Err(over());
         }
-        let durable = self.engine.positions.durable();
-        let mut snapshot = if read_committed { durable } else { *state.transaction_snapshot.get_or_insert(durable) };
+        let newest = if at_newest { self.engine.positions.durable() } else { self.engine.positions.visible() };
+        let mut snapshot = if read_committed { newest } else { *state.transaction_snapshot.get_or_insert(newest) };
         if at_newest && !read_committed {
             self.retain(state, snapshot);
-            snapshot = durable;
+            snapshot = newest;
         }
         let registration =
             state.statements.uses_shared_registration().then(|| self.engine.snapshots.register(snapshot));
@@ -175,7 +175,7 @@ impl Statements for EngineTransaction {
             let text = "could not serialize access due to a concurrent change of the schema on the primary";
             return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text).with_hint("Run the statement again."));
         }
-        // Compared with the snapshot itself: the durable LSN may have risen since it was read.
+        // Compared with the snapshot itself: the visible LSN may have risen since it was read.
         let builds_on = self.builds_on.load(Ordering::Acquire);
         if read_committed && !at_newest && builds_on > snapshot.0 {
             self.unsettled.store(builds_on, Ordering::Release);

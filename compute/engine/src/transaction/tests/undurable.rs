@@ -105,3 +105,41 @@ fn undurable_versions_take_a_bounded_part_of_the_cache() {
     });
     assert_eq!(read(&locking(&world, tree), tree), 12);
 }
+
+/// Commits a row asynchronously, and returns whether it is visible at once.
+fn is_shown(world: &World, tree: TreeId, value: &str) -> bool {
+    let transaction = world.begin();
+    transaction.allow_asynchronous_commit();
+    put(&transaction, tree, "n", value);
+    transaction.commit().expect("commit").expect("wrote") <= world.compute.visible_lsn()
+}
+
+#[test]
+fn an_asynchronous_commit_is_visible_but_exposes_no_synchronous_one() {
+    let (world, tree) = counter(256);
+    assert!(is_shown(&world, tree, "1"));
+    increment(&world.begin(), tree);
+    assert!(!is_shown(&world, tree, "3"));
+    let query = world.begin();
+    assert_eq!((read(&query, tree), query.commit()), (1, Ok(None)));
+}
+
+#[test]
+fn the_asynchronous_tail_is_bounded() {
+    let (world, tree) = counter(8192);
+    assert!(is_shown(&world, tree, "1"));
+    assert!(!["a", "b", "c", "d", "e", "f"].iter().all(|fill| is_shown(&world, tree, &fill.repeat(200_000))), "bytes");
+
+    let (world, tree) = counter(64);
+    assert!(!(0..12).all(|_| is_shown(&world, tree, "1")), "page versions");
+
+    let (world, tree) = counter(8192);
+    let is_shown_later = |_| {
+        thread::sleep(Duration::from_millis(50));
+        is_shown(&world, tree, "1")
+    };
+    assert!(!(0..100).all(is_shown_later), "time");
+
+    let (world, _) = counter(256);
+    assert!(!is_shown(&world, world.compute.catalog_tree(), "1"), "the catalog");
+}
