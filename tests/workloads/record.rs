@@ -331,3 +331,29 @@ fn any_prefix_that_ends_at_a_batch_is_a_sound_database() {
     }
     println!("{opened} prefixes of {} batches opened", ends.len());
 }
+
+/// The log takes four groups without answering, so its end at the failover lies among the acknowledged transactions.
+#[test]
+fn a_failover_loses_asynchronous_commits_only_as_a_whole() {
+    let (runtime, log) = (runtime(), Arc::new(MemoryLog::default()));
+    let start = || {
+        let pages = Arc::new(ReplayPages::new(log.clone()));
+        runtime.block_on(Compute::start(ComputeConfig::new(BRANCH, 64 << 20), log.clone(), pages)).expect("it starts")
+    };
+    let server = open(start());
+    let (mut writer, mut reader) = (connect(&server), connect(&server));
+    must(&mut writer, "CREATE TABLE t (k int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0), (2, 0)");
+    let (update, query) = ("UPDATE t SET n = n + 1", "SELECT DISTINCT n FROM t");
+    must(&mut writer, update);
+    must(&mut writer, "SET synchronous_commit = off");
+    log.hold(true);
+    for _ in 0..5 {
+        must(&mut writer, update);
+    }
+    assert_eq!(must(&mut writer, query), ["6"]);
+    assert_eq!(must(&mut reader, query), ["6"]);
+    let next = start();
+    log.hold(false);
+    let kept = must(&mut connect(&open(next)), query);
+    assert!(kept.len() == 1 && ("1".."6").contains(&kept[0].as_str()), "{kept:?}");
+}
