@@ -2,87 +2,121 @@
 //!
 //! Only a hint for the cache: a version dropped although a snapshot needs it is fetched again. So taking
 //! a snapshot is one store, ordered with nothing.
+//!
+//! A registration claims a slot by compare-and-swap. A thread first tries the slot that it claimed last, so it usually writes to no
+//! cache line of another one. Slots are added when all are taken, and never removed.
 
-use std::sync::Arc;
+use std::cell::Cell;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use alluvium_storage::Lsn;
 use crossbeam_utils::CachePadded;
-use parking_lot::Mutex;
 
-const CHUNK: usize = 64;
+/// Slots of the first segment. Each further one has twice as many as the one before.
+const FIRST_SLOTS: usize = 64;
+/// More than fit into memory.
+const SEGMENTS: usize = 32;
 const UNUSED: u64 = u64::MAX;
 
-type Chunk = [CachePadded<AtomicU64>; CHUNK];
+/// Each has its own reference count, because a common one would be contended.
+type Slot = Arc<CachePadded<AtomicU64>>;
+
+thread_local! {
+    /// The number of the slot that this thread claimed last.
+    static LAST_SLOT: Cell<usize> = const { Cell::new(0) };
+}
 
 /// All registered snapshots.
 #[derive(Default)]
 pub(crate) struct Snapshots {
-    inner: Mutex<Inner>,
-}
-
-#[derive(Default)]
-struct Inner {
-    chunks: Vec<Arc<Chunk>>,
-    free: Vec<Place>,
-}
-
-struct Place {
-    chunk: Arc<Chunk>,
-    index: usize,
+    /// Made in order.
+    segments: [OnceLock<Box<[Slot]>>; SEGMENTS],
 }
 
 /// A transaction's place among the snapshots. Dropping it ends the registration.
-pub(crate) struct Snapshot {
-    registry: Arc<Snapshots>,
-    place: Option<Place>,
+pub(crate) struct Snapshot(Slot);
+
+/// The segment of a slot, and its position there.
+fn place(number: usize) -> (usize, usize) {
+    let segment = (number / FIRST_SLOTS + 1).ilog2() as usize;
+    (segment, number + FIRST_SLOTS - (FIRST_SLOTS << segment))
+}
+
+/// A slot's value for an LSN.
+fn stored(lsn: Lsn) -> u64 {
+    lsn.0.min(UNUSED - 1)
 }
 
 impl Snapshots {
     /// A place, reading at `lsn` to begin with.
-    pub(crate) fn register(self: &Arc<Self>, lsn: Lsn) -> Snapshot {
-        let place = {
-            let mut inner = self.inner.lock();
-            inner.free.pop().unwrap_or_else(|| inner.grow())
+    pub(crate) fn register(&self, lsn: Lsn) -> Snapshot {
+        let claim = |(number, slot): (usize, &Slot)| {
+            // A failed exchange would take the cache line from the slot's owner.
+            if slot.load(Ordering::Relaxed) != UNUSED {
+                return None;
+            }
+            slot.compare_exchange(UNUSED, stored(lsn), Ordering::AcqRel, Ordering::Relaxed).ok()?;
+            LAST_SLOT.set(number);
+            Some(Snapshot(Arc::clone(slot)))
         };
-        place.chunk[place.index].store(lsn.0, Ordering::Release);
-        Snapshot { registry: self.clone(), place: Some(place) }
+        let mut later = (LAST_SLOT.get()..).map_while(|number| Some((number, self.slot(number)?)));
+        let mut all = (0..).map(|number| (number, self.slot_or_new(number)));
+        later.find_map(claim).or_else(|| all.find_map(claim)).expect("slots are added until one is free")
     }
 
     /// The LSNs in use, ascending, each once.
     pub(crate) fn active(&self) -> Vec<Lsn> {
-        let chunks = self.inner.lock().chunks.clone();
-        let all = chunks.iter().flat_map(|chunk| chunk.iter()).map(|place| place.load(Ordering::Acquire));
+        let slots = self.segments.iter().map_while(OnceLock::get).flat_map(|segment| segment.iter());
+        let all = slots.map(|slot| slot.load(Ordering::Acquire));
         let mut lsns: Vec<Lsn> = all.filter(|lsn| *lsn != UNUSED).map(Lsn).collect();
         lsns.sort_unstable();
         lsns.dedup();
         lsns
     }
-}
 
-impl Inner {
-    fn grow(&mut self) -> Place {
-        let chunk: Arc<Chunk> = Arc::new(std::array::from_fn(|_| CachePadded::new(AtomicU64::new(UNUSED))));
-        self.chunks.push(chunk.clone());
-        self.free.extend((1..CHUNK).map(|index| Place { chunk: chunk.clone(), index }));
-        Place { chunk, index: 0 }
+    fn slot(&self, number: usize) -> Option<&Slot> {
+        let (segment, position) = place(number);
+        Some(&self.segments[segment].get()?[position])
+    }
+
+    fn slot_or_new(&self, number: usize) -> &Slot {
+        let (segment, position) = place(number);
+        let unused = |_| Arc::new(CachePadded::new(AtomicU64::new(UNUSED)));
+        &self.segments[segment].get_or_init(|| (0..FIRST_SLOTS << segment).map(unused).collect())[position]
     }
 }
 
 impl Snapshot {
     /// Moves on to another LSN.
     pub(crate) fn set(&self, lsn: Lsn) {
-        if let Some(place) = &self.place {
-            place.chunk[place.index].store(lsn.0, Ordering::Release);
-        }
+        self.0.store(stored(lsn), Ordering::Release);
     }
 }
 
 impl Drop for Snapshot {
     fn drop(&mut self) {
-        if let Some(place) = self.place.take() {
-            place.chunk[place.index].store(UNUSED, Ordering::Release);
-            self.registry.inner.lock().free.push(place);
+        self.0.store(UNUSED, Ordering::Release);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn concurrent_registrations_get_slots_of_their_own_which_are_reused() {
+        let snapshots = &Snapshots::default();
+        let hundred = |first: u64| (first..first + 100).map(|lsn| snapshots.register(Lsn(lsn))).collect::<Vec<_>>();
+        for _ in 0..20 {
+            let held = std::thread::scope(|scope| {
+                let threads = [0, 100, 200, 300].map(|first| scope.spawn(move || hundred(first)));
+                threads.map(|thread| thread.join().expect("no panic"))
+            });
+            assert_eq!(snapshots.active(), (0..400).map(Lsn).collect::<Vec<_>>());
+            drop(held);
+            assert!(snapshots.active().is_empty());
         }
+        assert!(snapshots.slot(7 * FIRST_SLOTS).is_none());
     }
 }
