@@ -88,6 +88,7 @@ impl Sequencer {
         self.cache.collect_later(&mut replaced);
         match outcome {
             Ok(lsn) => {
+                self.recent_writes.note_unlisted(lsn);
                 self.commits.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
                 Ok(Attached::Done(lsn))
             }

@@ -119,6 +119,9 @@ impl Sequencer {
             match outcome {
                 Ok(lsn) => {
                     self.cache.collect_later(&mut replaced);
+                    if lsn > self.positions.sealed() {
+                        self.recent_writes.note(commit, lsn);
+                    }
                     self.commits.fetch_add(1, Ordering::Relaxed);
                     return Ok(Some(lsn));
                 }

@@ -18,6 +18,7 @@ mod attach;
 pub(crate) mod changed_keys;
 mod commit;
 mod rebuilt;
+mod recent_writes;
 mod standby;
 mod trees;
 mod undurable;
@@ -41,6 +42,7 @@ pub(crate) use rebuilt::{RebuiltLeaf, RebuiltLeaves};
 pub(crate) use trees::PageRun;
 
 use self::changed_keys::{ChangedKeys, Watcher};
+use self::recent_writes::RecentWrites;
 use crate::cache::{CacheError, Change, PageCache, ReplacedVersion};
 use crate::log::positions::Positions;
 use crate::log::shipper::{CANNOT_WRITE, Group, Shipper};
@@ -76,6 +78,7 @@ pub(crate) struct Sequencer {
     pub(crate) catalog_tree: TreeId,
     pub(crate) pending_frees_tree: TreeId,
     commits: AtomicU64,
+    pub(crate) recent_writes: RecentWrites,
     /// Trees attached since the start, and where: a snapshot below reads them as empty, although their pages
     /// (of a load, say) are there.
     attached: Mutex<HashMap<TreeId, Lsn>>,
@@ -208,6 +211,7 @@ impl Sequencer {
             catalog_tree: alluvium_storage::page::meta::CATALOG_TREE,
             pending_frees_tree: alluvium_storage::page::meta::PENDING_FREES_TREE,
             commits: AtomicU64::new(0),
+            recent_writes: RecentWrites::new(),
             attached: Mutex::new(HashMap::new()),
             last_attached: AtomicU64::new(end.0),
             changed_keys: ChangedKeys::default(),

@@ -59,7 +59,10 @@ impl Sequencer {
             };
             self.cache.collect_later(&mut replaced);
             match outcome {
-                Ok(lsn) => return Ok((made.expect("set by a change that went well"), lsn)),
+                Ok(lsn) => {
+                    self.recent_writes.note_unlisted(lsn);
+                    return Ok((made.expect("set by a change that went well"), lsn));
+                }
                 Err(SequencerError::NotResident(page)) => pins.push(self.cache.load_current(page)?),
                 Err(SequencerError::NoRoom(pages)) if made_room < 4 => {
                     made_room += 1;

@@ -195,10 +195,10 @@ fn look<R: PageReader<Error = CacheError>>(
 
 /// The newest committed value of a key whose row lock the caller holds (or that has no other writer).
 pub(crate) fn get_newest(sequencer: &Sequencer, tree: TreeId, key: &[u8]) -> Result<Option<Bytes>> {
-    // Without the sequencer if all is in memory and sealed; what is missing is better fetched as it is now.
+    // Without the sequencer if all is in memory and the key's last change is sealed; what is missing is better fetched as it is now.
     let (cache, at) = (&sequencer.cache, sequencer.positions.sealed());
     match look(&GuardedReader::new(cache, at), cache, tree, key, at, Value::Always) {
-        Ok(seen) if seen.is_newest => return Ok(seen.value),
+        Ok(seen) if seen.is_newest || sequencer.recent_writes.is_unchanged(tree, key, at) => return Ok(seen.value),
         Ok(_) | Err(CacheError::Missing { .. }) => {}
         Err(error) => drop(existing::<()>(cache, tree, at, Err(error))?),
     }
@@ -215,7 +215,7 @@ pub(crate) fn none_stands(sequencer: &Sequencer, tree: TreeId, mut keys: &[&[u8]
     // The number of keys after those whose pages have been loaded.
     let mut not_loaded = keys.len();
     while let Some(first) = keys.first() {
-        let passed = match absent_in_leaf(&sequencer.cache, tree, keys, sequencer.positions.sealed()) {
+        let passed = match absent_in_leaf(sequencer, tree, keys) {
             Err(CacheError::Missing { .. }) if (2..=not_loaded).contains(&keys.len()) => {
                 let batch = &keys[..keys.len().min(sequencer.cache.batch_pages())];
                 sequencer.load_paths(&[(tree, batch.to_vec())], Depth::Leaves)?;
@@ -243,11 +243,12 @@ enum Absent {
     /// So many of the first ones belong to it, and are not there.
     Keys(usize),
     NotAll,
-    /// It may not be the newest.
+    /// The first one may have changed above the sealed boundary.
     Unknown,
 }
 
-fn absent_in_leaf(cache: &PageCache, tree: TreeId, keys: &[&[u8]], at: Lsn) -> Result<Absent, CacheError> {
+fn absent_in_leaf(sequencer: &Sequencer, tree: TreeId, keys: &[&[u8]]) -> Result<Absent, CacheError> {
+    let (cache, at) = (&sequencer.cache, sequencer.positions.sealed());
     let reader = GuardedReader::new(cache, at);
     let mut upper: Option<Vec<u8>> = None;
     let found = descend(&reader, tree, keys[0], |page, slot| {
@@ -258,18 +259,17 @@ fn absent_in_leaf(cache: &PageCache, tree: TreeId, keys: &[&[u8]], at: Lsn) -> R
         }
     })?;
     let Some((path, leaf)) = found else { return Ok(Absent::Unknown) };
-    if !path.iter().all(|page| cache.unchanged_since(*page, at)) {
-        return Ok(Absent::Unknown);
-    }
+    let is_newest = path.iter().all(|page| cache.unchanged_since(*page, at));
+    let is_known = |key: &[u8]| is_newest || sequencer.recent_writes.is_unchanged(tree, key, at);
     let belongs = |key: &[u8]| upper.as_ref().is_none_or(|upper| key < &upper[..]);
     let mut passed = 0;
-    for key in keys.iter().take_while(|key| belongs(key)) {
+    for key in keys.iter().take_while(|key| belongs(key) && is_known(key)) {
         if leaf.search(key).is_ok() {
             return Ok(Absent::NotAll);
         }
         passed += 1;
     }
-    Ok(Absent::Keys(passed))
+    Ok(if passed == 0 { Absent::Unknown } else { Absent::Keys(passed) })
 }
 
 /// The change of a row since a snapshot. The caller holds the row's lock.

@@ -117,3 +117,28 @@ fn a_claim_waits_and_is_given_up_with_its_transaction() {
     waiter.rollback();
     assert!(lock(4).is_ok());
 }
+
+#[test]
+fn claims_beside_unsealed_keys_do_not_enter_the_sequencer() {
+    let world = World::new(256);
+    let tree = world.tree();
+    world.log.hold(true);
+    for number in 10..20 {
+        let writer = world.begin();
+        put_all(&writer, tree, &BTreeSet::from([number]));
+        writer.commit().expect("commit");
+    }
+    let (applied, sealed, _) = world.compute.positions();
+    assert!(sealed < applied);
+    assert!(!claim(&world.begin(), tree, &BTreeSet::from([1, 19])));
+    let (done, answer) = std::sync::mpsc::sync_channel(1);
+    thread::scope(|scope| {
+        let _inner = world.compute.engine().sequencer.enter().expect("it writes");
+        scope.spawn(|| {
+            let next = world.begin();
+            let is_claimed = claim(&next, tree, &BTreeSet::from([1, 30]));
+            done.send((is_claimed, next.get_latest(tree, &key(30)).expect("get"))).expect("awaited");
+        });
+        assert_eq!(answer.recv_timeout(std::time::Duration::from_secs(20)), Ok((true, None)));
+    });
+}
