@@ -182,7 +182,7 @@ impl<W: PageWriter> Run<'_, W> {
 
 /// The shortest record that turns `old` into `new`. An equal value is logged too: its commit needs an LSN of its own, by which
 /// write conflicts with older snapshots are found.
-fn update_op<'v>(slot: usize, old: &[u8], new: &'v [u8]) -> RedoOp<'v> {
+pub(super) fn update_op<'v>(slot: usize, old: &[u8], new: &'v [u8]) -> RedoOp<'v> {
     let slot = slot as u16;
     let front = common_prefix_len(old, new);
     let most = old.len().min(new.len()) - front;

@@ -576,6 +576,17 @@ pub(crate) struct CopiedPage {
 }
 
 impl CopiedPage {
+    /// The copy's content. A change of it must be logged if the copy is used.
+    pub(crate) fn content(&mut self) -> &mut Page {
+        // SAFETY: the frame is in no chain, and belongs to this copy alone.
+        unsafe { self.pool.page_mut(self.made.expect("the copy has not been used")) }
+    }
+
+    /// Whether the version that was copied is still the current one.
+    pub(crate) fn is_of_current(&self, cache: &PageCache, guard: &Guard) -> bool {
+        cache.current(self.page, guard) == Some(self.source) && self.pool.header(self.source).lsn() == self.lsn
+    }
+
     /// The copy, if it is one of this version.
     pub(crate) fn of(&mut self, source: Frame, lsn: Lsn) -> Option<Frame> {
         if (self.source, self.lsn) == (source, lsn) { self.made.take() } else { None }

@@ -38,7 +38,6 @@ impl Sequencer {
     /// One attempt. The caller has gathered the inner pages, and holds the pins.
     pub(crate) fn attach_rebuilt(&self, batch: &LargeBatch<'_>) -> Result<Attached> {
         let mut stale = Vec::new();
-        let mut replaced = Vec::new();
         let outcome = {
             let mut inner = self.enter()?;
             let outcome = self.validate(&inner, batch.commit).and_then(|()| {
@@ -82,10 +81,9 @@ impl Sequencer {
                     alluvium_storage::page::meta::free(writer, batch.unused)
                 })
             });
-            std::mem::swap(&mut replaced, &mut inner.replaced);
+            self.leave(inner);
             outcome
         };
-        self.cache.collect_later(&mut replaced);
         match outcome {
             Ok(lsn) => {
                 self.recent_writes.note_unlisted(lsn);

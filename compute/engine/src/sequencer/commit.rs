@@ -13,6 +13,7 @@ use bytes::Bytes;
 use parking_lot::MutexGuard;
 use smallvec::SmallVec;
 
+use super::staged::Staged;
 use super::writer::{BatchWriter, NewestReader};
 use super::{Inner, Sequencer, SequencerError};
 use crate::blocking::{INTERRUPT_POLL, blocking};
@@ -92,10 +93,13 @@ pub(crate) struct Commit {
     pub(crate) catalog_keys: Option<CatalogKeys>,
 }
 
+/// Copies of leaves, sorted by page.
+pub(super) type Copies = SmallVec<[CopiedPage; 4]>;
+
 /// Resources that a commit gathers before it enters the sequencer.
 #[derive(Default)]
 struct Supplies {
-    copies: SmallVec<[CopiedPage; 4]>,
+    copies: Copies,
     /// Pages that were missing, kept in memory until the commit is through.
     pins: Vec<PinnedPage>,
 }
@@ -107,18 +111,17 @@ impl Sequencer {
         self.check_size(commit)?;
         self.wait_for_log()?;
         let mut supplies = Supplies::default();
-        let mut replaced = Vec::new();
         for attempt in 0.. {
             if attempt % 8 == 0 {
                 self.gather(commit, &mut supplies, attempt)?;
             }
+            let mut staged = Staged::new(self, commit, &mut supplies.copies);
             let mut inner = self.enter()?;
-            let outcome = self.commit_inside(&mut inner, commit, &mut supplies);
-            std::mem::swap(&mut replaced, &mut inner.replaced);
-            drop(inner);
+            let outcome = self.commit_inside(&mut inner, commit, &mut supplies.copies, staged.as_mut());
+            self.leave(inner);
+            drop(staged);
             match outcome {
                 Ok(lsn) => {
-                    self.cache.collect_later(&mut replaced);
                     if lsn > self.positions.sealed() {
                         self.recent_writes.note(commit, lsn);
                     }
@@ -240,14 +243,18 @@ impl Sequencer {
         Ok(pages)
     }
 
-    fn commit_inside(
+    pub(super) fn commit_inside(
         &self,
         inner: &mut MutexGuard<'_, Inner>,
         commit: &Commit,
-        supplies: &mut Supplies,
+        copies: &mut [CopiedPage],
+        staged: Option<&mut Staged<'_>>,
     ) -> Result<Lsn, SequencerError> {
         self.validate(inner, commit)?;
-        self.batch(inner, Some(commit), &mut supplies.copies, |writer| {
+        self.batch(inner, Some(commit), copies, |writer| {
+            if let Some(staged) = staged {
+                return staged.apply(self, writer);
+            }
             let mut prepared: SmallVec<[Prepared; 8]> = SmallVec::new();
             for tree in &commit.trees {
                 prepared.push(btree::prepare(writer, tree.tree, tree.pairs()).map_err(refused)?);
@@ -334,7 +341,7 @@ impl Sequencer {
         if most <= self.cache.reserved_pages() { Ok(()) } else { Err(SequencerError::NoRoom(most)) }
     }
 
-    /// One batch: `change` prepares first (errors up to its first record leave no trace), then applies.
+    /// One batch: `change` prepares first (errors up to its first record leave no trace), then applies. [`Sequencer::leave`] ships it.
     pub(super) fn batch(
         &self,
         inner: &mut Inner,
@@ -396,7 +403,6 @@ impl Sequencer {
             self.committed(inner, commit, lsn);
             self.show_if_asynchronous(inner, commit, lsn);
         }
-        self.ship(inner);
         Ok(lsn)
     }
 

@@ -1,10 +1,11 @@
 //! The sequencer: one commit after another is applied to the pages and laid out in the log.
 //!
 //! ```text
-//!   outside   locate the leaves (fetching what is missing) · copy those that will need a copy
+//!   outside   locate the leaves (fetching what is missing) · copy those that will need a copy ·
+//!             stage the writes that fit into the copies
 //!   inside    prepare every tree: all pages there, all limits kept · apply, which emits records ·
-//!             stamp the pages with the batch's end · seal the group if the log can take one
-//!   outside   release locks · hand the group to the shipper · give replaced versions to the collector
+//!             link the staged leaves · stamp the pages with the batch's end · seal the group if the log can take one
+//!   outside   hand the group to the shipper · give replaced versions to the collector · release locks
 //! ```
 //!
 //! Apply cannot be undone, because the pages are changed as the records are made. So everything that can
@@ -19,6 +20,7 @@ pub(crate) mod changed_keys;
 mod commit;
 mod rebuilt;
 mod recent_writes;
+mod staged;
 mod standby;
 mod trees;
 mod undurable;
@@ -60,6 +62,8 @@ const LOCK_TRIES: u32 = 10;
 /// See the module.
 pub(crate) struct Sequencer {
     inner: Mutex<Inner>,
+    /// Taken before `inner` is released, so that groups reach the shipper in order.
+    sending: Mutex<()>,
     /// Of commit times.
     clock: WallClock,
     pub(crate) cache: Arc<PageCache>,
@@ -199,6 +203,7 @@ impl Sequencer {
         };
         Self {
             inner: Mutex::new(inner),
+            sending: Mutex::new(()),
             clock,
             cache,
             positions,
@@ -270,11 +275,28 @@ impl Sequencer {
         cause.clone()
     }
 
-    /// Ships what was applied, if the log can take a group now and there is something.
-    fn ship(&self, inner: &mut Inner) {
+    /// Releases the sequencer, and ships what was applied if it is time. Waking the shipper may take a system call.
+    fn leave(&self, mut inner: MutexGuard<'_, Inner>) {
+        let mut replaced = std::mem::take(&mut inner.replaced);
+        match self.close_group(&mut inner) {
+            None => drop(inner),
+            Some(group) => {
+                let _sending = self.sending.lock();
+                drop(inner);
+                self.shipper.send(group);
+            }
+        }
+        self.cache.collect_later(&mut replaced);
+    }
+
+    /// Makes a group of what was applied, if the log can take one now and there is something.
+    fn close_group(&self, inner: &mut Inner) -> Option<Group> {
+        if inner.applying {
+            return None;
+        }
         let bytes = inner.encoder.buffered_bytes();
         if bytes == 0 || !self.shipper.begin_group(bytes, inner.gathered) {
-            return;
+            return None;
         }
         let (start_lsn, buffer, cuts) = inner.encoder.take(std::mem::take(&mut inner.spare));
         let end_lsn = inner.encoder.end_lsn();
@@ -283,10 +305,9 @@ impl Sequencer {
         self.unshipped_bytes.store(0, Ordering::Relaxed);
         drop(self.waiting.lock());
         self.shipped.notify_all();
-        // Within the lock, so that groups reach the log in order.
         let bytes = group_bytes(buffer, &mut inner.spare);
         let (versions_made, _) = self.cache.versions_made();
-        self.shipper.send(Group { start_lsn, end_lsn, bytes, cuts, versions_made });
+        Some(Group { start_lsn, end_lsn, bytes, cuts, versions_made })
     }
 
     /// By the sequencer's holder.
@@ -319,10 +340,7 @@ impl Sequencer {
 
     /// Called when the log has room again.
     pub(crate) fn ship_more(&self) {
-        let mut inner = self.inner.lock();
-        if !inner.applying {
-            self.ship(&mut inner);
-        }
+        self.leave(self.inner.lock());
     }
 }
 

@@ -47,17 +47,15 @@ impl Sequencer {
         let mut made_room = 0;
         loop {
             let mut made = None;
-            let mut replaced = Vec::new();
             let outcome = {
                 let mut inner = self.enter()?;
                 let outcome = self.batch(&mut inner, None, &mut [], |writer| {
                     made = Some(change(writer)?);
                     Ok(())
                 });
-                std::mem::swap(&mut replaced, &mut inner.replaced);
+                self.leave(inner);
                 outcome
             };
-            self.cache.collect_later(&mut replaced);
             match outcome {
                 Ok(lsn) => {
                     self.recent_writes.note_unlisted(lsn);

@@ -37,6 +37,16 @@ impl<'a> BatchWriter<'a> {
     ) -> Self {
         Self { cache, encoder, changes, freed, applying, copies, guard }
     }
+
+    /// Makes a copy of a page's current version the new one, and logs the records that were applied to it.
+    pub(super) fn install(&mut self, copy: &mut CopiedPage, ops: &[RedoOp<'_>]) {
+        let page = copy.page;
+        *self.applying = true;
+        assert!(copy.is_of_current(self.cache, self.guard), "page {page} has changed since it was copied");
+        ops.iter().for_each(|op| self.encoder.push(page, op));
+        // SAFETY: the maker holds the sequencer, and the exclusive borrow has ended all references to pages.
+        unsafe { self.cache.change(page, false, |source, lsn| copy.of(source, lsn), self.changes, self.guard) };
+    }
 }
 
 impl PageWriter for BatchWriter<'_> {
