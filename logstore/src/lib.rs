@@ -15,6 +15,7 @@
 //! - Entries go at once to the followers that a majority needs, and to the others within 5 ms
 //!   (`logstore/src/core/quorum_first.rs`).
 //! - The thread that owns the log also serves the connections of writers and peers, and waits only for its disk.
+//!   While it is idle, a client in the same process may run a single node itself (`logstore/src/node/shared.rs`).
 //! - A node whose disk is full keeps space for votes, and does not lead while another node has space
 //!   (`logstore/src/node/space.rs`).
 //! - A node that starts with an empty directory gets a new incarnation, and so a new Raft ID: it cannot break promises

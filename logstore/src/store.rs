@@ -31,6 +31,7 @@ use crate::core::{CoreConfig, FetchRequest};
 use crate::disk::Disk;
 use crate::disk::local::LocalDisk;
 use crate::node::committed_tail::CommittedTail;
+use crate::node::shared::{Running, SharedNode};
 use crate::node::{ClusterView, Node, NodeConfig, Read, Reply, SyncRequest};
 use crate::segment::{MIN_SEGMENT_BYTES, SegmentSet, Spare, StoreError, read_entries};
 use crate::state_machine::command::Command;
@@ -392,7 +393,9 @@ impl LogStore {
             spawn("log-syncer", move || sync_until_closed(&to_sync, &inbox))
                 .map_err(|source| directory_error(&config, source))?
         };
+        let shared = Arc::<SharedNode>::default();
         let client = Arc::new(LocalClient {
+            node: Arc::downgrade(&shared),
             inbox: inbox.clone(),
             committed_tail: committed_tail.clone(),
             segments: segments.clone(),
@@ -406,7 +409,7 @@ impl LogStore {
         let thread = {
             let writers = writers.clone();
             let client = client.clone();
-            let serving = Serving { node, inbox: inbox.clone(), transport, client, writers, tick };
+            let serving = Serving { node, shared, inbox: inbox.clone(), transport, client, writers, tick };
             spawn("log-writer", move || runtime.block_on(serving.run()))
                 .map_err(|source| directory_error(&config, source))?
         };
@@ -570,6 +573,8 @@ fn sync_until_closed(to_sync: &std::sync::mpsc::Receiver<SyncRequest>, inbox: &I
 /// The thread.
 struct Serving {
     node: Node,
+    /// Holds the node while the thread waits for requests.
+    shared: Arc<SharedNode>,
     inbox: Arc<Inbox>,
     transport: Box<dyn Transport>,
     client: Arc<LocalClient>,
@@ -589,22 +594,17 @@ impl Serving {
 
     #[expect(clippy::disallowed_methods, reason = "the thread is what gives the node its ticks")]
     async fn serve(self) {
-        let Serving { mut node, inbox, mut transport, client, writers, tick } = self;
+        let Serving { node, shared, inbox, mut transport, client, writers, tick } = self;
         let mut guard = StopGuard { inbox: &inbox, committed_tail: node.committed_tail().clone(), reason: gone() };
         transport.start(&tokio::runtime::Handle::current());
         let mut next_tick = Instant::now() + tick;
         let mut next_look = next_tick;
         let mut tell_at = None;
         let connections = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+        let mut limit_bytes = node.batch_limit_bytes();
+        *shared.0.lock() = Some(Box::new(Running { node, transport, failure: None }));
         loop {
-            if next_tick >= next_look {
-                next_look = next_tick + WRITERS_PAUSE;
-                if let Some(near) = writers.majority() {
-                    node.lead_near(&near);
-                }
-            }
             let until = tell_at.map_or(next_tick, |tell_at| next_tick.min(tell_at));
-            let limit_bytes = node.batch_limit_bytes();
             let mut requests = inbox.take(until, limit_bytes).await;
             for request in requests.extract_if(.., |request| matches!(request, Request::Connection(_))) {
                 if let (Request::Connection(connection), Ok(permit)) =
@@ -614,10 +614,17 @@ impl Serving {
                     tokio::spawn(served.map(|()| drop(permit)));
                 }
             }
+            let mut slot = shared.0.lock();
+            let Some(mut running) = slot.take() else { return };
+            let Running { node, transport, failure } = &mut *running;
             if tell_at.take_if(|tell_at| Instant::now() >= *tell_at).is_some() {
                 node.tell_followers(!requests.is_empty());
             }
-            match serve_batch(&mut node, requests, &mut *transport, &mut next_tick, tick) {
+            let served = match failure.take() {
+                Some(error) => Err(error),
+                None => serve_batch(node, requests, &mut **transport, &mut next_tick, tick),
+            };
+            match served {
                 Ok(true) if node.owes_followers() => {
                     tell_at = tell_at.or_else(|| Some(Instant::now() + TELL_FOLLOWERS_AFTER));
                 }
@@ -637,6 +644,14 @@ impl Serving {
                     return;
                 }
             }
+            if next_tick >= next_look {
+                next_look = next_tick + WRITERS_PAUSE;
+                if let Some(near) = writers.majority() {
+                    node.lead_near(&near);
+                }
+            }
+            limit_bytes = node.batch_limit_bytes();
+            *slot = Some(running);
         }
     }
 }

@@ -82,6 +82,10 @@ impl LogClient for ShiftedLog {
         Box::pin(async move { appended.await.map(|end| lsn(begin, end)).map_err(|failed| error(begin, failed)) })
     }
 
+    fn append_now(&self, branch: BranchId, epoch: Epoch, start_lsn: Lsn, bytes: &Bytes) -> bool {
+        self.inner.append_now(branch, epoch, position(self.begin(branch), start_lsn), bytes)
+    }
+
     async fn subscribe(
         &self,
         branch: BranchId,

@@ -1,6 +1,6 @@
 //! The clients within the node's process: their requests go straight into the thread's queue.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Instant;
 
 use alluvium_storage::object::ObjectStore;
@@ -21,6 +21,7 @@ use crate::client::{
 use crate::history::MAX_RUNS;
 use crate::node::Read;
 use crate::node::committed_tail::CommittedTail;
+use crate::node::shared::SharedNode;
 use crate::participants::Participants;
 use crate::segment::SegmentSet;
 use crate::state_machine::Outcome;
@@ -31,6 +32,8 @@ use crate::store::{Inbox, PERMIT_BYTES, Request, gone};
 #[derive(Clone)]
 pub(crate) struct LocalClient {
     pub(crate) inbox: Arc<Inbox>,
+    /// Absent for a node that is driven step by step.
+    pub(crate) node: Weak<SharedNode>,
     pub(crate) committed_tail: Arc<CommittedTail>,
     pub(crate) segments: Arc<SegmentSet>,
     pub(crate) stopped: watch::Receiver<Option<LogError>>,
@@ -207,6 +210,12 @@ impl LogClient for LocalClient {
                 other => Err(unexpected(&other)),
             }
         })
+    }
+
+    fn append_now(&self, branch: BranchId, epoch: Epoch, start_lsn: Lsn, bytes: &Bytes) -> bool {
+        let Some(node) = self.node.upgrade().filter(|_| self.inbox.is_empty()) else { return false };
+        let took = node.append(&Command::Append { branch, epoch, start_lsn, bytes: bytes.clone() });
+        took.inspect(|took| self.append_seconds.record(took.as_secs_f64())).is_some()
     }
 
     async fn subscribe(

@@ -206,6 +206,12 @@ pub trait LogClient: Send + Sync {
     /// pipelined: several may be outstanding, in order of their `start_lsn`.
     async fn append(&self, branch: BranchId, epoch: Epoch, start_lsn: Lsn, bytes: Bytes) -> Result<Lsn, LogError>;
 
+    /// Writes and syncs one small group on the calling thread, which only an idle single node in this process can do. True: it is
+    /// durable. False: it may or may not be in the log, and must be sent with [`LogClient::append`].
+    fn append_now(&self, _branch: BranchId, _epoch: Epoch, _start_lsn: Lsn, _bytes: &Bytes) -> bool {
+        false
+    }
+
     /// Committed chunks from `from_lsn` (a group's boundary or inside one: the first chunk may begin earlier),
     /// then new ones as they become durable, without end. Bounded buffering: a slow reader slows only itself.
     async fn subscribe(

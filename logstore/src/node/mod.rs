@@ -10,6 +10,7 @@ pub(crate) mod committed_tail;
 mod membership;
 pub(crate) mod metrics;
 mod reads;
+pub(crate) mod shared;
 mod space;
 pub mod step_driver;
 mod sync;

@@ -1,7 +1,7 @@
 //! In-process clients and the archiver for a [`Node`] that a simulator drives step by step, instead of the thread of a
 //! [`crate::LogStore`].
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use alluvium_storage::{BranchId, Lsn};
 use metrics::Histogram;
@@ -26,6 +26,7 @@ impl StepDriver {
         let committed_tail = node.committed_tail().clone();
         let client = Arc::new(LocalClient {
             inbox: inbox.clone(),
+            node: Weak::new(),
             segments: node.segments().clone(),
             stopped: committed_tail.stopped(),
             committed_tail,

@@ -298,3 +298,28 @@ async fn concurrent_branches_share_groups() {
         task.await.expect("task");
     }
 }
+
+#[tokio::test]
+async fn an_idle_node_appends_on_the_callers_thread() {
+    // An attempt is declined while the node's thread works, or after a slow sync.
+    for _ in 0..50 {
+        let directory = tempfile::tempdir().expect("a directory");
+        let store = LogStore::open(small(&directory)).expect("open");
+        let client = store.client();
+        let epoch = client.acquire_epoch(BRANCH).await.expect("epoch").epoch;
+        tokio::time::sleep(Duration::from_millis(5)).await;
+        let append = |epoch, start| client.append_now(BRANCH, epoch, Lsn(start), &pattern(Lsn(start), 100));
+        if !append(epoch, 0) {
+            continue;
+        }
+        assert!(!append(epoch, 300), "a gap");
+        let next = client.acquire_epoch(BRANCH).await.expect("epoch").epoch;
+        assert!(!append(epoch, 100), "fenced");
+        store.shutdown();
+        assert!(!append(next, 100), "stopped");
+        let store = LogStore::open(small(&directory)).expect("open again");
+        check_read(&*store.client(), Lsn::ZERO, Lsn(100)).await;
+        return;
+    }
+    panic!("every attempt was declined");
+}

@@ -1,0 +1,59 @@
+//! [`SharedNode`]: a node that a client in the same process may run while the log's thread is idle.
+//!
+//! Waking that thread and being woken by it takes about as long as a quick sync.
+
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+
+use super::Node;
+use crate::cluster::transport::Transport;
+use crate::segment::StoreError;
+use crate::state_machine::Outcome;
+use crate::state_machine::command::Command;
+
+/// See the module. The lock's holder takes the node out while it runs it, so that a panic or a stop leaves none behind.
+#[derive(Default)]
+pub(crate) struct SharedNode(pub(crate) Mutex<Option<Box<Running>>>);
+
+/// A node and what it runs with.
+pub(crate) struct Running {
+    pub(crate) node: Node,
+    pub(crate) transport: Box<dyn Transport>,
+    /// An error on a client's thread. The node does not run again, and the log's thread stops at its next tick.
+    pub(crate) failure: Option<StoreError>,
+}
+
+impl SharedNode {
+    /// See [`crate::client::LogClient::append_now`]. Returns the duration of an append that is durable.
+    pub(crate) fn append(&self, command: &Command) -> Option<Duration> {
+        let mut slot = self.0.try_lock()?;
+        let mut running = slot.take_if(|running| running.failure.is_none() && running.node.commits_at_once())?;
+        let Running { node, transport, failure } = &mut *running;
+        #[expect(clippy::disallowed_methods, reason = "how long a sync takes tells a slow disk")]
+        let started = Instant::now();
+        let (reply, mut outcome) = oneshot::channel();
+        let syncs = node.syncs();
+        node.propose(command, reply);
+        *failure = node.run(&mut **transport).err();
+        let took = started.elapsed();
+        if failure.is_none() && node.syncs() > syncs {
+            node.synced_in(took.as_micros() as u64);
+        }
+        *slot = Some(running);
+        matches!(outcome.try_recv(), Ok(Ok(Outcome::Appended { .. }))).then_some(took)
+    }
+}
+
+impl Node {
+    /// Whether a proposal needs only one quick sync: no peer, no earlier proposal and no other thread.
+    fn commits_at_once(&self) -> bool {
+        let members = self.core.index().conf_state();
+        members.get_voters() == [self.raft_id()]
+            && members.get_learners().is_empty()
+            && self.proposals.is_empty()
+            && self.syncs.are_quick()
+            && !self.log.is_changing()
+    }
+}
