@@ -185,6 +185,9 @@ impl Compute {
         let eviction = Eviction::start(engine.cache.clone())?;
         let (branch, shipper) = (engine.config.branch, engine.shipper.clone());
         let to = Destination { log: log.clone(), branch, epoch: grant.epoch };
+        if engine.runtime.metrics().num_workers() > 1 {
+            shipper.direct.get_or_init(|| to.clone());
+        }
         let sequencer = Arc::downgrade(&engine.sequencer);
         let driver = tokio::spawn(drive(shipper.clone(), groups, to, engine.cache.clone(), sequencer));
         if grant.end_lsn == Lsn::ZERO {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use alluvium_base::error::SqlError;
@@ -38,6 +38,8 @@ pub struct MemoryLog {
     is_cut_off: AtomicBool,
     /// Before a question about the branch is answered.
     status_delay: Option<Duration>,
+    /// Successful calls of [`LogClient::append_now`].
+    pub direct_appends: AtomicU64,
 }
 
 #[derive(Default)]
@@ -151,6 +153,13 @@ impl LogClient for MemoryLog {
             let _ = held.wait_for(|held| !held).await;
         }
         taken
+    }
+
+    fn append_now(&self, branch: BranchId, epoch: Epoch, start_lsn: Lsn, bytes: &Bytes) -> bool {
+        let is_quick = self.delay.is_none() && !*self.held.borrow();
+        let is_durable = is_quick && self.take(branch, epoch, start_lsn, bytes.clone()).is_ok();
+        self.direct_appends.fetch_add(u64::from(is_durable), Ordering::Relaxed);
+        is_durable
     }
 
     async fn subscribe(

@@ -10,6 +10,7 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use alluvium_base::store::{Interrupt, InterruptReason};
+use tokio::runtime::Handle;
 
 use super::client_gone::{Watchers, pause};
 
@@ -24,13 +25,14 @@ const HAND_OVER: Duration = Duration::from_millis(2);
 
 /// Starts the thread, which ends with the last reference to the sessions.
 pub(super) fn start(watchers: Weak<Watchers>) -> std::io::Result<()> {
+    let runtime = Handle::current();
     #[expect(clippy::disallowed_methods, reason = "the runtime's timers stop when all its workers are held")]
     let watch = move || {
         for (number, watchers) in (0_u64..).map_while(|number| Some((number, watchers.upgrade()?))) {
             if number % SHORTAGE_ROUNDS == 0 {
                 alluvium_base::memory::note_shortage();
             }
-            let sessions = round(&watchers);
+            let sessions = round(&watchers, &runtime);
             drop(watchers);
             std::thread::sleep(pause(PERIOD, sessions).min(LONGEST_PERIOD));
         }
@@ -39,10 +41,12 @@ pub(super) fn start(watchers: Weak<Watchers>) -> std::io::Result<()> {
 }
 
 /// Returns the number of sessions.
-fn round(watchers: &Watchers) -> usize {
+fn round(watchers: &Watchers, runtime: &Handle) -> usize {
     let sessions = watchers.sessions();
     for session in sessions.iter().filter(|session| session.stays_on_worker()) {
         session.interrupt.note_overdue(hand_over_worker);
+        // A commit in a stalled sync cannot hand over. A new task wakes an idle worker, which then serves sockets and timers.
+        runtime.spawn(async {});
     }
     if alluvium_base::memory::hoarded_bytes(alluvium_base::memory::session_bytes()) > 0 {
         let retained = sessions

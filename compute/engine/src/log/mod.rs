@@ -4,5 +4,6 @@ pub(crate) mod check;
 pub(crate) mod contact;
 pub(crate) mod group_commit;
 pub(crate) mod load_window;
+pub(crate) mod lone_session;
 pub(crate) mod positions;
 pub(crate) mod shipper;

@@ -22,11 +22,12 @@ use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::supervision::unsupervised;
 use alluvium_logstore::client::{LogClient, LogError};
 use alluvium_storage::{BranchId, Epoch, Lsn};
 use bytes::Bytes;
@@ -39,6 +40,7 @@ use tokio::time::{Instant, MissedTickBehavior};
 
 use crate::cache::PageCache;
 use crate::log::group_commit::{self, GroupCommit};
+use crate::log::lone_session::LoneSession;
 use crate::log::positions::Positions;
 use crate::sequencer::Sequencer;
 
@@ -89,6 +91,9 @@ pub(crate) struct Shipper {
     /// The log answers quickly.
     log_is_near: AtomicBool,
     pub(crate) group_commit: GroupCommit,
+    pub(crate) lone_session: LoneSession,
+    /// The log, for groups that bypass the driver. Unset if the runtime has no worker to spare, as in a simulation.
+    pub(crate) direct: OnceLock<Destination>,
     waiters: Mutex<Waiters>,
     /// Set once writing has ended, with the reason beside it.
     failed: AtomicBool,
@@ -147,6 +152,8 @@ impl Shipper {
             under_way: AtomicUsize::new(0),
             log_is_near: AtomicBool::new(false),
             group_commit: GroupCommit::default(),
+            lone_session: LoneSession::default(),
+            direct: OnceLock::new(),
             waiters: Mutex::default(),
             failed: AtomicBool::new(false),
             failure: Mutex::new(None),
@@ -208,11 +215,31 @@ impl Shipper {
         true
     }
 
-    /// Sends a group claimed by [`Shipper::begin_group`].
-    pub(crate) fn send(&self, group: Group) {
+    /// Whether a claimed group is small, and the only one under way.
+    pub(crate) fn is_alone(&self, group: &Group) -> bool {
+        group.bytes.len() < FULL_GROUP_BYTES && self.under_way.load(Ordering::Acquire) == 1
+    }
+
+    /// Makes a group that [`Shipper::is_alone`] durable on this thread, if the log can do that. False: it must still be sent.
+    pub(crate) fn write_now(&self, group: &Group, cache: &PageCache) -> bool {
+        let Some(to) = self.direct.get() else { return false };
+        let is_durable = unsupervised(|| to.log.append_now(to.branch, to.epoch, group.start_lsn, &group.bytes));
+        if is_durable {
+            self.count(group);
+            self.durable(group.end_lsn, group.versions_made, cache);
+        }
+        is_durable
+    }
+
+    fn count(&self, group: &Group) {
         self.group_count.fetch_add(1, Ordering::Relaxed);
         self.group_bytes.fetch_add(group.bytes.len() as u64, Ordering::Relaxed);
         self.group_size_bytes.record(group.bytes.len() as f64);
+    }
+
+    /// Sends a group claimed by [`Shipper::begin_group`].
+    pub(crate) fn send(&self, group: Group) {
+        self.count(&group);
         if self.groups.try_send(group).is_err() {
             // The channel holds as many as may be under way: it can only be closed.
             self.fail(SqlError::new(SqlState::ADMIN_SHUTDOWN, "this compute node is shutting down"));
@@ -257,9 +284,6 @@ impl Shipper {
     fn durable(&self, end_lsn: Lsn, versions_made: u64, cache: &PageCache) {
         self.positions.raise_durable(end_lsn);
         cache.versions_droppable(versions_made);
-        if self.log_is_near.load(Ordering::Relaxed) {
-            self.group_commit.answered();
-        }
         self.under_way.fetch_sub(1, Ordering::AcqRel);
         self.wake(end_lsn);
     }
@@ -329,6 +353,7 @@ impl Future for DurableWait {
 }
 
 /// Where groups go.
+#[derive(Clone)]
 pub(crate) struct Destination {
     pub(crate) log: Arc<dyn LogClient>,
     pub(crate) branch: BranchId,
@@ -370,6 +395,9 @@ pub(crate) async fn drive(
                     if let Some(is_near) = answers.judge(took) {
                         shipper.log_is_near.store(is_near, Ordering::Relaxed);
                     }
+                    if shipper.log_is_near.load(Ordering::Relaxed) {
+                        shipper.group_commit.answered();
+                    }
                     shipper.durable(end_lsn, versions_made, &cache);
                     let Some(sequencer) = sequencer.upgrade() else { continue };
                     sequencer.ship_more();
@@ -395,7 +423,7 @@ pub(crate) async fn drive(
                 shipper.group_commit.writers().next_period();
                 shipper.overdue.store(last_seen.0, Ordering::Relaxed);
                 last_seen = shipper.positions.applied();
-                shipper.give_up_when_due(&mut seen, under_way.is_empty());
+                shipper.give_up_when_due(&mut seen, shipper.under_way.load(Ordering::Acquire) == 0);
             }
         }
     }

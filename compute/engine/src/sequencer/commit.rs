@@ -69,6 +69,8 @@ pub(crate) enum CommitMode {
     /// It is visible when its group is durable.
     #[default]
     Synchronous,
+    /// The same, and its thread may write the group: see [`crate::log::lone_session`].
+    Lone,
     /// It may be visible before.
     Asynchronous,
 }
@@ -118,7 +120,7 @@ impl Sequencer {
             let mut staged = Staged::new(self, commit, &mut supplies.copies);
             let mut inner = self.enter()?;
             let outcome = self.commit_inside(&mut inner, commit, &mut supplies.copies, staged.as_mut());
-            self.leave(inner);
+            self.leave_as(inner, commit.mode);
             drop(staged);
             match outcome {
                 Ok(lsn) => {

@@ -276,10 +276,24 @@ impl Sequencer {
     }
 
     /// Releases the sequencer, and ships what was applied if it is time. Waking the shipper may take a system call.
-    fn leave(&self, mut inner: MutexGuard<'_, Inner>) {
+    fn leave(&self, inner: MutexGuard<'_, Inner>) {
+        self.leave_as(inner, CommitMode::Synchronous);
+    }
+
+    /// [`Sequencer::leave`] after a commit that may write its own group.
+    fn leave_as(&self, mut inner: MutexGuard<'_, Inner>, mode: CommitMode) {
         let mut replaced = std::mem::take(&mut inner.replaced);
         match self.close_group(&mut inner) {
             None => drop(inner),
+            Some(group) if mode == CommitMode::Lone && self.shipper.is_alone(&group) => {
+                // A group that overtakes this one meets a gap, and is sent again.
+                drop(inner);
+                if self.shipper.write_now(&group, &self.cache) {
+                    self.ship_more();
+                } else {
+                    self.shipper.send(group);
+                }
+            }
             Some(group) => {
                 let _sending = self.sending.lock();
                 drop(inner);

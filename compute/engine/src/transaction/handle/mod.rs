@@ -65,6 +65,7 @@ pub(crate) struct EngineTransaction {
 
 impl EngineTransaction {
     pub(crate) fn begin(engine: Arc<Engine>, options: TransactionOptions, interrupt: Arc<Interrupt>) -> Result<Self> {
+        engine.shipper.lone_session.begins(interrupt.process());
         let lsn = engine.positions.durable();
         let owner = engine.owner_of(&interrupt);
         let state = State {
@@ -203,7 +204,13 @@ impl EngineTransaction {
     }
 
     fn commit_mode(&self) -> CommitMode {
-        if self.is_asynchronous.load(Ordering::Relaxed) { CommitMode::Asynchronous } else { CommitMode::Synchronous }
+        if self.is_asynchronous.load(Ordering::Relaxed) {
+            CommitMode::Asynchronous
+        } else if self.engine.shipper.lone_session.commits(self.shared.interrupt.process()) {
+            CommitMode::Lone
+        } else {
+            CommitMode::Synchronous
+        }
     }
 
     /// The writes with what the tree of pending frees must learn.

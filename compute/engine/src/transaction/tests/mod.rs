@@ -7,6 +7,7 @@ mod concurrent;
 mod hinted_reads;
 mod interrupts;
 mod large;
+mod lone_commits;
 mod model;
 mod record;
 mod round_trips;
