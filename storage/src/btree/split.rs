@@ -53,7 +53,7 @@ pub(super) fn insert_entry<W: PageWriter>(
         }
         Fit::Yes => {}
     }
-    writer.apply(number, &RedoOp::Insert { slot: slot as u16, entry: new.bytes(prefix_len)? })?;
+    writer.apply(number, &RedoOp::insertion(slot as u16, new.bytes(prefix_len)?))?;
     Ok(true)
 }
 

@@ -8,6 +8,7 @@ use super::split::{NewEntry, insert_entry};
 use crate::ids::TreeId;
 use crate::page::{EntryValue, FLAG_OVERFLOW, OverflowRef, Page, common_prefix_len};
 use crate::record::RedoOp;
+use crate::row::split_counters;
 
 /// Applies the writes that `prepared` was made from: the same, in the same order. A value of `None`
 /// deletes; deleting a missing key does nothing.
@@ -184,13 +185,63 @@ impl<W: PageWriter> Run<'_, W> {
 /// write conflicts with older snapshots are found.
 pub(super) fn update_op<'v>(slot: usize, old: &[u8], new: &'v [u8]) -> RedoOp<'v> {
     let slot = slot as u16;
-    let front = common_prefix_len(old, new);
-    let most = old.len().min(new.len()) - front;
-    let back = old.iter().rev().zip(new.iter().rev()).take(most).take_while(|(old, new)| old == new).count();
+    // A later version of a row. The record is exact for any other value that looks like one.
+    if let (Some((old, before)), Some((new, after))) = (split_counters(old), split_counters(new))
+        && let Ok(revisions @ 1..) = u16::try_from(after[1].wrapping_sub(before[1]))
+    {
+        let (front, back) = common_ends(old, new);
+        let (removed, middle) = ((old.len() - front - back) as u16, &new[front..new.len() - back]);
+        let steps = (after[0].wrapping_sub(before[0]).cast_signed(), revisions);
+        return RedoOp::Revise { slot, offset: front as u16, removed, middle, steps };
+    }
+    let (front, back) = common_ends(old, new);
     let middle = &new[front..new.len() - back];
     // A splice names two lengths more.
     if middle.len() + 4 >= new.len() {
         return RedoOp::Update { slot, value: new, out_of_line: false };
     }
     RedoOp::Splice { slot, keep_front: front as u16, keep_back: back as u16, middle }
+}
+
+/// The lengths of the common prefix, and of the common suffix of the rest.
+fn common_ends(old: &[u8], new: &[u8]) -> (usize, usize) {
+    let front = common_prefix_len(old, new);
+    let most = old.len().min(new.len()) - front;
+    (front, old.iter().rev().zip(new.iter().rev()).take(most).take_while(|(old, new)| old == new).count())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ids::PageNo;
+    use crate::page::EntryBytes;
+    use crate::record::Record;
+    use crate::record::redo::redo;
+    use crate::row::RowVersion;
+
+    #[test]
+    fn a_version_takes_few_bytes_of_log() {
+        const ORIGIN: u32 = 50_000_000;
+        let mut page = Page::unused();
+        redo(&mut page, &RedoOp::Format { level: 0, flags: 0, tree: TreeId(PageNo(1)), prefix: &[] }).unwrap();
+        let cases: [(&[u8], u32, u32, &[u8]); 5] = [
+            (b"abc", ORIGIN, 0, b"\x0b\0\x01k\x07abc\x80\xf0\xfa\x02"),
+            (b"axc", ORIGIN + 9, 1, b"\x0d\0\x01\x01x\x12"),
+            (b"axc", ORIGIN - 1, 2, b"\x0d\0\x07\0\x13"),
+            (b"ayzc", ORIGIN, 5, b"\x0c\0\x01\x02yz\x02\x01\x03"),
+            (b"c", ORIGIN, 6, b"\x0c\0\0\0\0\x03\x01"),
+        ];
+        for (columns, writer, revision, expected) in cases {
+            let (mut value, mut bytes) = (columns.to_vec(), Vec::new());
+            RowVersion { origin: ORIGIN, writer, revision }.encode(&mut value);
+            let op = match revision {
+                0 => RedoOp::insertion(0, EntryBytes { suffix: b"k", value: &value, out_of_line: false }),
+                _ => update_op(0, page.raw_value(0).0, &value),
+            };
+            Record { page: PageNo(1), op }.encode(&mut bytes);
+            assert_eq!(&bytes[1..], expected);
+            redo(&mut page, &Record::decode_exact(&bytes).unwrap().op).unwrap();
+            assert_eq!(page.raw_value(0).0, value);
+        }
+    }
 }

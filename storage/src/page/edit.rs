@@ -15,6 +15,7 @@ use super::{
 };
 use crate::ids::TreeId;
 use crate::record::redo::RedoError;
+use crate::row::{COUNTER_BYTES, split_counters};
 
 /// An entry on its way into a page: the key without the page's prefix, and the stored value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -157,6 +158,28 @@ impl Page {
             return Ok(());
         }
         self.resize_value(slot, range, (keep_front, keep_back), middle)
+    }
+
+    /// See [`RedoOp::Revise`](crate::record::RedoOp::Revise).
+    pub(crate) fn revise_value(
+        &mut self,
+        slot: usize,
+        offset: usize,
+        removed: usize,
+        middle: &[u8],
+        steps: (i32, u16),
+    ) -> Result<(), RedoError> {
+        if !self.is_leaf() || slot >= self.slot_count() {
+            return Err(RedoError("entry to update does not exist"));
+        }
+        let missing = RedoError("part of a value to update does not exist");
+        let (front, [first, second]) = split_counters(self.raw_value(slot).0).ok_or(missing)?;
+        let kept = front.len().checked_sub(offset + removed).ok_or(missing)?;
+        self.splice_value(slot, offset, kept + COUNTER_BYTES, middle)?;
+        let counters = [first.wrapping_add_signed(steps.0), second.wrapping_add(steps.1.into())].map(u32::to_le_bytes);
+        let end = self.raw_value_range(slot).0.end;
+        self.bytes_mut()[end - COUNTER_BYTES..end].copy_from_slice(counters.as_flattened());
+        Ok(())
     }
 
     #[cold]

@@ -16,6 +16,7 @@ mod tests;
 
 use crate::ids::{PageNo, TreeId};
 use crate::page::{EntryBytes, Page};
+use crate::row::split_counters;
 use crate::varint::{DecodeError, Input, put_bytes, put_varint};
 
 /// One operation on one page.
@@ -38,6 +39,10 @@ pub enum RedoOp<'a> {
     Update { slot: u16, value: &'a [u8], out_of_line: bool },
     /// Replaces the middle of an inline value.
     Splice { slot: u16, keep_front: u16, keep_back: u16, middle: &'a [u8] },
+    /// [`RedoOp::Insert`] of an inline value that is `front` followed by two [counters](crate::row::RowVersion) of zero.
+    InsertNew { slot: u16, suffix: &'a [u8], front: &'a [u8] },
+    /// Replaces `removed` bytes at `offset` of an inline value, and adds `steps` to the two counters at its end. The sums wrap.
+    Revise { slot: u16, offset: u16, removed: u16, middle: &'a [u8], steps: (i32, u16) },
     /// Removes `count` entries from `slot` on.
     Delete { slot: u16, count: u16 },
     /// Rewrites the page with a prefix of this length.
@@ -77,6 +82,10 @@ const REBUILD: u8 = 7;
 const SET_FLAGS: u8 = 8;
 const IMAGE: u8 = 9;
 const OVERFLOW: u8 = 10;
+const INSERT_NEW: u8 = 11;
+const REVISE: u8 = 12;
+/// [`REVISE`] that keeps the length, and adds 1 to the second counter.
+const REVISE_ONCE: u8 = 13;
 const META_FORMAT: u8 = 16;
 const META_EXTEND: u8 = 17;
 const META_POP: u8 = 18;
@@ -92,6 +101,14 @@ impl<'a> RedoOp<'a> {
         let bytes = page.bytes();
         let (start, end) = page.hole();
         RedoOp::Image { start: &bytes[..start], end: &bytes[end..] }
+    }
+
+    /// The shortest operation that inserts an entry.
+    pub(crate) fn insertion(slot: u16, entry: EntryBytes<'a>) -> Self {
+        match split_counters(entry.value) {
+            Some((front, [0, 0])) if !entry.out_of_line => RedoOp::InsertNew { slot, suffix: entry.suffix, front },
+            _ => RedoOp::Insert { slot, entry },
+        }
     }
 
     /// True when the page's earlier content does not matter: a page server need not look for it, a
@@ -146,6 +163,24 @@ impl<'a> RedoOp<'a> {
                     put_varint(out, number.into());
                 }
                 put_bytes(out, middle);
+            }
+            RedoOp::InsertNew { slot, suffix, front } => {
+                out.push(INSERT_NEW);
+                put_varint(out, slot.into());
+                put_bytes(out, suffix);
+                put_bytes(out, front);
+            }
+            RedoOp::Revise { slot, offset, removed, middle, steps } => {
+                let is_once = usize::from(removed) == middle.len() && steps.1 == 1;
+                out.push(if is_once { REVISE_ONCE } else { REVISE });
+                put_varint(out, slot.into());
+                put_varint(out, offset.into());
+                put_bytes(out, middle);
+                put_signed(out, steps.0);
+                if !is_once {
+                    put_varint(out, removed.into());
+                    put_varint(out, steps.1.into());
+                }
             }
             RedoOp::Delete { slot, count } => {
                 out.push(DELETE);
@@ -230,6 +265,18 @@ impl<'a> RedoOp<'a> {
                 keep_back: input.varint_u16()?,
                 middle: input.bytes()?,
             },
+            INSERT_NEW => {
+                RedoOp::InsertNew { slot: input.varint_u16()?, suffix: input.bytes()?, front: input.bytes()? }
+            }
+            code @ (REVISE | REVISE_ONCE) => {
+                let (slot, offset, middle) = (input.varint_u16()?, input.varint_u16()?, input.bytes()?);
+                let first = take_signed(input)?;
+                let (removed, second) = match code {
+                    REVISE => (input.varint_u16()?, input.varint_u16()?),
+                    _ => (u16::try_from(middle.len()).map_err(|_| DecodeError("length exceeds 16 bits"))?, 1),
+                };
+                RedoOp::Revise { slot, offset, removed, middle, steps: (first, second) }
+            }
             DELETE => RedoOp::Delete { slot: input.varint_u16()?, count: input.varint_u16()? },
             REBUILD => RedoOp::Rebuild { prefix_len: input.varint_u16()? },
             SET_FLAGS => RedoOp::SetFlags { flags: input.byte()? },
@@ -374,6 +421,16 @@ fn take_value<'a>(input: &mut Input<'a>) -> Result<(&'a [u8], bool), DecodeError
     let word = input.varint()?;
     let length = usize::try_from(word >> 1).map_err(|_| DecodeError("length exceeds memory"))?;
     Ok((input.take(length)?, word & 1 != 0))
+}
+
+/// Appends a number in zigzag form: 0, -1, 1, -2 become 0, 1, 2, 3.
+fn put_signed(out: &mut Vec<u8>, number: i32) {
+    put_varint(out, ((number << 1) ^ (number >> 31)).cast_unsigned().into());
+}
+
+fn take_signed(input: &mut Input<'_>) -> Result<i32, DecodeError> {
+    let zigzag = u32::try_from(input.varint()?).map_err(|_| DecodeError("integer exceeds 32 bits"))?;
+    Ok((zigzag >> 1).cast_signed() ^ -(zigzag & 1).cast_signed())
 }
 
 fn put_optional(out: &mut Vec<u8>, page: Option<PageNo>) {

@@ -4,9 +4,12 @@
 //! every process that replays it, so that all hold the same bytes. It leaves the page LSN alone: after a
 //! batch's last record, [`Page::set_lsn`] stamps every page that the batch touched.
 
+use smallvec::SmallVec;
+
 use crate::ids::TreeId;
-use crate::page::{HEADER_BYTES, PAGE_SIZE_BYTES, Page, PageDamage, PageKind};
+use crate::page::{EntryBytes, HEADER_BYTES, PAGE_SIZE_BYTES, Page, PageDamage, PageKind};
 use crate::record::RedoOp;
+use crate::row::COUNTER_BYTES;
 use crate::varint::DecodeError;
 
 /// The operation does not suit the page, or its bytes do not decode. On replay the log or the page is
@@ -42,6 +45,14 @@ pub fn redo(page: &mut Page, op: &RedoOp<'_>) -> Result<(), RedoError> {
         RedoOp::Update { slot, value, out_of_line } => page.replace_value(slot.into(), value, out_of_line),
         RedoOp::Splice { slot, keep_front, keep_back, middle } => {
             page.splice_value(slot.into(), keep_front.into(), keep_back.into(), middle)
+        }
+        RedoOp::InsertNew { slot, suffix, front } => {
+            let mut value = SmallVec::<[u8; 256]>::from_slice(front);
+            value.extend_from_slice(&[0; COUNTER_BYTES]);
+            page.insert_entry(slot.into(), EntryBytes { suffix, value: &value, out_of_line: false })
+        }
+        RedoOp::Revise { slot, offset, removed, middle, steps } => {
+            page.revise_value(slot.into(), offset.into(), removed.into(), middle, steps)
         }
         RedoOp::Delete { slot, count } => page.remove_entries(slot.into(), count.into()),
         RedoOp::Rebuild { prefix_len } => page.rebuild(prefix_len.into()),

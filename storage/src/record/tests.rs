@@ -43,6 +43,9 @@ impl Owned {
             15 => RedoOp::MetaSpill { head: PageNo(self.page) },
             16 => RedoOp::MetaRefill { next, pages: PageRun::new(&self.first) },
             17 => RedoOp::Free,
+            18 => RedoOp::InsertNew { slot, suffix: &self.first, front: &self.second },
+            19 => RedoOp::Revise { slot, offset: a, removed: b, middle: &self.second, steps: (self.page as i32, b) },
+            20 => RedoOp::Revise { slot, offset: a, removed: 1, middle: b"m", steps: (self.page as i32, 1) },
             _ => RedoOp::FreeList { next, pages: PageRun::new(&self.first) },
         }
     }
@@ -67,7 +70,7 @@ fn operation() -> impl Strategy<Value = Owned> {
     });
     let page = prop_oneof![4 => 0_u64..20, 1 => any::<u64>()];
     let numbers = (number(), number(), number());
-    (0_u8..19, numbers, page, bytes(), bytes(), any::<bool>(), run).prop_map(
+    (0_u8..22, numbers, page, bytes(), bytes(), any::<bool>(), run).prop_map(
         |(kind, numbers, page, first, second, flag, (run, run_count))| Owned {
             kind,
             numbers: numbers.into(),

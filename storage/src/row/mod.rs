@@ -12,10 +12,14 @@
 //! ```
 //!
 //! Integers are little endian. A row's length is exactly what its head implies. Integrity is the page's CRC;
-//! this codec only has to survive bytes that are wrong.
+//! this codec only has to survive bytes that are wrong. In a table, a [`RowVersion`] follows the row.
 
 #[cfg(test)]
 mod tests;
+mod version;
+
+pub use version::RowVersion;
+pub(crate) use version::{COUNTER_BYTES, split_counters};
 
 /// How a column's values are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -187,7 +191,7 @@ impl RowEncoder {
             _ => 2,
         };
         let ends_bytes = self.ends.len() << end_width;
-        out.reserve(HEAD_BYTES + 2 * self.nulls.len() + self.fixed.len() + ends_bytes + total);
+        out.reserve(HEAD_BYTES + 2 * self.nulls.len() + self.fixed.len() + ends_bytes + total + RowVersion::BYTES);
         let has_nulls = if self.has_nulls { HAS_NULLS } else { 0 };
         let has_long = if self.long.is_empty() { 0 } else { HAS_LONG };
         out.push(VERSION << 4 | has_long | end_width << END_WIDTH_SHIFT | has_nulls);
