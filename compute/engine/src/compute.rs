@@ -129,7 +129,6 @@ fn assemble_around(
         backpressure: Backpressure::default(),
         locks: LockTable::new(),
         moved_rows: MovedRows::default(),
-        no_op_updates: MovedRows::default(),
         write_counts: Default::default(),
         reclaim: Arc::new(ReclaimQueue::default()),
         next_owner: AtomicU64::new(1),

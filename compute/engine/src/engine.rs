@@ -40,8 +40,6 @@ pub(crate) struct Engine {
     pub(crate) backpressure: Backpressure,
     pub(crate) locks: LockTable,
     pub(crate) moved_rows: MovedRows,
-    /// Writes that may have left their row as it was, as moves to the same key. REPEATABLE READ cannot find these conflicts by value.
-    pub(crate) no_op_updates: MovedRows,
     pub(crate) write_counts: WriteCounts,
     pub(crate) spilling: Arc<Spilling>,
     pub(crate) reclaim: Arc<ReclaimQueue>,

@@ -33,8 +33,8 @@
 //!   A search by OID or name computes only the rows of the objects that it names (`sql/catalog/src/system/wanted.rs`).
 //! - A temporary object is an ordinary one in the schema `pg_temp_N` of its session, which comes first in the search
 //!   path. The schema is dropped when the session ends, or at start-up after a crash (`sql/catalog/src/relations/temporary.rs`).
-//! - **Absent:** binding, planning and execution. Transaction IDs, except the numbers that `txid_current()` allocates.
-//!   Which of these are in progress, and how the last ones ended, is known only in the primary's memory
+//! - **Absent:** binding, planning and execution. A commit log.
+//!   Which transactions are in progress, and how the last ones ended, is known only in the primary's memory
 //!   (`sql/catalog/src/persistence/transaction_number.rs`).
 
 // Tests may read clocks, sleep and draw at random.

@@ -9,15 +9,15 @@ use alluvium_planner::plan::{Actuals, NodeActuals};
 use alluvium_storage::spill::SpillSpace;
 use alluvium_types::functions::{EvalContext, Volatility};
 use alluvium_types::{Datum, Row};
-use bytes::Bytes;
 use hashbrown::HashMap;
 
 use super::ExecContext;
 use super::expr::{ConstantList, SubqueryState};
 use super::memory::Reservation;
 use super::operators::{Counters, CteState, MemoizeCache};
+use super::row_writer::postponed::PostponedRows;
 use super::row_writer::references::References;
-use crate::table::{TableAccess, WriteContext};
+use crate::table::{TableAccess, WriteContext, Written};
 
 /// How many places of each kind a compiled plan has.
 #[derive(Clone, Debug, Default)]
@@ -59,8 +59,8 @@ impl Shape {
     }
 }
 
-/// The table and the key of a row.
-pub(super) type WrittenRow = (Arc<TableAccess>, Bytes);
+/// The table and the locator of a row.
+pub(super) type WrittenRow = (Arc<TableAccess>, Datum);
 
 /// State of one execution. Operators share it by reference; what changes sits in cells.
 pub(crate) struct Context {
@@ -85,6 +85,7 @@ pub(crate) struct Context {
     measured: Option<RefCell<HashMap<usize, NodeActuals>>>,
     pub(super) counters: Counters,
     pub(super) references: References,
+    pub(super) postponed: Cell<Option<Box<PostponedRows>>>,
     pub(super) members: RefCell<Option<Box<super::hierarchy::OpenMembers>>>,
     /// Rows that searches may still read.
     pub(super) allowance: Cell<u32>,
@@ -94,7 +95,7 @@ pub(crate) struct Context {
     pub(super) allows_read_ahead: bool,
     /// Whether a query of its WITH writes, beside the statement itself.
     pub(super) has_several_writers: bool,
-    /// The table and the key of the row that was written last. `None` unless RETURNING reads them.
+    /// The table and the locator of the row that was written last. `None` unless RETURNING reads them.
     pub(super) written: Option<Box<Cell<Option<WrittenRow>>>>,
 }
 
@@ -118,6 +119,7 @@ impl Context {
             measured: instrumented.then(RefCell::default),
             counters: Counters::default(),
             references: References::default(),
+            postponed: Cell::new(None),
             members: RefCell::default(),
             allowance: Cell::new(u32::MAX),
             calls_volatile_routine: shape.may_call_volatile_routine(),
@@ -144,6 +146,7 @@ impl Context {
             measured: None,
             counters: Counters::default(),
             references: References::default(),
+            postponed: Cell::new(None),
             members: RefCell::default(),
             allowance: Cell::new(u32::MAX),
             calls_volatile_routine: shape.may_call_volatile_routine(),
@@ -186,11 +189,11 @@ impl Context {
         WriteContext { statement: &exec.statement, store: &*exec.store, row_ids: &exec.row_ids, eval: &exec.eval }
     }
 
-    /// Notes the key of a row that has been inserted or updated.
+    /// Notes the locator of a row that has been inserted or updated.
     #[inline]
-    pub(super) fn note_written(&self, access: &Arc<TableAccess>, key: Bytes) {
+    pub(super) fn note_written(&self, access: &Arc<TableAccess>, row: &Written) {
         if let Some(written) = &self.written {
-            written.set(Some((Arc::clone(access), key)));
+            written.set(Some((Arc::clone(access), access.locator(&row.key, row.version, true))));
         }
     }
 

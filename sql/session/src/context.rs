@@ -9,6 +9,7 @@ use alluvium_base::store::Transaction;
 use alluvium_catalog::{Catalog, CatalogChanges, Oid, SequenceSession, TemporaryObjects};
 use alluvium_planner::StatementKind;
 use alluvium_settings::{SettingRole, Settings};
+use alluvium_storage::row::RowVersion;
 use alluvium_storage::spill::SpillSpace;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::functions::system::information::{CursorEntry, PreparedStatementEntry};
@@ -109,8 +110,10 @@ struct State {
     transaction_started_us: i64,
     /// Whether the client's message that has begun the transaction is still running. The two then have one timestamp.
     is_first_message: bool,
-    /// The value that `txid_current()` has returned.
+    /// The value of `txid_current()`, and the `xmin` of the transaction's rows.
     transaction_number: Option<u64>,
+    /// The revision of its new rows: above those of the rows that it has removed.
+    first_revision: u32,
     deferred: Deferred,
 }
 
@@ -194,7 +197,7 @@ impl SessionContext {
         MutexGuard::map(self.state.lock(), |state| &mut state.deferred)
     }
 
-    /// The number of the running transaction, if it has asked for one.
+    /// The number of the running transaction, if it has written a row or asked for one.
     pub(super) fn transaction_number(&self) -> Option<u64> {
         self.state.lock().transaction_number
     }
@@ -204,12 +207,26 @@ impl SessionContext {
         if let Some(number) = self.transaction_number() {
             return Ok(number);
         }
-        let (server, counters) = (&self.server, self.catalog()?.counters());
-        let outside = || SqlError::unsupported("a transaction ID outside of a transaction");
-        let transaction = self.transaction().ok_or_else(outside)?;
-        let number = server.catalogs.transactions().allocate(&*transaction, &*server.store, counters)?;
+        let number = self.with_numbers(|numbers, source| numbers.allocate(source))?;
         self.state.lock().transaction_number = Some(number);
         Ok(number)
+    }
+
+    /// The version of the running transaction's new rows, once it has removed a row of the version `removed`.
+    pub(super) fn row_version(&self, removed: Option<RowVersion>) -> Result<RowVersion> {
+        let mut state = self.state.lock();
+        if let Some(removed) = removed {
+            state.first_revision = state.first_revision.max(removed.revision.wrapping_add(1));
+        }
+        let (number, revision) = (state.transaction_number, state.first_revision);
+        drop(state);
+        let writer = match number {
+            Some(number) => number as u32,
+            // A replica cannot reserve numbers, and writes nothing that another session sees.
+            None if self.server.store.is_standby() => RowVersion::FROZEN.writer,
+            None => self.assign_transaction_number()? as u32,
+        };
+        Ok(RowVersion { origin: writer, writer, revision })
     }
 
     /// Milliseconds until the current transaction has lasted `limit_ms`, and at least 1. One that has not begun has them all.

@@ -7,6 +7,7 @@ use alluvium_base::interrupt::InterruptReason;
 use alluvium_catalog::{Catalog, Privilege, Relation, Sequence, TEMPORARY_SCHEMA_PREFIX};
 use alluvium_settings::{DEFINITIONS, Kind, Scope, Settings};
 use alluvium_storage::TreeId;
+use alluvium_storage::row::RowVersion;
 use alluvium_storage::spill::SpillSpace;
 use alluvium_types::functions::framework::define::string;
 use alluvium_types::functions::system::information::{
@@ -213,6 +214,14 @@ impl SessionFunctions for SessionContext {
         Some(
             self.tid_aliases.get_or_init(|| alluvium_types::TidAliases::new(rand::RngCore::next_u64(&mut rand::rng()))),
         )
+    }
+
+    fn new_row_version(&self) -> Result<RowVersion> {
+        self.row_version(None)
+    }
+
+    fn note_removed_row(&self, version: RowVersion) -> Result<()> {
+        self.row_version(Some(version)).map(drop)
     }
 
     fn clock_was_read(&self) {

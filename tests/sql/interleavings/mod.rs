@@ -148,6 +148,18 @@ async fn writers_follow_a_row_to_its_new_primary_key() {
 }
 
 #[tokio::test]
+async fn versions_tell_rows_apart_also_after_a_crash() {
+    let (program, directory) = run("row_versions").await;
+    let write = "BEGIN; UPDATE t SET n = 0 WHERE id = 2 RETURNING xmin";
+    let number = |xmin: Result<String, String>| xmin.expect("a row").parse::<u32>().expect("a number");
+    let lost = number(outcome(&program.connect().await, write).await);
+    program.kill();
+    let program = Program::start(directory.path());
+    assert!(number(outcome(&program.connect().await, write).await) > lost);
+    program.stop();
+}
+
+#[tokio::test]
 async fn a_cursor_follows_its_row_to_a_new_primary_key() {
     run("current_of").await.0.stop();
 }

@@ -107,7 +107,7 @@ pub(super) enum Location {
     Same,
     /// At this key, unless it was deleted.
     Moved(Bytes),
-    /// Deleted: another row has moved to its key. Also the answer after a move to the same key.
+    /// Deleted: another row has moved to its key.
     Replaced,
     /// Some moves in its tree since the snapshot are not remembered.
     Unknown,

@@ -22,7 +22,6 @@ pub(super) struct TreesMark {
     pub(super) adopted: usize,
     pub(super) loads: u64,
     pub(super) moves: usize,
-    pub(super) no_op_updates: usize,
 }
 
 /// A tree that no other transaction can see yet.

@@ -283,8 +283,8 @@ pub(crate) enum Since {
     Changed(Bytes),
 }
 
-/// Compares the newest committed row with a snapshot's, by value: a row that was changed and changed back counts
-/// as unchanged, since whatever was derived from the snapshot's row holds for the newest one.
+/// Compares the newest committed entry with a snapshot's. A table's row includes its [version](alluvium_storage::row::RowVersion), so
+/// every write of it is a change, whatever its columns hold.
 pub(crate) fn changed_since(sequencer: &Sequencer, tree: TreeId, key: &[u8], at: Lsn) -> Result<Since> {
     let then = if sequencer.attached_after(tree, at) {
         Seen { value: None, is_newest: false }

@@ -27,7 +27,6 @@ pub(super) struct State {
     pub(super) locks: Locks,
     pub(super) trees: Trees,
     pub(super) moves: Moves,
-    pub(super) no_op_updates: Moves,
     pub(super) statements: OpenStatements,
     /// Where `trees` stood at each savepoint.
     pub(super) savepoint_marks: Vec<(SavepointId, TreesMark)>,
@@ -76,7 +75,6 @@ impl State {
             adopted: self.trees.adopted.len(),
             loads: self.loads,
             moves: self.moves.mark(),
-            no_op_updates: self.no_op_updates.mark(),
         }
     }
 

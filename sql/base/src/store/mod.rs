@@ -141,7 +141,7 @@ pub enum WaitPolicy {
 pub enum LockedRow {
     /// Still what the snapshot (plus earlier own statements) shows, or never existed.
     Unchanged,
-    /// Changed after the snapshot (READ COMMITTED only): the latest value. Re-check the predicate.
+    /// Changed after the snapshot (READ COMMITTED, or see [`Statement::follow_row`]): the latest value. Re-check the predicate.
     Changed(Bytes),
     /// Deleted after the snapshot (READ COMMITTED only).
     Deleted,
@@ -322,7 +322,6 @@ pub trait Transaction: Statements + Send + Sync {
     fn snapshot_has(&self, tree: TreeId, key: &[u8]) -> Result<Option<bool>>;
 
     /// Records for [`Statement::follow_row`] that a row gets another key. The caller holds the locks of both.
-    /// Equal keys record an update that leaves the row as it was, which conflicts under REPEATABLE READ like any other.
     /// An empty `to` records a move to another tree, which cannot be followed.
     fn note_move(&self, tree: TreeId, from: &[u8], to: &[u8]);
     /// The key at which the next statement finds the row that a cursor read at `key`, unless it was deleted; `None` if another row has

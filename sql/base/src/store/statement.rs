@@ -282,6 +282,9 @@ impl Statement {
 
     /// [`Statement::lock_row`] for the row that the snapshot shows at `key`. If commits have moved it since, it is locked at its
     /// new key, which replaces `key`, and is [`LockedRow::Changed`]. 40001 when it cannot be followed.
+    ///
+    /// The caller tells by the version of a changed row whether it is still the same row. With [`RowLockMode::KeyShare`] it gets that
+    /// row under REPEATABLE READ too, and raises 40001 itself if a key differs.
     #[inline]
     pub fn follow_row(&self, tree: TreeId, key: &mut Bytes, mode: RowLockMode, wait: WaitPolicy) -> Result<LockedRow> {
         self.transaction.follow_row(self.id, tree, key, mode, wait)

@@ -256,7 +256,12 @@ impl Statements for MemoryTransaction {
         mode: RowLockMode,
         wait: WaitPolicy,
     ) -> Result<LockedRow> {
-        self.lock_row(id, tree, key, mode, wait)
+        match self.lock_row(id, tree, key, mode, wait) {
+            Err(error) if mode == RowLockMode::KeyShare && error.state() == SqlState::SERIALIZATION_FAILURE => {
+                self.get_latest(tree, key)?.map(LockedRow::Changed).ok_or(error)
+            }
+            locked => locked,
+        }
     }
 
     fn mark_cursor(&self, _: StatementId, _: bool) -> Result<CursorMark> {

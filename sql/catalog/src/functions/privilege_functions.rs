@@ -261,7 +261,7 @@ fn column_position(relation: &Relation, column: &Datum) -> Result<Option<Option<
     let is_stored = !matches!(relation, Relation::View(_));
     match column {
         Datum::Text(name) if built_in.iter().any(|(known, _)| **known == **name) => Ok(Some(None)),
-        Datum::Text(name) if is_stored && matches!(&**name, "ctid" | "tableoid") => Ok(Some(None)),
+        Datum::Text(name) if is_stored && matches!(&**name, "ctid" | "tableoid" | "xmin") => Ok(Some(None)),
         Datum::Text(name) => relation.column_position(name).map(|at| Some(Some(at))).ok_or_else(|| {
             let message = format!("column \"{name}\" of relation \"{}\" does not exist", relation.name());
             SqlError::new(SqlState::UNDEFINED_COLUMN, message)

@@ -4,4 +4,4 @@ pub(crate) mod counter;
 pub(crate) mod datum_codec;
 pub mod object;
 pub(crate) mod statistics;
-pub(crate) mod transaction_number;
+pub mod transaction_number;

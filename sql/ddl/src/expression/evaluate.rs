@@ -184,7 +184,7 @@ impl DdlTransaction<'_> {
         let mut row = Row::new();
         while execution.next(&mut row)? {
             match row.pop() {
-                Some(locator) => visit(&access.locate(&locator)?.0, &row, None)?,
+                Some(locator) => visit(&access.locate(&locator)?.key, &row, None)?,
                 None => return Err(SqlError::internal("a row without its key")),
             }
         }

@@ -183,7 +183,15 @@ impl DdlTransaction<'_> {
                     let statement = self.statement();
                     let mut sink =
                         LoadingOutOfLine { loader: &mut out_of_line, context: self.write_context(&statement) };
-                    access.codec().encode(row, &OutOfLineValues::default(), &mut sink, &mut encoder, &mut value)?;
+                    let version = access.new_version(self.context.eval)?;
+                    access.codec().encode(
+                        row,
+                        version,
+                        &OutOfLineValues::default(),
+                        &mut sink,
+                        &mut encoder,
+                        &mut value,
+                    )?;
                 }
             }
             match &mut loader {

@@ -212,7 +212,7 @@ impl RowWriter {
         let member = members.open(table, cx)?;
         let access = member.writer.access();
         // A child may have more columns than the statement has read.
-        let stored = cx.statement().get(access.tree(), &access.locate(&locator)?.0)?;
+        let stored = cx.statement().get(access.tree(), &access.locate(&locator)?.key)?;
         let mut values = Row::with_capacity(member.decoders.len() + 1);
         access.codec().decode_all(
             &stored.ok_or_else(|| SqlError::internal("a scanned row no longer exists"))?,
@@ -221,8 +221,8 @@ impl RowWriter {
         )?;
         values.push(locator);
         let mut state = member.writer.lock(&member.decoders, &mut values, mode, cx)?;
-        values.pop();
-        if matches!(state, TargetState::Updated(_)) {
+        if let (Some(locator), TargetState::Updated(_)) = (values.pop(), &state) {
+            row[decoders.len()] = access.member_locator(&locator)?;
             for (decoder, value) in
                 decoders.iter().zip(row).filter(|(decoder, _)| member.position(decoder.column).is_ok())
             {
@@ -290,6 +290,7 @@ impl RowWriter {
             return Ok(false);
         }
         cx.statement().note_move(tree, &target.key, &[]);
+        cx.eval().session.note_removed_row(target.version)?;
         writer.access.delete(cx.write_context(), &target.key, (old, target.out_of_line))?;
         cx.note_deleted(&writer.access, old)?;
         writer.after_row(TriggerEvent::Delete, Some(old), None, cx)?;
@@ -304,10 +305,9 @@ impl RowWriter {
             cx.record_deleted_keys(std::slice::from_ref(key), old, follows.then_some(&moved[..]))?;
         }
         let Some(RoutedRow { member, values }) = routed else { return Ok(false) };
-        member
-            .writer
-            .insert_proposed(super::ProposedRow(&values), &mut InsertBuffer::None, cx)
-            .map_err(|failure| failure.error)?;
+        let written = member.writer.access.insert_moved(cx.write_context(), &values)?;
+        cx.note_updated(&member.writer.access, None, written, &values)?;
+        member.writer.after_insert(&values, cx)?;
         new.push(member_locator_of(member.table().oid));
         Ok(true)
     }

@@ -12,7 +12,9 @@
 //! An [`InsertBuffer`] may hold new rows back, to write them in key order. A statement does not see its own rows, so that shows
 //! only in the time at which a duplicate key is found.
 
+mod cascade_order;
 mod members;
+pub(crate) mod postponed;
 mod read_ahead;
 pub(crate) mod references;
 pub(crate) mod uniqueness;
@@ -23,6 +25,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{LockedRow, RowLockMode, WaitPolicy};
 use alluvium_catalog::TriggerEvent;
 use alluvium_planner::plan::{PolicyCheck, ResultRelation, RowCheck};
+use alluvium_storage::row::RowVersion;
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{Datum, Row};
 use bytes::Bytes;
@@ -34,8 +37,8 @@ use super::hierarchy::{Members, PartitionLevel};
 use super::trigger::Triggers;
 use super::{CompiledExpr, Context};
 use crate::table::{
-    ColumnDecoder, ForeignKeyAccess, LoadFailure, OutOfLineValues, RowBatch, TableAccess, TableLoader, check_not_null,
-    decode_columns, row_check_violation,
+    ColumnDecoder, ForeignKeyAccess, LoadFailure, Located, OutOfLineValues, RowBatch, TableAccess, TableLoader,
+    check_not_null, decode_columns, row_check_violation, version_of,
 };
 
 /// A compiled [`ResultRelation`]. Executions share it.
@@ -68,6 +71,7 @@ impl<'a> ProposedRow<'a> {
 /// The stored row that an update or a deletion replaces. The transaction holds its lock.
 pub(super) struct TargetRow {
     pub(super) key: Bytes,
+    pub(super) version: RowVersion,
     pub(super) out_of_line: OutOfLineValues,
     /// Present if it is stored in a descendant.
     pub(super) member: Option<Box<MemberRow>>,
@@ -264,14 +268,20 @@ impl RowWriter {
         match buffer {
             InsertBuffer::None if self.is_view => {}
             InsertBuffer::None | InsertBuffer::Partitions(_) => {
-                cx.note_written(&self.access, self.access.insert(cx.write_context(), row)?)
+                cx.note_written(&self.access, &self.access.insert(cx.write_context(), row)?)
             }
             InsertBuffer::Batch(batch) => batch.push(cx.write_context(), row)?,
             InsertBuffer::Load(loader) => loader.push(cx.write_context(), row)?,
         }
+        Ok(self.after_insert(row, cx)?)
+    }
+
+    /// The steps that follow the write of a new row.
+    #[inline]
+    fn after_insert(&self, row: &[Datum], cx: &Context) -> Result<()> {
         self.record_keys(None, row, cx)?;
         self.after_row(TriggerEvent::Insert, None, Some(row), cx)?;
-        Ok(self.check(&self.check_options, row, cx)?)
+        self.check(&self.check_options, row, cx)
     }
 
     /// Locks the stored row behind an input row, which begins with the columns that `decoders` read and the row's locator.
@@ -287,6 +297,7 @@ impl RowWriter {
         if self.is_view {
             return Ok(TargetState::Unchanged(TargetRow {
                 key: Bytes::new(),
+                version: RowVersion::FROZEN,
                 out_of_line: OutOfLineValues::default(),
                 member: None,
             }));
@@ -295,26 +306,38 @@ impl RowWriter {
             return Self::lock_member(members, decoders, row, mode, cx);
         }
         let (access, statement) = (&*self.access, cx.statement());
-        let (mut key, is_long) = access.locate(&row[decoders.len()])?;
+        let Located { mut key, version, has_out_of_line: is_long } = access.locate(&row[decoders.len()])?;
         Ok(match statement.follow_row(access.tree(), &mut key, mode, WaitPolicy::Block)? {
             LockedRow::Unchanged if is_long => {
                 let bytes = statement.get(access.tree(), &key)?;
                 let bytes = bytes.ok_or_else(|| SqlError::internal("a locked row no longer exists"))?;
                 TargetState::Unchanged(TargetRow {
                     key,
+                    version,
                     out_of_line: access.codec().out_of_line(&bytes)?,
                     member: None,
                 })
             }
-            LockedRow::Unchanged => {
-                TargetState::Unchanged(TargetRow { key, out_of_line: OutOfLineValues::default(), member: None })
-            }
+            LockedRow::Unchanged => TargetState::Unchanged(TargetRow {
+                key,
+                version,
+                out_of_line: OutOfLineValues::default(),
+                member: None,
+            }),
+            // Another row has been inserted under its key.
+            LockedRow::Changed(bytes) if version_of(&bytes)?.origin != version.origin => TargetState::Deleted,
             LockedRow::Changed(bytes) => {
+                let version = version_of(&bytes)?;
                 let mut latest = Row::new();
                 decode_columns(&access.codec().reader(&bytes)?, decoders, statement, &mut latest)?;
                 row.iter_mut().zip(latest).for_each(|(old, new)| *old = new);
-                row[decoders.len()] = access.locator(&key, is_long);
-                TargetState::Updated(TargetRow { key, out_of_line: access.codec().out_of_line(&bytes)?, member: None })
+                row[decoders.len()] = access.locator(&key, version, is_long);
+                TargetState::Updated(TargetRow {
+                    key,
+                    version,
+                    out_of_line: access.codec().out_of_line(&bytes)?,
+                    member: None,
+                })
             }
             LockedRow::Deleted => TargetState::Deleted,
             LockedRow::WrittenByThisStatement => TargetState::AlreadyWritten,
@@ -324,7 +347,7 @@ impl RowWriter {
     }
 
     /// Updates a row and leaves its new columns in `new`. `input` begins with the old columns; the assignments read it.
-    /// False if a trigger has skipped the row.
+    /// False if a trigger has skipped the row. It must run within [`Context::with_postponed_rows`].
     pub(super) fn update(
         &self,
         mut target: TargetRow,
@@ -398,8 +421,14 @@ impl RowWriter {
         }
         cx.record_deleted_keys(&self.referenced, old, Some(new))?;
         let changes = |column| assignments.changes(access, column) || triggers.is_some() && differs(&column);
-        let key = access.update(cx.write_context(), &target.key, (old, target.out_of_line), new, changes)?;
-        cx.note_written(&self.access, key);
+        let written = access.update(
+            cx.write_context(),
+            (&target.key[..], target.version),
+            (old, target.out_of_line),
+            new,
+            changes,
+        )?;
+        cx.note_updated(&self.access, Some(&target.key), written, new)?;
         self.record_keys(Some(old), new, cx)?;
         self.after_row(TriggerEvent::Update, Some(old), Some(new), cx)?;
         in_views.map(|()| true)
@@ -419,6 +448,7 @@ impl RowWriter {
         }
         if !self.is_view {
             cx.record_deleted_keys(&self.referenced, old, None)?;
+            cx.eval().session.note_removed_row(target.version)?;
             self.access.delete(cx.write_context(), &target.key, (old, target.out_of_line))?;
             cx.note_deleted(&self.access, old)?;
         }

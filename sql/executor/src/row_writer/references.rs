@@ -20,8 +20,9 @@ use alluvium_types::functions::EvalContext;
 use alluvium_types::{Datum, Row};
 use bytes::Bytes;
 
+use super::cascade_order::{KeyChange, in_cascade_order};
 use crate::read_ahead::{RowLoader, Window};
-use crate::spill::{RowBuffer, RowPosition};
+use crate::spill::{RowBuffer, RowCursor, RowPosition};
 use crate::table::{ForeignKeyAccess, KeyPlace, TableAccess, Wanted};
 use crate::{AfterTriggers, Context, ExecContext};
 
@@ -92,6 +93,19 @@ impl Kept {
         });
         let head = [Datum::Int8(number as i64), Datum::Bool(missing)];
         self.rows.push(head.into_iter().chain(values).collect())
+    }
+
+    /// The change of a referenced key that a row records, if it cascades. The keys begin with the constraint's OID.
+    fn cascading_change(&self, row: &[Datum]) -> Result<Option<KeyChange>> {
+        let [Datum::Int8(number), Datum::Bool(false), values @ ..] = row else { return Ok(None) };
+        let access = &self.constraints[*number as usize];
+        let (old, new) = values.split_at(access.constraint().parent_columns.len());
+        if new.is_empty() || access.constraint().on_update != ForeignKeyAction::Cascade {
+            return Ok(None);
+        }
+        let qualified = |key: Vec<u8>| [&access.constraint().oid.to_be_bytes()[..], &key[..]].concat();
+        let (old, new) = (access.key_of_values(old)?.map(qualified), access.key_of_values(new)?.map(qualified));
+        Ok(if old == new { None } else { old.map(|old| (old, new)) })
     }
 
     fn next(&self, position: &mut RowPosition, row: &mut Row) -> Result<Option<(Arc<ForeignKeyAccess>, bool)>> {
@@ -440,6 +454,23 @@ impl Context {
             let new = new.iter().flat_map(|new| columns.iter().map(|column| new[*column].clone()));
             self.keep_key(constraint, false, old.chain(new))?;
         }
+        Ok(())
+    }
+
+    /// Reorders the recorded keys as [`super::cascade_order`] describes.
+    #[cold]
+    pub(super) fn order_cascades(&self) -> Result<()> {
+        let mut taken = self.references.taken.borrow_mut();
+        let Some(kept) = taken.as_mut() else { return Ok(()) };
+        let (mut ordered, mut reading, mut copying) =
+            (Kept::new(self).rows, RowCursor::default(), RowCursor::default());
+        in_cascade_order(
+            kept.rows.len(),
+            |number| kept.cascading_change(kept.rows.row(number, &mut reading)?),
+            |number| ordered.push(kept.rows.row(number, &mut copying)?.to_vec()),
+            self,
+        )?;
+        kept.rows = ordered;
         Ok(())
     }
 

@@ -7,14 +7,14 @@ use alluvium_catalog::Table;
 use alluvium_catalog::access_method::KeyColumn;
 use alluvium_storage::TreeId;
 use alluvium_storage::page::MAX_KEY_BYTES;
-use alluvium_storage::row::RowEncoder;
+use alluvium_storage::row::{RowEncoder, RowVersion};
 use alluvium_types::Datum;
 use alluvium_types::codec::encode_key;
-use alluvium_types::functions::EvalContext;
+use alluvium_types::functions::{EvalContext, split_locator};
 use alluvium_types::text::quote_identifier;
 use bytes::Bytes;
 
-use super::codec::{RowCodec, check_key_length};
+use super::codec::{RowCodec, check_key_length, version_of};
 use super::computed::GeneratedColumns;
 use super::constraint::unique_violation;
 use super::index::{Entry, IndexAccess};
@@ -40,6 +40,23 @@ pub enum UniqueKey {
     Primary,
     /// Position in [`TableAccess::indexes`].
     Index(usize),
+}
+
+/// The content of a row's locator.
+pub struct Located {
+    pub key: Bytes,
+    /// The version that the scan has read.
+    pub version: RowVersion,
+    /// Whether the row has long values.
+    pub has_out_of_line: bool,
+}
+
+/// A new version of a row.
+pub struct Written {
+    pub key: Bytes,
+    pub version: RowVersion,
+    /// The stored row, if another row has one of its unique keys. It is then in no tree until [`TableAccess::place`].
+    pub unplaced: Option<Bytes>,
 }
 
 impl TableAccess {
@@ -109,66 +126,148 @@ impl TableAccess {
         }
     }
 
+    /// The version of a row that is inserted now.
+    #[inline]
+    pub fn new_version(&self, eval: &EvalContext) -> Result<RowVersion> {
+        let version = eval.session.new_row_version()?;
+        // A row id is not used again, so it has had no revisions.
+        Ok(if self.table.primary_key.is_none() { RowVersion { revision: 0, ..version } } else { version })
+    }
+
     /// The row as stored. `kept` are long values that stay as they are.
-    fn stored(&self, mut context: WriteContext<'_>, row: &[Datum], kept: &OutOfLineValues) -> Result<Bytes> {
+    fn stored(
+        &self,
+        mut context: WriteContext<'_>,
+        row: &[Datum],
+        version: RowVersion,
+        kept: &OutOfLineValues,
+    ) -> Result<Bytes> {
         let mut bytes = Vec::new();
-        self.codec.encode(row, kept, &mut context, &mut RowEncoder::new(), &mut bytes)?;
+        self.codec.encode(row, version, kept, &mut context, &mut RowEncoder::new(), &mut bytes)?;
         Ok(bytes.into())
     }
 
-    /// A row's key as scans hand it to what changes the row. Where the table can have long values, a byte behind it tells
-    /// whether the row has any.
+    /// A row's key and version as scans hand them to what changes the row. Where the table can have long values, a byte between
+    /// them tells whether the row has any.
     #[inline]
-    pub(crate) fn locator(&self, key: &[u8], has_out_of_line: bool) -> Datum {
-        if self.table.out_of_line.is_none() {
-            return Datum::Bytea(Bytes::copy_from_slice(key));
-        }
-        let mut locator = Vec::with_capacity(key.len() + 1);
+    pub(crate) fn locator(&self, key: &[u8], version: RowVersion, has_out_of_line: bool) -> Datum {
+        let is_marked = self.table.out_of_line.is_some();
+        let mut locator = Vec::with_capacity(key.len() + usize::from(is_marked) + RowVersion::BYTES);
         locator.extend_from_slice(key);
-        locator.push(has_out_of_line.into());
+        if is_marked {
+            locator.push(has_out_of_line.into());
+        }
+        version.encode(&mut locator);
         Datum::Bytea(locator.into())
     }
 
-    /// The key in a locator, and whether the row has long values.
-    #[inline]
-    pub fn locate(&self, locator: &Datum) -> Result<(Bytes, bool)> {
-        match locator {
-            Datum::Bytea(key) if self.table.out_of_line.is_none() => Ok((key.clone(), false)),
-            Datum::Bytea(locator) if !locator.is_empty() => {
-                let end = locator.len() - 1;
-                Ok((locator.slice(..end), locator[end] != 0))
-            }
-            other => Err(SqlError::internal(format!("the key of a row to be changed is {other:?}"))),
-        }
+    /// A locator of this table as a scan of its hierarchy gives it.
+    pub(crate) fn member_locator(&self, locator: &Datum) -> Result<Datum> {
+        let table = &self.table;
+        alluvium_types::functions::member_locator(
+            table.oid,
+            locator,
+            table.out_of_line.is_some(),
+            table.has_integer_key(),
+        )
     }
 
-    /// Inserts a row that passed its NOT NULL and CHECK constraints; answers its key. 23505 on a duplicate.
-    pub fn insert(&self, context: WriteContext<'_>, row: &[Datum]) -> Result<Bytes> {
+    /// Reads a locator.
+    #[inline]
+    pub fn locate(&self, locator: &Datum) -> Result<Located> {
+        let Datum::Bytea(locator) = locator else {
+            return Err(SqlError::internal(format!("the key of a row to be changed is {locator:?}")));
+        };
+        let (front, version) = split_locator(locator)?;
+        let (key, has_out_of_line) = match front {
+            [key @ .., mark] if self.table.out_of_line.is_some() => (key, *mark != 0),
+            key => (key, false),
+        };
+        Ok(Located { key: locator.slice(..key.len()), version, has_out_of_line })
+    }
+
+    /// The primary key of a new row, or a new row id.
+    fn new_key(&self, context: WriteContext<'_>, row: &[Datum]) -> Result<Bytes> {
         let mut key = Vec::with_capacity(32);
-        if self.primary_key(row, &mut key)? {
-            self.claim(context, UniqueKey::Primary, &key, row)?;
-        } else {
+        if !self.primary_key(row, &mut key)? {
             let id = context.row_ids.allocate(context.store, self.table.tree)?;
             key.extend_from_slice(&id.to_be_bytes());
         }
-        let key = Bytes::from(key);
-        context.statement.put(self.table.tree, &key, self.stored(context, row, &OutOfLineValues::default())?)?;
-        for position in 0..self.indexes.len() {
-            self.insert_entry(context, position, row, &key)?;
-        }
-        Ok(key)
+        Ok(key.into())
     }
 
-    /// Replaces the row at `key`, which is `old`; answers its new key. The caller has locked it, exclusively if a key changes.
+    /// Inserts a row that passed its NOT NULL and CHECK constraints. 23505 on a duplicate.
+    pub fn insert(&self, context: WriteContext<'_>, row: &[Datum]) -> Result<Written> {
+        let (key, version) = (self.new_key(context, row)?, self.new_version(context.eval)?);
+        self.place(context, &key, self.stored(context, row, version, &OutOfLineValues::default())?, row)?;
+        Ok(Written { key, version, unplaced: None })
+    }
+
+    /// [`TableAccess::insert`] for a row that an update moves here from another partition. A duplicate is left
+    /// [unplaced](Written::unplaced).
+    pub(crate) fn insert_moved(&self, context: WriteContext<'_>, row: &[Datum]) -> Result<Written> {
+        let (key, mut version) = (self.new_key(context, row)?, self.new_version(context.eval)?);
+        let is_blocked = self.table.primary_key.is_some() && self.is_key_taken(context, &key, &mut version)?
+            || self.is_entry_taken(context, None, row)?;
+        let stored = self.stored(context, row, version, &OutOfLineValues::default())?;
+        if is_blocked {
+            return Ok(Written { key, version, unplaced: Some(stored) });
+        }
+        self.place(context, &key, stored, row)?;
+        Ok(Written { key, version, unplaced: None })
+    }
+
+    /// Writes a stored row that is in no tree, with its index entries. 23505 on a duplicate.
+    pub fn place(&self, context: WriteContext<'_>, key: &[u8], stored: Bytes, row: &[Datum]) -> Result<()> {
+        if self.table.primary_key.is_some() {
+            self.claim(context, UniqueKey::Primary, key, row)?;
+        }
+        context.statement.put(self.table.tree, key, stored)?;
+        (0..self.indexes.len()).try_for_each(|position| self.insert_entry(context, position, row, key))
+    }
+
+    /// Locks a primary key, and returns whether a row has it. `version` then gets a later revision, and so another `ctid`.
+    fn is_key_taken(&self, context: WriteContext<'_>, key: &[u8], version: &mut RowVersion) -> Result<bool> {
+        let Some(holder) = self.holder(context, UniqueKey::Primary, key)? else { return Ok(false) };
+        version.revision = version.revision.max(version_of(&holder)?.revision.wrapping_add(1));
+        Ok(true)
+    }
+
+    /// Locks the keys of unique indexes that a row gives up or gets, until it meets one that another row has.
+    fn is_entry_taken(&self, context: WriteContext<'_>, old: Option<&[Datum]>, new: &[Datum]) -> Result<bool> {
+        for (position, index) in self.indexes.iter().enumerate().filter(|(_, index)| index.index().unique) {
+            let is_same =
+                |old: &[Datum]| index.columns().iter().all(|key| same_value(&old[key.column], &new[key.column]));
+            if index.is_plain() && old.is_some_and(is_same) {
+                continue;
+            }
+            let unique_key = |row: &[Datum]| -> Result<Option<Vec<u8>>> {
+                let mut key = Vec::new();
+                Ok((index.entry_key(context.eval, row, &[], &mut key)? == Entry::Exclusive).then_some(key))
+            };
+            let (before, after) = (old.map_or(Ok(None), unique_key)?, unique_key(new)?);
+            let Some(after) = after.filter(|after| before.as_ref() != Some(after)) else { continue };
+            if let Some(before) = before {
+                self.lock(context, index.tree(), &before)?;
+            }
+            if self.holder(context, UniqueKey::Index(position), &after)?.is_some() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Replaces the row at `key`, which is `old`. The caller has locked it, exclusively if a key changes. A duplicate is left
+    /// [unplaced](Written::unplaced), and the caller then notes its move.
     /// Index entries that stay the same are not touched, nor are long values of columns that are not `assigned`.
     pub fn update(
         &self,
         context: WriteContext<'_>,
-        key: &[u8],
+        (key, old_version): (&[u8], RowVersion),
         (old, mut long): (&[Datum], OutOfLineValues),
         new: &[Datum],
         assigned: impl Fn(usize) -> bool,
-    ) -> Result<Bytes> {
+    ) -> Result<Written> {
         if !long.is_empty() {
             let gone = |column: usize| assigned(column) || self.table.columns[column].dropped;
             long.release(self.table.out_of_line, context.statement, gone)?;
@@ -178,16 +277,27 @@ impl TableAccess {
             new_key.extend_from_slice(key);
         }
         let moved = new_key != key;
+        let own = self.new_version(context.eval)?;
+        let mut version =
+            RowVersion { writer: own.writer, revision: old_version.revision.wrapping_add(1), ..old_version };
         if moved {
-            self.claim(context, UniqueKey::Primary, &new_key, new)?;
+            version.revision = version.revision.max(own.revision);
+            context.eval.session.note_removed_row(old_version)?;
+        }
+        let is_blocked = moved && self.is_key_taken(context, &new_key, &mut version)?
+            || self.is_entry_taken(context, Some(old), new)?;
+        let stored = self.stored(context, new, version, &long)?;
+        if is_blocked {
+            self.delete(context, key, (old, OutOfLineValues::default()))?;
+            return Ok(Written { key: new_key.into(), version, unplaced: Some(stored) });
+        }
+        if moved {
             context.statement.note_move(self.table.tree, key, &new_key);
             context.statement.delete(self.table.tree, key)?;
-        } else if old.iter().zip(new).enumerate().all(|(column, (old, new))| !assigned(column) || old == new) {
-            context.statement.note_move(self.table.tree, key, key);
         }
-        context.statement.put(self.table.tree, &new_key, self.stored(context, new, &long)?)?;
+        context.statement.put(self.table.tree, &new_key, stored)?;
         let (mut old_entry, mut new_entry) = (Vec::new(), Vec::new());
-        for (position, index) in self.indexes.iter().enumerate() {
+        for index in &self.indexes {
             let mut held = index.columns().iter().map(|column| &column.column).chain(index.included());
             if !moved && index.is_plain() && held.all(|column| same_value(&old[*column], &new[*column])) {
                 continue;
@@ -213,9 +323,12 @@ impl TableAccess {
                 continue;
             }
             self.delete_entry(context, index, before, &old_entry)?;
-            self.insert_entry(context, position, new, &new_key)?;
+            if after != Entry::Absent {
+                let value = index.entry_value(after, new, &new_key);
+                context.statement.put(index.tree(), &new_entry, Bytes::copy_from_slice(&value))?;
+            }
         }
-        Ok(new_key.into())
+        Ok(Written { key: new_key.into(), version, unplaced: None })
     }
 
     /// Deletes the row at `key`, which the caller has locked and which is `row`.

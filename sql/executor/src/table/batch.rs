@@ -107,7 +107,15 @@ impl RowBatch {
         let key_start = bytes.len();
         bytes.extend_from_slice(&self.key);
         let key = key_start..bytes.len();
-        self.access.codec().encode(row, &OutOfLineValues::default(), &mut context, &mut self.encoder, bytes)?;
+        let version = self.access.new_version(context.eval)?;
+        self.access.codec().encode(
+            row,
+            version,
+            &OutOfLineValues::default(),
+            &mut context,
+            &mut self.encoder,
+            bytes,
+        )?;
         self.rows.entries.push(Entry { value: key.end..bytes.len(), key, exclusive });
         for (index, entries) in self.access.indexes().iter().zip(&mut self.indexes) {
             if !index.is_by_value() {

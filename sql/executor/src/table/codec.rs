@@ -6,7 +6,7 @@ use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{KeyBatch, Statement};
 use alluvium_catalog::Table;
 use alluvium_storage::TreeId;
-use alluvium_storage::row::{Field, MalformedRow, RowEncoder, RowLayout, RowReader};
+use alluvium_storage::row::{Field, MalformedRow, RowEncoder, RowLayout, RowReader, RowVersion};
 use alluvium_types::codec::{Shape, column_width, decode_shaped, encode_shaped};
 use alluvium_types::{DataType, Datum, MAX_ROW_BYTES, Row};
 
@@ -67,6 +67,7 @@ impl RowCodec {
     pub fn encode(
         &self,
         row: &[Datum],
+        version: RowVersion,
         kept: &OutOfLineValues,
         sink: &mut dyn OutOfLineSink,
         encoder: &mut RowEncoder,
@@ -105,6 +106,7 @@ impl RowCodec {
             }
         }
         encoder.finish(out);
+        version.encode(out);
         Ok(())
     }
 
@@ -147,7 +149,8 @@ impl RowCodec {
     /// Opens a row's bytes.
     #[inline]
     pub fn reader<'a>(&'a self, bytes: &'a [u8]) -> Result<RowReader<'a>> {
-        RowReader::new(&self.layout, bytes).map_err(damaged)
+        let (columns, _) = RowVersion::split(bytes).map_err(damaged)?;
+        RowReader::new(&self.layout, columns).map_err(damaged)
     }
 
     /// Appends the columns at `columns` to `out`.
@@ -190,6 +193,12 @@ impl ColumnDecoder {
     fn read_stored(&self, stored: &[u8], statement: &Statement) -> Result<Datum> {
         decode_shaped(self.data_type, self.shape.as_deref(), &out_of_line::read(self.out_of_line, stored, statement)?)
     }
+}
+
+/// The version of a stored row.
+#[inline]
+pub(crate) fn version_of(bytes: &[u8]) -> Result<RowVersion> {
+    Ok(RowVersion::split(bytes).map_err(damaged)?.1)
 }
 
 /// Appends the decoders' columns to `out`.

@@ -133,7 +133,8 @@ impl TableLoader {
         }
         let mut sink = LoadingOutOfLine { loader: &mut self.out_of_line, context };
         let codec = self.access.codec();
-        codec.encode(row, &OutOfLineValues::default(), &mut sink, &mut self.encoder, &mut self.value)?;
+        let version = self.access.new_version(context.eval)?;
+        codec.encode(row, version, &OutOfLineValues::default(), &mut sink, &mut self.encoder, &mut self.value)?;
         self.pushed += 1;
         self.push_row()?;
         for (index, entries) in self.access.indexes().iter().zip(&mut self.entries) {

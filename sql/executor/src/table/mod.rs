@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! table tree   key   = primary key columns (ASC NULLS LAST), or the row id, 8 bytes big endian
-//!              value = all columns, dropped ones as NULL; long values may be apart, see [`out_of_line`]
+//!              value = all columns, dropped ones as NULL, then the version; long values may be apart, see [`out_of_line`]
 //! index tree   key   = indexed columns, then the row's key (left out in a unique index without NULLs)
 //!              value = the row's key in a unique index's entries without NULL, else empty; with INCLUDE, see [`included`]
 //!              a key that is too long for the tree is abbreviated, see [`long_key`]
@@ -38,9 +38,10 @@ mod write_context;
 #[cfg(test)]
 mod tests;
 
-pub use access::{TableAccess, UniqueKey};
+pub use access::{Located, TableAccess, UniqueKey, Written};
 pub use batch::RowBatch;
 pub use check::check_table;
+pub(crate) use codec::version_of;
 pub use codec::{ColumnDecoder, RowCodec, decode_columns};
 pub use computed::require_immutable;
 pub use constraint::{

@@ -8,7 +8,7 @@ use alluvium_base::testing::MemoryStore;
 use alluvium_catalog::{Column, PrimaryKey, Table};
 use alluvium_storage::TreeId;
 use alluvium_storage::page::MAX_KEY_BYTES;
-use alluvium_storage::row::RowEncoder;
+use alluvium_storage::row::{RowEncoder, RowVersion};
 use alluvium_types::functions::EvalContext;
 use alluvium_types::{DataType, Datum, Row};
 use bytes::Bytes;
@@ -29,7 +29,14 @@ impl TableAccess {
     /// A row of short values as stored.
     pub(crate) fn encode(&self, row: &[Datum]) -> Result<Bytes> {
         let mut bytes = Vec::new();
-        self.codec().encode(row, &OutOfLineValues::default(), &mut Short, &mut RowEncoder::new(), &mut bytes)?;
+        self.codec().encode(
+            row,
+            RowVersion::FROZEN,
+            &OutOfLineValues::default(),
+            &mut Short,
+            &mut RowEncoder::new(),
+            &mut bytes,
+        )?;
         Ok(bytes.into())
     }
 }
@@ -127,7 +134,9 @@ fn long_values_leave_their_rows() {
     let row: Vec<Datum> = std::iter::once(Datum::Bytea(Bytes::new())).chain(values.iter().map(datum)).collect();
     let (mut sink, mut bytes) = (Numbered(Vec::new()), Vec::new());
     let codec = access.codec();
-    codec.encode(&row, &OutOfLineValues::default(), &mut sink, &mut RowEncoder::new(), &mut bytes).expect("encodes");
+    codec
+        .encode(&row, RowVersion::FROZEN, &OutOfLineValues::default(), &mut sink, &mut RowEncoder::new(), &mut bytes)
+        .expect("encodes");
     let found = codec.out_of_line(&bytes).expect("decodes");
     assert_eq!(found.get(1), Some(&[0, 0xB8, 0x0B, 0, 0, 3, 1, 0, 0, 0, 0, 0, 0][..]));
     assert_eq!(found.get(2), Some(&[1, 0x70, 0x17, 0, 0, 4, 1, 0, 0, 0, 0, 0, 0][..]));
@@ -137,6 +146,6 @@ fn long_values_leave_their_rows() {
     assert_eq!(lz4_flex::block::decompress(&sink.0[1], 6000).expect("a block"), values[1]);
     // What is kept is written as it stands.
     let mut again = Vec::new();
-    codec.encode(&row, &found, &mut Short, &mut RowEncoder::new(), &mut again).expect("encodes");
+    codec.encode(&row, RowVersion::FROZEN, &found, &mut Short, &mut RowEncoder::new(), &mut again).expect("encodes");
     assert_eq!(again, bytes);
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_syntax::ast::Window;
-use alluvium_types::functions::{FunctionRef, MEMBER_POSITION, MEMBER_TABLE, ROW_POSITION};
+use alluvium_types::functions::{FunctionRef, MEMBER_POSITION, MEMBER_TABLE, ROW_POSITION, ROW_WRITER};
 use alluvium_types::{DataType, Datum};
 
 use crate::logical::rel::{Scan, SetCall, WindowCall};
@@ -211,7 +211,7 @@ impl Item {
         if let ItemColumns::Table(scan) = &self.columns { Some(scan) } else { self.renamed.as_ref() }
     }
 
-    /// `tableoid` and `ctid`; the other system columns of Postgres tell of things that are not here.
+    /// `tableoid`, `ctid` and `xmin`; the other system columns of Postgres tell of things that are not here.
     pub fn system_column(&self, name: &str) -> Result<Option<Scalar>> {
         let has_row_ids = self.scan().is_some_and(|scan| scan.table.primary_key.is_none() && !scan.inherit);
         let name = if has_row_ids && CURSOR_LOCATOR.contains(&name) { &name[1..] } else { name };
@@ -235,6 +235,10 @@ impl Item {
             (Some(_), "ctid") if let Some(scan) = self.scan() => {
                 let args = scan.position_arguments();
                 Ok(Some(Scalar::Call { function: FunctionRef::builtin(&ROW_POSITION), args, data_type: DataType::TID }))
+            }
+            (Some(_), "xmin") if let Some(scan) = self.scan() => {
+                let args = vec![Scalar::Column { id: scan.key(), data_type: DataType::BYTEA }];
+                Ok(Some(Scalar::Call { function: FunctionRef::builtin(&ROW_WRITER), args, data_type: DataType::XID }))
             }
             // What the system catalogs show has committed for everyone.
             (Some(_), "xmin") if matches!(self.columns, ItemColumns::Listed(_)) => {
@@ -382,7 +386,7 @@ impl Scope<'_> {
 
     /// The key of the table whose system column a name may mean. `relation` is the name's qualifier, with its schema.
     pub fn system_column_key(&self, relation: Option<(Option<&str>, &str)>, name: &str) -> Option<ColumnId> {
-        if !matches!(name, "tableoid" | "ctid" | "xmax") {
+        if !matches!(name, "tableoid" | "ctid" | "xmin" | "xmax") {
             return None;
         }
         let item = match relation {

@@ -7,7 +7,7 @@
 //! scan tests such a predicate after the barrier's conditions. Any other barrier needs a gate ([`super::barriers`]).
 
 use alluvium_types::functions::framework::operand::GATED_OPERAND;
-use alluvium_types::functions::{FunctionRef, ROW_POSITION};
+use alluvium_types::functions::{FunctionRef, ROW_POSITION, ROW_WRITER};
 use alluvium_types::{BaseType, keeps_order};
 
 use crate::logical::column_set::ColumnSet;
@@ -30,7 +30,10 @@ pub(super) fn is_leakproof_node(scalar: &Scalar, leaky: &ColumnSet) -> bool {
     match scalar {
         Scalar::Column { id, .. } => !leaky.contains(*id),
         Scalar::Call { function, args, .. } => {
-            function.is(&ROW_POSITION) || function.is(&GATED_OPERAND) || is_safe_call(function, args.iter())
+            function.is(&ROW_POSITION)
+                || function.is(&ROW_WRITER)
+                || function.is(&GATED_OPERAND)
+                || is_safe_call(function, args.iter())
         }
         // Arrays of arrays fail if their dimensions differ.
         Scalar::ArrayLiteral { elements, .. } => elements.iter().all(|element| !element.data_type().array),

@@ -1,6 +1,6 @@
 //! UPDATE and DELETE … WHERE CURRENT OF a cursor: its row is found again by its primary key, which the cursor reads along.
 //! The transaction knows the new key of a row whose key has changed since. A table without a primary key is searched for the
-//! row's `ctid`, which never changes.
+//! range of `ctid` that holds all versions of the row.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use alluvium_syntax::ast::{
     ColumnRef, Dml, Expr, ExprKind, FromItem, Ident, Literal, OperatorName, ParsedStatement, QualifiedName, Query,
     QueryBody, Target,
 };
-use alluvium_types::{DataType, Datum, Row};
+use alluvium_types::{DataType, Datum, Row, tid_with_revision};
 
 use crate::Prepared;
 use crate::nested::Parameters;
@@ -154,19 +154,28 @@ impl Runner {
     /// The condition that the identifying columns have these values; FALSE without values.
     fn key_condition(&self, table: &Table, alias: &str, values: &[Datum]) -> Result<Expr> {
         let eval = self.context.eval_context();
-        let mut equalities = Vec::with_capacity(values.len());
+        let mut terms = Vec::with_capacity(values.len());
         for ((name, data_type), value) in identifying_columns(table).into_iter().zip(values) {
-            let text = alluvium_types::text::to_string(value, data_type, &eval)?;
-            equalities.push(Expr::from(ExprKind::Binary {
-                left: Box::new(qualified(alias, name)),
-                op: OperatorName(QualifiedName::new(Some("pg_catalog"), "=")),
-                right: Box::new(Literal::String(text).into()),
-            }));
+            let comparison = |operator: &str, value: &Datum| -> Result<Expr> {
+                let text = alluvium_types::text::to_string(value, data_type, &eval)?;
+                Ok(Expr::from(ExprKind::Binary {
+                    left: Box::new(qualified(alias, name)),
+                    op: OperatorName(QualifiedName::new(Some("pg_catalog"), operator)),
+                    right: Box::new(Literal::String(text).into()),
+                }))
+            };
+            match value {
+                Datum::Bytea(tid) if name == CURSOR_LOCATOR[0] => {
+                    terms.push(comparison(">=", &Datum::Bytea(tid_with_revision(tid, 0)))?);
+                    terms.push(comparison("<=", &Datum::Bytea(tid_with_revision(tid, u32::MAX)))?);
+                }
+                _ => terms.push(comparison("=", value)?),
+            }
         }
-        if equalities.len() > 1 {
-            return Ok(ExprKind::And(equalities).into());
+        if terms.len() > 1 {
+            return Ok(ExprKind::And(terms).into());
         }
-        Ok(equalities.pop().unwrap_or_else(|| Literal::Boolean(false).into()))
+        Ok(terms.pop().unwrap_or_else(|| Literal::Boolean(false).into()))
     }
 
     /// The key of the row that a cursor over a table is on.

@@ -420,7 +420,11 @@ fn the_check_names_rows_and_entries_that_do_not_fit() {
     let access = alluvium_executor::table::TableAccess::new(&table, &EvalContext::detached());
     let row = [Datum::Int4(1000), Datum::text("new"), Datum::Null];
     let (mut bytes, mut encoder) = (Vec::new(), alluvium_storage::row::RowEncoder::new());
-    access.codec().encode(&row, &OutOfLineValues::default(), &mut Short, &mut encoder, &mut bytes).expect("encodes");
+    let version = alluvium_storage::row::RowVersion::FROZEN;
+    access
+        .codec()
+        .encode(&row, version, &OutOfLineValues::default(), &mut Short, &mut encoder, &mut bytes)
+        .expect("encodes");
     store.put_immediate(table.tree, b"\x01\x80\x00\x00\xff", bytes.into()).expect("put");
     let found = problems(&mut session);
     assert!(found.contains("t|row \\x01800000ff is stored under the wrong key"), "{found}");

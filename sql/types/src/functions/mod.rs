@@ -26,6 +26,7 @@ use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 
 use alluvium_base::error::Result;
+use alluvium_storage::row::RowVersion;
 pub use containers::range::construct_range;
 pub use datetime::extract::unit_name;
 pub use documents::document_path::DocumentPath;
@@ -46,10 +47,11 @@ pub use operators::comparison::comparisons;
 pub use operators::datetime::{add_intervals, date_to_timestamp, divide_interval, scale_interval};
 pub use operators::other::{concatenate_arrays, with_element};
 pub use operators::text::like;
-pub use system::administration::{NAME_CHARACTER, ROW_POSITION};
+pub use system::administration::NAME_CHARACTER;
 pub use system::hierarchy::{
     MEMBER_LOCATOR, MEMBER_POSITION, MEMBER_TABLE, member_locator, member_locator_of, split_member_locator,
 };
+pub use system::locator::{ROW_POSITION, ROW_WRITER, split_locator};
 pub use system::session::IDENTITY_NEXT;
 pub use system::session_function::SessionFunction;
 
@@ -169,6 +171,15 @@ pub trait SessionFunctions: Send + Sync {
         self.interrupt().map_or(Ok(()), alluvium_base::interrupt::Interrupt::check)?;
         // A thread of the columnar engine also works for its part.
         alluvium_base::supervision::poll()
+    }
+    /// The version of a row that the running transaction inserts. Its revision exceeds those of the
+    /// [removed rows](Self::note_removed_row), so that a key that is used again gets another `ctid`. Without a session, rows are frozen.
+    fn new_row_version(&self) -> Result<RowVersion> {
+        Ok(RowVersion::FROZEN)
+    }
+    /// Notes that the running transaction deletes a row, or moves it to another key.
+    fn note_removed_row(&self, _version: RowVersion) -> Result<()> {
+        Ok(())
     }
     /// The session's aliases of wide tids.
     fn tid_aliases(&self) -> Option<&crate::TidAliases> {

@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{CursorMark, RowLockMode, Transaction, WaitPolicy};
+use alluvium_storage::row::RowVersion;
 use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;
 
@@ -66,7 +67,18 @@ impl EngineTransaction {
             }
             let is_lost = location == Location::Unknown
                 && !matches!(read::changed_since(&self.engine.sequencer, tree, key, snapshot)?, Since::Unchanged);
-            return if is_lost { Err(too_many_moves()) } else { Ok(Some(present)) };
+            if is_lost {
+                return Err(too_many_moves());
+            }
+            return Ok((!self.is_replaced(tree, key, snapshot, &present)?).then_some(present));
         }
+    }
+
+    /// Whether the committed row at `present` is another than the one that `snapshot` shows at `key`.
+    fn is_replaced(&self, tree: TreeId, key: &[u8], snapshot: Lsn, present: &[u8]) -> Result<bool> {
+        let origin =
+            |row: Option<Bytes>| row.and_then(|row| RowVersion::split(&row).ok().map(|(_, version)| version.origin));
+        let then = origin(read::get_at(&self.engine.cache, tree, key, snapshot)?);
+        Ok(then.is_some() && then != origin(read::get_newest(&self.engine.sequencer, tree, present)?))
     }
 }

@@ -73,7 +73,6 @@ impl EngineTransaction {
             locks: Locks::new(owner),
             trees: Trees::default(),
             moves: Moves::default(),
-            no_op_updates: Moves::default(),
             statements: OpenStatements::default(),
             savepoint_marks: Vec::new(),
             loads: 0,
@@ -150,7 +149,6 @@ impl EngineTransaction {
         state.trees.dropped.truncate(mark.dropped);
         self.engine.reclaim_later(state.trees.abandon_adopted(mark.adopted));
         state.moves.rollback_to(mark.moves);
-        state.no_op_updates.rollback_to(mark.no_op_updates);
         let gone: Vec<OwnTree> = state.trees.created.drain(mark.created.min(state.trees.created.len())..).collect();
         for own in gone {
             self.engine.reclaim_later(own.pending_free());
@@ -415,9 +413,7 @@ impl Transaction for EngineTransaction {
 
     fn note_move(&self, tree: TreeId, from: &[u8], to: &[u8]) {
         let mut state = self.shared.state.lock();
-        if from == to {
-            state.no_op_updates.push(tree, from, to);
-        } else if state.trees.own(tree).is_none() || state.moves.has_cursor() {
+        if state.trees.own(tree).is_none() || state.moves.has_cursor() {
             state.moves.push(tree, from, to);
         }
     }

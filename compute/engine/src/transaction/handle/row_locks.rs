@@ -76,17 +76,14 @@ impl EngineTransaction {
         self.keep_lock(name, modes, acquired).map(Some)
     }
 
-    /// Compares a locked row with a snapshot. `is_bound`: an update that changed nothing is a conflict, too.
+    /// Compares a locked row with a snapshot. `is_bound`: any later version is a conflict.
     fn locked_row(&self, tree: TreeId, key: &[u8], snapshot: Lsn, is_bound: bool) -> Result<LockedRow> {
         let changed = match read::changed_since(&self.engine.sequencer, tree, key, snapshot)? {
-            Since::Unchanged if is_bound && self.engine.no_op_updates.locate(tree, key, snapshot) != Location::Same => {
-                return Err(concurrent("update"));
-            }
             Since::Unchanged => return Ok(LockedRow::Unchanged),
             Since::Deleted => LockedRow::Deleted,
             Since::Changed(value) => LockedRow::Changed(value),
         };
-        if self.options.isolation.is_by_statement() {
+        if self.options.isolation.is_by_statement() || !is_bound && changed != LockedRow::Deleted {
             return Ok(changed);
         }
         Err(concurrent(if changed == LockedRow::Deleted { "delete" } else { "update" }))
@@ -135,12 +132,8 @@ impl EngineTransaction {
     /// Makes the moves of a commit known. Must precede the release of its locks.
     pub(super) fn publish_moves(&self, state: &mut State, committed: Option<Lsn>) {
         let engine = &self.engine;
-        for (moves, history) in
-            [(&mut state.moves, &engine.moved_rows), (&mut state.no_op_updates, &engine.no_op_updates)]
-        {
-            if let Some(lsn) = committed.filter(|_| !moves.is_empty()) {
-                history.publish(std::mem::take(moves), lsn, engine.cache.oldest_snapshot());
-            }
+        if let Some(lsn) = committed.filter(|_| !state.moves.is_empty()) {
+            engine.moved_rows.publish(std::mem::take(&mut state.moves), lsn, engine.cache.oldest_snapshot());
         }
     }
 
@@ -216,6 +209,6 @@ pub(super) fn moved_to_other_partition() -> SqlError {
     SqlError::new(SqlState::SERIALIZATION_FAILURE, message)
 }
 
-fn concurrent(change: &str) -> SqlError {
+pub(super) fn concurrent(change: &str) -> SqlError {
     SqlError::new(SqlState::SERIALIZATION_FAILURE, format!("could not serialize access due to concurrent {change}"))
 }

@@ -11,6 +11,7 @@ use alluvium_storage::btree::Depth;
 use alluvium_storage::{Lsn, TreeId};
 use bytes::Bytes;
 
+use super::row_locks::concurrent;
 use super::{EngineTransaction, State, over};
 use crate::cache::tree_error;
 use crate::serializable::RecordingCursor;
@@ -119,20 +120,6 @@ impl EngineTransaction {
         let is_nested = writer.ok_or_else(|| SqlError::internal("the statement may not write"))?.is_nested;
         self.engine.shipper.group_commit.writers().wrote(&mut state.last_write);
         Ok(is_nested)
-    }
-}
-
-impl State {
-    /// Records the keys that the transaction writes for a second time. The row may end as it began, which conflicts under
-    /// REPEATABLE READ but cannot be found by value.
-    #[inline]
-    fn note_rewrites<'k>(&mut self, tree: TreeId, keys: impl IntoIterator<Item = &'k [u8]>) {
-        if !self.overlay.has_written_to(tree) || self.trees.own(tree).is_some() {
-            return;
-        }
-        for key in keys.into_iter().filter(|key| self.overlay.has_in_memory(tree, key)) {
-            self.no_op_updates.push(tree, key, key);
-        }
     }
 }
 
@@ -276,7 +263,10 @@ impl Statements for EngineTransaction {
         mode: RowLockMode,
         wait: WaitPolicy,
     ) -> Result<LockedRow> {
-        Ok(self.lock_row_if(id, tree, key, mode, wait, || true)?.expect("the condition holds"))
+        match self.lock_row_if(id, tree, key, mode, wait, || true)?.expect("the condition holds") {
+            LockedRow::Changed(_) if !self.options.isolation.is_by_statement() => Err(concurrent("update")),
+            locked => Ok(locked),
+        }
     }
 
     fn follow_row(
@@ -289,7 +279,7 @@ impl Statements for EngineTransaction {
     ) -> Result<LockedRow> {
         match self.options.isolation.is_by_statement() {
             true => self.lock_moving_row(id, tree, key, mode, wait),
-            false => self.lock_row(id, tree, key, mode, wait),
+            false => Ok(self.lock_row_if(id, tree, key, mode, wait, || true)?.expect("the condition holds")),
         }
     }
 
@@ -312,9 +302,6 @@ impl Statements for EngineTransaction {
         if self.begin_write(state, id)? {
             state.overlay.note_nested_write(id, tree, key)?;
         }
-        if value.is_some() {
-            state.note_rewrites(tree, [key]);
-        }
         state.overlay.write(tree, key, value.map_or(Write::Delete, Write::Put))
     }
 
@@ -327,7 +314,6 @@ impl Statements for EngineTransaction {
         if self.begin_write(state, id)? {
             rows.iter().try_for_each(|(key, _)| state.overlay.note_nested_write(id, tree, key))?;
         }
-        state.note_rewrites(tree, rows.iter().map(|(key, _)| *key));
         state.overlay.write_all(tree, rows.into_iter().map(|(key, value)| (key, Write::Put(value))))
     }
 

@@ -241,11 +241,6 @@ impl Overlay {
         self.layers.iter().any(|layer| layer.tree(tree).is_some()) || self.runs.trees().any(|spilled| spilled == tree)
     }
 
-    /// True when a write to a key is in memory. Runs on disk are not searched.
-    pub(crate) fn has_in_memory(&self, tree: TreeId, key: &[u8]) -> bool {
-        self.layers.iter().any(|layer| layer.tree(tree).is_some_and(|writes| writes.contains_key(key)))
-    }
-
     /// True when nothing was written to a tree from this key on, as far as that can be told at once.
     pub(crate) fn ends_before(&self, tree: TreeId, key: &[u8]) -> bool {
         let mut last_keys = self.layers.iter().filter_map(|layer| layer.tree(tree)?.last_key_value());

@@ -27,7 +27,6 @@ pub(crate) struct EntryOutput {
     of_row_key: Places,
     of_included: Places,
     width: usize,
-    with_key: bool,
 }
 
 impl EntryOutput {
@@ -38,11 +37,10 @@ impl EntryOutput {
         let of_key = places(index.columns().iter().map(held), &mut missing);
         let of_included = places(index.included().iter().copied().map(Some), &mut missing);
         let of_row_key = places(access.key_columns().iter().map(held), &mut missing);
-        if missing.iter().any(Option::is_some) {
+        if output.with_key || missing.iter().any(Option::is_some) {
             return Err(SqlError::internal("an index-only scan of columns that its index lacks"));
         }
-        let width = output.columns.len() + usize::from(output.with_key);
-        Ok(Self { access, of_key, of_row_key, of_included, width, with_key: output.with_key })
+        Ok(Self { access, of_key, of_row_key, of_included, width: output.columns.len() })
     }
 
     /// Appends the output columns of an entry that `searched` has found.
@@ -72,10 +70,6 @@ impl EntryOutput {
                     out[*place] = decode_shaped(column.data_type, column.shape.as_deref(), bytes)?;
                 }
             }
-        }
-        if self.with_key {
-            // Whether the row has long values is not known here.
-            out[self.width - 1] = self.access.locator(index.row_key(key, value)?, true);
         }
         Ok(())
     }

@@ -6,14 +6,16 @@ use std::sync::Arc;
 use alluvium_base::error::Result;
 use alluvium_base::store::{Cursor, Direction, KeyBatch};
 use alluvium_catalog::access_method::RowKeys;
-use alluvium_types::Row;
+use alluvium_types::{Row, tid_of_row};
+use bytes::Bytes;
 
 use super::row_lookups::Finder;
-use super::row_search::RowSearchCode;
+use super::row_search::{RowSearchCode, keys_of_tids, sorted_tids};
 use super::scan::RowOutput;
 use crate::Context;
 use crate::operators::{Factory, Need, Operator};
 use crate::read_ahead::Window;
+use crate::table::version_of;
 
 /// The compiled scan.
 pub(crate) struct KeyScanCode {
@@ -26,14 +28,19 @@ pub(crate) struct KeyScanCode {
 enum Search {
     /// The search gives no keys, but ranges of the table. Each is removed at its end.
     Table(VecDeque<Box<dyn Cursor>>),
-    Index(RowKeys),
+    /// With the ascending values of a search by `ctid` alone, for which no filter tests the versions of the rows.
+    Index(RowKeys, Option<Vec<Bytes>>),
     Ended,
 }
 
 impl Search {
     fn start(code: &KeyScanCode, cx: &Context) -> Result<Self> {
+        if let RowSearchCode::Tids(tids) = &code.search {
+            let tids = sorted_tids(tids, cx)?;
+            return Ok(Self::Index(keys_of_tids(&tids, code.output.access.table(), cx)?, Some(tids)));
+        }
         if let Some(keys) = code.search.open(&code.output, usize::MAX, cx)? {
-            return Ok(Self::Index(keys));
+            return Ok(Self::Index(keys, None));
         }
         let ranges = code.search.table_ranges(code.output.access.table(), cx)?;
         let scan = |range| cx.statement().scan(code.output.access.tree(), range, Direction::Forward);
@@ -87,7 +94,7 @@ impl Operator for KeyScan {
                     }
                 }
             }
-            Search::Index(keys) => loop {
+            Search::Index(keys, tids) => loop {
                 if let Some(rows) = self.window.advance(&*cx.exec().store) {
                     while self.ahead.len() < rows
                         && let Some(key) = keys.next_key(cx.statement())?
@@ -106,6 +113,12 @@ impl Operator for KeyScan {
                     self.code.search.missing_row(output.access.table()).map_or(Ok(()), Err)?;
                     continue;
                 };
+                if let Some(tids) = tids {
+                    let tid = tid_of_row(key, output.access.table().has_integer_key(), version_of(value)?.revision);
+                    if tids.binary_search(&tid).is_err() {
+                        continue;
+                    }
+                }
                 if output.put(key, value, need, cx, out)? {
                     return Ok(true);
                 }

@@ -39,7 +39,7 @@ impl RowSearchCode {
                 index.method().search(reader, &known.collect::<Result<Vec<_>>>()?)
             }
             Self::Listed(index, condition) => keys_of_list(index, condition, limit, cx),
-            Self::Tids(tids) => keys_of_tids(tids, output.access.table(), cx).map(Some),
+            Self::Tids(tids) => keys_of_tids(&sorted_tids(tids, cx)?, output.access.table(), cx).map(Some),
             Self::TidRange(_) => Ok(None),
             Self::All { parts, most_keys } => {
                 let limits = std::iter::once(limit).chain(std::iter::repeat(*most_keys));
@@ -142,14 +142,21 @@ fn number_bytes(table: &Table) -> usize {
     }
 }
 
-fn keys_of_tids(tids: &KeyMatch<CompiledExpr>, table: &Table, cx: &Context) -> Result<RowKeys> {
+/// The values of a search by `ctid`, ascending.
+pub(super) fn sorted_tids(tids: &KeyMatch<CompiledExpr>, cx: &Context) -> Result<Vec<Bytes>> {
+    let stored = |tid| if let Datum::Bytea(tid) = tid { Some(tid) } else { None };
+    let mut tids: Vec<Bytes> = values_of(tids, cx)?.into_iter().filter_map(stored).collect();
+    tids.sort_unstable();
+    Ok(tids)
+}
+
+/// The keys that tids name. Their rows may have other versions.
+pub(super) fn keys_of_tids(tids: &[Bytes], table: &Table, cx: &Context) -> Result<RowKeys> {
     let (number_bytes, is_integer) = (number_bytes(table), table.has_integer_key());
     let mut sorter = EntrySorter::within(cx.work_memory(), cx.spill_space());
-    for tid in values_of(tids, cx)? {
+    for tid in tids {
         cx.poll()?;
-        if let Datum::Bytea(tid) = &tid
-            && let Some(key) = row_key_of_tid(tid, number_bytes, is_integer)
-        {
+        if let Some(key) = row_key_of_tid(tid, number_bytes, is_integer) {
             sorter.push(&key, &[])?;
         }
     }

@@ -9,7 +9,7 @@ use alluvium_types::{Datum, Row};
 
 use crate::operators::{Factory, Need, Operator, passes};
 use crate::read_ahead::{RowLoader, Window};
-use crate::table::{ColumnDecoder, TableAccess, decode_columns, scan_in_key_order};
+use crate::table::{ColumnDecoder, TableAccess, decode_columns, scan_in_key_order, version_of};
 use crate::{CompiledExpr, Context};
 
 /// Rows of a scan between two looks for long values.
@@ -121,7 +121,7 @@ impl RowOutput {
         if self.filter.is_none() && matches!(need, Need::Row) {
             decode_columns(&reader, &self.all, cx.statement(), out)?;
             if self.with_key {
-                out.push(self.access.locator(key, reader.has_long_fields()));
+                out.push(self.access.locator(key, version_of(value)?, reader.has_long_fields()));
             }
             return Ok(true);
         }
@@ -131,7 +131,7 @@ impl RowOutput {
         }
         let key_at = start + self.all.len();
         if self.key_first {
-            out[key_at] = self.access.locator(key, reader.has_long_fields());
+            out[key_at] = self.access.locator(key, version_of(value)?, reader.has_long_fields());
         }
         if !self.passes(out, cx)? {
             return Ok(false);
@@ -154,7 +154,7 @@ impl RowOutput {
             out[start + at] = decoder.read(&reader, cx.statement())?;
         }
         if self.with_key && !self.key_first {
-            out[key_at] = self.access.locator(key, reader.has_long_fields());
+            out[key_at] = self.access.locator(key, version_of(value)?, reader.has_long_fields());
         }
         Ok(true)
     }

@@ -5,15 +5,16 @@ use std::sync::Arc;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{LockedRow, RowLockMode, WaitPolicy};
 use alluvium_catalog::Oid;
-use alluvium_types::functions::{member_locator, member_locator_of};
+use alluvium_types::functions::member_locator_of;
 use alluvium_types::{Datum, Row};
 use bytes::Bytes;
 
 use super::modify::{Changes, Command};
+use super::recheck::concurrent_update;
 use crate::hierarchy::{Member, Members};
 use crate::operators::{Operator, eval_into, passes};
 use crate::row_writer::{Assignments, MemberRow, TargetRow};
-use crate::table::{Entry, Exclusion, RunContext, TableAccess, UniqueKey};
+use crate::table::{Entry, Exclusion, RunContext, TableAccess, UniqueKey, version_of};
 use crate::{CompiledExpr, Context, InsertBuffer, RowWriter};
 
 pub(crate) struct InsertCode {
@@ -154,15 +155,13 @@ impl ConflictAction {
         let width = both.len();
         both.extend_from_slice(&proposed[..width]);
         if update.reads_locator {
-            let (table, locator) = (access.table(), access.locator(&target.key, true));
-            both.push(match routed {
-                Some(_) => member_locator(table.oid, &locator, table.out_of_line.is_some(), table.has_integer_key())?,
-                None => locator,
-            });
+            let locator = access.locator(&target.key, target.version, true);
+            both.push(if routed.is_some() { access.member_locator(&locator)? } else { locator });
         }
         if passes(update.filter.as_ref(), &both, cx)? {
             let mut new = Row::with_capacity(proposed.len() + 1);
-            if writer.update(target, &both, &update.assignments, &mut new, cx)? {
+            // The next proposed row must find this one in the table.
+            if cx.with_postponed_rows(|| writer.update(target, &both, &update.assignments, &mut new, cx))? {
                 new.push(Datum::Bool(true));
                 new.extend_from_slice(&proposed[new.len() - 1..]);
                 if changes.returns_rows() {
@@ -246,12 +245,30 @@ impl ConflictAction {
                         _ => (access.unique_tree(*arbiter), &key[..], RowLockMode::Exclusive),
                     };
                     statement.lock_row(tree, key, mode, WaitPolicy::Block)?;
+                    // An index entry has no version.
+                    if let UniqueKey::Index(position) = arbiter
+                        && tree != access.tree()
+                    {
+                        require_visible(access, access.indexes()[*position].row_key(key, &holder)?, cx)?;
+                    }
                 }
                 return Ok(Some((*arbiter, key.into())));
             }
         }
         Ok(None)
     }
+}
+
+/// 40001 unless the newest version of a row is that of the transaction's snapshot, or its own.
+fn require_visible(access: &TableAccess, key: &[u8], cx: &Context) -> Result<()> {
+    let (statement, tree) = (cx.statement(), access.tree());
+    let version = |row: Option<Bytes>| row.as_deref().map(version_of).transpose();
+    if statement.snapshot_has(tree, key)?.is_some()
+        && version(statement.get(tree, key)?)? != version(statement.get_latest(tree, key)?)?
+    {
+        return Err(concurrent_update());
+    }
+    Ok(())
 }
 
 /// Locks the row that holds `key` for DO UPDATE, and reads its newest version into `row`.
@@ -280,5 +297,5 @@ fn lock_existing(
     }
     let bytes = statement.get_latest(access.tree(), &key)?.ok_or_else(gone)?;
     access.codec().decode_all(&bytes, statement, row)?;
-    Ok(TargetRow { key, out_of_line: access.codec().out_of_line(&bytes)?, member: None })
+    Ok(TargetRow { key, version: version_of(&bytes)?, out_of_line: access.codec().out_of_line(&bytes)?, member: None })
 }

@@ -8,10 +8,10 @@ use alluvium_planner::plan::Recheck;
 use alluvium_types::functions::split_member_locator;
 use alluvium_types::{Datum, Row};
 
-use super::recheck::passes_recheck;
+use super::recheck::{concurrent_update, passes_recheck};
 use crate::hierarchy::Members;
 use crate::operators::{Factory, Node, Operator};
-use crate::table::{ColumnDecoder, ForeignKeyAccess, TableAccess, decode_columns};
+use crate::table::{ColumnDecoder, ForeignKeyAccess, Located, TableAccess, decode_columns, version_of};
 use crate::{CompiledExpr, Context};
 
 pub(crate) struct LockTargetCode {
@@ -80,7 +80,7 @@ impl LockRowsCode {
             let (of_member, is_member) = (target.in_member(row, cx)?, target.members.is_some());
             let (target, locator) =
                 of_member.as_ref().map_or((target, &row[target.key_at]), |(target, locator)| (target, locator));
-            let (mut key, is_long) = target.access.locate(locator)?;
+            let Located { mut key, version: seen, has_out_of_line } = target.access.locate(locator)?;
             let locked = cx.statement().follow_row(target.access.tree(), &mut key, target.mode, self.wait);
             match locked.map_err(|error| self.name_relation(error, target))? {
                 LockedRow::Unchanged | LockedRow::WrittenByThisStatement => {}
@@ -89,17 +89,26 @@ impl LockRowsCode {
                     let mut latest = Row::with_capacity(target.columns.len());
                     let reader = target.access.codec().reader(&bytes)?;
                     decode_columns(&reader, &target.decoders, cx.statement(), &mut latest)?;
+                    let version = version_of(&bytes)?;
+                    let is_same_row = version.origin == seen.origin;
                     // Only the keys are locked, so the version of the snapshot is as good as any with the same keys.
-                    if target.mode == RowLockMode::KeyShare && target.have_same_keys(&row[target.columns_at..], &latest)
+                    if target.mode == RowLockMode::KeyShare
+                        && is_same_row
+                        && target.have_same_keys(&row[target.columns_at..], &latest)
                     {
                         continue;
+                    }
+                    if !cx.statement().options().isolation.is_by_statement() {
+                        return Err(concurrent_update());
+                    }
+                    if !is_same_row {
+                        return Ok(false);
                     }
                     for (old, new) in row[target.columns_at..].iter_mut().zip(latest) {
                         *old = new;
                     }
-                    if !is_member {
-                        row[target.key_at] = target.access.locator(&key, is_long);
-                    }
+                    let locator = target.access.locator(&key, version, has_out_of_line);
+                    row[target.key_at] = if is_member { target.access.member_locator(&locator)? } else { locator };
                     changed = true;
                 }
             }

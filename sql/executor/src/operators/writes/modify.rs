@@ -5,7 +5,6 @@
 use std::sync::Arc;
 
 use alluvium_base::error::Result;
-use alluvium_types::functions::member_locator;
 use alluvium_types::{Datum, Row};
 
 use crate::context::WrittenRow;
@@ -82,14 +81,10 @@ impl Operator for InputAhead<'_> {
 }
 
 /// A row with the locator that it has after it was written.
-fn with_locator(row: &[Datum], (at, names_member): (usize, bool), (access, key): WrittenRow) -> Result<Row> {
-    let (table, mut locator) = (access.table(), access.locator(&key, true));
-    if names_member {
-        locator = member_locator(table.oid, &locator, table.out_of_line.is_some(), table.has_integer_key())?;
-    }
+fn with_locator(row: &[Datum], (at, names_member): (usize, bool), (access, locator): WrittenRow) -> Result<Row> {
     let mut row = row.to_vec();
     row.resize(row.len().max(at + 1), Datum::Null);
-    row[at] = locator;
+    row[at] = if names_member { access.member_locator(&locator)? } else { locator };
     Ok(row)
 }
 
@@ -117,13 +112,13 @@ impl<C: Command> Operator for Modify<C> {
                 Changes { main: *main, returning: returning.as_deref(), returned: &mut self.returned, locator };
             writer.begin_statement(cx)?;
             let input = &mut *self.input;
-            match forecast.as_ref().filter(|_| cx.allows_read_ahead) {
-                None => command.run(input, writer, &mut changes, cx)?,
+            cx.with_postponed_rows(|| match forecast.as_ref().filter(|_| cx.allows_read_ahead) {
+                None => command.run(input, writer, &mut changes, cx),
                 Some(forecast) => {
                     let mut input = InputAhead { input, ahead: LookAheadBuffer::new(false), writer, forecast };
-                    command.run(&mut input, writer, &mut changes, cx)?;
+                    command.run(&mut input, writer, &mut changes, cx)
                 }
-            }
+            })?;
             writer.end_statement(cx)?;
             self.complete = true;
         }

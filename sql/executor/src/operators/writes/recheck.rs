@@ -1,6 +1,6 @@
 //! The recheck of an input row whose locked rows have changed since the snapshot.
 
-use alluvium_base::error::Result;
+use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_planner::plan::{Recheck, RecheckStep};
 use alluvium_types::{Datum, Row};
 
@@ -30,4 +30,10 @@ pub(super) fn passes_recheck(recheck: &Recheck<CompiledExpr>, row: &mut Row, cx:
     }
     row.truncate(width);
     Ok(empty_levels == 0)
+}
+
+/// 40001, which takes the place of a recheck under REPEATABLE READ.
+#[cold]
+pub(super) fn concurrent_update() -> SqlError {
+    SqlError::new(SqlState::SERIALIZATION_FAILURE, "could not serialize access due to concurrent update")
 }

@@ -41,7 +41,7 @@ pub(crate) fn is_sampling(condition: &Scalar) -> bool {
 
 fn is_sampled(context: &EvalContext, args: &[Datum], ignored_bits: u8) -> Result<Datum> {
     let invalid = |message: &str| Err(SqlError::new(SqlState::INVALID_TABLESAMPLE_ARGUMENT, message));
-    let [Datum::Bytea(key), percent, seed] = args else {
+    let [Datum::Bytea(locator), percent, seed] = args else {
         return Err(SqlError::internal("invalid TABLESAMPLE arguments"));
     };
     let share = match percent {
@@ -54,6 +54,7 @@ fn is_sampled(context: &EvalContext, args: &[Datum], ignored_bits: u8) -> Result
         // Another sample for each statement.
         _ => context.statement_timestamp_us.cast_unsigned(),
     };
+    let (key, _) = alluvium_types::functions::split_locator(locator)?;
     let (last, others) = key.split_last().unwrap_or((&0, &[]));
     let hash = FixedState::with_seed(seed).hash_one((others, last >> ignored_bits));
     // 53 bits are what a float holds.

@@ -66,9 +66,8 @@ impl IndexInfo {
             key.column < scan.table.columns.len() && key_holds_value(key.data_type, key.collator.as_ref())
         });
         let positions = columns.map(|key| key.column).chain(index.stored_columns().iter().copied());
-        // A change of the row needs to know whether it has long values, which only the row tells.
-        let locator = scan.table.out_of_line.is_none().then_some(scan.key());
-        Some(positions.map(|position| scan.first + position).chain(locator).collect())
+        // The locator is not among them: only the row has its version.
+        Some(positions.map(|position| scan.first + position).collect())
     }
 }
 

@@ -17,17 +17,6 @@ pub static NAME_CHARACTER: ScalarFunction =
         Ok(found.map_or(Datum::Null, |byte| Datum::text(char::from(byte).to_string())))
     });
 
-/// `ctid`, which cannot be called by name. Arguments: a row's locator, whether a byte follows the key in it
-/// (`TableAccess::locator`), and whether the primary key is one integer.
-pub static ROW_POSITION: ScalarFunction =
-    scalar("ctid", &[T::BYTEA, T::BOOL, T::BOOL], T::TID, |_, args| match (&args[0], &args[1], &args[2]) {
-        (Datum::Bytea(locator), Datum::Bool(marked), Datum::Bool(is_integer)) => {
-            let key = &locator[..locator.len().saturating_sub(usize::from(*marked))];
-            Ok(Datum::Bytea(crate::scalars::tid::of_row_key(key, *is_integer)))
-        }
-        (other, ..) => Err(SqlError::internal(format!("invalid row locator {other:?}"))),
-    });
-
 /// The signatures.
 pub static FUNCTIONS: &[ScalarFunction] = &[
     session(F::Acldefault, &[T::INTERNAL_CHAR, T::OID], TEXTS),

@@ -35,8 +35,7 @@ pub static MEMBER_POSITION: ScalarFunction = scalar("ctid", &[T::BYTEA], T::TID,
     let [_, _, _, _, flags, locator @ ..] = &bytea(&args[0])?[..] else {
         return Err(SqlError::unsupported("ctid of a row that is being written"));
     };
-    let key = &locator[..locator.len().saturating_sub(usize::from(flags & MARKED != 0))];
-    Ok(Datum::Bytea(crate::scalars::tid::of_row_key(key, flags & INTEGER != 0)))
+    super::locator::position(locator, flags & MARKED != 0, flags & INTEGER != 0)
 });
 
 /// The member locator of a row that has just been written: only its table is known.

@@ -10,10 +10,13 @@
 //! ```text
 //! keyed        the 6 bytes of (0,16384), length u16, block * 65536 + offset big endian without leading zeros
 //! otherwise    block u32, offset u16, big endian; also PostgreSQL's binary format
+//! updated row  the tid of its key, revision u32 big endian; see [`revision`]
 //! ```
 
 mod alias;
+mod revision;
 
+use std::borrow::Cow;
 use std::fmt::Write;
 use std::ops::{Bound, Range};
 
@@ -23,6 +26,7 @@ use bytes::Bytes;
 use num_bigint::BigUint;
 
 pub use self::alias::TidAliases;
+pub use self::revision::tid_with_revision;
 use crate::functions::EvalContext;
 use crate::text::invalid_input;
 
@@ -43,15 +47,23 @@ const MAX_BLOCK_DIGITS: usize = 3 * alluvium_storage::page::MAX_KEY_BYTES;
 /// The tid of a row: from its row id, the unsigned value of a primary key of one integer, or else the key's bytes as a number.
 ///
 /// Tids are distinct within a table, because row ids have one length and a primary key never begins with a zero byte.
-pub(crate) fn of_row_key(key: &[u8], is_integer: bool) -> Bytes {
+pub fn tid_of_row(key: &[u8], is_integer: bool, revision: u32) -> Bytes {
     let number = match key {
         [_not_null, high, rest @ ..] if is_integer => BigUint::from_bytes_be(&[&[high ^ 0x80][..], rest].concat()),
         _ => BigUint::from_bytes_be(key),
     };
+    tid_with_revision(&of_key_number(number), revision)
+}
+
+fn low_word(number: &BigUint) -> u32 {
+    number.iter_u32_digits().next().unwrap_or(0)
+}
+
+fn of_key_number(number: BigUint) -> Bytes {
     let stored = match u16::try_from(&number) {
         Ok(offset) if (1..KEYED_OFFSETS.start).contains(&offset) => stored(&[], offset),
         _ => {
-            let low_bits = number.iter_u32_digits().next().unwrap_or(0) % (1 << OFFSET_BITS);
+            let low_bits = low_word(&number) % (1 << OFFSET_BITS);
             stored(&(number >> OFFSET_BITS).to_bytes_be(), KEYED_OFFSETS.start + low_bits as u16)
         }
     };
@@ -61,8 +73,9 @@ pub(crate) fn of_row_key(key: &[u8], is_integer: bool) -> Bytes {
 /// The stored key of the row that would have a tid; `None` if no row can. `number_bytes` is the size of the row id, or with
 /// `is_integer` that of the primary key's one integer, and 0 for any other primary key.
 pub fn row_key_of_tid(tid: &[u8], number_bytes: usize, is_integer: bool) -> Option<Vec<u8>> {
+    let (tid, _) = revision::split(tid);
     let key = row_key(&key_number(tid)?, number_bytes, is_integer)?;
-    (key.len() <= alluvium_storage::page::MAX_KEY_BYTES && of_row_key(&key, is_integer)[..] == *tid).then_some(key)
+    (key.len() <= alluvium_storage::page::MAX_KEY_BYTES && tid_of_row(&key, is_integer, 0)[..] == *tid).then_some(key)
 }
 
 /// Ascending ranges of stored keys that hold at least the rows from one tid through another. The other arguments are as for
@@ -94,6 +107,7 @@ pub fn row_keys_between_tids(
 
 /// The greatest key number whose tid does not sort after a tid, leaving key 0 aside. `None` for a tid beyond those of all rows.
 fn place(tid: &[u8]) -> Option<u64> {
+    let (tid, _) = revision::split(tid);
     let number = u64::try_from(&key_number(tid)?).unwrap_or(u64::MAX);
     match tid.starts_with(&KEYED_PREFIX) {
         true => Some(number.max(LAST_PLAIN_KEY)),
@@ -101,7 +115,7 @@ fn place(tid: &[u8]) -> Option<u64> {
     }
 }
 
-/// The key of a row's tid, as a number.
+/// The key of a tid without a revision, as a number.
 fn key_number(tid: &[u8]) -> Option<BigUint> {
     let (block, offset) = number(tid).split_last_chunk::<2>()?;
     let low_bits = u16::from_be_bytes(*offset) % KEYED_OFFSETS.start;
@@ -129,20 +143,28 @@ fn stored(block: &[u8], offset: u16) -> Option<Bytes> {
         let length = (block.len() + size_of::<u16>()) as u16;
         return Some([&KEYED_PREFIX[..], &length.to_be_bytes(), block, &offset.to_be_bytes()].concat().into());
     }
+    if let Some(revised) = revision::stored(block, offset) {
+        return Some(revised);
+    }
     let padding = size_of::<u32>().checked_sub(block.len())?;
     Some([&[0; size_of::<u32>()][..padding], block, &offset.to_be_bytes()].concat().into())
 }
 
 /// `block * 65536 + offset`, big endian.
+fn shown(tid: &[u8]) -> Cow<'_, [u8]> {
+    revision::shown(tid).map_or(Cow::Borrowed(number(tid)), Cow::Owned)
+}
+
+/// [`shown`] for a tid without a revision.
 fn number(tid: &[u8]) -> &[u8] {
     tid.get(NARROW_BYTES + size_of::<u16>()..).unwrap_or(tid)
 }
 
 /// Appends the binary format. A tid that does not fit its 6 bytes is sent as an alias, which only this session can read back.
 pub(crate) fn encode(tid: &Bytes, context: &EvalContext, out: &mut Vec<u8>) {
-    let digits = number(tid);
+    let digits = shown(tid);
     match (NARROW_BYTES.checked_sub(digits.len()), context.session.tid_aliases()) {
-        (Some(padding), _) => out.extend([0; NARROW_BYTES][..padding].iter().chain(digits)),
+        (Some(padding), _) => out.extend([0; NARROW_BYTES][..padding].iter().chain(digits.iter())),
         (None, Some(aliases)) => out.extend(aliases.alias_of(tid)),
         (None, None) => out.extend_from_slice(tid),
     }
@@ -150,7 +172,8 @@ pub(crate) fn encode(tid: &Bytes, context: &EvalContext, out: &mut Vec<u8>) {
 
 /// Reads the binary format; `None` if it is malformed.
 pub(crate) fn decode(bytes: &[u8], context: &EvalContext) -> Result<Option<Bytes>> {
-    let Some((block, offset)) = number(bytes).split_last_chunk().filter(|_| bytes.len() <= MAX_BLOCK_DIGITS) else {
+    let digits = shown(bytes);
+    let Some((block, offset)) = digits.split_last_chunk().filter(|_| bytes.len() <= MAX_BLOCK_DIGITS) else {
         return Ok(None);
     };
     let tid = stored(block, u16::from_be_bytes(*offset));
@@ -171,7 +194,7 @@ fn resolved(tid: Bytes, context: &EvalContext) -> Result<Bytes> {
 
 /// Appends `(block,offset)`.
 pub(crate) fn format(tid: &[u8], out: &mut String) {
-    let digits = number(tid);
+    let digits = shown(tid);
     let (block, offset) = digits.split_at(digits.len().saturating_sub(size_of::<u16>()));
     let _ = write!(out, "({},{})", BigUint::from_bytes_be(block), BigUint::from_bytes_be(offset));
 }

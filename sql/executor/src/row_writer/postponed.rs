@@ -1,0 +1,87 @@
+//! Updated rows that wait for a unique key.
+//!
+//! In `UPDATE t SET id = id + 1`, a row may need a key that a later row gives up. Such a row leaves the table and its indexes, which
+//! frees its own keys, and returns when the statement has changed all its rows. Only a key that is still taken then is a duplicate, so
+//! the order of the rows does not matter. AFTER triggers and the checks of foreign keys come later.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_types::{Datum, Row};
+use bytes::Bytes;
+
+use crate::Context;
+use crate::spill::{RowBuffer, RowPosition};
+use crate::table::{TableAccess, Written};
+
+/// The rows of one UPDATE or MERGE that are not in their tables yet.
+pub(crate) struct PostponedRows {
+    tables: Vec<Arc<TableAccess>>,
+    /// The table's place in `tables`, the interim key or NULL, the new key, the stored row, and the columns.
+    rows: RowBuffer,
+}
+
+impl PostponedRows {
+    #[cold]
+    fn place(self, cx: &Context) -> Result<()> {
+        let (mut position, mut row) = (RowPosition::default(), Row::new());
+        while position.next(&self.rows, &mut row)? {
+            cx.poll()?;
+            let [Datum::Int8(table), interim, Datum::Bytea(key), Datum::Bytea(stored), columns @ ..] = &row[..] else {
+                return Err(SqlError::internal("a postponed row is malformed"));
+            };
+            let access = &self.tables[*table as usize];
+            access.place(cx.write_context(), key, stored.clone(), columns)?;
+            if let Datum::Bytea(interim) = interim {
+                cx.statement().note_move(access.tree(), interim, key);
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Context {
+    /// Runs `update`, and then writes the rows that it has postponed. 23505 for a duplicate key.
+    #[inline]
+    pub(crate) fn with_postponed_rows<T>(&self, update: impl FnOnce() -> Result<T>) -> Result<T> {
+        // A query of WITH may run in the middle of another.
+        let outer = self.postponed.take();
+        let outcome = update();
+        let Some(rows) = self.postponed.replace(outer) else { return outcome };
+        // A duplicate key is reported before the check option of a view.
+        if outcome.as_ref().is_err_and(|error| error.state() != SqlState::WITH_CHECK_OPTION_VIOLATION) {
+            return outcome;
+        }
+        rows.place(self)?;
+        outcome.and_then(|value| self.order_cascades().map(|()| value))
+    }
+
+    /// Notes the result of an update, and postpones the row if it is unplaced. `old_key` is `None` if it comes from another table.
+    #[inline]
+    pub(super) fn note_updated(
+        &self,
+        access: &Arc<TableAccess>,
+        old_key: Option<&Bytes>,
+        written: Written,
+        row: &[Datum],
+    ) -> Result<()> {
+        self.note_written(access, &written);
+        let Written { key, unplaced: Some(stored), .. } = written else { return Ok(()) };
+        // Moves are followed one by one, so no two rows may have one key in between. No primary key begins with a zero byte.
+        let interim = old_key.filter(|old| **old != key).map_or(Datum::Null, |old| {
+            let interim = [&[0][..], &old[..]].concat();
+            self.statement().note_move(access.tree(), old, &interim);
+            Datum::Bytea(interim.into())
+        });
+        let new = || Box::new(PostponedRows { tables: Vec::new(), rows: RowBuffer::of(self) });
+        let mut postponed = self.postponed.take().unwrap_or_else(new);
+        let table = postponed.tables.iter().rposition(|known| Arc::ptr_eq(known, access)).unwrap_or_else(|| {
+            postponed.tables.push(Arc::clone(access));
+            postponed.tables.len() - 1
+        });
+        let head = [Datum::Int8(table as i64), interim, Datum::Bytea(key), Datum::Bytea(stored)];
+        postponed.rows.push(head.into_iter().chain(row.iter().cloned()).collect())?;
+        self.postponed.set(Some(postponed));
+        Ok(())
+    }
+}

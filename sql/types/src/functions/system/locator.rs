@@ -1,0 +1,35 @@
+//! The system columns that are computed from a row's *locator*, which scans put out.
+//!
+//! ```text
+//! locator   the row's key · whether it has long values, u8, if its table can have any · its version
+//! ```
+
+use alluvium_base::error::{Result, SqlError};
+use alluvium_storage::row::RowVersion;
+
+use crate::functions::ScalarFunction;
+use crate::functions::framework::define::{boolean, bytea, scalar};
+use crate::{DataType as T, Datum, tid_of_row};
+
+/// `ctid`, which cannot be called by name. Arguments: a row's locator, whether a byte follows the key in it, and whether the
+/// primary key is one integer.
+pub static ROW_POSITION: ScalarFunction = scalar("ctid", &[T::BYTEA, T::BOOL, T::BOOL], T::TID, |_, args| {
+    position(bytea(&args[0])?, boolean(&args[1])?, boolean(&args[2])?)
+});
+
+/// `xmin` of a locator or a member locator.
+pub static ROW_WRITER: ScalarFunction =
+    scalar("xmin", &[T::BYTEA], T::XID, |_, args| Ok(Datum::Oid(split_locator(bytea(&args[0])?)?.1.writer)));
+
+/// The bytes of a locator before the row's version, and that version.
+#[inline]
+pub fn split_locator(locator: &[u8]) -> Result<(&[u8], RowVersion)> {
+    RowVersion::split(locator).map_err(|_| SqlError::internal("a row locator has no version"))
+}
+
+/// See [`ROW_POSITION`].
+pub(super) fn position(locator: &[u8], is_marked: bool, is_integer: bool) -> Result<Datum> {
+    let (key, version) = split_locator(locator)?;
+    let key = &key[..key.len().saturating_sub(usize::from(is_marked))];
+    Ok(Datum::Bytea(tid_of_row(key, is_integer, version.revision)))
+}
