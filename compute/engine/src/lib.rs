@@ -28,7 +28,7 @@
 //!   order is then a serial order, so readers need no validation. Code that reads a copy of rows must call
 //!   `Statement::note_read_of_copy`.
 //! - A row lock is identified by its tree and a 64-bit hash of the key. A collision causes an unnecessary wait, never a
-//!   wrong result. Beyond 65,536 row locks, a transaction locks the whole tree (`compute/engine/src/lock/escalation.rs`).
+//!   wrong result. A large transaction keeps its row locks on disk (`compute/engine/src/lock/spill.rs`).
 //! - Only a cycle of waits for holders is a deadlock. A cycle through a queue is resolved by granting a request out of
 //!   turn.
 //! - A replica notes a page's last change before the page can be read, so an older fetched version never counts as

@@ -20,13 +20,13 @@ const PLACES: usize = 1 << 14;
 /// See the module.
 pub(crate) struct CommitLsns {
     places: Box<[AtomicU64]>,
-    /// Of locks of all rows of a tree, which stand for any row.
-    trees: AtomicU64,
+    /// Of row locks on disk, which are too many to be noted one by one.
+    spilled: AtomicU64,
 }
 
 impl CommitLsns {
     pub(super) fn new() -> CommitLsns {
-        CommitLsns { places: (0..PLACES).map(|_| AtomicU64::new(0)).collect(), trees: AtomicU64::new(0) }
+        CommitLsns { places: (0..PLACES).map(|_| AtomicU64::new(0)).collect(), spilled: AtomicU64::new(0) }
     }
 
     /// A table's lock has a second place, for modes that keep writers out.
@@ -36,15 +36,16 @@ impl CommitLsns {
 
     /// Before a commit that ends at `lsn` gives back a lock.
     pub(crate) fn note_release(&self, name: LockName, modes: LockModes, lsn: Lsn) {
-        if name.whole_tree().is_some() {
-            self.trees.fetch_max(lsn.0, Ordering::AcqRel);
-            return;
-        }
         let hash = FixedState::default().hash_one(name);
         self.place(hash, false).fetch_max(lsn.0, Ordering::AcqRel);
         if name.is_table() && modes.keeps_writers_out() {
             self.place(hash, true).fetch_max(lsn.0, Ordering::AcqRel);
         }
+    }
+
+    /// [`CommitLsns::note_release`] for row locks on disk.
+    pub(crate) fn note_release_of_spilled(&self, lsn: Lsn) {
+        self.spilled.fetch_max(lsn.0, Ordering::AcqRel);
     }
 
     /// After a lock was granted: the end of the newest commit, or a later one, that has given it back in a mode that would have kept
@@ -53,6 +54,6 @@ impl CommitLsns {
         // Writers of a table do not mind each other.
         let strong = name.is_table() && !modes.keeps_writers_out();
         let released = self.place(FixedState::default().hash_one(name), strong).load(Ordering::Acquire);
-        Lsn(if name.is_table() { released } else { released.max(self.trees.load(Ordering::Acquire)) })
+        Lsn(if name.is_table() { released } else { released.max(self.spilled.load(Ordering::Acquire)) })
     }
 }

@@ -10,14 +10,17 @@
 //! - **Sessions** own advisory locks beside their transactions; the two never wait for each other.
 //! - **Deadlocks** are looked for by the waiter, once, shortly after it began to wait. A cycle is confirmed with every
 //!   shard locked, so there are no false deadlocks. After that, waiting costs nothing.
-//! - **Memory** is bounded by escalation: very many row locks of one transaction in one tree become a lock of the tree.
+//! - **Memory.** A large transaction moves its row locks to disk, where they stay exact (`spill.rs`).
+//! - **Weak table locks** stay outside the shards until a strong one is requested (`fast_path.rs`).
 //! - A lock lives here only while someone holds or awaits it.
 
 mod commit_lsns;
 mod deadlock;
-mod escalation;
+mod fast_path;
 mod modes;
 mod owner;
+mod run;
+mod spill;
 mod status;
 mod table;
 #[cfg(test)]
@@ -29,9 +32,19 @@ use alluvium_base::store::{AdvisoryKey, LockTarget};
 use alluvium_storage::{PageNo, TreeId};
 pub(crate) use modes::LockModes;
 pub(crate) use owner::OwnerId;
+pub(crate) use spill::SpilledLocks;
 pub(crate) use table::{Acquired, LockTable};
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+/// A request that gave its owner a lock, or a further mode of one.
+#[derive(Clone, Copy)]
+pub(crate) struct Grant {
+    pub(crate) name: LockName,
+    pub(crate) modes: LockModes,
+    /// The modes that the owner had in the lock table until then.
+    pub(crate) before: LockModes,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct LockName {
     /// The row's tree, or [`LockName::TABLES`].
     space: u64,
@@ -41,7 +54,6 @@ pub(crate) struct LockName {
 
 impl LockName {
     const TABLES: u64 = u64::MAX;
-    const TREES: u64 = u64::MAX - 1;
     /// Advisory locks: the database and whether the key is a pair stand in the lower 33 bits. Above all trees' numbers.
     const ADVISORY: u64 = 0xFFFF << 48;
 
@@ -63,17 +75,7 @@ impl LockName {
         Self { space: Self::ADVISORY | u64::from(key.database) << 1 | u64::from(key.pair), key: key.key }
     }
 
-    /// All rows of a tree.
-    fn tree(tree: TreeId) -> Self {
-        Self { space: Self::TREES, key: tree.0.0 }
-    }
-
-    /// The tree that a row's name is in.
-    pub(crate) fn tree_of_row(self) -> Option<TreeId> {
-        self.is_row().then_some(TreeId(PageNo(self.space)))
-    }
-
-    fn is_row(self) -> bool {
+    pub(crate) fn is_row(self) -> bool {
         self.space < Self::ADVISORY
     }
 
@@ -81,7 +83,6 @@ impl LockName {
     fn target(self) -> LockTarget {
         match self.space {
             Self::TABLES => LockTarget::Table(self.key),
-            Self::TREES => LockTarget::Row(TreeId(PageNo(self.key))),
             Self::ADVISORY.. => {
                 let (database, pair) = ((self.space >> 1) as u32, self.space & 1 == 1);
                 LockTarget::Advisory(AdvisoryKey { database, key: self.key, pair })
@@ -90,16 +91,7 @@ impl LockName {
         }
     }
 
-    fn is_row_of(self, tree: TreeId) -> bool {
-        self.space == tree.0.0
-    }
-
-    /// The tree of which it names all rows.
-    fn whole_tree(self) -> Option<TreeId> {
-        (self.space == Self::TREES).then_some(TreeId(PageNo(self.key)))
-    }
-
-    fn is_table(self) -> bool {
+    pub(crate) fn is_table(self) -> bool {
         self.space == Self::TABLES
     }
 
@@ -107,8 +99,6 @@ impl LockName {
     fn describe(self) -> String {
         if self.is_table() {
             format!("relation {}", self.key)
-        } else if let Some(tree) = self.whole_tree() {
-            format!("all tuples of tree {}", tree.0)
         } else if let LockTarget::Advisory(AdvisoryKey { database, key, pair }) = self.target() {
             format!("advisory lock [{database},{},{},{}]", key >> 32, key as u32, if pair { 2 } else { 1 })
         } else {

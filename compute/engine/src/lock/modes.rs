@@ -3,8 +3,8 @@
 use alluvium_base::store::{RowLockMode, TableLockMode};
 
 /// A set of lock modes, one bit each.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct LockModes(u8);
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct LockModes(pub(super) u8);
 
 const ALL: [TableLockMode; 8] = [
     TableLockMode::AccessShare,
@@ -55,6 +55,10 @@ impl LockModes {
         Self(self.0 | other.0)
     }
 
+    pub(super) const fn intersection(self, other: Self) -> Self {
+        Self(self.0 & other.0)
+    }
+
     pub(crate) const fn contains(self, other: Self) -> bool {
         self.0 & other.0 == other.0
     }
@@ -73,9 +77,14 @@ impl LockModes {
         ALL.iter().any(|mode| self.contains(Self::of(*mode)) && other.intersects(conflicts_of(*mode)))
     }
 
+    /// True for the table modes of queries and of writers of rows. They admit each other.
+    pub(super) const fn is_weak(self) -> bool {
+        self.0 < Self::of(TableLockMode::ShareUpdateExclusive).0
+    }
+
     /// True for table modes that conflict with writing rows.
     pub(crate) fn keeps_writers_out(self) -> bool {
-        self.conflicts_with(Self::of(TableLockMode::RowExclusive))
+        self.intersects(conflicts_of(TableLockMode::RowExclusive))
     }
 
     /// The strongest mode's name, as Postgres writes it.

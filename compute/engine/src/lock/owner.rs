@@ -8,6 +8,8 @@
 pub(crate) struct OwnerId(pub(crate) u64);
 
 impl OwnerId {
+    /// Marks the stand-in for a holder whose lock is on disk.
+    const STAND_IN: u64 = 1 << 61;
     /// Marks the session itself.
     const SESSION: u64 = 1 << 62;
     /// Marks numbers that are no process'.
@@ -28,9 +30,18 @@ impl OwnerId {
         Self(u64::from(process) | Self::SESSION)
     }
 
+    /// The holder that represents its spilled locks in the lock table.
+    pub(super) fn stand_in(self) -> Self {
+        Self(self.0 | Self::STAND_IN)
+    }
+
+    pub(super) fn is_stand_in(self) -> bool {
+        self.0 & Self::STAND_IN != 0
+    }
+
     /// The session's identity as a waiter: all its owners wait on one thread.
     pub(super) fn session(self) -> Self {
-        Self(self.0 & !Self::SESSION)
+        Self(self.0 & !(Self::SESSION | Self::STAND_IN))
     }
 
     /// Whether both belong to one session, and so never wait for each other.
@@ -45,6 +56,6 @@ impl OwnerId {
 
     /// For messages.
     pub(super) fn number(self) -> u64 {
-        self.0 & !(Self::SESSION | Self::WITHOUT_SESSION)
+        self.session().0 & !Self::WITHOUT_SESSION
     }
 }

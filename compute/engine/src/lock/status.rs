@@ -10,16 +10,20 @@ use super::table::{Lock, LockTable, Waiter};
 impl LockTable {
     /// Locks of sessions, each mode on its own. Row locks only where a request waits: there may be millions of others.
     pub(crate) fn status(&self) -> Vec<LockStatus> {
-        let is_shown =
-            |(name, lock): &(&LockName, &Lock)| lock.queue.is_some() || !name.is_row() && name.whole_tree().is_none();
+        let is_shown = |(name, lock): &(&LockName, &Lock)| lock.queue.is_some() || !name.is_row();
         // A copy: the lists of blockers take time quadratic in a queue, which must not hold up the shards.
         let shards = self.lock_all();
-        let shown: Vec<_> = shards
+        let mut shown: Vec<_> = shards
             .iter()
             .flat_map(|shard| shard.iter())
             .filter(is_shown)
             .map(|(name, lock)| (*name, lock.clone()))
             .collect();
+        for (table, (owner, modes)) in self.fast_path.locks() {
+            let mut lock = Lock::default();
+            lock.hold(owner, modes);
+            shown.push((LockName::table(table), lock));
+        }
         drop(shards);
         let mut found = Vec::new();
         shown.iter().for_each(|(name, lock)| add(*name, lock, &mut found));

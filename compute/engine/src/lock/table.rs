@@ -3,45 +3,34 @@
 use std::collections::VecDeque;
 use std::hash::BuildHasher;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{Interrupt, WaitPolicy};
-use alluvium_storage::TreeId;
 use hashbrown::HashMap;
+use hashbrown::hash_map::Entry;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use smallvec::SmallVec;
 use tokio::time::Instant;
 
 use super::commit_lsns::CommitLsns;
+use super::fast_path::FastPath;
+use super::spill::Published;
 use super::{LockModes, LockName, OwnerId};
 use crate::blocking::blocking;
 use crate::threads;
 
 /// A power of two. More shards only help while many threads lock at once; deadlock detection locks all.
 const SHARDS: usize = 64;
+/// Slots of the fast path. A strong table lock visits all of them.
+const FAST_PATH_SLOTS: usize = 256;
+/// Counters of strong table locks.
+const FAST_PATH_COUNTERS: usize = 1024;
 /// The time until a waiter searches again after it has found a cycle through a queue.
 const NEXT_DEADLOCK_CHECK: Duration = Duration::from_millis(100);
 /// The longest sleep of a waiter that has nothing to do until it is woken.
 const LONGEST_SLEEP: Duration = Duration::from_secs(3600);
-
-/// The owner's lock of a whole tree.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Escalated {
-    pub(super) owner: OwnerId,
-    pub(super) modes: LockModes,
-}
-
-/// The effect of an escalated tree lock on a row lock request.
-pub(super) enum EscalationOutcome {
-    /// Nothing: go on with the row's own lock.
-    Free,
-    /// The tree's lock says it all.
-    Held,
-    /// Wait for the tree's lock, then ask again.
-    Behind(LockName),
-}
 
 /// The outcome of a search.
 #[derive(Debug)]
@@ -60,10 +49,9 @@ pub(crate) struct LockTable {
     hasher: foldhash::fast::FixedState,
     /// Which session waits for which lock. Locked after a shard, never before one.
     pub(super) waits: Mutex<Waits>,
-    /// Trees of which one transaction has a lock of all rows. Taken after shards.
-    pub(super) escalated: Mutex<HashMap<TreeId, Escalated>>,
-    /// How many there are: almost always none, which is found out without the lock.
-    pub(super) escalated_count: AtomicUsize,
+    /// Its slots are locked after a shard, never before one.
+    pub(super) fast_path: FastPath<(OwnerId, LockModes)>,
+    pub(super) spilled: Published,
     waited: AtomicU64,
     pub(super) deadlocks: AtomicU64,
     pub(crate) commit_lsns: CommitLsns,
@@ -81,6 +69,8 @@ pub(super) struct Lock {
     /// Boxed: almost every row lock lives and dies without a waiter.
     #[allow(clippy::box_collection)]
     pub(super) queue: Option<Box<VecDeque<Arc<Waiter>>>>,
+    /// Set while a table's lock is held or awaited in a mode that conflicts with a weak one.
+    closes_fast_path: bool,
 }
 
 /// One blocked request.
@@ -181,6 +171,24 @@ impl Lock {
         }
     }
 
+    /// Leaves a holder at most these modes.
+    #[inline]
+    pub(super) fn weaken(&mut self, owner: OwnerId, to: LockModes) {
+        let Some(at) = self.holders.iter().position(|(holder, _)| *holder == owner) else { return };
+        let kept = self.holders[at].1.intersection(to);
+        if kept == LockModes::NONE {
+            self.holders.remove(at);
+        } else {
+            self.holders[at].1 = kept;
+        }
+    }
+
+    /// Whether it is held or awaited in a mode that conflicts with a weak one.
+    fn is_strong(&self) -> bool {
+        let awaited = self.queue.iter().flat_map(|queue| queue.iter()).map(|waiter| waiter.modes);
+        awaited.chain(self.holders.iter().map(|(_, held)| *held)).any(LockModes::keeps_writers_out)
+    }
+
     /// Grants every waiter that neither a holder nor an earlier waiter keeps out.
     fn grant_waiters(&mut self, name: LockName, waits: &Mutex<Waits>) {
         let Some(mut queue) = self.queue.take() else { return };
@@ -211,7 +219,9 @@ impl Lock {
             }
             !is_over
         });
-        if !queue.is_empty() {
+        if queue.is_empty() {
+            self.holders.retain(|(holder, _)| !holder.is_stand_in());
+        } else {
             self.queue = Some(queue);
         }
     }
@@ -241,8 +251,8 @@ impl LockTable {
             shards: (0..SHARDS).map(|_| Mutex::new(Shard::default())).collect(),
             hasher: foldhash::fast::FixedState::default(),
             waits: Mutex::new(HashMap::new()),
-            escalated: Mutex::new(HashMap::new()),
-            escalated_count: AtomicUsize::new(0),
+            fast_path: FastPath::new(FAST_PATH_SLOTS, FAST_PATH_COUNTERS),
+            spilled: Published::default(),
             waited: AtomicU64::new(0),
             deadlocks: AtomicU64::new(0),
             commit_lsns: CommitLsns::new(),
@@ -274,50 +284,24 @@ impl LockTable {
         policy: WaitPolicy,
         interrupt: &Interrupt,
     ) -> Result<Acquired> {
-        loop {
-            let tree = match self.acquire_here(owner, name, modes, policy, interrupt)? {
-                Ok(acquired) => return Ok(acquired),
-                Err(tree) => tree,
-            };
-            // Another transaction has locked all rows of the tree. When its lock could be had, they are free to be asked for.
-            match self.acquire(owner, tree, modes, policy, interrupt)? {
-                Acquired::Skipped => return Ok(Acquired::Skipped),
-                Acquired::New => self.release(owner, [tree]),
-                Acquired::Raised(before) => self.weaken(owner, tree, before),
-                Acquired::Already => {}
-            }
-        }
-    }
-
-    /// [`LockTable::acquire`], or the tree's lock that stands before the row's.
-    fn acquire_here(
-        &self,
-        owner: OwnerId,
-        name: LockName,
-        modes: LockModes,
-        policy: WaitPolicy,
-        interrupt: &Interrupt,
-    ) -> Result<std::result::Result<Acquired, LockName>> {
         let waiter = {
             let mut shard = self.shard(name).lock();
-            match self.passage(owner, name, modes) {
-                EscalationOutcome::Free => {}
-                EscalationOutcome::Held => return Ok(Ok(Acquired::Already)),
-                EscalationOutcome::Behind(tree) => return Ok(Err(tree)),
-            }
-            let lock = shard.entry(name).or_default();
+            let spilled = self.spilled.blockers(owner, name, modes)?;
+            let lock = self.enter(&mut shard, name, modes);
             let held = lock.held_by(owner);
             if held != LockModes::NONE && (held.contains(modes) || name.is_row() && held.covers_row(modes)) {
-                return Ok(Ok(Acquired::Already));
+                return Ok(Acquired::Already);
             }
             let goes_first = name.is_row() || lock.is_held_by_session_of(owner);
-            if lock.holders_admit(owner, modes) && (goes_first || lock.queue_admits(modes)) {
-                return Ok(Ok(if lock.hold(owner, modes) { Acquired::New } else { Acquired::Raised(held) }));
+            if spilled.is_empty() && lock.holders_admit(owner, modes) && (goes_first || lock.queue_admits(modes)) {
+                return Ok(if lock.hold(owner, modes) { Acquired::New } else { Acquired::Raised(held) });
             }
-            match policy {
-                WaitPolicy::Skip => return Ok(Ok(Acquired::Skipped)),
-                WaitPolicy::Error => return Err(not_available(name)),
-                WaitPolicy::Block => {}
+            if policy != WaitPolicy::Block {
+                self.change(&mut shard, name, |_| ());
+                return if policy == WaitPolicy::Skip { Ok(Acquired::Skipped) } else { Err(not_available(name)) };
+            }
+            for (stand_in, held) in spilled {
+                lock.hold(stand_in, held);
             }
             let waiter = Waiter::new(owner, modes, WaitKind::Queued);
             let queue = lock.queue.get_or_insert_with(Box::default);
@@ -332,7 +316,58 @@ impl LockTable {
         let (waiter, held_before) = waiter;
         self.waited.fetch_add(1, Ordering::Relaxed);
         blocking(|| self.wait(name, &waiter, interrupt))?;
-        Ok(Ok(if held_before == LockModes::NONE { Acquired::New } else { Acquired::Raised(held_before) }))
+        Ok(if held_before == LockModes::NONE { Acquired::New } else { Acquired::Raised(held_before) })
+    }
+
+    /// Takes one mode of a table's lock on the fast path, until [`LockTable::release_table`]. False: [`LockTable::acquire`] must be called.
+    #[inline]
+    pub(crate) fn acquire_weak(&self, owner: OwnerId, table: u64, mode: LockModes) -> bool {
+        mode.is_weak() && self.fast_path.acquire(owner.0, table, (owner, mode))
+    }
+
+    /// Gives back modes of a table's lock, on whichever path they were taken.
+    pub(crate) fn release_table(&self, owner: OwnerId, table: u64, mut modes: LockModes) {
+        self.fast_path.release(owner.0, table, |(holder, mode)| {
+            let is_released = holder == owner && modes.contains(mode);
+            if is_released {
+                modes = modes.minus(mode);
+            }
+            is_released
+        });
+        if modes != LockModes::NONE {
+            self.give_back(owner, LockName::table(table), modes);
+        }
+    }
+
+    /// The lock for a request, with the holders of the fast path if they can conflict with it. A request that is neither granted nor
+    /// queued must call [`LockTable::change`].
+    #[inline]
+    fn enter<'s>(&self, shard: &'s mut Shard, name: LockName, modes: LockModes) -> &'s mut Lock {
+        let lock = shard.entry(name).or_default();
+        if name.is_table() && modes.keeps_writers_out() && !lock.closes_fast_path {
+            lock.closes_fast_path = true;
+            for (holder, held) in self.fast_path.close(name.key) {
+                lock.hold(holder, held);
+            }
+        }
+        lock
+    }
+
+    /// Changes a lock if it exists. Then grants what can be granted, reopens the fast path, and forgets a lock without holders.
+    #[inline]
+    pub(super) fn change(&self, shard: &mut Shard, name: LockName, change: impl FnOnce(&mut Lock)) {
+        let Entry::Occupied(mut entry) = shard.entry(name) else { return };
+        let lock = entry.get_mut();
+        change(lock);
+        lock.grant_waiters(name, &self.waits);
+        if lock.closes_fast_path && !lock.is_strong() {
+            lock.closes_fast_path = false;
+            self.fast_path.reopen(name.key);
+        }
+        if lock.holders.is_empty() {
+            debug_assert!(lock.queue.is_none(), "lock {name:?} has waiters but no holder");
+            entry.remove();
+        }
     }
 
     /// Takes a table's lock if that is possible within `patience`.
@@ -344,7 +379,8 @@ impl LockTable {
         patience: Duration,
         interrupt: &Interrupt,
     ) -> Result<bool> {
-        let waited = self.enqueue_and_wait(name, interrupt, |_| Waiter::new(owner, modes, WaitKind::Bounded(patience)));
+        let waited =
+            self.enqueue_and_wait(name, modes, interrupt, |_| Waiter::new(owner, modes, WaitKind::Bounded(patience)));
         match waited {
             Err(error) if error.state() == SqlState::LOCK_NOT_AVAILABLE => Ok(false),
             other => other.map(|()| true),
@@ -359,7 +395,7 @@ impl LockTable {
         modes: LockModes,
         interrupt: &Interrupt,
     ) -> Result<()> {
-        self.enqueue_and_wait(name, interrupt, |lock| {
+        self.enqueue_and_wait(name, modes, interrupt, |lock| {
             let holders = Mutex::new(lock.conflicting_holders(owner, modes).collect());
             Waiter::new(owner, modes, WaitKind::ForHolders(holders))
         })
@@ -368,21 +404,19 @@ impl LockTable {
     fn enqueue_and_wait(
         &self,
         name: LockName,
+        modes: LockModes,
         interrupt: &Interrupt,
         waiter: impl FnOnce(&Lock) -> Arc<Waiter>,
     ) -> Result<()> {
         let waiter = {
             let mut shard = self.shard(name).lock();
-            let lock = shard.entry(name).or_default();
+            let lock = self.enter(&mut shard, name, modes);
             let waiter = waiter(lock);
             let is_holder = lock.is_held_by_session_of(waiter.owner);
             let queue = lock.queue.get_or_insert_with(Box::default);
             queue.insert(if is_holder { 0 } else { queue.len() }, waiter.clone());
             self.waits.lock().insert(waiter.owner.session(), (name, waiter.clone()));
-            lock.grant_waiters(name, &self.waits);
-            if lock.holders.is_empty() {
-                shard.remove(&name);
-            }
+            self.change(&mut shard, name, |_| ());
             waiter
         };
         blocking(|| self.wait(name, &waiter, interrupt))
@@ -446,47 +480,24 @@ impl LockTable {
             return Ok(());
         }
         self.waits.lock().remove(&waiter.owner.session());
-        if let Some(lock) = shard.get_mut(&name) {
-            lock.remove_waiter(waiter);
-            // Those behind may have waited for this one only.
-            lock.grant_waiters(name, &self.waits);
-        }
+        // Those behind may have waited for this one only.
+        self.change(&mut shard, name, |lock| lock.remove_waiter(waiter));
         Err(error)
     }
 
     /// Releases locks of `owner` and wakes the waiters that can now be granted theirs.
     pub(crate) fn release(&self, owner: OwnerId, names: impl IntoIterator<Item = LockName>) {
-        for name in names {
-            let mut shard = self.shard(name).lock();
-            let Some(lock) = shard.get_mut(&name) else { continue };
-            self.forget_escalation(owner, name);
-            lock.holders.retain(|(holder, _)| *holder != owner);
-            lock.grant_waiters(name, &self.waits);
-            if lock.holders.is_empty() {
-                debug_assert!(lock.queue.is_none(), "lock {name:?} has waiters but no holder");
-                shard.remove(&name);
-            }
-        }
+        names.into_iter().for_each(|name| self.weaken(owner, name, LockModes::NONE));
     }
 
     /// Leaves `owner` only these modes of a lock, and wakes the waiters that can now be granted theirs.
     pub(crate) fn weaken(&self, owner: OwnerId, name: LockName, to: LockModes) {
-        if to == LockModes::NONE {
-            return self.release(owner, [name]);
-        }
-        let mut shard = self.shard(name).lock();
-        let Some(lock) = shard.get_mut(&name) else { return };
-        let Some((_, held)) = lock.holders.iter_mut().find(|(holder, _)| *holder == owner) else { return };
-        *held = to;
-        lock.grant_waiters(name, &self.waits);
+        self.change(&mut self.shard(name).lock(), name, |lock| lock.weaken(owner, to));
     }
 
-    /// Gives back one mode of a lock.
+    /// Gives back some modes of a lock.
     pub(crate) fn give_back(&self, owner: OwnerId, name: LockName, modes: LockModes) {
-        let held = self.shard(name).lock().get(&name).map_or(LockModes::NONE, |lock| lock.held_by(owner));
-        if held != LockModes::NONE {
-            self.weaken(owner, name, held.minus(modes));
-        }
+        self.change(&mut self.shard(name).lock(), name, |lock| lock.weaken(owner, lock.held_by(owner).minus(modes)));
     }
 
     /// Every shard, locked in order.
@@ -500,7 +511,7 @@ impl LockTable {
 
     /// Locks that are held or awaited now.
     #[cfg(test)]
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.shards.iter().map(|shard| shard.lock().len()).sum()
     }
 }

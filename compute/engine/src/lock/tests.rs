@@ -9,10 +9,13 @@ use alluvium_base::error::{Result, SqlState};
 use alluvium_base::store::{
     AdvisoryKey, Interrupt, InterruptReason, LockTarget, RowLockMode, TableLockMode, WaitPolicy,
 };
+use alluvium_storage::spill::SpillSpace;
 use alluvium_storage::{PageNo, TreeId};
 
+use super::fast_path::SLOT_LOCKS;
+use super::spill::MERGE_RUNS;
 use super::table::Acquired;
-use super::{LockModes, LockName, LockTable, OwnerId};
+use super::{Grant, LockModes, LockName, LockTable, OwnerId, SpilledLocks};
 
 const MODES: [TableLockMode; 8] = [
     TableLockMode::AccessShare,
@@ -302,63 +305,134 @@ fn many_threads_exclude_each_other() {
     assert_eq!(table.len(), 0);
 }
 
-#[test]
-fn many_rows_become_one_tree() {
-    let table = Arc::new(LockTable::new());
-    let tree = TreeId(PageNo(7));
-    let other = LockName::row(TreeId(PageNo(8)), b"a");
-    let keys: Vec<String> = (0..1000).map(|number| number.to_string()).collect();
-    for key in &keys {
-        assert_eq!(take(&table, 1, row(key), EXCLUSIVE, WaitPolicy::Block), Ok(Acquired::New));
-    }
-    assert_eq!(take(&table, 1, other, EXCLUSIVE, WaitPolicy::Block), Ok(Acquired::New));
-    assert_eq!(take(&table, 2, row("else"), SHARE, WaitPolicy::Block), Ok(Acquired::New));
-    assert_eq!(table.escalate(OwnerId(1), tree), None, "another has a row of the tree");
-    table.release(OwnerId(2), [row("else")]);
-    let whole = table.escalate(OwnerId(1), tree).expect("nobody is in the way");
-    assert_eq!(table.len(), 2, "the tree, and the row of another tree");
-    // What it holds, and may take without more entries.
-    assert_eq!(take(&table, 1, row("5"), EXCLUSIVE, WaitPolicy::Block), Ok(Acquired::Already));
-    assert_eq!(take(&table, 1, row("new"), SHARE, WaitPolicy::Block), Ok(Acquired::Already));
-    // Others stay out, each in its way; other trees are theirs.
-    assert_eq!(take(&table, 2, row("5"), SHARE, WaitPolicy::Skip), Ok(Acquired::Skipped));
-    let refused = take(&table, 2, row("5000"), SHARE, WaitPolicy::Error).expect_err("held");
-    assert_eq!(refused.state(), SqlState::LOCK_NOT_AVAILABLE);
-    let free = LockName::row(TreeId(PageNo(8)), b"b");
-    assert_eq!(take(&table, 2, free, EXCLUSIVE, WaitPolicy::Error), Ok(Acquired::New));
-    // A cycle by way of the tree is found.
-    let waiting = begin_waiting(&table, 2, row("6"), EXCLUSIVE, Arc::default());
-    // Past its first look for a deadlock, so that it is the other's that finds the cycle.
-    thread::sleep(Duration::from_millis(200));
-    let cycle = take(&table, 1, free, EXCLUSIVE, WaitPolicy::Block).expect_err("a cycle");
-    assert_eq!(cycle.state(), SqlState::DEADLOCK_DETECTED);
-    let third = begin_waiting(&table, 3, row("7"), SHARE, Arc::default());
-    table.release(OwnerId(1), [whole, other]);
-    assert_eq!(waiting.join().expect("no panic"), Ok(Acquired::New));
-    assert_eq!(third.join().expect("no panic"), Ok(Acquired::New));
-    table.release(OwnerId(2), [row("6"), free]);
-    table.release(OwnerId(3), [row("7")]);
-    assert_eq!(table.len(), 0);
+fn on_disk(table: &LockTable, owner: u64) -> SpilledLocks {
+    SpilledLocks::new(table, OwnerId(owner), SpillSpace::unlimited(std::env::temp_dir()))
+}
+
+/// Locks the rows of some numbers.
+fn grants(table: &LockTable, owner: u64, rows: std::ops::Range<usize>, modes: LockModes) -> Vec<Grant> {
+    let grant = |name| {
+        assert_eq!(take(table, owner, name, modes, WaitPolicy::Error), Ok(Acquired::New));
+        Grant { name, modes, before: LockModes::NONE }
+    };
+    rows.map(|number| row(&number.to_string())).map(grant).collect()
+}
+
+/// The numbers below 2000 whose rows a further transaction cannot lock.
+fn refused(table: &LockTable, modes: LockModes) -> Vec<usize> {
+    let is_refused = |number: &usize| {
+        let name = row(&number.to_string());
+        let acquired = take(table, 99, name, modes, WaitPolicy::Skip).expect("no wait");
+        table.release(OwnerId(99), [name]);
+        acquired == Acquired::Skipped
+    };
+    (0..2000).filter(is_refused).collect()
 }
 
 #[test]
-fn shared_rows_escalate_to_a_shared_tree() {
+fn spilled_locks_are_exact_and_take_no_entries() {
     let table = LockTable::new();
-    let tree = TreeId(PageNo(7));
-    assert_eq!(take(&table, 1, row("a"), SHARE, WaitPolicy::Block), Ok(Acquired::New));
-    assert_eq!(take(&table, 2, row("b"), SHARE, WaitPolicy::Block), Ok(Acquired::New));
-    let whole = table.escalate(OwnerId(1), tree).expect("share admits share");
-    assert_eq!(table.escalate(OwnerId(2), tree), None, "one transaction at a time");
-    assert_eq!(take(&table, 2, row("a"), SHARE, WaitPolicy::Error), Ok(Acquired::New));
-    assert!(take(&table, 2, row("c"), EXCLUSIVE, WaitPolicy::Error).is_err(), "the tree is shared");
-    // More than it holds of the tree is a matter of the row.
-    assert!(take(&table, 1, row("b"), EXCLUSIVE, WaitPolicy::Error).is_err());
-    assert_eq!(take(&table, 1, row("c"), EXCLUSIVE, WaitPolicy::Error), Ok(Acquired::New));
-    assert!(take(&table, 2, row("c"), SHARE, WaitPolicy::Error).is_err());
-    table.release(OwnerId(1), [whole, row("c")]);
-    table.release(OwnerId(2), [row("a"), row("b")]);
-    assert_eq!(table.len(), 0);
-    assert_eq!(take(&table, 2, row("c"), EXCLUSIVE, WaitPolicy::Error), Ok(Acquired::New));
+    let (mut first, mut second) = (on_disk(&table, 1), on_disk(&table, 2));
+    first.take_over(&table, &grants(&table, 1, 0..1000, SHARE)).expect("room");
+    second.take_over(&table, &grants(&table, 2, 900..1200, SHARE)).expect("room");
+    first.take_over(&table, &grants(&table, 1, 0..600, EXCLUSIVE)).expect("room");
+    let check = |exclusive: std::ops::Range<usize>, any: std::ops::Range<usize>| {
+        assert_eq!(refused(&table, SHARE), Vec::from_iter(exclusive));
+        assert_eq!(refused(&table, EXCLUSIVE), Vec::from_iter(any));
+        assert_eq!(table.len(), 0);
+    };
+    let error = take(&table, 1, row("950"), EXCLUSIVE, WaitPolicy::Error).expect_err("shared");
+    assert_eq!((error.state(), table.len()), (SqlState::LOCK_NOT_AVAILABLE, 0));
+    check(0..600, 0..1200);
+    first.release_from(&table, 1300);
+    check(0..300, 0..1200);
+    first.release_from(&table, 0);
+    check(0..0, 900..1200);
+}
+
+#[test]
+fn a_merge_drops_repeated_and_released_locks() {
+    let table = LockTable::new();
+    let mut spilled = on_disk(&table, 1);
+    spilled.take_over(&table, &grants(&table, 1, 0..1000, EXCLUSIVE)).expect("room");
+    spilled.release_from(&table, 400);
+    for _ in 0..MERGE_RUNS {
+        spilled.take_over(&table, &grants(&table, 1, 300..500, EXCLUSIVE)).expect("room");
+    }
+    assert_eq!(spilled.run_entries(), [500, 200]);
+    assert_eq!(refused(&table, SHARE), Vec::from_iter(0..500));
+    spilled.release_from(&table, 350);
+    assert_eq!(refused(&table, SHARE), Vec::from_iter(0..350));
+}
+
+#[test]
+fn locks_stay_in_memory_when_the_disk_refuses_them() {
+    let table = LockTable::new();
+    let mut spilled = SpilledLocks::new(&table, OwnerId(1), SpillSpace::new(std::env::temp_dir(), 10_000));
+    let error = spilled.take_over(&table, &grants(&table, 1, 0..1000, EXCLUSIVE)).expect_err("no room");
+    assert_eq!((error.code(), spilled.end()), ("54000", 0));
+    assert_eq!(refused(&table, SHARE), Vec::from_iter(0..1000));
+}
+
+#[test]
+fn waits_for_spilled_locks_are_shown_and_can_deadlock() {
+    let table = Arc::new(LockTable::new());
+    let (mut spilled, granted) = (on_disk(&table, 1), grants(&table, 1, 0..10, EXCLUSIVE));
+    let wait = |owner, key| {
+        let interrupt = Arc::new(Interrupt::default());
+        interrupt.set_deadlock_timeout_ms(3_600_000);
+        (begin_waiting(&table, owner, row(key), SHARE, interrupt.clone()), interrupt)
+    };
+    let blockers = || -> Vec<u32> { table.status().into_iter().flat_map(|lock| lock.blocked_by).collect() };
+    take(&table, 3, row("other"), EXCLUSIVE, WaitPolicy::Error).expect("free");
+    let (earlier, _) = wait(2, "2");
+    spilled.take_over(&table, &granted).expect("room");
+    let ((later, _), (cancelled, interrupt)) = (wait(3, "8"), wait(4, "4"));
+    assert_eq!(blockers(), [1, 1, 1]);
+    interrupt.raise(InterruptReason::UserCancel);
+    assert!(cancelled.join().expect("no panic").is_err());
+    assert_eq!(table.len(), 3, "a stand-in leaves with the last waiter");
+    let cycle = take(&table, 1, row("other"), SHARE, WaitPolicy::Block).expect_err("a cycle");
+    assert_eq!(cycle.state(), SqlState::DEADLOCK_DETECTED);
+    // The release of a second grant leaves the first.
+    take(&table, 1, row("2"), EXCLUSIVE, WaitPolicy::Error).expect("its own");
+    table.release(OwnerId(1), [row("2")]);
+    spilled.release_from(&table, 5);
+    assert_eq!(later.join().expect("no panic"), Ok(Acquired::New));
+    assert_eq!(blockers(), [1]);
+    spilled.release_from(&table, 0);
+    assert_eq!(earlier.join().expect("no panic"), Ok(Acquired::New));
+}
+
+#[test]
+fn weak_table_locks_take_no_shard() {
+    let (table, write) = (LockTable::new(), LockModes::of(TableLockMode::RowExclusive));
+    let shards = table.lock_all();
+    assert!((0..SLOT_LOCKS as u64).all(|oid| table.acquire_weak(OwnerId(1), oid, write)));
+    assert!(!table.acquire_weak(OwnerId(1), 1000, write), "the slot is full");
+    table.release_table(OwnerId(1), 0, write);
+    assert!(!table.acquire_weak(OwnerId(1), 0, LockModes::of(TableLockMode::ShareUpdateExclusive)));
+    drop(shards);
+    assert_eq!(table.status().len(), SLOT_LOCKS - 1);
+}
+
+#[test]
+fn a_strong_request_closes_the_fast_path_while_it_lasts() {
+    let (table, name) = (Arc::new(LockTable::new()), LockName::table(1));
+    let [read, _, write, .., alter] = MODES.map(LockModes::of);
+    assert!(table.acquire_weak(OwnerId(1), 1, read));
+    assert_eq!(take(&table, 2, name, alter, WaitPolicy::Skip), Ok(Acquired::Skipped));
+    assert!(table.acquire_weak(OwnerId(1), 1, write));
+    table.release_table(OwnerId(1), 1, read.union(write));
+    assert!(table.status().is_empty(), "one mode was on each path");
+    assert!(table.acquire_weak(OwnerId(1), 1, read));
+    let ddl = begin_waiting(&table, 2, name, alter, Arc::default());
+    assert!(!table.acquire_weak(OwnerId(3), 1, read));
+    table.release_table(OwnerId(1), 1, read);
+    assert_eq!(ddl.join().expect("no panic"), Ok(Acquired::New));
+    assert!(!table.acquire_weak(OwnerId(3), 1, read));
+    table.release_table(OwnerId(2), 1, alter);
+    assert!(table.acquire_weak(OwnerId(3), 1, read));
 }
 
 #[test]

@@ -2,16 +2,16 @@
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::SavepointId;
-use alluvium_storage::{Lsn, TreeId};
-use hashbrown::HashMap;
+use alluvium_storage::Lsn;
 use smallvec::SmallVec;
 
-use crate::lock::{Acquired, LockModes, LockName, LockTable, OwnerId};
+use super::spilling::Spilling;
+use crate::lock::{Acquired, Grant, LockModes, LockName, LockTable, OwnerId, SpilledLocks};
 
-/// Row locks of one transaction, a few megabytes of them, beyond which they are exchanged for locks of trees.
-const ROW_LOCKS: usize = 1 << 16;
-/// Row locks of one transaction where that does not help: others hold locks in the same trees.
-const MAX_ROW_LOCKS: usize = 1 << 23;
+/// Row locks of one transaction, a few megabytes of them, beyond which they move to disk.
+pub(super) const ROW_LOCKS: usize = 1 << 16;
+/// Locks of one transaction that cannot move: advisory locks, and row locks on a compute without a spill directory.
+const MAX_LOCKS: usize = 1 << 23;
 
 /// Tables, each with the modes in which it is locked.
 type TableLocks = SmallVec<[(u64, LockModes); 8]>;
@@ -19,21 +19,21 @@ type TableLocks = SmallVec<[(u64, LockModes); 8]>;
 /// See the module.
 pub(super) struct Locks {
     owner: OwnerId,
-    /// Rows and advisory locks.
-    rows: Vec<LockName>,
-    /// When there are so many, they are exchanged for locks of whole trees.
-    escalate_at: usize,
-    /// Rows whose locks have got stronger since the first savepoint, with what they were.
-    raised: Vec<(LockName, LockModes)>,
+    /// The oldest row locks.
+    spilled: Option<Box<SpilledLocks>>,
+    /// The row locks after those.
+    rows: Vec<Grant>,
+    advisory: Vec<Grant>,
     tables: TableLocks,
     savepoints: Vec<(SavepointId, Mark)>,
 }
 
 /// The locks at a savepoint.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 struct Mark {
-    rows: usize,
-    raised: usize,
+    /// Including those on disk.
+    rows: u64,
+    advisory: usize,
     tables: TableLocks,
 }
 
@@ -41,54 +41,54 @@ impl Locks {
     pub fn new(owner: OwnerId) -> Self {
         Self {
             owner,
+            spilled: None,
             rows: Vec::new(),
-            escalate_at: ROW_LOCKS,
-            raised: Vec::new(),
+            advisory: Vec::new(),
             tables: TableLocks::new(),
             savepoints: Vec::new(),
         }
     }
 
     /// Notes what was acquired of a row or an advisory lock.
-    pub fn add(&mut self, name: LockName, acquired: Acquired) {
-        match acquired {
-            Acquired::New => self.rows.push(name),
-            // Without a savepoint nothing makes it weaker again.
-            Acquired::Raised(before) if !self.savepoints.is_empty() => self.raised.push((name, before)),
-            Acquired::Raised(_) | Acquired::Already | Acquired::Skipped => {}
-        }
+    pub fn add(&mut self, name: LockName, modes: LockModes, acquired: Acquired) {
+        let before = match acquired {
+            Acquired::New => LockModes::NONE,
+            Acquired::Raised(before) => before,
+            Acquired::Already | Acquired::Skipped => return,
+        };
+        let grants = if name.is_row() { &mut self.rows } else { &mut self.advisory };
+        grants.push(Grant { name, modes, before });
     }
 
-    /// Exchanges row locks for locks of whole trees when there are very many.
-    pub fn bound(&mut self, table: &LockTable) -> Result<()> {
-        if self.rows.len() >= self.escalate_at { self.escalate(table) } else { Ok(()) }
+    /// Moves row locks to disk when there are many.
+    #[inline]
+    pub fn bound(&mut self, table: &LockTable, spilling: &Spilling) -> Result<()> {
+        if self.rows.len() >= ROW_LOCKS || self.advisory.len() >= MAX_LOCKS {
+            self.spill(table, spilling)
+        } else {
+            Ok(())
+        }
     }
 
     #[cold]
-    fn escalate(&mut self, table: &LockTable) -> Result<()> {
-        let mut counts: HashMap<TreeId, usize> = HashMap::new();
-        for tree in self.rows.iter().filter_map(|name| name.tree_of_row()) {
-            *counts.entry(tree).or_default() += 1;
+    fn spill(&mut self, table: &LockTable, spilling: &Spilling) -> Result<()> {
+        if self.rows.len().max(self.advisory.len()) >= MAX_LOCKS {
+            return Err(SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory for locks")
+                .with_detail(format!("The transaction holds {MAX_LOCKS} locks in memory."))
+                .with_hint("Split it into several transactions."));
         }
-        for (tree, _) in counts.into_iter().filter(|(_, count)| *count >= ROW_LOCKS / 8) {
-            let Some(name) = table.escalate(self.owner, tree) else { continue };
-            // The tree's lock stands for those from before a savepoint, too: it is not given back with it.
-            let is_of_tree = |row: &&LockName| row.tree_of_row() == Some(tree);
-            for (_, mark) in &mut self.savepoints {
-                mark.rows = mark.rows + 1 - self.rows[..mark.rows].iter().filter(is_of_tree).count();
-            }
-            self.rows.retain(|row| row.tree_of_row() != Some(tree));
-            self.rows.insert(0, name);
+        if self.spilled.is_none() {
+            self.spilled = spilling.new_space().map(|space| Box::new(SpilledLocks::new(table, self.owner, space)));
         }
-        self.rows.shrink_to(ROW_LOCKS);
-        if self.rows.len() >= MAX_ROW_LOCKS {
-            return Err(SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory for row locks")
-                .with_detail(format!("The transaction has locked {MAX_ROW_LOCKS} rows."))
-                .with_hint("Lock the table first, or split the transaction."));
+        if let Some(spilled) = &mut self.spilled {
+            spilled.take_over(table, &self.rows)?;
+            self.rows.clear();
         }
-        // Each attempt looks at all locks there are.
-        self.escalate_at = (self.rows.len() / 2 * 3).clamp(ROW_LOCKS, MAX_ROW_LOCKS);
         Ok(())
+    }
+
+    fn spilled_rows(&self) -> u64 {
+        self.spilled.as_ref().map_or(0, |spilled| spilled.end())
     }
 
     /// Whether a table is locked in these modes.
@@ -105,7 +105,8 @@ impl Locks {
     }
 
     pub fn savepoint(&mut self, id: SavepointId) {
-        let mark = Mark { rows: self.rows.len(), raised: self.raised.len(), tables: self.tables.clone() };
+        let rows = self.spilled_rows() + self.rows.len() as u64;
+        let mark = Mark { rows, advisory: self.advisory.len(), tables: self.tables.clone() };
         self.savepoints.push((id, mark));
     }
 
@@ -120,33 +121,45 @@ impl Locks {
         let Some(position) = self.savepoints.iter().rposition(|(known, _)| *known == id) else { return };
         self.savepoints.truncate(position + 1);
         let mark = self.savepoints[position].1.clone();
-        let rows = self.rows.split_off(mark.rows);
-        let tables = std::mem::replace(&mut self.tables, mark.tables);
-        note_release(table, &rows, &tables, builds_on);
-        for (name, before) in self.raised.drain(mark.raised..).rev() {
-            table.weaken(self.owner, name, before);
-        }
-        for (oid, modes) in tables {
-            let kept = self.tables.iter().find(|(known, _)| *known == oid).map_or(LockModes::NONE, |(_, modes)| *modes);
-            if kept != modes {
-                table.weaken(self.owner, LockName::table(oid), kept);
-            }
-        }
-        table.release(self.owner, rows);
+        self.release_after(table, &mark, builds_on);
+        self.tables = mark.tables;
     }
 
     /// Releases all locks. `lsn`: what their next holders build on, if that may not be durable.
     pub fn finish(&mut self, table: &LockTable, lsn: Option<Lsn>) {
-        note_release(table, &self.rows, &self.tables, lsn);
-        self.raised.clear();
-        let tables = self.tables.drain(..).map(|(table, _)| LockName::table(table));
-        table.release(self.owner, self.rows.drain(..).chain(tables));
+        self.release_after(table, &Mark::default(), lsn);
+        self.tables.clear();
     }
-}
 
-fn note_release(table: &LockTable, rows: &[LockName], tables: &TableLocks, lsn: Option<Lsn>) {
-    let Some(lsn) = lsn else { return };
-    let rows = rows.iter().map(|name| (*name, LockModes::NONE));
-    let tables = tables.iter().map(|(table, modes)| (LockName::table(*table), *modes));
-    rows.chain(tables).for_each(|(name, modes)| table.commit_lsns.note_release(name, modes, lsn));
+    #[inline]
+    fn release_after(&mut self, table: &LockTable, mark: &Mark, lsn: Option<Lsn>) {
+        let note_release = |name, modes| {
+            if let Some(lsn) = lsn {
+                table.commit_lsns.note_release(name, modes, lsn);
+            }
+        };
+        let kept_rows = mark.rows.saturating_sub(self.spilled_rows()) as usize;
+        for (grants, kept) in [(&mut self.rows, kept_rows), (&mut self.advisory, mark.advisory)] {
+            // Oldest first: a lock that was raised goes in one step, or a later waiter for a weaker mode would overtake the others.
+            for grant in &grants[kept..] {
+                note_release(grant.name, grant.modes);
+                table.weaken(self.owner, grant.name, grant.before);
+            }
+            grants.truncate(kept);
+        }
+        if let Some(spilled) = self.spilled.as_mut().filter(|spilled| mark.rows < spilled.end()) {
+            if let Some(lsn) = lsn {
+                table.commit_lsns.note_release_of_spilled(lsn);
+            }
+            spilled.release_from(table, mark.rows);
+        }
+        // Tables are only appended, so they have the same positions in the mark.
+        for (at, (oid, modes)) in self.tables.iter().enumerate() {
+            let released = mark.tables.get(at).map_or(*modes, |(_, kept)| modes.minus(*kept));
+            if released != LockModes::NONE {
+                note_release(LockName::table(*oid), *modes);
+                table.release_table(self.owner, *oid, released);
+            }
+        }
+    }
 }

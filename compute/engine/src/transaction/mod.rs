@@ -32,4 +32,4 @@ pub(crate) use moved_rows::MovedRows;
 pub(crate) use read::{get_newest, last_key};
 pub(crate) use spilling::Spilling;
 pub(crate) use write_counts::WriteCounts;
-pub(crate) use writes::{TreeWrites, Write, Writes};
+pub(crate) use writes::{TreeWrites, Write, Writes, spill_failed};

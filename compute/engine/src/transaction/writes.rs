@@ -40,7 +40,7 @@ impl Write {
 pub(crate) type TreeWrites = BTreeMap<Box<[u8]>, Write>;
 
 #[cold]
-pub(super) fn spill_failed(error: SpillError) -> SqlError {
+pub(crate) fn spill_failed(error: SpillError) -> SqlError {
     match &error {
         SpillError::Limit { limit_bytes } => {
             SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "transaction is too large")

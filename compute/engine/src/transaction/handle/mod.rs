@@ -454,11 +454,16 @@ impl Transaction for EngineTransaction {
         }
         let modes = LockModes::of(mode);
         {
-            let state = self.shared.state.lock();
+            let mut state = self.shared.state.lock();
             if state.finished {
                 return Err(over());
             }
             if state.locks.has_table(table, modes) {
+                return Ok(true);
+            }
+            if self.engine.locks.acquire_weak(self.owner, table, modes) {
+                self.build_on(LockName::table(table), modes);
+                state.locks.add_table(table, modes);
                 return Ok(true);
             }
         }

@@ -161,7 +161,7 @@ impl EngineTransaction {
                 self.build_on(name, modes);
                 Ok::<(), SqlError>(())
             });
-            self.keep_locks(&taken)?;
+            self.keep_locks(&taken, modes)?;
             outcome?;
         }
         Ok(())
@@ -182,12 +182,12 @@ impl EngineTransaction {
         if acquired == Acquired::Already {
             return Ok(true);
         }
-        self.keep_locks(&[(name, acquired)])?;
+        self.keep_locks(&[(name, acquired)], modes)?;
         Ok(true)
     }
 
     /// Makes granted locks the transaction's, unless it has ended while it waited for them.
-    fn keep_locks(&self, taken: &[(LockName, Acquired)]) -> Result<()> {
+    fn keep_locks(&self, taken: &[(LockName, Acquired)], modes: LockModes) -> Result<()> {
         let mut state = self.shared.state.lock();
         if state.finished {
             drop(state);
@@ -195,8 +195,8 @@ impl EngineTransaction {
             self.engine.locks.release(self.owner, new.map(|(name, _)| *name));
             return Err(over());
         }
-        taken.iter().for_each(|(name, acquired)| state.locks.add(*name, *acquired));
-        state.locks.bound(&self.engine.locks)
+        taken.iter().for_each(|(name, acquired)| state.locks.add(*name, modes, *acquired));
+        state.locks.bound(&self.engine.locks, &self.engine.spilling)
     }
 }
 

@@ -11,6 +11,7 @@ use alluvium_storage::{TreeId, btree};
 use bytes::Bytes;
 
 use super::{World, begin};
+use crate::transaction::locks::ROW_LOCKS;
 
 type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
 
@@ -304,4 +305,22 @@ fn committed_rows_are_counted_however_they_were_written() {
     dropping.drop_tree(tree).expect("drop");
     world.commit(&dropping).expect("commit");
     assert_eq!(counts(), [0, 1]);
+}
+
+#[test]
+fn row_locks_beyond_the_bound_leave_memory() {
+    let world = World::spilling(300, 1 << 20);
+    let (tree, large, small) = (world.tree(), world.begin(), world.begin());
+    let lock = |rows: std::ops::Range<u32>| rows.for_each(|row| large.lock_key(tree, &key(row)).expect("free"));
+    let is_free = |row| small.lock_row(tree, &key(row), RowLockMode::KeyShare, WaitPolicy::Error).is_ok();
+    let bound = ROW_LOCKS as u32;
+    lock(0..10);
+    let savepoint = large.savepoint();
+    lock(10..bound + 1);
+    assert_eq!(world.compute.engine().locks.len(), 1);
+    assert_eq!([9, 10, bound, bound + 1].map(is_free), [false, false, false, true]);
+    large.rollback_to(savepoint);
+    assert_eq!([9, 10, bound].map(is_free), [false, true, true]);
+    large.rollback();
+    assert!(is_free(9));
 }

@@ -1,0 +1,78 @@
+//! [`FastPath`]: weak table locks outside the lock table, as in PostgreSQL.
+//!
+//! Weak modes do not conflict with each other, so a session only lists them in its slot. A strong request *closes* the path for
+//! its table: it raises a counter, and then takes that table's locks out of every slot. A weak request reads the counter under its
+//! slot's mutex. So it either sees the counter raised, or its lock is found.
+//!
+//! The module depends on nothing but a mutex and an atomic, so that a model checker can run it.
+
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use parking_lot::Mutex;
+
+/// Locks in one slot. Further ones go to the lock table.
+pub(super) const SLOT_LOCKS: usize = 64;
+
+/// Tables with their locks, on cache lines of their own.
+#[repr(align(128))]
+struct Slot<L>(Mutex<Vec<(u64, L)>>);
+
+/// See the module. `L` is a holder with its mode.
+pub(super) struct FastPath<L> {
+    slots: Box<[Slot<L>]>,
+    /// Tables share counters. A collision only sends a weak request to the lock table.
+    closures: Box<[AtomicU32]>,
+}
+
+impl<L: Copy> FastPath<L> {
+    pub(super) fn new(slots: usize, counters: usize) -> Self {
+        Self {
+            slots: (0..slots).map(|_| Slot(Mutex::new(Vec::new()))).collect(),
+            closures: (0..counters).map(|_| AtomicU32::new(0)).collect(),
+        }
+    }
+
+    fn slot(&self, session: u64) -> &Mutex<Vec<(u64, L)>> {
+        &self.slots[session as usize % self.slots.len()].0
+    }
+
+    fn closures(&self, table: u64) -> &AtomicU32 {
+        &self.closures[table as usize % self.closures.len()]
+    }
+
+    /// Grants a weak lock. False: the lock table must be asked.
+    pub(super) fn acquire(&self, session: u64, table: u64, lock: L) -> bool {
+        let mut slot = self.slot(session).lock();
+        let is_granted = slot.len() < SLOT_LOCKS && self.closures(table).load(Ordering::Acquire) == 0;
+        if is_granted {
+            slot.push((table, lock));
+        }
+        is_granted
+    }
+
+    /// Releases the locks of a table in a session's slot that `is_released` accepts.
+    pub(super) fn release(&self, session: u64, table: u64, mut is_released: impl FnMut(L) -> bool) {
+        self.slot(session).lock().retain(|(locked, lock)| *locked != table || !is_released(*lock));
+    }
+
+    /// Takes out the locks of a table, and grants no more until [`FastPath::reopen`]. The caller holds the table's shard until it has
+    /// entered them there, so that a release finds a lock in one place or the other.
+    pub(super) fn close(&self, table: u64) -> Vec<L> {
+        self.closures(table).fetch_add(1, Ordering::Relaxed);
+        let mut taken = Vec::new();
+        for slot in &self.slots {
+            taken.extend(slot.0.lock().extract_if(.., |(locked, _)| *locked == table).map(|(_, lock)| lock));
+        }
+        taken
+    }
+
+    /// Ends one [`FastPath::close`].
+    pub(super) fn reopen(&self, table: u64) {
+        self.closures(table).fetch_sub(1, Ordering::Release);
+    }
+
+    /// All locks, each with its table.
+    pub(super) fn locks(&self) -> Vec<(u64, L)> {
+        self.slots.iter().flat_map(|slot| slot.0.lock().clone()).collect()
+    }
+}
