@@ -126,6 +126,7 @@ fn assemble_around(
         shipper,
         contact,
         standby,
+        commit_gate: Default::default(),
         backpressure: Backpressure::default(),
         locks: LockTable::new(),
         moved_rows: MovedRows::default(),

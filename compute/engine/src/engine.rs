@@ -14,7 +14,7 @@ use crate::blocking::block_on;
 use crate::cache::PageCache;
 use crate::cache::earlier_changes::EarlierChanges;
 use crate::config::ComputeConfig;
-use crate::lock::{LockTable, OwnerId};
+use crate::lock::{CommitGate, LockTable, OwnerId};
 use crate::log::contact::Contact;
 use crate::log::positions::Positions;
 use crate::log::shipper::Shipper;
@@ -37,6 +37,7 @@ pub(crate) struct Engine {
     pub(crate) contact: Arc<Contact>,
     /// On a read replica.
     pub(crate) standby: Option<Standby>,
+    pub(crate) commit_gate: CommitGate,
     pub(crate) backpressure: Backpressure,
     pub(crate) locks: LockTable,
     pub(crate) moved_rows: MovedRows,

@@ -13,6 +13,16 @@ pub struct NewLeaf {
     pub separator: Box<[u8]>,
     /// Where it lies.
     pub page: PageNo,
+    /// Whether it is known to hold only inserted rows, none of them out of line. Its contents then do not depend on the old leaf.
+    pub is_reusable: bool,
+}
+
+/// A [reusable](NewLeaf::is_reusable) leaf of a replacement that was given up.
+#[derive(Clone, Debug)]
+pub struct SpareLeaf {
+    pub leaf: NewLeaf,
+    /// The separator of the leaf that followed it.
+    pub end: Box<[u8]>,
 }
 
 /// Fills leaves with rows in order.
@@ -63,12 +73,22 @@ impl LeafBuilder {
         Ok(())
     }
 
+    /// Adds a finished leaf. Earlier rows lie below its separator, and later ones at or above its end.
+    pub(super) fn push_leaf<S: BulkSink>(&mut self, sink: &mut S, spare: &SpareLeaf) -> Result<(), S::Error> {
+        if !self.level.entries.is_empty() {
+            self.close(sink, Vec::new())?;
+        }
+        self.level.restart(spare.end.to_vec());
+        self.leaves.push(NewLeaf { is_reusable: false, ..spare.leaf.clone() });
+        Ok(())
+    }
+
     fn close<S: BulkSink>(&mut self, sink: &mut S, separator: Vec<u8>) -> Result<(), S::Error> {
         let number = sink.allocate()?;
         let page = self.level.page(self.tree)?;
         sink.write(number, &RedoOp::image_of(&page))?;
         let own = self.level.restart(separator);
-        self.leaves.push(NewLeaf { separator: own.into(), page: number });
+        self.leaves.push(NewLeaf { separator: own.into(), page: number, is_reusable: false });
         Ok(())
     }
 

@@ -9,7 +9,7 @@ mod rebuild;
 #[cfg(test)]
 mod tests;
 
-pub use leaves::{LeafBuilder, NewLeaf};
+pub use leaves::{LeafBuilder, NewLeaf, SpareLeaf};
 pub use rebuild::LeafRebuilder;
 
 use crate::btree::{TreeError, check_limits, separator_len, write_overflow_to};

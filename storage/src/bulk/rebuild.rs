@@ -3,7 +3,7 @@
 use std::ops::Deref;
 
 use super::leaves::entry_size;
-use super::{BulkSink, LeafBuilder};
+use super::{BulkSink, LeafBuilder, SpareLeaf};
 use crate::btree::write_overflow_to;
 use crate::btree::{LeafAt, PageReader, Replacement, collect_overflow, is_inline};
 use crate::ids::{PageNo, TreeId};
@@ -28,6 +28,7 @@ pub struct LeafRebuilder<P> {
     tree: TreeId,
     leaf: PageNo,
     page: P,
+    upper: Option<Vec<u8>>,
     next_slot: usize,
     first_key: Option<Box<[u8]>>,
     last_key: Vec<u8>,
@@ -46,6 +47,7 @@ impl<P: Deref<Target = Page>> LeafRebuilder<P> {
             tree,
             leaf: leaf.number,
             page: leaf.page,
+            upper: leaf.upper,
             next_slot: 0,
             first_key: None,
             last_key: Vec::new(),
@@ -89,6 +91,42 @@ impl<P: Deref<Target = Page>> LeafRebuilder<P> {
             }
         }
         Ok(())
+    }
+
+    /// The number of `spares`, from the first on, that can stand for the next writes. They follow each other within the old leaf's
+    /// range, above a write that was pushed, and the old leaf has no row among them.
+    pub fn reusable(&self, spares: &[SpareLeaf]) -> usize {
+        let first = spares.first().map(|first| &*first.leaf.separator);
+        let Some(mut from) = first.filter(|from| self.first_key.is_some() && self.last_key.as_slice() < *from) else {
+            return 0;
+        };
+        for (count, spare) in spares.iter().enumerate() {
+            let is_beyond = self.upper.as_deref().is_some_and(|upper| *upper < *spare.end);
+            if is_beyond || *spare.leaf.separator != *from || self.has_row_between(from, &spare.end) {
+                return count;
+            }
+            from = &spare.end;
+        }
+        spares.len()
+    }
+
+    /// Takes [reusable](LeafRebuilder::reusable) leaves in place of the writes in their range, of which `last_key` is the last.
+    pub fn reuse<S: BulkSink>(&mut self, sink: &mut S, spares: &[SpareLeaf], last_key: &[u8]) -> Result<(), S::Error> {
+        while self.next_slot < self.page.slot_count() && self.page.compare_key(self.next_slot, last_key).is_lt() {
+            self.keep_row(sink)?;
+        }
+        if self.builder.is_none() {
+            self.fill(sink, BODY_BYTES * FILL_PERCENT / 100)?;
+        }
+        self.last_key = last_key.to_vec();
+        let builder = self.builder.as_mut().expect("just made");
+        spares.iter().try_for_each(|spare| builder.push_leaf(sink, spare))
+    }
+
+    /// Whether the old leaf has a row from `from` on and below `end`.
+    fn has_row_between(&self, from: &[u8], end: &[u8]) -> bool {
+        let (Ok(slot) | Err(slot)) = self.page.search(from);
+        slot < self.page.slot_count() && self.page.compare_key(slot, end).is_lt()
     }
 
     /// Carries the old leaf's next row over.
@@ -148,12 +186,17 @@ impl<P: Deref<Target = Page>> LeafRebuilder<P> {
         if self.builder.is_none() {
             self.fill(sink, self.even_limit())?;
         }
-        let builder = self.builder.take().expect("just made");
+        let mut leaves = self.builder.take().expect("just made").finish(sink)?;
+        // The first and the last leaf have an open end.
+        for next in 2..leaves.len() {
+            leaves[next - 1].is_reusable =
+                !self.has_overflow && !self.has_row_between(&leaves[next - 1].separator, &leaves[next].separator);
+        }
         Ok(Replacement {
             leaf: self.leaf,
             first_key: self.first_key.unwrap_or_default(),
             last_key: self.last_key.into(),
-            leaves: builder.finish(sink)?,
+            leaves,
             outdated: self.outdated,
             has_overflow: self.has_overflow,
         })

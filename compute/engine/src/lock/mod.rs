@@ -14,6 +14,7 @@
 //! - **Weak table locks** stay outside the shards until a strong one is requested (`fast_path.rs`).
 //! - A lock lives here only while someone holds or awaits it.
 
+mod commit_gate;
 mod commit_lsns;
 mod deadlock;
 mod fast_path;
@@ -30,6 +31,7 @@ use std::hash::{BuildHasher, Hasher};
 
 use alluvium_base::store::{AdvisoryKey, LockTarget};
 use alluvium_storage::{PageNo, TreeId};
+pub(crate) use commit_gate::CommitGate;
 pub(crate) use modes::LockModes;
 pub(crate) use owner::OwnerId;
 pub(crate) use spill::SpilledLocks;

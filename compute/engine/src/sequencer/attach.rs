@@ -17,7 +17,7 @@ pub(crate) struct LargeBatch<'a> {
     /// The trees that it makes visible and drops; its writes are in the other fields.
     pub(crate) commit: &'a Commit,
     pub(crate) rebuilt: &'a [RebuiltLeaves],
-    /// Writes that go the way of small commits: few, in memory. Not to leaves that were rebuilt.
+    /// Writes that go the way of small commits: few, in memory. Not to trees that were rebuilt.
     pub(crate) direct: &'a [CommitTree],
     /// Page numbers taken and not used.
     pub(crate) unused: &'a [PageNo],

@@ -7,7 +7,6 @@ use alluvium_storage::btree::Replacement;
 use alluvium_storage::bulk::NewLeaf;
 use alluvium_storage::varint::{DecodeError, Input, put_bytes, put_varint};
 use alluvium_storage::{Lsn, PageNo, TreeId};
-use hashbrown::HashSet;
 
 /// One leaf's replacement, with where it came from.
 #[derive(Clone, Debug)]
@@ -19,18 +18,16 @@ pub(crate) struct RebuiltLeaf {
     pub(crate) numbers: (u64, u64),
 }
 
-/// See the module.
+/// See the module. They are in the order of their keys.
 pub(crate) struct RebuiltLeaves {
     pub(crate) tree: TreeId,
     encoded: Vec<u8>,
     count: usize,
-    /// Positions of those that are not to be attached any more.
-    given_up: HashSet<usize>,
 }
 
 impl RebuiltLeaves {
     pub(crate) fn new(tree: TreeId) -> Self {
-        Self { tree, encoded: Vec::new(), count: 0, given_up: HashSet::new() }
+        Self { tree, encoded: Vec::new(), count: 0 }
     }
 
     pub(crate) fn push(&mut self, leaf: &RebuiltLeaf) {
@@ -47,23 +44,17 @@ impl RebuiltLeaves {
         for leaf in &replacement.leaves {
             put_varint(out, leaf.page.0);
             put_bytes(out, &leaf.separator);
+            put_varint(out, u64::from(leaf.is_reusable));
         }
         put_varint(out, replacement.outdated.len() as u64);
         replacement.outdated.iter().for_each(|page| put_varint(out, page.0));
         self.count += 1;
     }
 
-    /// Leaves it out from now on.
-    pub(crate) fn give_up(&mut self, position: usize) {
-        self.given_up.insert(position);
-    }
-
-    /// Those to attach, with their positions.
+    /// All of them, with their positions.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (usize, RebuiltLeaf)> + '_ {
         let mut input = Input::new(&self.encoded);
-        (0..self.count)
-            .map(move |position| (position, decode(&mut input).expect("encoded by `push`")))
-            .filter(|(position, _)| !self.given_up.contains(position))
+        (0..self.count).map(move |position| (position, decode(&mut input).expect("encoded by `push`")))
     }
 }
 
@@ -78,7 +69,7 @@ fn decode(input: &mut Input<'_>) -> Result<RebuiltLeaf, DecodeError> {
     let count = input.varint()?;
     let leaves = (0..count).map(|_| {
         let page = PageNo(input.varint()?);
-        Ok(NewLeaf { page, separator: input.bytes()?.into() })
+        Ok(NewLeaf { page, separator: input.bytes()?.into(), is_reusable: input.varint()? != 0 })
     });
     let leaves = leaves.collect::<Result<_, DecodeError>>()?;
     let count = input.varint()?;

@@ -4,20 +4,25 @@
 //!   outside   for each leaf that was written to: its rows as of an LSN and the writes become new leaves, on
 //!             pages of their own, logged in bounded batches and evictable like those of a bulk load
 //!   inside    each old leaf unchanged since? its place in its parent goes to the new ones; it is free
-//!   else      the leaves that changed meanwhile are rebuilt, or, when they are few, written to inside
+//!   else      the leaves that changed meanwhile are rebuilt in another round
 //! ```
 //!
 //! Row locks keep the written rows themselves as they are meanwhile; what may change is the rest of a leaf.
+//! Busy writers change some leaf during every round. So their commits to these trees are paused for the last rounds, once the
+//! changed leaves are few or no longer get fewer. A load puts very many rows into one leaf's range: the new leaves among which
+//! no other row has appeared are used again.
+//!
 //! Values out of line are written outside too. Until the commit the tree of pending frees names all new pages: whatever
 //! ends the transaction before that, they are given back.
 
-use std::ops::Bound;
+use std::collections::BTreeSet;
+use std::ops::{Bound, ControlFlow};
 use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::Interrupt;
 use alluvium_storage::btree::{self, Depth, LeafFinder, PageReader};
-use alluvium_storage::bulk::LeafRebuilder;
+use alluvium_storage::bulk::{LeafRebuilder, SpareLeaf};
 use alluvium_storage::page::pending_frees::PendingFree;
 use alluvium_storage::page::{FLAG_OVERFLOW, MAX_INLINE_VALUE_BYTES, PAGE_SIZE_BYTES};
 use alluvium_storage::{PageNo, TreeId};
@@ -42,17 +47,12 @@ const SAMPLED_WRITES: usize = 2048;
 /// A tree with no more writes than this, and bytes, is written to inside all the same.
 const DIRECT_WRITES: usize = 256;
 const DIRECT_BYTES: usize = 256 << 10;
-/// Of the pages in memory so many may be leaves that others have changed meanwhile, whose writes are applied
-/// inside: the reciprocal. After some attempts more.
-const CONTESTED_SHARE: usize = 16;
-const CONTESTED_SHARE_AT_LAST: usize = 3;
-const PATIENT_ATTEMPTS: u32 = 6;
-/// Then others change the leaves faster than they can be rebuilt.
+/// Changed leaves that are rebuilt so quickly that other commits can wait for it.
+const FEW_LEAVES: usize = 64;
+/// Rounds of one commit. Behind the gate, only commits that had already passed it cause another.
 const MAX_ATTEMPTS: u32 = 200;
-/// Memory of such writes, for each of these leaves: a few times what fits into one.
-const CONTESTED_LEAF_BYTES: usize = 4 * PAGE_SIZE_BYTES;
-/// Memory overhead of a write beyond its key and value.
-const WRITE_OVERHEAD_BYTES: usize = 100;
+/// Spare leaves in a row from which on seeking past their writes costs less than building them again.
+const MIN_REUSED_LEAVES: usize = 4;
 /// Leaves read at one LSN: beyond it versions would be kept for this commit alone.
 const LEAVES_PER_SNAPSHOT: usize = 64;
 /// Keys that are looked at for each leaf that a load may fetch. Writes with so many keys in a leaf are read ahead like a scan.
@@ -126,8 +126,7 @@ pub(super) fn commit(
         rebuilt: Vec::new(),
         sources: Vec::new(),
         direct: Vec::new(),
-        unused: Vec::new(),
-        contested: (0, 0),
+        unused: BTreeSet::new(),
         attempts: 0,
         waits: thread_reads().waits(),
     };
@@ -147,9 +146,7 @@ struct Work<'a> {
     sources: Vec<&'a Writes>,
     direct: Vec<(TreeId, TreeWrites)>,
     /// Pages of what was rebuilt in vain.
-    unused: Vec<PageNo>,
-    /// Contested leaves whose writes are among `direct`, and these writes' bytes.
-    contested: (usize, usize),
+    unused: BTreeSet<PageNo>,
     /// How often leaves were found changed.
     attempts: u32,
     /// The thread's waits for pages before the last load. Leaves are loaded ahead when there have been more since.
@@ -177,7 +174,7 @@ impl<'a> Work<'a> {
                 self.rebuilt.push(RebuiltLeaves::new(tree.tree));
                 self.sources.push(&tree.writes);
                 let number = self.rebuilt.len() - 1;
-                let rows = self.rebuild(number, Bound::Unbounded, Bound::Unbounded)?;
+                let rows = self.rebuild(number, Bound::Unbounded, Bound::Unbounded, &[])?;
                 spilled.extend(tree.writes.in_memory().is_none().then_some((tree.tree, rows)));
             }
         }
@@ -187,8 +184,15 @@ impl<'a> Work<'a> {
         Ok(lsn)
     }
 
-    /// Builds what the writes of a range make of the leaves that they belong to. Returns the number of writes.
-    fn rebuild(&mut self, number: usize, lower: Bound<&[u8]>, upper: Bound<&[u8]>) -> Result<u64> {
+    /// Builds what the writes of a range make of the leaves that they belong to. `spares` were built from the same writes, and
+    /// ascend. Returns the number of writes that were read.
+    fn rebuild(
+        &mut self,
+        number: usize,
+        lower: Bound<&[u8]>,
+        upper: Bound<&[u8]>,
+        mut spares: &[SpareLeaf],
+    ) -> Result<u64> {
         let (tree, mut rows) = (self.rebuilt[number].tree, 0);
         let mut writes = self.sources[number].cursor(lower, upper, true)?;
         let mut leaves = LeafFinder::default();
@@ -214,8 +218,23 @@ impl<'a> Work<'a> {
                 let mut rebuilder = LeafRebuilder::new(tree, leaf);
                 while let Some((key, _)) = writes.peek()
                     && end.as_ref().is_none_or(|end| key < &end[..])
-                    && let Some((key, write)) = writes.pop()?
                 {
+                    let reached = spares.iter().take_while(|spare| *spare.leaf.separator <= *key).count();
+                    let count = if reached == 1 { rebuilder.reusable(spares) } else { 0 };
+                    if count >= MIN_REUSED_LEAVES {
+                        let (reused, rest) = spares.split_at(count);
+                        let (source, next) = (self.sources[number], &*reused[count - 1].end);
+                        let before = source.cursor(lower, Bound::Excluded(next), false)?;
+                        let (last_key, _) = before.peek().expect("a spare leaf has rows");
+                        rebuilder.reuse(&mut self.sink, reused, last_key)?;
+                        for spare in reused {
+                            self.unused.remove(&spare.leaf.page);
+                        }
+                        (writes, spares) = (source.cursor(Bound::Included(next), upper, true)?, rest);
+                        continue;
+                    }
+                    spares = &spares[reached..];
+                    let Some((key, write)) = writes.pop()? else { break };
                     let value = write.value().map(|value| &**value);
                     rebuilder.push::<_, _, LoadError>(&reader, &mut self.sink, &key, value)?;
                     rows += 1;
@@ -257,12 +276,55 @@ impl<'a> Work<'a> {
 
     /// Tries until no leaf has changed since it was built.
     fn attach(&mut self, commit: &Commit) -> Result<alluvium_storage::Lsn> {
+        let engine = self.engine;
+        let (mut gate, mut stale_before) = (None, usize::MAX);
+        loop {
+            self.interrupt.check()?;
+            if gate.is_none() {
+                engine.commit_gate.pass(commit)?;
+            }
+            let mut stale = self.stale_leaves();
+            if stale.is_empty() {
+                match self.try_attach(commit)? {
+                    ControlFlow::Break(lsn) => return Ok(lsn),
+                    ControlFlow::Continue(found) => stale = found,
+                }
+            }
+            if gate.is_none() && (stale.len() <= FEW_LEAVES || stale.len() > stale_before / 4 * 3) {
+                gate = Some(engine.commit_gate.close(commit, self.rebuilt.iter().map(|tree| tree.tree).collect())?);
+            }
+            stale_before = stale.len();
+            self.redo(&stale)?;
+            self.sink.flush()?;
+        }
+    }
+
+    /// The replacements (tree, position) that are known outside the sequencer to need another round, ascending. Among them are
+    /// neighbours that replace the same leaf, which has taken over a range meanwhile: each lacks the other's writes.
+    fn stale_leaves(&self) -> Vec<(usize, usize)> {
+        let mut stale = Vec::new();
+        for (number, tree) in self.rebuilt.iter().enumerate() {
+            let mut before = None;
+            for (position, RebuiltLeaf { replacement, at, .. }) in tree.iter() {
+                if before.replace(replacement.leaf) == Some(replacement.leaf) {
+                    stale.extend([(number, position - 1), (number, position)]);
+                } else if self.engine.cache.last_change(replacement.leaf) > at {
+                    stale.push((number, position));
+                }
+            }
+        }
+        stale.dedup();
+        stale
+    }
+
+    /// Commits, or returns the replacements whose leaves have changed.
+    fn try_attach(&self, commit: &Commit) -> Result<ControlFlow<alluvium_storage::Lsn, Vec<(usize, usize)>>> {
         let sequencer = &self.engine.sequencer;
         let mut pins = self.pin_inner_pages()?;
         let mut rooms = 0;
         loop {
             sequencer.wait_for_log()?;
-            let mut unused = self.unused.clone();
+            let mut unused: Vec<PageNo> = self.unused.iter().copied().collect();
             if let Some((run, used)) = self.sink.last_run() {
                 unused.extend((run.first.0 + used..run.first.0 + run.pages).map(PageNo));
             }
@@ -270,7 +332,7 @@ impl<'a> Work<'a> {
             let gathered = sequencer.pin_for(&direct)?;
             let batch = LargeBatch { commit, rebuilt: &self.rebuilt, direct: &direct, unused: &unused };
             match sequencer.attach_rebuilt(&batch)? {
-                Attached::Done(lsn) => return Ok(lsn),
+                Attached::Done(lsn) => return Ok(ControlFlow::Break(lsn)),
                 Attached::NotResident(page) => pins.push(self.engine.cache.load_current(page)?),
                 Attached::NoRoom(pages) if rooms < 4 => {
                     rooms += 1;
@@ -284,18 +346,13 @@ impl<'a> Work<'a> {
                     )
                     .with_hint("Split it into several transactions, or give the server more memory."));
                 }
-                Attached::Stale(stale) => {
-                    self.interrupt.check()?;
-                    self.redo(stale)?;
-                    self.sink.flush()?;
-                    pins = self.pin_inner_pages()?;
-                }
+                Attached::Stale(stale) => return Ok(ControlFlow::Continue(stale)),
             }
         }
     }
 
-    /// Writes to leaves that other commits have changed: applied inside while they are few, rebuilt otherwise.
-    fn redo(&mut self, stale: Vec<(usize, usize)>) -> Result<()> {
+    /// Builds some replacements again, which ascend. Neighbours are built together, because their leaves may have merged.
+    fn redo(&mut self, stale: &[(usize, usize)]) -> Result<()> {
         self.attempts += 1;
         if self.attempts > MAX_ATTEMPTS {
             let text = "could not serialize access due to concurrent update";
@@ -304,54 +361,33 @@ impl<'a> Work<'a> {
         }
         // What the leaves were changed to can be read once it is durable.
         self.engine.block_durable(self.engine.positions.applied())?;
-        let mut ranges = Vec::new();
-        for (number, tree) in self.rebuilt.iter_mut().enumerate() {
-            let positions: Vec<usize> =
-                stale.iter().filter(|(stale, _)| *stale == number).map(|(_, position)| *position).collect();
-            if positions.is_empty() {
-                continue;
-            }
-            for (position, leaf) in tree.iter() {
-                if positions.binary_search(&position).is_ok() {
-                    self.unused.extend(self.sink.numbers(leaf.numbers.0, leaf.numbers.1));
-                    ranges.push((number, leaf.replacement.first_key, leaf.replacement.last_key));
+        for stale in stale.chunk_by(|a, b| a.0 == b.0) {
+            let number = stale[0].0;
+            let is_stale = |position: usize| stale.binary_search(&(number, position)).is_ok();
+            let empty = RebuiltLeaves::new(self.rebuilt[number].tree);
+            let earlier = std::mem::replace(&mut self.rebuilt[number], empty);
+            let (mut first_key, mut spares) = (None, Vec::new());
+            for (position, leaf) in earlier.iter() {
+                if !is_stale(position) {
+                    self.rebuilt[number].push(&leaf);
+                    continue;
                 }
-            }
-            positions.into_iter().for_each(|position| tree.give_up(position));
-        }
-        for (number, first, last) in ranges {
-            let (lower, upper) = (Bound::Included(&*first), Bound::Included(&*last));
-            if !self.take_directly(number, lower, upper)? {
-                self.rebuild(number, lower, upper)?;
+                let RebuiltLeaf { replacement, numbers, .. } = leaf;
+                self.unused.extend(self.sink.numbers(numbers.0, numbers.1));
+                // Those that it has reused are not among its numbers.
+                self.unused.extend(replacement.leaves.iter().map(|leaf| leaf.page));
+                let pairs = replacement.leaves.windows(2).filter(|pair| pair[0].is_reusable);
+                spares.extend(pairs.map(|pair| SpareLeaf { leaf: pair[0].clone(), end: pair[1].separator.clone() }));
+                let first: Box<[u8]> = first_key.take().unwrap_or(replacement.first_key);
+                if is_stale(position + 1) {
+                    first_key = Some(first);
+                } else {
+                    self.rebuild(number, Bound::Included(&*first), Bound::Included(&*replacement.last_key), &spares)?;
+                    spares.clear();
+                }
             }
         }
         Ok(())
-    }
-
-    /// Takes the writes of a range among those applied inside; false when these would be too many.
-    fn take_directly(&mut self, number: usize, lower: Bound<&[u8]>, upper: Bound<&[u8]>) -> Result<bool> {
-        let (leaves, mut bytes) = self.contested;
-        let share = if self.attempts > PATIENT_ATTEMPTS { CONTESTED_SHARE_AT_LAST } else { CONTESTED_SHARE };
-        let most = self.engine.cache.capacity_pages() as usize / share;
-        if leaves >= most {
-            return Ok(false);
-        }
-        let mut taken = Vec::new();
-        let mut writes = self.sources[number].cursor(lower, upper, true)?;
-        while let Some((key, write)) = writes.pop()? {
-            bytes += key.len() + write.bytes() + WRITE_OVERHEAD_BYTES;
-            if bytes > CONTESTED_LEAF_BYTES * (leaves + 1) {
-                return Ok(false);
-            }
-            taken.push((key, write));
-        }
-        self.contested = (leaves + 1, bytes);
-        let tree = self.rebuilt[number].tree;
-        match self.direct.iter_mut().find(|(direct, _)| *direct == tree) {
-            Some((_, writes)) => writes.extend(taken),
-            None => self.direct.push((tree, taken.into_iter().collect())),
-        }
-        Ok(true)
     }
 
     /// The writes applied inside, with those that take the new pages off the tree of pending frees.
@@ -375,10 +411,7 @@ impl<'a> Work<'a> {
         let keys: Vec<Vec<Box<[u8]>>> = self.rebuilt.iter().map(first_keys).collect();
         let mut trees = Vec::new();
         for (tree, keys) in self.rebuilt.iter().zip(&keys) {
-            let mut keys: Vec<&[u8]> = keys.iter().map(|key| &**key).collect();
-            // Leaves that were rebuilt again come last.
-            keys.sort_unstable();
-            trees.push((tree.tree, keys));
+            trees.push((tree.tree, keys.iter().map(|key| &**key).collect::<Vec<&[u8]>>()));
         }
         self.engine.sequencer.load_paths(&trees, Depth::InnerPages)
     }

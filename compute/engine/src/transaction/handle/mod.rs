@@ -278,6 +278,7 @@ impl EngineTransaction {
         if let Some(validation) = &commit.validation {
             validation.run(&self.engine.sequencer.serializable_writes)?;
         }
+        self.engine.commit_gate.pass(commit)?;
         if !large::is_large(&self.engine, commit)?
             && let Some(lsn) = self.engine.sequencer.commit(commit)?
         {

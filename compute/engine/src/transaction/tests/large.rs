@@ -324,3 +324,83 @@ fn row_locks_beyond_the_bound_leave_memory() {
     large.rollback();
     assert!(is_free(9));
 }
+
+/// Writes the rows of some numbers in a new transaction; an empty value deletes them.
+fn write_numbers(
+    world: &World,
+    tree: TreeId,
+    model: &mut Rows,
+    rows: impl Iterator<Item = u32>,
+    value: &[u8],
+) -> Sequential {
+    let transaction = world.begin();
+    statement(&transaction, StatementOutcome::Keep, || {
+        for key in rows.map(u32::to_be_bytes) {
+            if value.is_empty() {
+                transaction.delete(tree, &key).expect("delete");
+                model.remove(&key[..]);
+            } else {
+                transaction.put(tree, &key, Bytes::copy_from_slice(value)).expect("put");
+                model.insert(key.to_vec(), value.to_vec());
+            }
+        }
+    });
+    transaction
+}
+
+/// Commits `small` after `large` has read its first leaves, and before it can attach them: its pages exceed what may be undurable.
+fn commit_during(world: &World, large: &Sequential, small: &Sequential) {
+    let positions = &world.compute.engine().positions;
+    let before = positions.applied();
+    world.log.hold(true);
+    let large = large.statement().expect("statement").transaction().clone();
+    let committing = thread::spawn(move || large.commit());
+    while positions.applied().since(before) < 100_000 {
+        thread::yield_now();
+    }
+    let first = small.commit().expect("commit").expect("wrote");
+    world.log.hold(false);
+    let second = committing.join().expect("no panic").expect("commit").expect("wrote");
+    assert!(first < second);
+    world.compute.block_until_durable(second).expect("durable");
+}
+
+#[test]
+fn a_load_is_not_written_again_for_rows_that_others_insert_into_its_range() {
+    let world = World::spilling(1000, 200_000);
+    let (tree, mut model) = (world.tree(), Rows::new());
+    let large = write_numbers(&world, tree, &mut model, (2..20_000).step_by(2), &[1; 400]);
+    let small = write_numbers(&world, tree, &mut model, [1, 7001, 7003, 30_001].into_iter(), &[2; 400]);
+    commit_during(&world, &large, &small);
+    check(&world, &[tree], &[&model]);
+    assert!(world.log.bytes().len() < 6_000_000, "{} bytes of log for 4 MB", world.log.bytes().len());
+}
+
+#[test]
+fn leaves_that_merge_meanwhile_are_replaced_once() {
+    let world = World::spilling(1000, 200_000);
+    let (tree, mut model) = (world.tree(), Rows::new());
+    let others = || (1..20_000).step_by(100);
+    world.commit(&write_numbers(&world, tree, &mut model, others(), &[1; 400])).expect("commit");
+    let large = write_numbers(&world, tree, &mut model, (0..20_000).step_by(2), &[2; 400]);
+    let small = write_numbers(&world, tree, &mut model, others().skip(40), &[]);
+    commit_during(&world, &large, &small);
+    check(&world, &[tree], &[&model]);
+}
+
+#[test]
+fn a_closed_gate_pauses_only_the_commits_to_its_trees() {
+    let world = World::new(300);
+    let (tree, other, compute) = (world.tree(), world.tree(), world.compute.clone());
+    let gate = world.compute.engine().commit_gate.close(&Default::default(), vec![tree]).expect("open");
+    let paused = thread::spawn(move || {
+        let transaction = begin(&compute, IsolationLevel::ReadCommitted);
+        put(&transaction, tree, &mut Rows::new(), 1, vec![1]);
+        transaction.commit()
+    });
+    world.put(other, &[("a", "1")]);
+    thread::sleep(std::time::Duration::from_millis(50));
+    assert!(!paused.is_finished());
+    drop(gate);
+    assert!(paused.join().expect("no panic").is_ok());
+}
