@@ -126,6 +126,7 @@ fn assemble_around(
         shipper,
         contact,
         standby,
+        reservations: Arc::default(),
         commit_gate: Default::default(),
         backpressure: Backpressure::default(),
         locks: LockTable::new(),

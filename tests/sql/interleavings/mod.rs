@@ -209,6 +209,16 @@ async fn constraints_hold_on_every_way_in() {
 }
 
 #[tokio::test]
+async fn writers_of_an_exclusion_constraint_wait_only_for_conflicts() {
+    run("exclusion").await.0.stop();
+}
+
+#[tokio::test]
+async fn a_large_transaction_locks_only_its_own_rows() {
+    run("large_transactions").await.0.stop();
+}
+
+#[tokio::test]
 async fn partitions_and_children_change_beside_other_sessions() {
     run("hierarchies").await.0.stop();
 }

@@ -5,7 +5,9 @@ use alluvium_base::store::SavepointId;
 use alluvium_storage::Lsn;
 use smallvec::SmallVec;
 
+use super::overlay::reservations::Reservations;
 use super::spilling::Spilling;
+use crate::engine::Engine;
 use crate::lock::{Acquired, Grant, LockModes, LockName, LockTable, OwnerId, SpilledLocks};
 
 /// Row locks of one transaction, a few megabytes of them, beyond which they move to disk.
@@ -24,6 +26,7 @@ pub(super) struct Locks {
     /// The row locks after those.
     rows: Vec<Grant>,
     advisory: Vec<Grant>,
+    reservations: Option<Box<Reservations>>,
     tables: TableLocks,
     savepoints: Vec<(SavepointId, Mark)>,
 }
@@ -34,6 +37,8 @@ struct Mark {
     /// Including those on disk.
     rows: u64,
     advisory: usize,
+    /// `None`: there were none.
+    reservations: Option<SavepointId>,
     tables: TableLocks,
 }
 
@@ -44,6 +49,7 @@ impl Locks {
             spilled: None,
             rows: Vec::new(),
             advisory: Vec::new(),
+            reservations: None,
             tables: TableLocks::new(),
             savepoints: Vec::new(),
         }
@@ -91,6 +97,13 @@ impl Locks {
         self.spilled.as_ref().map_or(0, |spilled| spilled.end())
     }
 
+    /// The reservations, which are released together with the locks.
+    pub fn reservations(&mut self, engine: &Engine) -> &mut Reservations {
+        let owner = self.owner;
+        let new = || Box::new(Reservations::new(engine.reservations.clone(), owner, engine.spilling.clone()));
+        self.reservations.get_or_insert_with(new)
+    }
+
     /// Whether a table is locked in these modes.
     pub fn has_table(&self, table: u64, modes: LockModes) -> bool {
         self.tables.iter().any(|(locked, held)| *locked == table && held.contains(modes))
@@ -106,13 +119,18 @@ impl Locks {
 
     pub fn savepoint(&mut self, id: SavepointId) {
         let rows = self.spilled_rows() + self.rows.len() as u64;
-        let mark = Mark { rows, advisory: self.advisory.len(), tables: self.tables.clone() };
+        let reservations = self.reservations.as_ref().map(|reservations| reservations.savepoint());
+        let mark = Mark { rows, reservations, advisory: self.advisory.len(), tables: self.tables.clone() };
         self.savepoints.push((id, mark));
     }
 
     /// Forgets a savepoint and those after it; the locks stay.
     pub fn release_savepoint(&mut self, id: SavepointId) {
-        self.savepoints.truncate(self.savepoints.partition_point(|(known, _)| *known < id));
+        let position = self.savepoints.partition_point(|(known, _)| *known < id);
+        if let (Some(reservations), Some((_, mark))) = (&self.reservations, self.savepoints.get(position)) {
+            reservations.release(mark.reservations.unwrap_or(SavepointId(0)));
+        }
+        self.savepoints.truncate(position);
     }
 
     /// Gives back the locks taken after a savepoint, and makes those as weak as they were that have got stronger.
@@ -133,6 +151,11 @@ impl Locks {
 
     #[inline]
     fn release_after(&mut self, table: &LockTable, mark: &Mark, lsn: Option<Lsn>) {
+        // They go first: a waiter that is woken must not find them again.
+        match (&self.reservations, mark.reservations) {
+            (Some(reservations), Some(savepoint)) => reservations.rollback_to(savepoint),
+            _ => self.reservations = None,
+        }
         let note_release = |name, modes| {
             if let Some(lsn) = lsn {
                 table.commit_lsns.note_release(name, modes, lsn);

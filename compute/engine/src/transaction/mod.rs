@@ -29,6 +29,7 @@ mod writes;
 
 pub(crate) use handle::EngineTransaction;
 pub(crate) use moved_rows::MovedRows;
+pub(crate) use overlay::reservations::ReservationTable;
 pub(crate) use read::{get_newest, last_key};
 pub(crate) use spilling::Spilling;
 pub(crate) use write_counts::WriteCounts;

@@ -11,6 +11,7 @@
 
 mod differences;
 mod key_batch;
+mod reservation;
 mod statement;
 
 use std::ops::Bound;
@@ -22,6 +23,7 @@ use bytes::Bytes;
 
 pub use self::differences::{changed_ranges, snapshot_reader};
 pub use self::key_batch::KeyBatch;
+pub use self::reservation::Reservation;
 pub use self::statement::{
     LeafHint, OpenStatement, Statement, StatementId, StatementMode, StatementOutcome, Statements,
 };
@@ -332,6 +334,10 @@ pub trait Transaction: Statements + Send + Sync {
     fn lock_key(&self, tree: TreeId, key: &[u8]) -> Result<()>;
     /// Runs `probe`, which must not write, and releases the locks that it took unless it returns true. Calls do not nest.
     fn keep_locks_if(&self, probe: &mut dyn FnMut() -> Result<bool>) -> Result<bool>;
+    /// Waits until no other transaction has locked a key, and leaves it unlocked. Errors as for [`WaitPolicy::Block`].
+    fn wait_for_key(&self, tree: TreeId, key: &[u8]) -> Result<()>;
+    /// Waits until no other transaction has reserved a conflicting value, and reserves this one for as long as a lock would last.
+    fn reserve(&self, request: &Reservation<'_>) -> Result<()>;
     /// Takes an advisory lock until the transaction ends. False only with [`WaitPolicy::Skip`].
     fn lock_advisory(&self, key: AdvisoryKey, exclusive: bool, wait: WaitPolicy) -> Result<bool>;
     /// Locks a table (by any stable 64-bit name: its oid) until the transaction ends. False only with

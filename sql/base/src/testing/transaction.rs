@@ -363,6 +363,15 @@ impl Transaction for MemoryTransaction {
         keeps
     }
 
+    fn wait_for_key(&self, tree: TreeId, key: &[u8]) -> Result<()> {
+        self.keep_locks_if(&mut || self.lock_key(tree, key).map(|()| false)).map(drop)
+    }
+
+    /// This store admits the reservations of one transaction for each tree.
+    fn reserve(&self, request: &crate::store::Reservation<'_>) -> Result<()> {
+        self.lock_key(request.tree, &[])
+    }
+
     fn lock_advisory(&self, key: AdvisoryKey, exclusive: bool, wait: WaitPolicy) -> Result<bool> {
         let mode = LockMode::Advisory { exclusive };
         self.shared.locks.acquire(self.owner, LockName::Advisory(key), mode, wait, &self.interrupt)

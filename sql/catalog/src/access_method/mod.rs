@@ -69,7 +69,8 @@ pub trait AccessMethod: std::fmt::Debug + Send + Sync {
         Ok(None)
     }
 
-    /// The entries that a search by a condition will read, as far as they are known. They are used only for read-ahead.
+    /// The entries that a search by a condition will read, as far as they are known. For `&&` they must all be known:
+    /// writers of an EXCLUDE constraint find each other by them. Otherwise they are used only for read-ahead.
     fn entry_ranges(&self, _index: IndexReader<'_>, _condition: &IndexCondition<Datum>) -> Result<Vec<KeyRange>> {
         Ok(Vec::new())
     }

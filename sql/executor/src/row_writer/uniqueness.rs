@@ -64,7 +64,7 @@ impl Context {
             return Ok(());
         }
         if let Some(values) = new {
-            index.lock_excluded(&values, self.statement())?;
+            index.reserve_excluded(&values, self.statement(), self.eval())?;
             let key = Datum::Bytea(index.excluded_key(&values)?.into());
             self.references.keep_unique(vec![Datum::Oid(index.index().oid), key], self.exec())?;
         }

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::store::{
-    AdvisoryKey, BulkLoader, CursorMark, Interrupt, IsolationLevel, RowLockMode, SavepointId, TableLockMode,
-    Transaction, TransactionOptions, WaitPolicy,
+    AdvisoryKey, BulkLoader, CursorMark, Interrupt, IsolationLevel, Reservation, RowLockMode, SavepointId,
+    TableLockMode, Transaction, TransactionOptions, WaitPolicy,
 };
 use alluvium_storage::page::pending_frees::PendingFree;
 use alluvium_storage::{Lsn, TreeId};
@@ -23,6 +23,7 @@ use super::load::Loader;
 use super::locks::Locks;
 use super::moved_rows::Moves;
 use super::overlay::Overlay;
+use super::overlay::reservations::Reservations;
 use super::own_trees::{OwnTree, Trees, TreesMark};
 use super::state::{Shared, State};
 use super::statements::OpenStatements;
@@ -438,6 +439,29 @@ impl Transaction for EngineTransaction {
         }
         state.locks.release_savepoint(PROBE);
         keeps
+    }
+
+    fn wait_for_key(&self, tree: TreeId, key: &[u8]) -> Result<()> {
+        let (name, modes) = (LockName::row(tree, key), LockModes::of_row(RowLockMode::Exclusive));
+        if self.engine.locks.acquire(self.owner, name, modes, WaitPolicy::Block, &self.shared.interrupt)?
+            != Acquired::Already
+        {
+            self.engine.locks.give_back(self.owner, name, modes);
+        }
+        Ok(())
+    }
+
+    fn reserve(&self, request: &Reservation<'_>) -> Result<()> {
+        self.lock_key(request.tree, &Reservations::lock_key(self.owner, request.value))?;
+        loop {
+            let mut state = self.shared.state.lock();
+            if state.finished {
+                return Err(over());
+            }
+            let Some(rival) = state.locks.reservations(&self.engine).try_add(request)? else { return Ok(()) };
+            drop(state);
+            self.wait_for_key(request.tree, &rival)?;
+        }
     }
 
     fn lock_advisory(&self, key: AdvisoryKey, exclusive: bool, wait: WaitPolicy) -> Result<bool> {

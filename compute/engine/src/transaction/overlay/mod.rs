@@ -19,6 +19,7 @@
 //! An open scan keeps the maps that it reads in memory even after they have been written out.
 
 mod layer;
+pub(super) mod reservations;
 
 use std::collections::BTreeSet;
 use std::ops::Range;

@@ -1,11 +1,12 @@
 //! EXCLUDE constraints: no two rows for which all operators of the constraint are true.
 //!
-//! The index accepts any rows. A writer locks the values of the columns that are compared by `=`, so rows that can conflict are
+//! The index accepts any rows. A writer reserves its values, so rows that conflict are
 //! written by one transaction at a time. When the statement ends, or the transaction if the constraint is deferred, the index is
-//! searched at the newest snapshot. A writer that takes values away marks them with another lock, so that a check which finds them
-//! can wait for the outcome. Waiting for the row's own lock would deadlock with an UPDATE that is waiting for the first lock.
+//! searched at the newest snapshot. A writer that takes values away marks them with a lock, so that a check which finds them
+//! can wait for the outcome. Waiting for the row's own lock would deadlock with an UPDATE that is waiting for a reservation.
 
 mod read_ahead;
+mod reservation;
 
 use std::sync::Arc;
 
@@ -45,12 +46,28 @@ impl IndexAccess {
         self.key_of(values, |_| true)
     }
 
-    /// Waits for the other transactions that have written rows which may conflict with these values, and keeps out further ones.
-    pub(crate) fn lock_excluded(&self, values: &[Datum], statement: &Statement) -> Result<()> {
-        if statement.is_own_tree(self.tree()) {
-            return Ok(());
+    /// The values of an [`IndexAccess::excluded_key`]. `None` if the key is of other types: ALTER TABLE has then rewritten the table
+    /// since, and that has validated the constraint.
+    fn decode_excluded(&self, key: &[u8]) -> Option<Row> {
+        let mut reader = KeyReader::new(key);
+        self.columns().iter().map(|column| decode_key(&mut reader, column.data_type, column.order).ok()).collect()
+    }
+
+    fn exclusion_operators(&self) -> Result<Vec<FunctionRef>> {
+        let operators = self.columns().iter().zip(&self.index().exclusion).map(|(column, symbol)| {
+            Ok(Overloads::builtin(symbol).operator(Some(column.data_type), column.data_type)?.function)
+        });
+        operators.collect()
+    }
+
+    /// Whether all operators of the constraint are true for the values of two rows.
+    fn excludes(&self, operators: &[FunctionRef], a: &[Datum], b: &[Datum], eval: &EvalContext) -> Result<bool> {
+        for (((operator, column), a), b) in operators.iter().zip(self.columns()).zip(a).zip(b) {
+            if !matches!(operator.call(eval, &[a.clone(), b.clone()], &[column.data_type; 2])?, Datum::Bool(true)) {
+                return Ok(false);
+            }
         }
-        statement.lock_key(self.tree(), &Sha256::digest(self.key_of(values, |operator| operator == "=")?))
+        Ok(true)
     }
 
     /// Marks the values of a row that is being deleted or changed.
@@ -61,9 +78,8 @@ impl IndexAccess {
         Ok(())
     }
 
-    /// It is longer than the keys of [`IndexAccess::lock_excluded`].
     fn removal_mark(&self, values: &[Datum]) -> Result<Vec<u8>> {
-        Ok([&Sha256::digest(self.excluded_key(values)?)[..], &[0]].concat())
+        Ok(Sha256::digest(self.excluded_key(values)?).to_vec())
     }
 }
 
@@ -83,11 +99,8 @@ impl Exclusion {
     /// The constraint of an index.
     pub fn new(table: &Table, index: &Arc<Index>, eval: &EvalContext) -> Result<Self> {
         let (index, codec) = (IndexAccess::new(table, index, eval), RowCodec::new(table));
-        let operators = index.columns().iter().zip(&index.index().exclusion).map(|(column, symbol)| {
-            Ok(Overloads::builtin(symbol).operator(Some(column.data_type), column.data_type)?.function)
-        });
         let read: Vec<usize> = (0..table.columns.len()).filter(|column| index.reads(*column)).collect();
-        Ok(Self { operators: operators.collect::<Result<_>>()?, decoders: codec.decoders(&read, &[]), codec, index })
+        Ok(Self { operators: index.exclusion_operators()?, decoders: codec.decoders(&read, &[]), codec, index })
     }
 
     pub fn index(&self) -> &IndexAccess {
@@ -95,12 +108,7 @@ impl Exclusion {
     }
 
     fn conflict(&self, a: &[Datum], b: &[Datum], eval: &EvalContext) -> Result<bool> {
-        for (((operator, column), a), b) in self.operators.iter().zip(self.index.columns()).zip(a).zip(b) {
-            if !matches!(operator.call(eval, &[a.clone(), b.clone()], &[column.data_type; 2])?, Datum::Bool(true)) {
-                return Ok(false);
-            }
-        }
-        Ok(true)
+        self.index.excludes(&self.operators, a, b, eval)
     }
 
     fn values_of(&self, stored: &[u8], context: &RunContext<'_>) -> Result<Option<Row>> {
@@ -174,13 +182,6 @@ impl Exclusion {
         conditions.collect()
     }
 
-    /// The values of an [`IndexAccess::excluded_key`]. `None` if the key is of other types: ALTER TABLE has then rewritten the table
-    /// since, and that has validated the constraint.
-    fn decode(&self, key: &[u8]) -> Option<Row> {
-        let mut reader = KeyReader::new(key);
-        self.index.columns().iter().map(|column| decode_key(&mut reader, column.data_type, column.order).ok()).collect()
-    }
-
     /// A row that conflicts with some values, other than the one of the key `except`.
     fn find(
         &self,
@@ -201,7 +202,7 @@ impl Exclusion {
 
     /// A row that has the values of an [`IndexAccess::excluded_key`], and another that conflicts with it.
     fn find_pair(&self, context: &RunContext<'_>, key: &[u8], eval: &EvalContext) -> Result<Option<(Found, Found)>> {
-        let Some(values) = self.decode(key) else { return Ok(None) };
+        let Some(values) = self.index.decode_excluded(key) else { return Ok(None) };
         let (mut own, mut other) = (None, None);
         self.search(context, &values, eval, &mut |row_key, found| {
             if own.is_none() && self.index.excluded_key(&found)? == key {
@@ -221,7 +222,7 @@ impl Exclusion {
         find: impl Fn(&RunContext<'_>) -> Result<Option<T>>,
         values: impl Fn(&T) -> Vec<&Row>,
     ) -> Result<Option<T>> {
-        let mut locked = Vec::new();
+        let mut awaited = Vec::new();
         loop {
             context.statement.interrupt().check()?;
             let newest = context.statement.transaction().begin_statement_at_newest()?;
@@ -229,15 +230,15 @@ impl Exclusion {
             newest.finish();
             let marks = found.iter().flat_map(&values).map(|values| self.index.removal_mark(values));
             let marks = marks.collect::<Result<Vec<_>>>()?;
-            if marks.iter().all(|mark| locked.contains(mark)) || context.statement.is_own_tree(self.index.tree()) {
+            if marks.iter().all(|mark| awaited.contains(mark)) || context.statement.is_own_tree(self.index.tree()) {
                 return Ok(found);
             }
-            marks.iter().try_for_each(|mark| context.statement.lock_key(self.index.tree(), mark))?;
-            locked = marks;
+            marks.iter().try_for_each(|mark| context.statement.wait_for_key(self.index.tree(), mark))?;
+            awaited = marks;
         }
     }
 
-    /// The key of a row that a row which is about to be inserted would conflict with. Its values stay locked.
+    /// The key of a row that a row which is about to be inserted would conflict with. Its values stay reserved.
     pub(crate) fn arbitrate(
         &self,
         context: &RunContext<'_>,
@@ -245,7 +246,7 @@ impl Exclusion {
         eval: &EvalContext,
     ) -> Result<Option<Bytes>> {
         let Some(values) = self.index.excluded_values(context.eval, row)? else { return Ok(None) };
-        self.index.lock_excluded(&values, context.statement)?;
+        self.index.reserve_excluded(&values, context.statement, eval)?;
         let found = self.settled(context, |newest| self.find(newest, &values, &[], eval), |found| vec![&found.1])?;
         Ok(found.map(|(key, _)| key))
     }

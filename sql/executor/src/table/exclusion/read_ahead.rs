@@ -24,7 +24,7 @@ impl Exclusion {
         keys: impl Iterator<Item = &'k [u8]>,
         batch_pages: usize,
     ) -> Result<()> {
-        self.load(context, keys.filter_map(|key| self.decode(key)), batch_pages)
+        self.load(context, keys.filter_map(|key| self.index.decode_excluded(key)), batch_pages)
     }
 
     /// The same for [`Exclusion::arbitrate`] and rows of the table. No user-defined function is run.
