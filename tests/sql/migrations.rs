@@ -103,6 +103,54 @@ async fn a_failed_build_leaves_no_index_and_no_pages() {
     program.stop();
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_build_ends_although_a_writer_is_always_open() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let program = Program::start(directory.path());
+    let (writers, other) = ([program.connect().await, program.connect().await], program.connect().await);
+    let reader = program.connect().await;
+    run(&other, TABLES).await;
+    for has_duplicate in [false, true] {
+        run(&writers[0], "BEGIN; UPDATE t SET code = -code WHERE id = 1").await;
+        let build = start(&program, &other, "CREATE UNIQUE INDEX CONCURRENTLY i ON t (code)").await;
+        // Each of the build's three waits ends only after the next writer has begun.
+        for (turn, stage) in [(1, "NOT indisready"), (2, "indisready"), (3, "")] {
+            let (ending, next) = (&writers[(turn + 1) % 2], &writers[turn % 2]);
+            run(next, &format!("BEGIN; UPDATE t SET code = -code WHERE id = {turn}0")).await;
+            run(ending, &format!("UPDATE t SET code = code + 10000 WHERE id IN (1, {}0)", turn - 1)).await;
+            if turn == 2 {
+                run(&reader, "BEGIN ISOLATION LEVEL REPEATABLE READ; SET LOCAL enable_seqscan = off").await;
+                run(&other, "UPDATE t SET code = code + 100000 WHERE id = 50").await;
+                run(&reader, "SELECT FROM parent").await;
+                run(next, &format!("UPDATE t SET code = 101 WHERE id = 100 AND {has_duplicate}")).await;
+            }
+            run(ending, "COMMIT").await;
+            let published = format!("pg_index WHERE NOT indisvalid AND {stage}");
+            while turn < 3
+                && (count(&other, &published).await == 0 || count(&other, "pg_locks WHERE NOT granted").await == 0)
+            {
+                assert!(!build.is_finished());
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        }
+        let outcome = build.await.expect("it ends");
+        assert_eq!(count(&reader, "t WHERE code BETWEEN 100000 AND 300000").await, 1);
+        run(&reader, "COMMIT").await;
+        run(&writers[1], "COMMIT").await;
+        if has_duplicate {
+            assert_eq!(state(outcome), "23505");
+            assert_eq!(count(&other, "t WHERE code = 101").await, 2);
+            run(&other, "DELETE FROM t WHERE id = 100; REINDEX INDEX i").await;
+        } else {
+            outcome.expect("the index is built");
+        }
+        assert_eq!(count(&other, "pg_index WHERE NOT indisvalid").await, 0);
+        assert_eq!(program.check(), "");
+        run(&other, "DROP INDEX i").await;
+    }
+    program.stop();
+}
+
 /// Changes rows of one remainder of `id`, keeping `code` unique at each commit.
 async fn write(client: Client, remainder: u64, stop: Arc<AtomicBool>) -> u64 {
     let (mut random, mut commits) = (Random(remainder + 1), 0);

@@ -9,8 +9,8 @@ use alluvium_base::catalog_history::CatalogDelta;
 use alluvium_base::error::{Result, SqlError, SqlState};
 use alluvium_base::page_reads::PageReads;
 use alluvium_base::store::{
-    AdvisoryKey, ChangedKeys, Interrupt, LockStatus, LogLimit, ReplayStatus, ReplicaStatus, Store, Transaction,
-    TransactionOptions, WaitPolicy,
+    AdvisoryKey, ChangedKeys, Interrupt, LockStatus, LogLimit, ReplayStatus, ReplicaStatus, Store, Suspension,
+    Transaction, TransactionOptions, WaitPolicy,
 };
 use alluvium_logstore::client::{EpochGrant, LogClient, LogError, StatusCaller};
 use alluvium_pageserver::client::PageClient;
@@ -127,6 +127,7 @@ fn assemble_around(
         contact,
         standby,
         reservations: Arc::default(),
+        suspensions: Default::default(),
         commit_gate: Default::default(),
         backpressure: Backpressure::default(),
         locks: LockTable::new(),
@@ -546,6 +547,15 @@ impl Store for Compute {
 
     fn locks(&self) -> Vec<LockStatus> {
         self.engine.locks.status()
+    }
+
+    fn suspend_writes(&self, suspension: Suspension) -> Result<()> {
+        self.engine.suspensions.set(suspension, true);
+        Ok(())
+    }
+
+    fn resume_writes(&self, suspension: Suspension) {
+        self.engine.suspensions.set(suspension, false);
     }
 
     fn lag(&self) -> Duration {

@@ -22,7 +22,7 @@ use crate::pages::gc::ReclaimQueue;
 use crate::sequencer::Sequencer;
 use crate::standby::state::Standby;
 use crate::transaction::snapshot::Snapshots;
-use crate::transaction::{MovedRows, ReservationTable, Spilling, WriteCounts};
+use crate::transaction::{MovedRows, ReservationTable, Spilling, Suspensions, WriteCounts};
 
 /// See the module.
 pub(crate) struct Engine {
@@ -38,6 +38,7 @@ pub(crate) struct Engine {
     /// On a read replica.
     pub(crate) standby: Option<Standby>,
     pub(crate) reservations: Arc<ReservationTable>,
+    pub(crate) suspensions: Suspensions,
     pub(crate) commit_gate: CommitGate,
     pub(crate) backpressure: Backpressure,
     pub(crate) locks: LockTable,

@@ -63,7 +63,7 @@ mod text_search;
 pub use dependents::{Dependent, Edge};
 pub use descriptor::derived::Derived;
 pub use descriptor::{
-    Check, Column, Database, Deferral, Extension, FIRST_USER_OID, ForeignKey, ForeignKeyAction, Grant,
+    BuildStage, Check, Column, Database, Deferral, Extension, FIRST_USER_OID, ForeignKey, ForeignKeyAction, Grant,
     INFORMATION_SCHEMA_OID, Identity, Index, IndexColumn, IndexExpression, IndexMethod, Materialized, Oid,
     PG_CATALOG_OID, PUBLIC_SCHEMA_OID, PrimaryKey, Privilege, Schema, Sequence, Table, View,
 };

@@ -16,7 +16,7 @@
 //!   their key from `Catalog::lock_key`.
 //! - CREATE INDEX CONCURRENTLY loads a provisional tree and catches up; only its last round blocks writers
 //!   (`sql/ddl/src/indexes/online_index.rs`). The tree of pending frees lists that tree until the catalog does, so a failure
-//!   leaves no invalid index.
+//!   leaves no invalid index, unless overlapping writers had to take it over (`sql/ddl/src/indexes/handover.rs`).
 
 // Tests may read clocks, sleep and draw at random.
 #![cfg_attr(test, allow(clippy::disallowed_methods))]

@@ -28,6 +28,7 @@ mod write_counts;
 mod writes;
 
 pub(crate) use handle::EngineTransaction;
+pub(crate) use handle::suspension::Suspensions;
 pub(crate) use moved_rows::MovedRows;
 pub(crate) use overlay::reservations::ReservationTable;
 pub(crate) use read::{get_newest, last_key};

@@ -465,6 +465,16 @@ pub trait ChangedKeys: Send + Sync {
     fn forget(&self, tree: TreeId, until: Lsn);
 }
 
+/// An index that writers already maintain while its build still owns the tree. A commit that writes to both trees leaves out its
+/// writes to the index.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Suspension {
+    pub table: TreeId,
+    pub index: TreeId,
+    /// The table lock that such a commit takes first, in ROW EXCLUSIVE mode. A stronger mode pauses these commits.
+    pub lock: u64,
+}
+
 /// The engine of one compute.
 pub trait Store: Send + Sync {
     /// Finds out which pages have changed after `since`, an LSN from before this compute began, so that [`Statement::leaves`] tells it. An
@@ -575,6 +585,12 @@ pub trait Store: Send + Sync {
     fn changed_keys(&self) -> Option<&dyn ChangedKeys> {
         None
     }
+    /// Begins a suspension, which lasts until [`Store::resume_writes`] or the end of this compute.
+    fn suspend_writes(&self, _suspension: Suspension) -> Result<()> {
+        Err(SqlError::unsupported("an index build beside overlapping writers in a store without a log"))
+    }
+    /// Ends a suspension.
+    fn resume_writes(&self, _suspension: Suspension) {}
     /// The limits that throttle writers now. A store without others behind it has nothing that could.
     fn log_limits(&self) -> Vec<LogLimit> {
         Vec::new()

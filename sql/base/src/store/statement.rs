@@ -307,7 +307,7 @@ impl Statement {
         self.transaction.write(self.id, tree, key, None)
     }
 
-    /// [`Statement::put`] for many keys, which ascend strictly.
+    /// [`Statement::put`] for many keys, which ascend. Of equal keys the last counts.
     pub fn put_all(&self, tree: TreeId, rows: Vec<(&[u8], Bytes)>) -> Result<()> {
         self.transaction.put_all(self.id, tree, rows)
     }

@@ -295,8 +295,10 @@ pub struct Index {
     pub constraint_oid: Oid,
     /// Root of its tree.
     pub tree: u64,
-    /// False in a descriptor that is adapted to a snapshot older than the index: written to, never read.
+    /// False until its build is complete, and in a descriptor that is adapted to an older snapshot: written to, never read.
     pub valid: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub stage: BuildStage,
     /// Storage parameters, as [`Table::options`].
     pub options: Vec<String>,
     /// Expressions that stand among the columns, see [`IndexColumn::expression`].
@@ -338,6 +340,17 @@ pub struct Index {
     /// Its expressions and condition, bound when they are first needed.
     #[serde(skip)]
     pub program: super::Derived,
+}
+
+/// The progress of CREATE INDEX CONCURRENTLY. A build that fails leaves the index in its last stage.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum BuildStage {
+    /// The tree may have outdated entries, so writers do not look for duplicates in it.
+    Unchecked,
+    /// Writers look for duplicates, but the tree may lack entries.
+    Checked,
+    #[default]
+    Complete,
 }
 
 /// An indexed expression.
@@ -444,6 +457,16 @@ impl Index {
     /// Whether no two rows of the table have the same values in its columns, which are all columns of the table.
     pub fn is_key(&self) -> bool {
         self.unique && self.valid && self.is_plain()
+    }
+
+    /// Whether its newest tree has exactly the entries of the table's rows.
+    pub fn is_complete(&self) -> bool {
+        self.stage == BuildStage::Complete
+    }
+
+    /// Whether writers must not look for duplicates in it yet.
+    pub fn is_unchecked(&self) -> bool {
+        self.stage == BuildStage::Unchecked
     }
 
     /// The tree of the entries.

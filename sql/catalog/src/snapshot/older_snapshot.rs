@@ -170,8 +170,10 @@ impl Comparison<'_> {
         }
         let own_trees_fit = now.trees().any(is_own) && self.is_unchanged(&then, &past)?;
         if then.tree == now.tree {
-            let fits =
-                |index: &Index| then.trees().any(|tree| tree == index.tree()) || own_trees_fit && is_own(index.tree());
+            let fits = |index: &Index| {
+                then.indexes.iter().any(|old| old.valid && old.tree == index.tree)
+                    || own_trees_fit && is_own(index.tree())
+            };
             let mut table = with_indexes(now, fits);
             let differs = relax_not_null(&mut table, &then)
                 || table.indexes.iter().any(|index| !index.valid)
@@ -232,7 +234,7 @@ fn relax_not_null(table: &mut Table, then: &Table) -> bool {
 /// The present columns over the trees of the snapshot.
 fn over_old_trees(now: &Arc<Table>, then: &Table) -> Table {
     let old_index = |index: &Arc<Index>| {
-        let old = then.index(index.oid)?;
+        let old = then.index(index.oid).filter(|old| old.valid)?;
         Some(Arc::new(Index { tree: old.tree, method: old.method, ..Index::clone(index) }))
     };
     let mut table = Table {

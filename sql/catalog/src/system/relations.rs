@@ -388,7 +388,8 @@ fn pg_index(context: &SystemContext<'_>, rows: &mut Rows) -> Result<()> {
                 indnullsnotdistinct: definition.is_some_and(|index| index.nulls_not_distinct),
                 indimmediate: !index.deferral().is_deferrable(), indisexclusion: index.is_exclusion(),
                 indisclustered: table.marks.clustered == Some(index.oid()),
-                indisreplident: table.marks.replica_identity == crate::ReplicaIdentity::Index(index.oid()), indisvalid: valid, indisready: true,
+                indisreplident: table.marks.replica_identity == crate::ReplicaIdentity::Index(index.oid()), indisvalid: valid,
+                indisready: index.index.as_ref().is_none_or(|index| !index.is_unchecked()),
                 indislive: true, indkey: int2_vector(columns.iter().map(attribute).chain(included)),
                 indcollation: oid_vector((0..columns.len()).map(|at| index.collation(at, context.catalog.type_collation(data_type(&columns[at])).unwrap_or(0)))),
                 indclass: oid_vector((0..columns.len()).map(|at| match definition.filter(|index| !index.is_by_value()) {

@@ -31,6 +31,10 @@ pub(crate) fn add(
         let message = format!("index \"{index_name}\" does not exist");
         return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
     };
+    if !index.valid {
+        let message = format!("index \"{}\" is not valid", index.name);
+        return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+    }
     let refused = match () {
         () if index.constraint => Some("is already associated with a constraint"),
         () if !index.unique => Some("is not a unique index"),

@@ -86,7 +86,7 @@ pub(crate) fn create(work: &mut DdlTransaction<'_>, statement: &CreateIndex) -> 
     let _progress = work.report_build(command, &table, index.oid)?;
     let mut changed = Table::clone(&table);
     if statement.concurrently {
-        changed.indexes.extend(work.build_online(&table, &[index], TableLockMode::ShareRowExclusive)?);
+        changed.indexes.push(work.create_online(&table, &index)?);
     } else {
         changed.indexes.push(work.build_locked(&table, index)?);
     }

@@ -1,6 +1,7 @@
 //! DDL of indexes, and index builds.
 
 pub(crate) mod build;
+mod handover;
 pub(crate) mod index;
 pub(crate) mod online_index;
 pub(crate) mod progress;

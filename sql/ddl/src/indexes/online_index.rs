@@ -8,7 +8,8 @@
 //! ```
 //!
 //! The table is locked in SHARE UPDATE EXCLUSIVE mode throughout, so its definition stays. Unlike in PostgreSQL, a build that fails or
-//! is lost in a crash leaves no invalid index: a provisional tree is freed unless it is adopted.
+//! is lost in a crash leaves no invalid index: a provisional tree is freed unless it is adopted. Where writers cannot be locked out
+//! at once, CREATE INDEX replaces the switch by the steps of `handover.rs`.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -16,7 +17,7 @@ use std::sync::Arc;
 
 use alluvium_base::error::{Result, SqlError};
 use alluvium_base::store::{
-    ChangedKeys, Cursor, Direction, KeyRange, Leaf, OpenStatement, Statement, TableLockMode, TransactionOptions,
+    ChangedKeys, Cursor, Direction, KeyRange, Leaf, OpenStatement, Statement, Store, TableLockMode, TransactionOptions,
     changed_ranges, snapshot_reader,
 };
 use alluvium_catalog::relations::progress::Phase;
@@ -36,16 +37,16 @@ const FEW_ROWS: u64 = 200;
 /// Rounds before each attempt to lock, in case writers change rows as fast as they are indexed.
 const MAX_ROUNDS: u32 = 30;
 /// The time for which a request for the final lock holds up later requests, in milliseconds.
-const PATIENCE_MS: u64 = 40;
+pub(super) const PATIENCE_MS: u64 = 40;
 /// Attempts with that patience. It then doubles with each attempt, so that overlapping long transactions do not starve the statement.
 const BRIEF_ATTEMPTS: u32 = 10;
 /// Attempts after which the request waits like any other.
 const MAX_ATTEMPTS: u32 = 20;
 
 /// A provisional index, with the snapshot that it is exact for.
-struct Build {
+pub(super) struct Build {
     eval: Arc<alluvium_types::functions::EvalContext>,
-    index: Arc<Index>,
+    pub(super) index: Arc<Index>,
     access: IndexAccess,
     codec: RowCodec,
     decoders: Vec<ColumnDecoder>,
@@ -111,40 +112,18 @@ impl DdlTransaction<'_> {
     }
 
     /// Builds indexes of a table that is locked in SHARE UPDATE EXCLUSIVE mode, and returns them with their new trees. The table is then
-    /// locked in `mode`, which must exclude writers.
-    pub fn build_online(&self, table: &Arc<Table>, indexes: &[Index], mode: TableLockMode) -> Result<Vec<Arc<Index>>> {
+    /// locked exclusively.
+    pub fn build_online(&self, table: &Arc<Table>, indexes: &[Index]) -> Result<Vec<Arc<Index>>> {
         let mut builds = Vec::new();
         for index in indexes {
             let build = self.autonomous(|work| Build::load(work, table, index))?;
             self.context.transaction.adopt_tree(build.index.tree())?;
             builds.push(build);
         }
-        let store = self.context.manager.store();
-        let written = store.changed_keys().map(|keys| keys.follow(table.tree).map(|()| WrittenKeys(keys, table.tree)));
-        let written = written.transpose()?;
-        let mut catch_up = |written: Option<&WrittenKeys<'_>>| {
-            self.report_phase(Phase::CatchingUp);
-            self.autonomous(|work| {
-                let mut rows = 0;
-                for build in &mut builds {
-                    let index = Arc::clone(&build.index);
-                    work.for_index(table, &index, &mut || {
-                        build.catch_up(work, table, written).map(|more| rows += more)
-                    })?;
-                }
-                Ok(rows)
-            })
-        };
-        self.lock_yielding(table.oid, mode, || {
-            for _ in 0..MAX_ROUNDS {
-                if catch_up(None)? <= FEW_ROWS {
-                    break;
-                }
-            }
-            Ok(())
-        })?;
-        catch_up(written.as_ref())?;
-        Ok(builds.into_iter().map(|build| build.index).collect())
+        let mut catch_up = CatchUp::new(&**self.context.manager.store(), table, builds)?;
+        self.lock_yielding(table.oid, TableLockMode::AccessExclusive, || catch_up.approach(self))?;
+        catch_up.finish(self)?;
+        Ok(catch_up.builds.into_iter().map(|build| build.index).collect())
     }
 
     /// A reader of the present step's snapshot that outlives the transaction.
@@ -153,8 +132,50 @@ impl DdlTransaction<'_> {
     }
 }
 
+/// Builds that follow the commits to their table.
+pub(super) struct CatchUp<'a> {
+    table: &'a Table,
+    builds: Vec<Build>,
+    written: Option<WrittenKeys<'a>>,
+}
+
+impl<'a> CatchUp<'a> {
+    pub(super) fn new(store: &'a dyn Store, table: &'a Table, builds: Vec<Build>) -> Result<Self> {
+        let written = store.changed_keys().map(|keys| keys.follow(table.tree).map(|()| WrittenKeys(keys, table.tree)));
+        Ok(Self { table, builds, written: written.transpose()? })
+    }
+
+    /// Runs rounds until the next one will be short.
+    pub(super) fn approach(&mut self, outer: &DdlTransaction<'_>) -> Result<()> {
+        for _ in 0..MAX_ROUNDS {
+            if self.round(outer, false)? <= FEW_ROWS {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs the last round. No commit may change an indexed value meanwhile.
+    pub(super) fn finish(&mut self, outer: &DdlTransaction<'_>) -> Result<()> {
+        self.round(outer, true).map(drop)
+    }
+
+    fn round(&mut self, outer: &DdlTransaction<'_>, is_last: bool) -> Result<u64> {
+        let (table, written) = (self.table, self.written.as_ref().filter(|_| is_last));
+        outer.report_phase(Phase::CatchingUp);
+        outer.autonomous(|work| {
+            let mut rows = 0;
+            for build in &mut self.builds {
+                let index = Arc::clone(&build.index);
+                work.for_index(table, &index, &mut || build.catch_up(work, table, written).map(|more| rows += more))?;
+            }
+            Ok(rows)
+        })
+    }
+}
+
 impl Build {
-    fn load(work: &DdlTransaction<'_>, table: &Arc<Table>, index: &Index) -> Result<Self> {
+    pub(super) fn load(work: &DdlTransaction<'_>, table: &Arc<Table>, index: &Index) -> Result<Self> {
         let (transaction, eval) = (work.context.transaction, work.context.eval);
         let index = Arc::new(Index { tree: transaction.create_tree()?.0.0, ..index.clone() });
         transaction.make_provisional(index.tree());

@@ -281,13 +281,13 @@ fn rebuild(work: &mut DdlTransaction<'_>, table: Oid, only: Option<Oid>, concurr
     let mut chosen = Vec::new();
     for index in old.indexes.iter().filter(|index| is_chosen(index)) {
         work.context.transaction.drop_tree(index.tree())?;
-        let mut index = Index::clone(index);
+        let mut index = Index { valid: true, stage: Default::default(), ..Index::clone(index) };
         work.collate_index(&old, &mut index)?;
         chosen.push(index);
     }
     let built = match concurrently {
         // Readers are locked out, too: one that has planned with an old tree must not take its snapshot after the switch.
-        true => work.build_online(&old, &chosen, TableLockMode::AccessExclusive)?,
+        true => work.build_online(&old, &chosen)?,
         false => chosen.into_iter().map(|index| work.build_locked(&old, index)).collect::<Result<_>>()?,
     };
     let mut table = Table::clone(&old);

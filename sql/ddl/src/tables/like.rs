@@ -158,7 +158,8 @@ impl DdlTransaction<'_> {
             table: table.oid,
             columns,
             include,
-
+            valid: true,
+            stage: Default::default(),
             ..Index::clone(index)
         };
         for definition in copied.expressions.iter_mut().map(|key| &mut key.definition).chain(&mut copied.predicate) {

@@ -405,6 +405,7 @@ impl TableAccess {
     fn claim(&self, context: WriteContext<'_>, unique: UniqueKey, key: &[u8], row: &[Datum]) -> Result<()> {
         match self.holder(context, unique, key)? {
             None => Ok(()),
+            Some(_) if matches!(unique, UniqueKey::Index(at) if self.indexes[at].index().is_unchecked()) => Ok(()),
             Some(_) => Err(self.duplicate(unique, row, context.eval)),
         }
     }
@@ -459,7 +460,8 @@ impl TableAccess {
     /// Every unique key: the primary key first.
     pub(crate) fn unique_keys(&self) -> impl Iterator<Item = UniqueKey> + '_ {
         let primary = self.table.primary_key.iter().map(|_| UniqueKey::Primary);
-        let unique = self.indexes.iter().enumerate().filter(|(_, index)| index.index().unique);
+        let unique =
+            self.indexes.iter().enumerate().filter(|(_, index)| index.index().unique && !index.index().is_unchecked());
         primary.chain(unique.map(|(position, _)| UniqueKey::Index(position)))
     }
 }

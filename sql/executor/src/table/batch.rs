@@ -158,7 +158,10 @@ impl RowBatch {
             let keys: Vec<&[u8]> = exclusive.map(|entry| &bytes[entry.key.clone()]).collect();
             let distinct = keys.is_sorted_by(|before, key| before < key);
             if !distinct || !context.statement.claim_absent(*tree, &keys)? {
-                return Err(self.first_duplicate(context, &bytes));
+                if !self.access.table().indexes.iter().any(|index| index.tree() == *tree && index.is_unchecked()) {
+                    return Err(self.first_duplicate(context, &bytes));
+                }
+                keys.iter().try_for_each(|key| context.statement.lock_key(*tree, key))?;
             }
         }
         for ((entries, order), tree) in self.all_entries().zip(orders).zip(trees) {

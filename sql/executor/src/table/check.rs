@@ -77,7 +77,7 @@ pub fn check_table(
             let value = index.current_value(access.table(), cursor.value());
             stored.add(cursor.key(), value.as_deref().unwrap_or(cursor.value()));
         }
-        if stored != *expected {
+        if stored != *expected && index.index().is_complete() {
             let text = format!("has {} entries, but its table's rows require {}", stored.entries, expected.entries);
             let text = if stored.entries == expected.entries {
                 "has entries that do not match its table's rows"

@@ -195,7 +195,10 @@ impl ForeignKeyAccess {
         &self,
         child: &'a TableAccess,
     ) -> Option<(Option<&'a IndexAccess>, &'a [KeyColumn])> {
-        let indexes = child.indexes().iter().filter(|index| index.is_plain() && index.is_ordered());
+        let indexes = child
+            .indexes()
+            .iter()
+            .filter(|index| index.is_plain() && index.is_ordered() && index.index().is_complete());
         let all = indexes.map(|index| (Some(index), index.columns())).chain([(None, child.key_columns())]);
         let leading = all.map(|(index, columns)| {
             let count = columns.iter().take_while(|key| self.constraint.columns.contains(&key.column)).count();

@@ -4,6 +4,7 @@ mod cursor_rows;
 mod row_locks;
 mod serializable;
 mod statement;
+pub(super) mod suspension;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -213,10 +214,10 @@ impl EngineTransaction {
     }
 
     /// The writes with what the tree of pending frees must learn.
-    fn assemble(&self, state: &mut State) -> (Commit, Vec<PendingFree>) {
+    fn assemble(&self, state: &mut State, suspended: &[TreeId]) -> (Commit, Vec<PendingFree>) {
         let mut trees: Vec<CommitTree> = state.overlay.take().into_iter().map(CommitTree::new).collect();
         let dropped = std::mem::take(&mut state.trees.dropped);
-        trees.retain(|writes| !dropped.contains(&writes.tree));
+        trees.retain(|writes| !dropped.contains(&writes.tree) && !suspended.contains(&writes.tree));
         let (mut rows, mut reclaim, mut gone) = (TreeWrites::new(), Vec::new(), Vec::new());
         let mut attached = Vec::new();
         for mut own in std::mem::take(&mut state.trees.created) {
@@ -628,6 +629,7 @@ impl Transaction for EngineTransaction {
     }
 
     fn commit(&self) -> Result<Option<Lsn>> {
+        let suspended = self.suspended_trees()?;
         let mut state = self.shared.state.lock();
         if state.finished {
             return Err(over());
@@ -641,7 +643,7 @@ impl Transaction for EngineTransaction {
         let mut runs: Vec<PendingFree> = created.iter().flat_map(OwnTree::pending_free).collect();
         runs.extend(adopted.iter().map(|tree| PendingFree::Dropped { tree: *tree }));
         let loaded = state.trees.loaded_rows();
-        let (commit, reclaim) = self.assemble(&mut state);
+        let (commit, reclaim) = self.assemble(&mut state, &suspended);
         if commit.trees.is_empty() {
             self.finish(&mut state, None);
             self.engine.reclaim_later(reclaim);

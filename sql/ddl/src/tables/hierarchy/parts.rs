@@ -48,7 +48,16 @@ fn shape(index: &TableIndex) -> Result<String> {
     let (method, nulls) = definition.map_or(("btree", false), |index| (index.method.name(), index.nulls_not_distinct));
     Ok(format!(
         "{:?}",
-        (keys, names(table, index.included()), predicate, method, nulls, index.unique(), index.deferral())
+        (
+            keys,
+            names(table, index.included()),
+            predicate,
+            method,
+            nulls,
+            index.unique(),
+            index.deferral(),
+            definition.is_none_or(|index| index.is_complete())
+        )
     ))
 }
 

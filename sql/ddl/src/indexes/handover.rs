@@ -1,0 +1,123 @@
+//! The end of CREATE INDEX CONCURRENTLY where the transactions of writers overlap, so that they cannot be locked out.
+//!
+//! ```text
+//!   publish   the catalog lists the index as invalid. Writers maintain it, but their commits leave its entries out
+//!   wait      for the present writers. Every open transaction then has the entries of all its writes
+//!   resume    pause those commits, and catch up a last time. The tree is exact, and commits now keep it so
+//!   verify    a unique index: let writers check their keys, wait for those that did not, and count the entries
+//! ```
+//!
+//! A failure after the first step leaves an invalid index, as in PostgreSQL.
+
+use std::sync::Arc;
+
+use alluvium_base::error::{Result, SqlError, SqlState};
+use alluvium_base::store::{Direction, KeyRange, Store, Suspension, TableLockMode};
+use alluvium_catalog::relations::progress::Phase;
+use alluvium_catalog::{BuildStage, Index, Table};
+use alluvium_executor::table::IndexAccess;
+use alluvium_planner::stored::index_reads;
+
+use super::online_index::{Build, CatchUp, PATIENCE_MS};
+use crate::transaction::DdlTransaction;
+
+/// The mode that waits for writers and keeps them out.
+const NO_WRITERS: TableLockMode = TableLockMode::ShareRowExclusive;
+
+/// A suspension, which ends when this is dropped.
+struct Suspended<'a>(&'a dyn Store, Suspension);
+
+impl Drop for Suspended<'_> {
+    fn drop(&mut self) {
+        self.0.resume_writes(self.1);
+    }
+}
+
+impl DdlTransaction<'_> {
+    /// Builds a new index of a table that is locked in SHARE UPDATE EXCLUSIVE mode. The caller enters the result in the catalog.
+    pub fn create_online(&self, table: &Arc<Table>, index: &Index) -> Result<Arc<Index>> {
+        let build = self.autonomous(|work| Build::load(work, table, index))?;
+        let (index, mut is_adopted) = (Arc::clone(&build.index), false);
+        let outcome = self.complete_online(table, build, &mut is_adopted);
+        // Also after an error: the rollback then frees the tree.
+        if !is_adopted {
+            self.context.transaction.adopt_tree(index.tree())?;
+        }
+        outcome.map(|()| index)
+    }
+
+    /// Sets `is_adopted` once another transaction has taken over the tree.
+    fn complete_online(&self, table: &Arc<Table>, build: Build, is_adopted: &mut bool) -> Result<()> {
+        let (transaction, store, index) =
+            (self.context.transaction, &**self.context.manager.store(), Arc::clone(&build.index));
+        let mut catch_up = CatchUp::new(store, table, vec![build])?;
+        self.wait_for_writers(table)?;
+        catch_up.approach(self)?;
+        if transaction.lock_table_within(self.catalog.lock_key(table.oid), NO_WRITERS, PATIENCE_MS)? {
+            return catch_up.finish(self);
+        }
+        let suspension = Suspension { table: table.tree, index: index.tree(), lock: self.catalog.lock_key(index.oid) };
+        store.suspend_writes(suspension)?;
+        let mut suspended = Some(Suspended(store, suspension));
+        self.autonomous(|work| {
+            *is_adopted = true;
+            work.context.transaction.adopt_tree(index.tree())?;
+            work.publish_unfinished(table, &index, BuildStage::Unchecked)
+        })?;
+        self.wait_for_writers(table)?;
+        transaction.keep_locks_if(&mut || {
+            self.lock_yielding(index.oid, NO_WRITERS, || catch_up.approach(self))?;
+            catch_up.finish(self)?;
+            drop(suspended.take());
+            Ok(false)
+        })?;
+        drop(catch_up);
+        if !index.unique {
+            return Ok(());
+        }
+        self.autonomous(|work| work.publish_unfinished(table, &index, BuildStage::Checked))?;
+        self.wait_for_writers(table)?;
+        self.require_all_entries(table, &index)
+    }
+
+    fn wait_for_writers(&self, table: &Table) -> Result<()> {
+        self.report_phase(Phase::WaitingForWriters);
+        self.context.transaction.wait_for_lockers(self.catalog.lock_key(table.oid), NO_WRITERS)
+    }
+
+    fn publish_unfinished(&mut self, table: &Table, index: &Index, stage: BuildStage) -> Result<()> {
+        let mut table = table.clone();
+        table.indexes.push(Arc::new(Index { valid: false, stage, ..index.clone() }));
+        self.put_table(table)
+    }
+
+    /// 23505 if a unique index lacks entries. An unchecked writer of a duplicate replaces the other row's entry, and does no other harm.
+    fn require_all_entries(&self, table: &Arc<Table>, index: &Arc<Index>) -> Result<()> {
+        self.report_phase(Phase::CatchingUp);
+        self.next_step_at_newest()?;
+        let (eval, statement) = (self.context.eval, self.statement());
+        let columns: Vec<usize> = (0..table.columns.len()).filter(|at| index_reads(index, table, *at, eval)).collect();
+        let (access, mut entry, mut missing) = (IndexAccess::new(table, index, eval), Vec::new(), 0_i64);
+        self.for_index(table, index, &mut || {
+            self.for_each_row(table, &columns, |key, row| {
+                access.for_each_entry(eval, row, key, &mut entry, &mut |_, _| {
+                    missing += 1;
+                    Ok(())
+                })
+            })
+        })?;
+        let mut cursor = statement.scan(index.tree(), KeyRange::ALL, Direction::Forward)?;
+        while cursor.advance()? {
+            statement.interrupt().check()?;
+            missing -= 1;
+        }
+        if missing == 0 {
+            return Ok(());
+        }
+        // Another build names the duplicate, if that still exists.
+        self.build_locked(table, Index::clone(index))?;
+        let violation = SqlError::new(SqlState::UNIQUE_VIOLATION, "duplicate key")
+            .with_detail("A key was duplicated during the build.");
+        Err(self.not_unique(violation.of_table(table.schema, &table.name), &index.name))
+    }
+}
