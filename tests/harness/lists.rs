@@ -405,6 +405,8 @@ async fn look(
         replica.batch_execute(&format!("SET alluvium.read_after = '{lsn}'")).await?;
     }
     replica.batch_execute(begin(isolation)).await?;
+    // Safe snapshots may be older than the replica's other ones, as if they were those of another replica.
+    let number = if isolation == Isolation::Serializable { number ^ (1 << 62) } else { number };
     let mut session = Session::begun(shared, number, isolation);
     session.with(|transaction| transaction.read_after = after.map(|(before, _)| (0, before)));
     for _ in 0..1 + random.below(4) {

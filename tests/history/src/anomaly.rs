@@ -21,7 +21,7 @@ pub enum Anomaly {
     ReadSkew,
     /// The same with several transactions whose snapshots do not fit together.
     NonadjacentCycle,
-    /// G2-item: a serializable transaction committed its writes although another had changed what it read.
+    /// G2-item: the dependencies among committed serializable transactions form a cycle.
     WriteSkew,
     /// An acknowledged append is missing.
     LostAppend,

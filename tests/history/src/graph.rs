@@ -17,7 +17,7 @@ enum Why {
     Wr(u64),
     /// A key was read before the version.
     Rw(u64),
-    /// The same between the commits of two serializable writers.
+    /// The same between the places of two serializable transactions in their serial order.
     SerialRw(u64),
     /// The order within a transaction.
     Order,
@@ -69,6 +69,8 @@ struct Graph {
     /// Of each transaction: the point of each statement. Under READ COMMITTED one that does not read its snapshot has none.
     snapshots: Vec<Vec<Option<usize>>>,
     commits: Vec<Option<usize>>,
+    /// Of each committed serializable transaction: its place in the serial order. These points have arrows only to each other.
+    serial: Vec<Option<usize>>,
     spans: BTreeMap<usize, Span>,
     /// Transactions with a key to which they appended a value that was never read.
     unseen: HashSet<(usize, u64)>,
@@ -153,6 +155,21 @@ impl Graph {
         });
         self.snapshots.push(points);
         self.commits.push(commit);
+        let is_serial = committed && transaction.isolation == Isolation::Serializable;
+        let serial = is_serial.then(|| self.add(Point::Commit { transaction: number }));
+        self.serial.push(serial);
+    }
+
+    /// The place in the serial order of the transaction that a point belongs to.
+    fn serial_of(&self, point: usize) -> Option<usize> {
+        self.serial[self.points[point].transaction()?]
+    }
+
+    /// Orders the transactions of two points, if both are serializable.
+    fn serial_arrow(&mut self, from: usize, to: usize, why: Why) {
+        if let Some((from, to)) = self.serial_of(from).zip(self.serial_of(to)) {
+            self.arrow(from, to, why);
+        }
     }
 
     /// Adds the commits that later statements see because this one read them under a lock.
@@ -172,6 +189,7 @@ impl Graph {
             return;
         }
         self.arrow(before, after, Why::Ww(key));
+        self.serial_arrow(before, after, Why::Ww(key));
         if history.transactions[next.0].isolation != Isolation::ReadCommitted
             && let Some(snapshot) = self.snapshots[next.0][next.1]
         {
@@ -238,6 +256,7 @@ impl Graph {
         let before = read.base.iter().rev().find_map(|value| commit_of(self, value));
         if let Some(before) = before {
             point.into_iter().for_each(|point| self.arrow(before, point, Why::Wr(key)));
+            point.into_iter().for_each(|point| self.serial_arrow(before, point, Why::Wr(key)));
             if !read.of_snapshot {
                 self.add_seen(history, before, (transaction, statement), Why::Wr(key));
             }
@@ -247,14 +266,10 @@ impl Graph {
         if !read.of_snapshot && history.transactions[transaction].statements[statement].undone_at.is_some() {
             return;
         }
-        let is_serializable =
-            |transaction: usize| history.transactions[transaction].isolation == Isolation::Serializable;
-        let validated =
-            commit.filter(|_| is_serializable(transaction) && history.transactions[transaction].has_written());
         let mut later = rest.iter().filter_map(|value| commit_of(self, value)).filter(|after| Some(*after) != before);
-        let serializable = later.find(|after| self.points[*after].transaction().is_some_and(is_serializable));
-        if let Some((commit, after)) = validated.zip(serializable) {
-            self.arrow(commit, after, Why::SerialRw(key));
+        let serializable = later.find(|after| self.serial_of(*after).is_some());
+        if let Some(after) = serializable {
+            self.serial_arrow(point, after, Why::SerialRw(key));
         }
         match rest.iter().find_map(|value| commit_of(self, value)) {
             // A part of what a transaction appended: that is told by itself.

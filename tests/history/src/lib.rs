@@ -19,7 +19,7 @@
 //!
 //! The history is possible if nothing lies before itself. A circle is an anomaly, and its arrows give it its name ([`Anomaly`]). Two
 //! transactions that each read before the other wrote (write skew) make no circle: snapshots allow it. Under SERIALIZABLE, which is
-//! REPEATABLE READ otherwise, the order of commits is a serial order: where both are at that level and A writes, rw gives c(A) → c(B), too.
+//! REPEATABLE READ otherwise, a committed transaction also has a place in a serial order, which ww, wr and rw among such transactions must follow.
 //!
 //! READ COMMITTED is held to what Postgres shows, which is a little more than Adya's PL-2: a statement sees one snapshot, snapshots do
 //! not go back within a transaction, and what a statement found under a lock the statements after it see too.

@@ -188,11 +188,18 @@ fn read_skew_is_what_tells_the_levels_apart() {
 }
 
 #[test]
-fn write_skew_is_an_anomaly_between_serializable_writers_only() {
+fn write_skew_is_an_anomaly_between_serializable_transactions_only() {
     let of = |a: &str, b: &str| {
         format!("A {a} | B {b} | A xy=; | B xy=; | A x+1 | B y+1 | A commit | B commit | C rr | C xy=1;1 | C commit")
     };
     check(&[WriteSkew], &of("ser", "ser"));
     check(&[], &of("ser", "rr"));
+    let beside = |reader: &str| {
+        format!(
+            "A ser | A x= | B ser | B x+1 | B commit | R {reader} | R xy=1; | R commit | A y+1 | A commit | C rr | C xy=1;1 | C commit"
+        )
+    };
+    check(&[], &beside("rr"));
+    check(&[WriteSkew], &beside("ser"));
     check(&[], "A ser | A x= | B ser | B x+1 | B commit | A x= | A commit | C rr | C x=1 | C commit");
 }
