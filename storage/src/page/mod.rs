@@ -31,6 +31,7 @@ pub mod meta;
 mod overflow;
 pub mod pending_frees;
 pub mod prefetch;
+pub mod safe_snapshot;
 mod slotted;
 #[cfg(test)]
 mod tests;
